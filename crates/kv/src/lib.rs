@@ -76,14 +76,17 @@ mod traffic;
 mod two_phase;
 mod txn;
 mod urgency;
+mod versions;
 mod wait_limits;
 mod waits;
 
 pub use admin::{ClusterAdmin, NodeAdmin, NodeLoad, NodeReport};
 pub use gateway::{Clock, Gateway, GatewayConfig};
+pub use meridian_shard::Digest;
 pub use meta::{ROOT_GROUP, decode_descriptor, encode_descriptor};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use recovery::Recoverer;
 pub use rescue::VOTERS;
 pub use urgency::Urgency;
+pub use versions::{LeaseEnd, Rewind};

@@ -29,6 +29,7 @@ mod changes;
 mod dead_rows;
 mod garbage;
 mod history;
+mod interval;
 mod kept;
 mod marks;
 mod rows;
@@ -38,6 +39,7 @@ mod vacuum;
 pub use changes::has_changed;
 pub use garbage::Garbage;
 pub use history::{HistoryOptions, history};
+pub use interval::{Interval, Stored, stored_during, versions_during};
 pub use kept::KeptRows;
 pub use marks::{
     Hidden, Marks, erase_versions, hidden_in, hide_version, hide_versions, marks_of, push_hidden,

@@ -104,6 +104,7 @@ fn adds_data(request: &Request) -> bool {
             | Request::Decide { .. }
             | Request::Fill { .. }
             | Request::FillFile { .. }
+            | Request::Rewrite { .. }
     )
 }
 

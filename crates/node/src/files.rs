@@ -15,7 +15,7 @@ use meridian_keys::local;
 use meridian_rpc::SortedFile;
 use meridian_shard::{Input, Request, RequestId, ShardError, Write};
 use meridian_storage::{Room, StorageError};
-use meridian_types::{SortedKeyValues, Timestamp};
+use meridian_types::{KeyVersion, SortedKeyValues, Timestamp};
 use tokio::sync::mpsc;
 
 use crate::background::Hurry;
@@ -46,7 +46,7 @@ impl Inner {
         pairs: Arc<SortedKeyValues>,
         some: Range<usize>,
     ) -> mpsc::Receiver<SortedFile> {
-        self.sorted_files(FILL_FILE_BYTES, some, move |number, buffers| {
+        self.sorted_files(FILL_FILE_BYTES, Hurry::None, some, move |number, buffers| {
             let (key, value) = pairs.get(number);
             meridian_mvcc::push_version(buffers, key, at, Some(value));
         })
@@ -58,9 +58,21 @@ impl Inner {
         mark: Timestamp,
         writes: Arc<Vec<Write>>,
     ) -> mpsc::Receiver<SortedFile> {
-        self.sorted_files(LOAD_FILE_BYTES, 0..writes.len(), move |number, buffers| {
+        self.sorted_files(LOAD_FILE_BYTES, Hurry::None, 0..writes.len(), move |number, buffers| {
             let Write { key, value } = &writes[number];
             meridian_mvcc::push_hidden(buffers, key.as_bytes(), (mark, mark), value.as_deref());
+        })
+    }
+
+    /// Makes files of some of another site's versions. They must be ingested within a lease, so the work cannot give way.
+    pub(crate) fn version_files(
+        self: &Arc<Self>,
+        versions: Arc<Vec<KeyVersion>>,
+        some: Range<usize>,
+    ) -> mpsc::Receiver<SortedFile> {
+        self.sorted_files(LOAD_FILE_BYTES, Hurry::Some, some, move |number, buffers| {
+            let KeyVersion { key, at, value } = &versions[number];
+            meridian_mvcc::push_version(buffers, key.as_bytes(), *at, value.as_deref());
         })
     }
 
@@ -68,12 +80,13 @@ impl Inner {
     fn sorted_files(
         self: &Arc<Self>,
         bytes: usize,
+        hurry: Hurry,
         some: Range<usize>,
         push: impl Fn(usize, Buffers<'_>) + Send + 'static,
     ) -> mpsc::Receiver<SortedFile> {
         let (sender, files) = mpsc::channel(FILES_AHEAD);
         let inner = self.clone();
-        self.in_background("sorted-files".to_owned(), Hurry::None, async move {
+        self.in_background("sorted-files".to_owned(), hurry, async move {
             let mut from = some.start;
             while from < some.end && !inner.is_stopped() {
                 let mut end = from;

@@ -21,6 +21,7 @@ use parking_lot::RwLock;
 pub struct Horizons {
     retention_ns: AtomicU64,
     dropped_retention_ns: AtomicU64,
+    ceilings: RwLock<(Timestamp, Timestamp)>,
     /// Spans of versions, in order. Replicas of a node overlap for a moment only, while one takes another's place.
     spans: RwLock<Arc<[(Span, Timestamp)]>>,
 }
@@ -31,6 +32,7 @@ impl Default for Horizons {
         Horizons {
             retention_ns: AtomicU64::new(u64::MAX),
             dropped_retention_ns: AtomicU64::new(u64::MAX),
+            ceilings: RwLock::new((Timestamp::MAX, Timestamp::MAX)),
             spans: RwLock::new(Arc::from([])),
         }
     }
@@ -55,6 +57,22 @@ impl Horizons {
     /// Changes that.
     pub fn set_dropped_retention(&self, retention: Duration) {
         self.dropped_retention_ns.store(retention.as_nanos(), Ordering::Relaxed);
+    }
+
+    /// Counts the retentions back from these timestamps where they precede the present: `all` for both, and `dropped` for
+    /// that of dropped tables. A node that may belong to a pair sets them before its first retention.
+    pub fn set_ceilings(&self, all: Timestamp, dropped: Timestamp) {
+        *self.ceilings.write() = (all, dropped.min(all));
+    }
+
+    /// The horizon for all shards at `now`, and the one for shards with dropped rows.
+    pub(crate) fn due(&self, now: Timestamp) -> (Timestamp, Timestamp) {
+        // Under the lock, so that a first retention never meets the ceilings from before it.
+        let ceilings = self.ceilings.read();
+        (
+            now.min(ceilings.0).saturating_sub(self.retention()),
+            now.min(ceilings.1).saturating_sub(self.dropped_retention()),
+        )
     }
 
     /// Makes horizons that the replicas heed known to compactions that begin from here on.
@@ -95,6 +113,18 @@ mod tests {
     use meridian_types::Key;
 
     use super::*;
+
+    #[test]
+    fn retentions_count_back_from_the_ceilings() {
+        let (horizons, ts) = (Horizons::default(), Timestamp::from_nanos);
+        assert_eq!(horizons.due(ts(100)), (ts(0), ts(0)), "nothing is known yet");
+        horizons.set_retention(Duration::from_nanos(30));
+        horizons.set_dropped_retention(Duration::from_nanos(5));
+        horizons.set_ceilings(Timestamp::MAX, ts(80));
+        assert_eq!(horizons.due(ts(100)), (ts(70), ts(75)));
+        horizons.set_ceilings(ts(80), Timestamp::MAX);
+        assert_eq!(horizons.due(ts(100)), (ts(50), ts(75)));
+    }
 
     #[test]
     fn each_shard_has_its_own_horizon_and_foreign_rows_stay() {

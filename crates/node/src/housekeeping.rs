@@ -165,13 +165,12 @@ impl Inner {
         let retention = self.horizons.retention();
         let step = Duration::from_nanos(retention.as_nanos() / COLLECT_PART);
         if let Some(tt) = self.clock.now().tt {
-            let horizon = tt.earliest().saturating_sub(retention);
+            let (horizon, purge) = self.horizons.due(tt.earliest());
             let is_due = |cell: &Arc<Cell>| {
                 let core = cell.core.lock();
                 core.replica.wants_horizon(horizon) && horizon >= core.replica.gc_horizon() + step
             };
             // A horizon that takes dropped rows along takes other old versions of their shard, too.
-            let purge = tt.earliest().saturating_sub(self.horizons.dropped_retention());
             let is_dropped = |cell: &Arc<Cell>| cell.core.lock().replica.would_purge(purge);
             for cell in self.leading_cells() {
                 if purge > horizon && is_dropped(&cell) {

@@ -30,6 +30,7 @@ mod background;
 mod backlog;
 mod bell;
 mod cell;
+mod census;
 mod chronyd;
 mod clock;
 mod counters;

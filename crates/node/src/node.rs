@@ -10,7 +10,7 @@ use meridian_rpc::peer::{PeerHandler, Transport};
 use meridian_rpc::{Call, ShardClient, SortedFile};
 use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor, Write};
 use meridian_storage::{Durability, Engine, Family, Reader, Space, StorageError};
-use meridian_types::{Duration, GroupId, Key, NodeId, SortedKeyValues, Span, Timestamp, TxnId};
+use meridian_types::{Duration, GroupId, Key, KeyVersion, NodeId, SortedKeyValues, Span, Timestamp, TxnId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -211,6 +211,11 @@ impl Node {
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&self, bug: crate::Planted) {
         assert!(self.inner.planted.set(bug).is_ok(), "one bug at a time");
+        if let crate::Planted::Shard(bug) = bug {
+            for cell in self.inner.cells() {
+                cell.core.lock().replica.plant(bug);
+            }
+        }
     }
 
     /// True while the disk is full and writes wait for room.
@@ -448,6 +453,14 @@ impl ShardClient for Node {
         some: Range<usize>,
     ) -> Option<mpsc::Receiver<SortedFile>> {
         Some(self.inner.fill_files(at, pairs.clone(), some))
+    }
+
+    fn version_files(
+        &self,
+        versions: &Arc<Vec<KeyVersion>>,
+        some: Range<usize>,
+    ) -> Option<mpsc::Receiver<SortedFile>> {
+        Some(self.inner.version_files(versions.clone(), some))
     }
 
     fn hidden_files(&self, mark: Timestamp, writes: &Arc<Vec<Write>>) -> Option<mpsc::Receiver<SortedFile>> {

@@ -19,6 +19,9 @@ impl Inner {
     /// A call to a replica on this node: a step on the caller's thread.
     pub(crate) fn call_local(self: &Arc<Self>, group: GroupId, request: Request) -> Call {
         self.counters.local_calls.add(1);
+        if let Some(census) = self.answer_census(&request) {
+            return Call::Ready(Some(Ok(census)));
+        }
         let Some(cell) = self.cell(group) else {
             return Call::Ready(Some(Err(ShardError::UnknownGroup { group }.into())));
         };
@@ -74,6 +77,9 @@ impl Inner {
 
     /// A call that came from another node.
     pub(crate) fn serve_call(self: &Arc<Self>, peer: NodeId, call: u64, group: GroupId, request: Request) {
+        if let Some(census) = self.answer_census(&request) {
+            return self.send(peer, PeerMessage::Answer { id: call, result: Ok(census) });
+        }
         let Some(cell) = self.cell(group) else {
             let result = Err(ShardError::UnknownGroup { group });
             return self.send(peer, PeerMessage::Answer { id: call, result });

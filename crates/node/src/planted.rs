@@ -9,6 +9,9 @@ use crate::inner::Inner;
 pub enum Planted {
     /// A node that went back in time votes on (breaks I-3: what it had accepted is forgotten).
     TrustFolder,
+    /// All replicas of the node have this bug.
+    #[cfg(feature = "planted-bugs")]
+    Shard(meridian_shard::Planted),
 }
 
 impl Inner {

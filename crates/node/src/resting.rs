@@ -20,6 +20,7 @@ use meridian_types::{Duration, GroupId, NodeId, Slot, Timestamp, limits};
 use parking_lot::Mutex;
 
 use crate::cell::{Cell, Core, Phase};
+use crate::census::Sleepers;
 use crate::inner::Inner;
 
 /// A group rests after this time without a command: long enough that a trickle of commits does not make it join and
@@ -63,6 +64,8 @@ pub(crate) enum Rest {
 pub(crate) struct Resting {
     leading: Mutex<Leading>,
     following: Mutex<Following>,
+    /// A part of `leading`, and locked after it.
+    sleepers: Mutex<Sleepers>,
 }
 
 impl Resting {
@@ -70,7 +73,20 @@ impl Resting {
         Resting {
             leading: Mutex::new(Leading::new(limits::LEASE, first_stream)),
             following: Mutex::default(),
+            sleepers: Mutex::default(),
         }
+    }
+
+    /// Calls `look` with leaders at rest that will commit nothing more at or below `until`; `None` if some might.
+    pub(crate) fn with_promise<T>(
+        &self,
+        until: Timestamp,
+        now: Now,
+        look: impl FnOnce(&Sleepers) -> T,
+    ) -> Option<T> {
+        let mut leading = self.leading.lock();
+        let sleepers = self.sleepers.lock();
+        leading.promise(until, now).then(|| look(&sleepers))
     }
 }
 
@@ -114,6 +130,8 @@ impl Inner {
         match core.rest {
             Rest::Awake => return,
             Rest::Joining | Rest::Leading => {
+                // First, so that it takes over every promise that was made for it.
+                self.resting.sleepers.lock().remove(cell.group);
                 if let Some(carried) = self.resting.leading.lock().leave(cell.group) {
                     core.replica.take_over_leading(&carried, now);
                 }
@@ -170,6 +188,8 @@ impl Inner {
     fn rest(&self, cell: &Cell, core: &mut Core) {
         core.replica.rest();
         core.rest = Rest::Leading;
+        let span = core.replica.descriptor().span.clone();
+        self.resting.sleepers.lock().insert(cell.group, core.replica.last_commit(), span);
         self.awake_leaders.lock().remove(&cell.group);
         cell.rests.store(true, Ordering::Release);
     }

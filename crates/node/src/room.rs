@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use meridian_keys::{change_log, is_system_key};
-use meridian_shard::{Request, Write};
+use meridian_shard::{Request, Rewrite, Write};
 use meridian_storage::{Room, Space, StorageError};
 use meridian_types::{GroupId, NodeId, Span};
 use parking_lot::Mutex;
@@ -86,7 +86,13 @@ pub(crate) fn adds_rows(request: &Request) -> bool {
         | Request::Prepare { writes, .. }
         | Request::Decide { writes, .. }
         | Request::Fill { writes, .. } => adds(writes),
-        Request::FillFile { .. } | Request::OpenMark { .. } | Request::HideFile { .. } => true,
+        Request::Rewrite { how: Rewrite::Ingest(versions), .. } => {
+            versions.iter().any(|v| v.value.is_some() && is_row(v.key.as_bytes()))
+        }
+        Request::Rewrite { how: Rewrite::IngestFile { .. }, .. }
+        | Request::FillFile { .. }
+        | Request::OpenMark { .. }
+        | Request::HideFile { .. } => true,
         _ => false,
     }
 }

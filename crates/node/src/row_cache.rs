@@ -119,9 +119,12 @@ impl RowCache {
 
     /// Updates the caches after a write. If the write failed, its effect is unknown and its rows are evicted.
     fn note(&self, batch: &WriteBatch, is_written: bool, had_files: bool) {
-        // A removed version revives no row, so only new ones cut gaps.
+        // Only a rewind revives rows by removing versions. The vacuum must not cut gaps.
         self.gaps.written(batch.mutations().iter().filter_map(|mutation| match mutation {
             Mutation::Put { family: Family::Data, key, .. } => version::row_prefix(key),
+            Mutation::Delete { family: Family::Data, key } if batch.revives_rows() => {
+                version::row_prefix(key)
+            }
             _ => None,
         }));
         self.pages.written(batch.mutations().iter().filter_map(|mutation| match mutation {

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use meridian_shard::{Request, Response, ShardError, Write};
-use meridian_types::{GroupId, NodeId, SortedKeyValues, Timestamp};
+use meridian_types::{GroupId, KeyVersion, NodeId, SortedKeyValues, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
 /// Why a call has no answer of the shard.
@@ -71,6 +71,15 @@ pub trait ShardClient: Send + Sync {
         &self,
         _at: Timestamp,
         _pairs: &Arc<SortedKeyValues>,
+        _some: Range<usize>,
+    ) -> Option<mpsc::Receiver<SortedFile>> {
+        None
+    }
+
+    /// The same for [`meridian_shard::Rewrite::IngestFile`], of some versions that are in order.
+    fn version_files(
+        &self,
+        _versions: &Arc<Vec<KeyVersion>>,
         _some: Range<usize>,
     ) -> Option<mpsc::Receiver<SortedFile>> {
         None

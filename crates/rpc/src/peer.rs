@@ -9,8 +9,10 @@ use std::sync::Weak;
 use bytes::Bytes;
 use meridian_paxos::{Command, Envelope, LogEntry, Message};
 use meridian_shard::beats::{Beat, BeatAnswer};
-use meridian_shard::{ClosedTimestamp, ReadResult, Request, Response, ShardDescriptor, ShardError, Write};
-use meridian_types::{Change, Duration, GroupId, NodeId, Slot, Span};
+use meridian_shard::{
+    ClosedTimestamp, ReadResult, Request, Response, Rewrite, ShardDescriptor, ShardError, Write,
+};
+use meridian_types::{Change, Duration, GroupId, KeyVersion, NodeId, Slot, Span};
 
 use crate::admin::NodeAddress;
 
@@ -204,6 +206,9 @@ impl PeerMessage {
                 PeerMessage::Answer { result: Ok(Response::Read { results, .. }), .. } => {
                     results.iter().map(result_weight).sum()
                 }
+                PeerMessage::Answer { result: Ok(Response::Census(census)), .. } => {
+                    48 * (census.changed.len() + census.spans.len())
+                }
                 PeerMessage::SnapshotChunk { rows, .. } => {
                     rows.iter().map(|r| r.key.len() + r.value.len() + 16).sum()
                 }
@@ -257,7 +262,12 @@ fn request_weight(request: &Request) -> usize {
         | Request::Commit { writes, .. }
         | Request::Prepare { writes, .. }
         | Request::Decide { writes, .. } => writes_weight(writes),
-        Request::FillFile { file, .. } | Request::HideFile { file, .. } => file.len(),
+        Request::Rewrite { how: Rewrite::Ingest(versions), .. } => {
+            versions.iter().map(KeyVersion::bytes).sum()
+        }
+        Request::Rewrite { how: Rewrite::IngestFile { file, .. }, .. }
+        | Request::FillFile { file, .. }
+        | Request::HideFile { file, .. } => file.len(),
         Request::Read { ops, .. } => ops.len() * 48,
         _ => 0,
     }
@@ -267,6 +277,7 @@ fn result_weight(result: &ReadResult) -> usize {
     match result {
         ReadResult::Value(value) => 8 + value.as_ref().map_or(0, Bytes::len),
         ReadResult::Rows { rows, .. } => 16 * rows.len() + rows.bytes(),
+        ReadResult::Versions(page) => page.versions.iter().map(KeyVersion::bytes).sum(),
         ReadResult::Changed(_) => 8,
         ReadResult::Digest(digest) => 32 + digest.rest.as_ref().map_or(0, |key| key.as_bytes().len()),
         ReadResult::Changes { page, .. } => 16 + page.changes.iter().map(Change::bytes).sum::<usize>(),

@@ -97,6 +97,21 @@ impl State {
         erase_span(batch, span);
     }
 
+    /// Takes back the abandonments of `keys` above `cut`, since the schema changes behind them are rewound.
+    pub(crate) fn revoke_abandoned(&mut self, keys: &Span, cut: Timestamp, batch: &mut WriteBatch) {
+        let revoked: Vec<_> =
+            self.abandoned.extract_if(.., |(at, span)| *at > cut && span.overlaps(keys)).collect();
+        for (at, span) in revoked {
+            batch.delete(Family::State, local::abandoned(self.group, at, &span));
+            let before = Span::new(span.start, Some(keys.start.clone()));
+            let behind = keys.end.clone().map(|start| Span::new(start, span.end));
+            for part in [before].into_iter().chain(behind).filter(|part| !part.is_empty()) {
+                remember(self.group, at, &part, batch);
+                self.abandoned.insert((at, part));
+            }
+        }
+    }
+
     /// True when a horizon would let abandoned versions go.
     pub(crate) fn has_abandoned(&self, horizon: Timestamp) -> bool {
         self.abandoned.first().is_some_and(|(at, _)| *at <= horizon)

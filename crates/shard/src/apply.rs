@@ -75,6 +75,11 @@ pub(crate) enum Effect {
         txn: TxnId,
     },
     Filled,
+    /// The past has changed. `newest` is zero unless versions were ingested.
+    Rewritten {
+        newest: Timestamp,
+        rest: Option<Key>,
+    },
     Split {
         left: ShardDescriptor,
         right: ShardDescriptor,
@@ -100,6 +105,7 @@ impl Effect {
             | Effect::Hidden
             | Effect::Erased
             | Effect::Filled
+            | Effect::Rewritten { .. }
             | Effect::Split { .. }
             | Effect::Reshaped
             | Effect::Membership => false,
@@ -280,7 +286,9 @@ impl State {
             self.gated.pop_front();
         }
         match &effect {
-            Effect::Committed { s, .. } => self.shown = self.shown.max(*s),
+            Effect::Rewritten { newest: s, .. } | Effect::Committed { s, .. } => {
+                self.shown = self.shown.max(*s)
+            }
             Effect::Resolved { txn, outcome } => {
                 if let Outcome::Committed(s) = outcome {
                     self.shown = self.shown.max(*s);
@@ -421,6 +429,7 @@ impl State {
                 self.set_hold(txn, hold, batch);
                 Effect::Held { txn }
             }
+            Command::Rewrite(entry) => self.apply_rewrite(entry, batch),
             Command::Hide(hidden) => self.apply_hide(hidden, batch),
             Command::OpenMark { txn, layer, mark, keys } => self.cover(mark, (txn, layer), keys, batch),
             Command::HideFile { mark, keys, file } => self.apply_file(mark, &keys, file, batch),
@@ -575,6 +584,7 @@ impl State {
             | Command::Settle
             | Command::HideFile { .. }
             | Command::Abandon { .. } => true,
+            Command::Rewrite(entry) => entry.moves_files(),
             // `Collect` may ingest files. It also retires marks, after which their versions count as committed, so the
             // erasure of aborted versions must be applied first.
             Command::Collect { .. } => {

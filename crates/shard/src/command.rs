@@ -7,6 +7,7 @@ use meridian_types::{Ballot, GroupId, Key, NodeId, Span, Timestamp, TxnId};
 
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::marks::HiddenChunk;
+use crate::standby::Entry;
 use crate::{Outcome, Vote, Write};
 
 /// A log entry's content. The tags are persisted and frozen.
@@ -69,6 +70,8 @@ pub(crate) enum Command {
     Outrank { generation: u64 },
     /// Makes or releases the durable locks of a transaction; `holds.rs` encodes them.
     Hold(Bytes),
+    /// An ingest of another site's versions, or a step of a rewind.
+    Rewrite(Entry),
 }
 
 const COMMIT: u8 = 1;
@@ -97,6 +100,7 @@ const ABSORB: u8 = 22;
 const OUTRANK: u8 = 23;
 const OPEN_MARK: u8 = 24;
 const HIDE_FILE: u8 = 25;
+const REWRITE: u8 = 26;
 const HOLD: u8 = 105;
 
 /// A chunk of staged writes with the span that its transaction has locked for it.
@@ -196,6 +200,7 @@ impl Command {
             Command::Hold(record) => {
                 e.u8(HOLD).bytes(record);
             }
+            Command::Rewrite(entry) => entry.encode(e.u8(REWRITE)),
             Command::Settle => {
                 e.u8(SETTLE);
             }
@@ -272,6 +277,7 @@ impl Command {
             FILL => Command::Fill { at: d.timestamp()?, writes: d.writes()? },
             FILL_FILE => Command::FillFile { at: d.timestamp()?, file: d.bytes()? },
             HOLD => Command::Hold(d.bytes()?),
+            REWRITE => Command::Rewrite(Entry::decode(&mut d)?),
             SETTLE => Command::Settle,
             ABANDON => Command::Abandon { at: d.timestamp()?, span: d.span()?, unread: d.flag()? },
             HIDE => {
@@ -309,6 +315,7 @@ impl Command {
             | Command::Resolve { .. }
             | Command::Fill { .. }
             | Command::FillFile { .. }
+            | Command::Rewrite(_)
             | Command::Settle
             | Command::Abandon { .. }
             | Command::Stage { .. }
@@ -351,6 +358,7 @@ impl Command {
             | Command::Withdraw { .. }
             | Command::Erase { .. }
             | Command::Fill { .. }
+            | Command::Rewrite(_)
             | Command::FillFile { .. }
             | Command::Split { .. }
             | Command::Lead
@@ -372,6 +380,7 @@ impl Command {
             | Command::Resolve { outcome: Outcome::Committed(s), .. }
             | Command::Fill { at: s, .. }
             | Command::FillFile { at: s, .. } => Some(*s),
+            Command::Rewrite(entry) => entry.newest(),
             Command::Stage { .. }
             | Command::Hide(_)
             | Command::Hold(_)

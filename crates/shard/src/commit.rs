@@ -236,6 +236,7 @@ impl Replica {
                         }
                         ReadOp::Scan { span, .. }
                         | ReadOp::Changes { span, .. }
+                        | ReadOp::Versions { span, .. }
                         | ReadOp::Digest { span, .. } => {
                             needs.lacking.push(Need { target: Target::Span(span.clone()), mode });
                         }

@@ -104,7 +104,7 @@ pub struct Serve {
     pub skip: Vec<Key>,
     /// Which versions are hidden; `None` where none is.
     pub marks: Option<Arc<meridian_mvcc::Marks>>,
-    /// For [`ReadOp::Changes`]: the only keys that can have changed, if known, by position in `ops`.
+    /// For reads of changes and versions: the only keys that can have changed, if known, by position in `ops`.
     pub changed: Vec<(usize, Vec<Key>)>,
 }
 
@@ -143,6 +143,7 @@ impl Serve {
         let compared = self.ops.iter().filter_map(|op| match op {
             ReadOp::Changed { since, .. } => Some(*since),
             ReadOp::Changes { after, .. } => Some(after.snapshot()),
+            ReadOp::Versions { after, .. } => *after,
             ReadOp::Get(_) | ReadOp::Scan { .. } | ReadOp::Digest { .. } => None,
         });
         compared.fold(self.at, Timestamp::min)

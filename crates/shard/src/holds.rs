@@ -107,6 +107,13 @@ impl State {
         }
     }
 
+    /// Releases every hold that has a lock in the span.
+    pub(crate) fn drop_holds(&mut self, keys: &Span, batch: &mut WriteBatch) {
+        for (txn, _) in self.holds.extract_if(.., |_, hold| !hold.within(keys).is_empty()) {
+            batch.delete(Family::State, local::hold(self.group, &txn));
+        }
+    }
+
     /// Holds follow their keys in a split. `self` is the left half already.
     pub(crate) fn split_holds(&mut self, right: &ShardDescriptor, batch: &mut WriteBatch) {
         for (txn, hold) in std::mem::take(&mut self.holds) {

@@ -27,6 +27,7 @@
 //! | `merge.rs`, `absorb.rs` | merges: the leaders' steps, and what their entries do |
 //! | `scrub.rs`, `survival.rs` | replicas that differ, and a majority that is lost |
 //! | `fill.rs` | versions beneath newer ones: backfills |
+//! | `standby` | versions of another site: ingests and rewinds |
 //! | `abandon.rs` | removal of unreachable keys |
 //! | `garbage.rs` | the horizon below which versions are not kept |
 //! | `resting.rs`, `beats` | groups in which nothing happens |
@@ -71,6 +72,7 @@ mod replica;
 mod resting;
 mod scrub;
 mod split;
+mod standby;
 mod state;
 mod status;
 mod survival;

@@ -279,6 +279,7 @@ impl Replica {
                 ReadOp::Get(key) => point(key),
                 ReadOp::Scan { span: scanned, .. }
                 | ReadOp::Changed { span: scanned, .. }
+                | ReadOp::Versions { span: scanned, .. }
                 | ReadOp::Digest { span: scanned, .. }
                 | ReadOp::Changes { span: scanned, .. } => span(scanned),
             }),

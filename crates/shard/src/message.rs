@@ -30,6 +30,7 @@
 
 mod error;
 mod read;
+mod standby;
 
 use bytes::Bytes;
 use meridian_paxos::MemberKind;
@@ -37,6 +38,7 @@ use meridian_types::{Ballot, Duration, GroupId, Key, NodeId, Slot, Span, Timesta
 
 pub use error::{AbortReason, ShardError, UnfitReason};
 pub use read::{Digest, LockMode, ReadMode, ReadOp, ReadResult, WaitPolicy};
+pub use standby::{Census, Rewrite};
 
 /// A shard's key span and replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -370,6 +372,22 @@ pub enum Request {
     Hold { txn: TxnRef, keys: Span },
     /// Ends the transaction's durable locks at the shard that has `keys`. Idempotent.
     Release { id: TxnId, keys: Span },
+    /// Changes the past of shared keys (see `standby`). Answered with [`Response::Rewritten`] once applied.
+    Rewrite {
+        /// Not empty, and within this shard.
+        keys: Span,
+        /// The request is refused once absolute time may be past this.
+        lease_end: Timestamp,
+        how: Rewrite,
+    },
+    /// Asks a node, whichever group is addressed, for the shards with commits in `(after, until]` among those that it
+    /// leads. Needs `Gate::Standby`.
+    Census {
+        after: Timestamp,
+        until: Timestamp,
+        /// Name the unchanged shards too.
+        lists: bool,
+    },
     /// Hands leadership to a voter.
     TransferLeader { to: NodeId },
     /// Runs a `TransferLeader`, `Split` or `Seal` at a moment when it costs no transaction its locks. Fails with
@@ -441,6 +459,15 @@ pub enum Response {
         /// The shard with its new members.
         descriptor: ShardDescriptor,
     },
+    /// To `Rewrite`.
+    Rewritten {
+        /// A replica whose safe time is above this has applied the change.
+        closed: Timestamp,
+        /// The key at which a rewind has to go on.
+        rest: Option<Key>,
+    },
+    /// To `Census`.
+    Census(Census),
     /// To everything else.
     Done,
 }

@@ -163,6 +163,7 @@ impl Replica {
                 ReadOp::Scan { span, .. }
                 | ReadOp::Changed { span, .. }
                 | ReadOp::Changes { span, .. }
+                | ReadOp::Versions { span, .. }
                 | ReadOp::Digest { span, .. } => {
                     keys.extend(overlay.keys_in(span).map(|(key, _)| key.clone()));
                 }

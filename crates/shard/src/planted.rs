@@ -74,6 +74,14 @@ pub enum Planted {
     PassOverProofs,
     /// A merged shard gives the vote of one part of a transaction for the part of the absorbed shard, too (breaks atomicity).
     VoteForAbsorbed,
+    /// An ingest is taken after the end of its lease, and may follow the rewind (breaks S-4).
+    IngestAfterRewind,
+    /// A rewind dates a load's versions by when they were written, not by when they were shown (breaks S-4).
+    RewindIgnoresShown,
+    /// A rewind keeps the abandonments above the cut, which later erase rows that are in use (breaks S-1).
+    AbandonOutlivesRewind,
+    /// An ingest does not raise `last_commit`, so rewinds and strong reads miss its versions (breaks S-4).
+    IngestLeavesLastCommit,
 }
 
 impl crate::Config {
@@ -100,6 +108,13 @@ impl crate::Config {
 }
 
 impl crate::Replica {
+    /// Gives a running replica a bug.
+    #[cfg(feature = "planted-bugs")]
+    pub fn plant(&mut self, bug: Planted) {
+        self.config.planted = Some(bug);
+        self.state.marks.bugs = self.config.mark_bugs();
+    }
+
     /// [`Planted::KeepOverlay`]: what a leader had is what it has when it is elected again.
     #[cfg(feature = "planted-bugs")]
     pub(crate) fn plant_overlay(&mut self, leader: &mut crate::leader::Leader) {

@@ -10,6 +10,7 @@
 //!   At(t)     leader    t, floor raised to it    prepared transactions and commits in flight, at or below t
 //!   At(t)     follower  t                        closed >= t, and all of it applied that is at or below t; prepared
 //!                                                ones likewise
+//!   Past      any       t                        as At(t), with the floor or the closed timestamp at `safe`
 //! ```
 //! **I-8** Reads at `t` see exactly the transactions with `s <= t`.
 //!
@@ -19,7 +20,7 @@
 
 use bytes::Bytes;
 use meridian_locks::{Need, Target, Tried};
-use meridian_mvcc::{HistoryOptions, KeptRows, Rows, ScanOptions, Scanner};
+use meridian_mvcc::{HistoryOptions, Interval, KeptRows, Rows, ScanOptions, Scanner};
 use meridian_storage::{Reader, StorageError};
 use meridian_types::{ChangePosition, Duration, Key, KeyValues, Span, Timestamp, TxnId};
 
@@ -28,7 +29,8 @@ use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::timestamp::FUTURE_MAX;
 use crate::{
-    ClosedTimestamp, Now, ReadOp, ReadResult, RequestId, Response, Serve, ShardError, TxnRef, WaitPolicy,
+    ClosedTimestamp, Now, ReadMode, ReadOp, ReadResult, RequestId, Response, Serve, ShardError, TxnRef,
+    WaitPolicy,
 };
 
 /// Most closed timestamps that can wait for their slots. A further one replaces the last: a replica that lags this far
@@ -52,6 +54,8 @@ pub(crate) struct WaitingRead {
     pub(crate) id: RequestId,
     pub(crate) ops: Vec<ReadOp>,
     pub(crate) at: At,
+    /// The safe time that [`ReadMode::Past`] asks for.
+    safe: Option<Timestamp>,
     pub(crate) deadline: Timestamp,
     /// Retry on a timer: the read waits for a condition that no input signals, such as a lease.
     pub(crate) polls: bool,
@@ -80,6 +84,7 @@ pub(crate) fn ops_inside(ops: &[ReadOp], span: &Span) -> bool {
         ReadOp::Get(key) => span.contains(key.as_bytes()),
         ReadOp::Scan { span: scanned, .. }
         | ReadOp::Changed { span: scanned, .. }
+        | ReadOp::Versions { span: scanned, .. }
         | ReadOp::Digest { span: scanned, .. }
         | ReadOp::Changes { span: scanned, .. } => span.contains_span(scanned),
     })
@@ -146,13 +151,15 @@ impl Replica {
         ShardError::NotLeader { group: self.state.group, leader }
     }
 
-    /// A read without locks: `at` is `None` for a strong one.
-    pub(crate) fn read(&mut self, id: RequestId, at: Option<Timestamp>, ops: Vec<ReadOp>, cx: &mut Step<'_>) {
-        let (at, patience) = match at {
-            Some(at) => (At::Exactly(at), self.config.read_patience),
-            None => (At::Present(cx.now.latest()), self.config.stall_patience),
+    /// A read without locks.
+    pub(crate) fn read(&mut self, id: RequestId, mode: ReadMode, ops: Vec<ReadOp>, cx: &mut Step<'_>) {
+        let (at, safe, patience) = match mode {
+            ReadMode::At(at) => (At::Exactly(at), None, self.config.read_patience),
+            ReadMode::Past { at, safe } => (At::Exactly(at), Some(safe.max(at)), self.config.read_patience),
+            ReadMode::Strong => (At::Present(cx.now.latest()), None, self.config.stall_patience),
+            ReadMode::Locking { .. } => unreachable!("a locking read is work for the lock table"),
         };
-        let read = WaitingRead { id, ops, at, deadline: cx.now.mono + patience, polls: false };
+        let read = WaitingRead { id, ops, at, safe, deadline: cx.now.mono + patience, polls: false };
         if let Some(read) = self.try_read(read, cx) {
             if self.reads.len() >= self.config.waiters_max {
                 return cx.reply(read.id, Err(ShardError::Overloaded));
@@ -181,21 +188,25 @@ impl Replica {
             return None;
         }
         let verdict = match read.at {
-            _ if self.is_unsteady_for(&read.ops, cx.reader) => Verdict::Refuse(ShardError::Overloaded),
+            // Sites compare only public spans, for which no files are kept.
+            _ if read.safe.is_none() && self.is_unsteady_for(&read.ops, cx.reader) => {
+                Verdict::Refuse(ShardError::Overloaded)
+            }
             At::Present(came) => self.judge_strong(&read.ops, came, cx.now),
             At::Exactly(at) if at < self.state.gc_horizon => {
                 Verdict::Refuse(ShardError::BelowHorizon { at, horizon: self.state.gc_horizon })
             }
             At::Exactly(at) if self.leader.is_some() && self.paxos.leadership(cx.now).is_some() => {
-                self.judge_at_leader(&read.ops, at, cx.now)
+                self.judge_at_leader(&read.ops, at, read.safe.unwrap_or(at), cx.now)
             }
-            At::Exactly(at) => self.judge_at_follower(&read.ops, at),
+            At::Exactly(at) => self.judge_at_follower(&read.ops, at, read.safe.unwrap_or(at)),
         };
         read.polls = false;
         match verdict {
             Verdict::Serve(at) => {
-                let is_of_changes =
-                    |op: &ReadOp| matches!(op, ReadOp::Changed { .. } | ReadOp::Changes { .. });
+                let is_of_changes = |op: &ReadOp| {
+                    matches!(op, ReadOp::Changed { .. } | ReadOp::Versions { .. } | ReadOp::Changes { .. })
+                };
                 let compares = read.ops.iter().any(is_of_changes);
                 let marks = if compares { Some(self.state.marks.all()) } else { self.marks_at(at) };
                 let changed = self.changed_keys(&read.ops);
@@ -218,26 +229,26 @@ impl Replica {
         Some(read)
     }
 
-    fn judge_at_leader(&mut self, ops: &[ReadOp], at: Timestamp, now: Now) -> Verdict {
+    fn judge_at_leader(&mut self, ops: &[ReadOp], at: Timestamp, safe: Timestamp, now: Now) -> Verdict {
         let Some(tt) = now.tt else { return Verdict::Poll };
-        if at > tt.latest() + FUTURE_MAX {
-            return Verdict::Refuse(ShardError::InFuture { at });
+        if safe > tt.latest() + FUTURE_MAX {
+            return Verdict::Refuse(ShardError::InFuture { at: safe });
         }
-        if !self.leader.as_ref().is_some_and(|l| l.serving) || !self.raise_floor(at, now) {
+        if !self.leader.as_ref().is_some_and(|l| l.serving) || !self.raise_floor(safe, now) {
             return Verdict::Poll;
         }
         if self.is_blocked(ops, at, at) { Verdict::Wait } else { Verdict::Serve(at) }
     }
 
-    fn judge_at_follower(&mut self, ops: &[ReadOp], at: Timestamp) -> Verdict {
+    fn judge_at_follower(&mut self, ops: &[ReadOp], at: Timestamp, safe: Timestamp) -> Verdict {
         if self.config.has(Planted::IgnoreClosed) {
             return Verdict::Serve(at);
         }
-        let closing = self.closings.iter().find(|c| c.closed >= at);
-        if at <= self.closed || closing.is_some_and(|c| self.state.knows_all(at, c.through)) {
+        let closing = self.closings.iter().find(|c| c.closed >= safe);
+        if safe <= self.closed || closing.is_some_and(|c| self.state.knows_all(at, c.through)) {
             return if self.is_blocked(ops, at, at) { Verdict::Wait } else { Verdict::Serve(at) };
         }
-        if closing.is_some() { Verdict::Wait } else { Verdict::Ask(at) }
+        if closing.is_some() { Verdict::Wait } else { Verdict::Ask(safe) }
     }
 
     fn ask_to_close(&mut self, at: Timestamp, cx: &mut Step<'_>) {
@@ -380,7 +391,10 @@ impl Replica {
                     }
                 }
                 // These operations are not used with SKIP LOCKED.
-                ReadOp::Changed { .. } | ReadOp::Changes { .. } | ReadOp::Digest { .. } => {}
+                ReadOp::Changed { .. }
+                | ReadOp::Changes { .. }
+                | ReadOp::Versions { .. }
+                | ReadOp::Digest { .. } => {}
             }
         }
         self.note_locks(&txn.id, cx);
@@ -408,6 +422,9 @@ const ROWS_AT_ONCE: usize = 4;
 /// A request with at least this many point reads first checks whether their whole key range is empty. That is the usual
 /// case for the uniqueness checks of a load.
 const LOOK_BETWEEN: usize = 32;
+
+/// Rows that are looked at for one page of versions: some ten milliseconds' work.
+const VERSIONS_ROWS_MAX: usize = 16_384;
 
 /// True when all reads are of single keys, and no version of any row lies between them.
 fn is_nothing_between(reader: &dyn Reader, ops: &[ReadOp]) -> Result<bool, StorageError> {
@@ -479,7 +496,9 @@ fn serve_kept(
             Some(ReadResult::Rows { rows, resume })
         }
         // These bypass the cache. A scrub, for one, must check the stored files.
-        ReadOp::Digest { .. } | ReadOp::Changed { .. } | ReadOp::Changes { .. } => None,
+        ReadOp::Digest { .. } | ReadOp::Changed { .. } | ReadOp::Versions { .. } | ReadOp::Changes { .. } => {
+            None
+        }
     })
 }
 
@@ -504,6 +523,20 @@ fn serve_op(
         ReadOp::Digest { span, limit_bytes } => {
             let seen = (serve.at, serve.marks.as_deref());
             crate::scrub::digest(reader, span, *limit_bytes, seen).map(ReadResult::Digest)
+        }
+        ReadOp::Versions { span, after, first_until, max_bytes } => {
+            let keys = serve.changed.iter().find(|(at, _)| *at == position);
+            let interval = Interval {
+                span,
+                after: *after,
+                until: serve.at,
+                first_until: *first_until,
+                keys: keys.map(|(_, keys)| keys.as_slice()),
+                marks: serve.marks.as_deref(),
+                max_bytes: *max_bytes,
+                max_rows: VERSIONS_ROWS_MAX,
+            };
+            meridian_mvcc::versions_during(reader, &interval).map(ReadResult::Versions)
         }
         ReadOp::Changed { span, since } => {
             let marks = serve.marks.as_deref();

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use meridian_types::{Key, Span, Timestamp};
+use meridian_types::{Key, KeyVersion, Span, Timestamp};
 
 use crate::planted::Planted;
 use crate::replica::Replica;
@@ -48,8 +48,20 @@ impl Recent {
 
     /// Records writes that commit at `at`.
     pub(crate) fn wrote(&mut self, writes: &[Write], at: Timestamp) {
-        for write in writes {
-            let newest = self.by_key.entry(write.key.clone()).or_default();
+        self.record(writes.iter().map(|write| (write.key.clone(), at)));
+    }
+
+    /// Records versions of another site. The keys are copied, because each would keep a whole page alive.
+    pub(crate) fn ingested(&mut self, versions: &[KeyVersion]) {
+        let since = self.since;
+        self.record(
+            versions.iter().filter(|v| v.at > since).map(|v| (Key::copy_from(v.key.as_bytes()), v.at)),
+        );
+    }
+
+    fn record(&mut self, written: impl Iterator<Item = (Key, Timestamp)>) {
+        for (key, at) in written {
+            let newest = self.by_key.entry(key).or_default();
             *newest = at.max(*newest);
         }
         if self.by_key.len() > KEYS_MAX {
@@ -115,9 +127,18 @@ impl Replica {
         let Some(leader) = &self.leader else { return Vec::new() };
         let keys = ops.iter().enumerate().filter_map(|(at, op)| match op {
             ReadOp::Changes { span, after, .. } => Some((at, leader.recent.changed(span, after.snapshot())?)),
+            ReadOp::Versions { span, after, .. } => Some((at, self.keys_written_after(span, (*after)?)?)),
             _ => None,
         });
         keys.collect()
+    }
+
+    /// The keys of a span with an applied commit above `after`, and maybe others; `None` where only a scan can tell.
+    pub(crate) fn keys_written_after(&self, span: &Span, after: Timestamp) -> Option<Vec<Key>> {
+        if self.state.last_commit <= after {
+            return Some(Vec::new());
+        }
+        self.leader.as_ref()?.recent.changed(span, after)
     }
 
     /// Validates a commit's read set. The caller must assign the commit timestamp in the same step.

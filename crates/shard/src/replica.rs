@@ -25,8 +25,8 @@ use crate::reads::{CloseRequest, WaitingRead};
 use crate::recent::Recent;
 use crate::state::State;
 use crate::{
-    AbortReason, ClosedTimestamp, Config, Input, Now, Outputs, Recovered, Request, RequestId, Response,
-    ShardDescriptor, ShardError, UnfitReason,
+    AbortReason, ClosedTimestamp, Config, Input, Now, Outputs, ReadMode, Recovered, Request, RequestId,
+    Response, ShardDescriptor, ShardError, UnfitReason,
 };
 
 /// How often a leader with open transactions checks for expired ones and for due recoveries.
@@ -372,6 +372,8 @@ impl Replica {
                 } else if let Effect::Held { txn } = effect {
                     self.on_held(txn, cx);
                     self.on_filled(slot, cx);
+                } else if let Effect::Rewritten { rest, .. } = effect {
+                    self.on_rewritten(slot, rest, cx);
                 } else if effect == Effect::Hidden {
                     self.on_hidden(slot, cx);
                 } else {
@@ -390,6 +392,7 @@ impl Replica {
             Effect::None
             | Effect::RolledBack { .. }
             | Effect::Filled
+            | Effect::Rewritten { .. }
             | Effect::Hidden
             | Effect::Held { .. }
             | Effect::Erased
@@ -432,12 +435,12 @@ impl Replica {
             Request::Survive { ref lost, .. } => self.paxos.do_without(lost),
             _ => {}
         }
-        if let Request::Read { mode: crate::ReadMode::At(at), ops } = request {
+        if let Request::Read { mode: mode @ (ReadMode::At(_) | ReadMode::Past { .. }), ops } = request {
             if !self.state.holds_data {
                 let leader = self.paxos.leader_hint();
                 return cx.reply(id, Err(ShardError::NotLeader { group: self.state.group, leader }));
             }
-            return self.read(id, Some(at), ops, cx);
+            return self.read(id, mode, ops, cx);
         }
         if cx.now.tt.is_none() {
             return cx.reply(id, Err(ShardError::Unfit { reason: UnfitReason::Clock }));
@@ -467,7 +470,6 @@ impl Replica {
     }
 
     fn dispatch(&mut self, id: RequestId, request: Request, cx: &mut Step<'_>) {
-        use crate::ReadMode;
         use crate::leader::Work;
         use crate::load_files::FileStep;
         let is_for_sealed = matches!(
@@ -488,8 +490,7 @@ impl Replica {
             Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops } => {
                 self.start(id, Work::Read { txn, mode, wait, ops, skip: Vec::new() }, cx);
             }
-            Request::Read { mode: ReadMode::Strong, ops } => self.read(id, None, ops, cx),
-            Request::Read { mode: ReadMode::At(at), ops } => self.read(id, Some(at), ops, cx),
+            Request::Read { mode, ops } => self.read(id, mode, ops, cx),
             Request::Stage { txn, chunk, lock, writes } => {
                 self.start(id, Work::Stage { txn, chunk, lock, writes }, cx);
             }
@@ -537,6 +538,9 @@ impl Replica {
             Request::FillFile { at, until, keys, file } => self.fill_file(id, (at, until), &keys, file, cx),
             Request::Hold { txn, keys } => self.hold(id, txn, &keys, cx),
             Request::Release { id: txn, keys } => self.release_hold(id, txn, &keys, cx),
+            Request::Rewrite { keys, lease_end, how } => self.rewrite(id, keys, lease_end, how, cx),
+            // A node answers this for all its replicas. An empty census promises nothing.
+            Request::Census { .. } => cx.reply(id, Ok(Response::Census(crate::Census::default()))),
             Request::Settle { keys } => self.settle_files(id, &keys, cx),
             Request::Abandon { span, at, unread } => self.abandon(id, at, span, unread, cx),
             Request::ChangeReplica { node, kind, generation } => {

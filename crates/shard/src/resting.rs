@@ -14,7 +14,7 @@ impl Input {
         match self {
             Input::Request { request, .. } => matches!(
                 request,
-                Request::Read { mode: ReadMode::Strong | ReadMode::At(_), .. }
+                Request::Read { mode: ReadMode::Strong | ReadMode::At(_) | ReadMode::Past { .. }, .. }
                     | Request::CloseTimestamp { .. }
             ),
             Input::Tick

@@ -429,6 +429,7 @@ impl State {
             ReadOp::Scan { span, .. }
             | ReadOp::Changed { span, .. }
             | ReadOp::Changes { span, .. }
+            | ReadOp::Versions { span, .. }
             | ReadOp::Digest { span, .. } => {
                 if span.is_empty() {
                     return false;

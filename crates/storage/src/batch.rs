@@ -57,6 +57,7 @@ pub struct WriteBatch {
     bytes: usize,
     moves_files: bool,
     deletes_rows: bool,
+    revives_rows: bool,
 }
 
 impl WriteBatch {
@@ -121,6 +122,7 @@ impl WriteBatch {
         self.bytes += other.bytes;
         self.moves_files |= other.moves_files;
         self.deletes_rows |= other.deletes_rows;
+        self.revives_rows |= other.revives_rows;
         self.mutations.append(&mut other.mutations);
     }
 
@@ -147,6 +149,16 @@ impl WriteBatch {
     /// True when a span of rows is deleted.
     pub fn deletes_rows(&self) -> bool {
         self.deletes_rows
+    }
+
+    /// Declares that the batch's deletions may remove a tombstone and leave the value beneath it.
+    pub fn may_revive_rows(&mut self) {
+        self.revives_rows = true;
+    }
+
+    /// True after [`WriteBatch::may_revive_rows`].
+    pub fn revives_rows(&self) -> bool {
+        self.revives_rows
     }
 
     /// True when something is put: the rest makes room, sooner or later.

@@ -364,7 +364,8 @@ impl State {
         let Some(shard) = self.shards.iter().find(|d| d.group == g).cloned() else {
             return Err(ShardError::UnknownGroup { group: g });
         };
-        let is_follower_read = matches!(request, Request::Read { mode: ReadMode::At(_), .. });
+        let is_follower_read =
+            matches!(request, Request::Read { mode: ReadMode::At(_) | ReadMode::Past { .. }, .. });
         if self.leaders.get(&g) != Some(&to) && !is_follower_read {
             return Err(ShardError::NotLeader { group: g, leader: self.leaders.get(&g).copied() });
         }
@@ -381,7 +382,7 @@ impl State {
                         let now = clock.now().unwrap().latest();
                         (now, now, None)
                     }
-                    ReadMode::At(at) => {
+                    ReadMode::Past { at, .. } | ReadMode::At(at) => {
                         // Later commits come above it.
                         self.floor = self.floor.max(at);
                         (at, at, None)
@@ -494,6 +495,8 @@ impl State {
             | Request::Hold { .. }
             | Request::Release { .. }
             | Request::Rebuild
+            | Request::Rewrite { .. }
+            | Request::Census { .. }
             | Request::WhenQuiet(_)
             | Request::Survive { .. } => panic!("whole nodes are tested with these, not the fake"),
             Request::TransferLeader { to } => {
@@ -546,6 +549,7 @@ impl State {
                 let changed = inside.into_iter().any(|(_, versions)| versions.keys().any(|t| *t > since));
                 return ReadResult::Changed(changed);
             }
+            ReadOp::Versions { .. } => panic!("whole nodes are tested with versions, not the fake"),
             ReadOp::Digest { .. } => panic!("the fake has one copy of each row"),
             ReadOp::Changes { span, after, end, max_bytes } => {
                 // One key at a time, so that somebody has to ask on.
@@ -598,6 +602,7 @@ impl State {
                     }
                     ReadMode::Strong => "strong".into(),
                     ReadMode::At(at) => format!("at {}", at.as_nanos()),
+                    ReadMode::Past { at, safe } => format!("at {} safe {}", at.as_nanos(), safe.as_nanos()),
                 };
                 let ops: Vec<String> = ops.iter().map(render_op).collect();
                 format!("Read {mode}: {}", ops.join(" "))
@@ -683,6 +688,8 @@ impl State {
             | Request::Hold { .. }
             | Request::Release { .. }
             | Request::Rebuild
+            | Request::Rewrite { .. }
+            | Request::Census { .. }
             | Request::WhenQuiet(_)
             | Request::Survive { .. } => format!("{request:?}"),
             Request::TransferLeader { to } => format!("TransferLeader to {to:?}"),
@@ -696,6 +703,7 @@ fn span_of(op: &ReadOp) -> Span {
         ReadOp::Scan { span, .. }
         | ReadOp::Changed { span, .. }
         | ReadOp::Changes { span, .. }
+        | ReadOp::Versions { span, .. }
         | ReadOp::Digest { span, .. } => span.clone(),
     }
 }
@@ -735,6 +743,8 @@ fn keys_of(request: &Request) -> Vec<Span> {
         | Request::Hold { .. }
         | Request::Release { .. }
         | Request::Rebuild
+        | Request::Rewrite { .. }
+        | Request::Census { .. }
         | Request::WhenQuiet(_)
         | Request::Survive { .. }
         | Request::TransferLeader { .. } => Vec::new(),
@@ -753,6 +763,7 @@ fn render_op(op: &ReadOp) -> String {
     match op {
         ReadOp::Get(key) => text(key),
         ReadOp::Changed { span, .. } => format!("changed {}", render_span(span)),
+        ReadOp::Versions { span, .. } => format!("versions {}", render_span(span)),
         ReadOp::Digest { span, .. } => format!("digest {}", render_span(span)),
         ReadOp::Changes { span, .. } => format!("changes {}", render_span(span)),
         ReadOp::Scan { span, reverse, limit_rows, .. } => {

@@ -2,8 +2,9 @@
 
 mod error;
 mod read;
+mod standby;
 
-use meridian_shard::{Outcome, ReadSet, Registration, Request, Response, TxnRef, Vote, Write};
+use meridian_shard::{Census, Outcome, ReadSet, Registration, Request, Response, TxnRef, Vote, Write};
 use meridian_types::{Duration, GroupId, Key, NodeId, Slot, Timestamp};
 
 use super::proto::{request as q, response as r};
@@ -198,6 +199,14 @@ impl From<Request> for proto::Request {
                 K::Absorb(q::Absorb { right: Some(right.into()), left_generation, gives_up })
             }
             Request::Unseal { left_generation } => K::Unseal(left_generation),
+            Request::Rewrite { keys, lease_end, how } => K::Rewrite(proto::Rewrite {
+                keys: Some(keys.into()),
+                lease_end: lease_end.as_nanos(),
+                how: Some(how.into()),
+            }),
+            Request::Census { after, until, lists } => {
+                K::Census(q::Census { after: after.as_nanos(), until: until.as_nanos(), lists })
+            }
             Request::Rebuild => K::Rebuild(proto::Empty {}),
             Request::Survive { lost, generation } => {
                 K::Survive(q::Survive { lost: lost.into_iter().map(NodeId::get).collect(), generation })
@@ -330,6 +339,12 @@ impl TryFrom<proto::Request> for Request {
                 gives_up: m.gives_up,
             },
             K::Unseal(left_generation) => Request::Unseal { left_generation },
+            K::Rewrite(m) => Request::Rewrite {
+                keys: need(m.keys, "rewrite.keys")?.into(),
+                lease_end: ts(m.lease_end),
+                how: need(m.how, "rewrite.how")?.into(),
+            },
+            K::Census(m) => Request::Census { after: ts(m.after), until: ts(m.until), lists: m.lists },
             K::Rebuild(_) => Request::Rebuild,
             K::Survive(m) => Request::Survive {
                 lost: m.lost.into_iter().map(NodeId::new).collect(),
@@ -373,6 +388,12 @@ impl From<Response> for proto::Response {
             Response::Merge { descriptor, is_absorbed } => {
                 K::Merge(r::Merge { descriptor: Some(descriptor.into()), is_absorbed })
             }
+            Response::Rewritten { closed, rest } => {
+                K::Rewritten(r::Rewritten { closed: closed.as_nanos(), rest: rest.map(Key::into_bytes) })
+            }
+            Response::Census(Census { changed, weight, spans }) => {
+                K::Census(r::Census { changed: each(changed), weight, spans: each(spans) })
+            }
             Response::Done => K::Done(proto::Empty {}),
         };
         proto::Response { kind: Some(kind), waited_ns }
@@ -410,6 +431,10 @@ impl TryFrom<proto::Response> for Response {
                 descriptor: need(m.descriptor, "merge.descriptor")?.try_into()?,
                 is_absorbed: m.is_absorbed,
             },
+            K::Rewritten(m) => Response::Rewritten { closed: ts(m.closed), rest: m.rest.map(Key::new) },
+            K::Census(m) => {
+                Response::Census(Census { changed: each(m.changed), weight: m.weight, spans: each(m.spans) })
+            }
             K::Done(_) => Response::Done,
         })
     }

@@ -16,6 +16,14 @@ fn ts(n: u64) -> Timestamp {
     Timestamp::from_nanos(n)
 }
 
+fn rewrite(how: Rewrite) -> Request {
+    Request::Rewrite { keys: Span::ALL, lease_end: ts(9), how }
+}
+
+fn key_versions() -> Vec<KeyVersion> {
+    [None, Some(Bytes::new())].map(|value| KeyVersion { key: key("a"), at: ts(3), value }).to_vec()
+}
+
 fn key(s: &str) -> Key {
     Key::copy_from(s.as_bytes())
 }
@@ -177,6 +185,21 @@ fn requests() -> Vec<Request> {
         Request::Absorb { right: descriptor(), left_generation: 4, gives_up: true },
         Request::Unseal { left_generation: 4 },
         Request::Rebuild,
+        Request::Census { after: ts(1), until: ts(2), lists: true },
+        Request::Read {
+            mode: ReadMode::Past { at: ts(7), safe: ts(8) },
+            ops: vec![ReadOp::Versions {
+                span: Span::ALL,
+                after: Some(ts(0)),
+                first_until: ts(5),
+                max_bytes: 9,
+            }],
+        },
+        rewrite(Rewrite::Ingest(key_versions())),
+        rewrite(Rewrite::IngestFile { newest: ts(3), file: Bytes::from("file") }),
+        rewrite(Rewrite::Rewind { cut: ts(3), upto: ts(4), is_full: true }),
+        rewrite(Rewrite::Reset { cut: ts(3) }),
+        rewrite(Rewrite::Clear),
         Request::Survive { lost: vec![NodeId::new(2), NodeId::new(3)], generation: 9 },
         Request::Read {
             mode: ReadMode::At(ts(77)),
@@ -213,6 +236,16 @@ fn responses() -> Vec<Response> {
         },
         Response::Read { results: vec![], read_ts: ts(0), registration: None },
         Response::Staged { registration: registration() },
+        Response::Rewritten { closed: ts(3), rest: Some(Key::MIN) },
+        Response::Census(Census { changed: vec![Span::point(&key("a"))], weight: 7, spans: vec![Span::ALL] }),
+        Response::Read {
+            results: vec![ReadResult::Versions(VersionsPage {
+                versions: key_versions(),
+                resume: Some(VersionsResume { key: key("a"), at: ts(2) }),
+            })],
+            read_ts: ts(7),
+            registration: None,
+        },
         Response::MarkOpened { registration: registration(), mark: ts(8) },
         Response::Committed { commit_ts: ts(5), waited: Duration::from_nanos(7) },
         Response::Voted(Vote { prepare_ts: ts(1), max_ts: Timestamp::MAX }),

@@ -23,6 +23,8 @@ struct Member {
 #[derive(Debug)]
 struct Group {
     point: RestingPoint,
+    /// The number of promises when it joined. Only later ones have heeded its lease.
+    promises: u64,
     members: SmallVec<[Member; 4]>,
 }
 
@@ -72,6 +74,9 @@ pub struct Leading {
     asked: Option<TtInterval>,
     closed: Timestamp,
     closes: bool,
+    /// The greatest timestamp of [`Leading::promise`], and the number of promises.
+    promised: Timestamp,
+    promises: u64,
     /// Groups that are to be roused because a member is in its stream no more, with what its vote carried.
     kept: BTreeMap<GroupId, Timestamp>,
 }
@@ -87,6 +92,8 @@ impl Leading {
             asked: None,
             closed: Timestamp::ZERO,
             closes: false,
+            promised: Timestamp::ZERO,
+            promises: 0,
             kept: BTreeMap::new(),
         }
     }
@@ -104,7 +111,7 @@ impl Leading {
             let stream = self.streams.entry(member.node).or_insert_with(|| new_stream(next_stream));
             stream.joins.push(group);
         }
-        let former = self.groups.insert(group, Group { point, members });
+        let former = self.groups.insert(group, Group { point, promises: self.promises, members });
         assert!(former.is_none(), "group {group} rests twice");
     }
 
@@ -122,7 +129,9 @@ impl Leading {
             stream.map_or(m.kept, |s| s.lease_end.max(m.kept))
         };
         let votes = group.members.iter().map(|m| (m.node, end_of(m))).collect();
-        Some(LeaderCarried { beats: LeaderBeats { own, votes }, closed: self.closed })
+        let closed =
+            if self.promises > group.promises { self.closed.max(self.promised) } else { self.closed };
+        Some(LeaderCarried { beats: LeaderBeats { own, votes }, closed })
     }
 
     /// `group` rests no more. The next beats say so.
@@ -147,11 +156,29 @@ impl Leading {
         self.closes = now.tt.is_some();
         let Some(tt) = now.tt else { return };
         self.asked = Some(tt);
+        self.closed = self.closed.max(tt.earliest().saturating_sub(lag).min(self.first_lease_end().prev()));
+    }
+
+    /// Promises for all groups here that no later commit is at or below `until`. Each leader takes that over before it
+    /// assigns a timestamp. False if some lease does not reach so far.
+    pub fn promise(&mut self, until: Timestamp, now: Now) -> bool {
+        let (Some(tt), Some(asked)) = (now.tt, self.asked) else { return false };
+        let promised = self.promised.max(until);
+        let lease_end = self.first_lease_end().min(asked.earliest() + self.length);
+        if promised.max(tt.latest()) >= lease_end || until > tt.latest() + crate::timestamp::FUTURE_MAX {
+            return false;
+        }
+        self.promised = promised;
+        self.promises += 1;
+        true
+    }
+
+    /// The time up to which the other members' votes carry the leases of all groups here.
+    fn first_lease_end(&self) -> Timestamp {
         let resting = self.streams.values().filter(|s| s.confirmed > 0).map(|s| s.lease_end);
         let joining = self.streams.values().flat_map(|s| s.joins.iter().chain(&s.joining));
         let joining = joining.filter_map(|g| self.groups.get(g)).map(|g| g.point.lease_end);
-        let bound = resting.chain(joining).chain(self.kept.values().copied()).min().unwrap_or(Timestamp::MAX);
-        self.closed = self.closed.max(tt.earliest().saturating_sub(lag).min(bound.prev()));
+        resting.chain(joining).chain(self.kept.values().copied()).min().unwrap_or(Timestamp::MAX)
     }
 
     /// The next beat for `peer`. With `ask` it asks for an extension; so does every one with something to settle.

@@ -1,7 +1,7 @@
 //! The parts of a read request and of its response.
 
 use bytes::Bytes;
-use meridian_types::{ChangePosition, ChangesPage, Key, KeyValues, Span, Timestamp};
+use meridian_types::{ChangePosition, ChangesPage, Key, KeyValues, Span, Timestamp, VersionsPage};
 
 use super::TxnRef;
 
@@ -52,6 +52,16 @@ pub enum ReadMode {
     Strong,
     /// Lock-free at any replica whose safe time reaches this timestamp; waits for it, asking the leader if needed.
     At(Timestamp),
+    /// Like `At`, but the replica's safe time must also reach `safe`. The read then sees the ingests and rewinds that
+    /// were answered with a lesser timestamp. Needs `Gate::Standby`.
+    Past { at: Timestamp, safe: Timestamp },
+}
+
+impl ReadMode {
+    /// A read at `at` by a replica whose safe time has reached `safe`, in the simplest mode that ensures it.
+    pub fn at(at: Timestamp, safe: Timestamp) -> ReadMode {
+        if safe <= at { ReadMode::At(at) } else { ReadMode::Past { at, safe } }
+    }
 }
 
 /// One read of a request.
@@ -87,6 +97,16 @@ pub enum ReadOp {
         /// Size limit of the reply. A single change may exceed it.
         max_bytes: usize,
     },
+    /// A page of the versions of a span's shared keys, up to the read's timestamp. Needs `Gate::Standby`.
+    Versions {
+        span: Span,
+        /// Exclusive lower bound; `None` selects the newest version of each key.
+        after: Option<Timestamp>,
+        /// A further upper bound for the span's first key, where an earlier page had its newer versions.
+        first_until: Timestamp,
+        /// The page ends with the version that reaches this size.
+        max_bytes: usize,
+    },
     /// A checksum of the first rows of a span, for comparing replicas.
     Digest {
         span: Span,
@@ -103,6 +123,7 @@ impl ReadOp {
             ReadOp::Scan { span, .. }
             | ReadOp::Changed { span, .. }
             | ReadOp::Changes { span, .. }
+            | ReadOp::Versions { span, .. }
             | ReadOp::Digest { span, .. } => Some(span),
         }
     }
@@ -121,6 +142,17 @@ pub struct Digest {
     pub rest: Option<Key>,
 }
 
+impl Digest {
+    /// Extends the digest by that of the following rows, as if all had been read together. `rest` stays.
+    pub fn append(&mut self, next: &Digest) {
+        // Each key and each value has a length of eight bytes before it.
+        let length = next.bytes + 16 * next.rows;
+        self.checksum = crc32c::crc32c_combine(self.checksum, next.checksum, length as usize);
+        self.rows += next.rows;
+        self.bytes += next.bytes;
+    }
+}
+
 /// What one read found.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadResult {
@@ -136,6 +168,8 @@ pub enum ReadResult {
     Changed(bool),
     /// For [`ReadOp::Digest`].
     Digest(Digest),
+    /// For [`ReadOp::Versions`].
+    Versions(VersionsPage),
     /// For [`ReadOp::Changes`]: the first changes of the keys before `rest`.
     Changes {
         /// In the order of changes.

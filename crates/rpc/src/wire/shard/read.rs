@@ -55,7 +55,7 @@ fn wait_policy(l: &proto::read_mode::Locking) -> Result<WaitPolicy, WireError> {
 
 impl From<ReadMode> for proto::ReadMode {
     fn from(m: ReadMode) -> Self {
-        use proto::read_mode::{Kind as K, Locking};
+        use proto::read_mode::{Kind as K, Locking, Past};
         let kind = match m {
             ReadMode::Locking { txn, mode, wait } => {
                 let (most, since) = match wait {
@@ -75,6 +75,7 @@ impl From<ReadMode> for proto::ReadMode {
             }
             ReadMode::Strong => K::Strong(proto::Empty {}),
             ReadMode::At(at) => K::At(at.as_nanos()),
+            ReadMode::Past { at, safe } => K::Past(Past { at: at.as_nanos(), safe: safe.as_nanos() }),
         };
         proto::ReadMode { kind: Some(kind) }
     }
@@ -92,15 +93,22 @@ impl TryFrom<proto::ReadMode> for ReadMode {
             },
             K::Strong(_) => ReadMode::Strong,
             K::At(at) => ReadMode::At(ts(at)),
+            K::Past(p) => ReadMode::Past { at: ts(p.at), safe: ts(p.safe) },
         })
     }
 }
 
 impl From<ReadOp> for proto::ReadOp {
     fn from(op: ReadOp) -> Self {
-        use proto::read_op::{Changed, Changes, Kind as K, Scan};
+        use proto::read_op::{Changed, Changes, Kind as K, Scan, Versions};
         let kind = match op {
             ReadOp::Get(key) => K::Get(key.into_bytes()),
+            ReadOp::Versions { span, after, first_until, max_bytes } => K::Versions(Versions {
+                span: Some(span.into()),
+                after: after.map(Timestamp::as_nanos),
+                first_until: first_until.as_nanos(),
+                max_bytes: max_bytes as u64,
+            }),
             ReadOp::Digest { span, limit_bytes } => {
                 K::Digest(proto::read_op::Digest { span: Some(span.into()), limit_bytes: limit_bytes as u64 })
             }
@@ -130,6 +138,12 @@ impl TryFrom<proto::ReadOp> for ReadOp {
         use proto::read_op::Kind as K;
         Ok(match need(op.kind, "read_op.kind")? {
             K::Get(key) => ReadOp::Get(Key::new(key)),
+            K::Versions(v) => ReadOp::Versions {
+                span: need(v.span, "versions.span")?.into(),
+                after: v.after.map(ts),
+                first_until: ts(v.first_until),
+                max_bytes: size(v.max_bytes, "versions.max_bytes")?,
+            },
             K::Digest(d) => ReadOp::Digest {
                 span: need(d.span, "digest.span")?.into(),
                 limit_bytes: size(d.limit_bytes, "digest.limit_bytes")?,
@@ -189,6 +203,7 @@ impl From<ReadResult> for proto::ReadResult {
                 K::Rows(Rows { keys, values, lengths, resume: resume.map(Into::into) })
             }
             ReadResult::Changed(changed) => K::Changed(changed),
+            ReadResult::Versions(page) => K::Versions(page.into()),
             ReadResult::Digest(Digest { checksum, rows, bytes, rest }) => {
                 K::Digest(proto::read_result::Digest {
                     checksum,
@@ -214,6 +229,7 @@ impl TryFrom<proto::ReadResult> for ReadResult {
         Ok(match need(r.kind, "read_result.kind")? {
             K::Value(v) => ReadResult::Value(v.value),
             K::Changed(changed) => ReadResult::Changed(changed),
+            K::Versions(page) => ReadResult::Versions(page.into()),
             K::Digest(proto::read_result::Digest { checksum, rows, bytes, rest }) => {
                 ReadResult::Digest(Digest { checksum, rows, bytes, rest: rest.map(Key::new) })
             }

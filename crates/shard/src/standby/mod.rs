@@ -1,0 +1,180 @@
+//! A leader's part in following another site: it ingests versions, and rewinds them (docs/decisions/0082).
+//!
+//! Both change the past, as a fill does, and take no locks: no transaction writes shared keys meanwhile. The answer
+//! names a timestamp above which every closed timestamp covers the entry. A reader passes a greater one as `safe`
+//! ([`crate::ReadMode::Past`]), and so sees the change at any replica.
+//!
+//! Invariants: nothing is proposed after the end of the request's lease. For `last_commit`, the floor and the recent
+//! keys, an ingested version counts as a commit; a rewind lowers none of them.
+
+mod entry;
+
+pub(crate) use entry::Entry;
+use meridian_keys::{Scope, scope_of, shared_parts, system_span};
+use meridian_mvcc::{Interval, Stored};
+use meridian_types::{Key, Slot, Span, Timestamp};
+
+use crate::command::Command;
+use crate::leader::InFlight;
+use crate::planted::Planted;
+use crate::replica::{Replica, Step};
+use crate::timestamp::FUTURE_MAX;
+use crate::{AbortReason, Now, ReadOp, RequestId, Response, Rewrite, ShardError};
+
+/// The limits of one page of a rewind, which is read under the replica's lock.
+const REWIND_ROWS: usize = 4_096;
+const REWIND_BYTES: usize = 128 << 10;
+
+impl Replica {
+    pub(crate) fn rewrite(
+        &mut self,
+        id: RequestId,
+        keys: Span,
+        lease_end: Timestamp,
+        how: Rewrite,
+        cx: &mut Step<'_>,
+    ) {
+        match self.entry_for(&keys, lease_end, how, cx) {
+            Err(error) => cx.reply(id, Err(error)),
+            Ok(Entry::Erase { versions, rest }) if versions.is_empty() => {
+                cx.reply(id, Ok(Response::Rewritten { closed: self.leader_mut().floor, rest }));
+            }
+            Ok(entry) => {
+                // A rewind and a census must see an ingest from now on.
+                let flight = entry
+                    .newest()
+                    .map(|newest| InFlight::new(newest, Vec::new(), shared_parts(&keys).collect()));
+                let slot = self.propose(Command::Rewrite(entry), flight.unwrap_or_default(), cx);
+                self.leader_mut().fills.insert(slot, id);
+            }
+        }
+    }
+
+    fn entry_for(
+        &mut self,
+        keys: &Span,
+        lease_end: Timestamp,
+        how: Rewrite,
+        cx: &Step<'_>,
+    ) -> Result<Entry, ShardError> {
+        let is_outside = |key: &Key| !keys.contains(key.as_bytes());
+        if keys.is_empty()
+            || !self.has_all(keys)
+            || matches!(&how, Rewrite::Ingest(versions) if versions.iter().any(|v| is_outside(&v.key)))
+        {
+            return Err(ShardError::WrongShard { descriptor: self.state.descriptor.clone() });
+        }
+        if cx.now.latest() > lease_end && !self.config.has(Planted::IngestAfterRewind) {
+            return Err(ShardError::Aborted { reason: AbortReason::NoTimestamp });
+        }
+        if !self.can_propose() || self.leader_mut().is_draining() {
+            return Err(ShardError::Overloaded);
+        }
+        match how {
+            Rewrite::Ingest(versions) => {
+                let newest = versions.iter().map(|version| version.at).max().unwrap_or_default();
+                let newest = self.admit_ingest(newest, cx.now)?;
+                self.leader_mut().recent.ingested(&versions);
+                Ok(Entry::Ingest { newest, versions })
+            }
+            Rewrite::IngestFile { newest, file } => {
+                let newest = self.admit_ingest(newest, cx.now)?;
+                self.leader_mut().recent.lose(newest);
+                Ok(Entry::IngestFile { newest, keys: keys.clone(), file })
+            }
+            Rewrite::Rewind { cut, upto, is_full } => {
+                self.admit_erasure(keys, Some(cut), cx.now)?;
+                let known = if is_full { None } else { self.keys_written_after(keys, cut) };
+                let marks = self.state.marks.all();
+                let interval = Interval {
+                    span: keys,
+                    after: Some(cut),
+                    until: upto,
+                    first_until: Timestamp::MAX,
+                    keys: known.as_deref(),
+                    marks: (!self.config.has(Planted::RewindIgnoresShown)).then_some(&*marks),
+                    max_bytes: REWIND_BYTES,
+                    max_rows: REWIND_ROWS,
+                };
+                let found = meridian_mvcc::stored_during(cx.reader, &interval);
+                let Stored { versions, rest } = found.expect("the data engine can be read");
+                Ok(Entry::Erase { versions, rest })
+            }
+            Rewrite::Reset { cut } => {
+                self.admit_erasure(keys, Some(cut), cx.now)?;
+                let cut = if self.config.has(Planted::AbandonOutlivesRewind) { Timestamp::MAX } else { cut };
+                Ok(Entry::Reset { keys: keys.clone(), cut, erased: Vec::new() })
+            }
+            Rewrite::Clear => {
+                self.admit_erasure(keys, None, cx.now)?;
+                Ok(Entry::Reset {
+                    keys: keys.clone(),
+                    cut: Timestamp::ZERO,
+                    erased: shared_parts(keys).collect(),
+                })
+            }
+        }
+    }
+
+    /// Raises the floor for an ingest, and returns the timestamp with which it counts as a commit.
+    fn admit_ingest(&mut self, newest: Timestamp, now: Now) -> Result<Timestamp, ShardError> {
+        if newest > now.latest() + FUTURE_MAX {
+            return Err(ShardError::InFuture { at: newest });
+        }
+        // Followers that a first copy left behind would need a snapshot once the log is truncated.
+        if self.paxos.lagging_bytes(now) > crate::replica::LOG_BYTES_MAX / 2 || !self.raise_floor(newest, now)
+        {
+            return Err(ShardError::Overloaded);
+        }
+        Ok(if self.config.has(Planted::IngestLeavesLastCommit) { Timestamp::ZERO } else { newest })
+    }
+
+    /// Ensures that the data engine has all commits of the past, and still has the rows as of `cut`.
+    fn admit_erasure(&mut self, keys: &Span, cut: Option<Timestamp>, now: Now) -> Result<(), ShardError> {
+        let horizon = self.state.gc_horizon;
+        if let Some(at) = cut.filter(|cut| *cut < horizon) {
+            return Err(ShardError::BelowHorizon { at, horizon });
+        }
+        // Without the floor, a late commit could be backdated into the view lease that has just ended.
+        if !self.raise_floor(now.latest(), now) || self.is_being_written(keys) {
+            return Err(ShardError::Overloaded);
+        }
+        Ok(())
+    }
+
+    /// True if a prepared transaction or an entry in flight writes shared keys of the span.
+    fn is_being_written(&self, span: &Span) -> bool {
+        shared_parts(span).any(|span| {
+            self.is_blocked(
+                &[ReadOp::Changed { span, since: Timestamp::ZERO }],
+                Timestamp::MAX,
+                Timestamp::MAX,
+            )
+        })
+    }
+
+    pub(crate) fn on_rewritten(&mut self, slot: Slot, rest: Option<Key>, cx: &mut Step<'_>) {
+        let leader = self.leader_mut();
+        // The floor also covers the timestamps that earlier leaders have closed.
+        if let Some(id) = leader.fills.remove(&slot) {
+            cx.reply(id, Ok(Response::Rewritten { closed: leader.floor, rest }));
+        }
+        self.wake_behind_holds(cx);
+    }
+
+    /// True if this replica leads, and no shared key has or will get a commit in `(after, until]`. It does not rouse a
+    /// replica at rest.
+    pub fn promise_unchanged(&mut self, after: Timestamp, until: Timestamp, now: Now) -> bool {
+        let is_serving = self.leader.as_ref().is_some_and(|leader| leader.serving);
+        if !is_serving || until > now.latest() + FUTURE_MAX || !self.raise_floor(until, now) {
+            return false;
+        }
+        let span = &self.state.descriptor.span;
+        // The system shard commits site keys all the time.
+        let are_of_site = |keys: Vec<Key>| keys.iter().all(|key| scope_of(key.as_bytes()) == Scope::Site);
+        let is_unwritten = self.state.last_commit <= after
+            || (span.overlaps(&system_span())
+                && self.keys_written_after(span, after).is_some_and(are_of_site));
+        is_unwritten && !self.is_being_written(span)
+    }
+}
