@@ -259,3 +259,42 @@ async fn a_subscription_copies_tables_and_follows_their_changes() {
         0
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receipt_shows_its_commit_at_every_node_and_at_a_subscriber() {
+    let source = Cluster::start(ClusterKind::Demo, "receipts").await;
+    let copy = Cluster::start(ClusterKind::Demo, "receipts-subscriber").await;
+    let writer = connect(&source.url(0)).await.unwrap();
+    let subscriber = connect(&copy.url(0)).await.unwrap();
+    for client in [&writer, &subscriber] {
+        client.batch_execute("CREATE TABLE counter (id int PRIMARY KEY, n int8)").await.unwrap();
+    }
+    writer
+        .batch_execute("INSERT INTO counter VALUES (1, 0); CREATE TABLE unpublished (n int)")
+        .await
+        .unwrap();
+    writer.batch_execute("CREATE PUBLICATION p FOR TABLE counter").await.unwrap();
+    let target = format!("host=127.0.0.1 port={} user=root dbname=defaultdb", source.pg_port(0));
+    subscriber
+        .batch_execute(&format!("CREATE SUBSCRIPTION s CONNECTION '{target}' PUBLICATION p"))
+        .await
+        .unwrap();
+
+    let mut readers = Vec::new();
+    for url in [source.url(1), source.url(2), copy.url(1), copy.url(2)] {
+        let reader = connect(&url).await.unwrap();
+        reader.batch_execute("SET read_staleness = 'max 1h'; SET receipt_timeout = '2min'").await.unwrap();
+        readers.push(reader);
+    }
+    for n in 1..=20 {
+        writer.batch_execute("UPDATE counter SET n = n + 1").await.unwrap();
+        if n % 10 == 0 {
+            writer.batch_execute("INSERT INTO unpublished VALUES (1)").await.unwrap();
+        }
+        let receipt: String = writer.query_one("SHOW receipt", &[]).await.unwrap().get(0);
+        for reader in &readers {
+            reader.execute("SELECT set_config('after_receipt', $1, false)", &[&receipt]).await.unwrap();
+            assert_eq!(single_i64(reader, "SELECT n FROM counter").await.unwrap(), n);
+        }
+    }
+}
