@@ -4,6 +4,9 @@
 //! cluster's own authority. The subject's common name says what a certificate is for: [`NODE`] speaks for a node,
 //! [`OPERATOR`] runs administrative commands and is the SQL user of that name; any other name is a SQL user and has no
 //! business here.
+//!
+//! Another site has an authority of its own, which can vouch for [`STANDBY`] and for no other name. Nobody else can
+//! vouch for that name, so a SQL user who happens to have it gains nothing.
 
 use std::sync::Arc;
 
@@ -12,7 +15,8 @@ use parking_lot::RwLock;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use tonic::service::Interceptor;
@@ -27,6 +31,20 @@ pub const NODE: &str = "node";
 /// The common name of an operator's certificate.
 pub const OPERATOR: &str = "root";
 
+/// The common name that nodes show to another site and to a view service.
+pub const STANDBY: &str = "standby";
+
+/// The PEM files for calls between clusters. Clusters that share one authority need none of them.
+#[derive(Clone, Default)]
+pub struct SiteCredentials {
+    /// The authorities of the clusters that may call this one.
+    pub standby_authorities: Vec<u8>,
+    /// The authorities of the view service. It only answers, so it cannot ask for rows.
+    pub arbiter_authorities: Vec<u8>,
+    /// The certificate for [`STANDBY`], and its key.
+    pub identity: Option<(Vec<u8>, Vec<u8>)>,
+}
+
 /// PEM files, read.
 #[derive(Clone)]
 pub struct Credentials {
@@ -36,6 +54,8 @@ pub struct Credentials {
     pub chain: Vec<u8>,
     /// Its key.
     pub key: Vec<u8>,
+    /// For calls between clusters.
+    pub sites: SiteCredentials,
 }
 
 /// With certificates or without. Clones share the certificates, which can be replaced at any time.
@@ -93,6 +113,27 @@ impl Security {
         Some(ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&c.authorities)).identity(identity))
     }
 
+    /// The present certificates, for dialling another cluster.
+    pub(crate) fn for_other_sites(&self) -> Security {
+        let Some(credentials) = &self.0 else { return Security::none() };
+        let Credentials { authorities, chain, key, sites } = credentials.read().clone();
+        let authorities = [authorities, sites.standby_authorities, sites.arbiter_authorities].join(&b'\n');
+        let (chain, key) = sites.identity.unwrap_or((chain, key));
+        Security::tls(Credentials { authorities, chain, key, sites: SiteCredentials::default() })
+    }
+
+    /// Whether a caller's certificate comes from an authority that may vouch for its name. The handshake only shows that
+    /// some known authority has signed it.
+    pub(crate) fn is_vouched_for(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let (Some(credentials), Some((first, rest))) = (&self.0, chain.split_first()) else { return false };
+        let credentials = credentials.read();
+        let authorities = match common_name(first).as_deref() {
+            Some(STANDBY) => &credentials.sites.standby_authorities,
+            _ => &credentials.authorities,
+        };
+        verifier(authorities).is_ok_and(|verifier| verifier.verify_client_cert(first, rest, UnixTime::now()).is_ok())
+    }
+
     /// For listening; the other side must have a certificate.
     ///
     /// # Errors
@@ -102,13 +143,8 @@ impl Security {
     /// Where there are none.
     pub(crate) fn acceptor(&self) -> Result<TlsAcceptor, SecurityError> {
         let credentials = self.0.as_ref().expect("encryption takes certificates").read().clone();
-        let mut roots = RootCertStore::empty();
-        for authority in CertificateDer::pem_slice_iter(&credentials.authorities) {
-            roots.add(authority?)?;
-        }
+        let verifier = verifier(&[credentials.authorities, credentials.sites.standby_authorities].join(&b'\n'))?;
         let provider = Arc::new(ring::default_provider());
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build()?;
         let chain = CertificateDer::pem_slice_iter(&credentials.chain).collect::<Result<_, _>>()?;
         let key = PrivateKeyDer::from_pem_slice(&credentials.key)?;
         let mut config = ServerConfig::builder_with_provider(provider)
@@ -130,6 +166,22 @@ impl Security {
     }
 }
 
+fn verifier(authorities: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, SecurityError> {
+    let mut roots = RootCertStore::empty();
+    for authority in CertificateDer::pem_slice_iter(authorities) {
+        roots.add(authority?)?;
+    }
+    Ok(WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(ring::default_provider())).build()?)
+}
+
+/// Checks that a PEM file holds at least one authority.
+///
+/// # Errors
+/// It holds none, or a malformed one.
+pub fn check_authorities(pem: &[u8]) -> Result<(), SecurityError> {
+    verifier(pem).map(drop)
+}
+
 /// Refuses requests by the subject of the caller's certificate.
 #[derive(Clone, Copy)]
 pub(crate) struct Gate {
@@ -140,13 +192,20 @@ pub(crate) struct Gate {
 
 impl Interceptor for Gate {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        self.admit(&request).map(|()| request)
+    }
+}
+
+impl Gate {
+    /// Checks the caller of a request.
+    pub(crate) fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         if self.is_open {
-            return Ok(request);
+            return Ok(());
         }
         let info = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
         let subject = info.and_then(|i| i.peer_certs()).and_then(|certs| common_name(certs.first()?));
         match subject {
-            Some(name) if self.subjects.contains(&name.as_str()) => Ok(request),
+            Some(name) if self.subjects.contains(&name.as_str()) => Ok(()),
             Some(name) => {
                 Err(Status::permission_denied(format!("certificate of \"{name}\" may not do this")))
             }

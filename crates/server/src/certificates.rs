@@ -5,6 +5,8 @@
 //! | `ca.crt` | the authorities whose signatures count, for nodes, operators and SQL users |
 //! | `node.crt`, `node.key` | this node's certificate (subject `CN=node`, valid for the host that peers and clients dial) and its key |
 //! | `client.root.crt`, `client.root.key` | the operator's (`CN=root`), for commands; without it they speak as the node |
+//! | `standby.crt`, `standby.key` | shown to other clusters (`CN=standby`); without it they see the node's |
+//! | `standby-ca.crt`, `arbiter-ca.crt` | the authorities of the clusters that may call this one, and of the view service |
 //!
 //! All are PEM. A key that others than its owner can read is refused, as PostgreSQL does.
 
@@ -15,7 +17,7 @@ use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 use meridian_pgwire_server::PgSecurity;
-use meridian_rpc::security::{NODE, OPERATOR, common_name};
+use meridian_rpc::security::{NODE, OPERATOR, STANDBY, SiteCredentials, check_authorities, common_name};
 use meridian_rpc::{Credentials, Security};
 
 use crate::ServerError;
@@ -47,6 +49,7 @@ fn load(dir: &Path, stem: &str) -> Result<Credentials, ServerError> {
         authorities: read(dir, AUTHORITIES)?,
         chain: read(dir, &format!("{stem}.crt"))?,
         key: read_key(dir, &format!("{stem}.key"))?,
+        sites: SiteCredentials::default(),
     };
     // Finds out at once what a dial or a handshake would stumble over later.
     match PgSecurity::new(&credentials.authorities, &credentials.chain, &credentials.key) {
@@ -95,13 +98,14 @@ impl NodeSecurity {
     }
 }
 
-fn read_node(dir: &Path) -> Result<(Credentials, PgSecurity), ServerError> {
-    let credentials = load(dir, "node")?;
-    let path = dir.join("node.crt");
+/// Loads a certificate whose file and subject have the same name.
+fn load_named(dir: &Path, name: &str) -> Result<Credentials, ServerError> {
+    let credentials = load(dir, name)?;
+    let path = dir.join(format!("{name}.crt"));
     let subject = first_subject(&credentials.chain);
-    if subject.as_deref() != Some(NODE) {
+    if subject.as_deref() != Some(name) {
         let found = subject.map_or("has none".to_owned(), |s| format!("is \"{s}\""));
-        let detail = format!("the subject's common name must be \"{NODE}\", but {found}");
+        let detail = format!("the subject's common name must be \"{name}\", but {found}");
         return Err(unusable(&path, detail));
     }
     if let Some(end) = expiry(&credentials.chain)
@@ -109,6 +113,30 @@ fn read_node(dir: &Path) -> Result<(Credentials, PgSecurity), ServerError> {
     {
         tracing::error!(path = %path.display(), "the certificate has expired: other nodes refuse it");
     }
+    Ok(credentials)
+}
+
+fn read_sites(dir: &Path) -> Result<SiteCredentials, ServerError> {
+    let authorities = |name: &str| -> Result<Vec<u8>, ServerError> {
+        let path = dir.join(name);
+        if !path.exists() {
+            return Ok(Vec::new());
+        }
+        let pem = read(dir, name)?;
+        check_authorities(&pem).map_err(|error| unusable(&path, error))?;
+        Ok(pem)
+    };
+    let own = dir.join("standby.crt").exists().then(|| load_named(dir, STANDBY)).transpose()?;
+    Ok(SiteCredentials {
+        standby_authorities: authorities("standby-ca.crt")?,
+        arbiter_authorities: authorities("arbiter-ca.crt")?,
+        identity: own.map(|own| (own.chain, own.key)),
+    })
+}
+
+fn read_node(dir: &Path) -> Result<(Credentials, PgSecurity), ServerError> {
+    let credentials = Credentials { sites: read_sites(dir)?, ..load_named(dir, NODE)? };
+    let path = dir.join("node.crt");
     let clients = PgSecurity::new(&credentials.authorities, &credentials.chain, &credentials.key);
     let clients = clients.map_err(|error| unusable(&path, error.detail))?;
     Ok((credentials, clients))
