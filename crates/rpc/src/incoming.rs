@@ -66,8 +66,13 @@ async fn shake_hands(
         Err(error) => return warn!(%error, "the certificates are of no use"),
     };
     match tokio::time::timeout(HANDSHAKE_WITHIN, acceptor.accept(stream)).await {
-        Ok(Ok(stream)) if !security.is_vouched_for(stream.get_ref().1.peer_certificates().unwrap_or_default()) => {
-            warn!(?peer, "refused a certificate: standby-ca.crt must vouch for CN=standby, and ca.crt for all others");
+        Ok(Ok(stream))
+            if !security.is_vouched_for(stream.get_ref().1.peer_certificates().unwrap_or_default()) =>
+        {
+            warn!(
+                ?peer,
+                "refused a certificate: standby-ca.crt must vouch for CN=standby, and ca.crt for all others"
+            );
         }
         // The receiver is gone when the server has stopped.
         Ok(Ok(stream)) => ready.send(Ok(stream)).await.unwrap_or_default(),

@@ -16,8 +16,8 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use tonic::service::Interceptor;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
@@ -131,7 +131,8 @@ impl Security {
             Some(STANDBY) => &credentials.sites.standby_authorities,
             _ => &credentials.authorities,
         };
-        verifier(authorities).is_ok_and(|verifier| verifier.verify_client_cert(first, rest, UnixTime::now()).is_ok())
+        verifier(authorities)
+            .is_ok_and(|verifier| verifier.verify_client_cert(first, rest, UnixTime::now()).is_ok())
     }
 
     /// For listening; the other side must have a certificate.
@@ -143,7 +144,8 @@ impl Security {
     /// Where there are none.
     pub(crate) fn acceptor(&self) -> Result<TlsAcceptor, SecurityError> {
         let credentials = self.0.as_ref().expect("encryption takes certificates").read().clone();
-        let verifier = verifier(&[credentials.authorities, credentials.sites.standby_authorities].join(&b'\n'))?;
+        let verifier =
+            verifier(&[credentials.authorities, credentials.sites.standby_authorities].join(&b'\n'))?;
         let provider = Arc::new(ring::default_provider());
         let chain = CertificateDer::pem_slice_iter(&credentials.chain).collect::<Result<_, _>>()?;
         let key = PrivateKeyDer::from_pem_slice(&credentials.key)?;
@@ -171,7 +173,8 @@ fn verifier(authorities: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, SecurityE
     for authority in CertificateDer::pem_slice_iter(authorities) {
         roots.add(authority?)?;
     }
-    Ok(WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(ring::default_provider())).build()?)
+    Ok(WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(ring::default_provider()))
+        .build()?)
 }
 
 /// Checks that a PEM file holds at least one authority.
