@@ -14,4 +14,5 @@ mod plain;
 mod replicas;
 mod routing;
 mod snapshot;
+mod versions;
 mod wait_limits;

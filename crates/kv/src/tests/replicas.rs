@@ -29,7 +29,7 @@ use crate::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer};
 
 const EPSILON: meridian_types::Duration = meridian_types::Duration::from_micros(500);
 
-struct Node {
+pub(super) struct Node {
     engine: MemoryEngine,
     epoch: Instant,
     state: Mutex<NodeState>,
@@ -183,7 +183,7 @@ impl NodeAdmin for Node {
 }
 
 /// A node with a system shard, `[a, m)` and `[m, inf)`, all of which lead.
-async fn start() -> (Arc<Node>, Gateway, ClusterAdmin) {
+pub(super) async fn start() -> (Arc<Node>, Gateway, ClusterAdmin) {
     let state = Mutex::new(NodeState::default());
     let one = Arc::new(Node { engine: MemoryEngine::new(), epoch: Instant::now(), state });
     let shards: Vec<ShardDescriptor> = [(1, "", Some("a")), (2, "a", Some("m")), (3, "m", None)]

@@ -12,5 +12,6 @@ mod marks;
 mod membership;
 mod resting;
 mod room;
+mod standby;
 mod streams;
 mod troubled;

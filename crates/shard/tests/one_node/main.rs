@@ -12,6 +12,7 @@ mod patience;
 mod plain_reads;
 mod skip_locked;
 mod splits;
+mod standby;
 
 use std::collections::BTreeMap;
 
