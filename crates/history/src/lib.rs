@@ -70,6 +70,7 @@ mod realtime;
 mod record;
 mod register;
 mod search;
+mod views;
 
 pub use anomaly::{Anomaly, Cycle, CycleKind, Dependency, Edge};
 pub use check::{Report, check, check_at};
@@ -77,3 +78,4 @@ pub use edn::HistoryError;
 pub use history::{History, Key, Operation, Outcome, Seen, Transaction, TxnIndex, Value};
 pub use isolation::{Isolation, UnknownIsolation};
 pub use record::{Event, EventKind, RecordedOp};
+pub use views::{Access, ViewTxn, check_views};
