@@ -42,6 +42,7 @@ mod registers;
 mod run;
 mod session;
 mod set;
+mod sites;
 mod stats;
 mod workload;
 
@@ -49,5 +50,6 @@ pub use outcome::{Failure, Outcome};
 pub use place::{Place, places};
 pub use recorder::Recorder;
 pub use run::{Options, Running, Summary, WorkloadError, setup, start};
+pub use sites::{SiteClients, SiteCounts, SiteOptions, Standing};
 pub use stats::{Counts, Latencies};
 pub use workload::{Answers, NAMES, Plan, Workload, by_name};
