@@ -41,7 +41,7 @@ test: setup
 	@CARGO=$(CARGO) $(PHASE) "make test" ./deploy/test
 
 # On demand: more seeds of the simulations, every workload under every fault on real processes and on the network
-# between them, the drill of backups, and a cluster that grows to 5 GB (needs 30 GB of disk).
+# between them, the drills of backups and of a standby, and a cluster that grows to 5 GB (needs 30 GB of disk).
 chaos: release
 	$(TARGET)/release/meridian sim --seed 1 --count 250 --quiet
 	$(TARGET)/release/meridian sim --for 60s
@@ -51,6 +51,7 @@ chaos: release
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
 	$(TARGET)/release/chaos backup
+	$(TARGET)/release/chaos standby
 	$(TARGET)/release/chaos growth
 	./deploy/differential scripts 1 100
 	./deploy/differential dumps 1 40

@@ -483,7 +483,7 @@ impl Cluster {
 }
 
 /// An empty folder for the data of a test.
-fn new_folder(name: &str) -> PathBuf {
+pub(crate) fn new_folder(name: &str) -> PathBuf {
     let data = std::env::temp_dir().join(format!("meridian-test-{name}-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&data);
     std::fs::create_dir_all(&data).unwrap();
@@ -540,7 +540,7 @@ impl Drop for Cluster {
 /// They lie below the ports that the system gives to outgoing connections: a server that starts later must not find
 /// its port taken by somebody's client. Other test processes are kept off by a lock per block, held until this process
 /// ends.
-fn consecutive_ports(n: usize) -> Vec<u16> {
+pub(crate) fn consecutive_ports(n: usize) -> Vec<u16> {
     const FIRST: u16 = 10_000;
     const BLOCK: u16 = 16;
     const BLOCKS: u16 = 1_400;

@@ -16,13 +16,16 @@ mod network;
 mod processes;
 mod records;
 mod score;
+mod sites;
 mod skips;
 mod soak;
+pub mod standby_drill;
 
 pub use client::{SltClient, SltError, run_file};
 pub use cluster::{Cluster, ClusterKind, connect, eventually, meridian_binary, package_folder};
 pub use network::Network;
 pub use records::record_file;
 pub use score::{Score, score_file};
+pub use sites::Sites;
 pub use skips::{skip, skip_outside_data};
 pub use soak::{objects, soak};

@@ -34,6 +34,8 @@ mod prepared;
 mod roads;
 #[path = "faults/schema.rs"]
 mod schema;
+#[path = "faults/standby.rs"]
+mod standby;
 #[path = "faults/streams.rs"]
 mod streams;
 #[path = "faults/time.rs"]

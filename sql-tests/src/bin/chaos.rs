@@ -5,6 +5,7 @@
 //!                         status 1 when anything was seen that must not be
 //! chaos network [SEED]    the same under faults of the network, where the nodes can be in namespaces of their own
 //! chaos backup [BACKUPS] [SECONDS]  a chain of backups under load and kills, a dropped table, a restore to the second before
+//! chaos standby [CHANGES] [SEED] [NODES]  two sites change roles under load, by kills, cut links and switch-overs
 //! chaos growth [MB] [SEED]  five nodes fill up while nodes come and go; status 1 where a writer waits beyond two lease lengths
 //! chaos failover [ROUNDS] time without writes after SIGKILL of the leader; status 1 beyond two lease lengths
 //! chaos drain [ROUNDS]    the longest gap between writes while their leader is drained
@@ -21,7 +22,8 @@ use std::time::{Duration, Instant};
 use meridian_sql_tests::chaos::{
     FAILOVER_BOUND, FAULTS, Fault, NETWORK_FAULTS, drains, failover, isolation, moves, run,
 };
-use meridian_sql_tests::{Cluster, ClusterKind, backup_drill, growth, objects, soak};
+use meridian_sql_tests::standby_drill::{self, Change};
+use meridian_sql_tests::{Cluster, ClusterKind, Sites, backup_drill, growth, objects, soak};
 
 /// At least as long are the workloads run under faults.
 const CHAOS: Duration = Duration::from_secs(300);
@@ -60,6 +62,11 @@ async fn main() -> ExitCode {
             println!("the restored cluster is the old one a second before the mistake");
             ExitCode::SUCCESS
         }
+        Some("standby") => {
+            let (seed, nodes) = (numbers.get(1).copied().unwrap_or(0), numbers.get(2).copied().unwrap_or(3));
+            standby(number.unwrap_or(10), seed, nodes.clamp(1, 5) as usize).await;
+            ExitCode::SUCCESS
+        }
         Some("growth") => {
             let megabytes = number.unwrap_or(5_000).max(64) as i64;
             let grown = growth::run(megabytes, &growth::MISHAPS, numbers.get(1).copied().unwrap_or(1)).await;
@@ -95,7 +102,7 @@ async fn main() -> ExitCode {
         _ => {
             eprintln!(
                 "usage: chaos run [SEED] | chaos network [SEED] | chaos failover [ROUNDS] | chaos drain [ROUNDS] | \
-                 chaos backup [BACKUPS] [SECONDS] | chaos growth [MB] [SEED] | \
+                 chaos backup [BACKUPS] [SECONDS] | chaos growth [MB] [SEED] | chaos standby [CHANGES] [SEED] [NODES] | \
                  chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
             );
             ExitCode::from(2)
@@ -138,6 +145,14 @@ async fn schema(changes: u64, seed: u64) {
         made += some;
     }
     println!("{made} schema changes under load in {:.0?}: nothing wrong was seen", begun.elapsed());
+}
+
+/// Changes of role between two sites. The seed also chooses the first change.
+async fn standby(count: u64, seed: u64, nodes: usize) {
+    let Some(sites) = Sites::start_apart("standby", nodes).await else { return };
+    let changes: Vec<Change> = (0..count).map(|number| Change::numbered(seed % 10 + number)).collect();
+    let counts = standby_drill::run(&mut sites.without_limit(), &changes, seed).await;
+    println!("{count} changes of role: nothing wrong was seen\n{counts:?}");
 }
 
 /// Prints and returns the worst of sorted times.

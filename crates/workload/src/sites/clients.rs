@@ -41,7 +41,9 @@ fn position(text: &str) -> Option<u128> {
 }
 
 fn writes(plan: &Plan) -> bool {
-    plan.operations.iter().any(|operation| matches!(operation, RecordedOp::Append(..) | RecordedOp::Write(..)))
+    plan.operations
+        .iter()
+        .any(|operation| matches!(operation, RecordedOp::Append(..) | RecordedOp::Write(..)))
 }
 
 impl Visitor {

@@ -169,7 +169,8 @@ impl SiteClients {
         let client = primary.connect().await?;
         Bank::new().setup(&client).await?;
         Lists::new().setup(&client).await?;
-        let ledger = "DROP TABLE IF EXISTS ledger; CREATE TABLE ledger (id bigint PRIMARY KEY, drawn bigserial)";
+        let ledger =
+            "DROP TABLE IF EXISTS ledger; CREATE TABLE ledger (id bigint PRIMARY KEY, drawn bigserial)";
         client.batch_execute(ledger).await
     }
 

@@ -45,7 +45,11 @@ impl Verdict {
 }
 
 /// The last primary must know the outcome of every receipt, and refuse to read after a lost one.
-pub(super) async fn check_all(shared: &Shared, client: &Client, survivors: &BTreeSet<u64>) -> Result<(), Error> {
+pub(super) async fn check_all(
+    shared: &Shared,
+    client: &Client,
+    survivors: &BTreeSet<u64>,
+) -> Result<(), Error> {
     let receipts = shared.log.lock().receipts.clone();
     for batch in receipts.chunks(BATCH) {
         let calls: Vec<String> = batch.iter().map(|r| format!("meridian.outcome('{}')", r.text)).collect();
