@@ -5,7 +5,7 @@
 
 const PROTO: &str = "../../proto";
 
-const FILES: [&str; 3] = ["peer.proto", "time.proto", "admin.proto"];
+const FILES: [&str; 4] = ["peer.proto", "time.proto", "admin.proto", "standby.proto"];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Not the folder: its time is new in every clone.

@@ -20,6 +20,7 @@ mod placement;
 mod policy;
 mod records;
 mod scrubs;
+mod site;
 mod succession;
 mod vacuum;
 mod versions;

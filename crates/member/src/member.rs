@@ -16,6 +16,7 @@ use meridian_rpc::admin::{BootstrapRequest, CatalogNews, NodeAddress};
 use meridian_rpc::peer::Transport;
 use meridian_session::{ClusterSettings, ServerSettings, SessionFactory, TemporaryFiles};
 use meridian_shard::Recovery;
+use meridian_site::{Site, SiteConfig};
 use meridian_storage::{Engine, Room, StorageError};
 use meridian_types::{ClusterVersion, Duration, GroupId, NodeId, TtInterval};
 use tokio::runtime::Handle;
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::leaders::Leading;
 use crate::placement::Placing;
+use crate::site::StoredSql;
 use crate::versions::Versions;
 use crate::{Refused, placement, records, scrubs, succession};
 
@@ -67,6 +69,8 @@ pub struct MemberConfig {
     pub temporary: Option<TemporaryFiles>,
     /// The versions that this build speaks, and the cluster's.
     pub version: Arc<ClusterVersion>,
+    /// Without it the cluster cannot have a second site.
+    pub site: Option<SiteConfig>,
 }
 
 /// A member of a cluster.
@@ -79,6 +83,8 @@ pub struct Member {
     pub cluster: Arc<ClusterAdmin>,
     /// The schema, as this node plans on it.
     pub catalog: Arc<CatalogCache>,
+    /// The drivers for a second site.
+    pub site: Option<Arc<Site>>,
     me: NodeAddress,
     nodes: Arc<dyn NodeAdmin>,
     horizons: Arc<Horizons>,
@@ -161,11 +167,19 @@ impl Member {
         let licence = Licence { record, allows: nodes::may_plan };
         let catalog = CatalogCache::new(Arc::new(gateway.clone()), SCHEMA_LEASE).under(licence);
         let catalog = Arc::new(catalog);
+        let site = config.site.map(|site| {
+            let sql = Arc::new(StoredSql { gateway: gateway.clone() });
+            let site =
+                Site::new(me.node, gateway.clone(), cluster.clone(), sql, config.version.clone(), site);
+            site.set_nodes(&known);
+            site
+        });
         Ok(Member {
             node,
             gateway,
             cluster,
             catalog,
+            site,
             me,
             nodes: config.nodes,
             horizons,
@@ -217,6 +231,9 @@ impl Member {
     ) -> Result<SessionFactory, Refused> {
         let versions = Versions { cluster: self.version.clone(), log: self.log.clone(), node: self.me.node };
         records::ensure(&self.gateway, first, &self.me, &versions).await?;
+        if let Some(site) = &self.site {
+            site.start(shutdown);
+        }
         let (gateway, cluster, catalog) = (self.gateway.clone(), self.cluster.clone(), self.catalog.clone());
         tokio::spawn(catalog.clone().run(shutdown.clone().cancelled_owned()));
         records::retry("load the catalog", || async { catalog.start().await }).await;
@@ -311,6 +328,9 @@ impl Member {
     /// Other nodes have come or gone.
     pub fn set_known(&self, known: &[NodeAddress]) {
         self.node.set_peers(known);
+        if let Some(site) = &self.site {
+            site.set_nodes(known);
+        }
         self.gateway.set_nodes(known.iter().map(|n| n.node).collect());
     }
 

@@ -90,7 +90,7 @@ async fn finish(txn: &dyn KvTxn, result: Result<(), KvError>) -> Result<(), KvEr
     }
 }
 
-fn kv_error(error: CatalogError) -> KvError {
+pub(crate) fn kv_error(error: CatalogError) -> KvError {
     match error {
         CatalogError::Kv(error) => error,
         other => KvError::Internal { detail: other.to_string() },

@@ -6,7 +6,7 @@
 //!                          GrpcTransport: queue -> frames -> stream -> conversion
 //!   server --NodeStatus, ...--> AdminHandler        clock driver --> TimeClient
 //! ```
-//! Nothing that tonic or prost generates leaves this crate: what goes in and out are the domain types of the crates
+//! Generated types leave this crate only through [`site`]. Otherwise it takes and gives the domain types of the crates
 //! below, and plain data. The crate knows nothing of what messages mean; it neither retries a call nor matches an
 //! answer to one.
 //!
@@ -25,6 +25,7 @@ pub mod peer;
 mod queue;
 pub mod security;
 mod server;
+pub mod site;
 mod time;
 mod wire;
 

@@ -56,6 +56,7 @@ mod roles;
 mod rows;
 mod sequence;
 mod small;
+pub mod stored;
 mod truncate;
 
 pub use backup::Names;

@@ -165,6 +165,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         long_statements: Some(runtimes.long_statements),
         temporary: Some(folder.temporary()?),
         version: folder.version.clone(),
+        site: None,
     });
     let store = Arc::new(store.map_err(storage)?);
     if let Some(request) = &membership.request {

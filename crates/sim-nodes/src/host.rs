@@ -167,6 +167,7 @@ impl Host {
             long_statements: None,
             // Files are no part of the simulated disk.
             temporary: None,
+            site: None,
         });
         let member = Arc::new(member.expect("memory does not fail"));
         self.surroundings.planted.plant(&member);

@@ -1,0 +1,77 @@
+//! Gives the site's drivers the catalog, which lies above them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use meridian_catalog::{CatalogSnapshot, CatalogStore};
+use meridian_kv::Gateway;
+use meridian_kv_api::{Kv, KvError, ReadBound, ReadOnlyOptions};
+use meridian_schema::stored::{StoredRows, TextRow, public_spans};
+use meridian_site::{Describe, NamedSpan, SqlLayer};
+use meridian_types::{KeyVersion, Timestamp};
+use serde_json::{Map, Value};
+
+use crate::records::kv_error;
+
+/// Catalogs that are kept while versions are described.
+const CATALOGS_MAX: usize = 32;
+
+/// The catalog as it is stored, whatever the site's role.
+pub(crate) struct StoredSql {
+    /// Passes the site's gate.
+    pub(crate) gateway: Gateway,
+}
+
+fn internal(error: impl std::fmt::Display) -> KvError {
+    KvError::Internal { detail: error.to_string() }
+}
+
+/// The catalog in force at a timestamp. The node's cache does not serve a closed site.
+async fn catalog_at(gateway: &Gateway, at: Timestamp) -> Result<CatalogSnapshot, KvError> {
+    let snapshot =
+        |at| gateway.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false });
+    let stored = CatalogStore::version(&*snapshot(at)).await.map_err(kv_error)?;
+    let at = if stored.valid_from > at { stored.before.min(at) } else { at };
+    CatalogStore::load(&*snapshot(at)).await.map_err(kv_error)
+}
+
+#[async_trait]
+impl SqlLayer for StoredSql {
+    async fn public_spans(&self, at: Timestamp) -> Result<Vec<NamedSpan>, KvError> {
+        let spans = public_spans(&catalog_at(&self.gateway, at).await?).map_err(internal)?;
+        Ok(spans.into_iter().map(|(span, name)| NamedSpan { name, span }).collect())
+    }
+
+    async fn describer(&self, after: Timestamp, until: Timestamp) -> Result<Box<dyn Describe>, KvError> {
+        let moments = CatalogStore::moments(&self.gateway, after, until).await.map_err(kv_error)?;
+        let moments = moments.into_iter().chain([after]).collect();
+        Ok(Box::new(Describer { gateway: self.gateway.clone(), moments, catalogs: BTreeMap::new() }))
+    }
+}
+
+struct Describer {
+    gateway: Gateway,
+    /// Rows from each of these timestamps on belong to the catalog that is in force just after it.
+    moments: BTreeSet<Timestamp>,
+    catalogs: BTreeMap<Timestamp, StoredRows>,
+}
+
+#[async_trait]
+impl Describe for Describer {
+    async fn describe(&mut self, version: &KeyVersion) -> Result<Option<Map<String, Value>>, KvError> {
+        let moment = self.moments.range(..=version.at).next_back().copied().unwrap_or(version.at);
+        if !self.catalogs.contains_key(&moment) {
+            if self.catalogs.len() >= CATALOGS_MAX {
+                self.catalogs.pop_first();
+            }
+            let catalog = Arc::new(catalog_at(&self.gateway, moment.next()).await?);
+            self.catalogs.insert(moment, StoredRows::new(catalog).map_err(internal)?);
+        }
+        let row = self.catalogs[&moment].read(&self.gateway, version).await.map_err(internal)?;
+        Ok(row.map(|TextRow { table, columns }| {
+            let row = columns.into_iter().map(|(name, text)| (name, Value::from(text))).collect();
+            Map::from_iter([("table".to_owned(), Value::from(table)), ("row".to_owned(), Value::Object(row))])
+        }))
+    }
+}
