@@ -1,5 +1,6 @@
 //! Transactions whose locks outlive their session, for PREPARE TRANSACTION (docs/decisions/0071).
 
+use bytes::Bytes;
 use meridian_types::Span;
 
 use crate::{KvError, KvTxn, KvWrite, Locking, ReadLock};
@@ -14,6 +15,8 @@ pub struct Held {
     pub writes: Vec<KvWrite>,
     /// Spans that cover all of its locks.
     pub spans: Vec<Span>,
+    /// The same in the store's own form, to be kept under `SystemKey::Hold` until the locks are released.
+    pub reach: Bytes,
 }
 
 /// Takes the locks that a commit of these writes needs. They must not be in the transaction's buffer, which would

@@ -578,7 +578,9 @@ pub trait KvTxn: Send + Sync {
 
     /// Ends the transaction without its writes, and makes its locks durable until [`Kv::release_hold`], which must
     /// follow an error too. Only a retry of [`TxnId::finisher`] can write under them.
-    async fn hold(&self) -> Result<(), KvError> {
+    ///
+    /// Returns the locks, to be kept under `SystemKey::PreparedLocks` for a standby that takes over.
+    async fn hold(&self) -> Result<Bytes, KvError> {
         Err(KvError::ReadOnly)
     }
 

@@ -118,7 +118,8 @@ pub struct ClusterAdmin {
     /// A node that was not heard from for this long plans nothing on a catalog that it may have missed the end of.
     schema_lease: Duration,
     /// Ids taken from a counter and not given out yet. Held while a block is fetched, so that one block is fetched.
-    blocks: tokio::sync::Mutex<BTreeMap<Counter, std::ops::Range<u64>>>,
+    /// Each has the site's epoch, since a rewind may take the counter back.
+    blocks: tokio::sync::Mutex<BTreeMap<Counter, (u64, std::ops::Range<u64>)>>,
     /// The first key of each group when the whole map was last read. A group keeps it for as long as it is there.
     pub(crate) starts: parking_lot::Mutex<BTreeMap<GroupId, Key>>,
     /// In bytes a second.
@@ -174,7 +175,11 @@ impl ClusterAdmin {
 
     async fn allocate(&self, counter: Counter) -> Result<u64, KvError> {
         let mut blocks = self.blocks.lock().await;
-        let block = blocks.entry(counter).or_default();
+        let (epoch, block) = blocks.entry(counter).or_default();
+        let current = self.gateway.site_epoch();
+        if std::mem::replace(epoch, current) != current {
+            *block = Default::default();
+        }
         if let Some(id) = block.next() {
             return Ok(id);
         }

@@ -19,8 +19,12 @@ use crate::router::Shard;
 const SHARDS_AT_ONCE: usize = 16;
 
 impl Core {
-    /// See [`meridian_kv_api::Kv::changes`].
-    pub(crate) async fn changes(&self, request: ChangesRequest) -> Result<ChangesPage, KvError> {
+    /// See [`meridian_kv_api::Kv::changes`]. Replicas wait until their safe time has reached `safe`.
+    pub(crate) async fn changes(
+        &self,
+        request: ChangesRequest,
+        safe: Timestamp,
+    ) -> Result<ChangesPage, KvError> {
         let ChangesRequest { span, after, until, max_bytes } = request;
         if until > self.now()?.latest() {
             return Err(KvError::InFuture { at: until });
@@ -37,7 +41,7 @@ impl Core {
                         let (span, after, end) = (span.clone(), after.clone(), end.clone());
                         ReadOp::Changes { span, after, end, max_bytes }
                     };
-                    self.changes_of(shard.clone(), until, spans.iter().map(op).collect())
+                    self.changes_of(shard.clone(), ReadMode::at(until, safe), spans.iter().map(op).collect())
                 };
                 for ((_, spans), answer) in parts.iter().zip(join_all(parts.iter().map(ask)).await) {
                     match answer {
@@ -66,10 +70,10 @@ impl Core {
     async fn changes_of(
         &self,
         shard: Arc<Shard>,
-        until: Timestamp,
+        mode: ReadMode,
         ops: Vec<ReadOp>,
     ) -> Result<Vec<(ChangesPage, Option<Span>)>, Failure> {
-        let make = || Request::Read { mode: ReadMode::At(until), ops: ops.clone() };
+        let make = || Request::Read { mode, ops: ops.clone() };
         let results = match self.ask(&shard, &mut Tries::new(), Resend::Always, &make).await? {
             Response::Read { results, .. } if results.len() == ops.len() => results,
             other => return Err(Failure::GaveUp(unexpected("a read of changes", &other))),

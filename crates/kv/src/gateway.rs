@@ -5,7 +5,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use meridian_kv_api::{ChangesPage, ChangesRequest, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions};
+use meridian_kv_api::{
+    ChangesPage, ChangesRequest, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions, SiteRole, SiteStatus,
+};
 use meridian_rpc::ShardClient;
 use meridian_types::{
     ClusterVersion, Gate, KeyValues, NodeId, SeededRng, Span, Timestamp, TtInterval, TxnId,
@@ -20,6 +22,7 @@ use crate::heartbeat::Live;
 use crate::hedge::Hedging;
 use crate::ids::IdSource;
 use crate::router::Router;
+use crate::site::SiteGate;
 use crate::snapshot::Snapshot;
 use crate::txn::Txn;
 
@@ -41,6 +44,8 @@ pub struct GatewayConfig {
 #[derive(Clone)]
 pub struct Gateway {
     pub(crate) core: Arc<Core>,
+    /// See [`Gateway::ungated`].
+    pub(crate) is_gated: bool,
 }
 
 pub(crate) struct Core {
@@ -49,6 +54,7 @@ pub(crate) struct Core {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) router: Router,
     pub(crate) live: Live,
+    pub(crate) site: SiteGate,
     pub(crate) hedging: Hedging,
     pub(crate) deadlocks: Detector,
     pub(crate) admin: OnceLock<Arc<dyn NodeAdmin>>,
@@ -74,6 +80,7 @@ impl Gateway {
             clock,
             router: Router::new(&config.bootstrap),
             live: Live::default(),
+            site: SiteGate::new(),
             hedging: Hedging::default(),
             deadlocks: Detector::default(),
             admin: OnceLock::new(),
@@ -87,7 +94,7 @@ impl Gateway {
             runtime: Handle::current(),
         });
         core.runtime.spawn(crate::heartbeat::run(Arc::downgrade(&core)));
-        Gateway { core }
+        Gateway { core, is_gated: true }
     }
 
     /// Lets the gateway list other nodes' replicas, to repair the shard map if a node died during a split. Only the
@@ -196,24 +203,38 @@ impl Kv for Gateway {
         self.core.now()
     }
 
-    fn begin(&self, options: ReadWriteOptions) -> Box<dyn KvTxn> {
-        Box::new(Txn::begin(Arc::clone(&self.core), options))
+    fn begin(&self, mut options: ReadWriteOptions) -> Box<dyn KvTxn> {
+        let epoch = self.is_gated.then(|| self.core.site.epoch());
+        // An earlier snapshot would need a safe time, which these reads do not name.
+        options.old = options.old.map(|old| old.max(self.core.site.beginning()));
+        Box::new(Txn::begin(Arc::clone(&self.core), options, epoch))
     }
 
     fn begin_read_only(&self, options: ReadOnlyOptions) -> Box<dyn KvTxn> {
-        Box::new(Snapshot::new(Arc::clone(&self.core), options))
+        let mut snapshot = Box::new(Snapshot::new(Arc::clone(&self.core), options));
+        if self.is_gated {
+            snapshot.gate();
+        }
+        snapshot
     }
 
     async fn fill(&self, at: Timestamp, until: Timestamp, pairs: Vec<KeyValues>) -> Result<(), KvError> {
-        self.core.fill(at, until, pairs).await
+        self.gated_fill(at, until, pairs).await
     }
 
     async fn settle_fills(&self, span: Span) -> Result<Timestamp, KvError> {
+        self.settle_and_announce(span).await
+    }
+
+    async fn settle_fills_so_far(&self, span: Span) -> Result<Timestamp, KvError> {
         self.core.settle(span).await
     }
 
     async fn changes(&self, request: ChangesRequest) -> Result<ChangesPage, KvError> {
-        self.core.changes(request).await
+        match self.is_gated {
+            true => self.core.gated_changes(request).await,
+            false => self.core.changes(request, Timestamp::ZERO).await,
+        }
     }
 
     async fn release_hold(&self, id: TxnId, spans: Vec<Span>) -> Result<(), KvError> {
@@ -221,6 +242,30 @@ impl Kv for Gateway {
     }
 
     async fn abandon(&self, span: Span, unread: bool) -> Result<(), KvError> {
-        self.core.abandon(span, unread).await
+        self.announce_and_abandon(span, unread).await
+    }
+
+    fn site(&self) -> Arc<SiteStatus> {
+        self.core.site.status()
+    }
+
+    fn site_role(&self) -> SiteRole {
+        self.core.site.role()
+    }
+
+    fn site_epoch(&self) -> u64 {
+        self.core.site.epoch()
+    }
+
+    async fn site_changed(&self, known: &SiteStatus) {
+        self.core.site.await_change(known).await;
+    }
+
+    async fn await_frontier(&self, at: Timestamp) {
+        self.core.site.await_frontier(at).await;
+    }
+
+    async fn await_answerable(&self, at: Timestamp) -> Result<(), KvError> {
+        self.core.await_answerable(at).await
     }
 }

@@ -83,7 +83,7 @@ pub async fn records(gateway: &Gateway) -> Result<Vec<(NodeId, Value)>, KvError>
 }
 
 /// The nodes that may have planned something which they have not yet committed.
-pub(crate) async fn planners(gateway: &Gateway) -> Result<Vec<NodeId>, KvError> {
+pub async fn planners(gateway: &Gateway) -> Result<Vec<NodeId>, KvError> {
     let all = records(gateway).await?;
     Ok(all.into_iter().filter(|(_, record)| record[SILENT] != true).map(|(node, _)| node).collect())
 }

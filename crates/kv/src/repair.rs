@@ -219,7 +219,7 @@ impl Core {
         if is_found && let Some(core) = self.me.upgrade() {
             let updates: Vec<ShardUpdate> = newest.into_values().filter(is_newer).collect();
             self.background(async move {
-                if let Err(error) = (Gateway { core }).publish(&updates).await {
+                if let Err(error) = (Gateway { core, is_gated: true }).publish(&updates).await {
                     tracing::warn!(%error, "the shard map could not be repaired; the next lookup tries again");
                 }
             });

@@ -14,6 +14,8 @@
 //! both. A slow read is also sent to a second replica ([`crate::hedge`]). Many reads in a row are a
 //! [series](crate::series).
 
+mod gated;
+
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -38,6 +40,7 @@ use crate::limits::{CLOSED_LAG, FOLLOWER_TIMEOUT};
 use crate::read::{self, Reader, value_of};
 use crate::router::Shard;
 use crate::series::Series;
+use crate::site::Keys;
 use crate::traffic::Counter;
 use crate::txn::Txn;
 
@@ -64,6 +67,10 @@ pub(crate) struct Snapshot {
     has_lagged: AtomicBool,
     /// Unused under a read-write transaction, whose series outlasts its snapshots.
     series: Series,
+    /// The site's tenure at the start; `None` if the gate does not apply.
+    tenure: Option<u64>,
+    /// The safe time from which a replica has the copied versions that this snapshot reads.
+    safe: OnceLock<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -89,6 +96,8 @@ impl Snapshot {
             prefers_local: AtomicBool::new(false),
             has_lagged: AtomicBool::new(false),
             series: Series::default(),
+            tenure: None,
+            safe: OnceLock::new(),
         }
     }
 
@@ -129,7 +138,7 @@ impl Snapshot {
 
     /// Reads at this node's follower. `None` if it is late or refuses; the leader then reports any real error.
     async fn read_locally(&self, shard: &Shard, ops: Vec<ReadOp>) -> Option<Vec<ReadResult>> {
-        let mode = ReadMode::At(self.common_timestamp()?);
+        let mode = self.mode_at(self.common_timestamp()?);
         let call = self.core.call_patiently(self.core.node, shard.group(), Request::Read { mode, ops });
         let Ok(Ok(response)) = tokio::time::timeout(LOCAL_PATIENCE, call).await else {
             self.has_lagged.store(true, Ordering::Relaxed);
@@ -154,6 +163,11 @@ impl Snapshot {
     }
 
     fn choose(&self) -> Result<(), KvError> {
+        self.choose_at(None)
+    }
+
+    /// Chooses the timestamp. A standby's `frontier` takes the place of the present.
+    fn choose_at(&self, frontier: Option<Timestamp>) -> Result<(), KvError> {
         let mut chosen = self.chosen.lock();
         if chosen.is_some() {
             return Ok(());
@@ -161,9 +175,9 @@ impl Snapshot {
         let now = self.core.now()?;
         let closed = now.earliest().saturating_sub(CLOSED_LAG);
         let at = match self.options.bound {
-            ReadBound::Strong => now.latest(),
+            ReadBound::Strong => frontier.unwrap_or(now.latest()),
             ReadBound::At(at) => at,
-            ReadBound::AtLeast(at) => at.max(closed),
+            ReadBound::AtLeast(at) => at.max(frontier.unwrap_or(closed)),
         };
         if at > now.latest() {
             return Err(KvError::InFuture { at });
@@ -337,7 +351,7 @@ impl Snapshot {
         if is_elsewhere && chosen.is_some_and(|chosen| chosen.is_closed || is_nearby) {
             return None;
         }
-        let mode = chosen.map_or(ReadMode::Strong, |chosen| ReadMode::At(chosen.at));
+        let mode = chosen.map_or(ReadMode::Strong, |chosen| self.mode_at(chosen.at));
         if self.tries_local(&shard)
             && let Some(mut results) =
                 Box::pin(self.read_locally(&shard, vec![ReadOp::Get(key.clone())])).await
@@ -388,7 +402,7 @@ impl Reader for Snapshot {
         if chosen.is_some_and(|chosen| chosen.by_leader) && !ops.iter().all(continues) {
             return Err(Failure::GaveUp(second_operation()));
         }
-        let mode = chosen.map_or(ReadMode::Strong, |chosen| ReadMode::At(chosen.at));
+        let mode = chosen.map_or(ReadMode::Strong, |chosen| self.mode_at(chosen.at));
         let kind = if is_point { Kind::Points } else { Kind::Scan };
         let make = || Request::Read { mode, ops: ops.clone() };
         let follower = self.follower(shard, chosen, kind);
@@ -429,11 +443,15 @@ impl KvTxn for Snapshot {
     }
 
     async fn get(&self, key: Key, _locking: Locking) -> Result<Option<Bytes>, KvError> {
-        self.series.get(self, &key).await
+        let entered = self.enter(Keys::Point(&key)).await?;
+        let read = self.series.get(self, &key).await?;
+        self.leave(entered, read).await
     }
 
     async fn multi_get(&self, keys: Vec<Key>, _locking: Locking) -> Result<Vec<Option<Bytes>>, KvError> {
-        self.series.points(self, &keys).await
+        let entered = self.enter(Keys::Points(&keys)).await?;
+        let read = self.series.points(self, &keys).await?;
+        self.leave(entered, read).await
     }
 
     async fn lock_free(
@@ -442,15 +460,21 @@ impl KvTxn for Snapshot {
         _locking: Locking,
         _most: usize,
     ) -> Result<Vec<Option<Bytes>>, KvError> {
-        read::points(self, &keys).await
+        let entered = self.enter(Keys::Points(&keys)).await?;
+        let read = read::points(self, &keys).await?;
+        self.leave(entered, read).await
     }
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError> {
-        self.series.page(self, &request).await
+        let entered = self.enter(Keys::Span(&request.span)).await?;
+        let read = self.series.page(self, &request).await?;
+        self.leave(entered, read).await
     }
 
     async fn scan_spans(&self, request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
-        self.series.pages(self, &request).await
+        let entered = self.enter(Keys::Spans(&request.spans)).await?;
+        let read = self.series.pages(self, &request).await?;
+        self.leave(entered, read).await
     }
 
     fn set_batching(&self, batching: Batching) {
@@ -464,6 +488,7 @@ impl KvTxn for Snapshot {
     async fn run_fragment(&self, request: ScanRequest, fragment: Bytes) -> Option<FragmentPage> {
         let ScanRequest { span, reverse, .. } = request;
         let (admin, shard) = (self.core.admin.get()?, self.core.router.shard(&span.start)?);
+        let entered = self.enter(Keys::Span(&span)).await.ok()?;
         self.choose().ok()?;
         let chosen = self.chosen().filter(|chosen| !chosen.by_leader || self.continues_first_scan(&span))?;
         let leader = || shard.leader().filter(|node| self.core.client.is_live(*node));
@@ -472,7 +497,7 @@ impl KvTxn for Snapshot {
         let page = admin.run_fragment(node, FragmentRequest { at: chosen.at, span, reverse, fragment }).await;
         let page = page.inspect_err(|error| tracing::debug!(%node, %error, "a fragment was not run")).ok()?;
         self.traffic.add(shard.group(), page.output.len() as u64);
-        Some(page)
+        self.leave(entered, page).await.ok()
     }
 
     async fn write(&self, _writes: Vec<KvWrite>) -> Result<(), KvError> {
@@ -489,7 +514,7 @@ impl KvTxn for Snapshot {
 
     fn expect_several_reads(&self) -> Result<(), KvError> {
         if self.may_be_strong() {
-            self.choose()?;
+            self.choose_at(self.tenure.and_then(|_| self.core.site.own_frontier()))?;
         }
         Ok(())
     }

@@ -10,6 +10,7 @@
 //! A shard is recorded before the request is sent. If the caller stops waiting, the shard may still grant the lock, and
 //! must then be told when the transaction ends.
 
+mod gated;
 mod hold;
 mod late_locks;
 mod locking;
@@ -136,10 +137,14 @@ pub(crate) struct Txn {
     pub(crate) series: Series,
     /// The reads behind [guesses](late_locks), which have their own snapshot.
     guess_series: Series,
+    /// The site's epoch at the start; `None` if the gate does not apply.
+    epoch: Option<u64>,
+    /// The gate has checked a read or a write.
+    has_entered: AtomicBool,
 }
 
 impl Txn {
-    pub(crate) fn begin(core: Arc<Core>, options: ReadWriteOptions) -> Self {
+    pub(crate) fn begin(core: Arc<Core>, options: ReadWriteOptions, epoch: Option<u64>) -> Self {
         let id = core.next_id(options.retry_of);
         let unborn = || KvError::Unavailable { detail: "the node can't bound its clock".into() };
         let state = TxnState {
@@ -167,6 +172,8 @@ impl Txn {
             is_deadlocked: AtomicBool::new(false),
             series: Series::default(),
             guess_series: Series::default(),
+            epoch,
+            has_entered: AtomicBool::new(false),
         }
     }
 

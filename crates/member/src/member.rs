@@ -158,6 +158,7 @@ impl Member {
         let gateway_config = GatewayConfig { bootstrap: ids, seed: seed.rotate_left(32) };
         let gateway = Gateway::new(node.clone(), Arc::new(GatewayClock(clock)), &gateway_config);
         gateway.set_version(config.version.clone());
+        gateway.hold_site();
         node.set_recovery_handler(Arc::new(Recovering {
             gateway: gateway.clone(),
             runtime: Handle::current(),
@@ -168,7 +169,8 @@ impl Member {
         let catalog = CatalogCache::new(Arc::new(gateway.clone()), SCHEMA_LEASE).under(licence);
         let catalog = Arc::new(catalog);
         let site = config.site.map(|site| {
-            let sql = Arc::new(StoredSql { gateway: gateway.clone() });
+            gateway.set_cluster(site.cluster);
+            let sql = Arc::new(StoredSql { gateway: gateway.ungated() });
             let site =
                 Site::new(me.node, gateway.clone(), cluster.clone(), sql, config.version.clone(), site);
             site.set_nodes(&known);

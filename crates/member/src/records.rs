@@ -36,6 +36,10 @@ pub(crate) async fn ensure(
         retry("write the shard map", || gateway.begin_map(&shards)).await;
     }
     retry("create the first databases", || async {
+        // A site of a pair has its catalog already, or copies it.
+        if gateway.refresh_site().await?.is_some() {
+            return Ok(());
+        }
         let txn = gateway.begin(ReadWriteOptions::default());
         finish(&*txn, bootstrap(&*txn).await.map_err(kv_error)).await
     })

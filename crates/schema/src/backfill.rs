@@ -145,7 +145,9 @@ pub(crate) async fn fill(
     let mut unsettled = 0;
     while !spans.is_empty() && running.directive() == Directive::Go {
         if unsettled >= SETTLED_BYTES {
-            settle(services, &filled).await?;
+            let settled: Vec<_> =
+                filled.iter().map(|span| services.kv.settle_fills_so_far(span.clone())).collect();
+            try_join_all(settled).await.map_err(sql_error)?;
             unsettled = 0;
         }
         unsettled += round::run(services, running, &encoder, &mut spans).await?;

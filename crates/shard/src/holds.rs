@@ -15,14 +15,17 @@ use bytes::Bytes;
 use meridian_keys::local;
 use meridian_locks::Mode;
 use meridian_storage::{Family, WriteBatch};
-use meridian_types::{GroupId, Span, SpanSet, TxnId};
+use meridian_types::{GroupId, Slot, Span, SpanSet, Timestamp, TxnId};
 
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::command::Command;
 use crate::leader::Work;
 use crate::replica::{Replica, Step};
 use crate::state::State;
-use crate::{AbortReason, LockMode, ReadOp, RequestId, ShardDescriptor, ShardError, TxnRef, WaitPolicy};
+use crate::{
+    AbortReason, LockMode, ReadOp, ReadResult, RequestId, Response, ShardDescriptor, ShardError, TxnRef,
+    WaitPolicy,
+};
 
 /// The modes of a hold, in the order in which they are stored.
 const MODES: [LockMode; 4] =
@@ -93,6 +96,35 @@ impl Hold {
         } else {
             batch.put(Family::State, local::hold(group, txn), self.encode(txn));
         }
+    }
+}
+
+/// A hold as gateways see it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HeldLocks {
+    /// The prepared transaction.
+    pub txn: TxnId,
+    /// Its locks.
+    pub locks: Vec<(Span, LockMode)>,
+}
+
+impl HeldLocks {
+    /// The stored form, which is that of the log.
+    pub fn encode(&self) -> Bytes {
+        let mut hold = Hold::default();
+        self.locks.iter().for_each(|(span, mode)| hold.add(span.clone(), (*mode).into()));
+        hold.encode(&self.txn)
+    }
+
+    /// The inverse of [`HeldLocks::encode`].
+    ///
+    /// # Errors
+    /// The bytes are no hold.
+    pub fn decode(bytes: Bytes) -> Result<HeldLocks, CodecError> {
+        let (txn, hold) = Hold::decode(bytes)?;
+        let locks =
+            hold.0.iter().zip(MODES).flat_map(|(spans, mode)| spans.iter().map(move |span| (span, mode)));
+        Ok(HeldLocks { txn, locks: locks.collect() })
     }
 }
 
@@ -198,6 +230,15 @@ impl Replica {
         }
         let slot = self.propose_plain(Command::Hold(record), cx);
         self.leader_mut().fills.insert(slot, id);
+    }
+
+    /// Answers with the locks that are held, as the value of a read. If none are, the answer is that of a fill.
+    pub(crate) fn answer_hold(&mut self, slot: Slot, txn: TxnId, cx: &mut Step<'_>) {
+        let Some(hold) = self.state.holds.get(&txn) else { return self.on_filled(slot, cx) };
+        let results = vec![ReadResult::Value(Some(hold.encode(&txn)))];
+        if let Some(id) = self.leader_mut().fills.remove(&slot) {
+            cx.reply(id, Ok(Response::Read { results, read_ts: Timestamp::ZERO, registration: None }));
+        }
     }
 
     /// Brings the waiting work in line with a hold that was made or released.

@@ -84,6 +84,7 @@ pub use codec::CodecError;
 pub use config::Config;
 pub use driver::*;
 pub use epoch::Epoch;
+pub use holds::HeldLocks;
 pub use membership::Stranger;
 pub use meridian_paxos::Now;
 pub use message::*;

@@ -371,7 +371,7 @@ impl Replica {
                     self.on_filled(slot, cx);
                 } else if let Effect::Held { txn } = effect {
                     self.on_held(txn, cx);
-                    self.on_filled(slot, cx);
+                    self.answer_hold(slot, txn, cx);
                 } else if let Effect::Rewritten { rest, .. } = effect {
                     self.on_rewritten(slot, rest, cx);
                 } else if effect == Effect::Hidden {

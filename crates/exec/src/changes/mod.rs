@@ -112,6 +112,8 @@ impl ChangeStream {
     pub fn next(&mut self, until: Timestamp) -> BoxFuture<'_, Result<Option<Vec<StreamMessage>>>> {
         Box::pin(async move {
             let until = self.paused.take().unwrap_or(until);
+            // A subscriber must not get a commit that a failover could take back.
+            self.stream.kv.await_answerable(until).await.map_err(sql_error)?;
             let mut unsent_bytes = 0;
             while unsent_bytes < PIECE_BYTES {
                 self.versions.take_if(|versions| versions.has_reached_log());

@@ -50,9 +50,10 @@ pub struct Named {
 
 /// A change of a record.
 enum Step {
-    /// Stores it with its encoded [`Writes`].
-    Create(Bytes),
-    Confirm,
+    /// Stores it with its encoded [`Writes`] and its [reach](Held::reach).
+    Create(Bytes, Bytes),
+    /// Stores the locks that the shards hold.
+    Confirm(Bytes),
     Commit,
     /// Ends it without effect, if it is in this phase.
     Abort(Phase),
@@ -88,16 +89,17 @@ pub fn prepare<'a>(
             spans: held.spans.into_iter().map(Into::into).collect(),
             ..Record::default()
         };
-        if !take(kv, &record, Step::Create(Writes::new(held.writes, log).encode_to_vec().into())).await? {
+        let writes = Writes::new(held.writes, log).encode_to_vec().into();
+        if !take(kv, &record, Step::Create(writes, held.reach)).await? {
             let message = format!("transaction identifier \"{}\" is already in use", named.gid);
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
-        if let Err(error) = txn.hold().await {
+        let locks = txn.hold().await;
+        if locks.is_err() {
             take(kv, &record, Step::Abort(Phase::Preparing)).await?;
             forget(kv, &record).await?;
-            return Err(sql_error(error));
         }
-        if !take(kv, &record, Step::Confirm).await? {
+        if !take(kv, &record, Step::Confirm(locks.map_err(sql_error)?)).await? {
             let reason = meridian_kv_api::RetryReason::Recovered;
             return Err(sql_error(meridian_kv_api::KvError::Retry { reason }));
         }
@@ -221,8 +223,8 @@ async fn take(kv: &dyn Kv, record: &Record, step: Step) -> Result<bool> {
 
 async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step) -> Result<bool> {
     let (from, to) = match step {
-        Step::Create(_) => (None, Some(Phase::Preparing)),
-        Step::Confirm => (Some(Phase::Preparing), Some(Phase::Prepared)),
+        Step::Create(..) => (None, Some(Phase::Preparing)),
+        Step::Confirm(_) => (Some(Phase::Preparing), Some(Phase::Prepared)),
         Step::Commit => (Some(Phase::Prepared), Some(Phase::Ended)),
         Step::Abort(from) => (Some(*from), Some(Phase::Ended)),
         Step::Delete => (Some(Phase::Ended), None),
@@ -234,8 +236,8 @@ async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step) ->
     }
     let key = SystemKey::PreparedWrites(record.gid.clone()).encode();
     let mut writes = match step {
-        Step::Create(writes) => vec![KvWrite { key, value: Some(writes.clone()) }],
-        Step::Confirm | Step::Delete => Vec::new(),
+        Step::Create(writes, _) => vec![KvWrite { key, value: Some(writes.clone()) }],
+        Step::Confirm(_) | Step::Delete => Vec::new(),
         Step::Abort(_) => vec![KvWrite { key, value: None }],
         Step::Commit => {
             let stored = txn.get(key.clone(), Locking::EXCLUSIVE).await.map_err(sql_error)?;
@@ -250,6 +252,15 @@ async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step) ->
             rows
         }
     };
+    // After a change of roles, the store takes and releases locks by these records.
+    let gid = record.gid.clone();
+    let (key, value) = match step {
+        Step::Create(_, reach) => (SystemKey::Hold(gid), Some(reach.clone())),
+        Step::Confirm(locks) => (SystemKey::PreparedLocks(gid), Some(locks.clone())),
+        Step::Commit | Step::Abort(_) => (SystemKey::PreparedLocks(gid), None),
+        Step::Delete => (SystemKey::Hold(gid), None),
+    };
+    writes.push(KvWrite { key: key.encode(), value });
     let since = kv.now().map_err(sql_error)?.earliest().as_nanos();
     bucket.records.extend(to.map(|to| Record { phase: to.into(), since, ..record.clone() }));
     let value = (!bucket.records.is_empty()).then(|| bucket.encode_to_vec().into());

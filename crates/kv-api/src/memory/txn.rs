@@ -446,15 +446,15 @@ impl KvTxn for MemoryTxn {
                 return Err(KvError::Retry { reason: RetryReason::Changed });
             }
         }
-        Ok(crate::Held { writes, spans: vec![Span::ALL] })
+        Ok(crate::Held { writes, spans: vec![Span::ALL], reach: Bytes::new() })
     }
 
-    async fn hold(&self) -> Result<(), KvError> {
+    async fn hold(&self) -> Result<Bytes, KvError> {
         let mut state = self.inner.lock();
         state.check_open(self.id)?;
         let open = state.open.remove(&self.id).expect("it was checked to be open");
         state.held.insert(self.id, open.locks);
-        Ok(())
+        Ok(Bytes::new())
     }
 
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {

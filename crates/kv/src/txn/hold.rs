@@ -1,13 +1,32 @@
 //! Makes the locks of a transaction durable, for PREPARE TRANSACTION (docs/decisions/0071).
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use futures::future::try_join_all;
-use meridian_kv_api::{Held, KvError, KvTxn, KvWrite, lock_writes};
-use meridian_shard::{Request, TxnRef};
+use meridian_kv_api::{Held, KvError, KvTxn, KvWrite, ReadWriteOptions, Reads, lock_writes};
+use meridian_shard::{HeldLocks, LockMode, ReadResult, Request, Response, TxnRef};
+use meridian_types::{Span, TxnId, limits};
 
 use super::{Touched, Txn};
-use crate::call::{Resend, Tries};
+use crate::call::{Resend, Tries, unexpected};
+use crate::gateway::Core;
+
+/// The locks that a shard has logged.
+fn locks_in(answer: &Response) -> Option<HeldLocks> {
+    let Response::Read { results, .. } = answer else { return None };
+    let [ReadResult::Value(Some(record))] = &results[..] else { return None };
+    HeldLocks::decode(record.clone()).ok()
+}
 
 impl Txn {
+    /// A transaction that passes the gate, and locks under the id of one that was prepared at the other site.
+    pub(crate) fn resume(core: Arc<Core>, id: TxnId) -> Txn {
+        let txn = Txn::begin(core, ReadWriteOptions { reads: Reads::Proved, ..Default::default() }, None);
+        txn.live.aged.get_or_init(|| id);
+        txn
+    }
+
     /// See [`KvTxn::lock_for_hold`].
     pub(super) async fn lock_all(&self) -> Result<Held, KvError> {
         self.confirm_guesses().await?;
@@ -27,12 +46,13 @@ impl Txn {
         if is_validated {
             self.validate_reads().await?;
         }
-        let spans = self.open()?.shards().map(|shard| shard.descriptor.span.clone()).collect();
-        Ok(Held { writes, spans })
+        let spans: Vec<Span> = self.open()?.shards().map(|shard| shard.descriptor.span.clone()).collect();
+        let locks = spans.iter().map(|span| (span.clone(), LockMode::Exclusive)).collect();
+        Ok(Held { writes, spans, reach: HeldLocks { txn: self.open_id(), locks }.encode() })
     }
 
     /// See [`KvTxn::hold`].
-    pub(super) async fn hold_locks(&self) -> Result<(), KvError> {
+    pub(super) async fn hold_locks(&self) -> Result<Bytes, KvError> {
         let mut touched = self.open()?.touched.to_vec();
         touched.retain(|touched| touched.registration.is_some());
         let asks = touched.into_iter().map(|Touched { shard, registration }| async move {
@@ -40,11 +60,17 @@ impl Txn {
             let make = || Request::Hold { txn, keys: shard.descriptor.span.clone() };
             self.core.ask(&shard, &mut Tries::new(), Resend::Always, &make).await
         });
-        match try_join_all(asks).await.map_err(KvError::from) {
-            // The locks must have stood until each shard applied its hold.
-            Ok(_) => self.rollback_confirmed().await,
-            Err(KvError::LockNotAvailable) => Err(KvError::TooLargeToHold),
-            Err(error) => Err(error),
+        let answers = match try_join_all(asks).await.map_err(KvError::from) {
+            Err(KvError::LockNotAvailable) => return Err(KvError::TooLargeToHold),
+            answers => answers?,
+        };
+        // The locks must have stood until each shard applied its hold.
+        self.rollback_confirmed().await?;
+        let mut all = HeldLocks { txn: self.open_id(), locks: Vec::new() };
+        // A shard that has granted no lock answers with a closed timestamp.
+        for answer in answers.iter().filter(|answer| !matches!(answer, Response::Closed { .. })) {
+            all.locks.extend(locks_in(answer).ok_or_else(|| unexpected("Hold", answer))?.locks);
         }
+        Some(all.encode()).filter(|all| all.len() <= limits::VALUE_BYTES_MAX).ok_or(KvError::TooLargeToHold)
     }
 }

@@ -17,6 +17,7 @@ use super::{LockingReader, Phase, Txn};
 use crate::commit::Bounds;
 use crate::limits::{CHUNK_BYTES, HELD_BYTES_MAX};
 use crate::plain::CHANGED;
+use crate::site::Keys;
 use crate::{read, sweep};
 
 impl Txn {
@@ -37,6 +38,45 @@ impl Txn {
             Err(KvError::Retry { .. }) if self.live.stop.is_requested() => Err(KvError::Stopped),
             result => result,
         }
+    }
+
+    /// Sends the commit, once all reads are validated but those in `reads`.
+    pub(super) async fn send_commit(&self, reads: ReadSet) -> Result<Option<Timestamp>, KvError> {
+        if self.live.state.lock().load.is_begun() {
+            return self.commit_load().await.map(Some);
+        }
+        let sent = {
+            let mut state = self.live.state.lock();
+            let sent = state.sent.take();
+            if sent.is_some() {
+                state.phase = Phase::Ended;
+            }
+            sent.map(|sent| (sent, state.bounds, self.commit_wait_limits(&state)))
+        };
+        if let Some((sent, bounds, wait_limits)) = sent {
+            let result = self.core.commit_sent(self.open_id(), sent, bounds, &wait_limits).await;
+            self.unlist();
+            return self.unless_stopped(result).map(Some);
+        }
+        let (buffer, touched, bounds, wait_limits) = {
+            let mut state = self.live.state.lock();
+            state.check_open()?;
+            state.phase = Phase::Ended;
+            // The shards stay in the state until the outcome is known, so that heartbeats go on.
+            let wait_limits = self.commit_wait_limits(&state);
+            (std::mem::take(&mut state.buffer), state.touched.clone(), state.bounds, wait_limits)
+        };
+        if buffer.is_empty() && touched.is_empty() {
+            self.unlist();
+            return Ok(None);
+        }
+        let begun = self.core.now().ok();
+        let result = self.core.commit(self.open_id(), buffer, touched, bounds, reads, &wait_limits).await;
+        if let (Some(begun), Ok(Some(commit_ts))) = (begun, &result) {
+            self.live.waited.note_whole(commit_ts.since(begun.earliest()).into());
+        }
+        self.unlist();
+        self.unless_stopped(result)
     }
 
     /// Commits a large transaction whose writes are hidden at the shards.
@@ -95,6 +135,7 @@ impl KvTxn for Txn {
     }
 
     async fn get(&self, key: Key, mut locking: Locking) -> Result<Option<Bytes>, KvError> {
+        self.enter(Keys::Point(&key)).await?;
         if let Some(value) = self.own_write(&key, locking)? {
             return Ok(value);
         }
@@ -123,10 +164,12 @@ impl KvTxn for Txn {
         locking: Locking,
         most: usize,
     ) -> Result<Vec<Option<Bytes>>, KvError> {
+        self.enter(Keys::Points(&keys)).await?;
         self.lock_first_free(&keys, Locking { wait: LockWait::SkipLocked, ..locking }, most).await
     }
 
     async fn multi_get(&self, keys: Vec<Key>, mut locking: Locking) -> Result<Vec<Option<Bytes>>, KvError> {
+        self.enter(Keys::Points(&keys)).await?;
         let mut values = vec![None; keys.len()];
         let mut positions = Vec::new();
         let mut stored = Vec::new();
@@ -170,6 +213,7 @@ impl KvTxn for Txn {
     }
 
     async fn scan(&self, mut request: ScanRequest) -> Result<ScanPage, KvError> {
+        self.enter(Keys::Span(&request.span)).await?;
         let plain = match self.reads_plainly(request.locking) {
             true => self.scan_plainly(&request).await?,
             false => None,
@@ -189,6 +233,7 @@ impl KvTxn for Txn {
     }
 
     async fn scan_spans(&self, mut request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
+        self.enter(Keys::Spans(&request.spans)).await?;
         let plain = match self.reads_plainly(request.locking) {
             true => self.scan_spans_plainly(&request).await?,
             false if self.may_guess(request.spans.len(), request.locking) => {
@@ -240,10 +285,12 @@ impl KvTxn for Txn {
     }
 
     async fn run_fragment(&self, request: ScanRequest, fragment: Bytes) -> Option<FragmentPage> {
+        self.enter(Keys::Span(&request.span)).await.ok()?;
         self.run_fragment_plainly(request, fragment).await
     }
 
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
+        self.enter(Keys::Writes(&writes)).await?;
         {
             let mut state = self.open()?;
             state.load.check_whole()?;
@@ -265,6 +312,7 @@ impl KvTxn for Txn {
     }
 
     async fn begin_load(self: Arc<Self>, rows: NewRows) -> Result<Loading, KvError> {
+        self.enter(Keys::Span(&Span::ALL)).await?;
         self.load_rows(rows).await
     }
 
@@ -353,7 +401,7 @@ impl KvTxn for Txn {
         self.lock_all().await
     }
 
-    async fn hold(&self) -> Result<(), KvError> {
+    async fn hold(&self) -> Result<Bytes, KvError> {
         self.hold_locks().await
     }
 
@@ -383,53 +431,23 @@ impl KvTxn for Txn {
                 return self.unless_stopped(Err(error));
             }
         }
-        let unproved = {
+        let (unproved, epoch) = {
             let mut state = self.live.state.lock();
             state.bounds.above = state.view.at();
             let is_weak = matches!(state.view.mode(), Reads::Snapshot | Reads::Statement);
             let writes = !state.buffer.is_empty() || state.load.is_begun() || state.sent.is_some();
-            (is_weak && writes && state.bounds.above > Timestamp::ZERO)
-                .then(|| (state.bounds.above, self.commit_wait_limits(&state)))
+            let unproved = (is_weak && writes && state.bounds.above > Timestamp::ZERO)
+                .then(|| (state.bounds.above, self.commit_wait_limits(&state)));
+            (unproved, self.epoch_for_commit(writes, state.bounds.max))
         };
         if let Some((above, wait_limits)) = unproved {
             // The commit must be above the snapshot, which a written shard may never have seen.
             wait_limits.unless_stopped(self.core.wait_past(above)).await?;
         }
-        if self.live.state.lock().load.is_begun() {
-            return self.commit_load().await.map(Some);
+        match epoch {
+            Some(epoch) => Box::pin(self.commit_gated(epoch, reads)).await,
+            None => self.send_commit(reads).await,
         }
-        let sent = {
-            let mut state = self.live.state.lock();
-            let sent = state.sent.take();
-            if sent.is_some() {
-                state.phase = Phase::Ended;
-            }
-            sent.map(|sent| (sent, state.bounds, self.commit_wait_limits(&state)))
-        };
-        if let Some((sent, bounds, wait_limits)) = sent {
-            let result = self.core.commit_sent(self.open_id(), sent, bounds, &wait_limits).await;
-            self.unlist();
-            return self.unless_stopped(result).map(Some);
-        }
-        let (buffer, touched, bounds, wait_limits) = {
-            let mut state = self.live.state.lock();
-            state.check_open()?;
-            state.phase = Phase::Ended;
-            // The shards stay in the state until the outcome is known, so that heartbeats go on.
-            let wait_limits = self.commit_wait_limits(&state);
-            (std::mem::take(&mut state.buffer), state.touched.clone(), state.bounds, wait_limits)
-        };
-        if buffer.is_empty() && touched.is_empty() {
-            self.unlist();
-            return Ok(None);
-        }
-        let begun = self.core.now().ok();
-        let result = self.core.commit(self.open_id(), buffer, touched, bounds, reads, &wait_limits).await;
-        if let (Some(begun), Ok(Some(commit_ts))) = (begun, &result) {
-            self.live.waited.note_whole(commit_ts.since(begun.earliest()).into());
-        }
-        self.unlist();
-        self.unless_stopped(result)
     }
 
     fn take_traffic(&self) -> Traffic {

@@ -130,7 +130,7 @@ impl Loading {
                 unsettled += bytes;
                 (entries, bytes, rows) = (0, 0, 0);
                 if unsettled >= SETTLED_BYTES {
-                    self.settle(services).await?;
+                    self.settle(services, false).await?;
                     unsettled = 0;
                 }
                 services.pace.rest().await;
@@ -140,14 +140,14 @@ impl Loading {
             }
         }
         if is_partial {
-            services.wait_until(self.settle(services).await?).await?;
+            services.wait_until(self.settle(services, false).await?).await?;
             match self.index_large_values(services, running, catalog).await? {
                 Directive::Go => {}
                 stopped => return Ok(stopped),
             }
         }
         if has_rows {
-            services.wait_until(self.settle(services).await?).await?;
+            services.wait_until(self.settle(services, true).await?).await?;
             for table in &self.tables {
                 for index in table.all_indexes() {
                     backfill::touch_shards(services, catalog, table, index).await?;
@@ -197,10 +197,14 @@ impl Loading {
     }
 
     /// Puts in place what was written. Returns above what it can be read.
-    async fn settle(&self, services: &DdlServices) -> Result<Timestamp> {
+    async fn settle(&self, services: &DdlServices, is_last: bool) -> Result<Timestamp> {
         let mut closed = Timestamp::ZERO;
         for table in &self.tables {
-            let settled = services.kv.settle_fills(rows::table_span(table.storage)).await;
+            let span = rows::table_span(table.storage);
+            let settled = match is_last {
+                true => services.kv.settle_fills(span).await,
+                false => services.kv.settle_fills_so_far(span).await,
+            };
             closed = closed.max(settled.map_err(sql_error)?);
         }
         Ok(closed)

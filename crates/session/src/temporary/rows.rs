@@ -353,7 +353,7 @@ impl KvTxn for Beside {
         self.kv.lock_for_hold().await
     }
 
-    async fn hold(&self) -> Result<(), KvError> {
+    async fn hold(&self) -> Result<Bytes, KvError> {
         self.kv.hold().await
     }
 

@@ -1,0 +1,118 @@
+//! The locks of prepared transactions after a change of roles.
+//!
+//! Holds are state of shards, which a standby does not copy. It copies `PreparedLocks`, and takes the locks from there
+//! before it opens. A site that was the primary before may still have holds of transactions that have since ended at
+//! the other site. It finds them by its own `Hold` records.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use meridian_keys::SystemKey;
+use meridian_kv_api::{KvError, KvTxn, KvWrite, Locking, ReadLock};
+use meridian_shard::{HeldLocks, LockMode};
+use meridian_types::{Key, Span};
+
+use super::refresh::{malformed, next_page};
+use crate::gateway::Gateway;
+use crate::txn::Txn;
+
+/// Keys in one locking request.
+const KEYS_AT_ONCE: usize = 256;
+
+const MODES: [(LockMode, ReadLock); 4] = [
+    (LockMode::Exclusive, ReadLock::Exclusive),
+    (LockMode::NoKeyExclusive, ReadLock::NoKeyExclusive),
+    (LockMode::Shared, ReadLock::Shared),
+    (LockMode::KeyShare, ReadLock::KeyShare),
+];
+
+fn decode(value: Bytes) -> Result<HeldLocks, KvError> {
+    HeldLocks::decode(value).map_err(|_| malformed("a prepared transaction's locks"))
+}
+
+async fn lock(txn: &dyn KvTxn, held: &HeldLocks) -> Result<(), KvError> {
+    for (mode, lock) in MODES {
+        let (locking, mut points) = (Locking { lock, ..Locking::SHARED }, Vec::<Key>::new());
+        for (span, held_mode) in &held.locks {
+            if *held_mode != mode {
+                continue;
+            }
+            if *span == Span::point(&span.start) {
+                points.push(span.start.clone());
+            } else {
+                let mut rest = Some(span.clone());
+                while next_page(txn, &mut rest, locking).await?.is_some() {}
+            }
+        }
+        for keys in points.chunks(KEYS_AT_ONCE) {
+            txn.multi_get(keys.to_vec(), locking).await?;
+        }
+    }
+    Ok(())
+}
+
+impl Gateway {
+    /// Makes this site's holds those of the prepared transactions in its data. A standby calls it before it opens, when
+    /// its data is final. A repeated or late call does no harm.
+    ///
+    /// # Errors
+    /// A shard cannot be reached, or another call is under way. Call it again.
+    pub fn restore_holds(&self) -> BoxFuture<'_, Result<(), KvError>> {
+        Box::pin(async move {
+            // Stale holds go first, since they may be in the way.
+            for span in [SystemKey::holds(), SystemKey::all_prepared_locks()] {
+                let (snapshot, mut rest) = (self.core.present(), Some(span));
+                while let Some(rows) = next_page(&snapshot, &mut rest, Locking::PLAIN).await? {
+                    // If the site has opened, the page may have transactions that are just being prepared.
+                    self.core.refresh_site().await?;
+                    if self.core.site.role().writes() {
+                        return Ok(());
+                    }
+                    for (key, value) in rows {
+                        match SystemKey::decode(key.as_bytes()) {
+                            Ok(SystemKey::Hold(gid)) => self.release_if_ended(gid, value).await?,
+                            Ok(SystemKey::PreparedLocks(gid)) => self.hold_again(gid, value).await?,
+                            _ => return Err(malformed("a prepared transaction")),
+                        }
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    async fn hold_again(&self, gid: String, record: Bytes) -> Result<(), KvError> {
+        let held = decode(record)?;
+        let txn = Txn::resume(Arc::clone(&self.core), held.txn);
+        lock(&txn, &held).await?;
+        let reach = txn.lock_for_hold().await?.reach;
+        let key = SystemKey::Hold(gid.clone()).encode();
+        let note = |stored: Vec<Option<Bytes>>| {
+            let write = KvWrite { key: key.clone(), value: Some(reach.clone()) };
+            Ok(Vec::from_iter(stored[0].is_none().then_some(write)))
+        };
+        self.update(vec![key.clone()], note).await?;
+        let outcome = txn.hold().await;
+        // A late call may have overlapped the transaction's end.
+        self.release_if_ended(gid, reach).await?;
+        outcome.map(drop)
+    }
+
+    async fn release_if_ended(&self, gid: String, reach: Bytes) -> Result<(), KvError> {
+        let held = decode(reach.clone())?;
+        let locks = SystemKey::PreparedLocks(gid.clone()).encode();
+        let stored = self.core.present().get(locks, Locking::PLAIN).await?;
+        if stored.map(decode).transpose()?.is_some_and(|live| live.txn == held.txn) {
+            return Ok(());
+        }
+        let spans = held.locks.into_iter().map(|(span, _)| span).collect();
+        self.core.release_hold(held.txn, spans).await?;
+        let key = SystemKey::Hold(gid).encode();
+        let delete = |stored: Vec<Option<Bytes>>| {
+            let is_unchanged = stored[0].as_ref() == Some(&reach);
+            Ok(Vec::from_iter(is_unchanged.then(|| KvWrite { key: key.clone(), value: None })))
+        };
+        self.update(vec![key.clone()], delete).await
+    }
+}

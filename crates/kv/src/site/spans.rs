@@ -1,0 +1,177 @@
+//! Fills and abandons behind the gate. Neither is a commit, so a primary announces them to its standby by records.
+//!
+//! ```text
+//!   last fill -> settle -> put Filled -> the standby has copied the span, or is away -> delete Filled -> span is public
+//!   put Abandoned -> abandon
+//! ```
+
+use bytes::{Buf, BufMut, Bytes};
+use meridian_keys::SystemKey;
+use meridian_kv_api::{KvError, KvWrite, Locking, RetryReason, SiteRole};
+use meridian_types::{Duration, Key, KeyValues, Span, Timestamp};
+
+use super::refresh::{malformed, next_page};
+use super::writes::LOOK_EVERY;
+use crate::gateway::Gateway;
+
+/// A standby whose frontier is older counts as away, and no job waits for it.
+const AWAY_AFTER: Duration = Duration::from_secs(10);
+
+/// An `Abandoned` record stays until the frontier has passed it by this much.
+const ABANDONED_FOR: Duration = Duration::from_secs(600);
+
+/// Leases under which one fill is attempted.
+const FILL_ATTEMPTS: usize = 3;
+
+/// The value of a `Filled` or an `Abandoned` record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SpanRecord {
+    pub span: Span,
+    /// See [`meridian_kv_api::Kv::abandon`].
+    pub unread: bool,
+    /// The time shortly before the record's commit.
+    pub at: Timestamp,
+}
+
+impl SpanRecord {
+    /// The stored form. A span without an end has an empty one.
+    pub fn encode(&self) -> Bytes {
+        let mut out = vec![u8::from(self.unread)];
+        out.put_u64(self.at.as_nanos());
+        for key in [self.span.start.as_bytes(), self.span.end.as_ref().map_or(&[][..], Key::as_bytes)] {
+            out.put_u32(key.len() as u32);
+            out.put_slice(key);
+        }
+        out.into()
+    }
+
+    /// `None` if the bytes are no such record.
+    pub fn decode(mut bytes: &[u8]) -> Option<SpanRecord> {
+        let unread = bytes.try_get_u8().ok()? != 0;
+        let at = Timestamp::from_nanos(bytes.try_get_u64().ok()?);
+        let mut key = || {
+            let len = bytes.try_get_u32().ok()? as usize;
+            (len <= bytes.len()).then(|| Key::new(bytes.copy_to_bytes(len)))
+        };
+        let (start, end) = (key()?, key()?);
+        Some(SpanRecord { span: Span::new(start, Some(end).filter(|end| *end != Key::MIN)), unread, at })
+    }
+}
+
+impl Gateway {
+    /// See [`meridian_kv_api::Kv::fill`].
+    pub(crate) async fn gated_fill(
+        &self,
+        at: Timestamp,
+        until: Timestamp,
+        pairs: Vec<KeyValues>,
+    ) -> Result<(), KvError> {
+        let core = &self.core;
+        if !self.is_gated || core.site.role() == SiteRole::Alone {
+            return core.fill(at, until, pairs).await;
+        }
+        let epoch = core.site.epoch();
+        for _ in 0..FILL_ATTEMPTS {
+            let flight = core.admit(epoch, Timestamp::ZERO, until).await?;
+            match core.fill(at, flight.limit, pairs.clone()).await {
+                Ok(()) => {
+                    flight.end();
+                    return Ok(());
+                }
+                Err(KvError::Retry { reason: RetryReason::NoTimestamp }) if flight.limit < until => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Err(KvError::Retry { reason: RetryReason::NoTimestamp })
+    }
+
+    /// Reads the record anew. If the site is alone now, any later first copy sees what was settled before.
+    async fn is_paired(&self) -> Result<bool, KvError> {
+        if !self.is_gated || self.core.site.plain_until() == Timestamp::MAX {
+            return Ok(false);
+        }
+        self.core.refresh_site().await?;
+        Ok(self.core.site.role() != SiteRole::Alone)
+    }
+
+    async fn put(&self, key: &Key, value: Option<Bytes>) -> Result<(), KvError> {
+        self.update(Vec::new(), |_| Ok(vec![KvWrite { key: key.clone(), value: value.clone() }])).await
+    }
+
+    /// See [`meridian_kv_api::Kv::settle_fills`].
+    pub(crate) async fn settle_and_announce(&self, span: Span) -> Result<Timestamp, KvError> {
+        let core = &self.core;
+        let closed = core.settle(span.clone()).await?;
+        if span.is_empty() || !self.is_paired().await? {
+            return Ok(closed);
+        }
+        // The standby copies at or above the record's timestamp, where every replica must show the fills.
+        core.wait_past(closed).await;
+        let key = SystemKey::Filled(span.start.clone()).encode();
+        self.put(&key, Some(SpanRecord { span, unread: false, at: core.now()?.latest() }.encode())).await?;
+        self.await_copy(core.now()?.latest()).await;
+        self.put(&key, None).await?;
+        Ok(closed)
+    }
+
+    /// Waits while the standby copies the spans that were announced up to `at`. This only keeps its frontier moving:
+    /// the frontier itself waits for the copy before it passes the record's deletion.
+    async fn await_copy(&self, at: Timestamp) {
+        let gate = &self.core.site;
+        gate.want(at);
+        loop {
+            let changed = gate.changed.notified();
+            let news = gate.known.read().news.clone();
+            let is_away = news.frontier == Timestamp::ZERO || news.frontier + AWAY_AFTER < self.core.latest();
+            if news.copied >= at || is_away || gate.role() != SiteRole::Primary {
+                return;
+            }
+            let _quiet = tokio::time::timeout(LOOK_EVERY, changed).await;
+        }
+    }
+
+    /// See [`meridian_kv_api::Kv::abandon`].
+    pub(crate) async fn announce_and_abandon(&self, span: Span, unread: bool) -> Result<(), KvError> {
+        let core = &self.core;
+        if span.is_empty() || !self.is_paired().await? {
+            return core.abandon(span, unread).await;
+        }
+        let epoch = core.site.epoch();
+        self.forget_announcements(&span).await?;
+        let record = SpanRecord { span: span.clone(), unread, at: core.now()?.latest() };
+        self.put(&SystemKey::Abandoned(span.start.clone()).encode(), Some(record.encode())).await?;
+        let flight = core.admit(epoch, Timestamp::ZERO, Timestamp::MAX).await?;
+        let left = flight.limit.since(core.latest());
+        let late =
+            |_| KvError::Unavailable { detail: "a span was not abandoned within the site's lease".into() };
+        tokio::time::timeout(left.into(), core.abandon(span, unread)).await.map_err(late)??;
+        flight.end();
+        Ok(())
+    }
+
+    /// Deletes the `Filled` records that a dead job has left within `abandoned`, and old `Abandoned` records.
+    async fn forget_announcements(&self, abandoned: &Span) -> Result<(), KvError> {
+        let frontier = self.core.site.known.read().news.frontier;
+        let (snapshot, mut old) = (self.core.present(), Vec::new());
+        for (span, is_filled) in [(SystemKey::all_filled(), true), (SystemKey::all_abandoned(), false)] {
+            // One page is enough: each call adds one record.
+            let page = next_page(&snapshot, &mut Some(span), Locking::PLAIN).await?;
+            for (key, value) in page.unwrap_or_default() {
+                let record = SpanRecord::decode(&value).ok_or_else(|| malformed("a span"))?;
+                let is_old = match is_filled {
+                    true => abandoned.contains_span(&record.span),
+                    false => record.at + ABANDONED_FOR < frontier,
+                };
+                if is_old {
+                    old.push((key, value));
+                }
+            }
+        }
+        let (keys, values): (Vec<Key>, Vec<Bytes>) = old.into_iter().unzip();
+        let delete = |stored: Vec<Option<Bytes>>| {
+            let unchanged = (0..keys.len()).filter(|at| stored[*at].as_ref() == Some(&values[*at]));
+            Ok(unchanged.map(|at| KvWrite { key: keys[at].clone(), value: None }).collect())
+        };
+        self.update(keys.clone(), delete).await
+    }
+}
