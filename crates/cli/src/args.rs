@@ -14,6 +14,7 @@ use meridian_sim::cluster::Faults;
 
 use crate::advertise::{checked, derive};
 use crate::sim::SimOptions;
+use crate::standby::{PairingArgs, StandbyArgs};
 
 /// A globally distributed SQL database that speaks the Postgres protocol.
 #[derive(Parser, Debug)]
@@ -50,6 +51,9 @@ pub(crate) enum Command {
     /// Look after the members of a cluster.
     #[command(subcommand)]
     Node(NodeCommand),
+    /// Look after a standby cluster at a second site.
+    #[command(subcommand)]
+    Standby(StandbyArgs),
     /// Renew the nodes of a cluster one after the other.
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
@@ -84,6 +88,9 @@ pub(crate) struct DemoArgs {
     /// How many nodes.
     #[arg(long, env = "MERIDIAN_NODES", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
+    /// Also run a standby cluster of as many nodes, and a view service, on the following ports.
+    #[arg(long, env = "MERIDIAN_STANDBY")]
+    standby: bool,
     /// The isolation level of clients that name none: `serializable` in a new cluster, `repeatable-read`, or
     /// `read-committed` as in PostgreSQL.
     #[arg(long, env = "MERIDIAN_ISOLATION", value_name = "LEVEL", value_parser = isolation_level)]
@@ -119,6 +126,8 @@ pub(crate) struct InitArgs {
     /// `read-committed` as in PostgreSQL.
     #[arg(long, env = "MERIDIAN_ISOLATION", value_name = "LEVEL", value_parser = isolation_level)]
     pub(crate) isolation: Option<&'static str>,
+    #[command(flatten)]
+    pub(crate) standby: PairingArgs,
 }
 
 fn isolation_level(name: &str) -> Result<&'static str, &'static str> {
@@ -140,6 +149,7 @@ impl From<DemoArgs> for DemoOptions {
     fn from(args: DemoArgs) -> Self {
         DemoOptions {
             nodes: usize::from(args.nodes),
+            standby: args.standby,
             isolation: args.isolation,
             regions: args.regions,
             latency: args.latency,

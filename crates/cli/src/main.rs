@@ -9,6 +9,7 @@ mod logging;
 mod pages;
 mod proof;
 mod sim;
+mod standby;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
         cli.command,
         Command::Status(_)
             | Command::Node(_)
+            | Command::Standby(_)
             | Command::Init(_)
             | Command::Completion(_)
             | Command::Man(_)
@@ -115,7 +117,14 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
     match command {
         Command::Demo(args) => meridian_server::demo(args.into(), runtimes).await,
         Command::Start(args) => meridian_server::start(args.try_into()?, runtimes).await,
-        Command::Init(args) => meridian_server::init(&args.host.into(), args.isolation).await,
+        Command::Init(args) => match args.standby.pairing() {
+            Some(pairing) => meridian_server::init_standby(&args.host.into(), pairing).await,
+            None => meridian_server::init(&args.host.into(), args.isolation).await,
+        },
+        Command::Standby(args) => {
+            let (target, command) = args.command();
+            meridian_server::standby(&target, command).await
+        }
         Command::TimeMaster(args) => meridian_server::time_master(args.into()).await,
         Command::Upgrade(UpgradeCommand::Check(args)) => meridian_server::upgrade_check(&args.into()).await,
         Command::Node(NodeCommand::List(args)) => meridian_server::node_list(&args.into()).await,

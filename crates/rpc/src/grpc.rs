@@ -377,7 +377,7 @@ pub(crate) fn endpoint(address: &str, security: &Security) -> Result<Endpoint, t
 }
 
 /// Connects as tonic does by itself, and gives a path up that carries nothing.
-fn connector() -> HttpConnector {
+pub(crate) fn connector() -> HttpConnector {
     let mut connector = HttpConnector::new();
     // TLS comes on top.
     connector.enforce_http(false);

@@ -26,6 +26,7 @@ mod queue;
 pub mod security;
 mod server;
 pub mod site;
+mod site_grpc;
 mod time;
 mod wire;
 
@@ -36,5 +37,6 @@ pub use latency::LatencyTable;
 pub use queue::{Epoch, SendQueue, Taken};
 pub use security::{Credentials, Security};
 pub use server::{NodeServices, ServeError, serve_node, serve_time_master};
+pub use site_grpc::{Callee, SiteClient, check_address};
 pub use time::{PollError, TimeClient, TimeReading, TimeService};
 pub use wire::WireError;

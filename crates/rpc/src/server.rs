@@ -17,11 +17,14 @@ use crate::grpc::{
     KEEP_ALIVE, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PeerEndpoint, PeerService, WINDOW_BYTES,
 };
 use crate::incoming;
-use crate::security::{NODE, OPERATOR, Security, SecurityError};
+use crate::security::{NODE, OPERATOR, STANDBY, Security, SecurityError};
+use crate::site::SiteService;
+use crate::site_grpc::StandbyService;
 use crate::time::TimeService;
 use crate::wire::proto;
 use crate::wire::proto::admin_server::{Admin, AdminServer};
 use crate::wire::proto::peer_server::PeerServer;
+use crate::wire::proto::standby_server::StandbyServer;
 use crate::wire::proto::time_master_server::{TimeMaster, TimeMasterServer};
 
 /// How long connections may take to end after a request to stop.
@@ -52,6 +55,8 @@ pub struct NodeServices {
     pub peers: Arc<PeerEndpoint>,
     /// Administration.
     pub admin: Arc<dyn AdminHandler>,
+    /// Requests about a pair of sites.
+    pub site: Option<Arc<dyn SiteService>>,
     /// Time, where the node is a master too.
     pub time: Option<Arc<dyn TimeService>>,
 }
@@ -67,14 +72,22 @@ pub async fn serve_node(
     security: &Security,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), ServeError> {
-    let NodeServices { peers, admin, time } = services;
+    let NodeServices { peers, admin, site, time } = services;
     let peer_server = PeerServer::new(PeerService(peers))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let admin_server = AdminServer::new(AdminService(admin));
+    let site_server = site.map(|site| {
+        let server = StandbyServer::new(StandbyService { site, security: security.clone() });
+        InterceptedService::new(
+            server.max_decoding_message_size(MESSAGE_BYTES_MAX),
+            security.only(&[NODE, OPERATOR, STANDBY]),
+        )
+    });
     let router = builder()
         .add_service(InterceptedService::new(peer_server, security.only(&[NODE])))
         .add_service(InterceptedService::new(admin_server, security.only(&[NODE, OPERATOR])))
+        .add_optional_service(site_server)
         .add_optional_service(time.map(|t| TimeMasterServer::new(TimeMasterService(t))));
     run(router, listener, security, shutdown).await
 }

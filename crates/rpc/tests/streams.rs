@@ -122,7 +122,7 @@ async fn start(node: u32, cluster: u128) -> Node {
     endpoint.set(transport.clone());
     let (stop, stopped) = tokio::sync::oneshot::channel();
     let time: Arc<dyn TimeService> = Arc::new(FixedTime);
-    let services = NodeServices { peers: endpoint, admin: Arc::new(NoAdmin), time: Some(time) };
+    let services = NodeServices { peers: endpoint, admin: Arc::new(NoAdmin), site: None, time: Some(time) };
     tokio::spawn(async move {
         let stop = async move { drop(stopped.await) };
         serve_node(listener, services, &Security::none(), stop).await

@@ -24,6 +24,7 @@ use crate::admin::{Admin, Membership, Running};
 use crate::identity::Folder;
 use crate::nodes::PeerNodes;
 use crate::peers::Peers;
+use crate::site::SiteHost;
 use crate::{Runtimes, ServerError};
 
 /// How often a node looks which others have been decommissioned.
@@ -46,6 +47,7 @@ pub(crate) struct Parts {
     pub(crate) folder: Arc<Folder>,
     pub(crate) admin: Arc<Admin>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) site: Arc<SiteHost>,
     pub(crate) clock: Arc<NodeClock>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) pg: PgServer,
@@ -129,6 +131,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         folder,
         admin,
         peers,
+        site,
         clock,
         transport,
         pg,
@@ -165,7 +168,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         long_statements: Some(runtimes.long_statements),
         temporary: Some(folder.temporary()?),
         version: folder.version.clone(),
-        site: None,
+        site: Some(site.config(membership.identity.cluster)),
     });
     let store = Arc::new(store.map_err(storage)?);
     if let Some(request) = &membership.request {
@@ -183,6 +186,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         sessions: served.clone(),
         started: Instant::now(),
     };
+    site.set_member(&store);
     admin.set_running(Arc::new(running));
     let first = folder.plan()?.map(|plan| plan.nodes.iter().map(|n| n.node).collect());
     let sessions = store.serve(first, &shutdown).await?;
@@ -271,6 +275,11 @@ impl Running for RunningMember {
         status.round_trips = node.round_trips().into_iter().map(|(n, took)| (n, took.as_nanos())).collect();
         status.counters = node.counters().list();
         status.counters.extend(gateway.counters().map(|(name, value)| (name.to_owned(), value)));
+        if let Some(site) = &self.store.site {
+            status
+                .counters
+                .extend(site.metrics().counters().map(|(name, _, value)| (name.to_owned(), value)));
+        }
         if let Some(sessions) = self.sessions.get() {
             status.counters.extend(sessions.counters());
         }

@@ -23,15 +23,15 @@ use crate::{MasterOptions, ServerError, certificates, shutdown};
 const SETTINGS_SPREAD: Duration = Duration::from_secs(3);
 
 /// Initialising waits for nodes that are still starting.
-const INIT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Scripts start a node and initialise its cluster in one breath, before the node listens.
-const START_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const START_WITHIN: Duration = Duration::from_secs(5);
 
 /// How often a node that starts is asked.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Draining hands over one shard after the other.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);

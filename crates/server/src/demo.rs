@@ -3,14 +3,17 @@
 //! The nodes are whole nodes with folders, replicas and SQL ports of their own; only the transport between them is in
 //! process, with the latency of the chosen table. The time masters are real servers.
 
+mod sites;
+
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
+use meridian_kv_api::Kv;
 use meridian_node::{LocalNetwork, Oscillator, TimeMaster};
 use meridian_rpc::admin::NodeAddress;
-use meridian_rpc::{Security, TimeClient};
+use meridian_rpc::{NodeServices, Security, TimeClient, serve_node};
 use meridian_session::SessionFactory;
 use meridian_types::ClusterId;
 use tokio::net::TcpListener;
@@ -23,6 +26,7 @@ use crate::clocks::{discipline, run_master};
 use crate::http::{self, Logins, Pages};
 use crate::identity::Folder;
 use crate::peers::Peers;
+use crate::site::SiteHost;
 use crate::start::bind_pg;
 use crate::{DemoOptions, MasterOptions, MasterReference, Runtimes, ServerError, open_files, shutdown};
 
@@ -53,11 +57,22 @@ fn scratch_folder() -> PathBuf {
     std::env::temp_dir().join(format!("meridian-demo-{}", std::process::id()))
 }
 
+/// The folder and the ports of one cluster.
+struct Layout {
+    data: PathBuf,
+    nodes: usize,
+    /// The distance of its first SQL and HTTP ports from those of the options.
+    offset: usize,
+    /// The distance of its first port for other sites from the options' HTTP port, if it has such ports.
+    rpc_offset: Option<usize>,
+}
+
 /// A node of the demo before it starts.
 struct Prepared {
     folder: Arc<Folder>,
     admin: Arc<Admin>,
     peers: Arc<Peers>,
+    site: Arc<SiteHost>,
     pg: meridian_pgwire_server::PgServer,
     ready: Arc<AtomicBool>,
     sessions: Arc<OnceLock<SessionFactory>>,
@@ -74,23 +89,41 @@ async fn run(
     let shutdown = CancellationToken::new();
     let _ended = shutdown.clone().drop_guard();
     let replication = &runtimes.replication;
-    open_files::shared_by(options.nodes);
     crate::otlp::start(options.otlp.as_ref());
     let data = data.expect("either given or a scratch folder");
+    let layouts = if options.standby {
+        sites::layouts(options, data)
+    } else {
+        vec![Layout { data: data.clone(), nodes: options.nodes, offset: 0, rpc_offset: None }]
+    };
+    let other_kind = if options.standby { "node1" } else { "east/node1" };
+    if data.join(other_kind).exists() {
+        let detail = format!(
+            "the data folder was made {} --standby",
+            if options.standby { "without" } else { "with" }
+        );
+        return Err(ServerError::Usage { detail });
+    }
+    open_files::shared_by(layouts.iter().map(|layout| layout.nodes).sum());
     let (latency, table_regions) = options.latency.load()?;
     let regions = if options.regions.is_empty() { table_regions } else { options.regions.clone() };
     let masters = start_masters(replication, &shutdown).await?;
     let time_client =
         |address: &String| Box::new(TimeClient::new(address, Security::none())) as Box<dyn TimeMaster>;
     let mut nodes = Vec::new();
-    for i in 0..options.nodes {
-        nodes.push(prepare(options, data, &regions[i % regions.len()], i, &shutdown).await?);
+    for layout in &layouts {
+        let mut cluster = Vec::new();
+        for i in 0..layout.nodes {
+            cluster.push(prepare(options, layout, &regions[i % regions.len()], i, &shutdown).await?);
+        }
+        form_cluster(&cluster)?;
+        let network = LocalNetwork::new(latency.clone());
+        nodes.extend(cluster.into_iter().map(|node| (node, network.clone())));
     }
-    form_cluster(&nodes)?;
-    let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
-    let network = LocalNetwork::new(latency);
+    let (admins, hosts): (Vec<_>, Vec<_>) =
+        nodes.iter().map(|(node, _)| (node.admin.clone(), node.site.clone())).unzip();
     let mut guards = Vec::new();
-    let starting = nodes.into_iter().enumerate().map(|(i, prepared)| {
+    let starting = nodes.into_iter().enumerate().map(|(i, (prepared, network))| {
         let oscillator = Oscillator::beside_time_of_day(0, DRIFTS_PPM[i % DRIFTS_PPM.len()]);
         let (disciplined, guard) = {
             let _entered = replication.enter();
@@ -99,7 +132,7 @@ async fn run(
         guards.push(guard);
         start_one(
             prepared,
-            network.clone(),
+            network,
             disciplined,
             options.shards_per_table,
             runtimes.clone(),
@@ -111,10 +144,18 @@ async fn run(
         members = starting => members?,
         () = stop.cancelled() => return Ok(()),
     };
+    if options.standby {
+        tokio::select! {
+            paired = sites::pair(options, &layouts, &hosts) => paired?,
+            () = stop.cancelled() => return Ok(()),
+        }
+    }
     if let Some(level) = options.isolation {
         // Set at each node, so that all have it before the first client comes.
-        for admin in admins {
-            meridian_rpc::admin::AdminHandler::set_isolation(&*admin, level).await?;
+        for (admin, host) in admins.into_iter().zip(&hosts) {
+            if host.member().is_some_and(|member| member.gateway.site_role().writes()) {
+                meridian_rpc::admin::AdminHandler::set_isolation(&*admin, level).await?;
+            }
         }
     }
     println!(
@@ -160,20 +201,20 @@ async fn start_masters(
 
 async fn prepare(
     options: &DemoOptions,
-    data: &std::path::Path,
+    layout: &Layout,
     region: &str,
     i: usize,
     shutdown: &CancellationToken,
 ) -> Result<Prepared, ServerError> {
-    let port = |first: u16| first.checked_add(i as u16).ok_or_else(too_high);
-    let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let (pg, http) = (local(port(options.pg_port)?), local(port(options.http_port)?));
+    let (pg, http) =
+        (local(options.pg_port, layout.offset + i)?, local(options.http_port, layout.offset + i)?);
+    let rpc = layout.rpc_offset.map(|first| local(options.http_port, first + i)).transpose()?;
     let pg_server = bind_pg(pg, None, Arc::default())?;
     let http_listener = http::bind(http).await?;
-    let folder = Arc::new(Folder::open(&data.join(format!("node{}", i + 1)))?);
+    let folder = Arc::new(Folder::open(&layout.data.join(format!("node{}", i + 1)))?);
     let me = NodeAddress {
         node: Default::default(),
-        address: format!("demo-node-{}", i + 1),
+        address: rpc.map_or_else(|| format!("demo-node-{}", i + 1), |rpc| rpc.to_string()),
         sql_address: pg.to_string(),
         http_address: http.to_string(),
         region: region.to_string(),
@@ -183,22 +224,48 @@ async fn prepare(
         home: folder.home(None),
         starts: folder.incarnation,
     };
+    if rpc.is_some()
+        && folder.peers()?.iter().any(|known| known.folder == me.folder && known.address != me.address)
+    {
+        let detail = "the sites know each other by their ports: give the same --http-port and --nodes".into();
+        return Err(ServerError::Usage { detail });
+    }
     let peers = Peers::new(Security::none());
     let admin = Admin::new(me, Vec::new(), folder.clone(), peers.clone());
     let ready = Arc::new(AtomicBool::new(false));
-    let pages = Pages::new(peers.clone(), &folder, ready.clone(), Logins::new(None, false));
+    let site = SiteHost::new(peers.clone(), Security::none(), ready.clone());
+    if let Some(address) = rpc {
+        let listener = TcpListener::bind(address).await;
+        let listener =
+            listener.map_err(|error| ServerError::Listen { what: "other sites", address, error })?;
+        let services = NodeServices {
+            peers: Arc::default(),
+            admin: admin.clone(),
+            site: Some(site.clone()),
+            time: None,
+        };
+        let end = shutdown.clone().cancelled_owned();
+        tokio::spawn(async move { serve_node(listener, services, &Security::none(), end).await });
+    }
+    let pages = Pages::new(peers.clone(), site.clone(), &folder, ready.clone(), Logins::new(None, false));
     let sessions = pages.sessions.clone();
     let http_server = tokio::spawn(http::serve(http_listener, pages, shutdown.clone()));
     Ok(Prepared {
         folder,
         admin,
         peers,
+        site,
         pg: pg_server,
         ready,
         sessions,
         region: region.to_string(),
         _http: http_server,
     })
+}
+
+fn local(first: u16, offset: usize) -> Result<SocketAddr, ServerError> {
+    let port = u16::try_from(usize::from(first) + offset).map_err(|_| too_high())?;
+    Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
 }
 
 fn too_high() -> ServerError {
@@ -257,6 +324,7 @@ async fn start_one(
         folder: prepared.folder,
         admin: prepared.admin,
         peers: prepared.peers,
+        site: prepared.site,
         clock,
         transport,
         pg: prepared.pg,

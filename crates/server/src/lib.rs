@@ -28,6 +28,8 @@ mod peers;
 mod private;
 mod recover;
 mod shutdown;
+mod site;
+mod standby;
 mod start;
 mod upgrade;
 
@@ -44,9 +46,11 @@ pub use latency::Latency;
 pub use memory::limit_memory;
 pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::give_way;
+pub use meridian_rpc::check_address;
 pub use meridian_session::AUDIT;
 pub use otlp::Collector;
 pub use recover::node_recover;
+pub use standby::{Pairing, StandbyCommand, init_standby, standby};
 pub use start::start;
 pub use upgrade::upgrade_check;
 
@@ -70,6 +74,8 @@ pub struct DemoOptions {
     pub isolation: Option<&'static str>,
     /// How many nodes, 1 to 9.
     pub nodes: usize,
+    /// Also run a standby of as many nodes, and a view service.
+    pub standby: bool,
     /// Regions dealt out to the nodes in turn; empty for those of the latency table, or `local`.
     pub regions: Vec<String>,
     /// Delays between regions.

@@ -106,6 +106,11 @@ impl Peers {
         self.nodes.read().values().map(|(address, _)| address.clone()).collect()
     }
 
+    /// Whether a node of this cluster has the address.
+    pub(crate) fn has_address(&self, address: &str) -> bool {
+        self.nodes.read().values().any(|(node, _)| node.address == address)
+    }
+
     /// How to ask `node`.
     pub(crate) fn peer(&self, node: NodeId) -> Option<Peer> {
         self.nodes.read().get(&node).map(|(_, peer)| peer.clone())

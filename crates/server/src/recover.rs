@@ -33,7 +33,8 @@ pub async fn node_recover(target: &Target, lost: &[u32], is_confirmed: bool) -> 
     Ok(())
 }
 
-fn ask() -> bool {
+/// True if the operator types yes.
+pub(crate) fn ask() -> bool {
     print!("Type yes to go on: ");
     let mut answer = String::new();
     std::io::stdout().flush().and_then(|()| std::io::stdin().read_line(&mut answer)).is_ok()

@@ -22,6 +22,7 @@ use crate::http::{self, Logins, Pages};
 use crate::identity::{Folder, Identity};
 use crate::open_files::{OpenFiles, SESSIONS_MAX};
 use crate::peers::Peers;
+use crate::site::SiteHost;
 use crate::{Runtimes, ServerError, StartOptions, certificates, clocks, shutdown};
 
 /// How often a node that is no member yet makes itself known.
@@ -122,11 +123,13 @@ async fn run(
     let admin = Admin::new(me, options.join.clone(), folder.clone(), peers.clone());
     let endpoint = Arc::new(PeerEndpoint::default());
     let ready = Arc::new(AtomicBool::new(false));
+    let site = SiteHost::new(peers.clone(), security.clone(), ready.clone());
     // Both end with the shutdown.
-    let services = NodeServices { peers: endpoint.clone(), admin: admin.clone(), time: None };
+    let services =
+        NodeServices { peers: endpoint.clone(), admin: admin.clone(), site: Some(site.clone()), time: None };
     let (serving, end) = (security.clone(), shutdown.clone().cancelled_owned());
     let rpc_server = replication.spawn(async move { serve_node(rpc, services, &serving, end).await });
-    let pages = Pages::new(peers.clone(), &folder, ready.clone(), logins);
+    let pages = Pages::new(peers.clone(), site.clone(), &folder, ready.clone(), logins);
     let sessions = pages.sessions.clone();
     let http_server = tokio::spawn(http::serve(http, pages, shutdown.clone()));
     let (clock, _discipline) = {
@@ -167,6 +170,7 @@ async fn run(
         folder: folder.clone(),
         admin: admin.clone(),
         peers: peers.clone(),
+        site,
         clock,
         transport,
         pg,

@@ -122,7 +122,7 @@ impl Remote {
         );
         let endpoint = Arc::new(PeerEndpoint::default());
         endpoint.set(transport.clone());
-        let services = NodeServices { peers: endpoint, admin: Arc::new(NoAdmin), time: None };
+        let services = NodeServices { peers: endpoint, admin: Arc::new(NoAdmin), site: None, time: None };
         self.runtime.spawn(async move {
             serve_node(listener, services, &Security::none(), std::future::pending()).await
         });

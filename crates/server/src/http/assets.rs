@@ -29,6 +29,7 @@ files! {
     "shards.js" JS,
     "jobs.js" JS,
     "backups.js" JS,
+    "standby.js" JS,
 }
 
 /// Nothing but what this node serves is loaded or run, whatever a page shows.

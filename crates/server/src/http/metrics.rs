@@ -13,7 +13,7 @@ use prometheus_client::registry::Registry;
 
 use super::cluster::too_few_votes;
 
-fn write_gauge(out: &mut String, name: &str, help: &str, value: f64) {
+pub(super) fn write_gauge(out: &mut String, name: &str, help: &str, value: f64) {
     // Prometheus' own way to write it.
     let value = if value == f64::INFINITY { "+Inf".to_owned() } else { value.to_string() };
     writeln!(out, "# HELP meridian_{name} {help}\n# TYPE meridian_{name} gauge\nmeridian_{name} {value}")

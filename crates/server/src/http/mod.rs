@@ -15,6 +15,7 @@ mod connections;
 mod login;
 mod metrics;
 mod ready;
+mod site;
 mod views;
 
 use std::net::SocketAddr;
@@ -22,7 +23,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
 use axum::Router;
-use axum::extract::{ConnectInfo, Path, State};
+use axum::extract::{ConnectInfo, Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
@@ -35,7 +36,9 @@ use tokio_util::sync::CancellationToken;
 use crate::ServerError;
 use crate::identity::Folder;
 use crate::peers::Peers;
+use crate::site::SiteHost;
 use connections::{Connections, Peer};
+use site::SiteSeen;
 
 pub(crate) use cluster::{Seen, view as cluster_json};
 pub(crate) use login::Logins;
@@ -53,6 +56,7 @@ pub(crate) struct Pages {
     pub(crate) sessions: Arc<OnceLock<SessionFactory>>,
     /// The node has voted and caught up since its start.
     has_settled: AtomicBool,
+    site: Arc<SiteHost>,
     folder: Weak<Folder>,
     logins: Logins,
     turns: Semaphore,
@@ -61,6 +65,7 @@ pub(crate) struct Pages {
 impl Pages {
     pub(crate) fn new(
         peers: Arc<Peers>,
+        site: Arc<SiteHost>,
         folder: &Arc<Folder>,
         ready: Arc<AtomicBool>,
         logins: Logins,
@@ -69,6 +74,7 @@ impl Pages {
         Arc::new(Pages {
             folder: Arc::downgrade(folder),
             peers,
+            site,
             ready,
             sessions: Arc::default(),
             has_settled: AtomicBool::new(false),
@@ -113,8 +119,10 @@ pub(crate) async fn serve(listener: TcpListener, pages: Arc<Pages>, shutdown: Ca
     }
 }
 
-async fn ready(State(pages): State<Arc<Pages>>) -> Response {
-    readiness(ready::obstacle(&pages).await)
+async fn ready(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) -> Response {
+    let must_write =
+        query.unwrap_or_default().split('&').any(|pair| pair.split('=').next() == Some("primary"));
+    readiness(ready::obstacle_for_clients(&pages, must_write).await)
 }
 
 async fn settled(State(pages): State<Arc<Pages>>) -> Response {
@@ -138,7 +146,8 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let engines = pages.folder.upgrade().map(|folder| [folder.log.metrics(), folder.data.metrics()]);
             let accounted = pages.sessions.get().map_or(0, |sessions| sessions.memory().used());
             let resources = metrics::resources(engines.as_slice().as_flattened(), accounted);
-            (kind, status + &resources + &metrics::latencies(latencies)).into_response()
+            let site = SiteSeen::of(&pages.site).map(|site| site.metrics()).unwrap_or_default();
+            (kind, status + &resources + &site + &metrics::latencies(latencies)).into_response()
         }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
     }
@@ -154,7 +163,14 @@ async fn cluster_view(
     {
         return refusal;
     }
-    Json(cluster::view(&pages.peers.all_statuses(Span::ALL).await)).into_response()
+    let mut view = cluster::view(&pages.peers.all_statuses(Span::ALL).await);
+    if let Some(site) = SiteSeen::of(&pages.site) {
+        view["site"] = site.json();
+        if let Some(alerts) = view["alerts"].as_array_mut() {
+            alerts.extend(site.alerts().into_iter().map(serde_json::Value::String));
+        }
+    }
+    Json(view).into_response()
 }
 
 async fn node_view(

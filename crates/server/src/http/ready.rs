@@ -12,10 +12,17 @@ use meridian_shard::beats::Room;
 use meridian_types::{GroupId, Slot, Span, limits};
 
 use super::Pages;
+use super::site::SiteSeen;
 use crate::upgrade::SETTLED_AFTER_NS;
 
+/// Why the node or its site serves no statement, or no write if `must_write`. The nodes of a closed site can still be
+/// restarted in turn, so `/settledz` leaves the site out.
+pub(super) async fn obstacle_for_clients(pages: &Pages, must_write: bool) -> Option<String> {
+    obstacle(pages).await.or_else(|| SiteSeen::of(&pages.site)?.obstacle(must_write))
+}
+
 /// What keeps a node from serving, or `None`.
-pub(super) async fn obstacle(pages: &Pages) -> Option<String> {
+async fn obstacle(pages: &Pages) -> Option<String> {
     if !pages.ready.load(Ordering::Acquire) {
         return Some("SQL is not served yet".to_owned());
     }

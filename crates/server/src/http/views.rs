@@ -34,6 +34,7 @@ pub(super) const VIEWS: &[(&str, &str)] = &[
     ),
     ("settings", "SELECT * FROM meridian.settings ORDER BY name"),
     ("shards", "SELECT * FROM meridian.shards ORDER BY bytes DESC, shard LIMIT 500"),
+    ("standby", "SELECT * FROM meridian.standby"),
     ("statements", "SELECT * FROM meridian.statements ORDER BY total_seconds DESC LIMIT 100"),
     ("subscriptions", "SELECT * FROM meridian.subscriptions ORDER BY name"),
     ("transactions", "SELECT * FROM meridian.transactions ORDER BY started LIMIT 500"),
@@ -58,7 +59,9 @@ pub(super) async fn answer(pages: &Pages, name: &str) -> Response {
 }
 
 async fn obstacle(pages: &Pages) -> String {
-    ready::obstacle(pages).await.unwrap_or_else(|| "other nodes, or a shard without a leader".to_owned())
+    ready::obstacle_for_clients(pages, false)
+        .await
+        .unwrap_or_else(|| "other nodes, or a shard without a leader".to_owned())
 }
 
 fn waits(error: &str, waits_for: &str) -> Response {

@@ -9,9 +9,10 @@ import { cluster } from './cluster.js';
 import { jobs } from './jobs.js';
 import { sessions } from './sessions.js';
 import { shards } from './shards.js';
+import { standby } from './standby.js';
 import { statements } from './statements.js';
 
-const PAGES = { cluster, clocks, statements, sessions, shards, jobs, backups };
+const PAGES = { cluster, clocks, statements, sessions, shards, jobs, backups, standby };
 const EVERY = 2000;
 
 const content = document.getElementById('content');
@@ -37,7 +38,9 @@ function summarise(cluster) {
   }
   const live = cluster.nodes.filter(node => node.live).length;
   const alerts = cluster.alerts.length;
-  summary.textContent = `${live} of ${cluster.nodes.length} nodes live, ${count(cluster.shards.length)} shards, ` +
+  const { site } = cluster;
+  const role = site && site.role !== 'alone' ? `${site.name} (${site.role}): ` : '';
+  summary.textContent = `${role}${live} of ${cluster.nodes.length} nodes live, ${count(cluster.shards.length)} shards, ` +
     `${alerts === 0 ? 'no alerts' : alerts === 1 ? '1 alert' : `${alerts} alerts`}, version ${cluster.version}`;
   summary.className = alerts ? 'warn' : '';
 }
