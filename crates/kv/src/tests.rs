@@ -13,6 +13,7 @@ mod overlay;
 mod plain;
 mod replicas;
 mod routing;
+mod site;
 mod snapshot;
 mod versions;
 mod wait_limits;
