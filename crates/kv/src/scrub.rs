@@ -52,6 +52,8 @@ struct Pass<'a> {
     /// How long a replica may refuse to answer.
     wait_limits: Duration,
     at: Timestamp,
+    /// Above `at` on a standby, whose replicas agree only up to the frontier.
+    safe: Timestamp,
     rows: u64,
     bytes: u64,
 }
@@ -74,7 +76,7 @@ impl Pass<'_> {
     async fn digest(&self, node: NodeId, op: &ReadOp) -> Result<(NodeId, Digest), KvError> {
         let (core, mut tries) = (&self.admin.gateway.core, Tries::within(self.wait_limits));
         loop {
-            let request = Request::Read { mode: ReadMode::At(self.at), ops: vec![op.clone()] };
+            let request = Request::Read { mode: ReadMode::at(self.at, self.safe), ops: vec![op.clone()] };
             match core.call_patiently(node, self.shard.group, request).await {
                 Ok(Response::Read { mut results, .. }) => {
                     return match results.pop() {
@@ -100,14 +102,22 @@ impl Pass<'_> {
             let nodes = self.shard.replicas.iter().filter(|(_, kind)| kind.holds_data());
             match try_join_all(nodes.map(|(node, _)| self.digest(*node, &op))).await {
                 // The pass has taken longer than versions are kept.
-                Err(KvError::SnapshotTooOld { .. }) => self.renew()?,
+                Err(KvError::SnapshotTooOld { at, horizon }) => {
+                    self.renew()?;
+                    if self.at == at {
+                        return Err(KvError::SnapshotTooOld { at, horizon });
+                    }
+                }
                 answers => return answers,
             }
         }
     }
 
     fn renew(&mut self) -> Result<(), KvError> {
-        self.at = self.admin.gateway.core.now()?.latest();
+        let core = &self.admin.gateway.core;
+        let frontier = core.site.own_frontier();
+        self.safe = core.now()?.latest();
+        self.at = frontier.unwrap_or(self.safe);
         Ok(())
     }
 
@@ -197,7 +207,9 @@ impl ClusterAdmin {
         loop {
             let wait_limits = if rebuilt == 0 { crate::limits::GIVE_UP_AFTER } else { REBUILT_WITHIN };
             let begun = gateway.core.now()?.latest();
-            let mut pass = Pass { admin: self, shard, wait_limits, at: begun, rows: 0, bytes: 0 };
+            let mut pass =
+                Pass { admin: self, shard, wait_limits, at: begun, safe: begun, rows: 0, bytes: 0 };
+            pass.renew()?;
             let Some(Difference { keys, digests }) = pass.compare(rate).await? else {
                 (info.proved, info.rows, info.bytes) = (Some(begun), pass.rows, pass.bytes);
                 annotations::put(gateway, Annotation::Scrub, group, &encode(&info)).await?;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_catalog::CatalogCache;
-use meridian_kv::{ClusterAdmin, NodeAdmin, Urgency};
-use meridian_kv_api::{Cluster, KvError};
+use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, Urgency};
+use meridian_kv_api::{Cluster, Kv, KvError};
 use meridian_node::Node;
 use meridian_session::ClusterSettings;
 use meridian_types::{GroupId, NodeId};
@@ -25,6 +25,7 @@ const EVERY: Duration = Duration::from_secs(1);
 /// What a node looks after its shards with.
 pub(crate) struct Leading {
     pub(crate) node: Arc<Node>,
+    pub(crate) gateway: Gateway,
     pub(crate) cluster: Arc<ClusterAdmin>,
     pub(crate) nodes: Arc<dyn NodeAdmin>,
     pub(crate) catalog: Arc<CatalogCache>,
@@ -37,7 +38,13 @@ impl Leading {
         let mut global = Global::default();
         loop {
             tokio::time::sleep(EVERY).await;
-            global.look(&self.node, &self.catalog, self.settings.global_ahead());
+            // A standby's frontier would have to wait for timestamps that are closed ahead.
+            let ahead = if self.gateway.site_role().writes() {
+                self.settings.global_ahead()
+            } else {
+                Duration::ZERO.into()
+            };
+            global.look(&self.node, &self.catalog, ahead);
             // Looked at even where nobody follows, so that the next look is about a second, too.
             let misplaced = self.node.misplaced();
             let overloaded = self.node.overloaded(self.settings.shard_requests_max());

@@ -254,6 +254,7 @@ impl Member {
         let rising = versions.run(gateway.clone(), settings.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(rising));
         let leading = Leading {
+            gateway: self.gateway.clone(),
             node: self.node.clone(),
             cluster: cluster.clone(),
             nodes: self.nodes.clone(),

@@ -134,10 +134,12 @@ pub(crate) async fn heed_settings(
             // They stay as they were.
             tracing::debug!(%error, "cluster settings could not be read");
         }
+        let (all, dropped) = gateway.horizon_ceilings();
+        horizons.set_ceilings(all, dropped);
         // Defaults could let versions go that the stored settings keep.
         if settings.is_complete() {
             horizons.set_retention(settings.gc_ttl());
-            horizons.set_dropped_retention(settings.dropped_retention(&gateway));
+            horizons.set_dropped_retention(settings.dropped_ttl());
         }
         node.keep_pages(settings.cache_percent());
         node.limit_copies(settings.copy_rate());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_catalog::{CatalogError, Job, JobState, JobWork};
 use meridian_kv::Gateway;
-use meridian_kv_api::{Kv, ReadBound, ReadOnlyOptions};
+use meridian_kv_api::{Kv, ReadBound, ReadOnlyOptions, SiteRole};
 use meridian_node::{FillBound, Node};
 use meridian_types::Timestamp;
 
@@ -25,11 +25,15 @@ pub(crate) async fn run(gateway: Gateway, node: Arc<Node>) {
 
 /// Only jobs backfill, and each from snapshots that it takes after its start was recorded.
 async fn fill_bound(gateway: &Gateway) -> Result<FillBound, CatalogError> {
-    let known_at = gateway.now()?.earliest();
-    let txn =
-        gateway.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(known_at), single_operation: false });
+    // A standby gets versions above its frontier in any order. A replica has all those below by the present's safe time.
+    let (site, now) = (gateway.site(), gateway.now()?);
+    let (at, known_at) = match site.frontier.filter(|_| site.role == SiteRole::Standby) {
+        Some(frontier) => (frontier, now.latest()),
+        None => (now.earliest(), now.earliest()),
+    };
+    let txn = gateway.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false });
     let jobs = Job::all(&*txn).await?;
-    let floor = jobs.iter().filter(|job| may_fill(job)).map(|job| job.created).fold(known_at, Timestamp::min);
+    let floor = jobs.iter().filter(|job| may_fill(job)).map(|job| job.created).fold(at, Timestamp::min);
     Ok(FillBound { known_at, floor })
 }
 

@@ -13,8 +13,9 @@ mod read;
 mod rewind;
 
 use futures::future::BoxFuture;
-use meridian_kv_api::KvError;
+use meridian_kv_api::{KvError, SiteRole};
 use meridian_shard::{Digest, Request, Response, Rewrite};
+use meridian_standby::planted::{Bug, is_planted};
 use meridian_types::{Gate, Key, KeyVersion, Span, Timestamp, VersionsPage, VersionsRequest};
 
 use crate::call::{Failure, Resend, Tries, unexpected};
@@ -94,6 +95,21 @@ impl Gateway {
     /// Erases all versions, holds and abandonments of a span before a new copy. The result is as of [`Gateway::rewind`].
     pub fn clear<'a>(&'a self, span: Span, lease: LeaseEnd<'a>) -> BoxFuture<'a, Result<Timestamp, KvError>> {
         Box::pin(self.core.rewrite_spans(vec![span], Rewrite::Clear, lease))
+    }
+
+    /// The latest timestamps from which this site may count back `gc.ttl` and `gc.dropped_ttl`.
+    pub fn horizon_ceilings(&self) -> (Timestamp, Timestamp) {
+        let site = self.core.site.status();
+        let frontier = site.frontier.unwrap_or_default();
+        match site.role {
+            SiteRole::Alone => (Timestamp::MAX, Timestamp::MAX),
+            // `gc.ttl` does not wait for the frontier, so that a forgotten standby fills no disk.
+            SiteRole::Primary => (site.lease_end.unwrap_or(Timestamp::MAX).min(self.core.latest()), frontier),
+            SiteRole::Standby if is_planted(Bug::HorizonPassesFrontier) => (Timestamp::MAX, Timestamp::MAX),
+            SiteRole::Standby => (frontier, frontier),
+            // A former primary keeps its past for the rewind.
+            SiteRole::Closed => (Timestamp::ZERO, Timestamp::ZERO),
+        }
     }
 
     /// Repeats on the standby what `Kv::abandon` did on the primary.

@@ -4,13 +4,10 @@
 use bytes::Bytes;
 use meridian_keys::{Scope, SystemKey};
 use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, SiteRole};
-use meridian_types::{Duration, Key, Timestamp};
+use meridian_types::{Key, Timestamp};
 
-use super::{ClusterSettings, DEFINITIONS, VERSION_TARGET};
+use super::{DEFINITIONS, VERSION_TARGET};
 use crate::system_rows;
-
-/// Covers the time until a node computes the retention of dropped tables again.
-const RETENTION_MARGIN: Duration = Duration::from_secs(5);
 
 pub(super) fn is_shared(name: &str) -> bool {
     SystemKey::Setting(name.to_owned()).scope() == Scope::Shared
@@ -42,17 +39,4 @@ async fn read_scope(kv: &dyn Kv, scope: Scope, bound: ReadBound) -> Result<Vec<(
     let txn = kv.begin_read_only(ReadOnlyOptions { bound, single_operation: true });
     let values = txn.multi_get(keys.clone(), Locking::SHARED).await?;
     Ok(keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect())
-}
-
-impl ClusterSettings {
-    /// For how long dropped tables are kept at this moment. Removing one raises the horizon of its shards, which must
-    /// not pass the standby's frontier before `gc.ttl` does.
-    pub fn dropped_retention(&self, kv: &dyn Kv) -> Duration {
-        let site = kv.site();
-        if site.role == SiteRole::Alone {
-            return self.dropped_ttl();
-        }
-        let lag = kv.now().ok().and_then(|now| site.lag(now.latest() + RETENTION_MARGIN));
-        self.dropped_ttl().max(lag.unwrap_or_else(|| self.gc_ttl()))
-    }
 }
