@@ -60,7 +60,8 @@ struct Describer {
 #[async_trait]
 impl Describe for Describer {
     async fn describe(&mut self, version: &KeyVersion) -> Result<Option<Map<String, Value>>, KvError> {
-        let moment = self.moments.range(..=version.at).next_back().copied().unwrap_or(version.at);
+        let moment = self.moments.range(..=version.at).next_back().or(self.moments.first());
+        let moment = moment.copied().unwrap_or(version.at);
         if !self.catalogs.contains_key(&moment) {
             if self.catalogs.len() >= CATALOGS_MAX {
                 self.catalogs.pop_first();
@@ -68,7 +69,13 @@ impl Describe for Describer {
             let catalog = Arc::new(catalog_at(&self.gateway, moment.next()).await?);
             self.catalogs.insert(moment, StoredRows::new(catalog).map_err(internal)?);
         }
-        let row = self.catalogs[&moment].read(&self.gateway, version).await.map_err(internal)?;
+        let row = match self.catalogs[&moment].read(&self.gateway, version).await {
+            Err(error) if meridian_schema::is_outage(&error) => {
+                return Err(KvError::Unavailable { detail: error.to_string() });
+            }
+            // A row that cannot be decoded is still worth its bytes.
+            read => read.unwrap_or_default(),
+        };
         Ok(row.map(|TextRow { table, columns }| {
             let row = columns.into_iter().map(|(name, text)| (name, Value::from(text))).collect();
             Map::from_iter([("table".to_owned(), Value::from(table)), ("row".to_owned(), Value::Object(row))])

@@ -111,6 +111,15 @@ impl Site {
         order
     }
 
+    /// This node, followed by the others of its site that have failed no call within `lately`.
+    pub(crate) fn sound_nodes(&self, lately: Duration) -> Vec<NodeId> {
+        let (mut others, failed) = (self.nodes(), self.preferences.0.lock());
+        others.retain(|node, address| {
+            *node != self.me && failed.get(address.as_str()).is_none_or(|at| at.elapsed() > lately)
+        });
+        std::iter::once(self.me).chain(others.into_keys()).collect()
+    }
+
     /// Asks the nodes of another site in turn, until one answers. Each has the time `within`. A refusal is reported
     /// rather than silence.
     pub(crate) async fn call_any<A: Ask>(

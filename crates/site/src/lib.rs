@@ -8,6 +8,7 @@
 
 mod calls;
 mod error;
+mod follow;
 mod host;
 mod metrics;
 mod site;

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::calls::Preferences;
+use crate::follow::{self, Waiting};
 use crate::{LostFiles, SiteError, SiteMetrics, SqlLayer};
 
 /// The surroundings of a site's node, which the server or the simulation provides.
@@ -36,6 +37,7 @@ pub struct Site {
     pub(crate) sql: Arc<dyn SqlLayer>,
     pub(crate) version: Arc<ClusterVersion>,
     pub(crate) config: SiteConfig,
+    pub(crate) waiting: Waiting,
     pub(crate) metrics: SiteMetrics,
     pub(crate) preferences: Preferences,
     book: Mutex<BTreeMap<NodeId, String>>,
@@ -59,6 +61,7 @@ impl Site {
             sql,
             version,
             config,
+            waiting: Waiting::default(),
             metrics: SiteMetrics::default(),
             preferences: Preferences::default(),
             book: Mutex::default(),
@@ -68,6 +71,7 @@ impl Site {
 
     /// Starts the drivers, which end with `shutdown`.
     pub fn start(self: &Arc<Self>, shutdown: &CancellationToken) {
+        self.spawn(follow::run(Arc::clone(self)));
         let (shutdown, stopped) = (shutdown.clone(), self.stopped.clone());
         tokio::spawn(async move {
             shutdown.cancelled().await;
@@ -98,7 +102,9 @@ impl Site {
         let kind = request.kind.ok_or_else(unknown)?;
         self.compare_clocks(&kind, None, request.clock)?;
         match kind {
-            site_request::Kind::Follow(_) => Err(unknown()),
+            site_request::Kind::Follow(request) => {
+                follow::handle(self, request).await.map(site_reply::Kind::Follow)
+            }
 
             site_request::Kind::Role(_) => Err(unknown()),
             site_request::Kind::View(_) => Err(unknown()),

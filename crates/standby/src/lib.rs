@@ -6,6 +6,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod frontier;
 pub mod planted;
 mod records;
 mod roles;
