@@ -42,6 +42,8 @@ pub(super) struct Known {
     pub(super) copy: Option<FrontierRecord>,
     /// The newest news of this pair and view.
     pub(super) news: FrontierNews,
+    /// The last news came from a standby without a whole copy.
+    is_copying: bool,
     pub(super) history: Arc<[ViewChange]>,
     read_at: Timestamp,
     /// The end of this node's lease on `state`. Zero until the first reading.
@@ -73,6 +75,7 @@ impl Known {
             cluster: 0,
             copy: None,
             news: FrontierNews::default(),
+            is_copying: false,
             history: Arc::default(),
             read_at: Timestamp::ZERO,
             until: Timestamp::MAX,
@@ -134,7 +137,9 @@ impl Known {
             is_paused: self.is_paused(),
             frontier,
             first_copy: self.first_copy().unwrap_or_default(),
-            lossless: frontier.is_some_and(|frontier| state.is_lossless(frontier)) && !self.news.is_lost,
+            lossless: frontier.is_some_and(|frontier| state.is_lossless(frontier))
+                && !self.news.is_lost
+                && !self.is_copying,
             lease_end: Some(state.lease_end).filter(|end| *end < Timestamp::MAX && role != SiteRole::Standby),
             held_by: self.news.held_by.clone().filter(|_| role != SiteRole::Alone),
             history: Arc::clone(&self.history),
@@ -178,6 +183,7 @@ impl Known {
         if news.frontier >= self.news.frontier || news.frontier == Timestamp::ZERO {
             self.news.frontier = self.news.frontier.max(news.frontier);
             self.news.is_lost = news.is_lost;
+            self.is_copying = news.frontier == Timestamp::ZERO;
             self.news.held_by.clone_from(&news.held_by);
         }
         if !self.state.follows() || news.safe == Timestamp::ZERO {

@@ -5,6 +5,9 @@
 //!   put Abandoned -> abandon
 //! ```
 
+use std::future::poll_fn;
+use std::task::Poll;
+
 use bytes::{Buf, BufMut, Bytes};
 use meridian_keys::SystemKey;
 use meridian_kv_api::{KvError, KvWrite, Locking, RetryReason, SiteRole};
@@ -140,13 +143,19 @@ impl Gateway {
         self.forget_announcements(&span).await?;
         let record = SpanRecord { span: span.clone(), unread, at: core.now()?.latest() };
         self.put(&SystemKey::Abandoned(span.start.clone()).encode(), Some(record.encode())).await?;
-        let flight = core.admit(epoch, Timestamp::ZERO, Timestamp::MAX).await?;
-        let left = flight.limit.since(core.latest());
-        let late =
-            |_| KvError::Unavailable { detail: "a span was not abandoned within the site's lease".into() };
-        tokio::time::timeout(left.into(), core.abandon(span, unread)).await.map_err(late)??;
-        flight.end();
-        Ok(())
+        // The request has no deadline that shards could check, so it is sent, and sent again, only within the lease.
+        let mut abandoning = std::pin::pin!(core.abandon(span, unread));
+        loop {
+            let flight = core.admit(epoch, Timestamp::ZERO, Timestamp::MAX).await?;
+            let limit = flight.limit;
+            let within_lease = poll_fn(|cx| match core.latest() <= limit {
+                true => abandoning.as_mut().poll(cx).map(Some),
+                false => Poll::Ready(None),
+            });
+            if let Some(outcome) = within_lease.await {
+                return outcome.map(|()| flight.end());
+            }
+        }
     }
 
     /// Deletes the `Filled` records that a dead job has left within `abandoned`, and old `Abandoned` records.
