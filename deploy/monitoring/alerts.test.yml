@@ -18,6 +18,11 @@ tests:
       - {series: 'meridian_clock_epsilon_seconds{instance="well"}', values: 0.001x60}
       - {series: 'meridian_clock_master_accepted{instance="well", master="m"}', values: 1x60}
       - {series: 'meridian_certificate_seconds{instance="well"}', values: 9000000x60}
+      - {series: 'meridian_standby_lag_seconds{instance="well"}', values: 0.2 9 0.2x60}
+      - {series: 'meridian_standby_bypassed{instance="well"}', values: 0 1 0x60}
+      - {series: 'meridian_site_lease_seconds{instance="well"}', values: 11x60}
+      - {series: 'meridian_site_closed{instance="well"}', values: 1 0x60}
+      - {series: 'meridian_standby_clock_contradictions_total{instance="well"}', values: 0x60}
       - {series: 'up{job="meridian", instance="ill"}', values: 0x60}
       - {series: 'meridian_replicas_without_leader{instance="ill"}', values: 3x60}
       - {series: 'meridian_shards_short_of_voters{instance="ill"}', values: 1x60}
@@ -32,7 +37,12 @@ tests:
       - {series: 'meridian_clock_epsilon_seconds{instance="ill"}', values: 0.02x60}
       - {series: 'meridian_clock_master_accepted{instance="ill", master="m"}', values: 0x60}
       - {series: 'meridian_certificate_seconds{instance="ill"}', values: 86400x60}
+      - {series: 'meridian_standby_lag_seconds{instance="ill"}', values: 90x60}
+      - {series: 'meridian_standby_bypassed{instance="ill"}', values: 1x60}
+      - {series: 'meridian_site_lease_seconds{instance="ill"}', values: 0x60}
+      - {series: 'meridian_site_closed{instance="ill"}', values: 1x60}
+      - {series: 'meridian_standby_clock_contradictions_total{instance="ill"}', values: 0+1x60}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
-        exp_samples: [{labels: '{instance="ill"}', value: 12}]
+        exp_samples: [{labels: '{instance="ill"}', value: 17}]

@@ -85,3 +85,36 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the certificate ends in {{ $value | humanizeDuration }}"
           action: Put a new one into the folder of --certs, and reload the node.
+      - alert: MeridianStandbyBehind
+        expr: meridian_standby_lag_seconds > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the standby is behind or has no copy yet, and would not take over by itself"
+          action: See that the standby runs and reaches the primary. `meridian standby status` says what it waits for.
+      - alert: MeridianStandbyBypassed
+        expr: meridian_standby_bypassed > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: synchronous commits are answered without the standby"
+          action: Bring the standby back. Until then, the loss of this site loses commits.
+      - alert: MeridianViewLeaseEnds
+        expr: meridian_site_lease_seconds < 4
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the primary can't renew its view lease, and stops at its end"
+          action: Bring the view service back, or remove it with `meridian standby arbiter --none`.
+      - alert: MeridianSiteClosed
+        expr: meridian_site_closed > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the other site has taken over, and has no standby"
+          action: Run `meridian standby rejoin` here.
+      - alert: MeridianSiteClocksContradict
+        expr: increase(meridian_standby_clock_contradictions_total[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the sites' clocks contradict each other, and following has stopped"
+          action: Compare the time masters of all sites. Promote nothing until they agree.

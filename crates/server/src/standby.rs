@@ -1,6 +1,6 @@
 //! `meridian standby ...` and `meridian init --standby-of`. A node does the work; these clients ask and print.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use chrono::{DateTime, SecondsFormat};
 use meridian_rpc::admin::AdminError;
