@@ -108,6 +108,8 @@ impl SiteState {
             || (primary.enrolment >= self.enrolment && primary.arbiter.is_empty())
         {
             self.copy_arbiter(primary);
+        } else if is_news {
+            self.arbiter.clear();
         }
         self.view = primary.view;
         self.synchronous = primary.synchronous;
@@ -148,10 +150,25 @@ impl SiteState {
         self.take_lease(Timestamp::MAX);
     }
 
-    /// Makes commits after `now` wait for the standby.
+    /// Promises `primary` never to be promoted by its present view service. False if it is too late for that.
+    pub fn release(&mut self, primary: &SiteState) -> bool {
+        let is_partner = (self.pair, self.lineage) == (primary.pair, primary.lineage) && self.name != primary.name;
+        let is_current = self.view <= primary.view && self.enrolment <= primary.enrolment;
+        if !is_partner || !is_current || self.leads() {
+            return false;
+        }
+        self.enrolment = primary.enrolment;
+        self.arbiter.clear();
+        true
+    }
+
+    /// Makes commits after `now` wait for the standby. Does nothing unless U = E was granted, because
+    /// [`SiteState::lowered`] raises U again without asking.
     pub fn lower(&mut self, now: Timestamp) {
-        self.answering = Answering::Lowering;
-        self.alone_until = self.alone_until.min(now);
+        if self.answering == Answering::Alone && self.alone_until == self.lease_end {
+            self.answering = Answering::Lowering;
+            self.alone_until = self.alone_until.min(now);
+        }
     }
 
     /// Notes that every gateway has heeded the lower U since before `now`.
@@ -224,3 +241,8 @@ impl SiteState {
         self.drop_arbiter();
     }
 }
+
+#[cfg(test)]
+mod model;
+#[cfg(test)]
+mod tests;

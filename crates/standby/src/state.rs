@@ -83,7 +83,7 @@ pub struct SiteState {
     pub term: u64,
     /// Names the data: the id of the cluster where it began.
     pub lineage: u128,
-    /// Names the pair: the id of the cluster that joined as the standby.
+    /// Names the pair. The standby picks it when it joins.
     pub pair: u128,
     /// The number of the view. A deposed site keeps that of its own view until it follows.
     pub view: u64,
