@@ -19,6 +19,7 @@ mod merges;
 mod placement;
 mod policy;
 mod records;
+mod roles;
 mod scrubs;
 mod site;
 mod succession;

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::leaders::Leading;
 use crate::placement::Placing;
+use crate::roles::Host;
 use crate::site::StoredSql;
 use crate::versions::Versions;
 use crate::{Refused, placement, records, scrubs, succession};
@@ -233,13 +234,17 @@ impl Member {
     ) -> Result<SessionFactory, Refused> {
         let versions = Versions { cluster: self.version.clone(), log: self.log.clone(), node: self.me.node };
         records::ensure(&self.gateway, first, &self.me, &versions).await?;
+        let settings = Arc::new(ClusterSettings::new(self.jobs.clone(), self.version.clone()));
         if let Some(site) = &self.site {
             site.start(shutdown);
+            // A primary needs its view lease before it can read the catalog.
+            let host =
+                Host { node: self.node.clone(), gateway: self.gateway.clone(), settings: settings.clone() };
+            site.drive_roles(Arc::new(host)).await;
         }
         let (gateway, cluster, catalog) = (self.gateway.clone(), self.cluster.clone(), self.catalog.clone());
         tokio::spawn(catalog.clone().run(shutdown.clone().cancelled_owned()));
         records::retry("load the catalog", || async { catalog.start().await }).await;
-        let settings = Arc::new(ClusterSettings::new(self.jobs.clone(), self.version.clone()));
         // No session may begin under defaults: it would miss the audit log, and get another isolation level.
         records::retry("read the cluster's settings", || settings.load(&gateway)).await;
         let heed = records::heed_settings(

@@ -6,14 +6,17 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod arbiter;
 mod calls;
 mod error;
 mod follow;
 mod host;
 mod metrics;
+mod roles;
 mod site;
 
 pub use error::SiteError;
 pub use host::{Describe, LostFiles, NamedSpan, SqlLayer};
 pub use metrics::SiteMetrics;
+pub use roles::RoleHost;
 pub use site::{Site, SiteConfig};

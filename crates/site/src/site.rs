@@ -14,8 +14,10 @@ use meridian_types::{ClusterId, ClusterVersion, NodeId, Timestamp};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::arbiter;
 use crate::calls::Preferences;
 use crate::follow::{self, Waiting};
+use crate::roles::{self, Roles};
 use crate::{LostFiles, SiteError, SiteMetrics, SqlLayer};
 
 /// The surroundings of a site's node, which the server or the simulation provides.
@@ -40,6 +42,7 @@ pub struct Site {
     pub(crate) waiting: Waiting,
     pub(crate) metrics: SiteMetrics,
     pub(crate) preferences: Preferences,
+    pub(crate) roles: Roles,
     book: Mutex<BTreeMap<NodeId, String>>,
     stopped: CancellationToken,
 }
@@ -64,6 +67,7 @@ impl Site {
             waiting: Waiting::default(),
             metrics: SiteMetrics::default(),
             preferences: Preferences::default(),
+            roles: Roles::default(),
             book: Mutex::default(),
             stopped: CancellationToken::new(),
         })
@@ -106,8 +110,12 @@ impl Site {
                 follow::handle(self, request).await.map(site_reply::Kind::Follow)
             }
 
-            site_request::Kind::Role(_) => Err(unknown()),
-            site_request::Kind::View(_) => Err(unknown()),
+            site_request::Kind::Role(request) => {
+                roles::handle(self, request).await.map(site_reply::Kind::Role)
+            }
+            site_request::Kind::View(request) => {
+                arbiter::handle(self, request).await.map(site_reply::Kind::View)
+            }
         }
     }
 

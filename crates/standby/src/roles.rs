@@ -152,7 +152,8 @@ impl SiteState {
 
     /// Promises `primary` never to be promoted by its present view service. False if it is too late for that.
     pub fn release(&mut self, primary: &SiteState) -> bool {
-        let is_partner = (self.pair, self.lineage) == (primary.pair, primary.lineage) && self.name != primary.name;
+        let is_partner =
+            (self.pair, self.lineage) == (primary.pair, primary.lineage) && self.name != primary.name;
         let is_current = self.view <= primary.view && self.enrolment <= primary.enrolment;
         if !is_partner || !is_current || self.leads() {
             return false;

@@ -114,7 +114,9 @@ impl Model {
     fn lead(&mut self, at: usize, state: &SiteState, now: TtInterval) {
         self.ask(at, Wish::Renew(state.renewal()));
         match self.rng.below(60) {
-            0..10 if state.answering == Answering::Alone => self.change(at, |state| state.lower(now.latest())),
+            0..10 if state.answering == Answering::Alone => {
+                self.change(at, |state| state.lower(now.latest()))
+            }
             0..30 if state.answering == Answering::Lowering => {
                 self.refresh(at);
                 self.change(at, |state| state.lowered(now.latest()));
@@ -179,7 +181,8 @@ impl Model {
     }
 
     fn drive(&mut self, at: usize) -> Checked {
-        let (state, other, now) = (self.sites[at].state.clone(), self.sites[1 - at].state.clone(), self.clock());
+        let (state, other, now) =
+            (self.sites[at].state.clone(), self.sites[1 - at].state.clone(), self.clock());
         self.flying.push((1 - at, Message::Hello(state.clone(), self.sites[at].frontier)));
         match state.step {
             Step::Primary => self.lead(at, &state, now),
@@ -253,7 +256,8 @@ fn run(seed: u64) -> Result<u64, &'static str> {
 
 #[test]
 fn the_invariants_hold_through_many_views() {
-    let views: u64 = (0..300).map(|seed| run(seed).unwrap_or_else(|broken| panic!("seed {seed}: {broken}"))).sum();
+    let views: u64 =
+        (0..300).map(|seed| run(seed).unwrap_or_else(|broken| panic!("seed {seed}: {broken}"))).sum();
     assert!(views > 1000, "only {views} views");
 }
 

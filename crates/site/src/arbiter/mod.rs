@@ -1,0 +1,51 @@
+//! The view service, which any cluster can be: one transaction on one row for each request.
+
+mod wire;
+
+use bytes::Bytes;
+use meridian_keys::SystemKey;
+use meridian_kv_api::{Kv, KvError, KvWrite};
+use meridian_rpc::site::proto::{ViewReply, ViewRequest};
+use meridian_standby::view::{View, decide};
+use meridian_types::Gate;
+use parking_lot::Mutex;
+
+use crate::{Site, SiteError};
+
+pub(crate) use wire::message;
+
+/// The longest name of a row or a site.
+const NAME_BYTES_MAX: usize = 64;
+
+fn refusal(site: &Site, message: &ViewRequest) -> Option<&'static str> {
+    let names = [&message.row, &message.primary, &message.standby];
+    if message.number == 0 || names.iter().any(|name| name.is_empty() || name.len() > NAME_BYTES_MAX) {
+        Some("the request for a view is malformed")
+    } else if !site.version.has(Gate::Standby) {
+        Some("the view service must finish its upgrade first")
+    } else if site.gateway.site_state().is_some_and(|own| message.row.starts_with(&wire::prefix(&own))) {
+        Some("the view service must be a third cluster, not one of the two sites")
+    } else {
+        None
+    }
+}
+
+/// Answers with the committed row, which is empty if there is none.
+pub(crate) async fn handle(site: &Site, message: ViewRequest) -> Result<ViewReply, SiteError> {
+    if let Some(refusal) = refusal(site, &message) {
+        return Ok(ViewReply { refusal: refusal.into(), view: Bytes::new() });
+    }
+    let key = SystemKey::View(message.row.clone()).encode();
+    let request = wire::request(message);
+    let answer = Mutex::new(Bytes::new());
+    let change = |mut stored: Vec<Option<Bytes>>| -> Result<Vec<KvWrite>, KvError> {
+        let stored = stored.pop().flatten();
+        let malformed = || KvError::Internal { detail: "the record of a view is malformed".into() };
+        let row = stored.as_deref().map(|bytes| View::decode(bytes).ok_or_else(malformed)).transpose()?;
+        let value = decide(row, &request, site.gateway.now()?).map(|view| view.encode());
+        *answer.lock() = value.clone().unwrap_or_default();
+        Ok(if value == stored { Vec::new() } else { vec![KvWrite { key: key.clone(), value }] })
+    };
+    site.gateway.update(vec![key.clone()], change).await?;
+    Ok(ViewReply { refusal: String::new(), view: answer.into_inner() })
+}

@@ -1,0 +1,226 @@
+//! The beginning and the end of a pair.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_rpc::site::proto::role_request::Kind;
+use meridian_rpc::site::proto::{RolePair, RoleProbe, RoleReply, RoleRequest};
+use meridian_standby::{SiteState, Step};
+use meridian_types::{Gate, Timestamp};
+
+use super::{
+    Done, PATIENCE, RoleHost, enrol, eventually, gateways, hello, misplaced, now, record, refuse, say,
+};
+use crate::Site;
+
+const DEFAULT_PRIMARY_NAME: &str = "first";
+
+const NAME_BYTES_MAX: usize = 63;
+
+/// The primary may have to wait out the lease of a silent node before it consents.
+const CONSENT_WITHIN: Duration = Duration::from_secs(15);
+
+/// An id that no other cluster makes, nor this one at another time.
+pub(super) fn new_id(site: &Site, now: Timestamp) -> u128 {
+    site.config.cluster.get() ^ (u128::from(now.as_nanos()) * ((1 << 64) | 1))
+}
+
+fn check_name(name: &str) -> Done {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || !is_plain {
+        return refuse(format!("a site's name has 1 to {NAME_BYTES_MAX} letters, digits, '-', '_' or '.'"));
+    }
+    Ok(())
+}
+
+/// Checks that this cluster can take a standby of that name.
+fn check_primary(site: &Site, state: &SiteState, standby: &str) -> Done {
+    check_name(standby)?;
+    let SiteState { name, other_name, .. } = state;
+    match state.step {
+        _ if !site.version.has(Gate::Standby) => refuse("the primary must finish its upgrade first"),
+        Step::Alone if name == standby => refuse(format!("the primary's site is named {name} too")),
+        Step::Alone => Ok(()),
+        _ if state.leads() => {
+            refuse(format!("{name} has the standby {other_name} already, and a second one is not supported"))
+        }
+        _ => refuse(format!("{name} is not a primary, and a chain of standbys is not supported")),
+    }
+}
+
+pub(super) async fn probe(site: &Arc<Site>, request: RoleProbe) -> Done<RoleReply> {
+    started(site).await?;
+    check_primary(site, &record::fresh(site).await?, &request.name)?;
+    let version = site.version.get().get();
+    if (1..version).contains(&request.speaks) {
+        return refuse(format!(
+            "the primary has cluster version {version}: upgrade the standby's build first"
+        ));
+    }
+    Ok(hello::reply(site))
+}
+
+/// Waits until the node serves, since `init` returns earlier.
+async fn started(site: &Site) -> Done<&dyn RoleHost> {
+    let host =
+        || site.roles.host.get().filter(|host| host.mode().is_some() || site.gateway.site_state().is_some());
+    eventually(PATIENCE, || host().is_some()).await;
+    match host() {
+        Some(host) => Ok(&**host),
+        None => refuse("the cluster has not started yet"),
+    }
+}
+
+async fn ask_primary(site: &Site, addresses: &[String], kind: Kind) -> Done<RoleReply> {
+    site.call_any(addresses, RoleRequest { kind: Some(kind) }, CONSENT_WITHIN).await
+}
+
+/// Checks both sides, and returns the name of the primary's site.
+async fn check_pair(site: &Site, host: &dyn RoleHost, state: &SiteState, request: &RolePair) -> Done<String> {
+    if !site.version.has(Gate::Standby) {
+        return refuse("this cluster must finish its upgrade first");
+    }
+    if let Some(content) = host.content().await? {
+        return refuse(format!("this cluster is not empty: it has {content}"));
+    }
+    let probe = RoleProbe { name: request.name.clone(), speaks: site.version.spoken().newest.get() };
+    let reply = ask_primary(site, &request.primary, Kind::Probe(probe)).await?;
+    let primary = hello::decode(&hello::opened(reply)?.state)?;
+    if primary.lineage == state.lineage {
+        return refuse("a cluster cannot be its own standby");
+    }
+    let names = [primary.name.as_str(), request.primary_name.as_str()];
+    let name = names.into_iter().find(|name| !name.is_empty()).unwrap_or(DEFAULT_PRIMARY_NAME);
+    check_name(name)?;
+    if name == request.name {
+        return refuse(format!("the primary's site is named {name} too"));
+    }
+    Ok(name.to_owned())
+}
+
+pub(super) async fn command(site: &Arc<Site>, request: RolePair) -> Done<RoleReply> {
+    let host = started(site).await?;
+    let mut state = record::fresh(site).await?;
+    if state.step == Step::Alone && state.view == 1 {
+        let first = SiteState {
+            other_name: check_pair(site, host, &state, &request).await?,
+            pair: new_id(site, now(site)?),
+            advertised: request.advertise.clone(),
+            ..SiteState::pairing(state.lineage, request.name.clone(), request.primary.clone())
+        };
+        state = record::advance(site, &state, |state, _| state.clone_from(&first)).await?;
+    }
+    let is_same =
+        state.name == request.name && request.primary.iter().any(|address| state.other.contains(address));
+    if !is_same || !matches!(state.step, Step::Pairing | Step::Standby) {
+        return refuse(format!("this cluster is not empty: it is the site {} already", state.name));
+    }
+    eventually(PATIENCE, || record::cached(site).step != Step::Pairing).await;
+    let state = record::cached(site);
+    match state.step {
+        Step::Pairing => {
+            refuse("the primary has not consented yet. This site keeps asking, until `standby detach`")
+        }
+        Step::Alone => {
+            check_pair(site, host, &state, &request).await?;
+            refuse("the pairing was given up")
+        }
+        _ => Ok(say(format!("{} is the standby of {}.", state.name, state.other_name))),
+    }
+}
+
+/// Asks for the primary's consent. Nothing is erased before, so a refusal leaves an ordinary cluster.
+pub(super) async fn finish(site: &Arc<Site>, host: &dyn RoleHost, state: SiteState) -> Done {
+    // A client may have written between the command's check and its record.
+    gateways::drain(site).await?;
+    let mut primary = None;
+    if host.content().await?.is_none() {
+        let reply = ask_primary(site, &state.other, Kind::Hello(hello::own(site))).await?;
+        primary = reply.hello.map(|hello| hello::decode(&hello.state)).transpose()?;
+    }
+    let next = record::advance(site, &state, |state, _| match &primary {
+        Some(primary) if primary.pair == state.pair => state.follow(primary),
+        _ => state.detach(),
+    });
+    next.await.map(|_| ())
+}
+
+/// The primary's consent.
+pub(super) async fn accept(site: &Arc<Site>, standby: &SiteState, addresses: &[String]) -> Done {
+    let mut state = record::cached(site);
+    if state.pair != standby.pair {
+        check_primary(site, &state, &standby.name)?;
+        check_name(&standby.other_name)?;
+        if addresses.is_empty() || standby.name == standby.other_name {
+            return refuse("the standby's request is malformed");
+        }
+        let mode = started(site).await?.mode().unwrap_or_default();
+        let next = record::advance(site, &state, |state, _| {
+            state.step = Step::Primary;
+            state.pair = standby.pair;
+            state.name.clone_from(&standby.other_name);
+            state.other_name.clone_from(&standby.name);
+            state.other = addresses.to_vec();
+            (state.synchronous, state.max_lag) = mode;
+        });
+        state = next.await?;
+    }
+    if state.pair != standby.pair || !state.is_followed() {
+        return refuse("the primary has ended this pair, or has another standby");
+    }
+    // Each gateway must announce its fills before the copy begins.
+    gateways::refresh(site).await
+}
+
+pub(super) async fn detach(site: &Arc<Site>, force: bool) -> Done<RoleReply> {
+    let state = record::fresh(site).await?;
+    match state.step {
+        Step::Alone if state.name.is_empty() => return refuse("this cluster has no second site"),
+        Step::Alone | Step::Detached => return Ok(say("The pair has ended already.")),
+        Step::Primary if enrol::release(site, &state, true).await => {}
+        Step::Primary => enrol::leave(site, &state, force).await?,
+        Step::Standby | Step::Pairing => {}
+        Step::Deposed if force => {}
+        Step::Deposed => {
+            return misplaced(
+                &state,
+                "use `standby rejoin`. With --force it opens, without the commits of later views",
+            );
+        }
+        Step::Switching | Step::Rejoining | Step::Promoting | Step::Beginning => {
+            return misplaced(&state, "wait until that is done");
+        }
+    }
+    let lineage = new_id(site, now(site)?);
+    let next = record::change(site, |present, _| {
+        if (present.step, present.view, present.enrolment) != (state.step, state.view, state.enrolment) {
+            return;
+        }
+        present.detach();
+        if state.step == Step::Deposed {
+            // Receipts of the views that this site has missed must not pass here.
+            present.lineage = lineage;
+            if present.beginning < present.cut {
+                present.promote(state.view, state.cut, state.previous_end);
+            }
+        }
+    });
+    let next = next.await?;
+    if !next.other.is_empty() {
+        return misplaced(&next, "the pair has changed meanwhile");
+    }
+    let mut reply = say(format!("{} and {} are no longer a pair.", state.name, state.other_name));
+    let farewell = RoleRequest { kind: Some(Kind::Hello(hello::own(site))) };
+    let answer = hello::first_answer(site, &state.other, farewell).await.and_then(hello::opened);
+    let other = answer.and_then(|hello| hello::decode(&hello.state)).ok();
+    if other.is_none() {
+        reply.lines.push(format!("{} does not answer, and learns of it when it is back.", state.other_name));
+    }
+    for former in other.iter().chain([&next]).filter(|former| former.step == Step::Detached) {
+        reply.lines.push(format!(
+            "{} stays read-only; `standby promote` makes it a cluster of its own.",
+            former.name
+        ));
+    }
+    Ok(reply)
+}
