@@ -274,7 +274,7 @@ impl Statement {
     }
 
     /// `true` unless the session has turned this `enable_` setting off.
-    pub(crate) fn is_enabled(&self, setting: &str) -> bool {
+    pub fn is_enabled(&self, setting: &str) -> bool {
         self.session.setting(setting).is_none_or(|value| value != "off")
     }
 

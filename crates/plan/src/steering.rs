@@ -66,11 +66,19 @@ pub enum PlanMethod {
     BatchedWrites,
     /// Small reads that use the local replica and fetch neighbouring rows.
     ReadAhead,
+    /// Checks and actions of foreign keys for many keys at once.
+    BatchedForeignKeys,
+    /// TRUNCATE gives a large table new storage.
+    QuickTruncate,
+    /// Inverted indexes serve regular expressions and lists of patterns.
+    PatternSearch,
+    /// Partial indexes are chosen, and inheriting tables skipped, by what the conditions imply.
+    ImpliedConditions,
 }
 
 impl PlanMethod {
     /// Every method with the name of its setting.
-    pub const SETTINGS: [(PlanMethod, &'static str); 29] = [
+    pub const SETTINGS: [(PlanMethod, &'static str); 33] = [
         (PlanMethod::SeqScan, "enable_seqscan"),
         (PlanMethod::IndexScan, "enable_indexscan"),
         (PlanMethod::HashJoin, "enable_hashjoin"),
@@ -100,6 +108,10 @@ impl PlanMethod {
         (PlanMethod::BatchedSubplans, "enable_batched_subplans"),
         (PlanMethod::BatchedWrites, "enable_batched_writes"),
         (PlanMethod::ReadAhead, "enable_read_ahead"),
+        (PlanMethod::BatchedForeignKeys, "enable_batched_foreign_keys"),
+        (PlanMethod::QuickTruncate, "enable_quick_truncate"),
+        (PlanMethod::PatternSearch, "enable_pattern_search"),
+        (PlanMethod::ImpliedConditions, "enable_implied_conditions"),
     ];
 }
 
@@ -107,7 +119,7 @@ impl PlanMethod {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EnabledMethods {
     /// One bit for each [`PlanMethod`].
-    disabled: u32,
+    disabled: u64,
 }
 
 impl EnabledMethods {

@@ -51,7 +51,7 @@ impl DdlServices {
     }
 
     async fn empty(&self, statement: &Statement, tables: &[TableRef]) -> Result<Vec<CatalogChange>> {
-        let may_move = may_move(statement, tables);
+        let may_move = statement.is_enabled("enable_quick_truncate") && may_move(statement, tables);
         let (mut seen, mut movable) = (BTreeSet::new(), Vec::new());
         for table in tables {
             check_writable(table)?;

@@ -110,10 +110,10 @@ impl Link {
         side: Side,
         keys: Vec<Vec<Datum>>,
     ) -> Result<Vec<Vec<Datum>>> {
-        let mut left = Vec::new();
+        let (mut left, at_once) = (Vec::new(), keys_at_once(stmt, keys.len()));
         let mut keys = keys.into_iter().peekable();
         while keys.peek().is_some() {
-            let chunk: Vec<Vec<Datum>> = keys.by_ref().take(WRITE_ROWS).collect();
+            let chunk: Vec<Vec<Datum>> = keys.by_ref().take(at_once).collect();
             let places = chunk.iter().map(|values| self.parent_key(stmt, side, values));
             let places = places.collect::<Result<Vec<_>>>()?;
             let wanted: Vec<Key> = places.iter().flatten().cloned().collect();
@@ -245,7 +245,7 @@ impl<'a> Finder<'a> {
         locking: Locking,
     ) -> Result<Vec<bool>> {
         let mut answers = Vec::with_capacity(keys.len());
-        for keys in keys.chunks(WRITE_ROWS) {
+        for keys in keys.chunks(keys_at_once(stmt, keys.len())) {
             let spans = self.spans(stmt, side, keys)?;
             if locking == Locking::SHARED && !self.is_primary && stmt.txn.reads() == Reads::Statement {
                 let has_rows = self.have_rows(stmt, spans.clone(), keys.len(), Locking::PLAIN).await?;
@@ -310,7 +310,8 @@ impl<'a> Finder<'a> {
         memory: &mut Reservation,
     ) -> Result<Vec<Vec<TableRow>>> {
         let mut found: Vec<Vec<TableRow>> = vec![Vec::new(); keys.len()];
-        for (keys, found) in keys.chunks(WRITE_ROWS).zip(found.chunks_mut(WRITE_ROWS)) {
+        let at_once = keys_at_once(stmt, keys.len());
+        for (keys, found) in keys.chunks(at_once).zip(found.chunks_mut(at_once)) {
             let spans = self.spans(stmt, Side::Parent, &KeyChange::old_keys(keys))?;
             let mut scans = SpanPages::new(spans, usize::MAX, Locking::EXCLUSIVE);
             while let Some(pages) = scans.next(stmt).await? {
@@ -355,6 +356,11 @@ impl<'a> Finder<'a> {
         }
         Ok(rows)
     }
+}
+
+/// The most keys of one request. A single key spares the lookup of the setting.
+fn keys_at_once(stmt: &Statement, keys: usize) -> usize {
+    if keys > 1 && stmt.is_enabled("enable_batched_foreign_keys") { WRITE_ROWS } else { 1 }
 }
 
 /// Whether values of both types are the same in keys.

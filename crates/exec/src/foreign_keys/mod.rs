@@ -134,8 +134,14 @@ impl Watch {
         wanted.dedup_by(|(a, one, _), (b, other, _)| a.is_some() && a == b && Arc::ptr_eq(one, other));
         let mut keys: Vec<_> = wanted.iter().filter_map(|(key, ..)| key.clone()).collect();
         keys.dedup();
-        let found =
-            if keys.is_empty() { Vec::new() } else { stmt.written(keys.clone(), Locking::KEY_SHARE).await? };
+        let mut found = Vec::new();
+        if rows.len() > 1 && !stmt.is_enabled("enable_batched_foreign_keys") {
+            for key in &keys {
+                found.push(stmt.written_at(key.clone(), Locking::KEY_SHARE).await?);
+            }
+        } else if !keys.is_empty() {
+            found = stmt.written(keys.clone(), Locking::KEY_SHARE).await?;
+        }
         let is_there = |key: &Key| keys.binary_search(key).is_ok_and(|at| found[at].is_some());
         for (key, link, values) in wanted {
             if !key.as_ref().is_some_and(is_there) {

@@ -122,6 +122,13 @@ impl Lowerer<'_> {
         Ok(best.expect("a table has a primary index"))
     }
 
+    /// `true` if an index with this predicate has all rows that meet the conditions.
+    pub(super) fn implies(&self, get: &Get, conds: &[Expr], predicate: &[Expr]) -> bool {
+        predicate.is_empty()
+            || self.is_enabled(crate::PlanMethod::ImpliedConditions)
+                && all_implied(Row::of(get), conds, predicate)
+    }
+
     /// Costs a path through each usable index.
     pub(super) fn paths<'t>(&self, get: &'t Get, conds: &[Expr], demand: &Demand) -> Result<Vec<Path<'t>>> {
         let total = self.est.table_rows(&get.table);
@@ -132,7 +139,7 @@ impl Lowerer<'_> {
                 continue;
             }
             let predicate = partial::predicate(self.snapshot, Row::of(get), index)?;
-            if !all_implied(Row::of(get), conds, &predicate) {
+            if !self.implies(get, conds, &predicate) {
                 continue;
             }
             let own = get.table.index_ordinals(index);
@@ -289,7 +296,7 @@ impl Lowerer<'_> {
     ) -> Option<Path<'t>> {
         let mut conds = written.to_vec();
         conds.iter_mut().for_each(|c| partial::substitute(c, virtuals));
-        let search = inverted::search(get, index, &conds)?;
+        let search = inverted::search(get, index, &conds, self.est.guide)?;
         let rows = (total * self.est.keeps_of(search.used.iter().map(|at| &written[*at]), get)).max(1.0);
         let order = inverted::has_order(get, &demand.order).then_some(false);
         let read_rows = self.read_rows(get, (written, &search.used), demand, order.is_some(), rows);

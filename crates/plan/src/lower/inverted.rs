@@ -12,7 +12,7 @@ use super::spans::is_value;
 use super::{Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order};
-use crate::optimize::strip_relabel;
+use crate::optimize::{Guide, strip_relabel};
 use crate::physical::{InvertedScan, Operator, Plan, Scan, Sought, Spans};
 
 /// What some conditions ask of an inverted index, and which of them do.
@@ -22,11 +22,11 @@ pub(super) struct Search {
 }
 
 /// `None` where no condition can be searched for. In the conditions, the index's expressions are columns.
-pub(super) fn search(get: &Get, index: &IndexDesc, conds: &[Expr]) -> Option<Search> {
+pub(super) fn search(get: &Get, index: &IndexDesc, conds: &[Expr], guide: &Guide) -> Option<Search> {
     let columns: Vec<(ColId, &Class)> =
         index.token_classes(&get.table).into_iter().map(|(o, class)| (get.col(o), class)).collect();
     let own = ColSet::from_cols(get.cols.iter().chain(&get.virtuals).copied());
-    let terms = Terms { columns, own };
+    let terms = Terms { columns, own, takes_patterns: guide.enabled.has(crate::PlanMethod::PatternSearch) };
     let found = conds.iter().enumerate().filter_map(|(at, c)| Some((at, terms.of(c)?)));
     let (used, parts): (Vec<usize>, Vec<Sought>) = found.unzip();
     (!parts.is_empty()).then(|| Search { sought: joined(parts, Sought::All), used })
@@ -42,6 +42,8 @@ struct Terms<'a> {
     columns: Vec<(ColId, &'a Class)>,
     /// All columns of the table: the values that are searched for do not depend on them.
     own: ColSet,
+    /// Regular expressions and lists are searched for too.
+    takes_patterns: bool,
 }
 
 impl Terms<'_> {
@@ -52,7 +54,9 @@ impl Terms<'_> {
                 (!parts.is_empty()).then(|| joined(parts, Sought::All))
             }
             Expr::Or(arms) => arms.iter().map(|arm| self.of(arm)).collect::<Option<_>>().map(Sought::Any),
-            Expr::Call { function, args } => {
+            Expr::Call { function, args }
+                if self.takes_patterns || !matches!(function.def.name, "~" | "~*") =>
+            {
                 let [a, b] = args.as_slice() else { return None };
                 let operator = function.def.name;
                 // Equal values of two types may have different tokens.
@@ -69,7 +73,7 @@ impl Terms<'_> {
                 if is_relabelled(&from, &to) { self.term(array, "@>", &query) } else { None }
             }
             // `LIKE ANY` and `@> ANY` of a list are disjunctions.
-            Expr::AnyAll { all: false, function, left, array } => {
+            Expr::AnyAll { all: false, function, left, array } if self.takes_patterns => {
                 let ty = array.ty().element()?;
                 let queries: Vec<Expr> = match &**array {
                     Expr::Array { elements, .. } if !elements.iter().any(|e| e.ty().is_array()) => {

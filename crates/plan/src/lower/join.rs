@@ -5,7 +5,7 @@ use meridian_datum::{DataType, Result};
 
 use super::access::types_of;
 use super::merge::Merging;
-use super::partial::{self, Row, all_implied};
+use super::partial::{self, Row};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order, Rel};
@@ -525,7 +525,7 @@ impl Lowerer<'_> {
         for (l, r) in pairs {
             known.push(equal(l, r)?);
         }
-        Ok(all_implied(Row::of(get), &known, &partial::predicate(self.snapshot, Row::of(get), index)?))
+        Ok(self.implies(get, &known, &partial::predicate(self.snapshot, Row::of(get), index)?))
     }
 }
 

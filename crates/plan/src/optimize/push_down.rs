@@ -137,6 +137,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
             let conds = simplify::of_table(&get, conds, est);
             // Tables that are read through inheritance have no bounds, but may have checks.
             if get.places.as_ref().is_some_and(|places| places.is_empty())
+                && est.guide.enabled.has(crate::PlanMethod::ImpliedConditions)
                 && crate::lower::partial::is_excluded(est.snapshot, &get, &conds)
             {
                 return prune::nothing(&get);
