@@ -291,7 +291,8 @@ impl Explainer<'_> {
                 self.lines.extend(below);
                 names
             }
-            Operator::Sort { input, keys } => self.sorted("Sort", p, input, keys, depth),
+            Operator::Sort { input, keys, presorted: 0 } => self.sorted("Sort", p, input, keys, depth),
+            Operator::Sort { input, keys, .. } => self.sorted("Incremental Sort", p, input, keys, depth),
             Operator::TopN { input, keys, limit, .. } => {
                 let title = format!("Top-N Sort (limit {})", show(self, limit, &[]));
                 self.sorted(&title, p, input, keys, depth)

@@ -101,6 +101,8 @@ pub enum Operator {
         input: Box<Plan>,
         /// By what.
         keys: Vec<SortKey>,
+        /// The input has the order of so many first keys, so that rows can leave before its end.
+        presorted: usize,
     },
     /// Sorts and keeps `offset + limit` rows, then drops `offset`.
     TopN {

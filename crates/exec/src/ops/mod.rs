@@ -162,7 +162,10 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
         Op::Aggregate(aggregate) => Box::new(aggregate::AggregateOp::new(ctx, aggregate)?),
         Op::Distinct { input } => Box::new(distinct::DistinctOp::new(ctx, build(ctx, input)?, &plan.types)),
         Op::DistinctOn { input, keys } => Box::new(distinct::DistinctOnOp::new(build(ctx, input)?, keys)),
-        Op::Sort { input, keys } => Box::new(sort::SortOp::new(ctx, build(ctx, input)?, keys)),
+        Op::Sort { input, keys, presorted: presorted @ 1.. } => {
+            Box::new(sort::IncrementalSortOp::new(ctx, build(ctx, input)?, keys, *presorted))
+        }
+        Op::Sort { input, keys, .. } => Box::new(sort::SortOp::new(ctx, build(ctx, input)?, keys)),
         Op::TopN { input, keys, limit, offset } => {
             Box::new(sort::TopNOp::new(ctx, build(ctx, input)?, keys, limit, offset.as_ref()))
         }

@@ -57,6 +57,83 @@ impl Operator for SortOp<'_> {
     }
 }
 
+/// Sorts an input that has the order of the first keys. It reads on only until these keys change.
+pub(super) struct IncrementalSortOp<'a> {
+    /// `None` at its end.
+    input: Option<BoxOperator<'a>>,
+    ctx: Ctx<'a>,
+    keys: &'a [SortKey],
+    presorted: usize,
+    /// The first rows of a group whose end is not read yet.
+    open: Option<Batch>,
+    sorted: Option<SortedRows<'a>>,
+}
+
+impl<'a> IncrementalSortOp<'a> {
+    pub(super) fn new(ctx: Ctx<'a>, input: BoxOperator<'a>, keys: &'a [SortKey], presorted: usize) -> Self {
+        IncrementalSortOp { input: Some(input), ctx, keys, presorted, open: None, sorted: None }
+    }
+
+    /// Sorts the next whole groups.
+    async fn sort_groups(&mut self) -> Result<SortedRows<'a>> {
+        let (stmt, keys) = (self.ctx.stmt, self.keys);
+        let (mut sorter, first_keys) = (Sorter::new(stmt, keys), &keys[..self.presorted]);
+        while let Some(input) = &mut self.input {
+            stmt.checkpoint().await?;
+            let Some(mut batch) = input.next().await? else {
+                self.input = None;
+                if let Some(open) = self.open.take() {
+                    sorter.push(stmt, open).await?;
+                }
+                break;
+            };
+            let last = batch.len() - 1;
+            let differs = |rows: &Batch, row: usize| {
+                first_keys
+                    .iter()
+                    .any(|key| rows.column(key.column).cmp_rows(row, batch.column(key.column), last).is_ne())
+            };
+            let whole = (0..last).rfind(|row| differs(&batch, *row)).map_or(0, |row| row + 1);
+            let ends_group = whole > 0 || self.open.as_ref().is_some_and(|open| differs(open, 0));
+            if let Some(open) = self.open.replace(batch.slice(whole..batch.len())) {
+                sorter.push(stmt, open).await?;
+            }
+            if whole > 0 {
+                batch.truncate(whole);
+                sorter.push(stmt, batch).await?;
+            }
+            if ends_group {
+                break;
+            }
+        }
+        sorter.finish(stmt).await
+    }
+}
+
+impl Operator for IncrementalSortOp<'_> {
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(sorted) = &mut self.sorted
+                    && let Some(batch) = sorted.next(self.ctx.stmt).await?
+                {
+                    return Ok(Some(batch));
+                }
+                if self.input.is_none() {
+                    return Ok(None);
+                }
+                // The earlier groups give their memory back first.
+                self.sorted = None;
+                self.sorted = Some(self.sort_groups().await?);
+            }
+        })
+    }
+
+    fn spent(&self) -> Spent {
+        self.sorted.as_ref().map(SortedRows::spent).unwrap_or_default()
+    }
+}
+
 /// Sorts and keeps the first rows.
 pub(super) struct TopNOp<'a> {
     input: Option<BoxOperator<'a>>,

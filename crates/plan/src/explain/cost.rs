@@ -95,6 +95,7 @@ fn costs(plan: &Plan) -> (f64, f64) {
         Operator::Distinct { input } => streamed(input, GROUP),
         Operator::Aggregate(a) if a.input_sorted => streamed(&a.input, GROUP),
         Operator::Aggregate(a) => gathered(&a.input, GROUP),
+        Operator::Sort { input, presorted: 1.., .. } => streamed(input, SORT),
         Operator::Sort { input, .. } | Operator::TopN { input, .. } => {
             gathered(input, SORT * plan.rows.max(2.0).log2())
         }

@@ -25,6 +25,15 @@ const HEAD_PART: f64 = 0.125;
 /// The longest part of an order that is looked for in indexes.
 const PREFIX_MAX: usize = 3;
 
+/// A plan that has a part of an order.
+pub(super) struct PartlyOrdered {
+    pub(super) lowered: Lowered,
+    /// How many first keys of the order it has.
+    pub(super) keys: usize,
+    /// The rows that are expected to be read from it.
+    rows: f64,
+}
+
 impl Lowerer<'_> {
     pub(super) fn limit(
         &mut self,
@@ -84,11 +93,34 @@ impl Lowerer<'_> {
         let Some(limit) = limit.filter(|_| self.is_enabled(PlanMethod::LimitPushdown)) else {
             return Ok(None);
         };
+        if !order.first().is_some_and(|key| is_indexed(input, key.col)) {
+            return Ok(None);
+        }
+        let wanted = self.est.guide.limit_rows(limit);
+        let Some(part) = self.partly_ordered((input, needed), order, wanted, counts_groups)? else {
+            return Ok(None);
+        };
+        let Lowered { plan, cols, .. } = part.lowered;
+        let keys =
+            order[..part.keys].iter().map(|key| position(&cols, key.col).ok_or_else(|| lost_column(key.col)));
+        let (keys, count) = (keys.collect::<Result<_>>()?, self.expr(limit, &[])?);
+        let types = plan.types.clone();
+        let op = Operator::Head { input: Box::new(plan), keys, count, counts_groups };
+        Ok(Some(Lowered { plan: Plan { op, types, rows: part.rows }, cols, ordered: false }))
+    }
+
+    /// Reads `input` by an index with some first keys of the order, if few of its rows or groups are `wanted`.
+    pub(super) fn partly_ordered(
+        &mut self,
+        (input, needed): (&Rel, &ColSet),
+        order: &[Order],
+        wanted: f64,
+        counts_groups: bool,
+    ) -> Result<Option<PartlyOrdered>> {
         let indexed = order.iter().take(PREFIX_MAX).take_while(|key| is_indexed(input, key.col)).count();
         if indexed == 0 || self.retries == 0 || input.locks() {
             return Ok(None);
         }
-        let wanted = self.est.guide.limit_rows(limit);
         let (all, columns) = (self.est.rows(input), input.identity());
         for order in (1..=indexed).rev().map(|length| &order[..length]) {
             let keys = columns.iter().filter(|(col, _)| order.iter().any(|key| key.col == *col));
@@ -105,15 +137,10 @@ impl Lowerer<'_> {
                 ..Demand::columns(needed.clone())
             };
             demand.needed.extend(order.iter().map(|key| key.col));
-            let Lowered { plan, cols, ordered } = self.rel(input, demand)?;
+            let lowered = self.rel(input, demand)?;
             self.note_retry();
-            if ordered {
-                let keys =
-                    order.iter().map(|key| position(&cols, key.col).ok_or_else(|| lost_column(key.col)));
-                let (keys, count) = (keys.collect::<Result<_>>()?, self.expr(limit, &[])?);
-                let types = plan.types.clone();
-                let op = Operator::Head { input: Box::new(plan), keys, count, counts_groups };
-                return Ok(Some(Lowered { plan: Plan { op, types, rows }, cols, ordered: false }));
+            if lowered.ordered {
+                return Ok(Some(PartlyOrdered { lowered, keys: order.len(), rows }));
             }
         }
         Ok(None)
@@ -220,7 +247,9 @@ pub(super) fn limited(plan: Plan, limit: Option<Expr>, offset: Option<Expr>) -> 
         .and_then(Datum::as_int)
         .map_or(all, |rows| all.min(rows as f64));
     let op = match (op, limit) {
-        (Operator::Sort { input, keys }, Some(limit)) => Operator::TopN { input, keys, limit, offset },
+        (Operator::Sort { input, keys, presorted: 0 }, Some(limit)) => {
+            Operator::TopN { input, keys, limit, offset }
+        }
         (op, limit) => {
             Operator::Limit { input: Box::new(Plan { op, types: types.clone(), rows: all }), limit, offset }
         }

@@ -49,7 +49,7 @@ impl Lowerer<'_> {
         let limit = below.limit.as_ref().map(|e| self.expr(e, &[])).transpose()?;
         let Lowered { plan: mut input, cols, ordered } = self.rel(&input, below)?;
         input.op = match (input.op, limit) {
-            (Operator::Sort { input, keys }, Some(limit)) => {
+            (Operator::Sort { input, keys, presorted: 0 }, Some(limit)) => {
                 Operator::TopN { input, keys, limit, offset: None }
             }
             (op, _) => op,

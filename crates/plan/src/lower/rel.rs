@@ -387,9 +387,14 @@ impl Lowerer<'_> {
             && lowered.plan.rows > super::access::FEW_ROWS
             && self.is_enabled(PlanMethod::IncrementalSort)
             && let Some((_, first)) = keys.split_last()
-            && let Some(head) = self.head((input, &needed), first, limit.as_ref(), false)?
         {
-            lowered = head;
+            if let Some(head) = self.head((input, &needed), first, limit.as_ref(), false)? {
+                lowered = head;
+            } else if let Some(wanted) = demand.likely.filter(|_| ordered && limit.is_none())
+                && let Some(part) = self.partly_ordered((input, &needed), first, wanted, false)?
+            {
+                lowered = sorted_further(part.lowered, keys, part.keys);
+            }
         }
         Ok(Lowered { ordered, ..sorted(lowered, keys) })
     }
@@ -431,9 +436,11 @@ pub(super) fn has_expression(rel: &Rel, col: ColId) -> bool {
 
 /// The plan, sorted if it is not already.
 pub(super) fn sorted(lowered: Lowered, keys: &[Order]) -> Lowered {
-    if lowered.ordered {
-        return lowered;
-    }
+    if lowered.ordered { lowered } else { sorted_further(lowered, keys, 0) }
+}
+
+/// Sorts a plan that has the order of the first `presorted` keys.
+fn sorted_further(lowered: Lowered, keys: &[Order], presorted: usize) -> Lowered {
     let keys = keys
         .iter()
         .map(|k| SortKey {
@@ -443,6 +450,6 @@ pub(super) fn sorted(lowered: Lowered, keys: &[Order]) -> Lowered {
         })
         .collect();
     let (types, rows) = (lowered.plan.types.to_vec(), lowered.plan.rows);
-    let plan = plan(Operator::Sort { input: Box::new(lowered.plan), keys }, types, rows);
+    let plan = plan(Operator::Sort { input: Box::new(lowered.plan), keys, presorted }, types, rows);
     Lowered { plan, cols: lowered.cols, ordered: true }
 }

@@ -238,7 +238,7 @@ impl<'a> Run<'a> {
                     self.rows(input, self.before_filter(count.saturating_add(1), *counts_groups)).await?;
                 Ok(steps::head(input, keys, count, *counts_groups))
             }
-            Op::Sort { input, keys } => {
+            Op::Sort { input, keys, .. } => {
                 Ok(steps::sorted(self.rows(input, usize::MAX).await?.only_whole(), keys))
             }
             Op::TopN { input, keys, limit, offset } => {
