@@ -38,7 +38,7 @@ pub enum PlanMethod {
     SimpleConditions,
     /// Unread left joins and columns dropped, and `LEFT JOIN ... IS NULL` as an anti join.
     JoinRemoval,
-    /// Conditions on the keys of PARTITION BY below their window.
+    /// Conditions on the keys of PARTITION BY or DISTINCT ON below these.
     WindowFilter,
     /// The query of a SQL function in FROM in the place of its call.
     FunctionInlining,

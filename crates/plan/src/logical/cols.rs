@@ -101,6 +101,11 @@ impl Expr {
         self.is_volatile() || self.any(&mut |e| matches!(e, Expr::Unplanned(u) if u.rel.calls_volatile()))
     }
 
+    /// `true` if the value is the same throughout the statement, and needs no subquery.
+    pub(crate) fn is_fixed(&self) -> bool {
+        !self.has_subquery() && self.is_row_independent() && !self.is_volatile()
+    }
+
     /// The parts of a conjunction, or the expression itself.
     pub(crate) fn conjuncts(&self) -> &[Expr] {
         match self {

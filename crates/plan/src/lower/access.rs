@@ -71,9 +71,17 @@ impl Lowerer<'_> {
         if conds.iter().rev().skip(1).any(Expr::is_slow) {
             conds.to_mut().sort_by_cached_key(Expr::is_slow);
         }
-        match self.after_subqueries(get, &conds, &demand)? {
+        match self.by_expected_arms(get, &conds, &demand)? {
             Some(lowered) => Ok(lowered),
-            None => self.access(get, &conds, &demand, super::once::CHOICES_MAX),
+            None => self.bounded(get, &conds, &demand),
+        }
+    }
+
+    /// Reads a table, after the subqueries that bound its scan.
+    pub(super) fn bounded(&mut self, get: &Get, conds: &[Expr], demand: &Demand) -> Result<Lowered> {
+        match self.after_subqueries(get, conds, demand)? {
+            Some(lowered) => Ok(lowered),
+            None => self.access(get, conds, demand, super::once::CHOICES_MAX),
         }
     }
 

@@ -1,4 +1,4 @@
-//! `min` and `max` without groups read one end of an index each.
+//! `min` and `max` without groups read one end of an index each. So do `bool_and` and `bool_or`.
 
 use std::collections::HashMap;
 
@@ -25,7 +25,7 @@ impl Lowerer<'_> {
         let is_end = |call: &AggregateCall| {
             matches!(
                 (&*call.name, &call.function, call.args.len()),
-                ("min" | "max", Aggregation::BuiltIn(_), 1)
+                ("min" | "max" | "bool_and" | "every" | "bool_or", Aggregation::BuiltIn(_), 1)
             ) && call.filter.is_none()
                 && call.order_args.is_empty()
         };
@@ -42,7 +42,7 @@ impl Lowerer<'_> {
         let mut all: Option<Lowered> = None;
         for (col, call) in aggs {
             let mut call = call.clone();
-            let descending = &*call.name == "max";
+            let descending = matches!(&*call.name, "max" | "bool_or");
             let Some(first) = self.first_value(&a.input, &mut call.args[0], descending)? else {
                 return Ok(None);
             };

@@ -43,6 +43,24 @@ impl Lowerer<'_> {
         demand: Demand,
     ) -> Result<Lowered> {
         let pushes = self.is_enabled(PlanMethod::LimitPushdown);
+        let is_query = |count: &Expr| count.has_subquery() && !count.calls_volatile();
+        if pushes && limit.into_iter().chain(offset).any(is_query) && input.reads_table() {
+            // The counts are computed first, so that the operators below can use their values.
+            let mut known = demand.needed.clone();
+            limit.into_iter().chain(offset).for_each(|count| count.collect_cols(&mut known));
+            let (first, mut exprs) = (super::lock_rows::unused_col(input, &known), Vec::new());
+            let mut counts = [limit.cloned(), offset.cloned()];
+            for (col, count) in (first..).zip(counts.iter_mut().flatten()) {
+                if is_query(count) {
+                    let column = Expr::column(col, count.ty());
+                    exprs.push((col, std::mem::replace(count, column)));
+                }
+            }
+            let row = Rel::Project { input: Box::new(Rel::single_row()), exprs };
+            return self.after_row(&row, |lowerer| {
+                lowerer.limit(input, counts[0].as_ref(), counts[1].as_ref(), demand)
+            });
+        }
         let last = limit.map(|limit| offset.map_or_else(|| limit.clone(), |offset| last_row(limit, offset)));
         let skipped = match offset {
             Some(offset) => {

@@ -7,12 +7,13 @@ use meridian_datum::Result;
 
 use super::facts::comparable;
 use super::partial::{self, Row, implied};
-use super::{Demand, Lowered, Lowerer, arrange, filtered, union};
+use super::{Demand, Lowered, Lowerer, access_cost, arrange, filtered, union};
 use crate::PlanMethod;
 use crate::bind::{conjunction, disjunction, is_leakproof};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get};
-use crate::optimize::strip_relabel;
+use crate::logical::{ColId, ColSet, Get, Rel};
+use crate::optimize::{Guide, strip_relabel};
+use crate::physical::{JoinKind, Operator};
 
 /// The most choices in the plan of one table.
 pub(super) const CHOICES_MAX: usize = 8;
@@ -61,7 +62,98 @@ impl Choice {
     }
 }
 
+/// Resolves the choices within a condition as the expected values of the parameters do.
+struct Expected<'a> {
+    guide: &'a Guide,
+    /// The conjuncts of the predicates of the table's partial indexes.
+    predicates: Vec<Expr>,
+    /// The resolved conditions select the same rows for all values that pass these tests.
+    tests: Vec<Expr>,
+}
+
+impl Expected<'_> {
+    fn holds(&self, test: &Expr) -> Option<bool> {
+        self.guide.probed_value(test).map(|value| value.as_bool() == Some(true))
+    }
+
+    fn resolved(&mut self, cond: &Expr) -> Expr {
+        meridian_datum::tick(64);
+        if let Some(Choice { test, then, otherwise }) = Choice::of(cond, &Expr::is_fixed)
+            && let Some(holds) = self.holds(&test)
+        {
+            self.tests.push(Expr::IsBool { input: Box::new(test), value: true, negated: !holds });
+            return self.resolved(if holds { &then } else { &otherwise });
+        }
+        match cond {
+            Expr::And(parts) => conjunction(parts.iter().map(|part| self.resolved(part)).collect()),
+            Expr::Or(arms) if arms.len() <= 2 * CHOICES_MAX => {
+                disjunction(arms.iter().map(|arm| self.resolved(arm)).collect())
+            }
+            _ => {
+                let mut parts = vec![cond.clone()];
+                for wanted in &self.predicates {
+                    if let Some(test) = test_for(wanted, cond, &Expr::is_fixed)
+                        && self.holds(&test) == Some(true)
+                    {
+                        self.tests.push(test);
+                        parts.push(wanted.clone());
+                    }
+                }
+                conjunction(parts)
+            }
+        }
+    }
+}
+
 impl Lowerer<'_> {
+    /// A join that reads both sides starts only if the fixed conditions below it leave it any rows.
+    pub(super) fn unless_empty(&mut self, join: &Rel, lowered: Lowered) -> Result<Lowered> {
+        let mut conds = Vec::new();
+        if matches!(
+            lowered.plan.op,
+            Operator::HashJoin(_) | Operator::MergeJoin(_) | Operator::NestedLoopJoin(_)
+        ) && self.is_enabled(PlanMethod::OneTimeFilter)
+        {
+            gather_fixed(join, &mut conds);
+        }
+        Ok(match self.conjunction(&conds, &[])? {
+            Some(condition) => Lowered { plan: filtered(lowered.plan, condition), ..lowered },
+            None => lowered,
+        })
+    }
+
+    /// An OR needs an index for each arm, so the choices in its arms pay only together. The plan has one scan for the
+    /// expected outcome of them all, and one for any other.
+    pub(super) fn by_expected_arms(
+        &mut self,
+        get: &Get,
+        conds: &[Expr],
+        demand: &Demand,
+    ) -> Result<Option<Lowered>> {
+        let has_arms = |cond: &Expr| {
+            let Expr::Or(arms) = cond else { return false };
+            arms.iter().filter(|arm| !arm.cols().is_empty()).nth(1).is_some()
+                && cond.any(&mut |e| matches!(e, Expr::Param { .. }))
+        };
+        if !conds.iter().any(has_arms) || self.frames.len() > 1 || !self.is_enabled(PlanMethod::OneTimeFilter)
+        {
+            return Ok(None);
+        }
+        let mut expected = Expected { guide: self.est.guide, predicates: Vec::new(), tests: Vec::new() };
+        for index in &get.table.indexes {
+            expected.predicates.extend(partial::predicate(self.snapshot, Row::of(get), index)?);
+        }
+        let resolved = conjunction(conds.iter().map(|cond| expected.resolved(cond)).collect());
+        let resolved = resolved.conjuncts();
+        if expected.tests.is_empty()
+            || 2.0 * access_cost(self.est, get, resolved)? >= access_cost(self.est, get, conds)?
+        {
+            return Ok(None);
+        }
+        let sides = [self.bounded(get, resolved, demand)?, self.bounded(get, conds, demand)?];
+        self.either((get, conds), demand, &conjunction(expected.tests), sides).map(Some)
+    }
+
     /// `None` if no condition, nor a part of one, is worth deciding before the scan.
     pub(super) fn decided_once(
         &mut self,
@@ -175,5 +267,23 @@ fn test_for(wanted: &Expr, cond: &Expr, is_fixed: &dyn Fn(&Expr) -> bool) -> Opt
             })
         }
         _ => None,
+    }
+}
+
+/// Adds the fixed conditions without which `rel` has no rows.
+fn gather_fixed(rel: &Rel, out: &mut Vec<Expr>) {
+    match rel {
+        Rel::Filter { input, conds } => {
+            gather_fixed(input, out);
+            out.extend(conds.iter().filter(|cond| cond.is_fixed()).cloned());
+        }
+        Rel::Project { input, .. } => gather_fixed(input, out),
+        Rel::Join { kind, left, right, .. } if !matches!(kind, JoinKind::Right | JoinKind::Full) => {
+            gather_fixed(left, out);
+            if matches!(kind, JoinKind::Inner | JoinKind::Semi) {
+                gather_fixed(right, out);
+            }
+        }
+        _ => {}
     }
 }

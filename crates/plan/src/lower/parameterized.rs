@@ -5,13 +5,14 @@
 
 use meridian_datum::Result;
 
+use super::access::sort_cost;
 use super::join::{Lookups, equalities};
 use super::{Lowered, Lowerer};
 use crate::PlanMethod;
 use crate::bind::is_leakproof;
 use crate::expr::Expr;
 use crate::logical::Rel;
-use crate::optimize::{cost, restricted};
+use crate::optimize::{Input, cost, restricted, said_by_all_arms};
 use crate::physical::JoinKind;
 
 /// A run must cost less than this part of the whole inner side. Wrong estimates then cannot make the join quadratic.
@@ -41,7 +42,16 @@ impl Lowerer<'_> {
         let runs = asked.of_left.likely.map_or(all, |likely| likely.min(all));
         let is_hashed = !equalities(on, &outer.col_set(), &own).0.is_empty();
         let whole = self.est.cost(inner);
-        let otherwise = whole + if is_hashed { cost::hash(all, inner_rows) } else { all * inner_rows * PAIR };
+        let mut otherwise =
+            whole + if is_hashed { cost::hash(all, inner_rows) } else { all * inner_rows * PAIR };
+        // Below a LIMIT, the other joins also read all outer rows. And a run reads nothing if its outer row alone fails a
+        // condition.
+        let mut reading = 1.0;
+        let of_outer = || on.iter().filter(|cond| !cond.cols().intersects(&own));
+        if runs < all && of_outer().next().is_some() {
+            reading = self.est.keeps(of_outer(), Input::Rels(&[outer]));
+            otherwise += self.est.cost(outer) + if asked.of_left.must_sort { sort_cost(all) } else { 0.0 };
+        }
         // The keys of a hash join filter the rows below an aggregate, which makes it cheaper than it is estimated.
         let is_filtered = is_hashed && runs >= all && inner.any(&|rel| matches!(rel, Rel::Aggregate(_)));
         let run = if is_filtered { cost::RUN } else { cost::BATCHED_RUN };
@@ -57,10 +67,19 @@ impl Lowerer<'_> {
         let can_push = |cond: &Expr| {
             !(cond.has_subquery() || cond.is_volatile() || is_useless(cond)) && (is_open || is_harmless(cond))
         };
-        let (pushed, kept): (Vec<Expr>, Vec<Expr>) = on.iter().cloned().partition(can_push);
+        let (mut pushed, kept): (Vec<Expr>, Vec<Expr>) = on.iter().cloned().partition(can_push);
+        // The parts of an OR on the inner row may select a partial index.
+        if is_open
+            && inner
+                .as_table()
+                .is_some_and(|(get, _)| get.table.indexes.iter().any(|index| index.predicate.is_some()))
+        {
+            let plain = kept.iter().filter(|cond| !(cond.has_subquery() || cond.is_volatile()));
+            pushed.extend(plain.filter_map(|cond| said_by_all_arms(cond, &own)));
+        }
         let is_probe = !kind.emits_right() && kept.is_empty() && self.is_probe(inner, on);
         let narrowed = restricted(inner.clone(), pushed, &self.est);
-        let once = if is_probe { cost::SEEK } else { self.est.cost(&narrowed) };
+        let once = if is_probe { cost::SEEK } else { reading * self.est.cost(&narrowed) };
         if once > whole * RUN_PART || runs * (run + once) >= otherwise {
             return Ok(None);
         }

@@ -47,7 +47,8 @@ impl Lowerer<'_> {
             }
             Rel::Project { input, exprs } => self.project(input, exprs, demand),
             Rel::Join { kind, left, right, on, lateral } => {
-                self.join(*kind, left, right, on, *lateral, &demand)
+                let lowered = self.join(*kind, left, right, on, *lateral, &demand)?;
+                self.unless_empty(rel, lowered)
             }
             Rel::Aggregate(a) => self.aggregate(a, &demand),
             Rel::Window { input, partition, order, functions } => {
@@ -94,6 +95,12 @@ impl Lowerer<'_> {
             let (calls, plain): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(has_effects);
             if !plain.is_empty() {
                 return self.filter(&input.clone().filter(plain), &calls, demand);
+            }
+        }
+        if matches!(input, Rel::Join { .. }) && self.is_enabled(PlanMethod::OneTimeFilter) {
+            let (fixed, others): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(Expr::is_fixed);
+            if !fixed.is_empty() && !others.is_empty() {
+                return self.filter(&input.clone().filter(others), &fixed, demand);
             }
         }
         if let Rel::Virtual { .. } = input {

@@ -91,9 +91,13 @@ impl Flat {
         let (own, below) = (ColSet::from_cols(exprs.iter().map(|(col, _)| *col)), input.col_set());
         let computed =
             ColSet::from_cols(exprs.iter().filter(|(_, e)| e.as_column().is_none()).map(|(col, _)| *col));
+        let conds = || self.conds.iter().chain(self.after.left_joins.iter().flat_map(|(_, on)| on));
+        let is_compared = |col: ColId| conds().any(|cond| cond.cols().contains(col));
         let is_movable = |(col, e): &(ColId, Expr)| {
             e.as_column() == Some(*col)
-                || !(below.contains(*col) || e.is_volatile() || e.has_subquery() || e.is_slow())
+                || !(below.contains(*col)
+                    || e.calls_volatile()
+                    || if e.has_subquery() { is_compared(*col) } else { e.is_slow() })
         };
         exprs.iter().all(is_movable)
             && self
@@ -106,7 +110,7 @@ impl Flat {
 }
 
 impl After {
-    pub(super) fn apply(self, mut rel: Rel, est: &Estimator<'_>) -> Rel {
+    pub(super) fn apply(mut self, mut rel: Rel, est: &Estimator<'_>) -> Rel {
         for (right, on) in self.left_joins.into_iter().rev() {
             let (left_cols, right_cols) = (rel.col_set(), right.col_set());
             let is_own =
@@ -115,6 +119,6 @@ impl After {
             let (left, right) = (Box::new(rel), Box::new(push_down(right, own, est)));
             rel = Rel::Join { kind: JoinKind::Left, left, right, on, lateral: false };
         }
-        rel.extended(self.computed)
+        super::scalar::join(rel, self.computed.iter_mut().map(|(_, e)| e), est).extended(self.computed)
     }
 }

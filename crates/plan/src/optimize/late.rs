@@ -8,6 +8,7 @@ use super::scalar;
 use crate::PlanMethod;
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
+use crate::physical::JoinKind;
 
 /// Rewrites LIMIT and what is below it.
 pub(super) fn limit(mut input: Rel, limit: Option<Expr>, offset: Option<Expr>, est: &Estimator<'_>) -> Rel {
@@ -34,12 +35,10 @@ fn take(rel: &mut Rel, mut read: ColSet, wanted: f64, est: &Estimator<'_>) -> Ve
                     && !scalar::prefers_join(e, input, wanted, est)
             };
             let mut late: Vec<_> = exprs.extract_if(.., is_late).collect();
-            if late.is_empty() {
-                let computed = exprs.iter().filter(|(col, e)| e.as_column() != Some(*col));
-                computed.for_each(|(_, e)| e.collect_cols(&mut read));
-                late = take(input, read, wanted, est);
-                exprs.retain(|(col, _)| late.iter().all(|(taken, _)| taken != col));
-            }
+            let computed = exprs.iter().chain(&late).filter(|(col, e)| e.as_column() != Some(*col));
+            computed.for_each(|(_, e)| e.collect_cols(&mut read));
+            late.extend(take(input, read, wanted, est));
+            exprs.retain(|(col, _)| late.iter().all(|(taken, _)| taken != col));
             if !late.is_empty() {
                 let (mut inputs, there) =
                     (ColSet::new(), ColSet::from_cols(exprs.iter().map(|(col, _)| *col)));
@@ -50,6 +49,23 @@ fn take(rel: &mut Rel, mut read: ColSet, wanted: f64, est: &Estimator<'_>) -> Ve
                         .into_iter()
                         .filter(|(col, _)| inputs.contains(*col) && !there.contains(*col)),
                 );
+            }
+            late
+        }
+        Rel::Filter { input, conds } if !conds.iter().any(Expr::calls_volatile) => {
+            conds.iter().for_each(|cond| cond.collect_cols(&mut read));
+            take(input, read, wanted, est)
+        }
+        // A side that is padded with NULLs keeps its expressions, and so does one with fewer rows than are wanted.
+        Rel::Join { kind: kind @ (JoinKind::Inner | JoinKind::Left), left, right, on, .. } => {
+            on.iter().for_each(|cond| cond.collect_cols(&mut read));
+            read.union(&right.free_cols());
+            let mut late = Vec::new();
+            for side in [left, right].into_iter().take(if *kind == JoinKind::Inner { 2 } else { 1 }) {
+                let computes = side.any(&|rel| matches!(rel, Rel::Project { exprs, .. } if exprs.iter().any(|(_, e)| e.is_slow())));
+                if computes && !side.calls_volatile() && est.rows(side) > wanted {
+                    late.extend(take(side, read.clone(), wanted, est));
+                }
             }
             late
         }

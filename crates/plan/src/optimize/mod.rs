@@ -19,6 +19,7 @@ mod late;
 mod probe;
 mod prune;
 mod push_down;
+mod row_range;
 mod sample;
 mod scalar;
 mod search;

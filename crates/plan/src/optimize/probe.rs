@@ -84,7 +84,7 @@ fn is_equality(cond: &Expr) -> bool {
 
 impl Guide {
     /// [`Guide::value`] of a count or a condition. Values of another magnitude will get a plan of their own.
-    pub(super) fn probed_value(&self, e: &Expr) -> Option<Datum> {
+    pub(crate) fn probed_value(&self, e: &Expr) -> Option<Datum> {
         if e.any(&mut |e| matches!(e, Expr::Param { .. }))
             && !(e.has_subquery() || e.is_volatile())
             && let Some(mut notes) = self.notes()

@@ -27,7 +27,7 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
         Rel::Join { kind, left, right, on, lateral } => {
             // IN and EXISTS on the left side alone may leave few of its rows to join.
             let (early, conds): (Vec<_>, Vec<_>) = conds.into_iter().partition(|c| {
-                matches!(kind, JoinKind::Left | JoinKind::Inner)
+                matches!(kind, JoinKind::Left | JoinKind::Inner | JoinKind::Anti)
                     && c.has_subquery()
                     && !c.cols().intersects(&right.col_set())
             });
@@ -61,7 +61,8 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
         Rel::DistinctOn { input, keys, order } => {
             let key_cols = ColSet::from_cols(keys.iter().copied());
             let others = ColSet::from_cols(input.cols().into_iter().filter(|col| !key_cols.contains(*col)));
-            let movable = |c: &Expr| !c.is_volatile() && !c.has_subquery() && !c.cols().intersects(&others);
+            let is_on = est.guide.enabled.has(crate::PlanMethod::WindowFilter);
+            let movable = |c: &Expr| is_on && !c.calls_volatile() && !c.cols().intersects(&others);
             let (below, above): (Vec<_>, Vec<_>) = conds.into_iter().partition(movable);
             let input = Box::new(push_down(*input, below, est));
             filter_above(Rel::DistinctOn { input, keys, order }, above, est)
@@ -343,9 +344,10 @@ fn join(
     }
 }
 
-/// Conditions with subqueries stay above joins, where they can become joins of their own.
+/// Conditions with subqueries stay above joins, where they can become joins of their own. Fixed ones are decided
+/// there before the join begins.
 fn subqueries_apart(conds: Vec<Expr>) -> (Vec<Expr>, Vec<Expr>) {
-    conds.into_iter().partition(|c| !c.has_subquery())
+    conds.into_iter().partition(|c| !c.has_subquery() && !c.is_fixed())
 }
 
 /// Whether a condition can't be true where all of `cols` are NULL.

@@ -316,6 +316,11 @@ pub(super) fn evaluate(e: &Expr, row: &[(ColId, &Datum)], ctx: &EvalContext) -> 
             let elements = elements.iter().map(sub).collect::<Option<Vec<Datum>>>()?;
             Datum::Array(meridian_datum::ArrayValue::new(ty.element()?, elements).into())
         }
+        Expr::Extremum { greatest, args, ty } if ty.is_integer() => {
+            let values = args.iter().map(sub).collect::<Option<Vec<Datum>>>()?;
+            let values = values.iter().filter_map(Datum::as_int);
+            Datum::Int(if *greatest { values.max()? } else { values.min()? })
+        }
         Expr::And(parts) => all(parts, false)?,
         Expr::Or(parts) => all(parts, true)?,
         Expr::Not(inner) => sub(inner)?.as_bool().map_or(Datum::Null, |b| Datum::Bool(!b)),

@@ -101,10 +101,16 @@ impl Estimator<'_> {
 
     /// The same without the common combinations of values.
     pub(super) fn keeps_apart(&self, conds: Vec<&Expr>, input: Input<'_>) -> f64 {
+        let ends = conds
+            .iter()
+            .enumerate()
+            .filter_map(|(at, c)| Some((at, super::row_range::first_bound(c, conds.iter().copied())?)));
+        let ends: Vec<(usize, Expr)> = ends.collect();
         let mut parts = Vec::new();
         let mut columns: Vec<(ColId, Vec<&Expr>)> = Vec::new();
         let mut guessed = Vec::new();
-        for c in conds {
+        for (at, c) in conds.into_iter().enumerate() {
+            let c = ends.iter().find(|(of, _)| *of == at).map_or(c, |(_, end)| end);
             if let Some(part) = self.unmatched(c, input) {
                 parts.push(part);
                 continue;

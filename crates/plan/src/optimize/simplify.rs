@@ -29,7 +29,10 @@ pub(super) fn conditions(conds: Vec<Expr>, est: &Estimator<'_>) -> Vec<Expr> {
 
 /// The same for a table's conditions, which become FALSE if they contradict each other or a NOT NULL constraint.
 pub(super) fn of_table(get: &Get, conds: Vec<Expr>, est: &Estimator<'_>) -> Vec<Expr> {
-    let conds = conditions(conds, est);
+    let mut conds = conditions(conds, est);
+    if est.guide.enabled.has(PlanMethod::DerivedBounds) {
+        super::row_range::close(&mut conds);
+    }
     let is_on = est.guide.enabled.has(PlanMethod::SimpleConditions);
     if is_on && contradict(get, &conds) { vec![Expr::bool(false)] } else { conds }
 }
