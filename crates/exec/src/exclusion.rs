@@ -10,7 +10,6 @@
 use meridian_catalog::Timing;
 use std::cmp::Ordering;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogSnapshot, Excluded, IndexState, TableDesc};
 use meridian_datum::plain::ranges_overlap;
@@ -19,8 +18,17 @@ use meridian_kv_api::{KvTxn, Locking, ScanRequest};
 use meridian_types::{Key, Span, limits};
 
 use crate::context::Statement;
-use crate::dml::TableRow;
+use crate::dml::{SpanPages, TableRow, WRITE_ROWS};
 use crate::table::{Entries, IndexReader, IndexWriter};
+
+/// Entries that are checked together where each is compared with all of its kind.
+const UNORDERED_AT_ONCE: usize = 64;
+
+/// The key of an index entry, and the values of the index's columns.
+type Entry = (Key, Vec<Datum>);
+
+/// Gets the position of a span, and a key and value in it. Returns `true` if it needs no more of that span.
+type Look<'a> = dyn FnMut(usize, &[u8], &[u8]) -> Result<bool> + Send + 'a;
 
 /// The exclusion constraint of an index.
 #[derive(Clone, Debug)]
@@ -108,31 +116,50 @@ impl Exclusion {
             && (!self.excluded.is_overlapping() || ranges_overlap(&one[equal], &other[equal]))
     }
 
-    /// The values of an entry that a row with these values may not have beside it.
-    fn conflict<'a>(
+    /// For each entry, another one that may not be beside it.
+    fn rivals<'a>(
         &'a self,
         stmt: &'a Statement,
-        values: &'a [Datum],
-        key: &'a Key,
-    ) -> BoxFuture<'a, Result<Option<(Vec<Datum>, Key)>>> {
+        entries: &'a [Entry],
+    ) -> BoxFuture<'a, Result<Vec<Option<Entry>>>> {
         Box::pin(async move {
-            let all = Span::prefix(&self.writer.key_of_values(&values[..self.equal(values)])?);
-            if !self.operators.is_empty() {
-                return self.conflict_among(stmt, all, values, key).await;
-            }
-            for (span, reverse) in [
-                (Span::new(all.start.clone(), Some(key.clone())), true),
-                (Span::new(key.next(), all.end.clone()), false),
-            ] {
-                if let Some((key, value)) = stmt.first_written_in(span, reverse, Locking::SHARED).await? {
-                    let other = self.reader.read_row(key.as_bytes(), &value)?;
-                    if self.takes_part(&other) && self.conflicts(values, &other) {
-                        return Ok(Some((other, key)));
-                    }
+            let mut rivals: Vec<Option<Entry>> = vec![None; entries.len()];
+            let by_neighbours = self.operators.is_empty();
+            let directions: &[bool] = if by_neighbours { &[true, false] } else { &[false] };
+            for &reverse in directions {
+                let mut spans = Vec::with_capacity(entries.len());
+                for (key, values) in entries {
+                    let all = Span::prefix(&self.writer.key_of_values(&values[..self.equal(values)])?);
+                    spans.push(match (by_neighbours, reverse) {
+                        (false, _) => all,
+                        (true, true) => Span::new(all.start, Some(key.clone())),
+                        (true, false) => Span::new(key.next(), all.end),
+                    });
                 }
+                let done = rivals.iter().map(Option::is_some).collect();
+                let mut look = |at: usize, key: &[u8], value: &[u8]| -> Result<bool> {
+                    let ((own, values), other) = (&entries[at], self.reader.read_row(key, value)?);
+                    let is_rival = match by_neighbours {
+                        true => self.takes_part(&other) && self.conflicts(values, &other),
+                        false => key != own.as_bytes() && self.operators_hold(stmt, values, &other)?,
+                    };
+                    rivals[at] = is_rival.then(|| (Key::copy_from(key), other));
+                    Ok(is_rival || by_neighbours)
+                };
+                let first_rows = if by_neighbours { 1 } else { limits::SCAN_PAGE_ROWS };
+                stmt.search_each(spans, done, (reverse, first_rows), &mut look).await?;
             }
-            Ok(None)
+            Ok(rivals)
         })
+    }
+
+    /// The most entries that are checked together. Without an order, each one reads many others.
+    fn at_once(&self, stmt: &Statement, entries: usize) -> usize {
+        match entries > 1 && stmt.is_enabled("enable_batched_writes") {
+            true if self.operators.is_empty() => WRITE_ROWS,
+            true => UNORDERED_AT_ONCE,
+            false => 1,
+        }
     }
 
     /// Whether all operators are true of two rows that agree on the columns before theirs.
@@ -145,49 +172,23 @@ impl Exclusion {
         Ok(true)
     }
 
-    /// Like [`Self::conflict`], by a look at every entry of a span.
-    async fn conflict_among(
-        &self,
-        stmt: &Statement,
-        span: Span,
-        values: &[Datum],
-        own: &Key,
-    ) -> Result<Option<(Vec<Datum>, Key)>> {
-        let mut rest = Some(span);
-        while let Some(span) = rest.take() {
-            stmt.checkpoint().await?;
-            let (limit, locking) = (limits::SCAN_PAGE_ROWS, Locking::SHARED);
-            let entries = if stmt.writes_apart() {
-                stmt.written_in(span, locking).await?
-            } else {
-                let page =
-                    stmt.wait(stmt.txn.scan(ScanRequest { span, reverse: false, limit, locking })).await?;
-                rest = page.resume;
-                page.rows.into_iter().collect()
-            };
-            for (key, value) in entries {
-                let other = self.reader.read_row(key.as_bytes(), &value)?;
-                if key != *own && self.operators_hold(stmt, values, &other)? {
-                    return Ok(Some((other, key)));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// The values of a row, and the key of its entry, if it has one and may conflict with others.
-    fn entry(&self, row: &[Datum]) -> Result<Option<(Vec<Datum>, Key)>> {
+    /// The entry of a row, if it has one and may conflict with others.
+    fn entry(&self, row: &[Datum]) -> Result<Option<Entry>> {
         let Some(key) = self.writer.existing_keys(row)?.pop() else { return Ok(None) };
         let seen = self.writer.convert(row)?;
         let full = self.writer.full(&seen)?;
         let values: Vec<Datum> = self.writer.own_columns().map(|o| full[o].clone()).collect();
-        Ok(self.takes_part(&values).then_some((values, key)))
+        Ok(self.takes_part(&values).then_some((key, values)))
+    }
+
+    fn entries(&self, rows: &[TableRow]) -> Result<Vec<Entry>> {
+        rows.iter().filter_map(|row| self.entry(row).transpose()).collect()
     }
 
     /// Whether a row that is not there yet may be added.
     pub(crate) async fn admits(&self, stmt: &Statement, row: &[Datum]) -> Result<bool> {
-        let Some((values, key)) = self.entry(row)? else { return Ok(true) };
-        Ok(self.conflict(stmt, &values, &key).await?.is_none())
+        let Some(entry) = self.entry(row)? else { return Ok(true) };
+        Ok(self.rivals(stmt, &[entry]).await?[0].is_none())
     }
 
     /// Looks at rows that were written.
@@ -199,13 +200,16 @@ impl Exclusion {
         if self.excluded.timing() != Timing::Immediate && self.writer.successor().is_none() {
             return self.suspect(stmt, table, rows).await;
         }
-        for (at, row) in rows.iter().enumerate() {
-            let Some((mut values, key)) = self.entry(row)? else { continue };
-            if let Some((mut other, key)) = self.conflict(stmt, &values, &key).await? {
+        for some in rows.chunks(self.at_once(stmt, rows.len())) {
+            let entries = self.entries(some)?;
+            let rivals = self.rivals(stmt, &entries).await?;
+            for ((own, mut values), rival) in entries.into_iter().zip(rivals) {
+                let Some((key, mut other)) = rival else { continue };
                 // Of two new rows, the one is in the way that was there first.
-                let is_other =
-                    |row: &TableRow| matches!(self.entry(row), Ok(Some((_, later))) if later == key);
-                if rows[at + 1..].iter().any(is_other) {
+                let place = |key: &Key| {
+                    rows.iter().position(|row| matches!(self.entry(row), Ok(Some((of, _))) if of == *key))
+                };
+                if place(&key) > place(&own) {
                     std::mem::swap(&mut values, &mut other);
                 }
                 return Err(self.violation(stmt, table, false, &values, &other));
@@ -217,11 +221,16 @@ impl Exclusion {
     /// Notes the new entries that are looked at again when the statement or the transaction ends.
     async fn suspect(&self, stmt: &Statement, table: &TableDesc, rows: &[TableRow]) -> Result<()> {
         let mut suspects = Vec::new();
-        for row in rows {
-            let Some((values, key)) = self.entry(row)? else { continue };
+        for some in rows.chunks(self.at_once(stmt, rows.len())) {
+            let entries = self.entries(some)?;
             // A range may lie behind one that hides a third from it, and that goes later. Equal values hide nothing.
-            if self.excluded.is_overlapping() || self.conflict(stmt, &values, &key).await?.is_some() {
-                suspects.push((key, values));
+            if self.excluded.is_overlapping() {
+                suspects.extend(entries);
+            } else {
+                let rivals = self.rivals(stmt, &entries).await?;
+                suspects.extend(
+                    entries.into_iter().zip(rivals).filter_map(|(entry, rival)| rival.and(Some(entry))),
+                );
             }
         }
         stmt.deferred.suspect((table.id, self.oid, self.excluded.timing()), suspects, &stmt.memory)
@@ -329,38 +338,57 @@ impl Statement {
             let Some(table) = self.catalog.table(table) else { continue };
             let all = Exclusion::of_table(&self.catalog, table, &[])?;
             let Some(exclusion) = all.iter().find(|exclusion| exclusion.oid == oid) else { continue };
-            for (key, values) in suspects.iter().flat_map(|some| some.iter()) {
+            let suspects: Vec<&Entry> = suspects.iter().flat_map(|some| some.iter()).collect();
+            for some in suspects.chunks(exclusion.at_once(self, suspects.len())) {
                 self.checkpoint().await?;
-                let own = Span::new(key.clone(), Some(key.next()));
-                if self.first_written_in(own, false, Locking::SHARED).await?.is_some()
-                    && let Some((other, _)) = exclusion.conflict(self, values, key).await?
-                {
-                    return Err(exclusion.violation(self, table, false, values, &other));
+                let keys: Vec<Key> = some.iter().map(|entry| entry.0.clone()).collect();
+                let stored = self.written(keys, Locking::SHARED).await?;
+                let entries: Vec<Entry> = some
+                    .iter()
+                    .zip(stored)
+                    .filter_map(|(entry, value)| value.map(|_| Entry::clone(entry)))
+                    .collect();
+                let rivals = exclusion.rivals(self, &entries).await?;
+                for ((_, values), rival) in entries.iter().zip(rivals) {
+                    if let Some((_, other)) = rival {
+                        return Err(exclusion.violation(self, table, false, values, &other));
+                    }
                 }
             }
         }
         Ok(())
     }
 
-    /// The first entry of a span, from either end, with the statement's own writes.
-    async fn first_written_in(
+    /// Locks each span that is not `done`, and shows its entries to `look`, with the statement's own writes.
+    async fn search_each(
         &self,
-        span: Span,
-        reverse: bool,
-        locking: Locking,
-    ) -> Result<Option<(Key, Bytes)>> {
+        spans: Vec<Span>,
+        mut done: Vec<bool>,
+        (reverse, first_rows): (bool, usize),
+        look: &mut Look<'_>,
+    ) -> Result<()> {
+        let spans: Vec<(usize, Span)> = spans.into_iter().enumerate().filter(|(at, _)| !done[*at]).collect();
         if self.writes_apart() {
-            let all = self.written_in(span, locking).await?;
-            return Ok(if reverse { all.into_iter().next_back() } else { all.into_iter().next() });
-        }
-        let mut rest = Some(span);
-        while let Some(span) = rest {
-            let page = self.wait(self.txn.scan(ScanRequest { span, reverse, limit: 1, locking })).await?;
-            if let Some(found) = page.rows.into_iter().next() {
-                return Ok(Some(found));
+            for (at, span) in spans {
+                let mut all = self.written_in(span, Locking::SHARED).await?;
+                if reverse {
+                    all.reverse();
+                }
+                for (key, value) in all {
+                    done[at] = done[at] || look(at, key.as_bytes(), &value)?;
+                }
             }
-            rest = page.resume;
+            return Ok(());
         }
-        Ok(None)
+        let mut scans = SpanPages::new(spans, first_rows, Locking::SHARED).directed(reverse);
+        while let Some(pages) = scans.next(self).await? {
+            for (at, rows) in pages {
+                for (key, value) in rows.iter() {
+                    done[at] = done[at] || look(at, key, value)?;
+                }
+            }
+            scans.skip(&done);
+        }
+        Ok(())
     }
 }

@@ -240,8 +240,11 @@ impl WriteBuffer {
             return ScanPage { rows, resume };
         }
         let mine = self.range(&covered).map(|(k, v)| (k, v.as_ref()));
-        let mut rows =
-            if reverse { merge(&rows, mine.rev(), |a, b| a > b) } else { merge(&rows, mine, |a, b| a < b) };
+        let mut rows = if reverse {
+            merge(&rows, mine.rev(), limit, |a, b| a > b)
+        } else {
+            merge(&rows, mine, limit, |a, b| a < b)
+        };
         if rows.len() > limit {
             rows.truncate(limit);
             resume = Some(match rows.last() {
@@ -254,15 +257,20 @@ impl WriteBuffer {
     }
 }
 
-/// Merges two sequences that are both ascending under `before`; where keys meet, the buffer wins.
+/// Merges two sequences that are both ascending under `before`; where keys meet, the buffer wins. It may stop once it
+/// has more than `limit` rows.
 fn merge<'a>(
     stored: &'a KeyValues,
     mine: impl Iterator<Item = (&'a Key, Option<&'a Bytes>)>,
+    limit: usize,
     before: impl Fn(&[u8], &[u8]) -> bool,
 ) -> KeyValues {
     let mut out: Vec<(&[u8], &[u8])> = Vec::with_capacity(stored.len());
     let mut stored = stored.iter().peekable();
     for (key, value) in mine {
+        if out.len() > limit {
+            return out.into_iter().collect();
+        }
         let key = key.as_bytes();
         while let Some(row) = stored.next_if(|(k, _)| before(k, key)) {
             out.push(row);

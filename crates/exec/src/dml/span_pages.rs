@@ -12,11 +12,17 @@ pub(crate) struct SpanPages {
     /// Rows of each span in the next request.
     limit: usize,
     locking: Locking,
+    reverse: bool,
 }
 
 impl SpanPages {
     pub(crate) fn new(spans: Vec<(usize, Span)>, first_rows: usize, locking: Locking) -> Self {
-        SpanPages { rest: spans, limit: first_rows, locking }
+        SpanPages { rest: spans, limit: first_rows, locking, reverse: false }
+    }
+
+    /// With `reverse`, reads each span from its end.
+    pub(crate) fn directed(self, reverse: bool) -> Self {
+        SpanPages { reverse, ..self }
     }
 
     /// The next rows of each unfinished span; `None` at the end.
@@ -26,7 +32,7 @@ impl SpanPages {
         }
         stmt.checkpoint().await?;
         let (numbers, spans): (Vec<usize>, Vec<Span>) = self.rest.drain(..).unzip();
-        let request = SpansRequest { spans, reverse: false, limit: self.limit, locking: self.locking };
+        let request = SpansRequest { spans, reverse: self.reverse, limit: self.limit, locking: self.locking };
         let pages = stmt.wait(stmt.txn.scan_spans(request)).await?;
         self.limit = self.limit.saturating_mul(8);
         let mut found = Vec::with_capacity(pages.len());
