@@ -38,16 +38,20 @@ pub(super) struct WindowOp<'a> {
 
 impl<'a> WindowOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, plan: &'a Window, _types: &'a [DataType]) -> Result<Self> {
-        Ok(WindowOp {
+        Ok(WindowOp { input: Some(build(ctx, &plan.input)?), ..WindowOp::without_input(ctx, plan) })
+    }
+
+    pub(super) fn without_input(ctx: Ctx<'a>, plan: &'a Window) -> Self {
+        WindowOp {
             ctx,
             plan,
-            input: Some(build(ctx, &plan.input)?),
+            input: None,
             held: None,
             share: ctx.stmt.memory.share(),
             large: None,
             out: Pieces::default(),
             disk: 0,
-        })
+        }
     }
 }
 
@@ -75,12 +79,16 @@ fn first_row(rows: usize, is_in: impl Fn(usize) -> bool) -> usize {
     low
 }
 
-fn partitions(plan: &Window, batch: &Batch) -> Vec<Partition> {
+/// `owners` is empty, or has a further partition key for each row.
+fn partitions(plan: &Window, batch: &Batch, owners: &[u32]) -> Vec<Partition> {
     let mut out = Vec::new();
     let mut start = 0;
     while start < batch.len() {
         let mut end = start + 1;
-        while end < batch.len() && equal_on(batch, plan.partition_by.iter().copied(), start, end) {
+        while end < batch.len()
+            && owners.get(start) == owners.get(end)
+            && equal_on(batch, plan.partition_by.iter().copied(), start, end)
+        {
             end += 1;
         }
         let mut peers: Vec<Range<usize>> = Vec::new();
@@ -299,8 +307,13 @@ impl<'a> WindowOp<'a> {
     }
 
     /// Computes the functions of whole partitions.
-    async fn run(&self, mut batch: Batch) -> Result<Batch> {
-        let partitions = partitions(self.plan, &batch);
+    async fn run(&self, batch: Batch) -> Result<Batch> {
+        self.run_by_owner(batch, &[]).await
+    }
+
+    /// The same for the rows of several outer rows.
+    pub(super) async fn run_by_owner(&self, mut batch: Batch, owners: &[u32]) -> Result<Batch> {
+        let partitions = partitions(self.plan, &batch, owners);
         let mut added = Vec::with_capacity(self.plan.functions.len());
         for call in &self.plan.functions {
             added.push(self.call(call, &batch, &partitions).await?);

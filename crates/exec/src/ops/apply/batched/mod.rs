@@ -6,6 +6,7 @@
 //! *cut*. The caller runs the ordinary operators for it, and for all owners after an error. They stream, spill, and
 //! raise only the errors of rows that are wanted.
 
+mod joins;
 mod reads;
 mod steps;
 mod suits;
@@ -19,6 +20,7 @@ use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError, SqlState}
 use meridian_plan::{Operator as Op, OperatorStats, Plan};
 
 use crate::context::Ctx;
+use crate::ops::window::WindowOp;
 use crate::ops::{BATCH_BYTES, BATCH_ROWS};
 
 pub(crate) use suits::is_repeatable;
@@ -249,11 +251,25 @@ impl<'a> Run<'a> {
                 Ok(steps::distinct(self.rows(input, self.before_filter(wanted, true)).await?, &plan.types))
             }
             Op::Aggregate(aggregate) => self.aggregate(aggregate).await,
-            Op::SetOp { left, right, .. } => {
+            Op::SetOp { left, right, all, .. } => {
+                let wanted = self.before_filter(wanted, !all);
                 let left = self.rows(left, wanted).await?;
-                Ok(steps::union_all(left, self.rows(right, wanted).await?))
+                let both = steps::union_all(left, self.rows(right, wanted).await?);
+                Ok(if *all { both } else { steps::distinct(both, &plan.types) })
             }
-            _ => Err(given_up()),
+            Op::DistinctOn { input, keys } => {
+                Ok(steps::distinct_on(self.rows(input, usize::MAX).await?, keys))
+            }
+            Op::Window(window) => {
+                let input = self.rows(&window.input, usize::MAX).await?.only_whole();
+                if input.rows.is_empty() {
+                    return Ok(Grouped { rows: Batch::with_capacity(&plan.types[..], 0), ..input });
+                }
+                let op = WindowOp::without_input(self.ctx, window);
+                let rows = op.run_by_owner(input.rows, &input.owners).await?;
+                Ok(Grouped { rows, owners: input.owners, is_cut: input.is_cut })
+            }
+            _ => self.join_by_hash(joins::Join::of(plan).ok_or_else(given_up)?, &plan.types).await,
         }
     }
 }

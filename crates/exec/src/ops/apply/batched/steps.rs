@@ -68,6 +68,17 @@ pub(super) fn distinct(input: Grouped, types: &[DataType]) -> Grouped {
     input.gather(&firsts)
 }
 
+/// The first row of each run of equal keys.
+pub(super) fn distinct_on(input: Grouped, keys: &[usize]) -> Grouped {
+    let is_tie = |row: usize| {
+        row > 0
+            && input.owners[row - 1] == input.owners[row]
+            && keys.iter().map(|at| input.rows.column(*at)).all(|key| key.eq_rows(row - 1, key, row))
+    };
+    let firsts: Vec<u32> = (0..input.owners.len() as u32).filter(|row| !is_tie(*row as usize)).collect();
+    input.gather(&firsts)
+}
+
 pub(super) fn union_all(mut left: Grouped, right: Grouped) -> Grouped {
     let right = right.without(&left.is_cut);
     left.rows.append(&right.rows);

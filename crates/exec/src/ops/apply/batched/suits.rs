@@ -2,7 +2,8 @@
 
 use meridian_kv_api::Locking;
 use meridian_plan::physical::{
-    AggregateCall, Aggregation, Scan, SetFunction, SetOpKind, SpanBound, SpanKey, Spans,
+    AggregateCall, Aggregation, FrameBound, Scan, SetFunction, SetOpKind, SpanBound, SpanKey, Spans,
+    WindowCall, WindowFunction,
 };
 use meridian_plan::{Expr, Operator as Op, Plan};
 
@@ -22,7 +23,7 @@ pub(super) fn is_correlated(e: &Expr) -> bool {
 }
 
 /// True if the expression can be evaluated without knowing a row's owner.
-fn is_common(e: &Expr) -> bool {
+pub(super) fn is_common(e: &Expr) -> bool {
     is_repeatable(e) && !is_correlated(e) && !e.expands()
 }
 
@@ -59,15 +60,16 @@ pub(super) fn suits(plan: &Plan) -> bool {
             is_common(limit) && offset.iter().all(is_common) && suits(input)
         }
         Op::Head { input, count, .. } => is_common(count) && suits(input),
-        Op::Sort { input, .. } | Op::Distinct { input } => suits(input),
+        Op::Sort { input, .. } | Op::Distinct { input } | Op::DistinctOn { input, .. } => suits(input),
+        Op::Window(window) => window.functions.iter().all(window_suits) && suits(&window.input),
         Op::Aggregate(aggregate) => {
             aggregate.grouping_sets.is_none()
                 && aggregate.group_by.iter().all(is_repeatable)
                 && aggregate.aggregates.iter().all(call_suits)
                 && suits(&aggregate.input)
         }
-        Op::SetOp { kind: SetOpKind::Union, all: true, left, right, .. } => suits(left) && suits(right),
-        _ => false,
+        Op::SetOp { kind: SetOpKind::Union, left, right, .. } => suits(left) && suits(right),
+        _ => super::joins::Join::of(plan).is_some_and(|join| join.suits()),
     }
 }
 
@@ -104,6 +106,17 @@ fn scan_suits(scan: &Scan) -> bool {
 fn call_suits(call: &AggregateCall) -> bool {
     matches!(call.function, Aggregation::BuiltIn(_))
         && call.args.iter().chain(&call.order_args).chain(&call.filter).all(is_common)
+}
+
+fn window_suits(call: &WindowCall) -> bool {
+    let bound_suits = |bound: &FrameBound| match bound {
+        FrameBound::Preceding(e) | FrameBound::Following(e) => is_common(e),
+        _ => true,
+    };
+    !matches!(call.function, WindowFunction::Fold(_))
+        && call.args.iter().chain(&call.filter).all(is_common)
+        && bound_suits(&call.frame.start)
+        && bound_suits(&call.frame.end)
 }
 
 fn function_suits(function: &SetFunction) -> bool {
