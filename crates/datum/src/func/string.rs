@@ -160,6 +160,10 @@ fn left(s: &str, n: i64) -> &str {
 }
 
 fn right(s: &str, n: i64) -> &str {
+    // PostgreSQL's negation of this length overflows, and it skips nothing.
+    if n == i64::from(i32::MIN) {
+        return s;
+    }
     let len = char_length(s);
     let skip = if n >= 0 { len.saturating_sub(n as usize) } else { (n.unsigned_abs() as usize).min(len) };
     &s[offset(s, skip)..]

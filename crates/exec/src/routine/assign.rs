@@ -76,7 +76,11 @@ impl Run<'_, '_> {
         if let Some(slot) = self.frame.find(&sql.text)
             && let Some(row) = self.frame.row_at(slot)
         {
-            return Ok(Assigned::Row(row.clone()));
+            return Ok(if self.frame.slot(slot).is_absent {
+                Assigned::NullRow(row.clone())
+            } else {
+                Assigned::Row(row.clone())
+            });
         }
         let (value, ty) = self.value(sql).await?;
         Ok(Assigned::Value(value, ty))
@@ -212,12 +216,15 @@ impl Run<'_, '_> {
         }
         let row = match value {
             Assigned::Row(row) => row,
-            Assigned::Value(Datum::Null, _) => match &self.frame.slot(place.slot).ty {
-                VariableType::Row(fields) => {
-                    RowValue { fields: fields.clone(), values: vec![Datum::Null; fields.len()] }
-                }
-                _ => return Ok(()),
-            },
+            Assigned::NullRow(row) if self.frame.slot(place.slot).ty == VariableType::Record => {
+                self.frame.set_row(place.slot, row);
+                self.frame.clear_row(place.slot);
+                return Ok(());
+            }
+            Assigned::NullRow(_) | Assigned::Value(Datum::Null, _) => {
+                self.frame.clear_row(place.slot);
+                return Ok(());
+            }
             Assigned::Value(Datum::Record(values), ty) => {
                 let known = if ty.is_composite() { ty.fields() } else { &[] };
                 let field = |(at, value): (usize, &Datum)| match known.get(at) {
@@ -240,12 +247,15 @@ impl Run<'_, '_> {
 pub(super) enum Assigned {
     Value(Datum, DataType),
     Row(RowValue),
+    /// NULL with the fields of a row.
+    NullRow(RowValue),
 }
 
 impl Assigned {
     pub(super) fn value(self) -> (Datum, DataType) {
         match self {
             Assigned::Value(value, ty) => (value, ty),
+            Assigned::NullRow(_) => (Datum::Null, DataType::Record),
             Assigned::Row(row) => (Datum::Record(row.values.into()), DataType::Record),
         }
     }

@@ -85,7 +85,9 @@ impl Run<'_, '_> {
         }
         let wanted = routine.output_types();
         let (values, types): (Vec<Datum>, Vec<DataType>) = match assigned {
-            Assigned::Row(row) => (row.values, row.fields.iter().map(|(_, ty)| ty.clone()).collect()),
+            Assigned::Row(row) | Assigned::NullRow(row) => {
+                (row.values, row.fields.iter().map(|(_, ty)| ty.clone()).collect())
+            }
             Assigned::Value(Datum::Record(values), ty) => {
                 let known = if ty.is_composite() { ty.fields() } else { &[] };
                 let types = values.iter().enumerate();

@@ -112,13 +112,11 @@ impl<'h, 'b> Run<'h, 'b> {
         for (name, ty, value) in rows {
             let fields: Arc<[_]> =
                 ty.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
-            let values = match value {
-                Datum::Record(values) => values.to_vec(),
-                _ => vec![Datum::Null; fields.len()],
-            };
             self.frame.declare(Slot::new(name, VariableType::Row(fields.clone())));
             let slot = self.frame.find(name).expect("just declared");
-            self.frame.set_row(slot, RowValue { fields, values });
+            if let Datum::Record(values) = value {
+                self.frame.set_row(slot, RowValue { fields, values: values.to_vec() });
+            }
         }
         for p in routine.desc.parameters.iter().filter(|p| matches!(p.mode, Mode::Out | Mode::Table)) {
             self.frame.declare(Slot::value(&p.name, p.ty.clone(), Datum::Null));

@@ -220,7 +220,7 @@ impl<'b> Run<'_, 'b> {
         match self.assigned(sql).await? {
             Assigned::Row(row) => Ok(row.values),
             Assigned::Value(Datum::Record(values), _) => Ok(values.to_vec()),
-            Assigned::Value(Datum::Null, _) => Ok(Vec::new()),
+            Assigned::NullRow(_) | Assigned::Value(Datum::Null, _) => Ok(Vec::new()),
             Assigned::Value(..) => {
                 let message = "cannot return non-composite value from function returning composite type";
                 Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))

@@ -51,7 +51,7 @@ pub(super) struct Slot<'b> {
     pub(super) held: Held,
     pub(super) is_constant: bool,
     pub(super) not_null: bool,
-    /// The row of a trigger that its event does not have, and that nothing was assigned to.
+    /// The row is NULL, and not a row of NULLs. Its fields can still be read and assigned.
     pub(super) is_absent: bool,
     /// The cursor that it stands for.
     pub(super) cursor: Option<&'b Declaration>,
@@ -169,11 +169,11 @@ impl<'b> Slot<'b> {
         Slot {
             name: name.into(),
             growing: None,
+            is_absent: matches!(ty, VariableType::Row(_)),
             ty,
             held,
             is_constant: false,
             not_null: false,
-            is_absent: false,
             cursor: None,
             collations: Vec::new(),
         }
@@ -308,7 +308,9 @@ impl<'b> Frame<'b> {
 
     pub(super) fn value_at(&self, place: Place) -> Datum {
         match (self.row_at(place.slot), place.field) {
-            (Some(row), None) => Datum::Record(row.values.as_slice().into()),
+            (Some(row), None) if !self.slots[place.slot].is_absent => {
+                Datum::Record(row.values.as_slice().into())
+            }
             _ => self.single(place).clone(),
         }
     }
@@ -410,6 +412,15 @@ impl<'b> Frame<'b> {
         slot.held = Held::Row(Some(row));
     }
 
+    /// Makes a row NULL.
+    pub(super) fn clear_row(&mut self, slot: usize) {
+        if let Slot { held: Held::Row(Some(row)), is_absent, .. } = &mut self.slots[slot] {
+            row.values.fill(Datum::Null);
+            *is_absent = true;
+            self.layout = None;
+        }
+    }
+
     /// Makes a variable what it was declared to be, or its first value.
     pub(super) fn settle(&mut self, is_constant: bool, not_null: bool) -> Result<()> {
         let slot = self.slots.last_mut().expect("a variable was declared");
@@ -491,7 +502,7 @@ impl<'b> Frame<'b> {
                                     labelled_row(level.label, &slot.name).into()
                                 },
                                 values,
-                                is_absent: slot.is_absent,
+                                is_absent: held.is_absent,
                             },
                         ));
                     }
