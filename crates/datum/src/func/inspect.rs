@@ -3,6 +3,7 @@
 use super::registry::Ty::{Any, Int4};
 use super::registry::{FunctionDef, def};
 use crate::datum::Datum;
+use crate::large::StandIn;
 use crate::row::encode_values;
 
 fn nulls(values: &[Datum]) -> i64 {
@@ -16,7 +17,9 @@ const HEADER: usize = 4;
 fn size(value: &Datum) -> usize {
     HEADER
         + match value {
-            Datum::Text(s) | Datum::Char(s) => s.len(),
+            Datum::Text(s) | Datum::Char(s) => {
+                StandIn::of(value).map_or(s.len(), |large| large.reference.bytes())
+            }
             Datum::Bytea(b) => b.len(),
             Datum::Jsonb(v) => v.bytes().len(),
             Datum::Plain(v) => v.bytes().len(),

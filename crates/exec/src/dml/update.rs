@@ -126,7 +126,13 @@ async fn apply_all(
         let new = target.run_before_triggers(TriggerEvent::Update, Some(&old), Some(new), assigned).await?;
         let Some(new) = new else { continue };
         let mut one = Changes { old: vec![old], new: vec![new], rest: vec![rest] };
-        apply(target, types, &mut one, changed, out).await?;
+        // A write of all columns would need the large values that no trigger has asked for.
+        let mut differing = None;
+        if target.parts.is_none() && crate::large::in_row(&one.old[0]) {
+            target.check_unchanged("updated", &one.old)?;
+            differing = Some(crate::large::load_changed(target, &mut one.old[0], &mut one.new[0]).await?);
+        }
+        apply(target, types, &mut one, differing.as_deref().unwrap_or(changed), out).await?;
         updated += 1;
     }
     Ok(updated)

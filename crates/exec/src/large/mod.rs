@@ -15,6 +15,7 @@ mod parts;
 pub(crate) mod pieces;
 mod read;
 mod rows;
+mod triggers;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::OnceLock;
@@ -31,6 +32,7 @@ pub use pages::inline_page;
 pub(crate) use parts::select;
 pub use rows::load_row;
 pub(crate) use rows::{RowWrite, load_conflicting, load_referring, load_rows};
+pub(crate) use triggers::load_changed;
 
 /// What a statement knows of large values. It stays empty in a statement that meets none.
 #[derive(Debug, Default)]

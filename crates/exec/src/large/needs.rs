@@ -57,7 +57,10 @@ fn takes_stand_in(e: &Expr) -> bool {
         Expr::Call { function, args } => match &args[..] {
             [Expr::Column { ty, .. }] => matches!(
                 (function.def.name, ty),
-                ("octet_length", DataType::Text | DataType::Bytea) | ("length", DataType::Bytea)
+                ("octet_length", DataType::Text | DataType::Bytea)
+                    | ("length", DataType::Bytea)
+                    | ("pg_column_size", DataType::Text | DataType::Varchar(_) | DataType::Bytea)
+                    | ("pg_column_size", DataType::Json | DataType::Jsonb)
             ),
             _ => false,
         },
@@ -221,6 +224,9 @@ impl<'a> Search<'a> {
             ModifyAction::Merge { input, clauses } => (input, &clauses[..]),
             ModifyAction::Insert { .. } => return,
         };
+        if let Some(needed) = super::triggers::needs_of_update(self.stmt, modify) {
+            return self.below(input, needed, None);
+        }
         let mut needed = vec![false; input.types.len()];
         let mut writes = clauses.iter().filter_map(|clause| clause.write.as_ref()).chain([modify]);
         if writes.all(|write| self.mark_write(write, &mut needed).is_some()) {

@@ -26,14 +26,19 @@ pub(crate) struct RowWrite<'a> {
 impl RowWrite<'_> {
     /// By ordinal: whether the table's indexes, keys, triggers or publications look at the old value.
     pub(super) fn needs(self, stmt: &Statement) -> Vec<bool> {
+        if may_keep_pieces(stmt) && stmt.catalog.triggers(self.table).is_empty() {
+            self.needs_besides_triggers()
+        } else {
+            vec![true; self.table.columns.len()]
+        }
+    }
+
+    pub(super) fn needs_besides_triggers(self) -> Vec<bool> {
         let RowWrite { table, writer, assigned } = self;
-        let needs_all = !may_keep_pieces(stmt) || !stmt.catalog.triggers(table).is_empty();
         let changed = assigned.map(|assigned| writer.changed(assigned.to_vec()));
         let refers =
             |at: usize| table.foreign_keys.iter().any(|key| key.columns.contains(&table.columns[at].id));
-        (0..table.columns.len())
-            .map(|at| needs_all || refers(at) || writer.reads(at, changed.as_deref()))
-            .collect()
+        (0..table.columns.len()).map(|at| refers(at) || writer.reads(at, changed.as_deref())).collect()
     }
 
     /// Reads the values of a locked row that the write looks at, or one of the expressions over the row.
@@ -49,7 +54,7 @@ impl RowWrite<'_> {
     }
 }
 
-fn wanted(table: &TableDesc, needed: &[bool]) -> Vec<(usize, DataType)> {
+pub(super) fn wanted(table: &TableDesc, needed: &[bool]) -> Vec<(usize, DataType)> {
     table.columns.iter().map(|column| column.ty.clone()).enumerate().filter(|(at, _)| needed[*at]).collect()
 }
 
