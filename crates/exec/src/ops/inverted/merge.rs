@@ -136,7 +136,7 @@ impl Merge {
     fn thin_node(&mut self, node: &mut Node) {
         let Node::AtLeast(least, parts) = node else { return };
         parts.iter_mut().for_each(|part| self.thin_node(part));
-        if *least < 2 {
+        if *least < 2 || parts.iter().all(|part| self.reach(part).is_none()) {
             return;
         }
         let known: Vec<Vec<Place>> = parts.iter().map(|part| self.merged(part, self.reach(part))).collect();
@@ -197,6 +197,20 @@ impl Merge {
         }
     }
 
+    /// The rows of `few` that are in `many` too. Doubling steps pass most of a long list without a comparison.
+    fn common(&self, mut few: Vec<Place>, mut many: &[Place]) -> Vec<Place> {
+        few.retain(|place| {
+            let (key, mut step) = (self.key(place), 1);
+            while many.get(step - 1).is_some_and(|other| self.key(other) < key) {
+                many = &many[step..];
+                step *= 2;
+            }
+            many = &many[many[..many.len().min(step - 1)].partition_point(|other| self.key(other) < key)..];
+            many.first().is_some_and(|other| self.key(other) == key)
+        });
+        few
+    }
+
     /// The rows up to a primary key, in order.
     fn merged(&self, node: &Node, reach: Option<&[u8]>) -> Vec<Place> {
         let (least, parts) = match node {
@@ -206,6 +220,11 @@ impl Merge {
             }
             Node::AtLeast(least, parts) => (*least, parts),
         };
+        if least == parts.len() {
+            let mut lists: Vec<Vec<Place>> = parts.iter().map(|part| self.merged(part, reach)).collect();
+            lists.sort_by_key(Vec::len);
+            return lists.into_iter().reduce(|few, many| self.common(few, &many)).unwrap_or_default();
+        }
         let mut all: Vec<Place> = parts.iter().flat_map(|part| self.merged(part, reach)).collect();
         if parts.len() > 1 {
             // Sorted parts one behind the other: sorting merges them.
