@@ -279,6 +279,9 @@ pub trait Cluster: Send + Sync {
     /// Makes `key` the first key of a shard. No error where it is already. The border stays until [`Cluster::merge_at`].
     async fn split_at(&self, key: Key) -> Result<(), KvError>;
 
+    /// The borders within a span that [`Cluster::split_at`] has made.
+    async fn split_points(&self, span: Span) -> Result<Vec<Key>, KvError>;
+
     /// Merges the shard that begins at `key` into the one before it. No error where none begins there.
     async fn merge_at(&self, key: Key) -> Result<(), KvError>;
 

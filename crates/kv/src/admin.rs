@@ -459,6 +459,10 @@ impl Cluster for ClusterAdmin {
         self.split_for_good(key).await
     }
 
+    async fn split_points(&self, span: meridian_types::Span) -> Result<Vec<Key>, KvError> {
+        self.lasting_borders(span).await
+    }
+
     async fn merge_at(&self, key: Key) -> Result<(), KvError> {
         self.merge(&key, Urgency::commanded()).await
     }

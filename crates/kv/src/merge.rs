@@ -14,7 +14,7 @@ use std::time::Duration;
 use meridian_kv_api::{KvError, ReplicaChange};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
-use meridian_types::{GroupId, Key, NodeId};
+use meridian_types::{GroupId, Key, NodeId, Span};
 
 use crate::admin::ClusterAdmin;
 use crate::annotations::{self, Annotation};
@@ -192,6 +192,19 @@ impl ClusterAdmin {
             Some(existing) => annotations::remove(&self.gateway, Annotation::Automatic, existing).await,
             None => Ok(()),
         }
+    }
+
+    /// The borders within a span that users have asked for.
+    pub(crate) async fn lasting_borders(&self, span: Span) -> Result<Vec<Key>, KvError> {
+        let (mut borders, mut next) = (Vec::new(), Some(span.start.clone()));
+        while let Some(key) = next.filter(|key| span.contains(key.as_bytes())) {
+            let shard = self.gateway.mapped_shard(&key, &mut Tries::new()).await?;
+            if shard.descriptor.span.start == key && !self.is_automatic(shard.group()).await? {
+                borders.push(key);
+            }
+            next = shard.descriptor.span.end.clone();
+        }
+        Ok(borders)
     }
 
     /// True when the cluster has made the border at which a group begins by itself, and no user has asked for it since.

@@ -115,7 +115,8 @@ impl DdlServices {
                         .await?;
                 }
                 Ddl::Truncate { tables, restart } => {
-                    let changes = self.truncate(statement, tables, restart).await?;
+                    let changes =
+                        self.truncate(statement, tables, restart, &mut outcome.split_points).await?;
                     if !changes.is_empty() {
                         self.apply(statement, committed, changes, &mut outcome).await?;
                     }

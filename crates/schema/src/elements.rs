@@ -13,6 +13,7 @@ impl DdlOutcome {
     /// Adds the outcome of the next step of a statement, and advances `catalog` past that step.
     pub(crate) fn absorb(&mut self, step: DdlOutcome, catalog: &mut Arc<CatalogSnapshot>) {
         self.notices.extend(step.notices);
+        self.split_points.extend(step.split_points);
         self.made = step.made.or(self.made.take());
         if let Some(next) = step.after {
             *catalog = next.clone();

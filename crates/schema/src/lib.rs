@@ -153,6 +153,17 @@ pub struct DdlOutcome {
     after: Option<Arc<CatalogSnapshot>>,
     /// Inside a transaction: the table that was created, which may have to be split after the commit.
     pub made: Option<Box<TableDesc>>,
+    /// The split points of truncated tables, as keys of their new storages. Shards are split there after the commit.
+    pub split_points: Vec<meridian_types::Key>,
+}
+
+/// New storage whose shards are split after the commit.
+#[derive(Debug)]
+pub enum Unsplit {
+    /// A new table, which gets `shards_per_table` shards.
+    Table(Box<TableDesc>),
+    /// A split point that a table had before TRUNCATE.
+    At(meridian_types::Key),
 }
 
 impl DdlOutcome {
@@ -282,12 +293,15 @@ impl DdlServices {
         Ok(self.statement(txn, guard.snapshot().clone(), planned))
     }
 
-    /// Splits a new table into `shards_per_table` shards. Call it after the table's creation has committed.
+    /// Splits new storage into shards. Call it after the commit.
     ///
     /// # Errors
     /// A shard cannot be split now. The table is usable all the same.
-    pub async fn split(&self, table: &TableDesc) -> Result<()> {
-        create::split(self, table).await
+    pub async fn split(&self, storage: Unsplit) -> Result<()> {
+        match storage {
+            Unsplit::Table(table) => create::split(self, &table).await,
+            Unsplit::At(key) => self.cancel.guard(self.cluster.split_at(key)).await?.map_err(sql_error),
+        }
     }
 
     /// Runs a change outside of transaction blocks.

@@ -13,7 +13,7 @@ use meridian_exec::for_schema::Triggers;
 use meridian_exec::table::check_writable;
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanPage, ScanRequest};
-use meridian_types::Gate;
+use meridian_types::{Gate, Key};
 
 use crate::{DdlServices, rows};
 
@@ -34,6 +34,7 @@ impl DdlServices {
         statement: &Statement,
         tables: &[TableRef],
         restart: &[Arc<SequenceDesc>],
+        split_points: &mut Vec<Key>,
     ) -> Result<Vec<CatalogChange>> {
         let triggers: Vec<Triggers> =
             tables.iter().filter_map(|table| Triggers::of(statement, table)).collect();
@@ -41,7 +42,7 @@ impl DdlServices {
             triggers.before_statement(statement, TriggerEvent::Truncate, &[]).await?;
         }
         rows::publish_truncate(statement, tables, !restart.is_empty()).await?;
-        let mut changes = self.empty(statement, tables).await?;
+        let mut changes = self.empty(statement, tables, split_points).await?;
         for triggers in &triggers {
             triggers.after_statement(statement, TriggerEvent::Truncate, &[]).await?;
         }
@@ -50,7 +51,12 @@ impl DdlServices {
         Ok(changes)
     }
 
-    async fn empty(&self, statement: &Statement, tables: &[TableRef]) -> Result<Vec<CatalogChange>> {
+    async fn empty(
+        &self,
+        statement: &Statement,
+        tables: &[TableRef],
+        split_points: &mut Vec<Key>,
+    ) -> Result<Vec<CatalogChange>> {
         let may_move = statement.is_enabled("enable_quick_truncate") && may_move(statement, tables);
         let (mut seen, mut movable) = (BTreeSet::new(), Vec::new());
         for table in tables {
@@ -79,6 +85,12 @@ impl DdlServices {
                 None => {
                     lock_rows(statement, table).await?;
                     let storage = TableId(self.allocate().await?);
+                    let (old, new) = (rows::table_span(table.storage), rows::table_span(storage).start);
+                    let prefix = old.start.as_bytes().len();
+                    for key in statement.wait(self.cluster.split_points(old)).await? {
+                        split_points
+                            .push(Key::copy_from(&[new.as_bytes(), &key.as_bytes()[prefix..]].concat()));
+                    }
                     changes
                         .push(CatalogChange::ReplaceTable(Box::new(TableDesc { storage, ..table.next() })));
                     changes.push(self.clean_storage_later(table).await?);

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_catalog::{ColumnId, Draft, JobSession, TableDesc, TableId, TableRef};
+use meridian_catalog::{ColumnId, Draft, JobSession, TableId, TableRef};
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::SessionView;
 use meridian_plan::ddl::{Ddl, needs_transaction};
 use meridian_plan::planned::{CommandTag as Tag, OutputColumn};
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
-use meridian_schema::{BlockChange, DdlOutcome, DdlServices};
+use meridian_schema::{BlockChange, DdlOutcome, DdlServices, Unsplit};
 
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::cache::{CachedPlan, Defer};
@@ -333,8 +333,9 @@ impl Session {
         let t = self.transaction.as_mut().expect("a transaction is open");
         // A table created in an explicit block starts with one shard.
         if !t.is_explicit {
-            t.new_tables.extend(outcome.made.as_deref().cloned());
+            t.new_tables.extend(outcome.made.clone().map(Unsplit::Table));
         }
+        t.new_tables.extend(outcome.split_points.iter().cloned().map(Unsplit::At));
         Ok(outcome)
     }
 
@@ -361,13 +362,12 @@ impl Session {
         Ok(())
     }
 
-    /// Splits newly committed tables into `shards_per_table` shards. A failure is only logged, since the table works
-    /// unsplit.
-    pub(crate) async fn split_new_tables(&mut self, made: Vec<TableDesc>) {
+    /// Splits newly created and truncated tables. A failure is only logged, since the table works unsplit.
+    pub(crate) async fn split_new_tables(&mut self, made: Vec<Unsplit>) {
         let services = self.ddl_services();
         for table in made {
-            if let Err(error) = services.split(&table).await {
-                tracing::warn!(table = %table.name, %error, "a new table stays in one shard");
+            if let Err(error) = services.split(table).await {
+                tracing::warn!(%error, "a new or truncated table was not split");
             }
         }
     }

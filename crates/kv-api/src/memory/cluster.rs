@@ -120,6 +120,10 @@ impl Cluster for MemoryKv {
         Ok(())
     }
 
+    async fn split_points(&self, span: meridian_types::Span) -> Result<Vec<Key>, KvError> {
+        Ok(self.inner.lock().splits.iter().filter(|key| span.contains(key.as_bytes())).cloned().collect())
+    }
+
     async fn merge_at(&self, key: Key) -> Result<(), KvError> {
         self.inner.lock().splits.remove(&key);
         Ok(())

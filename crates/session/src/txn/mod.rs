@@ -25,12 +25,12 @@ pub(crate) mod turns;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{Draft, TableDesc, Temporary};
+use meridian_catalog::{Draft, Temporary};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{Deferred, DeferredMark};
 use meridian_kv_api::{KvTxn, Reads, Savepoint};
 use meridian_plan::session::TransactionModes;
-use meridian_schema::BlockChange;
+use meridian_schema::{BlockChange, Unsplit};
 use meridian_types::{Timestamp, TxnId};
 
 use crate::api::TransactionStatus;
@@ -85,8 +85,8 @@ pub(crate) struct Txn {
     pub(crate) temporary: Option<Temporary>,
     /// The identifier of a PREPARE TRANSACTION, which takes the place of the commit.
     pub(crate) prepares_as: Option<String>,
-    /// New tables, to be split after the commit.
-    pub(crate) new_tables: Vec<TableDesc>,
+    /// New and truncated tables, to be split after the commit.
+    pub(crate) new_tables: Vec<Unsplit>,
     /// Work deferred to the commit: constraint checks, triggers, notifications and the change log.
     pub(crate) deferred: Deferred,
     /// An earlier attempt, whose wound-wait age the next one inherits.
