@@ -24,6 +24,7 @@ CREATE TABLE stock (id int PRIMARY KEY, amount int NOT NULL CHECK (amount >= 0),
 CREATE TABLE history (id bigserial PRIMARY KEY, subject bigint NOT NULL, change jsonb);
 CREATE TABLE vote (id int PRIMARY KEY, person int NOT NULL REFERENCES person DEFERRABLE INITIALLY DEFERRED);
 CREATE TABLE reply (id int PRIMARY KEY, person int NOT NULL);
+CREATE TABLE booking (id int PRIMARY KEY, place int UNIQUE DEFERRABLE, during int4range, EXCLUDE USING gist (during WITH &&));
 
 INSERT INTO org SELECT i, 'org' || i, 'r' || i % 5 FROM generate_series(1, 100) i;
 INSERT INTO label SELECT i, 'label' || i FROM generate_series(1, 500) i;
@@ -49,6 +50,7 @@ FROM generate_series(1, $ROWS) i;
 INSERT INTO tagging SELECT i * 2, 1 + (i + k * 131) % 500 FROM generate_series(1, $ROWS / 2) i, generate_series(1, 2) k;
 INSERT INTO event SELECT i, moment(i), 'k' || i % 3, 1 + i * 11 % ($ROWS / 10) FROM generate_series(1, $ROWS / 2) i;
 INSERT INTO stock SELECT i, 100 FROM generate_series(1, $ROWS / 5) i;
+INSERT INTO booking SELECT i, i, int4range(i * 10, i * 10 + 5) FROM generate_series(1, $ROWS / 50) i;
 
 CREATE UNIQUE INDEX ON person (email);
 CREATE INDEX ON person (lower(email));
