@@ -9,6 +9,7 @@ use meridian_node::{DiskModel, Horizons, NodeClock, NodeOptions, Oscillator, Tim
 use meridian_pgwire_server::PgService;
 use meridian_rpc::admin::{BootstrapRequest, NodeAddress};
 use meridian_shard::ReplicaStatus;
+use meridian_site::SiteConfig;
 use meridian_storage::{CrashPoint, MemoryEngine};
 use meridian_types::{NodeId, Spoken};
 use parking_lot::Mutex;
@@ -38,6 +39,9 @@ pub(crate) struct Face {
 /// The faces of all nodes that run.
 pub(crate) type Faces = Arc<Mutex<std::collections::BTreeMap<NodeId, Face>>>;
 
+/// Gives each node its way to other sites.
+pub(crate) type SiteConfigs = Arc<dyn Fn(NodeId) -> SiteConfig + Send + Sync>;
+
 /// What all nodes share.
 #[derive(Clone)]
 pub(crate) struct Surroundings {
@@ -48,6 +52,8 @@ pub(crate) struct Surroundings {
     pub(crate) planted: Planted,
     /// Whether nodes report to the placer, which does nothing otherwise.
     pub(crate) has_placer: bool,
+    /// `None` in a run of one cluster.
+    pub(crate) site: Option<SiteConfigs>,
 }
 
 /// A runtime whose time stands still unless it is told to go on.
@@ -167,7 +173,7 @@ impl Host {
             long_statements: None,
             // Files are no part of the simulated disk.
             temporary: None,
-            site: None,
+            site: self.surroundings.site.as_ref().map(|config| config(node)),
         });
         let member = Arc::new(member.expect("memory does not fail"));
         self.surroundings.planted.plant(&member);
@@ -193,6 +199,10 @@ impl Host {
     /// The build that the node is started with: this one or the next. A folder that was raised can't be opened by an older
     /// one any more.
     fn draw_build(&mut self) -> Spoken {
+        // A standby must be upgraded before its primary, so their builds cannot be drawn by lot.
+        if self.surroundings.site.is_some() {
+            return Spoken::BUILD;
+        }
         let folder = folder_version(&*self.log).expect("memory does not fail");
         let is_raised = folder.is_some_and(|folder| folder > Spoken::BUILD.newest);
         if is_raised || self.rng.random() { Spoken::REHEARSAL } else { Spoken::BUILD }

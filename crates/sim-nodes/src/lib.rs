@@ -29,6 +29,8 @@
 //! folder. And [`scrubs`]: the rows of one replica change behind its back. In [`voters`] operators move replicas and
 //! decommission nodes at the same time, beside the placer.
 //!
+//! *Two sites.* [`sites`] runs a primary, its standby and a view service, with a network between the three.
+//!
 //! *Upgrades.* In all runs a node starts with a build that is drawn by lot, this one or the next; [`upgrades`] is a run that looks
 //! whether they understand each other.
 //!
@@ -50,6 +52,7 @@ mod planted;
 mod run;
 mod scrubs;
 mod set_back;
+mod sites;
 mod time;
 mod upgrades;
 mod voters;
@@ -60,5 +63,6 @@ pub use planted::Planted;
 pub use run::{Options, Report, Violation, run};
 pub use scrubs::scrubs;
 pub use set_back::set_back;
+pub use sites::{Scenario, SitesReport, sites};
 pub use upgrades::upgrades;
 pub use voters::voters;

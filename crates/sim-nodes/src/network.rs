@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
+use meridian_member::SYSTEM_GROUP;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{LIVENESS, PeerHandler, PeerMessage, SendError, Transport};
 use meridian_types::NodeId;
@@ -39,6 +40,8 @@ struct State {
     frozen: BTreeSet<NodeId>,
     /// Who is to be told that a connection ended, and whose.
     lost: BTreeSet<(NodeId, NodeId)>,
+    /// See [`Network::starve`].
+    starved: Option<NodeId>,
     delivered: u64,
 }
 
@@ -65,6 +68,7 @@ impl Network {
                 cut: BTreeSet::new(),
                 frozen: BTreeSet::new(),
                 lost: BTreeSet::new(),
+                starved: None,
                 delivered: 0,
             }),
         })
@@ -102,6 +106,11 @@ impl Network {
     /// Everything passes again.
     pub(crate) fn mend(&self) {
         self.state.lock().cut.clear();
+    }
+
+    /// Drops the replication of user data to one node, which still hears everything else.
+    pub(crate) fn starve(&self, node: Option<NodeId>) {
+        self.state.lock().starved = node;
     }
 
     /// A node stands still, or goes on.
@@ -196,6 +205,11 @@ struct End {
 impl Transport for End {
     fn send(&self, to: NodeId, message: PeerMessage) -> Result<(), SendError> {
         let mut state = self.network.state.lock();
+        if state.starved == Some(to)
+            && matches!(&message, PeerMessage::Paxos(sent) if sent.group != SYSTEM_GROUP)
+        {
+            return Ok(());
+        }
         let delay = state.delay();
         let now = state.now;
         let link = state.links.get_mut(&(self.node, to)).filter(|link| !link.broken);

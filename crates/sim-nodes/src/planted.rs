@@ -12,6 +12,9 @@ pub struct Planted {
     /// In their stores.
     #[cfg(feature = "planted-bugs")]
     pub store: Option<meridian_node::Planted>,
+    /// In their dealings with a second site.
+    #[cfg(feature = "planted-bugs")]
+    pub standby: Option<meridian_standby::planted::Bug>,
     /// They use gates before all folders know them.
     #[cfg(feature = "planted-bugs")]
     pub opens_gates_early: bool,
@@ -35,6 +38,7 @@ impl Planted {
 
     #[cfg(feature = "planted-bugs")]
     pub(crate) fn plant(self, member: &Member) {
+        meridian_standby::planted::plant(self.standby);
         if let Some(bug) = self.gateway {
             member.gateway.plant(bug);
         }

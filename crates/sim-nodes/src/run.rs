@@ -319,7 +319,7 @@ impl Run {
 }
 
 /// Indexes and constraints against tables, once the cluster can say so.
-async fn check_tables(places: Vec<Arc<dyn Place>>) -> Result<(), String> {
+pub(crate) async fn check_tables(places: Vec<Arc<dyn Place>>) -> Result<(), String> {
     let mut turn = 0;
     loop {
         turn += 1;

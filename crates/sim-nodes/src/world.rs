@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
 use crate::faults::UNCERTAINTY;
-use crate::host::{Faces, Host, Surroundings, step, still_runtime};
+use crate::host::{Faces, Host, SiteConfigs, Surroundings, step, still_runtime};
 use crate::leftovers::stray_key;
 use crate::network::Network;
 use crate::planted::Planted;
@@ -42,16 +42,34 @@ pub(crate) struct World {
 impl World {
     /// A new cluster of so many nodes, all of them started.
     pub(crate) fn new(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
-        World::start(nodes, rng, planted, false)
+        World::start(nodes, rng, planted, false, "node", None)
     }
 
     /// The same, in which replicas also move by themselves.
     pub(crate) fn with_placer(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
-        World::start(nodes, rng, planted, true)
+        World::start(nodes, rng, planted, true, "node", None)
     }
 
-    fn start(nodes: u32, rng: &mut SmallRng, planted: Planted, has_placer: bool) -> World {
-        let address = |n: u32| NodeAddress { address: format!("node-{n}:7000"), ..NodeAddress::default() };
+    /// One of several clusters. The addresses of its nodes begin with `name`.
+    pub(crate) fn at_site(
+        nodes: u32,
+        rng: &mut SmallRng,
+        planted: Planted,
+        name: &str,
+        site: SiteConfigs,
+    ) -> World {
+        World::start(nodes, rng, planted, false, name, Some(site))
+    }
+
+    fn start(
+        nodes: u32,
+        rng: &mut SmallRng,
+        planted: Planted,
+        has_placer: bool,
+        name: &str,
+        site: Option<SiteConfigs>,
+    ) -> World {
+        let address = |n: u32| NodeAddress { address: format!("{name}-{n}:7000"), ..NodeAddress::default() };
         let book = number((1..=nodes).map(address).collect());
         let network = Network::new(rng.random());
         let model = || Arc::new(Mutex::new(MasterModel::gps(UNCERTAINTY)));
@@ -64,6 +82,7 @@ impl World {
             book: book.clone(),
             planted,
             has_placer,
+            site,
         };
         let host = |(node, request)| (node, Host::new(request, &surroundings, rng.random()));
         let hosts: BTreeMap<NodeId, Host> =
@@ -80,6 +99,11 @@ impl World {
 
     pub(crate) fn node_ids(&self) -> Vec<NodeId> {
         self.hosts.keys().copied().collect()
+    }
+
+    /// The addresses of the nodes, in the order of their ids.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.hosts.values().map(|host| host.me.address.clone()).collect()
     }
 
     pub(crate) fn host(&mut self, node: NodeId) -> &mut Host {
@@ -142,12 +166,17 @@ impl World {
 
     /// The next millisecond.
     pub(crate) fn step(&mut self) {
+        self.step_nodes();
+        step(&self.clients);
+    }
+
+    /// The next millisecond of a cluster whose clients run elsewhere.
+    pub(crate) fn step_nodes(&mut self) {
         self.now += 1;
         let mut arrivals = self.network.tick(self.now);
         for (node, host) in &mut self.hosts {
             host.step(arrivals.remove(node));
         }
-        step(&self.clients);
     }
 }
 

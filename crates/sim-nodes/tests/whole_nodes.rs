@@ -1,5 +1,8 @@
 //! Seeds of whole nodes. `SEED=n` runs one alone, and `MORE_SEEDS=1` as many as `make chaos` does.
 
+#[path = "whole_nodes/sites.rs"]
+mod sites;
+
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use meridian_sim_nodes::{Moves, Options, Planted, moves, run, scrubs, set_back, upgrades, voters};

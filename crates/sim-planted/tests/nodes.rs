@@ -1,5 +1,8 @@
 //! Every planted bug of whole nodes must be found within a stated number of seeds.
 
+#[path = "nodes/sites.rs"]
+mod sites;
+
 use meridian_kv::Planted as Gateway;
 use meridian_node::Planted as Store;
 use meridian_sim_nodes::{Moves, Planted, Violation, moves, set_back, upgrades, voters};
