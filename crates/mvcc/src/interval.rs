@@ -26,6 +26,8 @@ pub struct Interval<'a> {
     pub first_until: Timestamp,
     /// The only keys of the span that can have such versions, in order, if they are known.
     pub keys: Option<&'a [Key]>,
+    /// Without `keys`: the only parts of the span to scan, ascending and disjoint.
+    pub parts: Option<&'a [Span]>,
     /// Without marks, a load's versions count from when they were written.
     pub marks: Option<&'a Marks>,
     /// The page ends with the version that reaches this size.
@@ -105,7 +107,8 @@ fn walk(
         Some([]) => Ok(None),
         Some(keys) => walk.read_keys(&mut *reader.rows(), keys),
         None => {
-            for part in shared_parts(interval.span) {
+            let parts = interval.parts.unwrap_or(std::slice::from_ref(interval.span));
+for part in parts.iter().flat_map(shared_parts) {
                 let resume =
                     walk.read_all(&mut *reader.cursor(Family::Data, &version::versions_in(&part)))?;
                 if resume.is_some() {
@@ -274,7 +277,7 @@ mod tests {
                 until,
                 first_until: Timestamp::MAX,
                 keys: (seed % 2 == 0).then_some(&keys[..]),
-                marks: Some(&marks),
+                parts: None, marks: Some(&marks),
                 max_bytes: rng.below(120) as usize,
                 max_rows: rng.below(5) as usize,
             };

@@ -396,7 +396,7 @@ impl Replica {
         if spans.is_empty() {
             recent.wrote(writes, s);
         } else {
-            recent.lose(s);
+            recent.wrote_in(spans, writes, s);
         }
     }
 

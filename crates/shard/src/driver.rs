@@ -106,6 +106,8 @@ pub struct Serve {
     pub marks: Option<Arc<meridian_mvcc::Marks>>,
     /// For reads of changes and versions: the only keys that can have changed, if known, by position in `ops`.
     pub changed: Vec<(usize, Vec<Key>)>,
+    /// For reads of versions without such keys: the only spans to scan, by position in `ops`.
+    pub parts: Vec<(usize, Vec<Span>)>,
 }
 
 impl Serve {
@@ -117,7 +119,7 @@ impl Serve {
         marks: Option<Arc<meridian_mvcc::Marks>>,
     ) -> Self {
         let (overlay, skip, newest, changed) = (Vec::new(), Vec::new(), Timestamp::ZERO, Vec::new());
-        Serve { id, ops, at, registration: None, overlay, newest, skip, marks, changed }
+        Serve { id, ops, at, registration: None, overlay, newest, skip, marks, changed, parts: Vec::new() }
     }
 
     /// Checks a finished read against the garbage-collection horizon, which may have risen during the read.

@@ -17,10 +17,10 @@ fn rewind(cut: Timestamp, upto: Timestamp, is_full: bool) -> Request {
     rewrite(Rewrite::Rewind { cut, upto, is_full })
 }
 
-fn versions(shard: &mut Shard, after: Timestamp) -> Result<Vec<KeyVersion>, ShardError> {
+fn versions(shard: &mut Shard, after: impl Into<Option<Timestamp>>) -> Result<Vec<KeyVersion>, ShardError> {
     let op = ReadOp::Versions {
         span: Span::ALL,
-        after: Some(after),
+        after: after.into(),
         first_until: Timestamp::MAX,
         max_bytes: 9_999,
     };
@@ -125,6 +125,16 @@ fn a_former_primary_loses_loads_fills_holds_and_abandonments_above_the_cut() {
     );
     collect_all(&mut shard);
     assert_eq!(["a", "d", "f"].map(|k| shard.strong(k).0), [Some(Bytes::from("kept")), None, None]);
+}
+
+#[test]
+fn a_first_copy_leaves_out_abandoned_keys() {
+let mut shard = Shard::new();
+let at = shard.commit(blind(1), ["a", "b", "c", "d"].map(|k| put(k, "1")).to_vec()).unwrap();
+for span in [Span::point(&key("b")), Span::new(key("d"), None)] {
+shard.call(Request::Abandon { span, at: shard.time, unread: false }).unwrap();
+}
+assert_eq!(versions(&mut shard, None).unwrap(), ["a", "c"].map(|k| version(k, at, Some("1"))));
 }
 
 #[test]
