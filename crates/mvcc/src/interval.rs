@@ -108,7 +108,7 @@ fn walk(
         Some(keys) => walk.read_keys(&mut *reader.rows(), keys),
         None => {
             let parts = interval.parts.unwrap_or(std::slice::from_ref(interval.span));
-for part in parts.iter().flat_map(shared_parts) {
+            for part in parts.iter().flat_map(shared_parts) {
                 let resume =
                     walk.read_all(&mut *reader.cursor(Family::Data, &version::versions_in(&part)))?;
                 if resume.is_some() {
@@ -277,7 +277,8 @@ mod tests {
                 until,
                 first_until: Timestamp::MAX,
                 keys: (seed % 2 == 0).then_some(&keys[..]),
-                parts: None, marks: Some(&marks),
+                parts: None,
+                marks: Some(&marks),
                 max_bytes: rng.below(120) as usize,
                 max_rows: rng.below(5) as usize,
             };

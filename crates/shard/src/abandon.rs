@@ -97,14 +97,21 @@ impl State {
         erase_span(batch, span);
     }
 
-/// The parts of a span that are not abandoned by `at`, in order.
-pub(crate) fn reachable_parts(&self, span: &Span, at: Timestamp) -> Vec<Span> {
-let mut gone = SpanSet::default();
-self.abandoned.iter().filter(|(since, _)| *since <= at).for_each(|(_, span)| gone.insert(span.clone()));
-let starts = [span.start.clone()].into_iter().chain(gone.iter().filter_map(|gone| gone.end));
-let ends = gone.iter().map(|gone| Some(gone.start)).chain([None]);
-starts.zip(ends).map(|(start, end)| Span::new(start, end).intersect(span)).filter(|part| !part.is_empty()).collect()
-}
+    /// The parts of a span that are not abandoned by `at`, in order.
+    pub(crate) fn reachable_parts(&self, span: &Span, at: Timestamp) -> Vec<Span> {
+        let mut gone = SpanSet::default();
+        self.abandoned
+            .iter()
+            .filter(|(since, _)| *since <= at)
+            .for_each(|(_, span)| gone.insert(span.clone()));
+        let starts = [span.start.clone()].into_iter().chain(gone.iter().filter_map(|gone| gone.end));
+        let ends = gone.iter().map(|gone| Some(gone.start)).chain([None]);
+        starts
+            .zip(ends)
+            .map(|(start, end)| Span::new(start, end).intersect(span))
+            .filter(|part| !part.is_empty())
+            .collect()
+    }
 
     /// Takes back the abandonments of `keys` above `cut`, since the schema changes behind them are rewound.
     pub(crate) fn revoke_abandoned(&mut self, keys: &Span, cut: Timestamp, batch: &mut WriteBatch) {

@@ -211,7 +211,7 @@ impl Replica {
                 let marks = if compares { Some(self.state.marks.all()) } else { self.marks_at(at) };
                 let changed = self.changed_keys(&read.ops);
                 let parts = if compares { self.parts_to_scan(&read.ops, at) } else { Vec::new() };
-cx.out.serve.push(Serve { changed, parts, ..Serve::at(read.id, read.ops, at, marks) });
+                cx.out.serve.push(Serve { changed, parts, ..Serve::at(read.id, read.ops, at, marks) });
                 return None;
             }
             Verdict::Refuse(error) => {
@@ -320,7 +320,8 @@ cx.out.serve.push(Serve { changed, parts, ..Serve::at(read.id, read.ops, at, mar
             newest,
             skip,
             marks: Some(marks),
-            changed: Vec::new(), parts: Vec::new(),
+            changed: Vec::new(),
+            parts: Vec::new(),
         });
     }
 
@@ -528,11 +529,12 @@ fn serve_op(
         ReadOp::Versions { span, after, first_until, max_bytes } => {
             let keys = serve.changed.iter().find(|(at, _)| *at == position);
             let parts = serve.parts.iter().find(|(at, _)| *at == position);
-let interval = Interval {
+            let interval = Interval {
                 span,
                 after: *after,
                 until: serve.at,
-                first_until: *first_until, parts: parts.map(|(_, parts)| parts.as_slice()),
+                first_until: *first_until,
+                parts: parts.map(|(_, parts)| parts.as_slice()),
                 keys: keys.map(|(_, keys)| keys.as_slice()),
                 marks: serve.marks.as_deref(),
                 max_bytes: *max_bytes,

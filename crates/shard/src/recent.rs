@@ -45,15 +45,15 @@ pub(crate) enum Proof {
 pub(crate) struct Recent {
     by_key: BTreeMap<Key, Timestamp>,
     since: Timestamp,
-/// Each with its greatest timestamp, in the order in which they were made.
-spans: VecDeque<(Span, Timestamp)>,
-spans_since: Timestamp,
+    /// Each with its greatest timestamp, in the order in which they were made.
+    spans: VecDeque<(Span, Timestamp)>,
+    spans_since: Timestamp,
 }
 
 /// The least span around some ascending keys, with their greatest timestamp.
 fn summary(keys: &[(&Key, &Timestamp)]) -> (Span, Timestamp) {
-let span = Span::new(Key::copy_from(keys[0].0.as_bytes()), Some(keys[keys.len() - 1].0.next()));
-(span, keys.iter().map(|(_, newest)| **newest).max().unwrap_or_default())
+    let span = Span::new(Key::copy_from(keys[0].0.as_bytes()), Some(keys[keys.len() - 1].0.next()));
+    (span, keys.iter().map(|(_, newest)| **newest).max().unwrap_or_default())
 }
 
 impl Recent {
@@ -87,27 +87,27 @@ impl Recent {
 
     /// Drops the history up to `at`. Older snapshots can no longer be validated from it.
     pub(crate) fn lose(&mut self, at: Timestamp) {
-self.spans_since = self.spans_since.max(at);
-self.summarize(at);
-}
+        self.spans_since = self.spans_since.max(at);
+        self.summarize(at);
+    }
 
-/// Records a commit at `at` of `writes`, and of unknown keys in `spans`.
-pub(crate) fn wrote_in(&mut self, spans: &[Span], writes: &[Write], at: Timestamp) {
-// The bounds are copied, because each may keep a large message alive.
-let copy = |key: &Key| Key::copy_from(key.as_bytes());
-for span in spans.iter().cloned().chain(writes.chunks(KEYS_PER_SPAN).map(crate::marks::span_of)) {
-self.spans.push_back((Span::new(copy(&span.start), span.end.as_ref().map(copy)), at));
-}
-self.summarize(at);
-}
+    /// Records a commit at `at` of `writes`, and of unknown keys in `spans`.
+    pub(crate) fn wrote_in(&mut self, spans: &[Span], writes: &[Write], at: Timestamp) {
+        // The bounds are copied, because each may keep a large message alive.
+        let copy = |key: &Key| Key::copy_from(key.as_bytes());
+        for span in spans.iter().cloned().chain(writes.chunks(KEYS_PER_SPAN).map(crate::marks::span_of)) {
+            self.spans.push_back((Span::new(copy(&span.start), span.end.as_ref().map(copy)), at));
+        }
+        self.summarize(at);
+    }
 
-/// Replaces the keys up to `at` by spans.
-fn summarize(&mut self, at: Timestamp) {
-let old: Vec<_> = self.by_key.iter().filter(|(_, newest)| **newest <= at).collect();
-self.spans.extend(old.chunks(KEYS_PER_SPAN).map(summary));
-for (_, newest) in self.spans.drain(..self.spans.len().saturating_sub(SPANS_MAX)) {
-self.spans_since = self.spans_since.max(newest);
-}
+    /// Replaces the keys up to `at` by spans.
+    fn summarize(&mut self, at: Timestamp) {
+        let old: Vec<_> = self.by_key.iter().filter(|(_, newest)| **newest <= at).collect();
+        self.spans.extend(old.chunks(KEYS_PER_SPAN).map(summary));
+        for (_, newest) in self.spans.drain(..self.spans.len().saturating_sub(SPANS_MAX)) {
+            self.spans_since = self.spans_since.max(newest);
+        }
         self.since = self.since.max(at);
         self.by_key.retain(|_, newest| *newest > at);
     }
@@ -148,17 +148,19 @@ self.spans_since = self.spans_since.max(newest);
         self.by_key.range::<Key, _>((Bound::Included(&span.start), end))
     }
 
-/// Ascending parts of a span that hold all its versions above `since`, if they are known and the keys are not.
-pub(crate) fn changed_parts(&self, span: &Span, since: Timestamp) -> Option<Vec<Span>> {
-if !(self.spans_since..self.since).contains(&since) || span.is_empty() { return None; }
-let keys: Vec<_> = self.keys_in(span).filter(|(_, newest)| **newest > since).collect();
-let listed = keys.chunks(1 + keys.len() / SPANS_MAX).map(summary);
-let mut parts = SpanSet::default();
-for (part, _) in self.spans.iter().filter(|(_, newest)| *newest > since).cloned().chain(listed) {
-parts.insert(part.intersect(span));
-}
-Some(parts.iter().collect())
-}
+    /// Ascending parts of a span that hold all its versions above `since`, if they are known and the keys are not.
+    pub(crate) fn changed_parts(&self, span: &Span, since: Timestamp) -> Option<Vec<Span>> {
+        if !(self.spans_since..self.since).contains(&since) || span.is_empty() {
+            return None;
+        }
+        let keys: Vec<_> = self.keys_in(span).filter(|(_, newest)| **newest > since).collect();
+        let listed = keys.chunks(1 + keys.len() / SPANS_MAX).map(summary);
+        let mut parts = SpanSet::default();
+        for (part, _) in self.spans.iter().filter(|(_, newest)| *newest > since).cloned().chain(listed) {
+            parts.insert(part.intersect(span));
+        }
+        Some(parts.iter().collect())
+    }
 
     /// The keys of a span that have a version above `since`, and maybe others; `None` where that is not known.
     fn changed(&self, span: &Span, since: Timestamp) -> Option<Vec<Key>> {
@@ -242,26 +244,27 @@ mod tests {
         assert_eq!(recent.changed(&span(0, 9), ts(25)), Some(vec![key(2), key(3)]));
     }
 
-#[test]
-fn large_commits_are_remembered_by_spans() {
-let mut recent = Recent::new(ts(10));
-let writes = |keys: std::ops::Range<u64>| Vec::from_iter(keys.map(|n| Write { key: key(n), value: None }));
-let (staged, point) = ([Span::new(key(5), Some(key(7)))], |n| Span::point(&key(n)));
-recent.wrote(&writes(1..2), ts(20));
-recent.wrote_in(&staged, &writes(8..9), ts(30));
-recent.wrote(&writes(9..10), ts(40));
-let all = [point(1), staged[0].clone(), point(8), point(9)];
-assert_eq!(recent.changed_parts(&Span::ALL, ts(10)).unwrap(), all);
-assert_eq!(recent.changed_parts(&Span::ALL, ts(20)).unwrap(), all[1..]);
-assert_eq!(recent.changed_parts(&Span::ALL, ts(9)), None);
-let many = writes(100..20_000);
-recent.wrote(&many, ts(50));
-let parts = recent.changed_parts(&Span::ALL, ts(40)).unwrap();
-assert!(many.iter().all(|write| parts.iter().any(|part| part.contains(write.key.as_bytes()))));
-(0..SPANS_MAX).for_each(|_| recent.wrote_in(&staged, &[], ts(60)));
-assert_eq!(recent.changed_parts(&Span::ALL, ts(40)), None);
-assert_eq!(recent.changed_parts(&Span::ALL, ts(50)).unwrap(), staged);
-}
+    #[test]
+    fn large_commits_are_remembered_by_spans() {
+        let mut recent = Recent::new(ts(10));
+        let writes =
+            |keys: std::ops::Range<u64>| Vec::from_iter(keys.map(|n| Write { key: key(n), value: None }));
+        let (staged, point) = ([Span::new(key(5), Some(key(7)))], |n| Span::point(&key(n)));
+        recent.wrote(&writes(1..2), ts(20));
+        recent.wrote_in(&staged, &writes(8..9), ts(30));
+        recent.wrote(&writes(9..10), ts(40));
+        let all = [point(1), staged[0].clone(), point(8), point(9)];
+        assert_eq!(recent.changed_parts(&Span::ALL, ts(10)).unwrap(), all);
+        assert_eq!(recent.changed_parts(&Span::ALL, ts(20)).unwrap(), all[1..]);
+        assert_eq!(recent.changed_parts(&Span::ALL, ts(9)), None);
+        let many = writes(100..20_000);
+        recent.wrote(&many, ts(50));
+        let parts = recent.changed_parts(&Span::ALL, ts(40)).unwrap();
+        assert!(many.iter().all(|write| parts.iter().any(|part| part.contains(write.key.as_bytes()))));
+        (0..SPANS_MAX).for_each(|_| recent.wrote_in(&staged, &[], ts(60)));
+        assert_eq!(recent.changed_parts(&Span::ALL, ts(40)), None);
+        assert_eq!(recent.changed_parts(&Span::ALL, ts(50)).unwrap(), staged);
+    }
 
     #[test]
     fn what_is_not_remembered_is_not_known() {

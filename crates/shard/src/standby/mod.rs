@@ -86,13 +86,14 @@ impl Replica {
                 self.admit_erasure(keys, Some(cut), cx.now)?;
                 let known = if is_full { None } else { self.keys_written_after(keys, cut) };
                 let parts = if is_full { None } else { self.leader_mut().recent.changed_parts(keys, cut) };
-let marks = self.state.marks.all();
+                let marks = self.state.marks.all();
                 let interval = Interval {
                     span: keys,
                     after: Some(cut),
                     until: upto,
                     first_until: Timestamp::MAX,
-                    keys: known.as_deref(), parts: parts.as_deref(),
+                    keys: known.as_deref(),
+                    parts: parts.as_deref(),
                     marks: (!self.config.has(Planted::RewindIgnoresShown)).then_some(&*marks),
                     max_bytes: REWIND_BYTES,
                     max_rows: REWIND_ROWS,
@@ -117,16 +118,18 @@ let marks = self.state.marks.all();
         }
     }
 
-/// The spans to which reads of versions at `at` can confine their scans, by position in `ops`.
-pub(crate) fn parts_to_scan(&self, ops: &[ReadOp], at: Timestamp) -> Vec<(usize, Vec<Span>)> {
-let parts = |op: &ReadOp| match op {
-ReadOp::Versions { span, after: Some(after), .. } => self.leader.as_ref()?.recent.changed_parts(span, *after),
-// Nothing would tell the standby to remove a table that was dropped before the pairing.
-ReadOp::Versions { span, after: None, .. } => Some(self.state.reachable_parts(span, at)),
-_ => None,
-};
-ops.iter().enumerate().filter_map(|(position, op)| Some((position, parts(op)?))).collect()
-}
+    /// The spans to which reads of versions at `at` can confine their scans, by position in `ops`.
+    pub(crate) fn parts_to_scan(&self, ops: &[ReadOp], at: Timestamp) -> Vec<(usize, Vec<Span>)> {
+        let parts = |op: &ReadOp| match op {
+            ReadOp::Versions { span, after: Some(after), .. } => {
+                self.leader.as_ref()?.recent.changed_parts(span, *after)
+            }
+            // Nothing would tell the standby to remove a table that was dropped before the pairing.
+            ReadOp::Versions { span, after: None, .. } => Some(self.state.reachable_parts(span, at)),
+            _ => None,
+        };
+        ops.iter().enumerate().filter_map(|(position, op)| Some((position, parts(op)?))).collect()
+    }
 
     /// Raises the floor for an ingest, and returns the timestamp with which it counts as a commit.
     fn admit_ingest(&mut self, newest: Timestamp, now: Now) -> Result<Timestamp, ShardError> {

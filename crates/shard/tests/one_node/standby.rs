@@ -129,12 +129,12 @@ fn a_former_primary_loses_loads_fills_holds_and_abandonments_above_the_cut() {
 
 #[test]
 fn a_first_copy_leaves_out_abandoned_keys() {
-let mut shard = Shard::new();
-let at = shard.commit(blind(1), ["a", "b", "c", "d"].map(|k| put(k, "1")).to_vec()).unwrap();
-for span in [Span::point(&key("b")), Span::new(key("d"), None)] {
-shard.call(Request::Abandon { span, at: shard.time, unread: false }).unwrap();
-}
-assert_eq!(versions(&mut shard, None).unwrap(), ["a", "c"].map(|k| version(k, at, Some("1"))));
+    let mut shard = Shard::new();
+    let at = shard.commit(blind(1), ["a", "b", "c", "d"].map(|k| put(k, "1")).to_vec()).unwrap();
+    for span in [Span::point(&key("b")), Span::new(key("d"), None)] {
+        shard.call(Request::Abandon { span, at: shard.time, unread: false }).unwrap();
+    }
+    assert_eq!(versions(&mut shard, None).unwrap(), ["a", "c"].map(|k| version(k, at, Some("1"))));
 }
 
 #[test]
