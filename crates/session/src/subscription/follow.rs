@@ -5,11 +5,13 @@ use std::time::Duration;
 use meridian_catalog::{FOLLOW_LEASE, Followed, Subscription, quote_ident};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
+use meridian_kv_api::Kv;
 use meridian_publisher::{Connection, Streamed, Target, decode};
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::apply::{Applier, OpenCopy};
+use super::confirm::Confirmed;
 use super::{publisher_error, quoted_list};
 use crate::api::SessionParams;
 use crate::factory::SessionFactory;
@@ -113,6 +115,7 @@ impl SessionFactory {
         let mut applier = Applier::new(session, subscription.clone(), followed);
         let ended = run(
             &mut applier,
+            &*self.shared.kv,
             &Subscriptions::new(self.shared.kv.clone()),
             subscription,
             (&target, is_of_changes),
@@ -125,6 +128,7 @@ impl SessionFactory {
 
 async fn run(
     applier: &mut Applier,
+    kv: &dyn Kv,
     store: &Subscriptions,
     subscription: &Subscription,
     (target, is_of_changes): (&Target, &mut bool),
@@ -147,6 +151,7 @@ async fn run(
         quoted_list(&subscription.publications, '"').replace('\'', "''")
     );
     let mut stream = publisher.stream(&command).await.map_err(publisher_error)?;
+    let mut confirmed = Confirmed::default();
     let mut report = tokio::time::interval(REPORT);
     // The time that a change has taken here is no silence of the publisher.
     report.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -155,7 +160,7 @@ async fn run(
             biased;
             _ = report.tick() => {
                 applier.keep(store).await?;
-                stream.report(applier.place(), SILENT_REPORTS).await.map_err(publisher_error)?;
+                stream.report(confirmed.of(kv, applier.place()), SILENT_REPORTS).await.map_err(publisher_error)?;
                 continue;
             }
             streamed = stream.next() => streamed.map_err(publisher_error)?,
@@ -170,7 +175,7 @@ async fn run(
                 applier.settle().await?;
                 applier.pass(end);
                 if asks {
-                    stream.confirm(applier.place()).await.map_err(publisher_error)?;
+                    stream.confirm(confirmed.of(kv, applier.place())).await.map_err(publisher_error)?;
                 }
             }
         }

@@ -8,6 +8,7 @@
 //! The rows of a transaction and its place are committed together (see [`Subscription`](meridian_catalog::Subscription)).
 
 mod apply;
+mod confirm;
 mod follow;
 mod statements;
 #[cfg(test)]
