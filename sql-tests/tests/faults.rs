@@ -36,6 +36,8 @@ mod roads;
 mod schema;
 #[path = "faults/standby.rs"]
 mod standby;
+#[path = "faults/standby_commands.rs"]
+mod standby_commands;
 #[path = "faults/standby_sql.rs"]
 mod standby_sql;
 #[path = "faults/streams.rs"]

@@ -1,0 +1,72 @@
+//! The operator's commands on a pair of sites, where the view service cannot help.
+
+use std::time::Duration;
+
+use meridian_sql_tests::{Sites, connect, eventually};
+
+const EAST: usize = Sites::EAST;
+const WEST: usize = Sites::WEST;
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The command must never succeed. An overloaded site may fail for other reasons before it gives this one.
+async fn refused(sites: &Sites, site: usize, words: &[&str], reason: &str) {
+    let words = [&["standby"][..], words].concat();
+    eventually(reason, PATIENCE, || async {
+        sites.command(site, &words).await.unwrap_err().contains(reason)
+    })
+    .await;
+}
+
+async fn note(sites: &Sites, site: usize) -> Option<String> {
+    let client = connect(&sites.url(site, 0)).await.ok()?;
+    Some(client.query_one("SELECT note FROM t", &[]).await.ok()?.get(0))
+}
+
+async fn await_note(sites: &Sites, site: usize, expected: Option<&str>) {
+    let what = format!("site {site} shows {expected:?}");
+    eventually(&what, PATIENCE, || async { note(sites, site).await.as_deref() == expected }).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operator_takes_a_pair_through_the_loss_of_two_sites() {
+    let sites = Sites::start("standby-commands", 1).await;
+    sites.execute(EAST, "CREATE TABLE IF NOT EXISTS t AS SELECT 'first' AS note").await;
+    refused(&sites, EAST, &["switch"], "no second site").await;
+    sites.pair().await;
+    refused(&sites, WEST, &["switch"], "at the primary").await;
+    refused(&sites, EAST, &["arbiter", "--at", &sites.hosts(WEST)], "a third cluster").await;
+
+    // The primary stops at the end of its lease, and only the operator's word opens it.
+    sites.add_arbiter().await;
+    sites.kill(Sites::VIEWS);
+    sites.kill(WEST);
+    await_note(&sites, EAST, None).await;
+    refused(&sites, EAST, &["arbiter", "--none"], "--force").await;
+    sites.insist(EAST, &["standby", "arbiter", "--none", "--force"]).await;
+    sites.execute(EAST, "UPDATE t SET note = 'doomed'").await;
+
+    sites.kill(EAST);
+    sites.restart(WEST);
+    sites.insist(WEST, &["standby", "arbiter", "--none"]).await;
+    let forecast = sites.insist(WEST, &["standby", "promote", "--dry-run"]).await;
+    assert!(forecast.contains("All later commits will be lost"), "{forecast}");
+    sites.insist(WEST, &["standby", "promote", "--yes"]).await;
+    await_note(&sites, WEST, Some("first")).await;
+
+    sites.restart(EAST);
+    let lost = sites.data().join("lost");
+    std::fs::create_dir(&lost).unwrap();
+    sites.insist(EAST, &["standby", "rejoin", "--lost-into", &format!("file://{}", lost.display())]).await;
+    let mut files = std::fs::read_dir(&lost).unwrap();
+    assert!(files.any(|file| std::fs::read_to_string(file.unwrap().path()).unwrap().contains("doomed")));
+    await_note(&sites, EAST, Some("first")).await;
+    sites.insist(EAST, &["standby", "check"]).await;
+
+    // After the pair has ended, a promotion does not depose the primary.
+    sites.insist(EAST, &["standby", "detach"]).await;
+    sites.insist(EAST, &["standby", "promote", "--yes"]).await;
+    sites.execute(EAST, "UPDATE t SET note = 'east'").await;
+    sites.execute(WEST, "UPDATE t SET note = 'west'").await;
+    await_note(&sites, EAST, Some("east")).await;
+}
