@@ -199,3 +199,49 @@ async fn a_standby_serves_everything_through_changes_of_role() {
     assert_contents(&sites, WEST, &followed, &contents(&sites, EAST, &followed));
     sites.insist(WEST, &["standby", "check"]).await;
 }
+
+/// Prepares a transaction that has written row 1 of a new table, locked row 2 and read row 3. Returns their common name.
+fn prepare(url: &str, name: &str) -> String {
+    let mut attempt = 0;
+    patiently(|| {
+        attempt += 1;
+        let name = format!("{name}_{attempt}");
+        let create = format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY, n int); INSERT INTO {name} SELECT generate_series(1, 4), 0"
+        );
+        let prepare = format!(
+            "BEGIN; UPDATE {name} SET n = 1 WHERE id = 1; SELECT FROM {name} WHERE id = 2 FOR SHARE; \
+             SELECT n FROM {name} WHERE id = 3; PREPARE TRANSACTION '{name}'"
+        );
+        run(psql(url).args(["-c", &create, "-c", &prepare])).map(|_| name)
+    })
+    .unwrap()
+}
+
+#[tokio::test]
+async fn prepared_transactions_keep_their_locks_through_changes_of_role() {
+    if run(Command::new("psql").arg("--version")).is_err() {
+        return skip("psql is needed");
+    }
+    let sites = Sites::start("standby-prepared", 1).await;
+    let names = ["first", "second"].map(|name| prepare(&sites.url(EAST, 0), name));
+    sites.pair().await;
+    for (from, to, name) in [(EAST, WEST, &names[0]), (WEST, EAST, &names[1])] {
+        let url = sites.url(to, 0);
+        catch_up(&sites, from, to);
+        sites.insist(from, &["standby", "switch"]).await;
+        await_true(&url, "SELECT NOT pg_is_in_recovery()");
+        for id in 1..=3 {
+            assert_refused(&url, &format!("SELECT FROM {name} WHERE id = {id} FOR UPDATE NOWAIT"), "55P03");
+        }
+        // A repetition finds no transaction, so the rows tell the outcome.
+        let _ = ask(&url, &format!("COMMIT PREPARED '{name}'"));
+    }
+    // East has released the locks of the transaction that ended while it was the standby.
+    for name in names {
+        let free = format!(
+            "SELECT count(*) = 4 AND sum(n) = 1 FROM (SELECT n FROM {name} FOR UPDATE SKIP LOCKED) t"
+        );
+        await_true(&sites.url(EAST, 0), &free);
+    }
+}
