@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError};
 use meridian_rpc::site::proto::follow_request::Kind;
 use meridian_rpc::site::proto::{FollowReply, FollowRequest};
@@ -111,6 +112,11 @@ async fn answer(site: &Arc<Site>, mut request: FollowRequest) -> Result<FollowRe
         Kind::Note(news) => news::note(site, request.view, news),
         Kind::Nudge(at) => site.waiting.raise(Timestamp::from_nanos(at)),
         Kind::Check(_) => {}
+    }
+    // A site that has left its pair announces no fills, so its later schema changes must not reach the standby.
+    let catalog = SystemKey::CatalogVersion.encode();
+    if reply.versions.iter().any(|version| version.key[..] == *catalog.as_bytes()) {
+        site.gateway.refresh_site().await?;
     }
     // The role or the cluster version may have changed during the reads.
     admit(site, &request, &kind)?;

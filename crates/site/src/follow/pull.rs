@@ -56,17 +56,32 @@ pub(super) async fn pull(
     header: &FollowRequest,
     pull: FollowPull,
 ) -> Result<FollowReply, SiteError> {
-    let mut reply = ask_other(site, header, Kind::Read(pull.read.ok_or_else(malformed)?)).await?;
+    let read = pull.read.ok_or_else(malformed)?;
+    let mut reply = ask_other(site, header, Kind::Read(read.clone())).await?;
     if !reply.versions.is_empty() {
         // The lease is read after the page, which may have taken longer than a lease lasts.
         let records = Records::read(site).await?;
         if !records.is_held(header, pull.tenure) {
             return Err(SiteError::Refused("the ingest lease has passed to another node".into()));
         }
+        if !is_wanted(&records, &read, &reply.versions[0].key) {
+            return Err(SiteError::Refused("another node has ingested the page".into()));
+        }
         reply.closed = ingest(site, &reply.versions, records.lease.end).await?.as_nanos();
         reply.versions.retain(|version| is_announcement(&version.key));
     }
     Ok(reply)
+}
+
+/// False once the page's round or copy is done. From then on tombstones above its versions may be collected, so a node
+/// that stalled with the page would bring deleted rows back.
+fn is_wanted(records: &Records, read: &FollowRead, first_key: &[u8]) -> bool {
+    let until = Timestamp::from_nanos(read.until);
+    if read.after.is_some() {
+        return records.frontier.is_none_or(|record| record.frontier < until);
+    }
+    let mut copies = records.progress.iter().flat_map(|progress| &progress.copies);
+    copies.any(|copy| copy.announced <= until && copy.span.contains(first_key))
 }
 
 impl Tenure {
