@@ -12,6 +12,8 @@ mod bank;
 mod connections;
 #[path = "faults/disks.rs"]
 mod disks;
+#[path = "faults/following.rs"]
+mod following;
 #[path = "faults/fragments.rs"]
 mod fragments;
 #[path = "faults/freshness.rs"]
