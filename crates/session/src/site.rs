@@ -62,10 +62,10 @@ impl SessionFactory {
     pub(crate) async fn check_site(&self) -> Result<()> {
         let shared = &self.shared;
         shared.catalog.check_serves().map_err(sql_error)?;
-        // No session may begin under default settings, which a node has if it started before its site served.
-        if shared.catalog.was_paired() && !shared.server.cluster.is_complete() {
+        // No session may begin under the settings from before the copy: it could miss the audit log.
+        if shared.catalog.was_paired() && !shared.server.cluster.is_current(&*shared.kv) {
             shared.server.cluster.load(&*shared.kv).await.map_err(sql_error)?;
-            if !shared.server.cluster.is_complete() {
+            if !shared.server.cluster.is_current(&*shared.kv) {
                 return Err(SqlError::new(
                     SqlState::CANNOT_CONNECT_NOW,
                     "the database system is starting up",
@@ -154,7 +154,7 @@ impl Session {
                 _ => return Ok(()),
             },
             SessionStatement::Subscription(statement) => statement.tag(),
-            SessionStatement::Maintenance { command, .. } => command,
+            SessionStatement::Maintenance { command, .. } if *command != "CHECKPOINT" => command,
             SessionStatement::PrepareTransaction(_) => "PREPARE TRANSACTION",
             SessionStatement::CommitPrepared(_) => "COMMIT PREPARED",
             SessionStatement::RollbackPrepared(_) => "ROLLBACK PREPARED",

@@ -133,7 +133,9 @@ async fn a_standby_serves_everything_through_changes_of_role() {
 
     // The first copy.
     let copied = write(&sites, EAST, "copied");
+    ask(&east, "SET CLUSTER SETTING gc.ttl = '2h'").unwrap();
     sites.pair().await;
+    assert_eq!(ask(&west, "SHOW CLUSTER SETTING gc.ttl").unwrap(), "2h");
     catch_up(&sites, EAST, WEST);
     assert_roles(&sites, "east", "west");
     assert_contents(&sites, WEST, &copied, &contents(&sites, EAST, &copied));
@@ -180,6 +182,10 @@ async fn a_standby_serves_everything_through_changes_of_role() {
     assert_contents(&sites, EAST, &followed, &expected);
     ask(&east, "CREATE TABLE IF NOT EXISTS kept (n int)").unwrap();
     await_true(&url(&sites, EAST, &followed), "SELECT nextval('items_id_seq') > 5000");
+    await_true(
+        &east,
+        &format!("SELECT wal_status <> 'lost' FROM pg_replication_slots WHERE slot_name = '{followed}'"),
+    );
     let stream = format!(
         "START_REPLICATION SLOT {followed} LOGICAL {beyond_cut} (proto_version '1', publication_names 'everything')"
     );

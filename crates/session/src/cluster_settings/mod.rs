@@ -43,8 +43,8 @@ struct Values {
     last_set: Timestamp,
     /// The requested cluster version.
     target: Option<Version>,
-    /// The settings that both sites share have been read.
-    is_complete: bool,
+    /// The site's epoch in which the settings that both sites share were last read.
+    shared_epoch: Option<u64>,
 }
 
 /// The settings as this node knows them.
@@ -120,7 +120,12 @@ impl ClusterSettings {
 
     /// `false` while the settings that both sites share have not been read, and so show their defaults.
     pub fn is_complete(&self) -> bool {
-        self.values.read().is_complete
+        self.values.read().shared_epoch.is_some()
+    }
+
+    /// `true` if those settings were read since the site's role or copy last changed.
+    pub(crate) fn is_current(&self, kv: &dyn Kv) -> bool {
+        self.values.read().shared_epoch == Some(kv.site_epoch())
     }
 
     /// How much one transaction may write.
@@ -286,6 +291,7 @@ impl ClusterSettings {
         };
         let mut found = BTreeMap::new();
         let mut target = None;
+        let epoch = kv.site_epoch();
         let (rows, has_shared) = site::read(kv, since).await?;
         if !has_shared {
             found.extend(
@@ -309,7 +315,9 @@ impl ClusterSettings {
         }
         self.values.write().target = target;
         self.take(found, before);
-        self.values.write().is_complete |= has_shared;
+        if has_shared {
+            self.values.write().shared_epoch = Some(epoch);
+        }
         Ok(())
     }
 

@@ -77,7 +77,7 @@ fn of_slot(name: &str, error: SqlError) -> SqlError {
     }
     let message = format!("cannot read from logical replication slot \"{name}\"");
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        .with_detail("A shard has given up changes that the subscriber has not read yet, by \"gc.ttl\" or \"gc.dropped_ttl\".")
+        .with_detail("A shard has given up changes that the subscriber has not read yet, by \"gc.ttl\" or \"gc.dropped_ttl\", or this site was copied after them.")
         .with_hint("Drop the slot, make it anew and copy the tables again.")
 }
 
