@@ -5,6 +5,7 @@ mod wire;
 use bytes::Bytes;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvWrite};
+use meridian_rpc::site::proto::view_request::Wish;
 use meridian_rpc::site::proto::{ViewReply, ViewRequest};
 use meridian_standby::view::{View, decide};
 use meridian_types::Gate;
@@ -21,7 +22,8 @@ fn refusal(site: &Site, message: &ViewRequest) -> Option<&'static str> {
     let names = [&message.row, &message.primary, &message.standby];
     if message.number == 0 || names.iter().any(|name| name.is_empty() || name.len() > NAME_BYTES_MAX) {
         Some("the request for a view is malformed")
-    } else if !site.version.has(Gate::Standby) {
+    } else if matches!(message.wish, Some(Wish::Enrol(_))) && !site.version.has(Gate::Standby) {
+        // Only an enrolment creates a row. A starting node does not know the version yet, and must not refuse renewals.
         Some("the view service must finish its upgrade first")
     } else if site.gateway.site_state().is_some_and(|own| message.row.starts_with(&wire::prefix(&own))) {
         Some("the view service must be a third cluster, not one of the two sites")
