@@ -127,7 +127,7 @@ def lag(pair: Pair, rate: float, seconds: int, with_indexes: bool) -> None:
 
 def add_shards(pair: Pair, table: str, shards: int) -> None:
     pair.sql(pair.primary, f"CREATE TABLE {table} (n int PRIMARY KEY)")
-    pair.sql(pair.primary, f"SELECT count(meridian.split_at('{table}', n)) FROM generate_series(1, {shards}) n")
+    pair.sql(pair.primary, f"SELECT meridian.split_at('{table}', n) FROM generate_series(1, {shards}) n")
 
 
 def synchronous(pair: Pair) -> None:

@@ -137,7 +137,9 @@ pub fn check_address(address: &str) -> Result<(), String> {
 
 fn explain(status: &Status) -> String {
     match (status.code(), status.source()) {
-        (Code::Unimplemented, _) => "it is no node of Meridian, or its release knows no standby".to_owned(),
+        (Code::Unimplemented, _) => {
+            "this is no node's --listen address, or its release knows no standby".to_owned()
+        }
         (_, Some(cause)) => format!(
             "the connection ended ({}); if the node runs, check that this is its --listen address, and the certificates",
             root_cause(cause)

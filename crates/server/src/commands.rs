@@ -144,6 +144,9 @@ pub async fn status(target: &Target, as_json: bool) -> Result<(), ServerError> {
             number(shard, "applied"),
         );
     }
+    if let Ok(Some(site)) = timeout(STATUS_TIMEOUT, crate::standby::summary(target)).await {
+        println!("\n{site}");
+    }
     for alert in rows(&view, "alerts") {
         println!("\nalert: {}", alert.as_str().unwrap_or_default());
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
+use meridian_backup::BackupError;
 use meridian_member::Member;
 use meridian_rpc::site::proto::{
     RolePair, RoleProbe, RoleReply, RoleRequest, role_request, site_reply, site_request,
@@ -116,6 +117,11 @@ struct BackupLocations;
 impl LostFiles for BackupLocations {
     async fn put(&self, url: &str, name: &str, content: Bytes) -> Result<(), String> {
         let written = async { meridian_backup::open(url).await?.put(name, content).await };
-        written.await.map_err(|error| format!("cannot write the lost changes: {error}"))
+        written.await.map_err(|error| match error {
+            BackupError::Address { why, .. } => {
+                format!("--lost-into needs a URL such as file:///var/lost. {why}")
+            }
+            error => format!("cannot write the lost changes: {error}"),
+        })
     }
 }

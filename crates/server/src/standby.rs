@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use chrono::{DateTime, SecondsFormat};
+use meridian_kv_api::SiteRole;
 use meridian_rpc::admin::AdminError;
 use meridian_rpc::site::SiteRequest;
 use meridian_rpc::site::proto::role_request::Kind;
@@ -131,8 +132,9 @@ impl Operator {
     }
 
     async fn promote(&self, dry_run: bool, is_confirmed: bool) -> Result<(), ServerError> {
-        self.command(Kind::Promote(RolePromote { dry_run: true })).await?;
-        if dry_run {
+        let forecast = self.ask(Kind::Promote(RolePromote { dry_run: true })).await?;
+        print(&forecast.lines);
+        if dry_run || forecast.report.is_some_and(|site| site.role == SiteRole::Primary.name()) {
             return Ok(());
         }
         if !is_confirmed && !crate::recover::ask() {
@@ -216,6 +218,14 @@ pub async fn init_standby(target: &Target, pairing: Pairing) -> Result<(), Serve
         }
         tokio::time::sleep(ASK_AGAIN).await;
     }
+}
+
+/// A line about the site for `meridian status`, if the cluster is one of a pair and the node answers.
+pub(crate) async fn summary(target: &Target) -> Option<String> {
+    let operator = Operator::new(target).ok()?;
+    let RoleReport { name, role, state, view, .. } = operator.report().await.ok()?;
+    (!name.is_empty() && role != SiteRole::Alone.name())
+        .then(|| format!("site {name}: view {view}, role {role}, state {state}"))
 }
 
 /// A timestamp as RFC 3339 writes it; `None` for zero and for "never".

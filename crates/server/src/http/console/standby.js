@@ -4,9 +4,9 @@ import { h, missing, section, table } from './dom.js';
 import { moment, seconds, since } from './format.js';
 
 const ADVICE = {
-  deposed: 'The other site has taken over. meridian standby rejoin makes this one its standby.',
-  lost: 'The standby fell more than gc.ttl behind. meridian standby rejoin, at the standby, copies everything anew.',
-  detached: 'The pair has ended. meridian standby promote makes this cluster writable.',
+  deposed: 'The other site has taken over. “meridian standby rejoin” makes this one its standby.',
+  lost: 'The standby fell more than gc.ttl behind. At the standby, “meridian standby rejoin” copies everything anew.',
+  detached: 'The pair has ended. “meridian standby promote” makes this cluster writable.',
 };
 
 const SITES = [
@@ -60,7 +60,7 @@ export const standby = {
         site.arbiter.length > 0 ? 'The view service can promote the standby once the primary’s lease has ended.' : 'Without a view service, only a command promotes the standby.',
         table(SITES, members(cluster), '')),
       site.role !== 'closed' && section('Replication', 'The standby has every commit up to its frontier, and reads there.', table(PROGRESS, [site], '')),
-      section('Changes of role', null, table(VIEWS, site.history, 'The roles have never changed.')),
+      site.role !== 'closed' && section('Changes of role', null, table(VIEWS, site.history, 'The roles have never changed.')),
     ].filter(Boolean);
   },
 };
