@@ -47,6 +47,14 @@ pub(super) fn first_bound<'e>(cond: &Expr, others: impl IntoIterator<Item = &'e 
 
 /// Adds the bound of a range's second comparison, because spans are made from only one OR.
 pub(super) fn close(conds: &mut Vec<Expr>) {
+    for cond in conds.iter_mut() {
+        let Expr::Or(arms) = cond else { continue };
+        for arm in arms {
+            if let Expr::And(parts) = arm {
+                close(parts);
+            }
+        }
+    }
     let mut rows = conds.iter().filter(|cond| first_arm(cond).is_some());
     let Some(first) = rows.next() else { return };
     let Some(end) = rows.find_map(|cond| first_bound(cond, [first])) else { return };

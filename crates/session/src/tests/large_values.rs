@@ -62,6 +62,11 @@ async fn a_value_is_read_only_where_it_is_looked_at() {
         "select md5(body) from t where n = 2",
         "select * from t order by n desc limit 1",
         "update t set n = 5 where id = 1",
+        "select pg_column_size(body) from t",
+        "create function f() returns trigger language plpgsql as 'begin new.n := old.id; return new; end'",
+        "create trigger f before update on t for each row execute function f()",
+        "update t set n = 6",
+        "drop trigger f on t",
         "delete from t",
     ] {
         run(&mut session, sql).await;

@@ -88,6 +88,21 @@ async fn truncate_changes_the_catalog_only_for_many_rows_or_a_used_sequence() {
 }
 
 #[tokio::test]
+async fn truncate_keeps_split_points_with_new_storage_and_without() {
+    let world = World::new().await;
+    let mut session = with_table(&world, 1).await;
+    run(&mut session, "SELECT meridian.split_at('t', 1000)").await;
+    let point = "SELECT 1 FROM meridian.shards WHERE start_key = '/' || pg_relation_filenode('t') || '/1/1000'";
+    for (switch, new_storages) in [("off", 0), ("on", 1)] {
+        run(&mut session, &format!("SET enable_quick_truncate = {switch}")).await;
+        run(&mut session, "INSERT INTO t SELECT generate_series(2, 2000)").await;
+        run(&mut session, "TRUNCATE t").await;
+        assert_eq!(jobs::all(&world).await.len(), new_storages);
+        assert!(run(&mut session, point).await.ends_with("SELECT 1\n"));
+    }
+}
+
+#[tokio::test]
 async fn a_job_checks_a_new_column_with_its_collation() {
     let world = World::new().await;
     let mut session = with_table(&world, 20).await;
