@@ -75,7 +75,7 @@ pub struct RestorePlan {
     /// The moment that is restored: the backup's own, one that its history covers, or one in the cluster's own past.
     #[prost(fixed64, tag = "10")]
     pub moment: u64,
-    /// Of a copy of a template: the values of the hints that are its own. Empty for RESTORE.
+    /// For a copy of a template, the values of the hints that are its own. Empty for RESTORE.
     #[prost(string, repeated, tag = "115")]
     pub of_copy: Vec<String>,
 }

@@ -1,6 +1,6 @@
 //! The operators of an EXCLUDE constraint.
 
-/// Those that a constraint may have.
+/// The operators that a constraint may have.
 const SYMBOLS: [&str; 5] = ["=", "<>", "&&", "-|-", "~="];
 
 /// An operator for each column of a key.

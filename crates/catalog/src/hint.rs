@@ -28,17 +28,17 @@ pub enum Hint {
     Settings = 8,
     /// Of an index: its storage parameters, in the form of the settings.
     Parameters = 9,
-    /// Of a column or a domain: the stored name of the collation behind COLLATE.
+    /// The stored name of a column's or a domain's collation.
     Collation = 10,
-    /// Of a database: the locale of its default collation.
+    /// The locale of a database's default collation.
     Locale = 115,
-    /// Of a database: `IS_TEMPLATE`, where its name does not tell.
+    /// A database's `IS_TEMPLATE`, where its name does not tell.
     Template = 116,
-    /// Of a column or a check: the table has it only because a parent has.
+    /// The table has this column or check only because a parent has.
     Inherited = 120,
-    /// Of a check: `NO INHERIT`.
+    /// A check's `NO INHERIT`.
     NoInherit = 121,
-    /// Of a column: its options, such as `n_distinct`, in the form of the settings.
+    /// A column's options, such as `n_distinct`, in the form of the settings.
     Options = 122,
 }
 

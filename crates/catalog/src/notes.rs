@@ -55,7 +55,7 @@ pub struct Notes {
     pub switched: BTreeMap<u32, Enabled>,
     /// Of a table: `DISABLE TRIGGER ALL`. Foreign keys, which are triggers in PostgreSQL, do not look at writes to it.
     pub skips_keys: bool,
-    /// Of a table: its parents, and its type. Only ALTER TABLE changes them, because plans depend on them.
+    /// A table's parents and type. Only ALTER TABLE changes them, because plans depend on them.
     pub lineage: Lineage,
     /// Of a database: the extensions that were made in it, and in which schema.
     pub extensions: BTreeMap<String, SchemaId>,

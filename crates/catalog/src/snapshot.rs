@@ -79,7 +79,7 @@ pub struct CatalogSnapshot {
     /// Parents with the tables interleaved in them, dropped ones included: each read of a table asks for them.
     interleaved: RedBlackTreeSetSync<(TableId, TableId)>,
     objects: RedBlackTreeMapSync<ObjectId, Object>,
-    /// Those that are event triggers: each schema change asks for them.
+    /// The ids of event triggers, which each schema change asks for.
     event_triggers: BTreeSet<ObjectId>,
     /// Those that are publications: each write asks for them.
     publications: BTreeSet<ObjectId>,
@@ -93,9 +93,9 @@ pub struct CatalogSnapshot {
     roles: Arc<Roles>,
     /// Who needs whom, once that was asked.
     users: OnceLock<Users>,
-    /// What the last versions have changed, in a snapshot that was read from the store.
+    /// The changes of the last versions, in a snapshot that was read from the store.
     pub(crate) recent: Option<Arc<Changes>>,
-    /// What the planner has derived from the descriptors.
+    /// Values that the planner has derived from the descriptors.
     pub derived: crate::derived::Derived,
 }
 

@@ -1,4 +1,4 @@
-//! What the function of an event trigger can ask about its call.
+//! The context of a call of an event trigger's function.
 
 use meridian_catalog::{DdlEvent, TableId};
 use meridian_datum::{Datum, Result, SqlError, SqlState};

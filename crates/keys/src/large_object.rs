@@ -26,7 +26,7 @@ pub enum Section {
 pub struct Space(u32);
 
 impl Space {
-    /// Those of the database with this id.
+    /// The key space of the database with this id.
     pub fn of(database: u32) -> Space {
         // The change log has the number 1, and no database has 2.
         Space(database.max(2))

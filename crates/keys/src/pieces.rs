@@ -22,7 +22,7 @@ pub fn contains(key: &[u8]) -> bool {
     IndexKey::parse(key).is_ok_and(|key| key.index == PIECES)
 }
 
-/// What the keys of one value's pieces begin with.
+/// The key prefix of one value's pieces.
 ///
 /// # Errors
 /// `row` is no key of user data.

@@ -8,7 +8,7 @@ use crate::{KvError, KvTxn, KvWrite, Locking, ReadLock};
 /// Keys in one locking request.
 const KEYS_AT_ONCE: usize = 256;
 
-/// What it takes to finish a transaction from any node.
+/// The state with which any node can finish a transaction.
 #[derive(Debug, Default)]
 pub struct Held {
     /// The writes, in ascending order.

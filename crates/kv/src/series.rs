@@ -38,7 +38,7 @@ const READS_PER_SCAN: usize = 3;
 const PAUSE_MIN: usize = 8;
 const PAUSE_MAX: usize = 8192;
 
-/// What a transaction remembers of its snapshot reads.
+/// A transaction's memory of its snapshot reads.
 #[derive(Default)]
 pub(crate) struct Series {
     is_on: AtomicBool,

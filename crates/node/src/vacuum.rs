@@ -42,7 +42,7 @@ const RECLAIM_VERSIONS: usize = 1 << 18;
 /// How long a lagging replica may take to catch up, before it is left for a later pass.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What is known about backfills, which write versions into the past.
+/// A bound on backfills, which write versions into the past.
 #[derive(Clone, Copy, Debug)]
 pub struct FillBound {
     /// A replica that can serve a read at this timestamp has applied all backfills below `floor`.

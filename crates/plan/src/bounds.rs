@@ -32,7 +32,7 @@ impl Pattern {
         Some((kind, text, pattern))
     }
 
-    /// What all matching texts begin with.
+    /// The common prefix of all matching texts.
     pub(crate) fn prefix(self, pattern: &Datum) -> String {
         let pattern = pattern.as_str().unwrap_or_default();
         match self {

@@ -129,9 +129,9 @@ pub struct OnConflict {
     pub action: ConflictAction,
     /// `WITH CHECK OPTION`, over the row that is added or changed. A row that is only proposed need not pass.
     pub view_checks: Vec<Check>,
-    /// What policies ask of the existing row before DO UPDATE changes it: 42501 unless all are true.
+    /// The policies' conditions on the existing row before DO UPDATE changes it: 42501 unless all are true.
     pub allowed: Vec<Expr>,
-    /// What policies ask of the changed row, in place of those for INSERT.
+    /// The policies' checks of the changed row, in place of those for INSERT.
     pub update_checks: Vec<Check>,
 }
 

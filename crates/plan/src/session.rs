@@ -21,7 +21,7 @@ pub enum SessionStatement {
     LargeObjects {
         /// The objects.
         oids: Vec<u32>,
-        /// What changes.
+        /// The change to make.
         change: LargeObjectChange,
         /// The command tag.
         tag: &'static str,
@@ -109,7 +109,7 @@ pub enum SessionStatement {
     Declare {
         /// The cursor's name.
         name: String,
-        /// What kind of cursor it is.
+        /// The kind of cursor.
         options: CursorOptions,
         /// The query.
         query: Arc<PlannedStatement>,
@@ -311,7 +311,7 @@ pub struct CursorOptions {
     pub is_binary: bool,
 }
 
-/// What a statement changes of a large object.
+/// A change of a large object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LargeObjectChange {
     /// Its owner.

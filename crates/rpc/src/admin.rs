@@ -12,7 +12,7 @@ use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
 use meridian_types::{ClusterId, FolderId, GroupId, Key, NodeId, Span, Spoken, Timestamp, TxnId, Version};
 
-/// What a schema change tells the nodes that plan.
+/// A schema change's message to the nodes that plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CatalogNews {
     /// This version is stored.

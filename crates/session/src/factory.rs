@@ -159,7 +159,7 @@ pub struct SessionInfo {
     pub(crate) term: u64,
     /// Counts the session's transactions.
     pub transactions: i64,
-    /// What it adds to `pg_stat_database`.
+    /// The counts that it adds to `pg_stat_database`.
     pub(crate) tally: crate::usage::Tally,
     /// Whether the open transaction has needed its number.
     pub(crate) has_id: bool,

@@ -53,7 +53,7 @@ impl KeyColumns {
         columns.map(text).collect()
     }
 
-    /// What the client sees of rows.
+    /// The rows as the client sees them.
     fn shown(&self, batch: &Batch) -> Batch {
         batch.project(&(0..self.first).collect::<Vec<_>>())
     }

@@ -1,4 +1,4 @@
-//! What this node has counted of tables and databases since it started, or since the counts were reset.
+//! This node's counts of tables and databases since it started, or since they were reset.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,7 +27,7 @@ impl Entry {
         self.counts.each_ref().map(|count| count.load(Ordering::Relaxed))
     }
 
-    /// What a table's or an index's counts add to those of the database.
+    /// The share of a table's or an index's counts in those of the database.
     fn share(&self, index: u32) -> Option<Usage> {
         let index = if index == Usage::WHOLE { Usage::WHOLE } else { Usage::INDEXES };
         Some(Usage { table: self.database?.0, index, counts: self.read() })
@@ -221,7 +221,7 @@ fn tables_of(catalog: &CatalogSnapshot, database: DatabaseId) -> impl Iterator<I
 }
 
 impl SessionFactory {
-    /// What this node has counted of tables and databases.
+    /// This node's counts of tables and databases.
     pub fn usage(&self) -> Vec<Usage> {
         self.shared.counted()
     }

@@ -1,4 +1,4 @@
-"""What counts as too much work, and which kinds of it the manual explains."""
+"""The limits of work, and the kinds of excess that the manual explains."""
 
 import re
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-//! What drivers with the binary format see: the types of parameters and of records' fields, and long errors.
+//! Drivers with the binary format: the types of parameters and of records' fields, and long errors.
 
 use meridian_sql_tests::{Cluster, ClusterKind, connect};
 use tokio_postgres::types::{FromSql, Type};

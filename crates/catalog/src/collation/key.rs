@@ -19,7 +19,7 @@ pub struct KeyCollation {
 }
 
 impl KeyCollation {
-    /// What stands behind the part in a definition.
+    /// The COLLATE clause of a key part in a definition.
     pub(crate) fn clause(collation: Option<KeyCollation>) -> String {
         let named = collation.filter(|c| c.is_named);
         named.map_or_else(String::new, |c| format!(" COLLATE {}", quote_ident(&super::stored_name(c.oid))))

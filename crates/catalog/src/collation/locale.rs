@@ -40,12 +40,12 @@ fn of_libc(name: &str) -> Result<Option<Collator>> {
 }
 
 impl Locale {
-    /// That of a database that names none: the order of bytes, and Unicode's letters.
+    /// The default locale of a database: the order of bytes, and Unicode's letters.
     pub fn of_cluster() -> Locale {
         Locale { collate: "C".to_owned(), ctype: "C.UTF-8".to_owned(), ..Locale::default() }
     }
 
-    /// What it does as a collation.
+    /// The locale's rules as a collation.
     pub fn rules(&self) -> Result<Collation> {
         if let Some(icu) = &self.icu {
             let collator = Collator::new(icu, !self.is_nondeterministic)?;
@@ -58,7 +58,7 @@ impl Locale {
         })
     }
 
-    /// What it does as a database's default. Only here does `C` limit cases to ASCII: under the collation `"C"`, stored
+    /// The rules as a database's default. Only here does `C` limit cases to ASCII: under the collation `"C"`, stored
     /// indexes on `lower(x)` hold Unicode's cases.
     pub fn as_default(&self) -> Result<Collation> {
         let rules = self.rules()?;

@@ -40,7 +40,7 @@ pub struct CollationDesc {
     pub locale: Locale,
 }
 
-/// What a collation does.
+/// The rules of a collation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Collation {
     /// Its order; `None` is that of the bytes.

@@ -1,4 +1,4 @@
-//! What `pg_class`, `pg_attribute` and `pg_constraint` say about inheritance, typed tables and column options.
+//! Inheritance, typed tables and column options in `pg_class`, `pg_attribute` and `pg_constraint`.
 
 use meridian_datum::Datum;
 

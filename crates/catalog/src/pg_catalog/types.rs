@@ -350,7 +350,7 @@ pub(super) fn pg_opclass(ctx: super::Context<'_>, table: &VirtualTable) -> Rows 
             oid(r.key),
         ]);
     }
-    // Those of extensions are listed in `pg_catalog` too, which keeps them out of dumps.
+    // The types of extensions are listed in `pg_catalog` too, which keeps them out of dumps.
     let is_made = |number| super::databases::extensions(ctx).any(|(e, ..)| e.object == number);
     for class in Class::all().filter(|class| class.extension().is_none_or(is_made)) {
         rows.push([

@@ -1,4 +1,4 @@
-//! What a schema change relies on: the source of its locks, and of its conflicts with other changes
+//! The claims of a schema change: the source of its locks, and of its conflicts with other changes
 //! (docs/decisions/0072).
 //!
 //! Locks only make changes wait for each other. [`Claims::check`] keeps the catalog consistent, also beside nodes that

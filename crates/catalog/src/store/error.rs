@@ -182,7 +182,7 @@ pub enum CatalogError {
     /// Nodes of the previous release could not read the result: 0A000.
     #[error("{feature} is not supported before the cluster has version 3")]
     Gated {
-        /// What they lack.
+        /// The missing feature.
         feature: &'static str,
     },
     /// A stored record cannot be read.

@@ -67,7 +67,7 @@ impl Collator {
         Ok(*known.entry((new.name(), new.version())).or_insert(new))
     }
 
-    /// What plans and descriptors call it.
+    /// The name in plans and descriptors.
     pub fn name(self) -> &'static str {
         &self.0.name
     }

@@ -89,7 +89,7 @@ pub struct Class {
     search: fn(&str, &Datum) -> Result<Search>,
 }
 
-/// Those that nodes know from cluster version 3 on.
+/// The classes that nodes know from cluster version 3 on.
 static LATER: [&Class; 13] = [
     &array::INTEGERS,
     &array::FEW_INTEGERS,

@@ -56,7 +56,7 @@ fn like_of(regex: &str) -> String {
     like + "%"
 }
 
-/// What a text has that a pattern matches.
+/// The trigrams that every match of a pattern has.
 fn search(operator: &str, pattern: &Datum) -> Result<Search> {
     let pattern =
         if matches!(operator, "~" | "~*") { like_of(text(pattern)) } else { text(pattern).to_owned() };

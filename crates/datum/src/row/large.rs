@@ -82,7 +82,7 @@ impl<'a> Content<'a> {
     }
 }
 
-/// What a stored row knows of a large value.
+/// The size and checksum of a large value, as its row stores them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Reference {
     tag: u8,
@@ -214,9 +214,9 @@ pub fn inline(row: &[u8], mut payload: impl FnMut(u32) -> Option<Vec<u8>>, out: 
 /// text begins with a zero byte, which SQL does not allow, and with a secret of the process, so no client can make one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct StandIn {
-    /// What the row knows of the value.
+    /// The row's reference to the value.
     pub reference: Reference,
-    /// What the keys of its pieces begin with.
+    /// The key prefix of its pieces.
     pub prefix: Vec<u8>,
 }
 

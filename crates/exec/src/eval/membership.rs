@@ -99,7 +99,7 @@ struct Converted {
     result: Datum,
 }
 
-/// What a statement has made of long arrays, the last used one last.
+/// A statement's cache for long arrays, the last used one last.
 #[derive(Debug, Default)]
 pub(super) struct ArrayCache {
     searched: Mutex<Vec<Searched>>,

@@ -149,7 +149,7 @@ impl SubqueryRows {
     }
 }
 
-/// What an answer depends on: the arguments, and then the left side of a comparison.
+/// The inputs of an answer: the arguments, and then the left side of a comparison.
 fn inputs_of(s: &Subquery) -> SmallVec<[&Expr; 4]> {
     let mut inputs: SmallVec<[&Expr; 4]> = s.args.iter().collect();
     if let SubqueryKind::Any(c) | SubqueryKind::All(c) = &s.kind {

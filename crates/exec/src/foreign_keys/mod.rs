@@ -157,7 +157,7 @@ fn pick(row: &[Datum], ordinals: &[usize]) -> Vec<Datum> {
 }
 
 /// Parents have lost keys, which are looked at together at the statement's end. Once memory is scarce, only those are kept
-/// to which a row refers: whoever refers to another one later looks for its parent.
+/// to which a row refers: a later write that refers to another one looks for its parent.
 async fn gone(stmt: &Statement, link: &Arc<Link>, cause: Cause, mut changes: Vec<KeyChange>) -> Result<()> {
     changes.retain(|change| !change.key.iter().any(Datum::is_null));
     // The child's statement triggers fire only if an action finds rows.

@@ -34,14 +34,14 @@ pub use rows::load_row;
 pub(crate) use rows::{RowWrite, load_conflicting, load_referring, load_rows};
 pub(crate) use triggers::load_changed;
 
-/// What a statement knows of large values. It stays empty in a statement that meets none.
+/// A statement's state for large values. It stays empty in a statement that meets none.
 #[derive(Debug, Default)]
 pub(crate) struct LargeValues {
     /// By the [`address`] of an operator that reads a table: the output columns whose values are looked at.
     needs: OnceLock<HashMap<usize, needs::Needs>>,
     /// The values that a writing statement has read. The pieces of an older release's value may not exist.
     found: OnceLock<Box<Mutex<HashSet<StandIn>>>>,
-    /// Whoever takes the rows of the plan replaces their stand-ins.
+    /// The consumer of the plan's rows replaces their stand-ins.
     loads_result: AtomicBool,
 }
 

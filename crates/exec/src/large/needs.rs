@@ -19,11 +19,11 @@ use super::parts::{Part, beginnings};
 use crate::context::Statement;
 use crate::table::TableWriter;
 
-/// What is looked at in the output of an operator that reads a table.
+/// The used columns in the output of an operator that reads a table.
 #[derive(Debug, Default)]
 pub(super) struct Needs {
     pub(super) columns: Vec<bool>,
-    /// Those of the columns whose beginning is enough.
+    /// The columns whose beginning is enough.
     pub(super) parts: Vec<Part>,
 }
 

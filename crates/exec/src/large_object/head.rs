@@ -1,4 +1,4 @@
-//! What is known of a large object besides its contents.
+//! The metadata of a large object.
 
 use bytes::Bytes;
 use meridian_catalog::{AccessList, Authority, Grant, Privileges, RoleId, Securable};

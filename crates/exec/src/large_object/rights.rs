@@ -86,7 +86,7 @@ async fn next_of(heads: &mut Entries<'_>, roles: &[RoleId]) -> Result<Option<u32
 /// Runs REASSIGN OWNED on the objects of the statement's database.
 ///
 /// # Errors
-/// Those of the store.
+/// Errors of the store.
 pub async fn reassign(stmt: &Statement, from: &[RoleId], to: &str) -> Result<()> {
     let objects = Objects::of(stmt)?;
     let mut heads = objects.entries(objects.space.section(Section::Heads), Locking::PLAIN);
@@ -103,7 +103,7 @@ pub async fn reassign(stmt: &Statement, from: &[RoleId], to: &str) -> Result<()>
 /// Runs DROP OWNED on the objects of the statement's database.
 ///
 /// # Errors
-/// Those of the store.
+/// Errors of the store.
 pub async fn drop_owned(stmt: &Statement, roles: &[RoleId]) -> Result<()> {
     let objects = Objects::of(stmt)?;
     let mut heads = objects.entries(objects.space.section(Section::Heads), Locking::PLAIN);

@@ -1,4 +1,4 @@
-//! What `pg_catalog` shows of large objects.
+//! Large objects in `pg_catalog`.
 
 use std::sync::Arc;
 

@@ -12,7 +12,7 @@ pub(super) struct OnceOp<'a> {
     /// The input and the condition, until rows are asked for.
     undecided: Option<(&'a Plan, &'a Expr)>,
     input: BoxOperator<'a>,
-    /// What the input has not been told yet.
+    /// The limit and the filters that the input has not been told yet.
     limit: Option<usize>,
     joins: Vec<JoinFilter>,
 }

@@ -25,7 +25,7 @@ const ROWS_PER_LOOKUP: usize = 16;
 /// Comparing a column with so many values costs about as much as hashing it.
 const SEARCHES_MAX: usize = 8;
 
-/// What one statement has made of catalog tables, by their oids.
+/// One statement's cached rows of catalog tables, by their oids.
 #[derive(Default)]
 pub(crate) struct CatalogRows {
     tables: Mutex<Vec<(u32, Made)>>,

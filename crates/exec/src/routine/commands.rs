@@ -29,7 +29,7 @@ pub type SessionMark = Box<dyn Any + Send + Sync>;
 /// nothing.
 pub type SchemaBefore = Arc<OnceLock<SessionMark>>;
 
-/// What a function asks of the session.
+/// A function's command to the session.
 pub enum Command {
     /// Runs a statement, which has this text and was prepared as a nested statement of the function.
     Run(Arc<str>, Arc<Statement>),
@@ -39,7 +39,7 @@ pub enum Command {
 
 /// A command, and the way back to its function.
 pub struct Request {
-    /// What to do.
+    /// The command to run.
     pub command: Command,
     /// The session fills this before it runs the command.
     pub before: Option<SchemaBefore>,

@@ -17,7 +17,7 @@ const TEXT_BYTES_MAX: usize = (1 << 30) - 5;
 pub(super) struct Assignment {
     place: Place,
     change: Change,
-    /// What is computed instead of the whole expression: the part that is appended.
+    /// The appended part, which is computed instead of the whole expression.
     part: Option<Value>,
 }
 
@@ -48,7 +48,7 @@ fn appended_text(e: &Expr, is_target: &dyn Fn(&Expr) -> bool) -> Option<Expr> {
     Some(Expr::Call { function: function.clone(), args: vec![left, right.clone()] })
 }
 
-/// What an expression appends to the array that is the target.
+/// The elements that an expression appends to the target array.
 fn appended_elements(e: &Expr, is_target: &dyn Fn(&Expr) -> bool) -> Option<(Change, Expr)> {
     let Expr::Call { function, args } = e else { return None };
     let change = match (function.def.name, function.def.args) {

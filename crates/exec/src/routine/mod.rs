@@ -79,7 +79,7 @@ pub enum Wanted {
     All,
     /// No more than so many.
     First(usize),
-    /// Those that a loop gets to.
+    /// The rows that a loop gets to.
     AsAsked,
 }
 

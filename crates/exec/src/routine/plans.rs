@@ -46,7 +46,7 @@ pub struct RoutineSettings {
     pub has_extra_checks: bool,
 }
 
-/// What a plan was made for. Privileges follow from it, so they are checked when the plan is made.
+/// The catalog and settings of a plan. Privileges follow from them, so they are checked when the plan is made.
 struct Basis {
     catalog: Weak<CatalogSnapshot>,
     settings: Arc<RoutineSettings>,
@@ -58,7 +58,7 @@ impl Basis {
     }
 }
 
-/// What was made of a text.
+/// The plan of a text.
 pub(super) struct Planned {
     basis: Basis,
     pub(super) layout: Arc<Layout>,
@@ -72,7 +72,7 @@ pub(super) enum Form {
     Statement(Box<Query>),
 }
 
-/// What a text is.
+/// The role of a text in its routine.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Usage {
     Expression,
@@ -90,7 +90,7 @@ pub(super) struct Value {
     pub(super) is_integral: bool,
 }
 
-/// What an expression calls besides functions that only compute.
+/// The kind of an expression's calls, besides functions that only compute.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Calls {
     Nothing,
@@ -119,7 +119,7 @@ pub struct Query {
     pub(super) fields: Fields,
     /// Holds its [`Point`] and its [`Custom`] plans.
     kept: Kept,
-    /// What it is planned from, if the values of its parameters may call for other plans.
+    /// The input for planning again, if the values of its parameters may call for other plans.
     source: Option<(ParsedStatement, Variables, Vec<DataType>)>,
 }
 
@@ -404,7 +404,7 @@ impl<'b> Run<'_, 'b> {
 
     /// A type that is declared.
     pub(super) fn declared(&mut self, name: &TypeName, kept: &Kept) -> Result<VariableType> {
-        // Of another variable.
+        // The type of another variable.
         if let TypeName::TypeOf(path) = name
             && let [first, ..] = path.as_slice()
             && self.frame.find(first).is_some()

@@ -41,7 +41,7 @@ pub struct Run<'h, 'b> {
     pub(super) rest: Option<Box<Rest>>,
     /// The cursor whose query is still running, by name.
     pub(super) open_query: Option<(String, Box<Rest>)>,
-    /// What RETURN NEXT and RETURN QUERY have gathered, and its memory.
+    /// The rows of RETURN NEXT and RETURN QUERY, and their memory.
     pub(super) rows: Vec<Vec<Datum>>,
     pub(super) memory: Option<Reservation>,
     pub(super) meter: Meter,

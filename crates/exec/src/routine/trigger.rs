@@ -27,7 +27,7 @@ pub(crate) struct TriggerCall<'c> {
     pub(crate) written: Option<&'c Written>,
 }
 
-/// What the calls of one trigger by one statement have in common.
+/// The variables that all calls of one trigger by one statement share.
 #[derive(Debug, Default)]
 pub(crate) struct TriggerVariables {
     /// The fields of NEW and OLD, and their collations.

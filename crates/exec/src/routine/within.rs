@@ -20,7 +20,7 @@ use crate::run::Execution;
 
 /// The host of a function that a statement calls.
 pub(crate) struct Within<'s> {
-    /// What the function's values are computed in. `outer` serves until the function needs another role, catalog or depth.
+    /// The function's own context. `outer` serves until the function needs another role, catalog or depth.
     own: Option<Box<Statement>>,
     trigger_depth: u32,
     outer: &'s Statement,

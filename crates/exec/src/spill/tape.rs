@@ -58,7 +58,7 @@ impl Tape {
     /// Adds rows.
     ///
     /// # Errors
-    /// Those of the disk; 53200 if the statement may not use files.
+    /// Errors of the disk; 53200 if the statement may not use files.
     pub async fn push(&mut self, stmt: &Statement, batch: Batch) -> Result<()> {
         let size = batch.heap_size();
         self.bytes += size;
@@ -88,7 +88,7 @@ impl Tape {
     /// The batch that has a row, and the row's place in it.
     ///
     /// # Errors
-    /// Those of the disk, and 57014.
+    /// Errors of the disk, and 57014.
     pub async fn find(&mut self, stmt: &Statement, row: u64) -> Result<(&Batch, usize)> {
         let missing = || SqlError::internal("a cursor has lost a row");
         let at = self.blocks.partition_point(|(rows, _)| rows.end <= row);

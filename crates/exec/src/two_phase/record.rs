@@ -96,7 +96,7 @@ impl From<Span> for Pair {
     }
 }
 
-/// What the commit writes: rows, and records of the change log.
+/// The writes of the commit: rows, and records of the change log.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Writes {
     #[prost(message, repeated, tag = "1")]

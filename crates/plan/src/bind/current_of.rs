@@ -29,7 +29,7 @@ impl Binder<'_> {
         scope: &Scope<'_>,
         parent: &Scope<'_>,
     ) -> Result<Vec<Item>> {
-        // Of a join, the one table counts that the query locks by name.
+        // In a join, only the table that the query locks by name counts.
         let own = match (scope.from.tables.as_slice(), locks) {
             ([only], _) => Some(only),
             (all, [ast::LockClause { of: Some(name), .. }]) => {

@@ -137,7 +137,7 @@ fn for_each_get(rel: &mut Rel, f: &mut dyn FnMut(&mut Get)) {
     }
 }
 
-/// Of several clauses for one table the strongest lock counts, and NOWAIT comes before SKIP LOCKED.
+/// Among several clauses for one table the strongest lock counts, and NOWAIT comes before SKIP LOCKED.
 fn strengthen(get: &mut Get, lock: ReadLock, wait: LockWait) {
     let before = if get.for_update { get.locking } else { Locking::PLAIN };
     let wait = if wait == LockWait::Wait || before.wait == LockWait::NoWait { before.wait } else { wait };

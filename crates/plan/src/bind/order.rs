@@ -91,7 +91,7 @@ impl Binder<'_> {
         is_bytewise(&key.options) && self.has_collations()
     }
 
-    /// What a key with this value is sorted by.
+    /// The expression by which a key with this value is sorted.
     pub(super) fn sorted_by(&mut self, key: &ast::OrderByExpr, value: Expr) -> Result<Expr> {
         if !self.overrides_collation(key) {
             return Ok(value);

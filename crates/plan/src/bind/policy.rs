@@ -135,7 +135,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// What the policies for a command ask of a row that MERGE or ON CONFLICT is about to change or remove.
+    /// The policies' conditions on a row that MERGE or ON CONFLICT is about to change or remove.
     pub(super) fn merged_rows(
         &mut self,
         table: &TableRef,

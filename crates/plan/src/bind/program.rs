@@ -112,7 +112,7 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<Pro
     Some(Program { variables: compiler.variables.0[0].values.len(), ops: vec![op] })
 }
 
-/// What leaving a block does.
+/// The effect of leaving a block.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ends {
     Block,
@@ -299,7 +299,7 @@ impl Compiler<'_> {
         }
     }
 
-    /// What each round of a loop begins with. What is done once goes to `ops`.
+    /// The start of each round of a loop. Steps that run once go to `ops`.
     fn loop_head(&mut self, over: &Over, ops: &mut Vec<Op>) -> Option<Vec<Op>> {
         let (leave, int) = (Op::Leave(self.blocks.len() - 1), DataType::Int4);
         let counter = self.variables.0[0].values.len();

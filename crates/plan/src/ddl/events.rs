@@ -1,4 +1,4 @@
-//! What event triggers learn of a schema change.
+//! The reports of a schema change for event triggers.
 //!
 //! The change names the objects that it is about. Their parts in the catalog before and after it tell what has come and
 //! gone, so the code that makes changes reports nothing.
@@ -42,9 +42,9 @@ pub(crate) fn calls_triggers(tag: &str) -> Option<bool> {
 /// A function that gives an event trigger rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Report {
-    /// What was created or altered.
+    /// The created and altered objects.
     Commands,
-    /// What was dropped.
+    /// The dropped objects.
     Dropped,
 }
 
@@ -315,7 +315,7 @@ impl Made<'_> {
         rows
     }
 
-    /// What is gone of an object. The columns of a dropped relation are not listed.
+    /// The dropped parts of an object. The columns of a dropped relation are not listed.
     fn gone(&self, id: ObjectId) -> Vec<Identified> {
         let left: BTreeSet<_> = self.after.identified(id).iter().map(|found| found.address).collect();
         let mut all = self.before.identified(id);

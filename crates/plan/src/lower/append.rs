@@ -71,7 +71,7 @@ fn common_checks(plan: &Plan) -> (Vec<Expr>, usize) {
     }
 }
 
-/// Of two comparisons of one value with constants, that which follows from the other.
+/// The weaker of two comparisons of one value with constants.
 fn looser(a: &Expr, b: &Expr) -> Option<Expr> {
     let (Expr::Call { function: f, args: x }, Expr::Call { function: g, args: y }) = (a, b) else {
         return None;

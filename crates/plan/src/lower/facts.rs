@@ -1,4 +1,4 @@
-//! What conditions say about the key columns of an index.
+//! The constraints that conditions put on the key columns of an index.
 
 use meridian_datum::{ArrayValue, DataType, Datum};
 

@@ -413,7 +413,7 @@ impl Lowerer<'_> {
         }
         let has_order = !of_left.order.is_empty();
         let l = self.rel(left, Demand { needed: left_needed, ..of_left })?;
-        // What the key does not say is checked afterwards. The table's own conditions may be policies, and come first.
+        // Conditions beyond the key are checked afterwards. The table's own may be policies, and come first.
         let mut on: Vec<Expr> = [conds, rest].concat();
         for (i, (a, b)) in pairs.iter().enumerate() {
             if !key.iter().any(|(_, p)| *p == Some(i)) {

@@ -28,7 +28,7 @@ impl Estimator<'_> {
             let read: Vec<_> = cols.iter().filter_map(known).collect();
             let [(_, first), _, ..] = read.as_slice() else { return None };
             let (mut kept, mut remaining) = (0.0, 1.0);
-            // What each condition keeps outside the common combinations. Together they keep no more than that.
+            // The part that each condition keeps outside the common combinations. Together they keep no more than that.
             let mut outside: Vec<f64> = covered.iter().map(|c| self.keeps_apart(vec![*c], input)).collect();
             for (at, (_, frequency)) in first.iter().enumerate() {
                 let row = read

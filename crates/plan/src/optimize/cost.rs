@@ -16,7 +16,7 @@ pub(crate) const LOOKUP: f64 = 16.0;
 pub(crate) const SEEK: f64 = 40.0;
 /// The row of an index entry, fetched beside the entry.
 pub(crate) const FETCH: f64 = 16.0;
-/// What such a row costs more if it is far from the last one, compared with a scan of cached columns.
+/// The extra cost of such a row if it is far from the last one, compared with a scan of cached columns.
 const SCATTERED: f64 = 100.0;
 /// A larger table is not expected in the page cache.
 const CACHED_ROWS_MAX: f64 = 1e7;
@@ -225,7 +225,7 @@ impl Estimator<'_> {
         rows * self.table_rows(&get.table) / self.distinct_together(get, key) * COMPARE
     }
 
-    /// What fetching many rows of a range costs besides [`FETCH`]. Rows that lie all over a table share no pages, while a
+    /// The cost of fetching many rows of a range, besides [`FETCH`]. Rows all over a table share no pages, while a
     /// scan of a table that the page cache holds needs to decode nothing.
     pub(crate) fn scattered(&self, get: &Get, ordinal: usize, rows: f64) -> f64 {
         let statistics = self.snapshot.statistics(get.table.id).filter(|known| known.rows <= CACHED_ROWS_MAX);

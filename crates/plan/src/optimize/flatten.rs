@@ -21,7 +21,7 @@ pub(super) struct Flat {
     pub(super) after: After,
 }
 
-/// What has moved above the inner joins.
+/// The left joins and computed columns that have moved above the inner joins.
 #[derive(Default)]
 pub(super) struct After {
     /// The right sides and conditions of left joins, the outermost first.

@@ -26,7 +26,7 @@ pub(crate) struct Guide {
 /// A table, and the ordinal of a column.
 type TableColumn = (meridian_catalog::TableId, usize);
 
-/// What the planning of a statement has found out so far.
+/// The findings of a statement's planning so far.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     /// The estimates that depended on parameters.

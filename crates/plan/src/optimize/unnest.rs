@@ -30,7 +30,7 @@ pub(super) fn take(conds: Vec<Expr>, est: &Estimator<'_>) -> (Vec<Expr>, Vec<Sem
     let mut rest = Vec::with_capacity(conds.len());
     let mut semis = Vec::new();
     for c in conds {
-        // What reads no column is decided once, by the subquery's first row.
+        // A condition that reads no column is decided once, by the subquery's first row.
         match semi_join(&c)
             .filter(|semi| !semi.on.is_empty() || !est.guide.enabled.has(crate::PlanMethod::OneTimeFilter))
         {

@@ -80,7 +80,7 @@ pub(crate) enum DefinedSyntax {
     },
 }
 
-/// What defines a new collation.
+/// The definition of a new collation.
 #[derive(Debug)]
 pub(crate) enum CollationSource {
     /// `FROM other`

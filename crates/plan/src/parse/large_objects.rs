@@ -12,7 +12,7 @@ use super::commands::Command;
 use super::cursor::Cursor;
 use super::roles::{RoleName, role_name};
 
-/// What a statement does to large objects.
+/// A statement about large objects.
 #[derive(Debug)]
 pub(crate) enum LargeObjectSyntax {
     Owner(RoleName),

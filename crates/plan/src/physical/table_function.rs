@@ -46,7 +46,7 @@ pub enum SetFunction {
     Scalar(Expr),
     /// A user's function.
     Routine(Arc<Routine>),
-    /// What an event trigger learns of its schema change.
+    /// An event trigger's report of its schema change.
     DdlReport(crate::ddl::events::Report),
     /// What a query of a sequence yields.
     Counter(ObjectId),

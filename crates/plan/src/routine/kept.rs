@@ -1,4 +1,4 @@
-//! What the executor has made of a part of a body, such as its plans. All sessions of a node share it.
+//! The executor's cache for a part of a body, such as its plans. All sessions of a node share it.
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};

@@ -1,6 +1,6 @@
 //! Bodies of immutable functions that run without a statement, for indexes and generated columns.
 //!
-//! Those are computed wherever a row is written or checked, where nothing can be planned or awaited. So all expressions
+//! They are computed wherever a row is written or checked, where nothing can be planned or awaited. So all expressions
 //! of such a body are bound beforehand, over a row that has the arguments and then the variables.
 
 use meridian_datum::SqlState;
@@ -13,7 +13,7 @@ use crate::expr::Expr;
 pub struct Program {
     /// The width of its row.
     pub variables: usize,
-    /// What it does.
+    /// The program's steps.
     pub ops: Vec<Op>,
 }
 

@@ -29,7 +29,7 @@ pub struct Block {
     pub handlers: Vec<Handler>,
     /// Of the outermost block: `#variable_conflict`. `None` leaves it to the setting.
     pub conflict: Option<super::Conflict>,
-    /// Of the outermost block: `#print_strict_params`. `None` leaves it to the setting.
+    /// The outermost block's `#print_strict_params`. `None` leaves it to the setting.
     pub prints_parameters: Option<bool>,
 }
 
@@ -218,7 +218,7 @@ pub enum Action {
         cursor: Target,
         /// Which row.
         direction: Direction,
-        /// What the number in `direction` is multiplied by.
+        /// The factor for the number in `direction`.
         count: Option<Sql>,
         /// Where it goes; `None` for `MOVE`.
         into: Option<Into>,

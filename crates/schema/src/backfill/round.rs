@@ -37,7 +37,7 @@ const LOOK: Duration = Duration::from_millis(50);
 const WRITE_BYTES: usize = 4 << 20;
 const WRITES_MAX: usize = 2;
 
-/// What the workers of a round share.
+/// The shared state of a round's workers.
 struct Reading {
     snapshot: Box<dyn KvTxn>,
     encoder: Arc<Encoder>,

@@ -8,7 +8,7 @@ use meridian_plan::routine::Conflict;
 use super::Settings;
 
 impl Settings {
-    /// What routines depend on. `unlisted` is the session's user, if it was let in without a role.
+    /// The settings that routines depend on. `unlisted` is the session's user, if it was let in without a role.
     pub(crate) fn for_routines(&mut self, unlisted: Option<&str>) -> Arc<RoutineSettings> {
         if let Some(known) = &self.routines {
             return known.clone();

@@ -1,4 +1,4 @@
-//! What large values leave in the store, and how they get through jobs and backups.
+//! The keys that large values leave in the store, and their way through jobs and backups.
 
 use meridian_catalog::TableId;
 

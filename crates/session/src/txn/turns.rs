@@ -1,6 +1,6 @@
 //! Transactions take turns at a read whose rows often change before the commit (docs/decisions/0069).
 //!
-//! Of several clients that read a row and then write it, only one can commit at SERIALIZABLE. Once a statement has
+//! If several clients read a row and then write it, only one can commit at SERIALIZABLE. Once a statement has
 //! caused many such failures, a transaction first locks a key derived from the statement and its values. So it reads
 //! after its predecessor has committed. Turns only schedule: the commit still validates every read.
 

@@ -54,7 +54,7 @@ impl fmt::Display for Word<'_> {
     }
 }
 
-/// What stands between two dots.
+/// The part of a pattern between two dots.
 struct Item<'t> {
     is_negated: bool,
     /// Alternatives; none for `*`.

@@ -30,7 +30,7 @@ fn need_of(name: &str) -> Option<Need> {
     }
 }
 
-/// What a function searches by, if it matches parts of texts.
+/// The kind of search that a function makes, if it matches parts of texts.
 fn search_of(name: &str) -> Option<&'static str> {
     match name {
         "~~" | "!~~" | "like" | "notlike" => Some("LIKE"),

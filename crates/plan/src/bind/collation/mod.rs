@@ -33,7 +33,7 @@ const HINT_TO_NAME: &str = "Use the COLLATE clause to set the collation explicit
 /// The collation of an expression.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Derived {
-    /// That of a column or a type. The database's default gives way to any other.
+    /// The collation of a column or a type. The database's default gives way to any other.
     Implicit(u32),
     /// Two implicit ones. Only an operation that needs a collation fails then.
     Conflict(u32, u32),
@@ -56,7 +56,7 @@ impl Derived {
     }
 }
 
-/// What an operation asks of its operands.
+/// An operation's requirement on its operands.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
     Order,
@@ -292,7 +292,7 @@ impl Binder<'_> {
         SqlError::new(SqlState::COLLATION_MISMATCH, message)
     }
 
-    /// What an operation takes from its collation. Two in conflict are accepted where they agree in it: `"C"` and
+    /// The property that an operation takes from its collation. Two in conflict pass if they agree in it: `"C"` and
     /// `"POSIX"` meet in stored SQL.
     fn agreed<T: PartialEq>(
         &self,

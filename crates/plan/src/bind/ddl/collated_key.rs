@@ -40,7 +40,7 @@ pub(super) fn bare(elements: &[IndexElement]) -> Vec<IndexElement> {
     elements.iter().map(bare).collect()
 }
 
-/// What an index stores of a part's collation. Inverted indexes and the classes for patterns order by bytes.
+/// A part's collation as an index stores it. Inverted indexes and the classes for patterns order by bytes.
 fn for_index(
     collation: Option<KeyCollation>,
     method: AccessMethod,

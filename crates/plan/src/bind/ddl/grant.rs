@@ -111,7 +111,7 @@ impl DdlBinder<'_> {
         Ok(home.is_some_and(|home| is_in(&home.name)))
     }
 
-    /// What is built in has no access list: PUBLIC may use it. Only a statement that leaves this true is accepted.
+    /// Built-in objects have no access list: PUBLIC may use them. Only a statement that leaves this true is accepted.
     fn grant_built_in(&mut self, g: &GrantSyntax, of: &Subject, to: &[RoleId]) -> Result<()> {
         let (all, kind) = if of.kind == "LANGUAGE" {
             (Privileges::USAGE, "language")

@@ -35,7 +35,7 @@ const OWNER_ROWS_MAX: usize = 256;
 const AIMED_BYTES: usize = BATCH_BYTES / 2;
 /// The size at which an attempt is given up.
 const BYTES_MAX: usize = 2 * BATCH_BYTES;
-/// What a row costs beside its values.
+/// The overhead of a row beside its values.
 const ROW_BYTES: usize = 64;
 
 /// The output of an operator for all owners.

@@ -15,7 +15,7 @@ use crate::ops::points::{POINTS_MAX, PointReader};
 use crate::ops::scan::index_of;
 use crate::table::{IndexReader, KeySpans, Prefix, evaluate_spans};
 
-/// What a scan reads for its owners, in the order of its output. One of the lists is empty.
+/// The keys or spans that a scan reads for its owners, in the order of its output. One of the lists is empty.
 #[derive(Default)]
 struct Places {
     keys: Vec<Key>,

@@ -18,7 +18,7 @@ use crate::ddl::{AlterAction, Ddl, NewColumn};
 use crate::parse::ddl::{ColumnChange, ColumnOption, Constraint, ConstraintKind, TableAction};
 use crate::parse::{IdentityChange, parse_expression};
 
-/// What an action does to a column or a check, as far as inheritance cares. Drops come first, to free their names.
+/// An action's effect on a column or a check, as far as inheritance cares. Drops come first, to free their names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Effect {
     Drop,

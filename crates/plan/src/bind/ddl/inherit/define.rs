@@ -13,7 +13,7 @@ use crate::ddl::{NewCheck, NewColumn};
 use crate::parse::ddl::{ColumnDef, ColumnOption};
 use crate::parse::{TableName, parse_expression};
 
-/// What a new table takes from its parents.
+/// The definitions that a new table takes from its parents.
 #[derive(Default)]
 pub(in crate::bind::ddl) struct Heritage {
     parents: Vec<TableRef>,
