@@ -92,7 +92,8 @@ async fn truncate_keeps_split_points_with_new_storage_and_without() {
     let world = World::new().await;
     let mut session = with_table(&world, 1).await;
     run(&mut session, "SELECT meridian.split_at('t', 1000)").await;
-    let point = "SELECT 1 FROM meridian.shards WHERE start_key = '/' || pg_relation_filenode('t') || '/1/1000'";
+    let point =
+        "SELECT 1 FROM meridian.shards WHERE start_key = '/' || pg_relation_filenode('t') || '/1/1000'";
     for (switch, new_storages) in [("off", 0), ("on", 1)] {
         run(&mut session, &format!("SET enable_quick_truncate = {switch}")).await;
         run(&mut session, "INSERT INTO t SELECT generate_series(2, 2000)").await;
