@@ -11,6 +11,7 @@ use meridian_standby::view::{View, decide};
 use meridian_types::Gate;
 use parking_lot::Mutex;
 
+use crate::roles::eventually;
 use crate::{Site, SiteError};
 
 pub(crate) use wire::message;
@@ -18,13 +19,12 @@ pub(crate) use wire::message;
 /// The longest name of a row or a site.
 const NAME_BYTES_MAX: usize = 64;
 
+const START_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
+
 fn refusal(site: &Site, message: &ViewRequest) -> Option<&'static str> {
     let names = [&message.row, &message.primary, &message.standby];
     if message.number == 0 || names.iter().any(|name| name.is_empty() || name.len() > NAME_BYTES_MAX) {
         Some("the request for a view is malformed")
-    } else if matches!(message.wish, Some(Wish::Enrol(_))) && !site.version.has(Gate::Standby) {
-        // Only an enrolment creates a row. A starting node does not know the version yet, and must not refuse renewals.
-        Some("the view service must finish its upgrade first")
     } else if site.gateway.site_state().is_some_and(|own| message.row.starts_with(&wire::prefix(&own))) {
         Some("the view service must be a third cluster, not one of the two sites")
     } else {
@@ -36,6 +36,11 @@ fn refusal(site: &Site, message: &ViewRequest) -> Option<&'static str> {
 pub(crate) async fn handle(site: &Site, message: ViewRequest) -> Result<ViewReply, SiteError> {
     if let Some(refusal) = refusal(site, &message) {
         return Ok(ViewReply { refusal: refusal.into(), view: Bytes::new() });
+    }
+    // Only an enrolment creates a row, so renewals need not wait for a starting node to learn the cluster's version.
+    let is_enrolment = matches!(message.wish, Some(Wish::Enrol(_)));
+    if is_enrolment && !eventually(START_WITHIN, || site.version.has(Gate::Standby)).await {
+        return Err(SiteError::Refused("the view service must finish its start or its upgrade first".into()));
     }
     let key = SystemKey::View(message.row.clone()).encode();
     let request = wire::request(message);

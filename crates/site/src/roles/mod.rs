@@ -18,6 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use chrono::{DateTime, SecondsFormat};
 use futures::future::BoxFuture;
 use meridian_kv_api::{Kv, KvError};
 use meridian_rpc::site::proto::role_request::Kind;
@@ -129,6 +130,12 @@ fn now(site: &Site) -> Done<Timestamp> {
     Ok(site.gateway.now()?.latest())
 }
 
+/// A timestamp for operators.
+fn date(at: Timestamp) -> String {
+    let nanos = i64::try_from(at.as_nanos()).unwrap_or(i64::MAX);
+    DateTime::from_timestamp_nanos(nanos).to_rfc3339_opts(SecondsFormat::Micros, true)
+}
+
 fn refuse<T>(reason: impl Into<String>) -> Done<T> {
     Err(SiteError::Refused(reason.into()))
 }
@@ -150,7 +157,7 @@ fn misplaced<T>(state: &SiteState, rule: &str) -> Done<T> {
 }
 
 /// Waits for a condition on this node's memory. False if the time runs out.
-async fn eventually(within: Duration, is_met: impl Fn() -> bool) -> bool {
+pub(crate) async fn eventually(within: Duration, is_met: impl Fn() -> bool) -> bool {
     let began = Instant::now();
     while !is_met() {
         if began.elapsed() >= within {

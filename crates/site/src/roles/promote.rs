@@ -15,7 +15,7 @@ use meridian_types::{Span, Timestamp};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::driver::{TICK, Warnings};
-use super::{Done, PATIENCE, eventually, hello, lease, misplaced, now, pair, record, refuse, say};
+use super::{Done, PATIENCE, date, eventually, hello, lease, misplaced, now, pair, record, refuse, say};
 use crate::{Site, follow};
 
 /// A primary that was not heard for so long is replaced as soon as its lease ends.
@@ -118,7 +118,7 @@ async fn forecast(
     let seconds = |until: Timestamp| Duration::from(until.since(frontier)).as_secs_f64();
     let age = seconds(now(site)?);
     let mut reply =
-        say(format!("{name} has all commits of {old} up to {frontier}, which is {age:.1} s ago."));
+        say(format!("{name} has all commits of {old} up to {}, which is {age:.1} s ago.", date(frontier)));
     let loss = if state.step == Step::Detached {
         reply.may_lose = true;
         format!(

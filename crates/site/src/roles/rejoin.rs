@@ -10,7 +10,7 @@ use meridian_standby::{SiteState, Step};
 use meridian_types::{Duration, Span, Timestamp};
 use tokio::time::sleep;
 
-use super::{Done, PATIENCE, eventually, gateways, hello, lease, misplaced, now, record, refuse, say};
+use super::{Done, PATIENCE, date, eventually, gateways, hello, lease, misplaced, now, record, refuse, say};
 use crate::{Site, SiteError, follow};
 
 /// How far ahead the deadline of rewinds is kept. It is waited out once.
@@ -84,6 +84,7 @@ async fn give_up_changes(site: &Arc<Site>, state: &SiteState, url: &str) -> Done
         }
     });
     next.await?;
+    let cut = date(cut);
     let mut reply = say(match lost.changes {
         0 => format!("Found no lost changes above the cut, {cut}."),
         changes => format!("Lost changes above the cut, {cut}: {changes}. They are in {url}:"),
