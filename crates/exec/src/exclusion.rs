@@ -116,7 +116,7 @@ impl Exclusion {
             && (!self.excluded.is_overlapping() || ranges_overlap(&one[equal], &other[equal]))
     }
 
-    /// For each entry, another one that may not be beside it.
+    /// For each entry, another one that may not be beside it. Several entries must all be written already.
     fn rivals<'a>(
         &'a self,
         stmt: &'a Statement,
@@ -126,14 +126,24 @@ impl Exclusion {
             let mut rivals: Vec<Option<Entry>> = vec![None; entries.len()];
             let by_neighbours = self.operators.is_empty();
             let directions: &[bool] = if by_neighbours { &[true, false] } else { &[false] };
+            // A search ends at the next of these entries, because locks on nested spans take quadratic time.
+            let mut keys: Vec<&Key> = entries.iter().map(|entry| &entry.0).collect();
+            keys.sort_unstable();
             for &reverse in directions {
                 let mut spans = Vec::with_capacity(entries.len());
                 for (key, values) in entries {
                     let all = Span::prefix(&self.writer.key_of_values(&values[..self.equal(values)])?);
+                    let before = keys[..keys.partition_point(|other| *other < key)].last();
+                    let after = keys.get(keys.partition_point(|other| *other <= key));
                     spans.push(match (by_neighbours, reverse) {
                         (false, _) => all,
-                        (true, true) => Span::new(all.start, Some(key.clone())),
-                        (true, false) => Span::new(key.next(), all.end),
+                        (true, true) => all.intersect(&Span::new(
+                            before.map_or(Key::MIN, |before| Key::clone(before)),
+                            Some(key.clone()),
+                        )),
+                        (true, false) => {
+                            all.intersect(&Span::new(key.next(), after.map(|after| Key::next(after))))
+                        }
                     });
                 }
                 let done = rivals.iter().map(Option::is_some).collect();
