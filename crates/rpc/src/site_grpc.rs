@@ -119,7 +119,12 @@ impl SiteClient {
             Callee::OtherCluster => self.security.for_other_sites(),
         };
         let endpoint = endpoint(address, &security).map_err(|error| root_cause(&error))?;
-        endpoint.connect_with_connector(connector()).await.map_err(|error| root_cause(&error))
+        endpoint.connect_with_connector(connector()).await.map_err(|error| match root_cause(&error) {
+            cause if callee == Callee::OtherCluster && cause.contains("certificate") => {
+                format!("{cause}; its authority belongs in standby-ca.crt, or in arbiter-ca.crt for a view service")
+            }
+            cause => cause,
+        })
     }
 }
 

@@ -76,6 +76,7 @@ impl SiteSeen {
         behind.into_iter().chain(exposed).collect()
     }
 
+    /// Leaves out `held_by`, which can show the key of a row: this answer needs no login by default.
     pub(super) fn json(&self) -> Value {
         let (site, at) = (&self.status, |at: Timestamp| moment(at.as_nanos()));
         let history = site
@@ -90,7 +91,6 @@ impl SiteSeen {
             "view": site.view,
             "frontier": site.frontier.and_then(at),
             "lag_seconds": self.lag_seconds(),
-            "held_by": site.held_by,
             "synchronous": self.state.synchronous,
             "lossless": site.lossless,
             "lease_seconds": self.lease_seconds(),

@@ -24,7 +24,6 @@ const PROGRESS = [
   { name: 'mode', of: site => (site.synchronous ? 'synchronous' : 'asynchronous'), kind: 'key' },
   { name: 'lag', of: site => seconds(site.lag_seconds), kind: 'num' },
   { name: 'frontier', of: site => moment(site.frontier) || 'none yet', kind: 'key' },
-  { name: 'waits for', of: site => site.held_by },
   { name: 'a failover loses', of: loss, kind: 'wide' },
 ];
 
