@@ -31,7 +31,7 @@
 //! | `08 15 subscription` | [`SystemKey::Followed`]: how far they are followed | places of all tables | the transactions that apply them |
 //! | `08 0e folder` | [`SystemKey::Folder`]: the node that a data folder belongs to | node id | the node that admits it |
 //! | `08 30 hash` | [`SystemKey::Turn`]: a lock for a contended read | none | nobody |
-//! | `08 6b view` / `08 6e` | [`SystemKey::History`], [`SystemKey::Lineage`] | a view's bounds / an id | promotions, pairing |
+//! | `08 6b view` | [`SystemKey::History`] | a view's bounds | promotions |
 //! | `08 6c start` / `08 6d start` | [`SystemKey::Filled`], [`SystemKey::Abandoned`] | the span | jobs of a primary |
 //! | `08 70` / `08 71` / `08 72` | [`SystemKey::Site`], [`SystemKey::Frontier`], [`SystemKey::IngestLease`] | records | each site |
 //! | `08 73 name` / `08 74 name` | [`SystemKey::SiteNote`], [`SystemKey::View`] | records | each site / a view service |

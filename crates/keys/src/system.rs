@@ -36,7 +36,6 @@ const TURN: u8 = 0x30;
 const HISTORY: u8 = 0x6b;
 const FILLED: u8 = 0x6c;
 const ABANDONED: u8 = 0x6d;
-const LINEAGE: u8 = 0x6e;
 const PREPARED_LOCKS: u8 = 0x6f;
 const SITE: u8 = 0x70;
 const FRONTIER: u8 = 0x71;
@@ -179,8 +178,6 @@ pub enum SystemKey {
     Filled(Key),
     /// A span that the primary has abandoned, by its start. The standby abandons it too.
     Abandoned(Key),
-    /// The identity that a primary shares with its standby.
-    Lineage,
     /// The role of this cluster in a pair, with its view and its lease.
     Site,
     /// The timestamp up to which the standby has all versions.
@@ -244,7 +241,6 @@ impl SystemKey {
             }
             SystemKey::CatalogVersion
             | SystemKey::CatalogFence
-            | SystemKey::Lineage
             | SystemKey::Site
             | SystemKey::Frontier
             | SystemKey::IngestLease => {}
@@ -340,7 +336,6 @@ impl SystemKey {
             HISTORY => SystemKey::History(r.read_id()?),
             FILLED => SystemKey::Filled(Key::copy_from(r.take(r.rest().len())?)),
             ABANDONED => SystemKey::Abandoned(Key::copy_from(r.take(r.rest().len())?)),
-            LINEAGE => SystemKey::Lineage,
             SITE => SystemKey::Site,
             FRONTIER => SystemKey::Frontier,
             INGEST_LEASE => SystemKey::IngestLease,
@@ -544,7 +539,6 @@ impl SystemKey {
             SystemKey::History(_) => HISTORY,
             SystemKey::Filled(_) => FILLED,
             SystemKey::Abandoned(_) => ABANDONED,
-            SystemKey::Lineage => LINEAGE,
             SystemKey::Site => SITE,
             SystemKey::Frontier => FRONTIER,
             SystemKey::IngestLease => INGEST_LEASE,

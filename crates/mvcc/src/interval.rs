@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn pages_have_each_shared_version_once_and_erasing_them_leaves_the_others() {
         let keys = [
-            SystemKey::Lineage.encode(),
+            SystemKey::History(2).encode(),
             SystemKey::Site.encode(),
             Key::copy_from(b"a"),
             Key::copy_from(b"a\0"),

@@ -65,8 +65,7 @@ impl SystemKey {
             | SystemKey::Followed(_)
             | SystemKey::History(_)
             | SystemKey::Filled(_)
-            | SystemKey::Abandoned(_)
-            | SystemKey::Lineage => Scope::Shared,
+            | SystemKey::Abandoned(_) => Scope::Shared,
         }
     }
 }

@@ -11,7 +11,7 @@ fn golden_bytes_and_round_trip() {
     let id = DescriptorId::new(300);
     let table = TableId::new(7);
     let lock = |id| SystemKey::AdvisoryLock(AdvisoryKey { database: DescriptorId::new(1), id });
-    let cases: [(SystemKey, &[u8]); 41] = [
+    let cases: [(SystemKey, &[u8]); 40] = [
         (meta(b"\x80\x10"), b"\x08\x01\x01\x80\x10"),
         (SystemKey::Meta { end: None }, b"\x08\x01\x02"),
         (SystemKey::Node(NodeId::new(3)), b"\x08\x02\x03"),
@@ -54,7 +54,6 @@ fn golden_bytes_and_round_trip() {
         (SystemKey::History(2), b"\x08\x6b\x02"),
         (SystemKey::Filled(Key::copy_from(b"k")), b"\x08\x6ck"),
         (SystemKey::Abandoned(Key::copy_from(b"k")), b"\x08\x6dk"),
-        (SystemKey::Lineage, b"\x08\x6e"),
         (SystemKey::PreparedLocks("s".into()), b"\x08\x6f\x40s\x00"),
         (SystemKey::Site, b"\x08\x70"),
         (SystemKey::Frontier, b"\x08\x71"),
