@@ -17,7 +17,7 @@ use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_kv_api::KvError;
 use meridian_rpc::SortedFile;
-use meridian_shard::{Request, Response, Write};
+use meridian_shard::{Request, Response, Rewrite, Write};
 use meridian_types::{Key, KeyValues, SortedKeyValues, Span, Timestamp};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -150,6 +150,19 @@ impl Core {
         // Whatever schema this node has seen in force began before.
         let at = self.now()?.latest();
         self.ask_each(span, &|span| Request::Abandon { span, at, unread }).await.map(drop)
+    }
+
+    /// The same on a primary. Shards refuse it after the lease's end, when a rewind may have brought the span back.
+    pub(crate) async fn abandon_within(
+        &self,
+        span: Span,
+        unread: bool,
+        lease: crate::LeaseEnd<'_>,
+    ) -> Result<(), KvError> {
+        let at = self.now()?.latest();
+        let request =
+            |keys| Request::Rewrite { keys, lease_end: lease(), how: Rewrite::Abandon { at, unread } };
+        self.ask_each(span, &request).await.map(drop)
     }
 
     /// See [`Kv::release_hold`](meridian_kv_api::Kv::release_hold).

@@ -14,7 +14,8 @@ use std::sync::atomic::Ordering;
 use meridian_paxos::Envelope;
 use meridian_rpc::peer::PeerMessage;
 use meridian_shard::{
-    CreateReplica, Input, ReadMode, Recovery, Request, RequestId, Response, Serve, ShardError, UnfitReason,
+    CreateReplica, Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError,
+    UnfitReason,
 };
 use meridian_storage::{Durability, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Slot, Timestamp};
@@ -163,7 +164,12 @@ impl Inner {
                 return RequestState::Ready(Err(ShardError::UnknownGroup { group: cell.group }));
             }
         }
-        let settles = matches!(request, Request::Settle { .. } | Request::Abandon { unread: true, .. });
+        let settles = matches!(
+            request,
+            Request::Settle { .. }
+                | Request::Abandon { unread: true, .. }
+                | Request::Rewrite { how: Rewrite::Abandon { unread: true, .. }, .. }
+        );
         if core.is_leading && settles {
             core.waiters.insert(id, waiter());
             drop(core);

@@ -143,11 +143,14 @@ impl Gateway {
         self.forget_announcements(&span).await?;
         let record = SpanRecord { span: span.clone(), unread, at: core.now()?.latest() };
         self.put(&SystemKey::Abandoned(span.start.clone()).encode(), Some(record.encode())).await?;
-        // The request has no deadline that shards could check, so it is sent, and sent again, only within the lease.
-        let mut abandoning = std::pin::pin!(core.abandon(span, unread));
+        // Each request names the end of the present lease, which is renewed before any more are sent.
+        let lease_end = parking_lot::Mutex::new(Timestamp::ZERO);
+        let lease = || *lease_end.lock();
+        let mut abandoning = std::pin::pin!(core.abandon_within(span, unread, &lease));
         loop {
             let flight = core.admit(epoch, Timestamp::ZERO, Timestamp::MAX).await?;
             let limit = flight.limit;
+            *lease_end.lock() = limit;
             let within_lease = poll_fn(|cx| match core.latest() <= limit {
                 true => abandoning.as_mut().poll(cx).map(Some),
                 false => Poll::Ready(None),

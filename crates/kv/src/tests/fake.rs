@@ -482,7 +482,8 @@ impl State {
                 }
                 Ok(Response::Closed { closed: Timestamp::ZERO, through: meridian_types::Slot::ZERO })
             }
-            Request::Abandon { span, .. } => {
+            Request::Rewrite { keys: span, how: meridian_shard::Rewrite::Abandon { .. }, .. }
+            | Request::Abandon { span, .. } => {
                 self.data.retain(|key, _| !span.contains(key.as_bytes()));
                 Ok(Response::Closed { closed: Timestamp::ZERO, through: meridian_types::Slot::ZERO })
             }

@@ -200,6 +200,7 @@ fn requests() -> Vec<Request> {
         rewrite(Rewrite::Rewind { cut: ts(3), upto: ts(4), is_full: true }),
         rewrite(Rewrite::Reset { cut: ts(3) }),
         rewrite(Rewrite::Clear),
+        rewrite(Rewrite::Abandon { at: ts(3), unread: true }),
         Request::Survive { lost: vec![NodeId::new(2), NodeId::new(3)], generation: 9 },
         Request::Read {
             mode: ReadMode::At(ts(77)),

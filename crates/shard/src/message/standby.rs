@@ -27,6 +27,8 @@ pub enum Rewrite {
     Reset { cut: Timestamp },
     /// Like `Reset` with a cut of zero, and erases all versions.
     Clear,
+    /// A primary's [`crate::Request::Abandon`], with the same answer. The lease keeps it from arriving after a rewind.
+    Abandon { at: Timestamp, unread: bool },
 }
 
 /// A node's account of the shards that it leads. Those outside of `changed` have no version of a shared key in the

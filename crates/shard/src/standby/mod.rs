@@ -34,7 +34,13 @@ impl Replica {
         how: Rewrite,
         cx: &mut Step<'_>,
     ) {
-        match self.entry_for(&keys, lease_end, how, cx) {
+        if cx.now.latest() > lease_end && !self.config.has(Planted::IngestAfterRewind) {
+            return cx.abort(id, AbortReason::NoTimestamp);
+        }
+        if let Rewrite::Abandon { at, unread } = how {
+            return self.abandon(id, at, keys, unread, cx);
+        }
+        match self.entry_for(&keys, how, cx) {
             Err(error) => cx.reply(id, Err(error)),
             Ok(Entry::Erase { versions, rest }) if versions.is_empty() => {
                 cx.reply(id, Ok(Response::Rewritten { closed: self.leader_mut().floor, rest }));
@@ -50,22 +56,13 @@ impl Replica {
         }
     }
 
-    fn entry_for(
-        &mut self,
-        keys: &Span,
-        lease_end: Timestamp,
-        how: Rewrite,
-        cx: &Step<'_>,
-    ) -> Result<Entry, ShardError> {
+    fn entry_for(&mut self, keys: &Span, how: Rewrite, cx: &Step<'_>) -> Result<Entry, ShardError> {
         let is_outside = |key: &Key| !keys.contains(key.as_bytes());
         if keys.is_empty()
             || !self.has_all(keys)
             || matches!(&how, Rewrite::Ingest(versions) if versions.iter().any(|v| is_outside(&v.key)))
         {
             return Err(ShardError::WrongShard { descriptor: self.state.descriptor.clone() });
-        }
-        if cx.now.latest() > lease_end && !self.config.has(Planted::IngestAfterRewind) {
-            return Err(ShardError::Aborted { reason: AbortReason::NoTimestamp });
         }
         if !self.can_propose() || self.leader_mut().is_draining() {
             return Err(ShardError::Overloaded);
@@ -107,6 +104,7 @@ impl Replica {
                 let cut = if self.config.has(Planted::AbandonOutlivesRewind) { Timestamp::MAX } else { cut };
                 Ok(Entry::Reset { keys: keys.clone(), cut, erased: Vec::new() })
             }
+            Rewrite::Abandon { .. } => unreachable!("the caller deals with it"),
             Rewrite::Clear => {
                 self.admit_erasure(keys, None, cx.now)?;
                 Ok(Entry::Reset {

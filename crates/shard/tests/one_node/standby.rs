@@ -138,6 +138,21 @@ fn a_first_copy_leaves_out_abandoned_keys() {
 }
 
 #[test]
+fn an_abandon_that_outlasts_its_lease_erases_nothing() {
+    let mut shard = Shard::new();
+    let at = shard.commit(blind(1), vec![put("a", "1")]).unwrap();
+    let abandon = |lease_end| Request::Rewrite {
+        keys: Span::ALL,
+        lease_end,
+        how: Rewrite::Abandon { at, unread: true },
+    };
+    assert_eq!(shard.call(abandon(at)), Err(aborted(AbortReason::NoTimestamp)));
+    assert!(shard.strong("a").0.is_some());
+    assert!(matches!(shard.call(abandon(Timestamp::MAX)), Ok(Response::Closed { .. })));
+    assert_eq!(shard.strong("a").0, None);
+}
+
+#[test]
 fn nothing_is_copied_or_rewound_from_below_the_horizon() {
     let mut shard = Shard::new();
     let cut = shard.commit(blind(1), vec![put("a", "1")]).unwrap();

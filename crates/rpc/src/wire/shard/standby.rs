@@ -4,7 +4,7 @@ use meridian_shard::Rewrite;
 use meridian_types::{Key, KeyVersion, VersionsPage, VersionsResume};
 
 use super::ts;
-use crate::wire::proto::rewrite::{How, Ingest, IngestFile, Rewind};
+use crate::wire::proto::rewrite::{Abandon, How, Ingest, IngestFile, Rewind};
 use crate::wire::{each, proto};
 
 impl From<KeyVersion> for proto::KeyVersion {
@@ -54,6 +54,7 @@ impl From<Rewrite> for How {
                 How::Rewind(Rewind { cut: cut.as_nanos(), upto: upto.as_nanos(), is_full })
             }
             Rewrite::Reset { cut } => How::Reset(cut.as_nanos()),
+            Rewrite::Abandon { at, unread } => How::Abandon(Abandon { at: at.as_nanos(), unread }),
             Rewrite::Clear => How::Clear(proto::Empty {}),
         }
     }
@@ -66,6 +67,7 @@ impl From<How> for Rewrite {
             How::IngestFile(m) => Rewrite::IngestFile { newest: ts(m.newest), file: m.file },
             How::Rewind(m) => Rewrite::Rewind { cut: ts(m.cut), upto: ts(m.upto), is_full: m.is_full },
             How::Reset(cut) => Rewrite::Reset { cut: ts(cut) },
+            How::Abandon(m) => Rewrite::Abandon { at: ts(m.at), unread: m.unread },
             How::Clear(_) => Rewrite::Clear,
         }
     }
