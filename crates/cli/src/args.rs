@@ -1,5 +1,7 @@
 //! The command line. Every flag may also come from a `MERIDIAN_*` variable or from the configuration file.
 
+mod standby;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,7 +16,7 @@ use meridian_sim::cluster::Faults;
 
 use crate::advertise::{checked, derive};
 use crate::sim::SimOptions;
-use crate::standby::{PairingArgs, StandbyArgs};
+use standby::{PairingArgs, StandbyArgs};
 
 /// A globally distributed SQL database that speaks the Postgres protocol.
 #[derive(Parser, Debug)]

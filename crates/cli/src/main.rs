@@ -9,7 +9,6 @@ mod logging;
 mod pages;
 mod proof;
 mod sim;
-mod standby;
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use meridian_server::{Pairing, StandbyCommand, Target, check_address};
 
-use crate::args::{HostArgs, StatusArgs};
+use super::{HostArgs, StatusArgs};
 
 fn address(text: &str) -> Result<String, String> {
     check_address(text).map(|()| text.to_owned())
