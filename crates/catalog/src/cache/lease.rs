@@ -65,6 +65,12 @@ impl CatalogGuard {
         self.version.valid_from
     }
 
+    /// A timestamp from which all objects of the version exist. New tables do not move [`Self::valid_from`], and would
+    /// look empty to a snapshot from before their creation.
+    pub fn exists_from(&self) -> Timestamp {
+        self.version.valid_from.max(self.version.found_at)
+    }
+
     /// The greatest timestamp at which a transaction that was planned on this snapshot may read or commit. It grows for
     /// as long as the version stays current, and shrinks when the next one is announced.
     pub fn limit(&self) -> Timestamp {
@@ -270,7 +276,7 @@ impl SchemaLease {
                 }
                 self.newest().extend(lease_end);
             }
-            Some(snapshot) => self.install(snapshot, found, lease_end),
+            Some(snapshot) => self.install(snapshot, found, read_at, lease_end),
         }
         self.confirm(read_at);
         self.apply_fence(found, read_at);
@@ -300,15 +306,22 @@ impl SchemaLease {
     }
 
     /// Makes a newly loaded version the pending one, and fences older versions at its activation time.
-    fn install(&mut self, snapshot: Arc<CatalogSnapshot>, found: CatalogState, lease_end: Timestamp) {
+    fn install(
+        &mut self,
+        snapshot: Arc<CatalogSnapshot>,
+        found: CatalogState,
+        read_at: Timestamp,
+        lease_end: Timestamp,
+    ) {
         tracing::debug!(version = snapshot.version(), "the catalog has a new version");
         let valid_from = found.stored.valid_from;
-        let new = Arc::new(Version::new(snapshot, valid_from, lease_end));
+        let mut new = Version::new(snapshot, valid_from, lease_end);
+        new.found_at = read_at;
         // Versions with the same activation time differ only by changes that cannot conflict with a plan.
         for old in self.in_use().filter(|old| old.valid_from < valid_from) {
             old.set_fence(valid_from);
         }
-        if let Some(replaced) = self.pending.replace(new) {
+        if let Some(replaced) = self.pending.replace(Arc::new(new)) {
             self.retired.push(replaced);
         }
     }

@@ -38,6 +38,8 @@ pub(super) struct Version {
     pub(super) snapshot: Arc<CatalogSnapshot>,
     /// The activation time.
     pub(super) valid_from: Timestamp,
+    /// The timestamp of the read that first found the version.
+    pub(super) found_at: Timestamp,
     lease_end: AtomicU64,
     fence: AtomicU64,
     /// The number of running commits for each limit.
@@ -56,6 +58,7 @@ impl Version {
         Version {
             snapshot,
             valid_from,
+            found_at: valid_from,
             lease_end: AtomicU64::new(lease_end.as_nanos()),
             fence: AtomicU64::new(NONE),
             commits: Mutex::default(),

@@ -24,9 +24,10 @@ fn text(stamp: Stamp) -> String {
     Receipt::default().with([stamp]).to_string()
 }
 
-/// A writer and a reader of bounded staleness.
+/// A writer and a reader of bounded staleness, whose replica lags as far as it may.
 async fn sessions() -> (World, Session, Session) {
     let world = World::new().await;
+    world.kv.lag();
     let (mut writer, mut reader) = (world.session().await, world.session().await);
     run_block(&mut writer, "CREATE TABLE t (n int PRIMARY KEY)").await;
     run_block(&mut reader, "SET read_staleness = 'max 1h'").await;
@@ -51,7 +52,8 @@ async fn a_receipt_has_the_commit_and_is_passed_on() {
     assert_eq!(ask(&mut reader, "SELECT n FROM t").await, "22023");
     run_block(&mut reader, "RESET after_receipt").await;
     assert_eq!(stamp(&mut reader).await, written);
-    assert_eq!(reader.floors().unwrap().seen, written.at);
+    run_block(&mut reader, "SET read_staleness = 'max 1h'").await;
+    assert_eq!(ask(&mut reader, "SELECT n FROM t").await, "1");
     run_block(&mut reader, "DISCARD ALL").await;
     assert_eq!(stamp(&mut reader).await.at, Timestamp::ZERO);
 }
@@ -93,4 +95,11 @@ async fn a_snapshot_from_before_the_receipt_is_not_read_again() {
     assert_eq!(ask(&mut reader, "SELECT n FROM t").await, "25001");
     run_block(&mut reader, &format!("ROLLBACK; BEGIN READ ONLY; {set}")).await;
     assert_eq!(ask(&mut reader, "SELECT n FROM t").await, "1");
+}
+
+#[tokio::test]
+async fn a_stale_read_finds_a_new_table_with_its_first_rows() {
+    let (_world, mut writer, mut reader) = sessions().await;
+    run_block(&mut writer, "CREATE TABLE u (n int); INSERT INTO u VALUES (1)").await;
+    assert_eq!(ask(&mut reader, "SELECT count(*) FROM u").await, "1");
 }

@@ -6,12 +6,13 @@ use meridian_datum::SqlError;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, Reads, RetryReason};
 use meridian_plan::PlannedStatement;
-use meridian_types::Timestamp;
+use meridian_types::{Timestamp, TtInterval};
 
 use super::Txn;
 use crate::cluster_settings::ClusterSettings;
 use crate::receipts::Floors;
 use crate::settings::Effective;
+use crate::settings::staleness::Staleness;
 
 /// Below SERIALIZABLE, a transaction takes read locks after this many retries.
 const WEAK_ATTEMPTS_MAX: u32 = 8;
@@ -70,13 +71,7 @@ impl Txn {
             let bound = match past.or(self.frontier()) {
                 Some(at) => ReadBound::At(at),
                 None if staleness == Default::default() => ReadBound::Strong,
-                // The snapshot must not be older than the catalog version of the plan.
-                None => match (staleness.bound(store.now().map_err(sql_error)?), &self.lease) {
-                    (ReadBound::AtLeast(at), Some(lease)) => {
-                        ReadBound::AtLeast(at.max(lease.guard().valid_from()).max(floors.seen))
-                    }
-                    (bound, _) => bound,
-                },
+                None => self.stale_bound(staleness, floors, store.now().map_err(sql_error)?),
             };
             let is_shared = self.is_explicit || (self.outlook != Outlook::Unknown && planned.as_of.is_none());
             let single_operation = !is_shared && planned.single_operation;
@@ -109,6 +104,18 @@ impl Txn {
         self.kv_read_only = only_reads;
         self.lock_timeout = None;
         Ok(Arc::from(kv))
+    }
+
+    /// A snapshot of bounded staleness must not be older than the plan's catalog, or than the session's receipt.
+    fn stale_bound(&self, staleness: Staleness, floors: Floors, now: TtInterval) -> ReadBound {
+        let floor =
+            self.lease.as_ref().map_or(floors.seen, |lease| lease.guard().exists_from().max(floors.seen));
+        match staleness.bound(now) {
+            // The floor stands for commits that have ended, but may itself lie ahead of the clock's next reading.
+            ReadBound::AtLeast(at) if floor > at.max(now.earliest()) => ReadBound::Strong,
+            ReadBound::AtLeast(at) => ReadBound::AtLeast(at.max(floor)),
+            bound => bound,
+        }
     }
 
     /// `true` if even reads must run in a read-write transaction.
