@@ -160,8 +160,12 @@ async fn explain_tells_where_reads_have_gone() {
         ("SELECT body FROM t WHERE id = 4", "Shards: 1  From Other Nodes: 10kB"),
         ("UPDATE t SET body = body WHERE id IN (1, 3, 4)", "Shards: 2  From Other Nodes: 20kB"),
     ] {
-        let told = plan(&client, &format!("(ANALYZE, BUFFERS) {statement}")).await;
-        assert!(told.contains(traffic) && told.contains("Lock Time"), "{told}");
+        // A leader that has answered slowly counts as far away for a while, and the local replica reads instead.
+        meridian_sql_tests::eventually(traffic, std::time::Duration::from_secs(120), || async {
+            let told = plan(&client, &format!("(ANALYZE, BUFFERS) {statement}")).await;
+            told.contains(traffic) && told.contains("Lock Time")
+        })
+        .await;
     }
 }
 
