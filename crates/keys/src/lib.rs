@@ -36,6 +36,8 @@
 //! | `08 70` / `08 71` / `08 72` | [`SystemKey::Site`], [`SystemKey::Frontier`], [`SystemKey::IngestLease`] | records | each site |
 //! | `08 73 name` / `08 74 name` | [`SystemKey::SiteNote`], [`SystemKey::View`] | records | each site / a view service |
 //! | `08 6f gid` / `08 75 gid` | [`SystemKey::PreparedLocks`], [`SystemKey::Hold`] | spans | PREPARE TRANSACTION |
+//! | `08 16 database origin` / `08 17 database origin number part` | [`SystemKey::Applied`], [`SystemKey::Conflict`] | records | the committer |
+//! | `08 76 database` / `08 77 database` | [`SystemKey::Copies`], [`SystemKey::Committer`] | nodes / a lease | the placer / the committer |
 //! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
 //! | `80 database 01 columns` | a [`large_object`] | pages, comment, head | `lo_create` and the like |
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |

@@ -37,6 +37,8 @@
 //! | Node | `08 number` | [`mark`]: a sign of where this folder's history has got to | once a second, with the log |
 //! | Node | `09 node` | [`heard_mark`]: the last mark of another node | when it has changed, once a second |
 //! | Node | `0a` | [`NODE_WENT_BACK`]: another node remembers more of this one than its folder | when it is found |
+//! | Node | `0b` | [`NODE_COPIES`]: the copies of databases, and the bases here | synced, with the data |
+//! | Node | `0c database key` | [`tentative`]: a record of a log of tentative writes | synced, with the log |
 //! | Node | `10 group` | [`node_replica`]: a replica lives here | when it is created |
 //! | Node | `11 group chunk` | [`snapshot_chunk`]: a part of a snapshot that is being received | as it comes |
 //! | Node | `12 group` | [`snapshot_complete`]: all chunks are here, to be put in place | until they are |
@@ -86,6 +88,9 @@ const NODE_MARK: u8 = 0x08;
 const NODE_HEARD_MARK: u8 = 0x09;
 /// Node: another node remembers a later state of this one than its folder has: how it was found.
 pub const NODE_WENT_BACK: &[u8] = &[0x0a];
+/// Node: the copies of the databases with available tables, and the bases of those that are here.
+pub const NODE_COPIES: &[u8] = &[0x0b];
+const NODE_TENTATIVE: u8 = 0x0c;
 const NODE_REPLICA: u8 = 0x10;
 const NODE_SNAPSHOT_CHUNK: u8 = 0x11;
 const NODE_SNAPSHOT_COMPLETE: u8 = 0x12;
@@ -435,6 +440,23 @@ pub fn decode_heard_mark(key: &[u8]) -> Result<NodeId, KeyError> {
     let node = NodeId::new(read_u64(&mut r)? as u32);
     r.expect_end()?;
     Ok(node)
+}
+
+/// Node: a record of a database's log of tentative writes.
+pub fn tentative(database: u64, key: &[u8]) -> Bytes {
+    [&[NODE_TENTATIVE][..], &database.to_be_bytes()[..], key].concat().into()
+}
+
+/// Node: the records of all logs of tentative writes.
+pub fn all_tentative() -> Span {
+    Span::prefix(&Key::copy_from(&[NODE_TENTATIVE]))
+}
+
+/// The database and the key of [`tentative`].
+pub fn decode_tentative(key: &[u8]) -> Result<(u64, Bytes), KeyError> {
+    let mut r = KeyReader::new(key);
+    expect_kind(&mut r, NODE_TENTATIVE)?;
+    Ok((read_u64(&mut r)?, Bytes::copy_from_slice(r.rest())))
 }
 
 /// Node: a replica lives here.

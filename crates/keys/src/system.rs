@@ -1,5 +1,6 @@
 //! Keys of the reserved `meridian` keyspace: what the cluster knows about itself.
 
+mod available;
 pub(crate) mod scope;
 
 use meridian_types::{FolderId, Key, NodeId, Span, Timestamp};
@@ -32,6 +33,8 @@ const SLOT: u8 = 0x12;
 const TRUNCATION: u8 = 0x13;
 const SUBSCRIPTION: u8 = 0x14;
 const FOLLOWED: u8 = 0x15;
+const APPLIED: u8 = 0x16;
+const CONFLICT: u8 = 0x17;
 const TURN: u8 = 0x30;
 const HISTORY: u8 = 0x6b;
 const FILLED: u8 = 0x6c;
@@ -43,6 +46,8 @@ const INGEST_LEASE: u8 = 0x72;
 const SITE_NOTE: u8 = 0x73;
 const VIEW: u8 = 0x74;
 const HOLD: u8 = 0x75;
+const COPIES: u8 = 0x76;
+const COMMITTER: u8 = 0x77;
 
 /// The state of a queue of notifications.
 const QUEUE_STATE: u8 = 0x01;
@@ -192,6 +197,14 @@ pub enum SystemKey {
     PreparedLocks(String),
     /// The spans in which this site's shards may hold locks of a prepared transaction.
     Hold(String),
+    /// How many of an origin's tentative writes are committed or rejected: written together with the rows.
+    Applied { database: DescriptorId, origin: u64 },
+    /// One of the conflicts of a tentative write.
+    Conflict { database: DescriptorId, origin: u64, number: u64, part: u32 },
+    /// The nodes that are the copies of a database.
+    Copies(DescriptorId),
+    /// The lease of the copy that commits a database's tentative writes.
+    Committer(DescriptorId),
 }
 
 /// The span of the whole system keyspace.
@@ -244,6 +257,16 @@ impl SystemKey {
             | SystemKey::Site
             | SystemKey::Frontier
             | SystemKey::IngestLease => {}
+            SystemKey::Copies(database) | SystemKey::Committer(database) => key.push_id(database.get()),
+            SystemKey::Applied { database, origin } => {
+                key.push_id(database.get());
+                key.push_id(*origin);
+            }
+            SystemKey::Conflict { database, origin, number, part } => {
+                for id in [database.get(), *origin, *number, u64::from(*part)] {
+                    key.push_id(id);
+                }
+            }
             SystemKey::History(view) => key.push_id(*view),
             SystemKey::Filled(start) | SystemKey::Abandoned(start) => key.push_raw(start.as_bytes()),
             SystemKey::Folder(folder) => key.push_raw(&folder.get().to_be_bytes()),
@@ -333,6 +356,15 @@ impl SystemKey {
                 name: read_text(&mut r)?,
             },
             FOLLOWED => SystemKey::Followed(DescriptorId::new(r.read_id()?)),
+            APPLIED => SystemKey::Applied { database: DescriptorId::new(r.read_id()?), origin: r.read_id()? },
+            CONFLICT => SystemKey::Conflict {
+                database: DescriptorId::new(r.read_id()?),
+                origin: r.read_id()?,
+                number: r.read_id()?,
+                part: read_u32(&mut r)?,
+            },
+            COPIES => SystemKey::Copies(DescriptorId::new(r.read_id()?)),
+            COMMITTER => SystemKey::Committer(DescriptorId::new(r.read_id()?)),
             HISTORY => SystemKey::History(r.read_id()?),
             FILLED => SystemKey::Filled(Key::copy_from(r.take(r.rest().len())?)),
             ABANDONED => SystemKey::Abandoned(Key::copy_from(r.take(r.rest().len())?)),
@@ -546,6 +578,10 @@ impl SystemKey {
             SystemKey::View(_) => VIEW,
             SystemKey::PreparedLocks(_) => PREPARED_LOCKS,
             SystemKey::Hold(_) => HOLD,
+            SystemKey::Applied { .. } => APPLIED,
+            SystemKey::Conflict { .. } => CONFLICT,
+            SystemKey::Copies(_) => COPIES,
+            SystemKey::Committer(_) => COMMITTER,
         }
     }
 }

@@ -16,6 +16,7 @@
 
 mod buffer;
 mod cluster;
+mod copy;
 mod error;
 mod fragment;
 mod hold;
@@ -30,10 +31,11 @@ pub use cluster::{
     ClockInfo, ClockSourceInfo, Cluster, EpsilonInfo, HotRange, LeaseInfo, LoadShape, LockInfo, MoveInfo,
     NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo, txn_name,
 };
+pub use copy::{CopyHost, CopyPeer, CopySet, CopyTime, LogChange, LogRecord, LogWritten};
 pub use error::{KvError, RetryReason, Wound};
 pub use fragment::{FragmentPage, FragmentRequest, Stretch};
 pub use hold::{Held, lock_writes};
-pub use memory::{MemoryClock, MemoryKv};
+pub use memory::{MemoryClock, MemoryCopies, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use site::{SiteRole, SiteStatus, ViewChange};
 pub use usage::{Upkeep, Usage, Use};
@@ -102,6 +104,11 @@ pub trait Kv: Send + Sync {
 
     /// Ends the locks that [`KvTxn::hold`] has made durable, and prevents a late call from making them. Idempotent.
     async fn release_hold(&self, id: TxnId, spans: Vec<Span>) -> Result<(), KvError>;
+
+    /// This node's services for available tables. Without them the node is no copy of any database.
+    fn copy_host(&self) -> Option<Arc<dyn CopyHost>> {
+        None
+    }
 
     /// The cluster's part in a pair of sites. Sends no message.
     fn site(&self) -> Arc<SiteStatus> {

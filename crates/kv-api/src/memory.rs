@@ -18,6 +18,7 @@
 
 mod changes;
 mod cluster;
+mod copies;
 mod locks;
 #[cfg(test)]
 mod plain_reads;
@@ -36,6 +37,7 @@ use meridian_types::{Duration, Key, KeyValues, NodeId, Span, Timestamp, TtInterv
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+pub use crate::memory::copies::MemoryCopies;
 use crate::memory::locks::LockSet;
 use crate::memory::snapshot::MemorySnapshot;
 use crate::memory::txn::MemoryTxn;
@@ -59,6 +61,7 @@ pub enum MemoryClock {
 #[derive(Clone, Debug)]
 pub struct MemoryKv {
     inner: Arc<Inner>,
+    host: Option<Arc<copies::MemoryHost>>,
 }
 
 #[derive(Debug)]
@@ -136,7 +139,7 @@ impl MemoryKv {
         };
         let inner =
             Inner { state: Mutex::new(state), released: Notify::new(), publications: Default::default() };
-        MemoryKv { inner: Arc::new(inner) }
+        MemoryKv { inner: Arc::new(inner), host: None }
     }
 
     /// Moves time forward.
@@ -299,6 +302,10 @@ fn page<'a>(
 impl Kv for MemoryKv {
     fn now(&self) -> Result<TtInterval, KvError> {
         Ok(TtInterval::exact(self.inner.lock().now()))
+    }
+
+    fn copy_host(&self) -> Option<Arc<dyn crate::CopyHost>> {
+        Some(self.host.clone()?)
     }
 
     fn begin(&self, options: ReadWriteOptions) -> Box<dyn KvTxn> {

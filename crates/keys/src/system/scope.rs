@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use meridian_types::{Key, Span, SpanSet};
 
 use super::{
-    ADVISORY_LOCK, Counter, FOLDER, FRONTIER, HOLD, INGEST_LEASE, LOCK_HOLDER, META, NODE, NOTIFICATIONS,
-    PLACEMENT, SETTING, SITE, SITE_NOTE, SYSTEM, SystemKey, VIEW, is_system_key, kind_span,
+    ADVISORY_LOCK, COMMITTER, COPIES, Counter, FOLDER, FRONTIER, HOLD, INGEST_LEASE, LOCK_HOLDER, META, NODE,
+    NOTIFICATIONS, PLACEMENT, SETTING, SITE, SITE_NOTE, SYSTEM, SystemKey, VIEW, is_system_key, kind_span,
 };
 use crate::KeyBuilder;
 
@@ -44,6 +44,8 @@ impl SystemKey {
             | SystemKey::IngestLease
             | SystemKey::SiteNote(_)
             | SystemKey::Hold(_)
+            | SystemKey::Copies(_)
+            | SystemKey::Committer(_)
             | SystemKey::View(_) => Scope::Site,
             SystemKey::Descriptor(_)
             | SystemKey::Name { .. }
@@ -63,6 +65,8 @@ impl SystemKey {
             | SystemKey::Truncation(_)
             | SystemKey::Subscription { .. }
             | SystemKey::Followed(_)
+            | SystemKey::Applied { .. }
+            | SystemKey::Conflict { .. }
             | SystemKey::History(_)
             | SystemKey::Filled(_)
             | SystemKey::Abandoned(_) => Scope::Shared,
@@ -73,7 +77,9 @@ impl SystemKey {
 static SITE_SPANS: LazyLock<Vec<Span>> = LazyLock::new(|| {
     let mut spans = SpanSet::default();
     let cluster = [META, NODE, PLACEMENT, FOLDER, ADVISORY_LOCK, LOCK_HOLDER, NOTIFICATIONS];
-    for kind in cluster.into_iter().chain([SITE, FRONTIER, INGEST_LEASE, SITE_NOTE, VIEW, HOLD]) {
+    for kind in
+        cluster.into_iter().chain([SITE, FRONTIER, INGEST_LEASE, SITE_NOTE, VIEW, HOLD, COPIES, COMMITTER])
+    {
         spans.insert(kind_span(kind));
     }
     for counter in [Counter::Group, Counter::Node] {

@@ -11,7 +11,7 @@ fn golden_bytes_and_round_trip() {
     let id = DescriptorId::new(300);
     let table = TableId::new(7);
     let lock = |id| SystemKey::AdvisoryLock(AdvisoryKey { database: DescriptorId::new(1), id });
-    let cases: [(SystemKey, &[u8]); 40] = [
+    let cases: [(SystemKey, &[u8]); 44] = [
         (meta(b"\x80\x10"), b"\x08\x01\x01\x80\x10"),
         (SystemKey::Meta { end: None }, b"\x08\x01\x02"),
         (SystemKey::Node(NodeId::new(3)), b"\x08\x02\x03"),
@@ -49,6 +49,14 @@ fn golden_bytes_and_round_trip() {
             b"\x08\x14\x02\x40s\x00",
         ),
         (SystemKey::Followed(DescriptorId::new(5)), b"\x08\x15\x05"),
+        (
+            SystemKey::Applied { database: id, origin: u64::MAX },
+            b"\x08\x16\xf9\x01\x2c\xff\xff\xff\xff\xff\xff\xff\xff\xff",
+        ),
+        (
+            SystemKey::Conflict { database: id, origin: 1, number: 2, part: 3 },
+            b"\x08\x17\xf9\x01\x2c\x01\x02\x03",
+        ),
         (SystemKey::Prepared(5), b"\x08\x69\x05"),
         (SystemKey::PreparedWrites("s".into()), b"\x08\x6a\x40s\x00"),
         (SystemKey::History(2), b"\x08\x6b\x02"),
@@ -61,6 +69,8 @@ fn golden_bytes_and_round_trip() {
         (SystemKey::SiteNote("s".into()), b"\x08\x73\x40s\x00"),
         (SystemKey::View("s".into()), b"\x08\x74\x40s\x00"),
         (SystemKey::Hold("s".into()), b"\x08\x75\x40s\x00"),
+        (SystemKey::Copies(id), b"\x08\x76\xf9\x01\x2c"),
+        (SystemKey::Committer(id), b"\x08\x77\xf9\x01\x2c"),
     ];
     for (key, golden) in &cases {
         assert_eq!(key.encode().as_bytes(), *golden, "{key:?}");

@@ -23,6 +23,10 @@ impl MemorySnapshot {
         MemorySnapshot { inner, bound, at: Mutex::new(None) }
     }
 
+    pub(super) fn at(inner: Arc<Inner>, at: Timestamp) -> Self {
+        MemorySnapshot { inner, bound: ReadBound::At(at), at: Mutex::new(Some(at)) }
+    }
+
     fn read<T>(&self, read: impl FnOnce(&State, Timestamp) -> T) -> Result<T, KvError> {
         let mut at = self.at.lock();
         let mut state = self.inner.lock();
