@@ -2,14 +2,16 @@
 
 use std::any::{Any, TypeId};
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use meridian_types::ReadMostly;
 
 /// The type of a value, the id of its descriptor, and a number within that.
 type Key = (TypeId, u32, u32);
 
 /// Values that depend on one snapshot alone. A clone is empty, because snapshots are cloned to be changed.
 #[derive(Debug, Default)]
-pub struct Derived(RwLock<HashMap<Key, Arc<dyn Any + Send + Sync>>>);
+pub struct Derived(ReadMostly<HashMap<Key, Arc<dyn Any + Send + Sync>>>);
 
 impl Clone for Derived {
     fn clone(&self) -> Self {
@@ -25,12 +27,12 @@ impl Derived {
         make: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
         let key = (TypeId::of::<T>(), id, part);
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        let known = self.0.read().get(&key).cloned();
         if let Some(Ok(known)) = known.map(|known| known.downcast::<T>()) {
             return Ok(known);
         }
         let made = Arc::new(make()?);
-        self.0.write().unwrap_or_else(PoisonError::into_inner).insert(key, made.clone());
+        self.0.write().insert(key, made.clone());
         Ok(made)
     }
 }

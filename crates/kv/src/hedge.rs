@@ -22,10 +22,10 @@
 //! This module only keeps statistics and decides. It does no I/O, and takes the time as an argument.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use meridian_types::NodeId;
+use meridian_types::{NodeId, ReadMostly};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -100,18 +100,13 @@ pub(crate) struct Hedge {
     pub(crate) after: Duration,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    latencies: BTreeMap<(NodeId, Kind), Latency>,
-    budget: u32,
-}
-
 /// Latencies of other replicas, and the budget of hedges, of one gateway.
 ///
 /// Invariant: hedges that were granted are at most reads x [`BUDGET_PER_READ`] / [`HEDGE`].
 #[derive(Debug, Default)]
 pub(crate) struct Hedging {
-    state: Mutex<State>,
+    latencies: ReadMostly<BTreeMap<(NodeId, Kind), Mutex<Latency>>>,
+    budget: AtomicU32,
     sent: AtomicU64,
     won: AtomicU64,
 }
@@ -125,8 +120,7 @@ impl Hedging {
         others: impl Iterator<Item = NodeId>,
         now: Instant,
     ) -> NodeId {
-        let state = self.state.lock();
-        let median = |node| state.latencies.get(&(node, kind)).map(|l| l.faded(now));
+        let median = |node| self.latency(node, kind).map(|l| l.faded(now));
         let Some(usually) = median(usual) else { return usual };
         let quickest = others.filter_map(|node| median(node).map(|m| (m, node))).min();
         match quickest {
@@ -137,7 +131,7 @@ impl Hedging {
 
     /// True if the leader is so far away that closing a timestamp once is better than sending it each read.
     pub(crate) fn is_far(&self, leader: NodeId, now: Instant) -> bool {
-        self.state.lock().latencies.get(&(leader, Kind::Points)).is_some_and(|l| l.faded(now) > FAR)
+        self.latency(leader, Kind::Points).is_some_and(|l| l.faded(now) > FAR)
     }
 
     /// Plans the hedge for a read that is pending at `first`, and credits the budget. `None` if `others` is empty.
@@ -148,14 +142,15 @@ impl Hedging {
         others: impl Iterator<Item = NodeId>,
         now: Instant,
     ) -> Option<Hedge> {
-        let mut state = self.state.lock();
-        state.budget = (state.budget + BUDGET_PER_READ).min(BUDGET_MAX);
-        let known = |node: &NodeId| state.latencies.get(&(*node, kind));
+        // A full budget is only read, so that cores do not take turns at it.
+        let earn = |budget: u32| (budget < BUDGET_MAX).then(|| (budget + BUDGET_PER_READ).min(BUDGET_MAX));
+        let _full = self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earn);
+        let known = |node: &NodeId| self.latency(*node, kind);
         let is_fresh = |l: &Latency| now.saturating_duration_since(l.seen) < OLD;
         // Nodes without a fresh estimate sort first, so that they get measured.
-        let second = others.min_by_key(|node| known(node).filter(|l| is_fresh(l)).map(|l| l.median))?;
+        let second = others.min_by_key(|node| known(node).filter(is_fresh).map(|l| l.median))?;
         let after = match (known(&second), known(&first)) {
-            (Some(latency), Some(first)) if is_fresh(latency) => first.p95.max(DELAY_MIN),
+            (Some(latency), Some(first)) if is_fresh(&latency) => first.p95.max(DELAY_MIN),
             (_, Some(_)) => Duration::ZERO,
             (_, None) => DELAY_AT_FIRST,
         };
@@ -164,13 +159,12 @@ impl Hedging {
 
     /// Takes a hedge from the budget, if there is one.
     pub(crate) fn take(&self) -> bool {
-        let mut state = self.state.lock();
-        let left = state.budget.checked_sub(HEDGE);
-        state.budget = left.unwrap_or(state.budget);
-        if left.is_some() {
+        let spend = |budget: u32| budget.checked_sub(HEDGE);
+        let is_granted = self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok();
+        if is_granted {
             self.sent.fetch_add(1, Ordering::Relaxed);
         }
-        left.is_some()
+        is_granted
     }
 
     /// Counts a hedge that answered before the original read.
@@ -180,9 +174,14 @@ impl Hedging {
 
     /// Records a latency sample. For the loser of a hedged read, `took` is a lower bound.
     pub(crate) fn note(&self, kind: Kind, node: NodeId, took: Duration, now: Instant) {
-        let mut state = self.state.lock();
-        let latency = state.latencies.entry((node, kind));
-        latency.and_modify(|l| l.add(took, now)).or_insert_with(|| Latency::of(took, now));
+        if let Some(latency) = self.latencies.read().get(&(node, kind)) {
+            return latency.lock().add(took, now);
+        }
+        self.latencies.write().insert((node, kind), Mutex::new(Latency::of(took, now)));
+    }
+
+    fn latency(&self, node: NodeId, kind: Kind) -> Option<Latency> {
+        self.latencies.read().get(&(node, kind)).map(|latency| *latency.lock())
     }
 
     /// Hedges sent, and those that were answered first.

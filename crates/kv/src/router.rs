@@ -14,8 +14,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use meridian_paxos::MemberKind;
 use meridian_shard::ShardDescriptor;
-use meridian_types::{GroupId, Key, NodeId, Span};
-use parking_lot::RwLock;
+use meridian_types::{GroupId, Key, NodeId, ReadMostly, Span};
 
 use crate::limits::CACHED_PIECES_MAX;
 use crate::meta::ROOT_GROUP;
@@ -116,11 +115,11 @@ struct Piece {
 /// The cache.
 #[derive(Debug)]
 pub(crate) struct Router {
-    pieces: RwLock<BTreeMap<End, Piece>>,
+    pieces: ReadMostly<BTreeMap<End, Piece>>,
     /// The shard that holds the shard map. It cannot be looked up in the map.
-    root: RwLock<Arc<Shard>>,
+    root: ReadMostly<Arc<Shard>>,
     /// All known nodes. They are searched for the root shard, which may have left the bootstrap nodes.
-    nodes: RwLock<Vec<NodeId>>,
+    nodes: ReadMostly<Vec<NodeId>>,
     /// Serializes lookups in the shard map. A waiting lookup often finds its answer cached.
     pub(crate) lookup: tokio::sync::Mutex<()>,
 }
@@ -132,9 +131,9 @@ impl Router {
         replicas.sort();
         let root = ShardDescriptor { group: ROOT_GROUP, span: Span::ALL, generation: 0, replicas };
         Router {
-            pieces: RwLock::new(BTreeMap::new()),
-            root: RwLock::new(Arc::new(Shard::new(root, None))),
-            nodes: RwLock::new(bootstrap.to_vec()),
+            pieces: ReadMostly::new(BTreeMap::new()),
+            root: ReadMostly::new(Arc::new(Shard::new(root, None))),
+            nodes: ReadMostly::new(bootstrap.to_vec()),
             lookup: tokio::sync::Mutex::new(()),
         }
     }

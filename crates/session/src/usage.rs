@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_catalog::{CatalogSnapshot, DatabaseId, TableId, TableRef};
 use meridian_kv_api::{Upkeep, Usage, Use};
-use parking_lot::RwLock;
+use meridian_types::ReadMostly;
 
 use crate::factory::{SessionFactory, SessionInfo, Shared};
 
 /// By descriptor, and by index or kind of counts.
 #[derive(Debug, Default)]
-pub(crate) struct Counts(RwLock<BTreeMap<(u32, u32), Entry>>);
+pub(crate) struct Counts(ReadMostly<BTreeMap<(u32, u32), Entry>>);
 
 #[derive(Debug, Default)]
 struct Entry {

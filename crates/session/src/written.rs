@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use meridian_catalog::TableId;
-use parking_lot::RwLock;
+use meridian_types::ReadMostly;
 
 use crate::factory::SessionFactory;
 
@@ -24,7 +24,7 @@ const FEW: u64 = 50;
 
 /// Rows written on this node, by table, that no other node knows of yet.
 #[derive(Debug, Default)]
-pub(crate) struct Written(RwLock<HashMap<TableId, Count>>);
+pub(crate) struct Written(ReadMostly<HashMap<TableId, Count>>);
 
 #[derive(Debug, Default)]
 struct Count {

@@ -12,8 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use meridian_types::{Key, Span, Timestamp};
-use parking_lot::RwLock;
+use meridian_types::{Key, ReadMostly, Span, Timestamp};
 
 /// Memory of an entry besides its key.
 const ENTRY_BYTES: usize = 64;
@@ -187,7 +186,7 @@ impl State {
 /// The known gaps of one engine.
 #[derive(Debug)]
 pub struct Gaps {
-    state: RwLock<State>,
+    state: ReadMostly<State>,
     /// Until the first survey, reads and writes need no lock.
     is_in_use: AtomicBool,
     rows_min: usize,
@@ -204,7 +203,7 @@ pub struct Survey<'a> {
 impl Gaps {
     /// Keeps gaps of at least `rows_min` rows, in about `bytes_max` of memory.
     pub fn new(bytes_max: usize, rows_min: usize) -> Self {
-        Gaps { state: RwLock::default(), is_in_use: AtomicBool::new(false), rows_min, bytes_max }
+        Gaps { state: ReadMostly::default(), is_in_use: AtomicBool::new(false), rows_min, bytes_max }
     }
 
     /// The number of dead rows from which a run is worth a survey.
@@ -249,6 +248,16 @@ impl Gaps {
     pub fn written<'k>(&self, rows: impl Iterator<Item = &'k [u8]>) {
         let mut rows = rows.peekable();
         if rows.peek().is_none() || !self.is_in_use() {
+            return;
+        }
+        // Most writes concern no gap, and must not hold up scans or each other.
+        let state = self.state.read();
+        let concerns = |row: &[u8]| {
+            state.containing(row).is_some() || state.watches.values().any(|watch| watch.span.contains(row))
+        };
+        while rows.next_if(|row| !concerns(row)).is_some() {}
+        drop(state);
+        if rows.peek().is_none() {
             return;
         }
         let mut state = self.state.write();

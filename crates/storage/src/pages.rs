@@ -18,8 +18,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use meridian_types::{HeldBytes, Key, KeyValues, Span, SpanSet, Timestamp, limits};
-use parking_lot::RwLock;
+use meridian_types::{HeldBytes, Key, KeyValues, ReadMostly, Span, SpanSet, Timestamp, limits};
 
 /// Scans that stop and go on leave small pages between others. A page that is read anew takes their place.
 const SMALL_ROWS: usize = limits::SCAN_PAGE_ROWS / 4;
@@ -103,7 +102,7 @@ impl State {
 /// See the module's documentation.
 #[derive(Debug)]
 pub struct PageCache {
-    state: RwLock<State>,
+    state: ReadMostly<State>,
     /// There may be pages, or scans that want to keep one. Until then reads and writes need no lock.
     is_in_use: AtomicBool,
     held: HeldBytes,
@@ -126,7 +125,7 @@ impl PageCache {
     /// A cache of so many bytes, for pages of at least so many rows.
     pub fn new(bytes_max: usize, rows_min: usize) -> Self {
         PageCache {
-            state: RwLock::default(),
+            state: ReadMostly::default(),
             is_in_use: AtomicBool::new(false),
             held: HeldBytes::default(),
             bytes_max: AtomicUsize::new(bytes_max),
@@ -211,6 +210,16 @@ impl PageCache {
     pub fn written<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
         let mut keys = keys.peekable();
         if keys.peek().is_none() || !self.is_in_use() {
+            return;
+        }
+        // Most writes concern no page, and must not hold up scans or each other.
+        let state = self.state.read();
+        let concerns = |key: &[u8]| {
+            state.at(key).is_some() || state.pending.iter().any(|pending| pending.clean.contains(key))
+        };
+        while keys.next_if(|key| !concerns(key)).is_some() {}
+        drop(state);
+        if keys.peek().is_none() {
             return;
         }
         // Pages are freed when the lock is gone.

@@ -17,6 +17,7 @@ mod key_versions;
 pub mod limits;
 mod rng;
 mod spans;
+mod stripes;
 mod time;
 pub mod version;
 
@@ -28,5 +29,6 @@ pub use key_values::{KeyValues, SortedKeyValues};
 pub use key_versions::{KeyVersion, VersionsPage, VersionsRequest, VersionsResume};
 pub use rng::SeededRng;
 pub use spans::SpanSet;
+pub use stripes::{ReadGuard, ReadMostly, Striped, WriteGuard};
 pub use time::{Duration, Timestamp, TtInterval};
 pub use version::{ClusterVersion, Gate, NotSpoken, Spoken, Version};

@@ -187,6 +187,15 @@ impl SchemaLease {
     /// The current version, or `None` if its lease has expired or its fence may have been reached.
     pub fn usable(&mut self, now: TtInterval) -> Option<CatalogGuard> {
         self.activate(now);
+        self.guard_at(now)
+    }
+
+    pub(super) fn has_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+
+    /// As [`SchemaLease::usable`], without activating a version.
+    pub(super) fn guard_at(&self, now: TtInterval) -> Option<CatalogGuard> {
         let is_usable = now.latest() <= self.current.limit();
         is_usable.then(|| CatalogGuard { version: Arc::clone(&self.current), frontier: None })
     }
@@ -244,10 +253,20 @@ impl SchemaLease {
         now: TtInterval,
     ) -> Option<CommitPermit> {
         self.activate(now);
-        let newest = Arc::clone(self.newest());
-        let is_newest = Arc::ptr_eq(&newest, &guard.version);
+        self.permit_at(guard, used, now)
+    }
+
+    /// As [`SchemaLease::permit`], without activating a version.
+    pub(super) fn permit_at(
+        &self,
+        guard: &CatalogGuard,
+        used: &[ObjectId],
+        now: TtInterval,
+    ) -> Option<CommitPermit> {
+        let newest = self.newest();
+        let is_newest = Arc::ptr_eq(newest, &guard.version);
         let version = if is_newest || is_same(guard.snapshot(), &newest.snapshot, used) {
-            &newest
+            newest
         } else {
             &guard.version
         };

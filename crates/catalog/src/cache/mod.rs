@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use meridian_kv_api::{Kv, KvError, KvTxn, Locking, ReadBound, ReadOnlyOptions};
-use meridian_types::{Duration, Key, Timestamp, TtInterval};
+use meridian_types::{Duration, Key, ReadGuard, ReadMostly, Timestamp, TtInterval};
 use parking_lot::Mutex;
 
 use crate::ids::ObjectId;
@@ -54,7 +54,7 @@ pub struct CatalogCache {
     kv: Arc<dyn Kv>,
     lease: Duration,
     licence: Option<Licence>,
-    state: Mutex<SchemaLease>,
+    state: ReadMostly<SchemaLease>,
     /// Snapshots of the past, latest use first.
     history: Mutex<VecDeque<Arc<CatalogSnapshot>>>,
     /// The current version number, readable without locking `state`.
@@ -62,7 +62,7 @@ pub struct CatalogCache {
     /// Serialises refreshes, so that a slow one cannot overwrite the result of a later one.
     refreshing: tokio::sync::Mutex<()>,
     /// Locked before `state`.
-    standing: Mutex<site::Standing>,
+    standing: ReadMostly<site::Standing>,
     was_paired: AtomicBool,
     term: AtomicU64,
 }
@@ -80,13 +80,13 @@ impl CatalogCache {
     /// An empty cache. The first [`CatalogCache::acquire`] loads the catalog.
     pub fn new(kv: Arc<dyn Kv>, lease: Duration) -> Self {
         CatalogCache {
-            standing: Mutex::new(site::Standing::of(&kv.site())),
+            standing: ReadMostly::new(site::Standing::of(&kv.site())),
             was_paired: AtomicBool::new(false),
             term: AtomicU64::new(0),
             kv,
             lease,
             licence: None,
-            state: Mutex::default(),
+            state: ReadMostly::default(),
             history: Mutex::default(),
             version: AtomicU64::new(0),
             refreshing: tokio::sync::Mutex::new(()),
@@ -111,7 +111,7 @@ impl CatalogCache {
         }
         self.wait_past(self.kv.now()?.latest() + Self::TOLD_AHEAD_MAX).await?;
         if !serves && self.check_serves().is_err() {
-            self.state.lock().forget();
+            self.state.write().forget();
             return Ok(());
         }
         self.refresh().await.map_err(kv_error)
@@ -125,7 +125,10 @@ impl CatalogCache {
     /// The snapshot in force as far as this node knows, even if its lease has expired. The caller must check again
     /// under a lease before it relies on the contents.
     pub fn latest(&self) -> Arc<CatalogSnapshot> {
-        let mut state = self.state.lock();
+        if let Some(state) = self.settled() {
+            return Arc::clone(state.current());
+        }
+        let mut state = self.state.write();
         // Reading the clock is the main cost here, so do it only if a version is pending.
         if state.newest_version() != state.current().version()
             && let Ok(now) = self.kv.now()
@@ -141,14 +144,22 @@ impl CatalogCache {
         if self.was_paired() {
             let site = self.site();
             if !site.role.writes() {
-                return Ok(site::readable(&site).and_then(|frontier| self.state.lock().mirrored(frontier)));
+                return Ok(site::readable(&site).and_then(|frontier| self.state.read().mirrored(frontier)));
             }
         }
         let now = self.kv.now()?;
-        let mut state = self.state.lock();
+        if let Some(state) = self.settled() {
+            return Ok(state.guard_at(now));
+        }
+        let mut state = self.state.write();
         let usable = state.usable(now);
         self.note_version(&state);
         Ok(usable)
+    }
+
+    /// The state under a shared lock, unless a version waits for its activation.
+    fn settled(&self) -> Option<ReadGuard<'_, SchemaLease>> {
+        Some(self.state.read()).filter(|state| !state.has_pending())
     }
 
     fn note_version(&self, state: &SchemaLease) {
@@ -174,7 +185,7 @@ impl CatalogCache {
                     }
                     continue;
                 }
-                let pause = self.state.lock().until_activation(self.kv.now()?);
+                let pause = self.state.read().until_activation(self.kv.now()?);
                 match pause {
                     Some(pause) => tokio::time::sleep(pause.into()).await,
                     None => {
@@ -184,7 +195,7 @@ impl CatalogCache {
                 if let Some(guard) = self.try_acquire()? {
                     return Ok(guard);
                 }
-                if self.state.lock().has_left() {
+                if self.state.read().has_left() {
                     let detail = "this node was decommissioned and plans nothing any more".to_owned();
                     return Err(CatalogError::Kv(KvError::Unavailable { detail }));
                 }
@@ -203,7 +214,7 @@ impl CatalogCache {
     /// the current version is not usable now.
     pub fn advance(&self, guard: &CatalogGuard, used: &[ObjectId]) -> Option<CatalogGuard> {
         let now = self.kv.now().ok()?;
-        let mut state = self.state.lock();
+        let mut state = self.state.write();
         let newest = state.advance(guard, used, now);
         self.note_version(&state);
         newest
@@ -246,7 +257,10 @@ impl CatalogCache {
 
     fn try_permit(&self, guard: &CatalogGuard, used: &[ObjectId]) -> Result<Option<CommitPermit>, KvError> {
         let now = self.kv.now()?;
-        let mut state = self.state.lock();
+        if let Some(state) = self.settled() {
+            return Ok(state.permit_at(guard, used, now));
+        }
+        let mut state = self.state.write();
         let permit = state.permit(guard, used, now);
         self.note_version(&state);
         Ok(permit)
@@ -260,7 +274,7 @@ impl CatalogCache {
     /// If an activation is announced for less than `within` from now, waits until its outcome is known. A commit that
     /// began now would have to end before it.
     pub async fn pass_fence(&self, within: Duration) -> Result<(), CatalogError> {
-        let Some(fence) = self.state.lock().newest_fence() else { return Ok(()) };
+        let Some(fence) = self.state.read().newest_fence() else { return Ok(()) };
         let left = fence.since(self.kv.now()?.earliest().min(fence));
         if left < within {
             tokio::time::sleep(left.into()).await;
@@ -271,10 +285,10 @@ impl CatalogCache {
 
     /// The newest stored catalog, which may not be in force yet. Refreshes first, unless `version` is known.
     pub async fn newest(&self, version: u64) -> Result<Arc<CatalogSnapshot>, CatalogError> {
-        if self.state.lock().newest_version() < version {
+        if self.state.read().newest_version() < version {
             self.refresh_unless(|_, state| state.newest_version() >= version).await?;
         }
-        Ok(Arc::clone(self.state.lock().newest_snapshot()))
+        Ok(Arc::clone(self.state.read().newest_snapshot()))
     }
 
     /// Waits for running refreshes, and then refreshes unless `is_done` holds.
@@ -292,10 +306,11 @@ impl CatalogCache {
         let _serial = self.refreshing.lock().await;
         let start = self.kv.now()?;
         let known = {
-            let mut state = self.state.lock();
+            let mut state = self.state.write();
             state.activate(start);
+            let is_done = is_done(start, &mut state);
             self.note_version(&state);
-            if is_done(start, &mut state) {
+            if is_done {
                 return Ok(());
             }
             state.trusted()
@@ -335,12 +350,12 @@ impl CatalogCache {
 
     /// Like [`CatalogCache::publish`], for a fence that is told instead of stored. Reads nothing.
     pub async fn heed_fence(&self, at: Timestamp) -> Result<(), CatalogError> {
-        self.state.lock().heed_fence(at);
+        self.state.write().heed_fence(at);
         self.await_fenced_commits().await
     }
 
     async fn await_fenced_commits(&self) -> Result<(), CatalogError> {
-        let fences = self.state.lock().fences();
+        let fences = self.state.read().fences();
         for fence in fences {
             fence.commits_before().await;
             if let Some(abandoned) = fence.abandoned() {
@@ -378,12 +393,12 @@ impl CatalogCache {
 
     /// The catalog that transactions at a timestamp use.
     pub async fn at(&self, timestamp: Timestamp) -> Result<Arc<CatalogSnapshot>, CatalogError> {
-        if let Some(known) = self.state.lock().confirmed_at(timestamp) {
+        if let Some(known) = self.state.read().confirmed_at(timestamp) {
             return Ok(Arc::clone(known));
         }
         let (txn, version) = self.in_force_at(timestamp).await?;
         {
-            let (state, history) = (self.state.lock(), self.history.lock());
+            let (state, history) = (self.state.read(), self.history.lock());
             let mut known = (!state.is_doubtful).then(|| state.current()).into_iter().chain(&*history);
             if let Some(snapshot) = known.find(|s| s.version() == version) {
                 return Ok(Arc::clone(snapshot));

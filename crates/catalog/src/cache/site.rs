@@ -41,7 +41,13 @@ impl CatalogCache {
 
     /// The site's status. Forgets the versions that a change of it has made doubtful.
     pub fn site(&self) -> Arc<SiteStatus> {
-        let mut known = self.standing.lock();
+        if self.was_paired() {
+            let (known, site) = (self.standing.read(), self.kv.site());
+            if *known == Standing::of(&site) {
+                return site;
+            }
+        }
+        let mut known = self.standing.write();
         let site = self.kv.site();
         let now = Standing::of(&site);
         if matches!(site.role, SiteRole::Primary | SiteRole::Standby) && !self.was_paired() {
@@ -53,7 +59,7 @@ impl CatalogCache {
                 self.was_paired.store(true, Ordering::Release);
                 self.term.fetch_add(1, Ordering::AcqRel);
             }
-            self.state.lock().forget();
+            self.state.write().forget();
             self.history.lock().clear();
             *known = now;
         }
@@ -78,7 +84,7 @@ impl CatalogCache {
     /// A guard on the last known catalog, for a site that serves no statements. It suits only queries about the nodes.
     pub fn last_known(&self) -> Result<CatalogGuard, KvError> {
         let now = self.kv.now()?.earliest();
-        Ok(self.state.lock().pinned_at(now))
+        Ok(self.state.read().pinned_at(now))
     }
 
     /// The catalog of the frontier of `seen`, or of a later one. `None` if the caller must look again.
@@ -88,7 +94,7 @@ impl CatalogCache {
         let site = self.site();
         let Some(frontier) = readable(&site) else { return Ok(None) };
         let known = {
-            let state = self.state.lock();
+            let state = self.state.read();
             if let Some(guard) = state.mirrored(wanted) {
                 return Ok(Some(guard));
             }
@@ -113,9 +119,9 @@ impl CatalogCache {
         store: impl FnOnce(&mut super::SchemaLease) -> T,
     ) -> Option<T> {
         self.site();
-        let known = self.standing.lock();
+        let known = self.standing.read();
         (*known == Standing::of(site)).then(|| {
-            let mut state = self.state.lock();
+            let mut state = self.state.write();
             let stored = store(&mut state);
             self.note_version(&state);
             stored

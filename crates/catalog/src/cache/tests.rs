@@ -421,7 +421,7 @@ async fn between_two_looks_at_the_same_version_nothing_else_was_in_force() {
     cache.refresh().await.unwrap();
     let confirmed =
         |state: &SchemaLease| state.confirmed.as_ref().map(|c| (c.snapshot.version(), c.from, c.through));
-    let (known, from, through) = confirmed(&cache.state.lock()).unwrap();
+    let (known, from, through) = confirmed(&cache.state.read()).unwrap();
     assert_eq!(known, version);
     assert!(made <= from && from < between && between < through, "{made} {from} {between} {through}");
     assert!(Arc::ptr_eq(&cache.at(between).await.unwrap(), &cache.latest()));
@@ -436,7 +436,7 @@ async fn between_two_looks_at_the_same_version_nothing_else_was_in_force() {
     )
     .await;
     cache.refresh().await.unwrap();
-    let (known, from, _) = confirmed(&cache.state.lock()).unwrap();
+    let (known, from, _) = confirmed(&cache.state.read()).unwrap();
     assert!(known == next && from > through, "what it is known of begins anew");
     assert_eq!(cache.at(between).await.unwrap().version(), version);
 }
@@ -447,7 +447,7 @@ async fn a_look_at_the_past_says_nothing() {
     let (version, _) = commit(&kv, create(log())).await;
     let guard = cache.acquire().await.unwrap();
     let limit = guard.limit();
-    let mut state = cache.state.lock();
+    let mut state = cache.state.write();
     let stored = crate::CatalogVersion { version: version - 1, ..Default::default() };
     let found = crate::CatalogState { stored, fence: None };
     let next = Some(Arc::new(CatalogSnapshot::new(version - 1, START, [], [], [])));

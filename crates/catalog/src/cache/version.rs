@@ -19,9 +19,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use meridian_types::Timestamp;
+use meridian_types::{Striped, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -42,14 +42,21 @@ pub(super) struct Version {
     pub(super) found_at: Timestamp,
     lease_end: AtomicU64,
     fence: AtomicU64,
-    /// The number of running commits for each limit.
-    commits: Mutex<BTreeMap<Timestamp, usize>>,
+    commits: Striped<Commits>,
+    /// A schema change has begun to wait for commits, so their ends are signalled.
+    is_awaited: AtomicBool,
     /// The greatest limit of a commit whose caller stopped waiting before the outcome was known.
     abandoned: AtomicU64,
     ended: Notify,
     /// How often commits were asked to abort, and the fence that asked last.
     abort_requests: AtomicU64,
     aborting_fence: AtomicU64,
+}
+
+/// The running commits that began on one core.
+#[derive(Debug, Default)]
+struct Commits {
+    by_limit: Mutex<BTreeMap<Timestamp, usize>>,
     abort_requested: Notify,
 }
 
@@ -61,12 +68,12 @@ impl Version {
             found_at: valid_from,
             lease_end: AtomicU64::new(lease_end.as_nanos()),
             fence: AtomicU64::new(NONE),
-            commits: Mutex::default(),
+            commits: Striped::default(),
+            is_awaited: AtomicBool::new(false),
             abandoned: AtomicU64::new(0),
             ended: Notify::new(),
             abort_requests: AtomicU64::new(0),
             aborting_fence: AtomicU64::new(NONE),
-            abort_requested: Notify::new(),
         }
     }
 
@@ -105,7 +112,7 @@ impl Version {
     /// `true` while a running commit could get a timestamp at or above the fence.
     pub(super) fn has_commits_before_fence(&self) -> bool {
         let Some(fence) = self.fence() else { return false };
-        self.commits.lock().last_key_value().is_some_and(|(limit, _)| *limit >= fence)
+        self.commits.iter().any(|commits| commits.by_limit.lock().range(fence..).next().is_some())
     }
 
     /// Waits until no running commit can get a timestamp at or above the fence.
@@ -116,12 +123,13 @@ impl Version {
         if let Some(fence) = self.fence() {
             self.aborting_fence.store(fence.as_nanos(), Ordering::SeqCst);
             self.abort_requests.fetch_add(1, Ordering::SeqCst);
-            self.abort_requested.notify_waiters();
+            self.commits.iter().for_each(|commits| commits.abort_requested.notify_waiters());
         }
         self.commits_end().await;
     }
 
     async fn commits_end(&self) {
+        self.is_awaited.store(true, Ordering::SeqCst);
         loop {
             let ended = self.ended.notified();
             tokio::pin!(ended);
@@ -143,6 +151,7 @@ impl Version {
 #[derive(Debug)]
 pub struct CommitPermit {
     version: Arc<Version>,
+    stripe: usize,
     limit: Timestamp,
     /// The version's `abort_requests` when the commit began.
     abort_requests: u64,
@@ -151,12 +160,13 @@ pub struct CommitPermit {
 
 impl CommitPermit {
     pub(super) fn new(version: &Arc<Version>) -> Self {
-        let mut commits = version.commits.lock();
+        let stripe = version.commits.index();
+        let mut commits = version.commits.at(stripe).by_limit.lock();
         let limit = version.limit();
         *commits.entry(limit).or_default() += 1;
         drop(commits);
         let abort_requests = version.abort_requests.load(Ordering::SeqCst);
-        CommitPermit { version: Arc::clone(version), limit, abort_requests, is_over: false }
+        CommitPermit { version: Arc::clone(version), stripe, limit, abort_requests, is_over: false }
     }
 
     /// The greatest timestamp at which the transaction may commit.
@@ -169,7 +179,7 @@ impl CommitPermit {
     pub async fn unwanted(&self) {
         let version = &self.version;
         loop {
-            let abort_requested = version.abort_requested.notified();
+            let abort_requested = version.commits.at(self.stripe).abort_requested.notified();
             tokio::pin!(abort_requested);
             abort_requested.as_mut().enable();
             let is_requested = version.abort_requests.load(Ordering::SeqCst) != self.abort_requests;
@@ -196,7 +206,7 @@ impl Drop for CommitPermit {
         if !self.is_over {
             self.version.abandoned.fetch_max(self.limit.as_nanos(), Ordering::SeqCst);
         }
-        let mut commits = self.version.commits.lock();
+        let mut commits = self.version.commits.at(self.stripe).by_limit.lock();
         let Entry::Occupied(mut same) = commits.entry(self.limit) else {
             unreachable!("a commit under way is counted")
         };
@@ -205,6 +215,8 @@ impl Drop for CommitPermit {
             same.remove();
         }
         drop(commits);
-        self.version.ended.notify_waiters();
+        if self.version.is_awaited.load(Ordering::SeqCst) {
+            self.version.ended.notify_waiters();
+        }
     }
 }

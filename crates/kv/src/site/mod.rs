@@ -21,8 +21,8 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use meridian_kv_api::{KvError, SiteRole, SiteStatus};
 use meridian_standby::SiteState;
-use meridian_types::{ClusterId, Duration, Timestamp, TtInterval};
-use parking_lot::{Mutex, RwLock};
+use meridian_types::{ClusterId, Duration, ReadMostly, Timestamp, TtInterval};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::known::Known;
@@ -44,7 +44,7 @@ const ROLES: [SiteRole; 4] = [SiteRole::Alone, SiteRole::Primary, SiteRole::Stan
 
 /// The state of the gate. The atomics repeat parts of `known` for the paths that every statement takes.
 pub(crate) struct SiteGate {
-    known: RwLock<Known>,
+    known: ReadMostly<Known>,
     /// See [`Known::plain_until`].
     plain_until: AtomicU64,
     role: AtomicU8,
@@ -63,7 +63,7 @@ impl SiteGate {
     /// A gate that lets everything pass, until [`Gateway::hold_site`].
     pub(crate) fn new() -> Self {
         SiteGate {
-            known: RwLock::new(Known::alone_for_ever()),
+            known: ReadMostly::new(Known::alone_for_ever()),
             plain_until: AtomicU64::new(Timestamp::MAX.as_nanos()),
             role: AtomicU8::new(SiteRole::Alone as u8),
             epoch: AtomicU64::new(0),

@@ -17,8 +17,7 @@ use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, TXN_BYTES_MAX};
 use meridian_plan::session::Isolation;
 use meridian_schema::Pace;
-use meridian_types::{ClusterVersion, Duration, Gate, Timestamp, Version};
-use parking_lot::RwLock;
+use meridian_types::{ClusterVersion, Duration, Gate, ReadMostly, Timestamp, Version};
 use tokio::runtime::Handle;
 
 use crate::system_rows::{self, Change};
@@ -50,7 +49,7 @@ struct Values {
 /// The settings as this node knows them.
 #[derive(Debug)]
 pub struct ClusterSettings {
-    values: RwLock<Values>,
+    values: ReadMostly<Values>,
     pace: Pace,
     transaction_bytes_max: AtomicUsize,
     /// The weakest level, by its place among [`LEVELS`].
@@ -79,7 +78,7 @@ impl ClusterSettings {
     /// The default settings. `jobs` is the runtime for schema changes, if they have their own.
     pub fn new(jobs: Option<Handle>, version: Arc<ClusterVersion>) -> Self {
         ClusterSettings {
-            values: RwLock::default(),
+            values: ReadMostly::default(),
             pace: Pace::on(jobs),
             transaction_bytes_max: AtomicUsize::new(TXN_BYTES_MAX),
             weakest: AtomicUsize::new(0),

@@ -10,8 +10,7 @@ use meridian_datum::{SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions};
-use meridian_types::{Duration as Span, Key, Timestamp};
-use parking_lot::Mutex;
+use meridian_types::{Duration as Span, Key, ReadMostly, Timestamp};
 use tokio::time::Instant;
 
 /// How long values may be given that were taken ahead.
@@ -28,7 +27,7 @@ const ATTEMPTS: usize = 50;
 /// What the sessions of a node share.
 pub(crate) struct NodeSequences {
     kv: Arc<dyn Kv>,
-    pools: Mutex<HashMap<ObjectId, Arc<Pool>>>,
+    pools: ReadMostly<HashMap<ObjectId, Arc<Pool>>>,
 }
 
 /// A sequence on this node.
@@ -109,11 +108,12 @@ fn key_of(id: ObjectId) -> Key {
 
 impl NodeSequences {
     pub(crate) fn new(kv: Arc<dyn Kv>) -> Arc<Self> {
-        Arc::new(NodeSequences { kv, pools: Mutex::default() })
+        Arc::new(NodeSequences { kv, pools: ReadMostly::default() })
     }
 
     fn pool(&self, of: &SequenceDesc) -> Arc<Pool> {
-        self.pools.lock().entry(of.counter_id()).or_default().clone()
+        let known = self.pools.read().get(&of.counter_id()).cloned();
+        known.unwrap_or_else(|| self.pools.write().entry(of.counter_id()).or_default().clone())
     }
 
     /// The next value. `more`: how many the caller is going to ask for next.
@@ -290,7 +290,7 @@ impl NodeSequences {
 
     /// The counter, without what this node has taken ahead.
     pub(super) async fn counter(&self, of: &SequenceDesc) -> Result<Counter, SqlError> {
-        let pool = self.pools.lock().get(&of.counter_id()).cloned();
+        let pool = self.pools.read().get(&of.counter_id()).cloned();
         if let Some(pool) = pool {
             let mut ahead = pool.ahead.lock().await;
             if let Some(block) = ahead.block.take().filter(|block| block.run.left() > 0) {

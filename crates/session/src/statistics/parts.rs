@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use meridian_plan::{PlannedStatement, StatementPlan, planned::CommandTag};
+use meridian_types::Striped;
 
 /// A part of a statement's latency.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,7 +107,10 @@ const BOUNDS: usize = 21;
 
 /// How often something took how long.
 #[derive(Debug, Default)]
-pub(crate) struct Histogram {
+pub(crate) struct Histogram(Striped<Counts>);
+
+#[derive(Debug, Default)]
+struct Counts {
     /// The last one is for what is above all bounds.
     buckets: [AtomicU64; BOUNDS + 1],
     nanos: AtomicU64,
@@ -129,20 +133,22 @@ impl Histogram {
         // The least k with micros <= 2^k.
         let bits = u64::BITS - micros.saturating_sub(1).leading_zeros();
         let bucket = (bits.saturating_sub(FIRST_BITS) as usize).min(BOUNDS);
-        self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
-        self.nanos.fetch_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        let own = self.0.own();
+        own.buckets[bucket].fetch_add(1, Ordering::Relaxed);
+        own.nanos.fetch_add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     pub(crate) fn read(&self) -> Distribution {
         let mut count = 0;
-        let mut upto = |bucket: &AtomicU64| {
-            count += bucket.load(Ordering::Relaxed);
+        let mut upto = |bucket: usize| {
+            count += self.0.iter().map(|counts| counts.buckets[bucket].load(Ordering::Relaxed)).sum::<u64>();
             count
         };
         let bound = |i: usize| (1u64 << (i as u32 + FIRST_BITS)) as f64 / 1e6;
-        let buckets = (0..BOUNDS).map(|i| (bound(i), upto(&self.buckets[i]))).collect();
-        let count = upto(&self.buckets[BOUNDS]);
-        Distribution { buckets, count, seconds: self.nanos.load(Ordering::Relaxed) as f64 / 1e9 }
+        let buckets = (0..BOUNDS).map(|i| (bound(i), upto(i))).collect();
+        let count = upto(BOUNDS);
+        let nanos: u64 = self.0.iter().map(|counts| counts.nanos.load(Ordering::Relaxed)).sum();
+        Distribution { buckets, count, seconds: nanos as f64 / 1e9 }
     }
 }
 
