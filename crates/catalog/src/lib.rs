@@ -67,7 +67,7 @@ mod types;
 mod virtual_table;
 
 pub use access_method::{AccessMethod, NearDesc, near_class};
-pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Refresh, SchemaLease};
+pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Refresh, Reinstate, SchemaLease};
 pub use descriptor::{
     CheckDesc, ColumnDesc, DatabaseDesc, Direction, Excluded, ExpressionDesc, Identity, IndexColumn,
     IndexDesc, IndexState, Interleave, SchemaDesc, TableDesc, TableRef,

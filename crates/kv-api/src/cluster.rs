@@ -303,6 +303,11 @@ pub trait Cluster: Send + Sync {
     /// A number that was never returned before under this name, cluster-wide (descriptor ids).
     async fn allocate_id(&self, counter: &str) -> Result<u64, KvError>;
 
+    /// The nodes that do not answer and may still hold a schema lease, which a schema change has to wait out.
+    async fn silent_lessees(&self) -> Result<Vec<NodeId>, KvError> {
+        Ok(self.nodes().await?.iter().filter(|info| !info.is_live).map(|info| info.node).collect())
+    }
+
     /// Tells every node that the next catalog version takes effect at `at`, and returns when none can commit a plan of
     /// an older one at or above it. Fails if a node cannot be reached. The gate `Catalog3` must be open.
     async fn tell_fence(&self, at: Timestamp) -> Result<(), KvError>;

@@ -23,7 +23,10 @@ use crate::gateway::Gateway;
 use crate::limits::{ID_BLOCK, META_PAGE_ROWS, PAUSE_MAX, SCRUB_RATE, STATUS_ROWS};
 use crate::meta::{Wanted, decode_descriptor};
 use crate::urgency::Urgency;
-use crate::{moves, nodes};
+use crate::{lessees, moves};
+
+/// A node that takes longer to answer counts as silent.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 /// What the placement of replicas has to know of a node.
 #[derive(Clone, Debug)]
@@ -303,6 +306,16 @@ impl ClusterAdmin {
         self.ask_all(|node| self.nodes.replicas(node)).await
     }
 
+    /// Lets the schema lease of a silent node lapse, in the background. Later schema changes then do not wait for it.
+    pub fn suspend_lease(&self, node: NodeId) {
+        let (gateway, lease) = (self.gateway.clone(), self.schema_lease);
+        self.gateway.core.background(async move {
+            if let Err(error) = lessees::suspend(&gateway, node, lease).await {
+                tracing::debug!(node = node.get(), %error, "a silent node keeps its schema lease");
+            }
+        });
+    }
+
     /// Tells a node of a catalog version until it has switched, or can't plan on the old one any more: whatever it has
     /// leased or begun to commit before, answering or hanging, is over when a schema lease from now on is.
     async fn publish_to(&self, node: NodeId, version: u64) -> Result<(), KvError> {
@@ -314,6 +327,7 @@ impl ClusterAdmin {
         };
         if tokio::time::timeout(self.schema_lease, told).await.is_err() {
             tracing::info!(node = node.get(), "a node did not answer within its schema lease");
+            self.suspend_lease(node);
             self.gateway.core.wait_past(over).await;
         }
         Ok(())
@@ -491,15 +505,26 @@ impl Cluster for ClusterAdmin {
         self.allocate(counter_named(counter)?).await
     }
 
+    async fn silent_lessees(&self) -> Result<Vec<NodeId>, KvError> {
+        let ask = |node| async move {
+            let answer = tokio::time::timeout(ANSWER_WITHIN, self.nodes.may_lead(node)).await;
+            (!matches!(answer, Ok(Ok(_)))).then_some(node)
+        };
+        let answers = join_all(lessees::all(&self.gateway).await?.into_iter().map(ask)).await;
+        let silent: Vec<NodeId> = answers.into_iter().flatten().collect();
+        silent.iter().for_each(|node| self.suspend_lease(*node));
+        Ok(silent)
+    }
+
     async fn tell_fence(&self, at: meridian_types::Timestamp) -> Result<(), KvError> {
-        let planners = nodes::planners(&self.gateway).await?;
-        let told = planners.into_iter().map(|node| self.nodes.publish_catalog(node, CatalogNews::Fence(at)));
+        let lessees = lessees::all(&self.gateway).await?;
+        let told = lessees.into_iter().map(|node| self.nodes.publish_catalog(node, CatalogNews::Fence(at)));
         join_all(told).await.into_iter().collect()
     }
 
     async fn publish_catalog(&self, version: u64) -> Result<(), KvError> {
-        let planners = nodes::planners(&self.gateway).await?;
-        let told = planners.into_iter().map(|node| self.publish_to(node, version));
+        let lessees = lessees::all(&self.gateway).await?;
+        let told = lessees.into_iter().map(|node| self.publish_to(node, version));
         join_all(told).await.into_iter().collect()
     }
 }

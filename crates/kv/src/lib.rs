@@ -48,6 +48,7 @@ mod gateway;
 mod heartbeat;
 mod hedge;
 mod ids;
+pub mod lessees;
 mod limits;
 mod load;
 mod membership;

@@ -35,7 +35,7 @@ use crate::gateway::Gateway;
 const MARK: &str = "decommissioned";
 
 /// The name of what follows the mark.
-const SILENT: &str = "silent";
+pub(crate) const SILENT: &str = "silent";
 
 /// A page of node records; there are no more nodes than that.
 const NODES_MAX: usize = 10_000;
@@ -66,7 +66,7 @@ pub fn is_decommissioned(record: &[u8]) -> bool {
 
 /// Whether the node whose record this is may have a new schema lease.
 pub fn may_plan(record: Option<&[u8]>) -> bool {
-    record.is_some_and(|record| !is_decommissioned(record))
+    record.is_some_and(|record| !is_decommissioned(record) && !crate::lessees::is_suspended(record))
 }
 
 /// Every record, in the order of ids.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use meridian_catalog::CatalogCache;
-use meridian_catalog::Licence;
+use meridian_catalog::{Licence, Reinstate};
 use meridian_keys::SystemKey;
-use meridian_kv::nodes;
 use meridian_kv::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
+use meridian_kv::{lessees, nodes};
 use meridian_kv_api::KvError;
 use meridian_node::{DiskModel, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
 use meridian_rpc::admin::{BootstrapRequest, CatalogNews, NodeAddress};
@@ -126,6 +126,16 @@ impl RecoveryHandler for Recovering {
     }
 }
 
+fn reinstate(gateway: Gateway) -> Reinstate {
+    Box::new(move |record| {
+        if nodes::is_decommissioned(record) || !lessees::is_suspended(record) {
+            return None;
+        }
+        let gateway = gateway.clone();
+        Some(Box::pin(async move { lessees::reinstate(&gateway, CatalogCache::TOLD_AHEAD_MAX.into()).await }))
+    })
+}
+
 impl Member {
     /// Recovers what the engines hold, and starts.
     ///
@@ -167,7 +177,9 @@ impl Member {
         let cluster = Arc::new(ClusterAdmin::new(gateway.clone(), config.nodes.clone(), SCHEMA_LEASE.into()));
         let record = SystemKey::Node(me.node).encode();
         let licence = Licence { record, allows: nodes::may_plan };
-        let catalog = CatalogCache::new(Arc::new(gateway.clone()), SCHEMA_LEASE).under(licence);
+        let catalog = CatalogCache::new(Arc::new(gateway.clone()), SCHEMA_LEASE)
+            .under(licence)
+            .reinstated_by(reinstate(gateway.clone()));
         let catalog = Arc::new(catalog);
         let site = config.site.map(|site| {
             gateway.set_cluster(site.cluster);

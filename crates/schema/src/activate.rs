@@ -295,9 +295,8 @@ impl DdlServices {
 
     /// Announces an activation through the store, after [`Self::tell_fence`] has declined.
     pub(crate) async fn store_fence(&self, ahead: &mut Duration) -> Result<Activation> {
-        let nodes = self.cluster.nodes().await.map_err(sql_error)?;
-        let silent: Vec<String> =
-            nodes.iter().filter(|n| !n.is_live).map(|n| n.node.get().to_string()).collect();
+        let nodes = self.cluster.silent_lessees().await.map_err(sql_error)?;
+        let silent: Vec<String> = nodes.iter().map(|node| node.get().to_string()).collect();
         if !silent.is_empty() {
             *ahead = (*ahead).max(AHEAD_OF_LEASE);
             let (nodes, lease) = (silent.join(", "), std::time::Duration::from(AHEAD_OF_LEASE));

@@ -135,8 +135,7 @@ impl DdlServices {
             Some(activation) => activation,
             None => {
                 // With an unreachable node, the locks would be held until its schema lease expires. A job holds none.
-                let nodes = self.cluster.nodes().await.map_err(sql_error)?;
-                if nodes.iter().any(|node| !node.is_live) {
+                if !self.cluster.silent_lessees().await.map_err(sql_error)?.is_empty() {
                     return Err(outdated_plan());
                 }
                 self.store_fence(&mut ahead).await?

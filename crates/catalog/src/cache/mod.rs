@@ -14,6 +14,7 @@ mod tests;
 mod version;
 
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -49,11 +50,16 @@ pub struct Licence {
     pub allows: fn(Option<&[u8]>) -> bool,
 }
 
+/// Looks at the record of a licence that allows no lease. If it is only suspended, returns the work that restores it.
+pub type Reinstate =
+    Box<dyn Fn(&[u8]) -> Option<Pin<Box<dyn Future<Output = Result<(), KvError>> + Send>>> + Send + Sync>;
+
 /// The catalog versions that one node uses, shared by all its sessions.
 pub struct CatalogCache {
     kv: Arc<dyn Kv>,
     lease: Duration,
     licence: Option<Licence>,
+    reinstate: Option<Reinstate>,
     state: ReadMostly<SchemaLease>,
     /// Snapshots of the past, latest use first.
     history: Mutex<VecDeque<Arc<CatalogSnapshot>>>,
@@ -86,6 +92,7 @@ impl CatalogCache {
             kv,
             lease,
             licence: None,
+            reinstate: None,
             state: ReadMostly::default(),
             history: Mutex::default(),
             version: AtomicU64::new(0),
@@ -97,6 +104,12 @@ impl CatalogCache {
     #[must_use]
     pub fn under(self, licence: Licence) -> Self {
         CatalogCache { licence: Some(licence), ..self }
+    }
+
+    /// Lets a refresh restore a suspended licence.
+    #[must_use]
+    pub fn reinstated_by(self, reinstate: Reinstate) -> Self {
+        CatalogCache { reinstate: Some(reinstate), ..self }
     }
 
     /// Loads the catalog of a starting node, which must plan nothing before. The node may have missed a told fence, so
@@ -319,15 +332,18 @@ impl CatalogCache {
         // Read at a fresh timestamp, which sees every commit below it, even an unacknowledged one. Only such a read
         // proves that a fence has passed without a new version.
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
-        let txn = self.kv.begin_read_only(options);
-        let found = CatalogStore::state(&*txn).await?;
-        let is_licensed = match &self.licence {
-            None => true,
-            Some(licence) => {
-                let record = txn.get(licence.record.clone(), Locking::SHARED).await?;
-                (licence.allows)(record.as_deref())
+        let (txn, is_licensed) = loop {
+            let txn = self.kv.begin_read_only(options);
+            let Some(licence) = &self.licence else { break (txn, true) };
+            let record = txn.get(licence.record.clone(), Locking::SHARED).await?;
+            if (licence.allows)(record.as_deref()) {
+                break (txn, true);
             }
+            let (Some(reinstate), Some(record)) = (&self.reinstate, record) else { break (txn, false) };
+            let Some(reinstated) = reinstate(&record) else { break (txn, false) };
+            reinstated.await?;
         };
+        let found = CatalogStore::state(&*txn).await?;
         let read_at = txn.read_timestamp().expect("a snapshot that was read has a timestamp");
         let next = match found.stored.version {
             version if version == known.version() && version > 0 => None,

@@ -293,6 +293,50 @@ async fn a_catalog_version_waits_for_acks_or_for_the_lease_of_the_silent() {
     passing.abort();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_node_hears_of_schema_changes_whenever_it_may_hold_a_lease() {
+    use meridian_types::{ClusterVersion, Spoken};
+
+    use crate::lessees;
+
+    let (fake, gateway, _nodes, admin) = admin().await;
+    let (me, lease, told_ahead) = (admin.local_node(), Duration::from_secs(3), Duration::from_millis(50));
+    join(&gateway, me).await;
+    let clock = fake.clock.clone();
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            clock.advance(Duration::from_millis(10));
+        }
+    });
+    // Whether the node gets leases, and whether it is told of changes.
+    let standing = async |after: Duration| {
+        tokio::time::sleep(after).await;
+        let record = nodes::records(&gateway).await.unwrap()[0].1.to_string();
+        (nodes::may_plan(Some(record.as_bytes())), lessees::all(&gateway).await.unwrap() == [me])
+    };
+    let suspend = async || lessees::suspend(&gateway, me, lease).await.unwrap();
+    let reinstate = async || lessees::reinstate(&gateway, told_ahead).await.unwrap();
+    suspend().await;
+    assert_eq!(standing(Duration::ZERO).await, (true, true), "older nodes would go on renewing");
+    let version = ClusterVersion::new(Spoken::BUILD);
+    version.learn(Spoken::BUILD.newest).unwrap();
+    gateway.set_version(Arc::new(version));
+
+    assert_eq!(futures::join!(suspend(), standing(lease - told_ahead)).1, (false, true));
+    assert_eq!(standing(Duration::ZERO).await, (false, false));
+    assert_eq!(futures::join!(reinstate(), standing(told_ahead / 2)).1, (false, true));
+    assert_eq!(standing(Duration::ZERO).await, (true, true));
+
+    let again = async {
+        tokio::time::sleep(lease / 2).await;
+        reinstate().await;
+        suspend().await;
+    };
+    let meanwhile = futures::join!(suspend(), again, standing(lease + lease / 4)).2;
+    assert_eq!(meanwhile, (false, true), "the first suspension says nothing about a later lease");
+}
+
 /// Writes a node's record, as it does before it plans.
 async fn join(gateway: &Gateway, node: NodeId) {
     let value = Some(node_record(&NodeAddress { node, ..NodeAddress::default() }));

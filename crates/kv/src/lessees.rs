@@ -1,0 +1,108 @@
+//! The nodes that may hold a schema lease. Only these hear of schema changes (docs/decisions/0100).
+//!
+//! ```text
+//!   licensed --it does not answer--> suspended --a schema lease later--> lapsed
+//!      ^-------- all told fences have passed --- suspended <-- it is back --+
+//! ```
+//! Both states are names in the node's [record](crate::nodes). Each suspension has a number, so that a late writer
+//! cannot take one for another.
+//!
+//! Invariant: a node whose record says *lapsed* has no schema lease. Its next one comes from a read above every fence
+//! that was told meanwhile.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use meridian_keys::SystemKey;
+use meridian_kv_api::{KvError, KvWrite};
+use meridian_types::{Gate, NodeId};
+use parking_lot::Mutex;
+use serde_json::{Map, Value};
+
+use crate::gateway::Gateway;
+use crate::nodes;
+
+const SUSPENDED: &str = "suspended";
+const LAPSED: &str = "lapsed";
+
+/// True for the record of a node that has to [`reinstate`] itself before it gets another lease.
+pub fn is_suspended(record: &[u8]) -> bool {
+    serde_json::from_slice::<Value>(record).is_ok_and(|record| record.get(SUSPENDED).is_some())
+}
+
+/// The nodes that may hold a schema lease.
+pub(crate) async fn all(gateway: &Gateway) -> Result<Vec<NodeId>, KvError> {
+    let may_hold = |record: &Value| record[nodes::SILENT] != true && record[LAPSED] != true;
+    let records = nodes::records(gateway).await?;
+    Ok(records.into_iter().filter(|(_, record)| may_hold(record)).map(|(node, _)| node).collect())
+}
+
+/// Changes a node's record. Returns the number of its suspension afterwards, unless its lease has lapsed.
+async fn change(
+    gateway: &Gateway,
+    node: NodeId,
+    edit: impl Fn(&mut Map<String, Value>) + Send + Sync,
+) -> Result<Option<u64>, KvError> {
+    let (key, number) = (SystemKey::Node(node).encode(), Mutex::new(None));
+    let change = |stored: Vec<Option<Bytes>>| {
+        let found = stored.first().and_then(Option::as_ref).and_then(|r| serde_json::from_slice(r).ok());
+        let Some(Value::Object(found)) = found else { return Ok(Vec::new()) };
+        let mut record = found.clone();
+        edit(&mut record);
+        *number.lock() = suspension(&record);
+        if record == found {
+            return Ok(Vec::new());
+        }
+        Ok(vec![KvWrite { key: key.clone(), value: Some(Value::Object(record).to_string().into()) }])
+    };
+    gateway.update(vec![key.clone()], change).await?;
+    Ok(number.into_inner())
+}
+
+fn suspension(record: &Map<String, Value>) -> Option<u64> {
+    record.get(SUSPENDED).filter(|_| !record.contains_key(LAPSED))?.as_u64()
+}
+
+/// Stops the renewals of a node's lease, waits for its end, and writes that down. Any node may do so, and again. A node
+/// that is well reinstates itself before its lease ends.
+pub(crate) async fn suspend(gateway: &Gateway, node: NodeId, lease: Duration) -> Result<(), KvError> {
+    let core = &gateway.core;
+    // An older node would go on renewing.
+    if !core.is_open(Gate::Replication3) {
+        return Ok(());
+    }
+    let fresh = core.now()?.latest().as_nanos();
+    let number = change(gateway, node, |record| _ = record.entry(SUSPENDED).or_insert(fresh.into())).await?;
+    if number.is_none() {
+        return Ok(());
+    }
+    core.wait_past(core.now()?.latest() + lease.into()).await;
+    let lapse = |record: &mut Map<String, Value>| {
+        if suspension(record) == number {
+            record.insert(LAPSED.into(), true.into());
+        }
+    };
+    change(gateway, node, lapse).await.map(drop)
+}
+
+/// Ends this node's suspension. Fences that were told without it lie at most `told_ahead` in the future.
+///
+/// # Errors
+/// The system shard can't be written, or the clock can't be read.
+pub async fn reinstate(gateway: &Gateway, told_ahead: Duration) -> Result<(), KvError> {
+    let core = &gateway.core;
+    let fresh = core.now()?.latest().as_nanos();
+    let enlist = |record: &mut Map<String, Value>| {
+        if record.remove(LAPSED).is_some() {
+            record.insert(SUSPENDED.into(), fresh.into());
+        }
+    };
+    let Some(number) = change(gateway, core.node, enlist).await? else { return Ok(()) };
+    core.wait_past(core.now()?.latest() + told_ahead.into()).await;
+    let resume = |record: &mut Map<String, Value>| {
+        if suspension(record) == Some(number) {
+            record.remove(SUSPENDED);
+        }
+    };
+    change(gateway, core.node, resume).await.map(drop)
+}
