@@ -374,6 +374,9 @@ pub struct Batching {
     /// Locking reads by key may get their locks later. The caller must be able to retry the transaction, and must call
     /// [`KvTxn::take_late_locks`] before it reports the statement's outcome.
     pub locks: bool,
+    /// The statement is an INSERT that ends its transaction. Its checks of unique and foreign keys may be assumed to
+    /// pass. The commit then makes them, and fails with [`KvError::Retry`] if one does not (docs/decisions/0096).
+    pub checks: bool,
 }
 
 /// One write: a value, or a deletion.

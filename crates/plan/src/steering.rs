@@ -66,6 +66,8 @@ pub enum PlanMethod {
     BatchedWrites,
     /// Small reads that use the local replica and fetch neighbouring rows.
     ReadAhead,
+    /// The checks of an INSERT go together, or with its commit.
+    BatchedChecks,
     /// Checks and actions of foreign keys for many keys at once.
     BatchedForeignKeys,
     /// TRUNCATE gives a large table new storage.
@@ -78,7 +80,7 @@ pub enum PlanMethod {
 
 impl PlanMethod {
     /// Every method with the name of its setting.
-    pub const SETTINGS: [(PlanMethod, &'static str); 33] = [
+    pub const SETTINGS: [(PlanMethod, &'static str); 34] = [
         (PlanMethod::SeqScan, "enable_seqscan"),
         (PlanMethod::IndexScan, "enable_indexscan"),
         (PlanMethod::HashJoin, "enable_hashjoin"),
@@ -108,6 +110,7 @@ impl PlanMethod {
         (PlanMethod::BatchedSubplans, "enable_batched_subplans"),
         (PlanMethod::BatchedWrites, "enable_batched_writes"),
         (PlanMethod::ReadAhead, "enable_read_ahead"),
+        (PlanMethod::BatchedChecks, "enable_batched_checks"),
         (PlanMethod::BatchedForeignKeys, "enable_batched_foreign_keys"),
         (PlanMethod::QuickTruncate, "enable_quick_truncate"),
         (PlanMethod::PatternSearch, "enable_pattern_search"),

@@ -3,6 +3,7 @@
 use meridian_datum::SqlError;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Batching, Reads};
+use meridian_plan::modify::ModifyAction;
 use meridian_plan::planned::CommandTag;
 use meridian_plan::{PlanMethod, PlannedStatement, StatementPlan};
 
@@ -15,6 +16,16 @@ use crate::txn::journal::{Action, Lost, Step, is_transient};
 fn repeats_its_answer(step: &Step) -> bool {
     let Action::Run(call) = &step.action else { return false };
     matches!(call.plan.planned.tag, CommandTag::Plain("BEGIN" | "SET" | "SAVEPOINT"))
+}
+
+/// True for an INSERT that fails if a key is taken, and that fires no trigger.
+fn is_plain_insert(planned: &PlannedStatement) -> bool {
+    let StatementPlan::PointInsert(insert) = &planned.plan else { return false };
+    matches!(insert.action, ModifyAction::Insert { on_conflict: None, .. })
+        && insert.table.notes.triggers.is_empty()
+        && insert.table.partition.is_none()
+        && insert.routing.is_none()
+        && !planned.locks_for_session
 }
 
 impl Txn {
@@ -31,14 +42,23 @@ impl Txn {
             && effective.lock_timeout.is_none()
             && !matches!(planned.plan, StatementPlan::Ddl(_))
             && effective.plan_methods.has(PlanMethod::BatchedWrites);
-        Batching { reads: effective.plan_methods.has(PlanMethod::ReadAhead), locks }
+        let checks = locks
+            && !self.is_block()
+            && self.calls.is_first
+            && !self.has_more
+            && self.journal.lost().is_some()
+            && is_plain_insert(planned)
+            && effective.plan_methods.has(PlanMethod::BatchedChecks);
+        Batching { reads: effective.plan_methods.has(PlanMethod::ReadAhead), locks, checks }
     }
 }
 
 impl Session {
     /// Allows late locks. Returns `false` within another statement, which then takes them.
     pub(crate) fn begin_late_locks(&mut self) -> bool {
-        self.transaction.as_mut().is_some_and(|t| !std::mem::replace(&mut t.calls.takes_late_locks, true))
+        let Some(t) = &mut self.transaction else { return false };
+        t.calls.is_first = !t.has_run;
+        !std::mem::replace(&mut t.calls.takes_late_locks, true)
     }
 
     /// Takes the locks that are late so far. Output that rests on them should follow, since a retry must withdraw it.

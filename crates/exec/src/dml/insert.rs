@@ -199,14 +199,21 @@ impl<'t, 'a> Inserter<'t, 'a> {
         check_parents(self.target, &rows).await?;
         let written = match self.on_conflict {
             None => {
-                let writes = new_entries(self.target, &rows).await.map_err(|(at, e)| {
+                let is_together = checks_together(self.target, &rows);
+                let writes = match is_together {
+                    true => Box::pin(new_entries_with_parents(self.target, &rows)).await,
+                    false => new_entries(self.target, &rows).await,
+                };
+                let writes = writes.map_err(|(at, e)| {
                     self.failed = at.map(|at| FailedRow { row: self.taken + at, is_constraint: false });
                     e
                 })?;
                 self.target.ctx.stmt.write(writes).await?;
                 self.target.note_rows(Written::Inserted(&rows)).await?;
                 self.target.check_excluded(&rows, |_| true).await?;
-                self.target.added(&rows).await?;
+                if !is_together {
+                    self.target.added(&rows).await?;
+                }
                 self.taken += rows.len();
                 rows
             }
@@ -215,6 +222,31 @@ impl<'t, 'a> Inserter<'t, 'a> {
         self.affected += written.len() as u64;
         self.target.returning(&written, out).await
     }
+}
+
+/// True if the rows' parents may be looked for before the rows are written. It pays only for few rows, whose time goes
+/// into round trips.
+fn checks_together(target: &Target<'_>, rows: &[TableRow]) -> bool {
+    const ROWS_MAX: usize = 64;
+    let table = &target.plan.table;
+    rows.len() <= ROWS_MAX
+        && !table.foreign_keys.is_empty()
+        && table.foreign_keys.iter().all(|key| key.parent != table.id)
+        && table.partition.is_none()
+        && target.triggers.is_none()
+        && target.writer.exclusions.is_empty()
+        && target.ctx.stmt.is_enabled("enable_batched_checks")
+}
+
+/// Like [`new_entries`], and checks the foreign keys in the same round trip. A unique violation comes first.
+async fn new_entries_with_parents(
+    target: &Target<'_>,
+    rows: &[TableRow],
+) -> Result<Vec<KvWrite>, (Option<usize>, SqlError)> {
+    let parents = async { Ok(target.added(rows).await) };
+    let (writes, parents) = futures::future::try_join(new_entries(target, rows), parents).await?;
+    parents.map_err(|e| (None, e))?;
+    Ok(writes)
 }
 
 /// Inserts rows, and fails on a duplicate key.

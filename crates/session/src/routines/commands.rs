@@ -29,6 +29,8 @@ pub(crate) struct Calls {
     pub(crate) has_effects: bool,
     /// A statement runs whose end takes the [late locks](crate::late_locks).
     pub(crate) takes_late_locks: bool,
+    /// That statement is the first of its transaction.
+    pub(crate) is_first: bool,
     /// The statement with late locks has sent output, which a retry could not withdraw.
     pub(crate) has_sent_output: bool,
     /// The parameters of the schema change that is about to run, for the query of CREATE TABLE AS.

@@ -167,6 +167,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("effective_cache_size", "4GB", pages(1, MAX)),
     user("effective_io_concurrency", "1", number(0, 1_000)),
     user("enable_async_append", "on", B),
+    user("enable_batched_checks", "on", B),
     user("enable_batched_foreign_keys", "on", B),
     user("enable_batched_subplans", "on", B),
     user("enable_batched_writes", "on", B),
