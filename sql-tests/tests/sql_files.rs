@@ -28,6 +28,8 @@ mod regions;
 mod retries;
 #[path = "sql_files/timeouts.rs"]
 mod timeouts;
+#[path = "sql_files/tpcc.rs"]
+mod tpcc;
 #[path = "sql_files/wire_types.rs"]
 mod wire_types;
 

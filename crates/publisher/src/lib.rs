@@ -20,3 +20,4 @@ pub use changes::{Change, Column, Remote, Row, Value, decode};
 pub use connection::{Connection, Stream, Streamed};
 pub use error::PublisherError;
 pub use target::{Keepalive, ServerKind, Target, TlsMode};
+pub use tls::encrypt;

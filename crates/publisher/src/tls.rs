@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -160,11 +160,14 @@ fn verifier(target: &Target) -> io::Result<Verifier> {
 }
 
 /// Shakes hands with a server that has agreed to.
-pub(crate) async fn encrypt(
-    stream: TcpStream,
+///
+/// # Errors
+/// A file of the target can't be read, or the server is not accepted.
+pub async fn encrypt<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
     host: &str,
     target: &Target,
-) -> io::Result<TlsStream<TcpStream>> {
+) -> io::Result<TlsStream<S>> {
     let verifier = verifier(target)?;
     let config = ClientConfig::builder_with_provider(verifier.provider.clone())
         .with_safe_default_protocol_versions()

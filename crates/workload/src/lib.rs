@@ -13,7 +13,9 @@
 //! | `long-fork` | single writes, reads of a group of them | the same as `register`: no two readers see two writes in opposite orders |
 //! | `monotonic` | counters go up by one | at the end each counter is at the number of its increments |
 //!
-//! Its clients ask for one isolation level. The rules hold at each, since clients of READ COMMITTED lock what they read to write it
+//! [`tpcc`] is a workload of another kind, for sizing clusters.
+//!
+//! Clients ask for one isolation level. The rules hold at each, since clients of READ COMMITTED lock what they read to write it
 //! (SELECT ... FOR UPDATE).
 //!
 //! Every workload states its transactions as operations on lists or registers and records them with
@@ -44,6 +46,8 @@ mod session;
 mod set;
 mod sites;
 mod stats;
+mod tls;
+pub mod tpcc;
 mod workload;
 
 pub use outcome::{Failure, Outcome};

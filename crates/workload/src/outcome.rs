@@ -26,6 +26,11 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// No connection could be opened.
+    pub(crate) fn unreachable() -> Failure {
+        Failure { outcome: Outcome::Failed, code: "connect".into(), is_broken: true }
+    }
+
     /// Nothing came in time. The connection may still answer the old question, so it is given up.
     pub(crate) fn timeout(at_commit: bool) -> Failure {
         Failure { outcome: undecided(at_commit), code: "timeout".into(), is_broken: true }

@@ -20,6 +20,12 @@ struct Url(String);
 #[async_trait]
 impl Place for Url {
     async fn connect(&self) -> Result<Client, Error> {
+        // Other strings go to the driver, which also knows Unix sockets, and reports mistakes.
+        if self.0.contains("sslmode")
+            && let Ok(target) = self.0.parse()
+        {
+            return crate::tls::connect(target).await;
+        }
         let (client, connection) = tokio_postgres::connect(&self.0, NoTls).await?;
         tokio::spawn(async move {
             // An error here reaches the client as a failed call.

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
-use crate::outcome::Outcome;
+use crate::outcome::Failure;
 use crate::place::Place;
 use crate::recorder::Recorder;
 use crate::session::Session;
@@ -46,13 +46,13 @@ pub struct Options {
 #[derive(Debug, thiserror::Error)]
 pub enum WorkloadError {
     /// No server answered.
-    #[error("no server answers at any of the addresses: {error}")]
+    #[error("no server answers at any of the addresses: {}", with_cause(.error))]
     Unreachable {
         /// What the last one said.
         error: tokio_postgres::Error,
     },
     /// A statement of the preparation or of the final check failed.
-    #[error("{step} failed: {error}")]
+    #[error("{step} failed: {}", with_cause(.error))]
     Statement {
         /// Which.
         step: &'static str,
@@ -65,6 +65,11 @@ pub enum WorkloadError {
         /// Why.
         error: std::io::Error,
     },
+}
+
+/// The driver's own message names only the kind of error.
+fn with_cause(error: &tokio_postgres::Error) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
 /// What came out.
@@ -114,7 +119,7 @@ impl fmt::Display for Summary {
     }
 }
 
-async fn connect_any(places: &[Arc<dyn Place>]) -> Result<Client, WorkloadError> {
+pub(crate) async fn connect_any(places: &[Arc<dyn Place>]) -> Result<Client, WorkloadError> {
     let mut last = None;
     for place in places {
         match place.connect().await {
@@ -168,9 +173,7 @@ async fn client(shared: Arc<Shared>, number: u64) {
     let mut session = Session::new(options, number);
     while !shared.stop.load(Ordering::Relaxed) {
         if !session.ready().await {
-            let mut stats = shared.stats.lock();
-            stats.counts.failed += 1;
-            *stats.codes.entry("connect".into()).or_default() += 1;
+            shared.stats.lock().add_failure(Failure::unreachable());
             continue;
         }
         let plan = shared.workload.plan(&mut rng);
@@ -178,17 +181,9 @@ async fn client(shared: Arc<Shared>, number: u64) {
         let ended = session.run(shared.workload.as_ref(), &plan, shared.recorder.as_ref()).await;
         shared.workload.observe(&plan, ended.outcome);
         let mut stats = shared.stats.lock();
-        match ended.outcome {
-            Outcome::Ok => {
-                stats.counts.ok += 1;
-                stats.all.add(began.elapsed());
-                stats.window.add(began.elapsed());
-            }
-            Outcome::Failed => stats.counts.failed += 1,
-            Outcome::Unknown => stats.counts.unknown += 1,
-        }
-        if let Some(failure) = ended.failure {
-            *stats.codes.entry(failure.code).or_default() += 1;
+        match ended.failure {
+            None => stats.add_success(began.elapsed()),
+            Some(failure) => stats.add_failure(failure),
         }
         if let Some(wrong) = ended.answers.and_then(|a| a.wrong)
             && stats.violations.len() < MAX_VIOLATIONS
@@ -206,21 +201,7 @@ impl Running {
 
     /// One line about the time since `before`, which becomes now.
     pub fn progress(&self, before: &mut Counts) -> String {
-        let mut stats = self.shared.stats.lock();
-        let counts = stats.counts.since(before);
-        let window = std::mem::take(&mut stats.window);
-        *before = stats.counts;
-        drop(stats);
-        format!(
-            "{:6.1} s  {:6} ok  {:5} failed  {:4} unknown  {:6.2}%  p50 {:.1?}  p99 {:.1?}",
-            self.began.elapsed().as_secs_f64(),
-            counts.ok,
-            counts.failed,
-            counts.unknown,
-            counts.share(),
-            window.quantile(0.5),
-            window.quantile(0.99),
-        )
+        self.shared.stats.lock().progress(self.began.elapsed(), before)
     }
 
     /// Ends the clients, looks at the tables and sums up.
@@ -241,10 +222,9 @@ impl Running {
             recorder.finish().map_err(|error| WorkloadError::History { error })?;
         }
         let last = final_check(&self.shared).await?;
-        let mut stats = self.shared.stats.lock();
-        let Stats { counts, all, codes, violations, .. } = std::mem::take(&mut *stats);
-        let violations = violations.into_iter().chain(last).collect();
-        Ok(Summary { elapsed, counts, latencies: all, codes, violations })
+        let mut stats = std::mem::take(&mut *self.shared.stats.lock());
+        stats.violations.extend(last);
+        Ok(stats.summary(elapsed))
     }
 }
 

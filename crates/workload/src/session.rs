@@ -14,8 +14,8 @@ use crate::run::Options;
 use crate::workload::{Answers, Plan, Workload};
 
 /// A client waits so long for a connection, and before it tries the next address.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const CONNECT_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const CONNECT_PAUSE: Duration = Duration::from_millis(50);
 
 /// What one transaction became.
 pub(crate) struct Ended {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::{Failure, Outcome, Summary};
+
 /// How many transactions ended how.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Counts {
@@ -58,6 +60,11 @@ impl Latencies {
         Duration::from_micros(sorted.get(at).copied().unwrap_or(0).into())
     }
 
+    /// The number of transactions.
+    pub fn count(&self) -> usize {
+        self.micros.len()
+    }
+
     /// The mean.
     pub fn mean(&self) -> Duration {
         let sum: u64 = self.micros.iter().map(|m| u64::from(*m)).sum();
@@ -76,6 +83,49 @@ pub(crate) struct Stats {
     pub(crate) codes: BTreeMap<String, u64>,
     /// What was seen and must not be.
     pub(crate) violations: Vec<String>,
+}
+
+impl Stats {
+    pub(crate) fn add_success(&mut self, latency: Duration) {
+        self.counts.ok += 1;
+        self.all.add(latency);
+        self.window.add(latency);
+    }
+
+    pub(crate) fn add_failure(&mut self, failure: Failure) {
+        if failure.outcome == Outcome::Unknown {
+            self.counts.unknown += 1;
+        } else {
+            self.counts.failed += 1;
+        }
+        *self.codes.entry(failure.code).or_default() += 1;
+    }
+
+    /// One line about the time since `before`, which becomes now.
+    pub(crate) fn progress(&mut self, elapsed: Duration, before: &mut Counts) -> String {
+        let counts = self.counts.since(&std::mem::replace(before, self.counts));
+        let window = std::mem::take(&mut self.window);
+        format!(
+            "{:6.1} s  {:6} ok  {:5} failed  {:4} unknown  {:6.2}%  p50 {:.1?}  p99 {:.1?}",
+            elapsed.as_secs_f64(),
+            counts.ok,
+            counts.failed,
+            counts.unknown,
+            counts.share(),
+            window.quantile(0.5),
+            window.quantile(0.99),
+        )
+    }
+
+    pub(crate) fn summary(self, elapsed: Duration) -> Summary {
+        Summary {
+            elapsed,
+            counts: self.counts,
+            latencies: self.all,
+            codes: self.codes,
+            violations: self.violations,
+        }
+    }
 }
 
 #[cfg(test)]
