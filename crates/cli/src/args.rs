@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Parser, Subcommand};
 use meridian_history::Isolation;
 use meridian_server::{
@@ -13,6 +14,7 @@ use meridian_server::{
     MasterReference, ServerError, StartOptions, Target,
 };
 use meridian_sim::cluster::Faults;
+use meridian_workload::tpcc;
 
 use crate::advertise::{checked, derive};
 use crate::sim::SimOptions;
@@ -85,8 +87,21 @@ pub(crate) struct ManArgs {
     pub(crate) folder: Option<PathBuf>,
 }
 
+#[derive(Subcommand, Debug)]
+pub(crate) enum DemoCommand {
+    /// Cut a region of the running demo off from the others.
+    Cut {
+        /// The region, as in `europe-west`.
+        region: String,
+    },
+    /// Connect all regions of the running demo again.
+    Heal,
+}
+
 #[derive(Args, Debug)]
 pub(crate) struct DemoArgs {
+    #[command(subcommand)]
+    pub(crate) command: Option<DemoCommand>,
     /// How many nodes.
     #[arg(long, env = "MERIDIAN_NODES", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
@@ -110,8 +125,8 @@ pub(crate) struct DemoArgs {
     #[arg(long, env = "MERIDIAN_PG_PORT", default_value_t = 15432)]
     pg_port: u16,
     /// HTTP port of the first node.
-    #[arg(long, env = "MERIDIAN_HTTP_PORT", default_value_t = 18080)]
-    http_port: u16,
+    #[arg(long, env = "MERIDIAN_HTTP_PORT", default_value_t = 18080, global = true)]
+    pub(crate) http_port: u16,
     /// Into how many shards a new table is split.
     #[arg(long, env = "MERIDIAN_SHARDS_PER_TABLE", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     shards_per_table: u16,
@@ -459,7 +474,7 @@ pub(crate) struct WorkloadArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum WorkloadStep {
     /// Make the workload's tables anew.
-    Init(WorkloadTarget),
+    Init(WorkloadInit),
     /// Run the workload: status 1 when it saw what must not be.
     Run(WorkloadRun),
 }
@@ -467,7 +482,7 @@ pub(crate) enum WorkloadStep {
 #[derive(Args, Debug)]
 pub(crate) struct WorkloadTarget {
     /// Which workload.
-    #[arg(value_parser = meridian_workload::NAMES)]
+    #[arg(value_parser = PossibleValuesParser::new(meridian_workload::NAMES.into_iter().chain([tpcc::NAME])))]
     pub(crate) name: String,
     /// Connection strings of the servers.
     #[arg(
@@ -477,6 +492,15 @@ pub(crate) struct WorkloadTarget {
         default_value = "postgresql://root@127.0.0.1:15432/defaultdb"
     )]
     pub(crate) url: Vec<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct WorkloadInit {
+    #[command(flatten)]
+    pub(crate) target: WorkloadTarget,
+    /// For tpcc: how many warehouses, of about 500,000 rows each. The default is one.
+    #[arg(long, value_parser = clap::value_parser!(i32).range(1..=1_000_000))]
+    pub(crate) warehouses: Option<i32>,
 }
 
 #[derive(Args, Debug)]
@@ -501,6 +525,12 @@ pub(crate) struct WorkloadRun {
     /// Record the history here, for `meridian check` with the same isolation level.
     #[arg(long)]
     pub(crate) history: Option<PathBuf>,
+    /// For tpcc: pause for keying and thinking, as people at terminals do.
+    #[arg(long)]
+    pub(crate) think: bool,
+    /// For tpcc: do not check the consistency conditions afterwards.
+    #[arg(long)]
+    pub(crate) no_check: bool,
 }
 
 /// A span of time with its unit: `250us`, `1ms`, `3s`.

@@ -9,6 +9,7 @@ mod logging;
 mod pages;
 mod proof;
 mod sim;
+mod workload;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use clap::Parser;
 use meridian_server::{Runtimes, ServerError};
 use tokio::runtime::Builder;
 
-use crate::args::{Cli, Command, NodeCommand, UpgradeCommand};
+use crate::args::{Cli, Command, DemoCommand, NodeCommand, UpgradeCommand};
 
 #[global_allocator]
 static ALLOCATOR: meridian_kernel::CountingAllocator = meridian_kernel::CountingAllocator;
@@ -82,7 +83,7 @@ fn main() -> ExitCode {
     };
     let result = match command {
         Command::Check(args) => return proof::check(&args),
-        Command::Workload(args) => return sql.block_on(proof::workload(args.step)),
+        Command::Workload(args) => return sql.block_on(workload::workload(args.step)),
         command => sql.block_on(run(command, &runtimes)),
     };
     // Connections of clients that never leave must not hold up the exit.
@@ -114,7 +115,11 @@ fn threads(name: &str, workers: usize, stack: usize) -> Builder {
 
 async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
     match command {
-        Command::Demo(args) => meridian_server::demo(args.into(), runtimes).await,
+        Command::Demo(args) => match args.command {
+            None => meridian_server::demo(args.into(), runtimes).await,
+            Some(DemoCommand::Cut { region }) => meridian_server::demo_cut(args.http_port, region).await,
+            Some(DemoCommand::Heal) => meridian_server::demo_heal(args.http_port).await,
+        },
         Command::Start(args) => meridian_server::start(args.try_into()?, runtimes).await,
         Command::Init(args) => match args.standby.pairing() {
             Some(pairing) => meridian_server::init_standby(&args.host.into(), pairing).await,

@@ -1,17 +1,12 @@
-//! `check` and `workload`: whether what clients saw can be explained. Their status says so: 0 when it can, 1 when not
-//! or when it could not be found out, 2 for a history that is none.
+//! `meridian check`. The status is 0 for a valid history, 1 for an anomaly, and 2 for a file that is no history.
 
-use std::fs::File;
-use std::io::BufWriter;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
 
 use meridian_history::{History, Isolation};
-use meridian_workload::{Counts, Options, Recorder, Summary, WorkloadError, places};
 
-use crate::args::{CheckArgs, WorkloadRun, WorkloadStep, WorkloadTarget};
+use crate::args::CheckArgs;
 
-fn complain(message: &str, status: u8) -> ExitCode {
+pub(crate) fn complain(message: &str, status: u8) -> ExitCode {
     eprintln!("meridian: {message}");
     ExitCode::from(status)
 }
@@ -42,53 +37,4 @@ pub(crate) fn check(args: &CheckArgs) -> ExitCode {
             ExitCode::from(1)
         }
     }
-}
-
-/// `meridian workload init|run`.
-pub(crate) async fn workload(step: WorkloadStep) -> ExitCode {
-    let result = match step {
-        WorkloadStep::Init(target) => init(&target).await.map(|()| true),
-        WorkloadStep::Run(run) => run_workload(run).await.map(|summary| summary.violations.is_empty()),
-    };
-    match result {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::from(1),
-        Err(error) => complain(&error.to_string(), 1),
-    }
-}
-
-async fn init(target: &WorkloadTarget) -> Result<(), WorkloadError> {
-    let workload =
-        meridian_workload::by_name(&target.name).expect("the name was checked with the command line");
-    meridian_workload::setup(workload.as_ref(), &places(&target.url)).await
-}
-
-async fn run_workload(run: WorkloadRun) -> Result<Summary, WorkloadError> {
-    let workload =
-        meridian_workload::by_name(&run.target.name).expect("the name was checked with the command line");
-    let recorder = match &run.history {
-        None => None,
-        Some(path) => {
-            let file = File::create(path).map_err(|error| WorkloadError::History { error })?;
-            Some(Recorder::new(Box::new(BufWriter::new(file))))
-        }
-    };
-    let options = Options {
-        places: places(&run.target.url),
-        clients: run.clients,
-        seed: run.seed,
-        limit: run.limit,
-        isolation: run.isolation,
-    };
-    let running = meridian_workload::start(workload, options, recorder);
-    let began = Instant::now();
-    let mut before = Counts::default();
-    while began.elapsed() < run.duration {
-        let left = run.duration.saturating_sub(began.elapsed());
-        tokio::time::sleep(left.min(Duration::from_secs(1))).await;
-        println!("{}", running.progress(&mut before));
-    }
-    let summary = running.finish().await?;
-    println!("\n{summary}");
-    Ok(summary)
 }

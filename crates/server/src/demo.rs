@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::admin::Admin;
 use crate::assembly::{self, Member, Parts};
 use crate::clocks::{discipline, run_master};
+use crate::cuts::{Cuts, Endpoint};
 use crate::http::{self, Logins, Pages};
 use crate::identity::Folder;
 use crate::peers::Peers;
@@ -112,12 +113,13 @@ async fn run(
         |address: &String| Box::new(TimeClient::new(address, Security::none())) as Box<dyn TimeMaster>;
     let mut nodes = Vec::new();
     for layout in &layouts {
+        let network = LocalNetwork::new(latency.clone());
+        let cuts = Cuts::new(network.clone());
         let mut cluster = Vec::new();
         for i in 0..layout.nodes {
-            cluster.push(prepare(options, layout, &regions[i % regions.len()], i, &shutdown).await?);
+            cluster.push(prepare(options, layout, &regions[i % regions.len()], i, &cuts, &shutdown).await?);
         }
         form_cluster(&cluster)?;
-        let network = LocalNetwork::new(latency.clone());
         nodes.extend(cluster.into_iter().map(|node| (node, network.clone())));
     }
     let (admins, hosts): (Vec<_>, Vec<_>) =
@@ -204,6 +206,7 @@ async fn prepare(
     layout: &Layout,
     region: &str,
     i: usize,
+    cuts: &Arc<Cuts>,
     shutdown: &CancellationToken,
 ) -> Result<Prepared, ServerError> {
     let (pg, http) =
@@ -248,6 +251,13 @@ async fn prepare(
         tokio::spawn(async move { serve_node(listener, services, &Security::none(), end).await });
     }
     let pages = Pages::new(peers.clone(), site.clone(), &folder, ready.clone(), Logins::new(None, false));
+    cuts.add(Endpoint {
+        id: id_of(i),
+        region: region.to_string(),
+        peers: peers.clone(),
+        admin: admin.handler(),
+    });
+    pages.cuts.get_or_init(|| cuts.clone());
     let sessions = pages.sessions.clone();
     let http_server = tokio::spawn(http::serve(http_listener, pages, shutdown.clone()));
     Ok(Prepared {

@@ -15,6 +15,7 @@ mod assembly;
 mod certificates;
 mod clocks;
 mod commands;
+mod cuts;
 mod demo;
 mod error;
 mod http;
@@ -40,6 +41,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 pub use commands::{Target, init, node_decommission, node_drain, node_list, status, time_master};
+pub use cuts::{demo_cut, demo_heal};
 pub use demo::demo;
 pub use error::ServerError;
 pub use latency::Latency;

@@ -96,6 +96,13 @@ impl Peers {
         }
     }
 
+    /// Sends the calls for a node of this process to another handler. The demo cuts a node off with one that is gone.
+    pub(crate) fn redirect(&self, node: NodeId, handler: Weak<dyn AdminHandler>) {
+        if let Some((_, peer)) = self.nodes.write().get_mut(&node) {
+            *peer = Peer::Local(handler);
+        }
+    }
+
     /// Takes a node out of the book.
     pub(crate) fn remove(&self, node: NodeId) {
         self.nodes.write().remove(&node);
@@ -144,7 +151,7 @@ impl Peers {
 }
 
 fn gone() -> AdminError {
-    AdminError::Failed { detail: "node has stopped".into() }
+    AdminError::Failed { detail: "node does not answer".into() }
 }
 
 impl Peer {

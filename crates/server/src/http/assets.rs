@@ -23,6 +23,7 @@ files! {
     "format.js" JS,
     "api.js" JS,
     "cluster.js" JS,
+    "cuts.js" JS,
     "clocks.js" JS,
     "statements.js" JS,
     "sessions.js" JS,

@@ -34,6 +34,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::ServerError;
+use crate::cuts::Cuts;
 use crate::identity::Folder;
 use crate::peers::Peers;
 use crate::site::SiteHost;
@@ -54,6 +55,8 @@ pub(crate) struct Pages {
     pub(crate) ready: Arc<AtomicBool>,
     /// Once it is: where views are asked.
     pub(crate) sessions: Arc<OnceLock<SessionFactory>>,
+    /// The network of a demo.
+    pub(crate) cuts: OnceLock<Arc<Cuts>>,
     /// The node has voted and caught up since its start.
     has_settled: AtomicBool,
     site: Arc<SiteHost>,
@@ -77,6 +80,7 @@ impl Pages {
             site,
             ready,
             sessions: Arc::default(),
+            cuts: OnceLock::new(),
             has_settled: AtomicBool::new(false),
             logins,
             turns,
@@ -105,7 +109,8 @@ pub(crate) async fn serve(listener: TcpListener, pages: Arc<Pages>, shutdown: Ca
         .route("/api/v1/cluster", get(cluster_view))
         .route("/api/v1/node", get(node_view))
         .route("/api/v1/{view}", get(sql_view))
-        .with_state(pages)
+        .with_state(pages.clone())
+        .merge(pages.cuts.get().map(Cuts::routes).unwrap_or_default())
         .into_make_service_with_connect_info::<Peer>();
     let serving = axum::serve(connections, routes).with_graceful_shutdown(shutdown.clone().cancelled_owned());
     // A browser that polls keeps its connection: after the signal nobody waits for it.
@@ -169,6 +174,9 @@ async fn cluster_view(
         if let Some(alerts) = view["alerts"].as_array_mut() {
             alerts.extend(site.alerts().into_iter().map(serde_json::Value::String));
         }
+    }
+    if let Some(cuts) = pages.cuts.get() {
+        view["cuts"] = cuts.json();
     }
     Json(view).into_response()
 }

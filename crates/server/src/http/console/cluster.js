@@ -1,5 +1,6 @@
 // Nodes, and how far apart they are.
 
+import { cuts } from './cuts.js';
 import { h, meter, missing, s, section, table } from './dom.js';
 import { bytes, count, nanos, seconds } from './format.js';
 
@@ -112,10 +113,11 @@ const NODES = [
 export const cluster = {
   title: 'Cluster',
   views: [],
-  show({ cluster }) {
+  show({ cluster }, redraw) {
     if (cluster.error) return [missing('The cluster', cluster.error)];
     const { nodes, alerts } = cluster;
     return [
+      cluster.cuts?.regions.length > 1 && cuts(cluster.cuts, redraw),
       alerts.length > 0 && section('Alerts', null, h('ul', { class: 'alerts' }, alerts.map(alert => h('li', null, alert)))),
       section('Nodes', null, table(NODES, nodes, 'This node knows no others yet.')),
       nodes.length > 1 && section('Round trips', 'The farther apart, the longer. In a circle: how many of a place’s nodes are live.',
