@@ -247,6 +247,16 @@ pub trait Cluster: Send + Sync {
     /// All shards.
     async fn shards(&self) -> Result<Vec<ShardInfo>, KvError>;
 
+    /// Cuts a span at the borders of shards, in ascending order. The cached shard map answers, unless `anew` is set.
+    async fn holders(&self, span: Span, _anew: bool) -> Result<Vec<crate::Holders>, KvError> {
+        Ok(vec![crate::Holders { span, nodes: vec![self.local_node()] }])
+    }
+
+    /// Sends a message about a distributed query to the executor of a node, which may be this one.
+    async fn call_executor(&self, _node: NodeId, _message: bytes::Bytes) -> Result<bytes::Bytes, KvError> {
+        Err(KvError::Unavailable { detail: "nodes run no fragments here".into() })
+    }
+
     /// Shards that are asked for anything, with how much.
     async fn hot_ranges(&self) -> Result<Vec<HotRange>, KvError>;
 

@@ -3,7 +3,7 @@
 //! What is to be done, and what comes of it, are bytes here: the store knows no tables.
 
 use bytes::Bytes;
-use meridian_types::{Span, Timestamp};
+use meridian_types::{NodeId, Span, Timestamp};
 
 /// What a node is asked to do with rows that it has.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -16,6 +16,18 @@ pub struct FragmentRequest {
     pub reverse: bool,
     /// What the executor there runs.
     pub fragment: Bytes,
+}
+
+impl FragmentRequest {
+    /// Wraps a message of [`Cluster::call_executor`](crate::Cluster::call_executor), which names its own keys.
+    pub fn of_message(message: Bytes) -> Self {
+        FragmentRequest { at: Timestamp::ZERO, span: Span::ALL, reverse: false, fragment: message }
+    }
+
+    /// `true` for such a message. It must not queue behind scans, because running fragments wait for its answer.
+    pub fn is_message(&self) -> bool {
+        self.span == Span::ALL
+    }
 }
 
 /// What a fragment has made of the first rows of a span.
@@ -36,4 +48,13 @@ pub struct Stretch {
     pub span: Span,
     /// They lie in one shard, of which this node has no replica.
     pub is_remote: bool,
+}
+
+/// The part of a span that lies in one shard, and the nodes that can read it locally.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Holders {
+    /// The keys.
+    pub span: Span,
+    /// The live nodes with a replica. Distant ones are left out if there is a near one.
+    pub nodes: Vec<NodeId>,
 }

@@ -33,7 +33,7 @@ pub use cluster::{
 };
 pub use copy::{CopyHost, CopyPeer, CopySet, CopyTime, LogChange, LogRecord, LogWritten};
 pub use error::{KvError, RetryReason, Wound};
-pub use fragment::{FragmentPage, FragmentRequest, Stretch};
+pub use fragment::{FragmentPage, FragmentRequest, Holders, Stretch};
 pub use hold::{Held, lock_writes};
 pub use memory::{MemoryClock, MemoryCopies, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
@@ -497,6 +497,14 @@ pub trait KvTxn: Send + Sync {
     /// Runs a plan fragment over the first rows of a scan, on a node that holds them. Returns `None` if that fails for
     /// any reason. The caller then falls back to [`KvTxn::scan`], which reports any real error.
     async fn run_fragment(&self, _request: ScanRequest, _fragment: Bytes) -> Option<FragmentPage> {
+        None
+    }
+
+    /// The timestamp at which other nodes may read `spans` for this transaction. The spans count as read. `None` if a
+    /// snapshot would not show what the transaction sees, or if older nodes remain.
+    ///
+    /// Call it again after those reads: they are valid only if it returns the same timestamp.
+    async fn share_snapshot(&self, _spans: &[Span]) -> Option<Timestamp> {
         None
     }
 

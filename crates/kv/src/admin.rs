@@ -10,9 +10,9 @@ use bytes::Bytes;
 use futures::future::join_all;
 use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
-    ClockInfo, Cluster, FragmentPage, FragmentRequest, HotRange, Kv, KvError, KvWrite, LeaseInfo, LoadShape,
-    LockInfo, Locking, MoveInfo, NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo,
-    SessionStatus, ShardInfo, Signal, TransactionInfo, txn_name,
+    ClockInfo, Cluster, FragmentPage, FragmentRequest, Holders, HotRange, Kv, KvError, KvWrite, LeaseInfo,
+    LoadShape, LockInfo, Locking, MoveInfo, NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest,
+    ScrubInfo, SessionStatus, ShardInfo, Signal, TransactionInfo, txn_name,
 };
 use meridian_rpc::admin::CatalogNews;
 use meridian_shard::{LockMode, LockStatus, ReplicaStatus, Request, ShardDescriptor};
@@ -363,6 +363,14 @@ impl Cluster for ClusterAdmin {
             bytes: leaders.get(&d.group).map_or(0, |(_, bytes)| *bytes),
         };
         Ok(descriptors?.into_iter().map(info).collect())
+    }
+
+    async fn holders(&self, span: Span, anew: bool) -> Result<Vec<Holders>, KvError> {
+        self.gateway.core.holders(span, anew).await
+    }
+
+    async fn call_executor(&self, node: NodeId, message: Bytes) -> Result<Bytes, KvError> {
+        Ok(self.nodes.run_fragment(node, FragmentRequest::of_message(message)).await?.output)
     }
 
     async fn hot_ranges(&self) -> Result<Vec<HotRange>, KvError> {

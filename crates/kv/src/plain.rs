@@ -109,6 +109,16 @@ impl Txn {
         self.note_read(at, locking, covered(&span, page.resume.as_ref(), reverse)).then_some(page)
     }
 
+    /// See [`KvTxn::share_snapshot`].
+    pub(crate) async fn share_plainly(&self, spans: &[Span]) -> Option<Timestamp> {
+        if spans.iter().any(|span| self.may_have_written(span)) {
+            return None;
+        }
+        let (at, snapshot) = self.plain(Locking::PLAIN).ok()??;
+        snapshot.share_snapshot(spans).await?;
+        spans.iter().all(|span| self.note_read(at, Locking::PLAIN, span.clone())).then_some(at)
+    }
+
     /// Like [`Txn::get_plainly`], for the first pages of many spans.
     pub(crate) async fn scan_spans_plainly(
         &self,

@@ -500,6 +500,14 @@ impl KvTxn for Snapshot {
         self.leave(entered, page).await.ok()
     }
 
+    async fn share_snapshot(&self, spans: &[Span]) -> Option<Timestamp> {
+        self.expect_several_reads().ok()?;
+        self.enter(Keys::Spans(spans)).await.ok()?;
+        self.choose().ok()?;
+        self.traffic.add_spans(&self.core, spans);
+        self.common_timestamp().filter(|_| self.core.is_open(meridian_types::Gate::Reads3))
+    }
+
     async fn write(&self, _writes: Vec<KvWrite>) -> Result<(), KvError> {
         Err(KvError::ReadOnly)
     }

@@ -5,8 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use meridian_kv_api::Traffic;
 use meridian_shard::{ReadResult, Response};
-use meridian_types::GroupId;
+use meridian_types::{GroupId, Span};
 use parking_lot::Mutex;
+
+use crate::gateway::Core;
 
 #[derive(Debug, Default)]
 struct Counted {
@@ -36,6 +38,17 @@ impl Counter {
         let mut counted = counted.lock();
         counted.shards.insert(group);
         counted.remote_bytes += remote_bytes;
+    }
+
+    /// Counts the shards of spans that other nodes read.
+    pub(crate) fn add_spans(&self, core: &Core, spans: &[Span]) {
+        for span in spans.iter().filter(|_| self.0.get().is_some()) {
+            let mut next = Some(span.start.clone());
+            while let Some(route) = next.and_then(|key| core.router.route(&key)) {
+                self.add(route.shard.group(), 0);
+                next = route.span.end.filter(|end| span.contains(end.as_bytes()));
+            }
+        }
     }
 
     /// The sums, which begin anew.

@@ -130,6 +130,21 @@ struct FenceRecord {
     at: u64,
 }
 
+impl TableDesc {
+    /// The stored form, for a node that reads the table without a catalog.
+    pub fn into_bytes(self) -> Bytes {
+        Descriptor::Table(Box::new(self)).encode(0)
+    }
+
+    /// The inverse of [`TableDesc::into_bytes`]. Users' types stay unresolved.
+    pub fn from_bytes(bytes: &[u8]) -> Option<TableDesc> {
+        match Descriptor::decode(bytes) {
+            Ok(Descriptor::Table(table)) => Some(*table),
+            _ => None,
+        }
+    }
+}
+
 impl Descriptor {
     /// The object identifier under which it is stored.
     pub(crate) fn id(&self) -> u32 {

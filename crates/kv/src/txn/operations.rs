@@ -289,6 +289,11 @@ impl KvTxn for Txn {
         self.run_fragment_plainly(request, fragment).await
     }
 
+    async fn share_snapshot(&self, spans: &[Span]) -> Option<Timestamp> {
+        self.enter(Keys::Spans(spans)).await.ok()?;
+        self.share_plainly(spans).await
+    }
+
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
         self.enter(Keys::Writes(&writes)).await?;
         {

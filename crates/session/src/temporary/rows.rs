@@ -259,6 +259,14 @@ impl KvTxn for Beside {
         if self.own.has(&request.span.start) { None } else { self.kv.run_fragment(request, fragment).await }
     }
 
+    async fn share_snapshot(&self, spans: &[Span]) -> Option<Timestamp> {
+        if spans.iter().any(|span| self.own.has(&span.start)) {
+            None
+        } else {
+            self.kv.share_snapshot(spans).await
+        }
+    }
+
     async fn begin_load(
         self: Arc<Self>,
         rows: meridian_kv_api::NewRows,
