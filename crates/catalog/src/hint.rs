@@ -40,10 +40,16 @@ pub enum Hint {
     NoInherit = 121,
     /// A column's options, such as `n_distinct`, in the form of the settings.
     Options = 122,
+    /// A database's copies or an available table's quorums, in the form of the settings.
+    Available = 280,
+    /// A column's merge rule.
+    Merge = 281,
 }
 
 impl Hint {
-    const ALL: [Hint; 15] = [
+    const ALL: [Hint; 17] = [
+        Hint::Available,
+        Hint::Merge,
         Hint::Inherited,
         Hint::NoInherit,
         Hint::Options,

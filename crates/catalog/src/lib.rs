@@ -19,6 +19,7 @@
 mod access_method;
 pub mod advisory;
 mod attnum;
+mod available;
 mod cache;
 pub mod collation;
 pub mod derived;
@@ -67,6 +68,10 @@ mod types;
 mod virtual_table;
 
 pub use access_method::{AccessMethod, NearDesc, near_class};
+pub use available::{
+    ChangeRecord, Copies, MergeRule, Quorums, ROW_STAMPS, SiblingRecord, StampRecord, StampsRecord,
+    WriteQuorum,
+};
 pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Refresh, Reinstate, SchemaLease};
 pub use descriptor::{
     CheckDesc, ColumnDesc, DatabaseDesc, Direction, Excluded, ExpressionDesc, Identity, IndexColumn,

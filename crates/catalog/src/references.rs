@@ -142,6 +142,7 @@ impl TableDesc {
             .chain(types)
             .chain(classes)
             .chain(self.collation_references())
+            .chain(self.merge_references())
             .chain(named)
             .chain(query)
             .chain(policies)

@@ -70,6 +70,11 @@ impl Needs {
         self.list.is_empty()
     }
 
+    /// Each need.
+    pub fn all(&self) -> &[Need] {
+        &self.list
+    }
+
     /// Whether a superuser has to be asked, too: the owner of a view may not be one.
     fn is_for_others(&self) -> bool {
         self.list.iter().any(|need| matches!(need, Need::Of(..) | Need::Rows(Access { owner: Some(_), .. })))

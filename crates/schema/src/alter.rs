@@ -293,6 +293,7 @@ pub(crate) async fn plan(
         // The rewrite builds all indexes, so none needs a backfill of its own.
         a.new_indexes.clear();
     }
+    statement.catalog.check_available(Some(table), &a.table)?;
     crate::check_sound(&a.table)?;
     Ok(a)
 }

@@ -187,6 +187,7 @@ fn partitioning(new: &NewPartitioning, ids: &[ColumnId]) -> Partitioning {
 /// # Errors
 /// 40001 while they do.
 pub(crate) fn changes(catalog: &CatalogSnapshot, desc: TableDesc) -> Result<Vec<CatalogChange>> {
+    catalog.check_available(None, &desc)?;
     let parent = desc.interleave.and_then(|i| catalog.table(i.parent));
     if parent.is_some_and(|parent| parent.successor.is_some()) {
         return Err(outdated_plan());

@@ -89,6 +89,7 @@ fn in_notes(notes: &Notes) -> Option<&'static str> {
     notes.hints.iter().find_map(|((_, hint), value)| match hint {
         Hint::Collation if ["C", "POSIX", "default", "ucs_basic"].contains(&value.as_str()) => None,
         Hint::Collation | Hint::Locale => Some("this collation"),
+        Hint::Available | Hint::Merge => Some("an available table"),
         Hint::Template => Some("IS_TEMPLATE"),
         Hint::Inherited | Hint::NoInherit => Some("inheritance"),
         Hint::Options => Some("a column option"),

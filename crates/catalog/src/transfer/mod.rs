@@ -95,7 +95,8 @@ fn unchanging(mut table: TableDesc) -> TableDesc {
     table.storage_parameters.retain(|(name, _)| !name.starts_with(OWN_PARAMETERS));
     let in_key: BTreeSet<_> = table.primary.columns.iter().map(|c| c.column).collect();
     // A column that is hidden and in no primary key is about to be added, with constraints that nothing meets yet.
-    let coming: Vec<_> = table.columns.iter().filter(|c| c.hidden && !in_key.contains(&c.id)).collect();
+    let coming: Vec<_> =
+        table.columns.iter().filter(|c| c.hidden && !c.is_stamps() && !in_key.contains(&c.id)).collect();
     let coming: Vec<_> = coming.into_iter().map(|c| (c.id, crate::functions::quote_ident(&c.name))).collect();
     let is_coming = |id| coming.iter().any(|(column, _)| *column == id);
     table.checks.retain(|check| check.validated || !coming.iter().any(|(_, name)| check.expr.contains(name)));

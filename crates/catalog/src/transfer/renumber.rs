@@ -176,7 +176,9 @@ impl Renumber<'_> {
             extensions: extensions.into_iter().map(|(name, schema)| (name, self.schema(schema))).collect(),
             hints: hints
                 .into_iter()
-                .map(|((part, hint), text)| ((self.part(part), hint), self.marked(text, collation::MARK)))
+                .map(|((part, hint), text)| {
+                    ((self.part(part), hint), self.marked(self.marked(text, collation::MARK), ROUTINE_MARK))
+                })
                 .collect(),
             revocations,
             skips_keys,

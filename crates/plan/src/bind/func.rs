@@ -187,6 +187,9 @@ impl Binder<'_> {
                 .conditional(&call.name, args, at)?
                 .ok_or_else(|| SqlError::internal("a conditional"));
         }
+        if let Some(e) = self.stamps_call(&call, &args, cx.scope)? {
+            return Ok(e);
+        }
         super::params::drop_out_placeholders(&mut args, &mut call.names);
         // `current_timestamp(3)`, which is no function.
         if let Some(rounded) = rounded_now(&call.name)

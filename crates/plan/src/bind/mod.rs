@@ -26,6 +26,7 @@
 mod agg;
 mod arbiter;
 mod arguments;
+pub(crate) mod available;
 mod builtin;
 mod cast;
 mod collation;

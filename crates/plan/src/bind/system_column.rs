@@ -77,7 +77,9 @@ impl Binder<'_> {
         let function = match name {
             "ctid" => CTID,
             "xmin" => {
-                args.extend(table.columns[..desc.columns.len()].iter().map(|c| c.expr.clone()));
+                // The stamps of a row change when its write is committed, although its values stay.
+                let values = table.columns.iter().zip(&desc.columns).filter(|(_, c)| !c.is_stamps());
+                args.extend(values.map(|(c, _)| c.expr.clone()));
                 "meridian_row_version"
             }
             // There is no row behind the missing side of an outer join.

@@ -55,6 +55,8 @@ pub(crate) enum Command {
     Hint(HintSyntax),
     /// `ALTER TABLE ... SET LOCALITY`
     Locality { table: TableName, if_exists: bool, locality: meridian_catalog::Locality },
+    /// `SET AVAILABLE` of a database, or `SET LOCALITY AVAILABLE` of a table.
+    Available(Box<super::AvailableSyntax>),
     /// `SET PLACEMENT`, `RESET PLACEMENT`
     Placement(Box<super::PlacementSyntax>),
     /// `ALTER DATABASE` about regions

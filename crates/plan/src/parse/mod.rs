@@ -12,6 +12,7 @@
 
 mod as_execute;
 mod as_of;
+mod available;
 mod backups;
 mod commands;
 mod comment;
@@ -70,6 +71,7 @@ use sqlparser::ast::Statement;
 use sqlparser::parser::{Parser, ParserOptions};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+pub(crate) use available::{AvailableSyntax, RuleSyntax};
 pub(crate) use commands::{AlterSyntax, Command, MaintainedTable, TableName};
 pub(crate) use copy::{CopySource, CopySyntax};
 pub(crate) use copy_options::ForcedColumns;

@@ -98,6 +98,9 @@ pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
         c.at = start;
         return Ok(None);
     };
+    if let Some(command) = super::available::of_database(&database, c)? {
+        return Ok(Some(command));
+    }
     let at = c.position();
     if let Some((_, what)) = MISSING.iter().find(|(words, _)| c.words(words)) {
         return Ok(Some(Command::Unsupported(what, at)));
@@ -177,6 +180,9 @@ fn locality(c: &mut Cursor<'_>) -> Result<Locality> {
 pub(super) fn of_table(table: &TableName, if_exists: bool, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     if !c.words(&["SET", "LOCALITY"]) {
         return Ok(None);
+    }
+    if c.word("AVAILABLE") {
+        return super::available::of_table(table, if_exists, c).map(Some);
     }
     let locality = locality(c)?;
     c.expect_end()?;

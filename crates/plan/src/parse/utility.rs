@@ -52,6 +52,7 @@ impl ParsedStatement {
                     | Command::Role(..)
                     | Command::CreateDatabase { .. }
                     | Command::Locality { .. }
+                    | Command::Available(_)
                     | Command::Placement(_)
                     | Command::Region(_)
                     | Command::LimitConnections { .. }

@@ -453,6 +453,9 @@ impl DdlBinder<'_> {
             return Ok(Some(AlterAction::DropUnique { index: i.id }));
         }
         if table.primary.name == name && table.primary.constraint_oid.is_some() {
+            if table.is_available() {
+                return Err(SqlError::unsupported("changing the primary key of an available table"));
+            }
             d.free_relation(name);
             let index = hidden_key(d);
             let row_id = d.columns.last().expect("hidden_key has added it").clone();
@@ -536,6 +539,10 @@ impl DdlBinder<'_> {
             ColumnChange::DropDefault => {
                 d.columns[column].default = None;
                 out.push(AlterAction::SetDefault { column, default: None });
+            }
+            // USING could change the values even where the type stays.
+            ColumnChange::SetType { .. } if table.is_available() => {
+                return Err(SqlError::unsupported("changing a column's type of an available table"));
             }
             ColumnChange::SetType { data_type, collation, using } => {
                 out.push(self.set_type(table, column, data_type, using.as_deref(), d)?);

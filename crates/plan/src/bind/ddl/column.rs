@@ -94,6 +94,7 @@ impl DdlBinder<'_> {
                 super::hint::check_for_type(*hint, value.as_deref(), &d.columns[ordinal].ty)?;
                 super::inherit::merge_hint(&d.columns[ordinal].name.clone(), *hint, value.as_ref(), d)?;
             }
+            ColumnOption::Merge(rule) => self.merge_rule(rule, ordinal, d)?,
             ColumnOption::NotNull => d.columns[ordinal].nullable = false,
             ColumnOption::Default(e) => {
                 if d.columns[ordinal].default.is_some() {
@@ -264,7 +265,8 @@ fn serial_type(name: &str) -> Option<DataType> {
 
 /// Refuses the names of system columns.
 pub(super) fn refuse_system_name(name: &str) -> Result<()> {
-    if !matches!(name, "tableoid" | "ctid" | "xmin" | "cmin" | "xmax" | "cmax") {
+    if !matches!(name, "tableoid" | "ctid" | "xmin" | "cmin" | "xmax" | "cmax" | meridian_catalog::ROW_STAMPS)
+    {
         return Ok(());
     }
     let message = format!("column name \"{name}\" conflicts with a system column name");

@@ -15,6 +15,7 @@ mod alter;
 mod alter_other;
 mod alter_rename;
 mod alter_type;
+mod available;
 mod cast;
 mod collated_key;
 mod collation;

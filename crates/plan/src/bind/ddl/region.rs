@@ -154,6 +154,14 @@ impl DdlBinder<'_> {
         let Some(table) = self.altered(&name.parts, name.position, if_exists)? else {
             return Ok(Ddl::Nothing);
         };
+        let ordinary = super::available::make_ordinary(&table);
+        // Without regions, REGIONAL only ends a table's availability.
+        if *locality == Locality::Regional(None)
+            && self.ctx.snapshot.regions_of(&table).is_none()
+            && let Some(ordinary) = &ordinary
+        {
+            return Ok(ordinary.clone());
+        }
         self.check_locality(locality, table.schema, table.interleave.is_some()).at(name.position)?;
         let has_regions = table.column_by_name(ROW_REGION).is_some_and(|(_, column)| column.hidden);
         if *locality == Locality::ByRow && !has_regions {
@@ -162,9 +170,13 @@ impl DdlBinder<'_> {
                 .at(name.position));
         }
         if table.notes.locality.as_ref() == Some(locality) {
-            return Ok(Ddl::Nothing);
+            return Ok(ordinary.unwrap_or(Ddl::Nothing));
         }
-        Ok(Ddl::Locality { table: table.id.into(), locality: locality.clone() })
+        let moved = Ddl::Locality { table: table.id.into(), locality: locality.clone() };
+        Ok(match ordinary {
+            Some(ordinary) => Ddl::Several(vec![ordinary, moved]),
+            None => moved,
+        })
     }
 
     /// The locality of a table that is to be made.

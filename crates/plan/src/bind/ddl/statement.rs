@@ -53,6 +53,7 @@ impl DdlBinder<'_> {
             Command::Publication(s, tag) => (self.publication_statement(s)?, tag),
             Command::Trigger(s, tag) => (self.trigger_statement(s)?, tag),
             Command::Role(s, tag) => (self.role_statement(s)?, tag),
+            Command::Available(s) => self.set_available(s)?,
             Command::Region(s) => (self.change_regions(s)?, "ALTER DATABASE"),
             Command::LimitConnections { database, position, limit } => {
                 let ddl = self.limit_connections(database, *limit).map_err(|e| e.or_position(*position))?;

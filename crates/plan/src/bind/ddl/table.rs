@@ -118,6 +118,9 @@ impl DdlBinder<'_> {
             Some(clause) => Some(self.new_locality(clause, schema, interleave.is_some())?),
             None => None,
         };
+        if let Some(quorums) = &options.available {
+            self.define_available(quorums, &mut d)?;
+        }
         let is_by_row = locality == Some(Locality::ByRow);
         if is_by_row && (partitioning.is_some() || bound.is_some() || query.is_some()) {
             let what = if query.is_some() { "CREATE TABLE AS" } else { "a partitioned table" };

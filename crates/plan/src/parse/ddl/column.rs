@@ -42,6 +42,8 @@ fn option(c: &mut Cursor<'_>, column: &Ident) -> Result<Option<ColumnOption>> {
         ColumnOption::Collation(qualified_name(c)?)
     } else if let Some((hint, value)) = crate::parse::hints::of_values(c)? {
         ColumnOption::Hint(hint, value)
+    } else if c.is_word("MERGE") {
+        ColumnOption::Merge(crate::parse::available::rule(c)?)
     } else if c.word("GENERATED") {
         generated(c)?
     } else if let Some(constraint) = constraint::of_column(c, name, column)? {

@@ -164,7 +164,7 @@ fn as_query(
     c.expect_word("AS")?;
     // The query's end is found first: sqlparser would take LOCALITY for an alias. A leading WITH belongs to the query.
     let start = c.at;
-    let ends = ["WITH DATA", "WITH NO DATA", "LOCALITY GLOBAL", "LOCALITY REGIONAL"];
+    let ends = ["WITH DATA", "WITH NO DATA", "LOCALITY GLOBAL", "LOCALITY REGIONAL", "LOCALITY AVAILABLE"];
     let end = c.find_unnested(|c| c.at > start && ends.iter().any(|phrase| c.is_phrase(phrase)));
     let query = c.query(end, clauses)?;
     locality(c, options)?;
@@ -203,8 +203,10 @@ fn table_options(c: &mut Cursor<'_>, options: &mut TableOptions) -> Result<()> {
 
 /// Reads `LOCALITY ...` if it follows and the table has none yet.
 fn locality(c: &mut Cursor<'_>, options: &mut TableOptions) -> Result<bool> {
-    let follows = options.locality.is_none() && c.is_word("LOCALITY");
-    if follows {
+    let follows = options.locality.is_none() && options.available.is_none() && c.is_word("LOCALITY");
+    if follows && c.phrase("LOCALITY AVAILABLE") {
+        options.available = Some(crate::parse::available::quorums(c)?);
+    } else if follows {
         options.locality = Some(regions::locality_clause(c)?);
     }
     Ok(follows)

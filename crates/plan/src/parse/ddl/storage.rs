@@ -13,7 +13,7 @@ const BUCKETS_DEFAULT: u32 = 16;
 const BUCKETS_MAX: u32 = 1_024;
 
 /// `(name [= value], ...)`, possibly empty.
-pub(super) fn parameters(c: &mut Cursor<'_>) -> Result<Vec<Parameter>> {
+pub(in crate::parse) fn parameters(c: &mut Cursor<'_>) -> Result<Vec<Parameter>> {
     if c.empty_parentheses() { Ok(Vec::new()) } else { c.list_in_parentheses(parameter) }
 }
 

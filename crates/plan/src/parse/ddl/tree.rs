@@ -102,6 +102,8 @@ pub(crate) struct TableOptions {
     pub(crate) on_commit: Option<OnCommit>,
     pub(crate) interleave: Option<InterleaveClause>,
     pub(crate) locality: Option<LocalityClause>,
+    /// The options of `LOCALITY AVAILABLE`.
+    pub(crate) available: Option<Vec<(String, String)>>,
 }
 
 /// `INTERLEAVE IN PARENT name [ON DELETE {CASCADE | NO ACTION}]`
@@ -147,6 +149,7 @@ pub(crate) enum ColumnOption {
     NotNull,
     Default(Box<Expr>),
     Collation(TableName),
+    Merge(crate::parse::RuleSyntax),
     /// `STORAGE` or `COMPRESSION`
     Hint(Hint, Option<String>),
     Identity(Identity, SequenceOptions),

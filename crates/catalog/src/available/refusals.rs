@@ -1,0 +1,119 @@
+//! Definitions and changes that an available table cannot have. Descriptors are checked, and not statements, so that
+//! the rules cover every way to a definition.
+
+use meridian_datum::{DataType, Result, SqlError, SqlState};
+
+use super::MergeRule;
+use crate::{CatalogSnapshot, ColumnDesc, SchemaId, TableDesc, TableId};
+
+fn refused(what: &str) -> SqlError {
+    SqlError::unsupported(format!("an available table {what}"))
+}
+
+impl CatalogSnapshot {
+    /// Checks a new table, or the next version of one.
+    ///
+    /// # Errors
+    /// 0A000 for what merging cannot keep, and 42P16 or 42804 for a rule that does not fit its column.
+    pub fn check_available(&self, old: Option<&TableDesc>, table: &TableDesc) -> Result<()> {
+        let is_available = table.is_available();
+        let was_available = old.is_some_and(TableDesc::is_available);
+        let differs =
+            |id: TableId| id != table.id && self.table(id).is_some_and(|t| t.is_available() != is_available);
+        let changes_kind = old.is_some() && is_available != was_available;
+        if table.foreign_keys.iter().any(|key| differs(key.parent))
+            || changes_kind && self.keys_to_rows(table).iter().any(|(child, _)| differs(child.id))
+        {
+            return Err(SqlError::unsupported(
+                "a foreign key between an available table and an ordinary one",
+            ));
+        }
+        if table.interleave.is_some_and(|i| is_available || differs(i.parent))
+            || changes_kind && self.children(table.id).next().is_some()
+        {
+            return Err(refused("with interleaving"));
+        }
+        if table.notes.lineage.parents.iter().any(|parent| is_available || differs(*parent))
+            || changes_kind && self.has_heirs(table.id)
+        {
+            return Err(refused("with inheritance"));
+        }
+        table.columns.iter().try_for_each(|column| self.check_rule(table, column))?;
+        if !is_available {
+            return Ok(());
+        }
+        if let Some(old) = old.filter(|_| was_available) {
+            check_change(old, table)?;
+        }
+        let faults = [
+            (table.schema == SchemaId::TEMPORARY, "that is temporary"),
+            (table.partition.is_some() || table.partitioning.is_some(), "with partitions"),
+            (table.key_index().is_none(), "without a primary key"),
+            (table.hides_key(), "with a region for each row"),
+        ];
+        faults.into_iter().find(|(is, _)| *is).map_or(Ok(()), |(_, what)| Err(refused(what)))
+    }
+
+    fn check_rule(&self, table: &TableDesc, column: &ColumnDesc) -> Result<()> {
+        let Some(rule) = table.merge_rule(column.id) else { return Ok(()) };
+        let needs = |state, what: &str| {
+            Err(SqlError::new(
+                state,
+                format!("MERGE {} of column \"{}\" needs {what}", rule.word(), column.name),
+            ))
+        };
+        let (invalid, mismatch) = (SqlState::INVALID_TABLE_DEFINITION, SqlState::DATATYPE_MISMATCH);
+        let ty = column.ty.base();
+        match rule {
+            _ if !table.is_available() => needs(invalid, "a table with LOCALITY AVAILABLE"),
+            _ if column.generated => needs(invalid, "a column that is not generated"),
+            _ if table.primary.columns.iter().any(|key| key.column == column.id) => {
+                needs(invalid, "a column outside the primary key")
+            }
+            MergeRule::Counter if !ty.is_integer() && !matches!(ty, DataType::Numeric(_)) => {
+                needs(mismatch, "an integer or numeric type")
+            }
+            MergeRule::Counter if column.nullable => needs(invalid, "NOT NULL"),
+            MergeRule::Set if !ty.is_array() => needs(mismatch, "an array type"),
+            MergeRule::Siblings if ty.is_array() => needs(mismatch, "a type that is no array"),
+            MergeRule::Max | MergeRule::Min | MergeRule::Set if !ty.is_comparable() => {
+                needs(mismatch, "a type with an order")
+            }
+            MergeRule::Max | MergeRule::Min if !self.sorts_by_bytes(table, column) => {
+                needs(SqlState::FEATURE_NOT_SUPPORTED, "COLLATE \"C\"")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The order of a language may differ between the builds of two copies.
+    fn sorts_by_bytes(&self, table: &TableDesc, column: &ColumnDesc) -> bool {
+        let ty = column.ty.base();
+        match table.collation(column.id) {
+            _ if !ty.element().unwrap_or(ty).is_string() => true,
+            Some(name) => ["C", "POSIX", "ucs_basic"].contains(&name.as_str()),
+            None => {
+                !column.ty.is_domain()
+                    && self.default_collation(table.schema).is_none_or(|c| c.collator.is_none())
+            }
+        }
+    }
+}
+
+/// Refuses changes that the writes of a cut-off copy could not follow.
+fn check_change(old: &TableDesc, new: &TableDesc) -> Result<()> {
+    let changed = |what: &str| Err(SqlError::unsupported(format!("changing {what} of an available table")));
+    if old.primary.oid != new.primary.oid {
+        return changed("the primary key");
+    }
+    for before in &old.columns {
+        let Some(after) = new.columns.iter().find(|column| column.id == before.id) else { continue };
+        if after.ty != before.ty {
+            return changed("a column's type");
+        }
+        if old.merge_rule(before.id).unwrap_or_default() != new.merge_rule(before.id).unwrap_or_default() {
+            return changed("a merge rule");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,138 @@
+//! Expressions of available tables: `meridian.siblings`, `meridian.is_tentative`, and those that merge a column.
+
+use std::sync::Arc;
+
+use meridian_catalog::{ColumnDesc, ColumnId, MergeRule, ROW_STAMPS, StampsRecord, TableId};
+use meridian_datum::{
+    ArrayValue, CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError,
+    SqlState, Ty, Volatility, decode_values,
+};
+use sqlparser::ast;
+
+use super::definition::{Definition, row_scope};
+use super::expr::{Clause, Cx};
+use super::func::CallSyntax;
+use super::scope::{Scope, ScopeColumn, ScopeTable};
+use super::{At, Binder, name_of};
+use crate::PlanContext;
+use crate::ddl::NewColumn;
+use crate::expr::Expr;
+use crate::lower::Lowerer;
+
+const fn over_stamps(
+    name: &'static str,
+    result: Ty,
+    eval: fn(&EvalContext, &[Datum]) -> Result<Datum>,
+) -> FunctionDef {
+    let volatility = Volatility::Stable;
+    FunctionDef {
+        name,
+        args: &[],
+        variadic: false,
+        result,
+        strict: false,
+        volatility,
+        eval,
+        kernel: None,
+        extension: "",
+    }
+}
+
+static IS_TENTATIVE: FunctionDef = over_stamps("meridian.is_tentative", Ty::Bool, is_tentative);
+static SIBLINGS: FunctionDef = over_stamps("meridian.siblings", Ty::AnyArray, siblings);
+
+fn is_tentative(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    Ok(Datum::Bool(StampsRecord::of(&args[0])?.is_tentative))
+}
+
+fn siblings(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    let [stamps, shown, Datum::Int(column), Datum::Array(empty)] = args else {
+        return Err(SqlError::internal("meridian.siblings has other arguments than the binder gave it"));
+    };
+    let (ty, mut values) = (empty.element_type(), Vec::new());
+    for sibling in StampsRecord::of(stamps)?.siblings.iter().filter(|s| i64::from(s.column) == *column) {
+        values.extend(decode_values(&sibling.value, std::slice::from_ref(ty))?);
+    }
+    values.push(shown.clone());
+    Ok(Datum::Array(Arc::new(ArrayValue::new(ty.clone(), values))))
+}
+
+fn tables<'s>(scope: &'s Scope<'s>) -> impl Iterator<Item = &'s ScopeTable> {
+    std::iter::successors(Some(scope), |scope| scope.parent).flat_map(|scope| &scope.from.tables)
+}
+
+fn stamps_of(table: &ScopeTable) -> Option<&ScopeColumn> {
+    table.columns.iter().find(|column| column.hidden && &*column.name == ROW_STAMPS)
+}
+
+fn call_of(def: &'static FunctionDef, args: Vec<Expr>, result_type: DataType) -> Expr {
+    let arg_types = args.iter().map(Expr::ty).collect();
+    Expr::Call { function: Arc::new(ResolvedFunction { def, arg_types, result_type }), args }
+}
+
+impl Binder<'_> {
+    /// Binds a call that reads the hidden column beside its argument. The argument's privileges count for it.
+    pub(super) fn stamps_call(
+        &self,
+        call: &CallSyntax<'_>,
+        args: &[(Expr, u32)],
+        scope: &Scope<'_>,
+    ) -> Result<Option<Expr>> {
+        let ([written], [(value, at)]) = (call.args.as_slice(), args) else { return Ok(None) };
+        let (bound, wanted) = if call.name == SIBLINGS.name {
+            (self.siblings_of(value, scope), "a column with MERGE SIBLINGS")
+        } else if call.name == IS_TENTATIVE.name {
+            (tentative_row(written, scope), "the name of an available table in FROM")
+        } else {
+            return Ok(None);
+        };
+        let message = format!("the argument of {} must be {wanted}", call.name);
+        bound.map(Some).ok_or_else(|| SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(*at))
+    }
+
+    fn siblings_of(&self, value: &Expr, scope: &Scope<'_>) -> Option<Expr> {
+        let is_value = |column: &&ScopeColumn| crate::same_expr(&column.expr, value);
+        let (stamps, column) =
+            tables(scope).find_map(|t| stamps_of(t).zip(t.columns.iter().find(is_value)))?;
+        let id = ColumnId(u32::try_from(column.origin.1).ok()?);
+        let table = self.ctx.snapshot.table(TableId(column.origin.0))?;
+        table.merge_rule(id).filter(|rule| *rule == MergeRule::Siblings)?;
+        let element = value.ty().base().without_modifier();
+        let ty = DataType::array(element.clone());
+        // The empty array carries the type, which the stored values lack.
+        let empty = Expr::Const(Datum::Array(Arc::new(ArrayValue::new(element, Vec::new()))), ty.clone());
+        let id = Expr::Const(Datum::Int(id.0.into()), DataType::Int4);
+        Some(call_of(&SIBLINGS, vec![stamps.expr.clone(), value.clone(), id, empty], ty))
+    }
+}
+
+fn tentative_row(written: &ast::Expr, scope: &Scope<'_>) -> Option<Expr> {
+    let name = match written {
+        ast::Expr::Identifier(name) => name_of(name),
+        ast::Expr::CompoundIdentifier(parts) => match parts.as_slice() {
+            [name, all] if crate::parse::markers::is_whole_row(&all.value) => name_of(name),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    let stamps = stamps_of(tables(scope).find(|table| *table.alias == name)?)?;
+    Some(call_of(&IS_TENTATIVE, vec![stamps.expr.clone()], DataType::Bool))
+}
+
+/// The merged value of a column, over a row of the old, the new and the current value. For rules that need no SQL it is
+/// the new value. The result must fit the column's type and domain.
+pub fn plan_merge(ctx: &PlanContext<'_>, column: &ColumnDesc, rule: MergeRule) -> Result<Expr> {
+    let text = match rule {
+        // Only the sum has to fit, and not the difference.
+        MergeRule::Counter => "c::numeric + n::numeric - o::numeric".to_owned(),
+        MergeRule::Using(_) => format!("{}(o, n, c)", rule.hint()),
+        _ => "n".to_owned(),
+    };
+    let columns = ["o", "n", "c"].map(|name| NewColumn::plain(name.to_owned(), column.ty.base())).into();
+    let mut binder = Binder::new(ctx, &text);
+    let cols = binder.draft.new_cols(3);
+    let scope = row_scope(&Definition { columns, ..Definition::default() }, &cols);
+    let value = binder.expr(&crate::parse::parse_expression(&text)?, &mut Cx::new(&scope, Clause::Check))?;
+    let value = binder.coerce(value, &column.ty, CastContext::Assignment, 0)?;
+    Lowerer::new(ctx.snapshot).expr_over(&value, &cols)
+}
