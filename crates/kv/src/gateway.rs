@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use meridian_kv_api::{
-    ChangesPage, ChangesRequest, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions, SiteRole, SiteStatus,
+    ChangesPage, ChangesRequest, CopyHost, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions, SiteRole,
+    SiteStatus,
 };
 use meridian_rpc::ShardClient;
 use meridian_types::{
@@ -60,6 +61,7 @@ pub(crate) struct Core {
     pub(crate) admin: OnceLock<Arc<dyn NodeAdmin>>,
     pub(crate) splitter: Mutex<Option<Splitter>>,
     version: OnceLock<Arc<ClusterVersion>>,
+    copy_host: OnceLock<Weak<dyn CopyHost>>,
     ids: IdSource,
     rng: Mutex<SeededRng>,
     #[cfg(feature = "planted-bugs")]
@@ -86,6 +88,7 @@ impl Gateway {
             admin: OnceLock::new(),
             splitter: Mutex::default(),
             version: OnceLock::new(),
+            copy_host: OnceLock::new(),
             ids: IdSource::new(node),
             rng: Mutex::new(SeededRng::new(config.seed)),
             #[cfg(feature = "planted-bugs")]
@@ -112,6 +115,11 @@ impl Gateway {
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&self, bug: crate::Planted) {
         assert!(self.core.planted.set(bug).is_ok(), "one bug at a time");
+    }
+
+    /// Sets the answer of [`Kv::copy_host`]. Only the first call counts.
+    pub fn set_copy_host(&self, host: Weak<dyn CopyHost>) {
+        let _ = self.core.copy_host.set(host);
     }
 
     /// Sets the nodes that are searched for the root shard.
@@ -243,6 +251,10 @@ impl Kv for Gateway {
 
     async fn abandon(&self, span: Span, unread: bool) -> Result<(), KvError> {
         self.announce_and_abandon(span, unread).await
+    }
+
+    fn copy_host(&self) -> Option<Arc<dyn CopyHost>> {
+        self.core.copy_host.get()?.upgrade()
     }
 
     fn site(&self) -> Arc<SiteStatus> {

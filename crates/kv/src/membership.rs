@@ -113,6 +113,26 @@ impl ClusterAdmin {
         self.change(group, (node, kind), 0).await
     }
 
+    /// Takes the vote from a node that keeps its replica, and gives it to `to` first. `votes_min` votes must remain.
+    ///
+    /// # Errors
+    /// The shard has no quorum, or needs that vote.
+    pub async fn pass_vote(
+        &self,
+        group: u64,
+        from: NodeId,
+        to: Option<NodeId>,
+        votes_min: usize,
+    ) -> Result<(), KvError> {
+        if let Some(to) = to {
+            if kind_of(&self.shard_of(group).await?.descriptor, to).is_none() {
+                self.change_replica_of(group, to, ReplicaChange::Add).await?;
+            }
+            self.change_replica_of(group, to, ReplicaChange::Promote).await?;
+        }
+        self.change(group, (from, Some(MemberKind::ReadOnly)), votes_min).await
+    }
+
     /// Makes a node a member of a kind, or none. It loses its vote only if `votes_min` others have one.
     pub(crate) async fn change(
         &self,

@@ -41,7 +41,7 @@ fn policy(regions: &Regions, locality: &Locality) -> Policy {
         Survival::Zone => Default::default(),
         Survival::Region => regions.all.clone(),
     };
-    Policy { home: Some(home.clone()), is_global: !readers.is_empty(), spread, readers, votes: None }
+    Policy { home: Some(home.clone()), is_global: !readers.is_empty(), spread, readers, ..Policy::default() }
 }
 
 /// A policy with what a placement says in the place of its own.
@@ -201,7 +201,7 @@ mod tests {
     fn a_placement_goes_before_the_locality() {
         let names = |list: &[&str]| Some(list.iter().map(|name| (*name).to_owned()).collect());
         let told = |placement| {
-            let Policy { home, spread, readers, votes, is_global } =
+            let Policy { home, spread, readers, votes, is_global, .. } =
                 placed(policy(&regions(Survival::Zone), &Locality::Regional(None)), placement);
             assert!(!is_global);
             format!("{} {spread:?} {readers:?} {:?}", home.unwrap(), votes.map(|v| (v.voters, v.witnesses)))

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_keys::version;
 use meridian_mvcc::Garbage;
-use meridian_types::{Duration, Span, Timestamp};
+use meridian_types::{Duration, Span, SpanSet, Timestamp};
 use parking_lot::RwLock;
 
 /// The horizons of a node's replicas, shared with the compactions of its data engine.
@@ -22,6 +22,7 @@ pub struct Horizons {
     retention_ns: AtomicU64,
     dropped_retention_ns: AtomicU64,
     ceilings: RwLock<(Timestamp, Timestamp)>,
+    pinned: RwLock<(SpanSet, Duration)>,
     /// Spans of versions, in order. Replicas of a node overlap for a moment only, while one takes another's place.
     spans: RwLock<Arc<[(Span, Timestamp)]>>,
 }
@@ -33,6 +34,7 @@ impl Default for Horizons {
             retention_ns: AtomicU64::new(u64::MAX),
             dropped_retention_ns: AtomicU64::new(u64::MAX),
             ceilings: RwLock::new((Timestamp::MAX, Timestamp::MAX)),
+            pinned: RwLock::default(),
             spans: RwLock::new(Arc::from([])),
         }
     }
@@ -63,6 +65,17 @@ impl Horizons {
     /// that of dropped tables. A node that may belong to a pair sets them before its first retention.
     pub fn set_ceilings(&self, all: Timestamp, dropped: Timestamp) {
         *self.ceilings.write() = (all, dropped.min(all));
+    }
+
+    /// Keeps the versions of shards with these keys for at least `age`, whatever the retentions say.
+    pub fn pin(&self, keys: SpanSet, age: Duration) {
+        *self.pinned.write() = (keys, age);
+    }
+
+    /// The greatest horizon that [`Horizons::pin`] allows a shard at `now`.
+    pub(crate) fn limit(&self, shard: &Span, now: Timestamp) -> Timestamp {
+        let (keys, age) = &*self.pinned.read();
+        if keys.overlaps(shard) { now.saturating_sub(*age) } else { Timestamp::MAX }
     }
 
     /// The horizon for all shards at `now`, and the one for shards with dropped rows.

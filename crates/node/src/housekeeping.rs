@@ -166,16 +166,18 @@ impl Inner {
         let step = Duration::from_nanos(retention.as_nanos() / COLLECT_PART);
         if let Some(tt) = self.clock.now().tt {
             let (horizon, purge) = self.horizons.due(tt.earliest());
-            let is_due = |cell: &Arc<Cell>| {
+            let is_due = |cell: &Arc<Cell>, horizon| {
                 let core = cell.core.lock();
                 core.replica.wants_horizon(horizon) && horizon >= core.replica.gc_horizon() + step
             };
             // A horizon that takes dropped rows along takes other old versions of their shard, too.
-            let is_dropped = |cell: &Arc<Cell>| cell.core.lock().replica.would_purge(purge);
+            let is_dropped = |cell: &Arc<Cell>, purge| cell.core.lock().replica.would_purge(purge);
             for cell in self.leading_cells() {
-                if purge > horizon && is_dropped(&cell) {
+                let limit = self.horizons.limit(&cell.core.lock().replica.descriptor().span, tt.earliest());
+                let (horizon, purge) = (horizon.min(limit), purge.min(limit));
+                if purge > horizon && is_dropped(&cell, purge) {
                     self.step(&cell, Input::Collect(purge));
-                } else if is_due(&cell) {
+                } else if is_due(&cell, horizon) {
                     self.step(&cell, Input::Collect(horizon));
                 }
             }

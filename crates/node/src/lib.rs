@@ -33,6 +33,7 @@ mod cell;
 mod census;
 mod chronyd;
 mod clock;
+mod copies;
 mod counters;
 mod damage;
 mod demand;
@@ -73,6 +74,7 @@ mod vacuum;
 
 pub use chronyd::DEFAULT_CHRONYD;
 pub use clock::{NodeClock, SimulatedMaster, TimeMaster, machine_time};
+pub use copies::CopyStore;
 pub use counters::{Counter, Counters};
 pub use damage::{Damage, forget as forget_damage, verify};
 pub use driven::DiskModel;

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 
 use crate::bell::{Bell, Driving};
 use crate::cell::Cell;
+use crate::copies::Records;
 use crate::log_store;
 
 /// A batch takes no more jobs once it has this size.
@@ -38,6 +39,8 @@ pub(crate) struct LogJob {
 struct Queue<T> {
     items: Vec<T>,
     stopped: bool,
+    /// The next take returns even without items.
+    nudged: bool,
 }
 
 /// A queue that one thread or task drains.
@@ -48,7 +51,7 @@ pub(crate) struct Inbox<T> {
 
 impl<T> Inbox<T> {
     pub(crate) fn new(driving: Driving) -> Self {
-        let queue = Mutex::new(Queue { items: Vec::new(), stopped: false });
+        let queue = Mutex::new(Queue { items: Vec::new(), stopped: false, nudged: false });
         Inbox { queue, ready: Bell::new(driving) }
     }
 
@@ -69,7 +72,7 @@ impl<T> Inbox<T> {
     pub(crate) fn take(&self, items: &mut Vec<T>) -> bool {
         assert!(items.is_empty(), "what was taken before is dealt with first");
         let mut queue = self.queue.lock();
-        while queue.items.is_empty() && !queue.stopped {
+        while !std::mem::take(&mut queue.nudged) && queue.items.is_empty() && !queue.stopped {
             self.ready.wait(&mut queue);
         }
         std::mem::swap(&mut queue.items, items);
@@ -82,13 +85,23 @@ impl<T> Inbox<T> {
         loop {
             {
                 let mut queue = self.queue.lock();
-                if !queue.items.is_empty() || queue.stopped {
+                if std::mem::take(&mut queue.nudged) || !queue.items.is_empty() || queue.stopped {
                     std::mem::swap(&mut queue.items, items);
                     return !queue.stopped;
                 }
             }
             self.ready.rung().await;
         }
+    }
+
+    /// Wakes the taker for work that is queued elsewhere. False once stopped.
+    fn nudge(&self) -> bool {
+        let mut queue = self.queue.lock();
+        queue.nudged = true;
+        let runs = !queue.stopped;
+        drop(queue);
+        self.ready.ring();
+        runs
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -124,16 +137,26 @@ pub(crate) trait LogObserver: Send + Sync {
 pub(crate) struct LogWriter {
     pub(crate) jobs: Inbox<LogJob>,
     done: Inbox<Done>,
+    /// They join the next batch.
+    records: Mutex<Vec<Records>>,
 }
 
 impl LogWriter {
     pub(crate) fn new(driving: Driving) -> Self {
-        LogWriter { jobs: Inbox::new(driving), done: Inbox::new(driving) }
+        LogWriter { jobs: Inbox::new(driving), done: Inbox::new(driving), records: Mutex::default() }
+    }
+
+    pub(crate) fn push_records(&self, records: Records) {
+        self.records.lock().push(records);
+        if !self.jobs.nudge() {
+            self.records.lock().clear();
+        }
     }
 
     pub(crate) fn stop(&self) {
         self.jobs.stop();
         self.done.stop();
+        self.records.lock().clear();
     }
 
     /// The writing thread.
@@ -141,7 +164,8 @@ impl LogWriter {
         let mut jobs = Vec::new();
         while self.jobs.take(&mut jobs) {
             let mut rest = std::mem::take(&mut jobs).into_iter().peekable();
-            while rest.peek().is_some() {
+            let mut is_first = true;
+            while std::mem::take(&mut is_first) || rest.peek().is_some() {
                 let Some(done) = self.write_batch(&mut rest, observer) else { return };
                 if done.is_empty() {
                     continue;
@@ -165,7 +189,8 @@ impl LogWriter {
         let mut jobs = Vec::new();
         while self.jobs.taken(&mut jobs).await {
             let mut rest = std::mem::take(&mut jobs).into_iter().peekable();
-            while rest.peek().is_some() {
+            let mut is_first = true;
+            while std::mem::take(&mut is_first) || rest.peek().is_some() {
                 disk().await;
                 let Some(done) = self.write_batch(&mut rest, observer) else { return };
                 if !done.is_empty() {
@@ -199,15 +224,25 @@ impl LogWriter {
             }
             released.extend(job.after);
         }
+        let mut waiting = Vec::new();
+        let records = std::mem::take(&mut *self.records.lock());
+        for records in records {
+            batch.append(records.batch);
+            waiting.push(records.durable);
+        }
         if !batch.is_empty() {
             let bytes = batch.bytes();
             if !observer.write(&batch) {
                 self.jobs.stop();
+                self.records.lock().clear();
                 return None;
             }
             observer.written(bytes, count, waited);
         }
         observer.release(released);
+        for durable in waiting {
+            let _ = durable.send(());
+        }
         Some(done)
     }
 

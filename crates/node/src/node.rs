@@ -191,6 +191,11 @@ impl Node {
         self.inner.round_trips.list()
     }
 
+    /// The store under available tables.
+    pub fn copy_store(&self) -> crate::CopyStore {
+        crate::CopyStore(self.inner.clone())
+    }
+
     /// The counters.
     pub fn counters(&self) -> &Counters {
         &self.inner.counters

@@ -161,6 +161,7 @@ impl Inner {
             PeerMessage::Beat(beat) => self.on_beat(from, &beat),
             PeerMessage::BeatAnswer(answer) => self.on_beat_answer(from, &answer),
             PeerMessage::NotMember { group, generation } => self.on_not_member(group, generation),
+            PeerMessage::Copy(message) => self.copies.receive(from, message),
             PeerMessage::Marks(marks) => self.on_marks(from, marks),
             PeerMessage::UnknownGroup { group } => self.on_unknown_group(from, group),
             PeerMessage::SnapshotOffer { id, descriptor, applied, beside, bytes } => {

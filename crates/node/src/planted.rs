@@ -9,6 +9,8 @@ use crate::inner::Inner;
 pub enum Planted {
     /// A node that went back in time votes on (breaks I-3: what it had accepted is forgotten).
     TrustFolder,
+    /// A copy's base is used before it is durable (breaks A-5).
+    UnsyncedBase,
     /// All replicas of the node have this bug.
     #[cfg(feature = "planted-bugs")]
     Shard(meridian_shard::Planted),

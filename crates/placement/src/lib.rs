@@ -9,7 +9,7 @@
 //! 2. a shard has more or fewer voters or witnesses than its [`Policy`] wants, or fewer than three where that names no number,
 //! 3. a voter is in another region than the policy wants,
 //! 4. two voters share a machine or a zone although there is another,
-//! 5. a region that reads the shard has no replica, or a read-only one is not needed,
+//! 5. a copy or a region that reads the shard has no replica, or a read-only one is not needed,
 //! 6. a disk is nearly full,
 //! 7. a node holds a tenth more than its share of the cluster's bytes, of its region's or of its zone's.
 //!
@@ -28,6 +28,7 @@
 
 mod area;
 mod cluster;
+mod copies;
 mod count;
 mod even;
 mod mend;
@@ -40,6 +41,7 @@ mod view;
 mod work;
 
 pub use cluster::Cluster;
+pub use copies::{Candidate, choose_copies};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use view::{Away, Move, NodeState, NodeView, Place, Policy, ShardView, Votes, Why};

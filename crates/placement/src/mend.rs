@@ -29,6 +29,8 @@ impl Cluster {
     /// The member that is to be replaced first: voters before the others.
     fn lost_member(&self, shard: &ShardView) -> Option<NodeId> {
         let lost = shard.members.iter().filter(|(member, _)| self.state(*member) == NodeState::Lost);
+        // A copy may be serving its region all the while.
+        let lost = lost.filter(|(member, kind)| kind.votes() || !shard.is_pinned(*member));
         lost.min_by_key(|(_, kind)| !kind.votes()).map(|(member, _)| *member)
     }
 }

@@ -17,7 +17,7 @@ impl Policy {
 
     /// Whether it says anything. Otherwise the members are those that somebody has chosen by hand.
     pub(crate) fn is_set(&self) -> bool {
-        self.names_regions() || self.votes.is_some()
+        self.names_regions() || self.votes.is_some() || !self.copies.is_empty()
     }
 
     /// How many members that vote are in regions where the policy does not want them, or wants fewer. More where none can
@@ -65,7 +65,7 @@ impl Cluster {
         if !shard.policy.is_set() || !shard.is_steady {
             return None;
         }
-        shard.of_kind(MemberKind::ReadOnly).find(|node| {
+        shard.of_kind(MemberKind::ReadOnly).filter(|node| !shard.is_pinned(*node)).find(|node| {
             let region = self.region(*node);
             let is_better = |other: NodeId| other != *node && (shard.votes(other) || other < *node);
             !shard.policy.readers.contains(region) || self.readers_in(shard, region).any(is_better)
@@ -74,7 +74,9 @@ impl Cluster {
 
     /// Whether the read-only replicas are others than the policy wants.
     pub(crate) fn is_misread(&self, shard: &ShardView) -> bool {
-        self.unread(shard).next().is_some() || self.unwanted(shard).is_some()
+        shard.uncopied().next().is_some()
+            || self.unread(shard).next().is_some()
+            || self.unwanted(shard).is_some()
     }
 
     /// Adds a read-only replica where a region has none, or takes one away that is not needed.
@@ -85,7 +87,9 @@ impl Cluster {
                 emptiest.find(|id| shard.kind(*id).is_none() && self.is_fit(&self.nodes[id], shard.bytes))
             });
             let added = added.map(|to| shard.join(to, MemberKind::ReadOnly, Why::Unread));
-            added.or_else(|| Some(shard.leave(self.unwanted(shard)?, None, Why::Unwanted)))
+            self.serve_copies(shard)
+                .or(added)
+                .or_else(|| Some(shard.leave(self.unwanted(shard)?, None, Why::Unwanted)))
         })
     }
 
@@ -130,7 +134,7 @@ impl Cluster {
 
     /// Whether the replica on one node may as well be on another.
     pub(crate) fn suits(&self, shard: &ShardView, from: NodeId, to: NodeId) -> bool {
-        if self.is_kept_in_regions(shard) && self.region(from) != self.region(to) {
+        if shard.is_pinned(from) || (self.is_kept_in_regions(shard) && self.region(from) != self.region(to)) {
             return false;
         }
         let Some(kind) = shard.kind(from).filter(|kind| kind.votes()) else { return true };

@@ -67,6 +67,10 @@ pub struct Policy {
     pub votes: Option<Votes>,
     /// Commits are dated ahead, so that readers need not ask the leader. It parts shards as all else here, and moves nothing.
     pub is_global: bool,
+    /// The database whose available tables these are. It parts them from tables that its copies do not need.
+    pub available_in: Option<u32>,
+    /// Nodes that keep a replica with data, even while they count as lost.
+    pub copies: BTreeSet<NodeId>,
 }
 
 /// The members that vote.
@@ -158,6 +162,8 @@ pub enum Why {
     TooMany,
     /// A region that reads the shard has no replica.
     Unread,
+    /// A copy of available tables lacks the shard.
+    Copy,
     /// Another replica serves the region's reads, or none is wanted there.
     Unwanted,
     /// Another voter of the shard is on the same machine or in the same zone.
@@ -176,6 +182,7 @@ impl fmt::Display for Why {
             Why::TooFew => "the policy wants more voters",
             Why::TooMany => "the policy wants fewer voters",
             Why::Unread => "the region reads the shard and has no replica",
+            Why::Copy => "a copy of available tables needs the shard",
             Why::Unwanted => "the region needs no replica of its own",
             Why::Crowded => "another voter is as near",
             Why::Full => "the disk is nearly full",

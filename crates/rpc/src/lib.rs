@@ -18,6 +18,7 @@
 pub mod admin;
 mod admin_client;
 mod client;
+mod copy;
 mod grpc;
 mod incoming;
 mod latency;
@@ -32,6 +33,7 @@ mod wire;
 
 pub use admin_client::AdminClient;
 pub use client::{Call, CallError, ShardClient, SortedFile};
+pub use copy::CopyMessage;
 pub use grpc::{GrpcConfig, GrpcTransport, PeerEndpoint};
 pub use latency::LatencyTable;
 pub use queue::{Epoch, SendQueue, Taken};

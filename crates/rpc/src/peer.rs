@@ -158,6 +158,8 @@ pub enum PeerMessage {
     },
     /// Where the sender's history has got to, and what it remembers of the receiver's.
     Marks(PeerMarks),
+    /// Between the copies of available tables.
+    Copy(crate::CopyMessage),
     /// A snapshot is ready to be streamed.
     SnapshotOffer {
         /// Names the stream.
@@ -212,6 +214,7 @@ impl PeerMessage {
                 PeerMessage::SnapshotChunk { rows, .. } => {
                     rows.iter().map(|r| r.key.len() + r.value.len() + 16).sum()
                 }
+                PeerMessage::Copy(message) => message.weight(),
                 PeerMessage::Closed(groups) => groups.len() * 32,
                 PeerMessage::Beat(beat) => 8 * beat.leaves.len() + 32 * beat.joins.len(),
                 PeerMessage::BeatAnswer(answer) => 8 * answer.left.len(),

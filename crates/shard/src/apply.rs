@@ -223,7 +223,7 @@ impl State {
             {
                 // Commit wait.
                 let closed = command.gate().is_some_and(|s| !tt.is_some_and(|tt| tt.after(s)));
-                if closed && !bugs.skips_gate {
+                if closed && front.slot > self.vouched.slot && !bugs.skips_gate {
                     return;
                 }
                 if self.needs_barrier(command) && self.confirmed < self.emitted {

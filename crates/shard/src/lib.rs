@@ -43,6 +43,7 @@
 mod abandon;
 mod absorb;
 mod apply;
+mod base;
 pub mod beats;
 mod codec;
 mod command;

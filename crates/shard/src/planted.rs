@@ -9,6 +9,8 @@ pub enum Planted {
     SkipCommitWait,
     /// Reads do not wait for prepared transactions (breaks I-8).
     ReadBelowPrepared,
+    /// A copy's base passes over prepared transactions (breaks A-2).
+    BaseAbovePrepared,
     /// Followers serve reads whatever was closed (breaks I-8).
     IgnoreClosed,
     /// Prepared transactions are wounded like others (breaks two-phase commit).

@@ -104,6 +104,7 @@ pub(crate) struct State {
     pub(crate) gated: VecDeque<(Slot, Duration)>,
     /// How long the gate has held up the entry that was confirmed last.
     pub(crate) waited: Duration,
+    pub(crate) vouched: crate::base::Vouched,
 }
 
 /// The bit that stores `Epoch::is_over`, above the 32-bit node id in the same word.
@@ -367,6 +368,7 @@ impl State {
             unconfirmed: VecDeque::new(),
             gated: VecDeque::new(),
             waited: Duration::ZERO,
+            vouched: Default::default(),
         };
         for (txn, chunk, lock) in recovered.staged {
             state.staged.entry(txn).or_default().insert(chunk, lock);

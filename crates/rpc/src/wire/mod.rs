@@ -4,6 +4,7 @@
 //! confused or hostile peer is refused, never a panic.
 
 mod admin;
+mod copy;
 mod paxos;
 mod peer;
 mod shard;

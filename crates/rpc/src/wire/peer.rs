@@ -238,6 +238,7 @@ impl From<PeerMessage> for proto::PeerMessage {
             PeerMessage::Closed(groups) => K::Closed(p::Closed { groups: each(groups) }),
             PeerMessage::Beat(beat) => K::Beat(beat.into()),
             PeerMessage::BeatAnswer(answer) => K::BeatAnswer(answer.into()),
+            PeerMessage::Copy(message) => K::Copy(message.into()),
             PeerMessage::Marks(marks) => K::Marks(marks.into()),
             PeerMessage::NotMember { group, generation } => {
                 K::NotMember(p::NotMember { group: group.get(), generation })
@@ -294,6 +295,7 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
             K::Closed(c) => PeerMessage::Closed(all(c.groups)?),
             K::Beat(b) => PeerMessage::Beat(b.try_into()?),
             K::BeatAnswer(a) => PeerMessage::BeatAnswer(a.into()),
+            K::Copy(message) => PeerMessage::Copy(message.try_into()?),
             K::Marks(marks) => PeerMessage::Marks(marks.into()),
             K::NotMember(m) => {
                 PeerMessage::NotMember { group: GroupId::new(m.group), generation: m.generation }

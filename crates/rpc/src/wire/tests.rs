@@ -320,6 +320,14 @@ fn peer_messages() -> Vec<PeerMessage> {
         }),
         PeerMessage::UnknownGroup { group },
         PeerMessage::NotMember { group, generation: 4 },
+        PeerMessage::Copy(crate::CopyMessage::Gossip("g".into())),
+        PeerMessage::Copy(crate::CopyMessage::AskBase { database: 3 }),
+        PeerMessage::Copy(crate::CopyMessage::Base {
+            base: Timestamp::from_nanos(5),
+            slots: vec![(GroupId::new(2), Slot::new(7))],
+        }),
+        PeerMessage::Copy(crate::CopyMessage::AskLog { id: 1, after: "k".into(), erase: true }),
+        PeerMessage::Copy(crate::CopyMessage::Log { id: 1, records: vec![("k".into(), "v".into())] }),
         PeerMessage::Marks(PeerMarks {
             latest: Mark { number: 3, token: u64::MAX },
             yours: Mark::NONE,
