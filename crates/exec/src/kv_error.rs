@@ -54,6 +54,8 @@ pub fn sql_error(e: KvError) -> SqlError {
         }
         KvError::Standby => SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, e.to_string())
             .with_hint("Connect to the primary, for example with target_session_attrs=read-write."),
+        KvError::NeedsMajority { .. } => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, e.to_string())
+            .with_hint("It needs a majority. SET consistency = strict for this transaction."),
         KvError::DiskFull => SqlError::new(SqlState::DISK_FULL, e.to_string()).with_hint(
             "Make room with DROP TABLE, TRUNCATE or DELETE, or give the nodes larger disks. The cluster setting \
              \"gc.dropped_ttl\" says for how long dropped tables take room.",

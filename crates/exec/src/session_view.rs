@@ -155,6 +155,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// Interrupts a session: whether it was there still.
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool>;
 
+    /// `meridian.outcome`
+    async fn receipt_outcome(&self, receipt: &str) -> Result<&'static str>;
+
     /// How much of the database's queue of notifications is taken, between 0 and 1.
     async fn queue_usage(&self) -> Result<f64>;
 

@@ -78,6 +78,9 @@ pub enum KvError {
     /// A standby was asked to write or lock shared keys: 25006.
     #[error("cannot write on a standby")]
     Standby,
+    /// An available transaction has asked for keys that a copy does not have: 0A000.
+    #[error("{what} cannot be used in an available transaction")]
+    NeedsMajority { what: String },
     /// Disks are full: only writes that free space are accepted. 53100.
     #[error("the disks that hold these rows are full")]
     DiskFull,

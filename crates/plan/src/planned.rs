@@ -46,6 +46,8 @@ pub struct PlannedStatement {
     pub writes_apart: bool,
     /// Running it takes or gives up advisory locks that belong to the session, whatever becomes of the transaction.
     pub locks_for_session: bool,
+    /// It has a clause such as FOR UPDATE.
+    pub locks_rows: bool,
     /// It calls built-in functions whose effects have an order, such as `nextval`.
     pub has_effects: bool,
     /// The plan may be kept for the same text. False where a value of planning time is in it (`now()` is not one).

@@ -284,6 +284,7 @@ fn query_statement(
         single_operation,
         writes_apart,
         locks_for_session: false,
+        locks_rows: false,
         has_effects: false,
         writes_by_calls: false,
         is_costly: false,
@@ -324,6 +325,7 @@ fn finish(
     planned.cacheable &= !effects.time_dependent;
     planned.has_effects = effects.has_effects;
     planned.locks_for_session = effects.locks_for_session;
+    planned.locks_rows = effects.locks_rows;
     Ok(planned)
 }
 
@@ -350,6 +352,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         single_operation: false,
         writes_apart: false,
         locks_for_session: false,
+        locks_rows: false,
         has_effects: false,
         writes_by_calls: false,
         is_costly: false,

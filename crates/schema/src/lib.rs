@@ -466,6 +466,7 @@ fn placeholder() -> PlannedStatement {
         single_operation: false,
         writes_apart: false,
         locks_for_session: false,
+        locks_rows: false,
         has_effects: false,
         writes_by_calls: false,
         is_costly: false,

@@ -140,10 +140,6 @@ impl meridian_catalog::SessionInfo for View {
         })
     }
 
-    fn receipt_outcome(&self, receipt: &str) -> Result<&'static str, SqlError> {
-        crate::receipts::outcome(receipt, &*self.shared.kv)
-    }
-
     fn merge_receipts(&self, first: &str, second: &str) -> Result<String, SqlError> {
         crate::receipts::merge(first, second, &*self.shared.kv)
     }
@@ -358,6 +354,10 @@ impl SessionView for View {
         }
         let cluster = &self.shared.cluster;
         cluster.signal_session(session.node, session.id, signal).await.map_err(sql_error)
+    }
+
+    async fn receipt_outcome(&self, receipt: &str) -> Result<&'static str, SqlError> {
+        crate::receipts::outcome(receipt, &*self.shared.kv)
     }
 
     async fn queue_usage(&self) -> Result<f64, SqlError> {

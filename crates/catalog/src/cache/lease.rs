@@ -55,6 +55,14 @@ pub struct CatalogGuard {
 }
 
 impl CatalogGuard {
+    /// A guard without a lease, for the catalog of a copy's base. The store commits nothing under it.
+    pub fn unleased(snapshot: Arc<CatalogSnapshot>) -> Self {
+        CatalogGuard {
+            version: Arc::new(Version::new(snapshot, Timestamp::ZERO, Timestamp::ZERO)),
+            frontier: None,
+        }
+    }
+
     /// The snapshot to plan on.
     pub fn snapshot(&self) -> &Arc<CatalogSnapshot> {
         &self.version.snapshot

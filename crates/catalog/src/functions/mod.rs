@@ -97,6 +97,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::TerminateBackend
         | F::Notify
         | F::NotificationQueueUsage
+        | F::ReceiptOutcome
         | F::TriggerDepth
         | F::RewrittenTable
         | F::RewriteReason
@@ -177,7 +178,6 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::SetConfig
         | F::ListeningChannels
         | F::CursorKey
-        | F::ReceiptOutcome
         | F::MergeReceipts
         | F::EncodingToChar
         | F::CharToEncoding

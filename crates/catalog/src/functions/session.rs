@@ -55,11 +55,6 @@ pub trait SessionInfo {
         None
     }
 
-    /// `meridian.outcome`
-    fn receipt_outcome(&self, _receipt: &str) -> Result<&'static str> {
-        Err(SqlError::unsupported("meridian.outcome in this place"))
-    }
-
     /// `meridian.merge_receipts`
     fn merge_receipts(&self, _first: &str, _second: &str) -> Result<String> {
         Err(SqlError::unsupported("meridian.merge_receipts in this place"))
@@ -168,7 +163,6 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::ListeningChannels => {
             describe::array(DataType::Text, session.channels().into_iter().map(Datum::from).collect())
         }
-        F::ReceiptOutcome => Datum::from(session.receipt_outcome(args[0].as_str().unwrap_or_default())?),
         F::MergeReceipts => {
             let [first, second] = [0, 1].map(|at| args[at].as_str().unwrap_or_default());
             Datum::from(session.merge_receipts(first, second)?)

@@ -51,6 +51,8 @@ pub enum ClusterTable {
     Scrubs,
     /// `meridian.standby`
     Standby,
+    /// `meridian.copies`
+    Copies,
     /// `meridian.regions`
     Regions,
     /// `meridian.database_regions`
@@ -281,6 +283,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "moves") => Cluster(C::Moves),
         ("meridian", "scrubs") => Cluster(C::Scrubs),
         ("meridian", "standby") => Cluster(C::Standby),
+        ("meridian", "copies") => Cluster(C::Copies),
         ("meridian", "regions") => Cluster(C::Regions),
         ("meridian", "database_regions") => Cluster(C::DatabaseRegions),
         ("meridian", "localities") => Cluster(C::Localities),

@@ -252,6 +252,10 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         F::RewriteReason => return Ok(Datum::Int(crate::ddl_event::rewrite(stmt, "reason")?.1)),
         F::TriggerDepth => return Ok(Datum::Int(stmt.trigger_depth.into())),
         F::NotificationQueueUsage => return stmt.session.queue_usage().await.map(Datum::Float8),
+        F::ReceiptOutcome => {
+            let outcome = stmt.session.receipt_outcome(args[0].as_str().unwrap_or_default());
+            return stmt.cancel.guard(outcome).await?.map(Datum::from);
+        }
         F::ExportSnapshot => return export_snapshot(stmt).await,
         F::Sleep | F::SleepFor | F::SleepUntil => return sleep(stmt, &args[0]).await,
         other => panic!("{other:?} is evaluated with its expression"),

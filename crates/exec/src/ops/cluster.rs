@@ -239,9 +239,10 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::Subscriptions => super::subscriptions::rows(stmt).await?,
         ClusterTable::SubscribedTables => super::subscriptions::table_rows(stmt).await?,
         ClusterTable::SubscriptionStates => super::subscriptions::state_rows(stmt).await?,
-        ClusterTable::Statements | ClusterTable::Conflicts | ClusterTable::Settings => {
-            stmt.session.cluster_table(table)
-        }
+        ClusterTable::Statements
+        | ClusterTable::Copies
+        | ClusterTable::Conflicts
+        | ClusterTable::Settings => stmt.session.cluster_table(table),
     })
 }
 

@@ -26,10 +26,6 @@ pub(crate) struct AsOwner {
 }
 
 impl SessionInfo for AsOwner {
-    fn receipt_outcome(&self, receipt: &str) -> Result<&'static str> {
-        self.session.receipt_outcome(receipt)
-    }
-
     fn merge_receipts(&self, first: &str, second: &str) -> Result<String> {
         self.session.merge_receipts(first, second)
     }
@@ -208,6 +204,10 @@ impl SessionView for AsOwner {
 
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool> {
         self.session.signal(session, signal).await
+    }
+
+    async fn receipt_outcome(&self, receipt: &str) -> Result<&'static str> {
+        self.session.receipt_outcome(receipt).await
     }
 
     async fn queue_usage(&self) -> Result<f64> {

@@ -26,6 +26,8 @@ pub(crate) struct Effects {
     pub(crate) time_dependent: bool,
     /// The statement calls a function on session-level advisory locks.
     pub(crate) locks_for_session: bool,
+    /// The statement has a clause such as FOR UPDATE.
+    pub(crate) locks_rows: bool,
     /// The statement calls a volatile built-in function of the session, such as `nextval`.
     pub(crate) has_effects: bool,
     /// The statement calls a user-defined routine.
@@ -69,6 +71,7 @@ impl Effects {
         self.is_costly |= inner.is_costly;
         self.time_dependent |= inner.time_dependent;
         self.locks_for_session |= inner.locks_for_session;
+        self.locks_rows |= inner.locks_rows;
         self.has_effects |= inner.has_effects;
         self.calls_routine |= inner.calls_routine;
         self.calls_volatile |= inner.calls_volatile;

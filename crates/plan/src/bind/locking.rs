@@ -21,6 +21,7 @@ impl Binder<'_> {
         locks: &[ast::LockClause],
         scope: &Scope<'_>,
     ) -> Result<()> {
+        self.effects.locks_rows |= !locks.is_empty();
         let mut queues = HashSet::new();
         for clause in locks {
             let mut names = clause.of.as_ref().map(names_of).transpose()?.unwrap_or_default();

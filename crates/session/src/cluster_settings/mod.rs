@@ -22,10 +22,11 @@ use tokio::runtime::Handle;
 
 use crate::system_rows::{self, Change};
 use table::{
-    AUDIT_LOG, BACKUP_RATE, CACHE_PERCENT, COPY_RATE, DEFAULT_ISOLATION, DEFINITIONS, DROPPED_TTL,
-    Definition, FOLLOW_CLIENTS, GC_TTL, GLOBAL_AHEAD, LOST_AFTER, MERGE_AFTER, PLACEMENT, REST, SCRUB_EVERY,
-    SCRUB_RATE, SHARD_BYTES_MAX, SHARD_REQUESTS_MAX, SLOW_AFTER, SMALL_TABLE_ROWS, STANDBY_MAX_LAG,
-    STANDBY_SYNCHRONOUS, TRANSACTION_BYTES_MAX, Value, WEAKEST, known,
+    AUDIT_LOG, AVAILABLE_LOG_BYTES_MAX, AVAILABLE_MAX_AGE, BACKUP_RATE, CACHE_PERCENT, COPY_RATE,
+    DEFAULT_ISOLATION, DEFINITIONS, DROPPED_TTL, Definition, FOLLOW_CLIENTS, GC_TTL, GLOBAL_AHEAD,
+    LOST_AFTER, MERGE_AFTER, PLACEMENT, REST, SCRUB_EVERY, SCRUB_RATE, SHARD_BYTES_MAX, SHARD_REQUESTS_MAX,
+    SLOW_AFTER, SMALL_TABLE_ROWS, STANDBY_MAX_LAG, STANDBY_SYNCHRONOUS, TRANSACTION_BYTES_MAX, Value,
+    WEAKEST, known,
 };
 pub use table::{VERSION, VERSION_TARGET};
 
@@ -105,6 +106,16 @@ impl ClusterSettings {
     /// For how long dropped tables take room, at most.
     pub fn dropped_ttl(&self) -> Duration {
         self.duration(DROPPED_TTL)
+    }
+
+    /// The greatest age of a base on which a copy serves statements.
+    pub fn available_max_age(&self) -> Duration {
+        self.duration(AVAILABLE_MAX_AGE)
+    }
+
+    /// The size of a log at which a copy refuses writes.
+    pub fn available_log_bytes_max(&self) -> u64 {
+        self.bytes(AVAILABLE_LOG_BYTES_MAX)
     }
 
     /// Whether commits wait for the standby.

@@ -46,6 +46,8 @@ pub(super) enum Value {
 }
 
 pub(super) const AUDIT_LOG: &str = "audit.log";
+pub(super) const AVAILABLE_LOG_BYTES_MAX: &str = "available.log_bytes_max";
+pub(super) const AVAILABLE_MAX_AGE: &str = "available.max_age";
 pub(super) const BACKUP_RATE: &str = "backups.bytes_per_second";
 pub(super) const SLOW_AFTER: &str = "log.slow_after";
 pub(super) const GC_TTL: &str = "gc.ttl";
@@ -81,6 +83,18 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         default: "",
         range: Range::Classes,
         description: "Which statements are written to the log of their node: a list of ddl, role, write and read.",
+    },
+    Definition {
+        name: AVAILABLE_LOG_BYTES_MAX,
+        default: "256MB",
+        range: Range::Sizes(64, 16 << 20),
+        description: "A copy whose tentative writes take this much refuses further ones.",
+    },
+    Definition {
+        name: AVAILABLE_MAX_AGE,
+        default: "24h",
+        range: Range::Durations(Duration::from_secs(10), Duration::from_secs(366 * 86_400)),
+        description: "For how long a copy that is cut off serves available transactions.",
     },
     Definition {
         name: BACKUP_RATE,
