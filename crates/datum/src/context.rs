@@ -2,7 +2,7 @@
 //! transaction and the statement, and a source of randomness. Functions are pure but for this.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::date_style::DateStyle;
 use crate::formats::Formats;
@@ -37,6 +37,27 @@ pub trait Budget: std::fmt::Debug + Send + Sync {
     fn limit(&self) -> usize;
 }
 
+/// An input of a statement besides its text, its parameters, the catalog and stored rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Input<'a> {
+    /// The time of day.
+    Clock,
+    /// Random numbers.
+    Random,
+    /// A setting, by name.
+    Setting(&'a str),
+    /// Other state of the session or the node, such as a sequence. Effects on that state count too.
+    Session,
+    /// A table that is computed and not stored.
+    VirtualTable,
+}
+
+/// Hears of each [`Input`] before it is used. The result cache thus need not trust a function's declared volatility.
+pub trait Observer: std::fmt::Debug + Send + Sync {
+    /// The statement is about to use `input`.
+    fn note(&self, input: Input<'_>);
+}
+
 /// The largest value that is made outside of a statement: for a constant, an index or a generated column.
 const UNBUDGETED_BYTES_MAX: usize = 64 << 20;
 
@@ -52,7 +73,7 @@ pub struct EvalContext {
     pub date_style: DateStyle,
     /// The session's other settings of how values are written and read.
     pub formats: Formats,
-    /// `now()`: microseconds since 2000-01-01 00:00 UTC.
+    /// `now()`: microseconds since 2000-01-01 00:00 UTC. Functions read it through [`Self::now`].
     pub transaction_timestamp: i64,
     /// `statement_timestamp()`, in the same unit.
     pub statement_timestamp: i64,
@@ -68,6 +89,9 @@ pub struct EvalContext {
     pub row_ids: Option<Arc<AtomicU64>>,
     /// The running statement's limits; `None` where there is no statement.
     pub budget: Option<Arc<dyn Budget>>,
+    /// `Some` while the statement's result may be cached.
+    pub observer: Option<Arc<dyn Observer>>,
+    has_told_time: AtomicBool,
 }
 
 /// 256 random bits, of which a statement makes values that must not be guessed. They come from the operating system,
@@ -154,6 +178,8 @@ impl EvalContext {
             key: SecretKey::of_seed(seed, 0),
             row_ids: None,
             budget: None,
+            observer: None,
+            has_told_time: AtomicBool::new(false),
             secrets: AtomicU64::new(0),
         }
     }
@@ -172,7 +198,7 @@ impl EvalContext {
     /// The environment of a statement within this one, which draws other random numbers: the same ones when both are run again.
     pub fn within(&self) -> EvalContext {
         let mut key = self.key;
-        for (word, byte) in key.0.iter_mut().zip(self.secret().chunks_exact(2)) {
+        for (word, byte) in key.0.iter_mut().zip(self.draw_secret().chunks_exact(2)) {
             *word ^= u32::from(byte[0]) << 8 | u32::from(byte[1]);
         }
         EvalContext {
@@ -182,18 +208,53 @@ impl EvalContext {
             transaction_timestamp: self.transaction_timestamp,
             statement_timestamp: self.statement_timestamp,
             clock: self.clock.clone(),
-            random: AtomicU64::new(self.next_random()),
+            random: AtomicU64::new(self.draw_random()),
             step: self.step,
             key,
             row_ids: self.row_ids.clone(),
             budget: self.budget.clone(),
+            observer: self.observer.clone(),
+            has_told_time: AtomicBool::new(false),
             secrets: AtomicU64::new(0),
         }
+    }
+
+    /// Tells the observer of an input.
+    #[inline]
+    pub fn note(&self, input: Input<'_>) {
+        if let Some(observer) = &self.observer {
+            observer.note(input);
+        }
+    }
+
+    /// `now()`
+    pub fn now(&self) -> i64 {
+        if !self.has_told_time() {
+            self.has_told_time.store(true, Ordering::Relaxed);
+        }
+        self.note(Input::Clock);
+        self.transaction_timestamp
+    }
+
+    /// `true` once [`Self::now`] was called.
+    pub fn has_told_time(&self) -> bool {
+        self.has_told_time.load(Ordering::Relaxed)
+    }
+
+    /// `statement_timestamp()`
+    pub fn statement_time(&self) -> i64 {
+        self.note(Input::Clock);
+        self.statement_timestamp
     }
 
     /// Sixty-four random bits (SplitMix64, without a lock: every caller advances the state by one step). Neighbours can
     /// be computed from each other.
     pub fn next_random(&self) -> u64 {
+        self.note(Input::Random);
+        self.draw_random()
+    }
+
+    fn draw_random(&self) -> u64 {
         let mut z = self.random.fetch_add(self.step, Ordering::Relaxed).wrapping_add(self.step);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -203,6 +264,7 @@ impl EvalContext {
     /// The key of a new row in a table without a primary key. A session counts up from a random number of 63 bits: its rows lie
     /// in the order in which it made them, and those of other sessions elsewhere.
     pub fn next_row_id(&self) -> i64 {
+        self.note(Input::Random);
         let id = self
             .row_ids
             .as_ref()
@@ -212,6 +274,11 @@ impl EvalContext {
 
     /// Random bytes that can't be guessed from any others.
     pub fn secret(&self) -> [u8; 16] {
+        self.note(Input::Random);
+        self.draw_secret()
+    }
+
+    fn draw_secret(&self) -> [u8; 16] {
         let block = self.key.block(self.secrets.fetch_add(1, Ordering::Relaxed));
         let mut out = [0; 16];
         for (bytes, word) in out.chunks_exact_mut(4).zip(block) {
@@ -251,6 +318,7 @@ impl EvalContext {
 
     /// `clock_timestamp()`.
     pub fn clock_timestamp(&self) -> i64 {
+        self.note(Input::Clock);
         self.clock.as_ref().map_or(self.statement_timestamp, |clock| (clock.0)())
     }
 }

@@ -141,6 +141,17 @@ impl Statement {
         Statement { stats: Some(Mutex::default()), ..self }
     }
 
+    /// Makes the statement read through `txn`, and report its other inputs. The snapshot must serve all keys.
+    #[must_use]
+    pub fn observed(
+        mut self,
+        txn: Arc<dyn KvTxn>,
+        observer: Option<Arc<dyn meridian_datum::Observer>>,
+    ) -> Self {
+        (self.env.txn, self.env.eval.observer) = (txn, observer);
+        self
+    }
+
     /// The statistics so far. An operator adds its figures when it is dropped.
     pub fn stats(&self) -> PlanStats {
         self.stats.as_ref().map(|stats| stats.lock().clone()).unwrap_or_default()

@@ -11,8 +11,13 @@ use crate::point::CompiledPoint;
 use crate::run::Execution;
 
 impl Statement {
-    /// Runs the statement and discards its rows. Returns the plan with the measured statistics.
-    pub fn explain_analyze(self, form: Form) -> BoxFuture<'static, Result<Vec<String>>> {
+    /// Runs the statement and discards its rows. Returns the plan with the measured statistics, and with the
+    /// result cache's `verdict`, which is asked for after the run.
+    pub fn explain_analyze(
+        self,
+        form: Form,
+        verdict: Box<dyn FnOnce() -> Option<String> + Send>,
+    ) -> BoxFuture<'static, Result<Vec<String>>> {
         let stmt = Arc::new(self.measured());
         Box::pin(async move {
             let started = std::time::Instant::now();
@@ -28,7 +33,13 @@ impl Statement {
                 let (batch, affected) = point.run(&stmt).await?;
                 (rows, written) = (batch.map_or(0, |b| b.len() as u64), affected);
             }
-            let outcome = Outcome { rows, written, took: started.elapsed(), traffic: traffic() };
+            let outcome = Outcome {
+                rows,
+                written,
+                took: started.elapsed(),
+                traffic: traffic(),
+                result_cache: verdict(),
+            };
             Ok(explain_with_stats(&stmt.planned, form, &stmt.catalog, Some((&stmt.stats(), outcome))))
         })
     }

@@ -126,6 +126,14 @@ impl NodeMemory {
         self.used.load(Ordering::Relaxed)
     }
 
+    /// The bytes that a cache may have on this account, of which it holds `own`. It gets `percent` of the process's
+    /// memory, and less once statements need the room.
+    pub fn room_for_cache(&self, percent: usize, own: usize) -> usize {
+        let whole = self.process.get().map_or(self.limit.min(1 << 30), |process| process.limit());
+        let free = (self.limit / 2).saturating_sub(self.used().saturating_sub(own));
+        if self.is_above(6, 0) { 0 } else { free.min(whole / 100 * percent) }
+    }
+
     pub(crate) fn take(&self, bytes: usize) {
         self.used.fetch_add(bytes, Ordering::Relaxed);
     }

@@ -16,12 +16,14 @@ pub struct FragmentRequest {
     pub reverse: bool,
     /// What the executor there runs.
     pub fragment: Bytes,
+    /// `Some` if another replica is asked too.
+    pub tie: Option<crate::Tie>,
 }
 
 impl FragmentRequest {
     /// Wraps a message of [`Cluster::call_executor`](crate::Cluster::call_executor), which names its own keys.
     pub fn of_message(message: Bytes) -> Self {
-        FragmentRequest { at: Timestamp::ZERO, span: Span::ALL, reverse: false, fragment: message }
+        FragmentRequest { at: Timestamp::ZERO, span: Span::ALL, reverse: false, fragment: message, tie: None }
     }
 
     /// `true` for such a message. It must not queue behind scans, because running fragments wait for its answer.

@@ -17,12 +17,14 @@
 mod buffer;
 mod cluster;
 mod copy;
+mod earlier;
 mod error;
 mod fragment;
 mod hold;
 mod memory;
 mod session;
 mod site;
+mod tie;
 mod usage;
 mod view;
 
@@ -32,12 +34,14 @@ pub use cluster::{
     NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo, txn_name,
 };
 pub use copy::{CopyHost, CopyPeer, CopySet, CopyTime, LogChange, LogRecord, LogWritten};
+pub use earlier::EarlierRead;
 pub use error::{KvError, RetryReason, Wound};
 pub use fragment::{FragmentPage, FragmentRequest, Holders, Stretch};
 pub use hold::{Held, lock_writes};
 pub use memory::{MemoryClock, MemoryCopies, MemoryKv};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use site::{SiteRole, SiteStatus, ViewChange};
+pub use tie::Tie;
 pub use usage::{Upkeep, Usage, Use};
 pub use view::{ReadCheck, View};
 
@@ -160,6 +164,8 @@ pub struct Traffic {
     pub shards: u64,
     /// Bytes of rows that other nodes have sent.
     pub remote_bytes: u64,
+    /// Reads that were sent to two replicas as [tied requests](Tie).
+    pub tied: u64,
     /// See [`Waits::locks`].
     pub locks: Duration,
 }
@@ -508,6 +514,17 @@ pub trait KvTxn: Send + Sync {
         None
     }
 
+    /// `true` for a snapshot that implements [`KvTxn::are_unchanged`]. Only its results can be cached.
+    fn knows_changes(&self) -> bool {
+        false
+    }
+
+    /// Tells for each read whether its spans certainly have no version between its timestamp and the snapshot's. It
+    /// waits and fails like a read, but scans nothing. Even an empty list fixes the snapshot's timestamp, for all keys.
+    async fn are_unchanged(&self, reads: &[EarlierRead]) -> Result<Vec<bool>, KvError> {
+        Ok(vec![false; reads.len()])
+    }
+
     /// Buffers writes. When the buffer outgrows its memory limit, this sends it to the shards and waits for them. There
     /// the writes stay hidden until the commit.
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError>;
@@ -536,6 +553,9 @@ pub trait KvTxn: Send + Sync {
 
     /// Turns hedged reads of a read-only transaction on (the default) or off.
     fn set_hedging(&self, _on: bool) {}
+
+    /// Turns [tied requests](Tie) of a read-only transaction on, or off (the default).
+    fn set_tying(&self, _on: bool) {}
 
     /// Sends later strong reads of a read-only transaction to the nearest replica instead of the leader. The replica
     /// answers at once if the leader closes timestamps ahead of its clock, as for GLOBAL tables. Otherwise it asks the

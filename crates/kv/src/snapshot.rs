@@ -494,7 +494,9 @@ impl KvTxn for Snapshot {
         let leader = || shard.leader().filter(|node| self.core.client.is_live(*node));
         let node = self.follower(&shard, Some(chosen), Kind::Scan).or_else(leader);
         let node = node.or_else(|| self.live_replicas(&shard).next())?;
-        let page = admin.run_fragment(node, FragmentRequest { at: chosen.at, span, reverse, fragment }).await;
+        let page = admin
+            .run_fragment(node, FragmentRequest { at: chosen.at, span, reverse, fragment, tie: None })
+            .await;
         let page = page.inspect_err(|error| tracing::debug!(%node, %error, "a fragment was not run")).ok()?;
         self.traffic.add(shard.group(), page.output.len() as u64);
         self.leave(entered, page).await.ok()

@@ -98,7 +98,11 @@ impl Template {
             whole.then_some(syntax)
         };
         let syntax = if statement.is_deep { stacker::grow(DEEP_STACK, replace) } else { replace() }?;
-        Some(ParsedStatement { syntax: Opaque::new(Syntax::Ast(syntax)), ..statement.clone() })
+        Some(ParsedStatement {
+            syntax: Opaque::new(Syntax::Ast(syntax)),
+            identity: self.text.as_str().into(),
+            ..statement.clone()
+        })
     }
 
     fn push(&mut self, literal: Literal, ty: DataType, mark: char, position: u64) {

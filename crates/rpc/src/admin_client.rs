@@ -188,9 +188,14 @@ impl AdminClient {
 
     /// Has the node run a fragment of a query.
     pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
-        let FragmentRequest { at, span, reverse, fragment } = request;
-        let request =
-            proto::FragmentRequest { at: at.as_nanos(), span: Some(span.into()), reverse, fragment };
+        let FragmentRequest { at, span, reverse, fragment, tie } = request;
+        let request = proto::FragmentRequest {
+            at: at.as_nanos(),
+            span: Some(span.into()),
+            reverse,
+            fragment,
+            tie: tie.map(Into::into),
+        };
         let proto::FragmentReply { output, rows_read, resume } =
             self.ask(self.client.clone().run_fragment(request)).await?;
         Ok(FragmentPage { output, rows_read, resume: resume.map(Into::into) })

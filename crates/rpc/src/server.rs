@@ -276,10 +276,15 @@ impl Admin for AdminService {
     }
 
     async fn run_fragment(&self, request: Request<proto::FragmentRequest>) -> Answer<proto::FragmentReply> {
-        let proto::FragmentRequest { at, span, reverse, fragment } = request.into_inner();
+        let proto::FragmentRequest { at, span, reverse, fragment, tie } = request.into_inner();
         let span = span.ok_or_else(|| Status::invalid_argument("a fragment needs a span"))?.into();
-        let request =
-            FragmentRequest { at: meridian_types::Timestamp::from_nanos(at), span, reverse, fragment };
+        let request = FragmentRequest {
+            at: meridian_types::Timestamp::from_nanos(at),
+            span,
+            reverse,
+            fragment,
+            tie: tie.map(Into::into),
+        };
         let FragmentPage { output, rows_read, resume } =
             self.0.run_fragment(request).await.map_err(status_of)?;
         Ok(Response::new(proto::FragmentReply { output, rows_read, resume: resume.map(Into::into) }))

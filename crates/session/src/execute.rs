@@ -433,7 +433,7 @@ impl Session {
     /// Runs the statement of EXPLAIN ANALYZE and discards its rows. Returns the plan with the measured statistics.
     async fn analyze(&mut self, explain: &Explain, outer: &Statement) -> Result<Vec<String>, SqlError> {
         let statement = self.statement(&Arc::new(explain.statement.clone()), outer.params.clone())?;
-        self.serve(pin!(statement.explain_analyze(explain.form))).await
+        self.serve(pin!(statement.explain_analyze(explain.form, Box::new(|| None)))).await
     }
 
     async fn run_copy(&mut self, statement: Statement, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {

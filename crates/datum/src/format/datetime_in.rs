@@ -145,7 +145,7 @@ pub(crate) fn parse_timetz(ctx: &EvalContext, text: &str) -> Result<(i64, i32)> 
     // A date in the text says which of its offsets the zone has.
     let moment = match crate::parse_text(ctx, text, &crate::DataType::TimestampTz) {
         Ok(crate::Datum::TimestampTz(moment)) => moment,
-        _ => ctx.transaction_timestamp,
+        _ => ctx.now(),
     };
     Ok((time, zone.as_ref().unwrap_or(&ctx.time_zone).offset_at(moment)))
 }

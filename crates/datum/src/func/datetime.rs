@@ -264,7 +264,7 @@ fn age(a: i64, b: i64) -> Result<Datum> {
 }
 
 fn today(ctx: &EvalContext) -> i64 {
-    split(ctx.time_zone.to_local(ctx.transaction_timestamp)).0
+    split(ctx.time_zone.to_local(ctx.now())).0
 }
 
 fn make_date(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
@@ -514,10 +514,10 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         .on_null(),
     def("overlaps", &[TimestampTz, Interval, TimestampTz, Interval], Bool, overlaps_with_lengths).on_null(),
     def("timestamp", &[Date, Time], Timestamp, |_, a| date_plus_time(date(&a[0]), time(&a[1]))),
-    def("now", &[], TimestampTz, |ctx, _| Ok(tz(ctx.transaction_timestamp))).stable(),
-    def("transaction_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.transaction_timestamp))).stable(),
-    def("current_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.transaction_timestamp))).stable(),
-    def("statement_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.statement_timestamp))).stable(),
+    def("now", &[], TimestampTz, |ctx, _| Ok(tz(ctx.now()))).stable(),
+    def("transaction_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.now()))).stable(),
+    def("current_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.now()))).stable(),
+    def("statement_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.statement_time()))).stable(),
     def("clock_timestamp", &[], TimestampTz, |ctx, _| Ok(tz(ctx.clock_timestamp()))).volatile(),
     def("timeofday", &[], super::Ty::Text, |ctx, _| {
         let to_char =
@@ -526,12 +526,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     })
     .volatile(),
     def("current_date", &[], Date, |ctx, _| Ok(Datum::Date(today(ctx) as i32))).stable(),
-    def("localtimestamp", &[], Timestamp, |ctx, _| Ok(ts(ctx.time_zone.to_local(ctx.transaction_timestamp))))
+    def("localtimestamp", &[], Timestamp, |ctx, _| Ok(ts(ctx.time_zone.to_local(ctx.now())))).stable(),
+    def("localtime", &[], Time, |ctx, _| Ok(Datum::Time(split(ctx.time_zone.to_local(ctx.now())).1)))
         .stable(),
-    def("localtime", &[], Time, |ctx, _| {
-        Ok(Datum::Time(split(ctx.time_zone.to_local(ctx.transaction_timestamp)).1))
-    })
-    .stable(),
     def("age", &[Timestamp, Timestamp], Interval, |_, a| age(stamp(&a[0]), stamp(&a[1]))),
     def("age", &[TimestampTz, TimestampTz], Interval, |ctx, a| {
         age(ctx.time_zone.to_local(stamp(&a[0])), ctx.time_zone.to_local(stamp(&a[1])))

@@ -107,7 +107,7 @@ fn on_date(date: &Datum, time: &Datum) -> Result<Datum> {
 
 fn named_zone(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let zone = zone_named(ctx, a[0].as_str().unwrap_or_default())?;
-    Ok(in_zone(&a[1], zone.offset_at(ctx.transaction_timestamp)))
+    Ok(in_zone(&a[1], zone.offset_at(ctx.now())))
 }
 
 pub(super) const CASTS: &[Cast] = &[
@@ -117,7 +117,7 @@ pub(super) const CASTS: &[Cast] = &[
         context: Implicit,
         eval: |ctx, v, _| {
             let Datum::Time(us) = v else { panic!("a time was expected") };
-            Ok(timetz(*us, ctx.time_zone.offset_at(ctx.transaction_timestamp)))
+            Ok(timetz(*us, ctx.time_zone.offset_at(ctx.now())))
         },
     },
     Cast { from: Z, to: Ty::Time, context: Assignment, eval: |_, v, _| Ok(Datum::Time(of(v).0)) },

@@ -8,6 +8,7 @@
 mod awaited;
 mod domain;
 mod guards;
+mod inputs;
 mod membership;
 mod program;
 mod scalar;

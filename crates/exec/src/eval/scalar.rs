@@ -289,6 +289,9 @@ impl Scope<'_> {
         }
         let args = self.datums(args, row)?;
         meridian_budget::tick(256);
+        if let Some(input) = super::inputs::of_call(*function, &args) {
+            self.stmt().eval.note(input);
+        }
         // A function of this statement may have created the object that is asked about.
         let present = self.stmt().present();
         let catalog = present.as_ref().map_or(&self.stmt().catalog, |present| &present.catalog);

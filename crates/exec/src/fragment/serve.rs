@@ -55,7 +55,7 @@ pub async fn serve_fragment(
 }
 
 async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
-    let FragmentRequest { at, span, reverse, fragment } = request;
+    let FragmentRequest { at, span, reverse, fragment, .. } = request;
     let fragment = Fragment::decode(&fragment).ok_or_else(malformed)?;
     let began = Instant::now();
     catch_up(kv, at).await?;

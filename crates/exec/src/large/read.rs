@@ -109,8 +109,10 @@ pub(super) fn payloads<'a>(
 
 /// A snapshot for a single operation serves no second one, but another at its timestamp has the pieces of its rows.
 pub(super) fn second_snapshot(stmt: &Statement, values: &[StandIn]) -> Option<Box<dyn KvTxn>> {
-    let is_spent =
-        stmt.planned.single_operation && stmt.txn.id().is_none() && !values.iter().any(is_temporary);
+    let is_spent = stmt.planned.single_operation
+        && stmt.eval.observer.is_none()
+        && stmt.txn.id().is_none()
+        && !values.iter().any(is_temporary);
     stmt.txn.read_timestamp().filter(|_| is_spent).map(|at| snapshot(stmt, ReadBound::At(at)))
 }
 

@@ -154,6 +154,9 @@ impl<'a> TableFunctionOp<'a> {
 
     async fn call(&self, function: &SetFunction, args: &[Datum], types: &[DataType]) -> Result<Rows> {
         let eval = &self.ctx.stmt.eval;
+        if !is_self_contained(function) {
+            eval.note(meridian_datum::Input::VirtualTable);
+        }
         let rows = match function {
             SetFunction::GenerateSeries(ty) => {
                 return Ok(match Series::new(ty, args)? {
@@ -272,4 +275,22 @@ impl Operator for TableFunctionOp<'_> {
             Ok((!out.is_empty()).then_some(out))
         })
     }
+}
+
+/// `true` if the function computes its rows from its arguments and the catalog, or reports other inputs itself.
+fn is_self_contained(function: &SetFunction) -> bool {
+    use SetFunction as F;
+    matches!(
+        function,
+        F::GenerateSeries(_)
+            | F::GenerateSubscripts
+            | F::Unnest
+            | F::UnnestCall(_)
+            | F::Rows(_)
+            | F::JsonRecords { .. }
+            | F::Scalar(_)
+            | F::Routine(_)
+            | F::Given(_)
+            | F::AccessItems
+    )
 }

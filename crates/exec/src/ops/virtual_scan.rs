@@ -200,6 +200,7 @@ impl<'a> VirtualScanOp<'a> {
     /// Rows, and the positions of those that may meet the filter.
     async fn candidates(&self) -> Result<(Arc<Rows>, Vec<usize>)> {
         let (stmt, table) = (self.ctx.stmt, self.table);
+        stmt.eval.note(meridian_datum::Input::VirtualTable);
         let every = |rows: Rows| {
             let positions = (0..rows.len()).collect();
             Ok((Arc::new(rows), positions))

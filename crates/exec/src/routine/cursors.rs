@@ -141,6 +141,7 @@ impl<'h, 'b> Run<'h, 'b> {
     }
 
     fn cursors<T>(&self, change: impl FnOnce(&mut Cursors) -> T) -> T {
+        self.host.statement().eval.note(meridian_datum::Input::Session);
         self.host.statement().deferred.cursors(change)
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use meridian_catalog::RoutineDesc;
-use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_datum::{Datum, Input, Result, SqlError, SqlState};
 use meridian_kv_api::{KvTxn, Savepoint};
 use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::syntax::Level;
@@ -59,6 +59,10 @@ impl<'s> Within<'s> {
         }
         for (name, value) in &desc.settings {
             let before = session.setting(name);
+            if name.contains('.') {
+                // A custom setting that was unknown stays defined after the call.
+                outer.eval.note(if before.is_some() { Input::Setting(name) } else { Input::Session });
+            }
             if let Err(e) = session.set_setting(name, Some(value), true) {
                 host.restore()?;
                 return Err(e);
@@ -169,6 +173,9 @@ impl Host for Within<'_> {
 
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome> {
         let Query { text, planned, .. } = query;
+        if !matches!(planned.plan, StatementPlan::Query(_) | StatementPlan::PointSelect(_)) {
+            self.outer.eval.note(Input::Session);
+        }
         if let StatementPlan::Session(statement) = &planned.plan {
             let deferred = &self.statement().deferred;
             match statement.as_ref() {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use meridian_types::{Key, Timestamp, TxnId};
+use meridian_types::{Key, Span, Timestamp, TxnId};
 use parking_lot::Mutex;
 
 use crate::memory::{Inner, State};
-use crate::{KvError, KvTxn, KvWrite, Locking, ReadBound, Savepoint, ScanPage, ScanRequest};
+use crate::{EarlierRead, KvError, KvTxn, KvWrite, Locking, ReadBound, Savepoint, ScanPage, ScanRequest};
 
 /// A read-only transaction.
 pub(super) struct MemorySnapshot {
@@ -91,6 +91,26 @@ impl KvTxn for MemorySnapshot {
             });
         }
         self.read(|state, at| state.scan(&request.span, request.reverse, request.limit, at))
+    }
+
+    fn knows_changes(&self) -> bool {
+        true
+    }
+
+    async fn are_unchanged(&self, reads: &[EarlierRead]) -> Result<Vec<bool>, KvError> {
+        self.read(|state, at| {
+            let is_written = |span: &Span, since: Timestamp| {
+                let rows = state
+                    .data
+                    .range(span.start.clone()..)
+                    .take_while(|(key, _)| span.contains(key.as_bytes()));
+                rows.flat_map(|(_, versions)| versions).any(|(written, _)| since < *written && *written <= at)
+            };
+            let holds = |read: &EarlierRead| {
+                read.since >= state.horizon && !read.spans.iter().any(|span| is_written(span, read.since))
+            };
+            reads.iter().map(holds).collect()
+        })
     }
 
     async fn write(&self, _writes: Vec<KvWrite>) -> Result<(), KvError> {

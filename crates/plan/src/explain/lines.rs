@@ -28,7 +28,7 @@ pub(super) enum Line {
 }
 
 /// What came of a statement that was run.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Outcome {
     /// Rows that it gave.
     pub rows: u64,
@@ -38,6 +38,8 @@ pub struct Outcome {
     pub took: Duration,
     /// Where its reads have gone, if that was asked for.
     pub traffic: Option<Traffic>,
+    /// The verdict of the result cache on a query.
+    pub result_cache: Option<String>,
 }
 
 impl Outcome {
@@ -51,10 +53,12 @@ pub(super) fn text(lines: &[Line], costs: bool, outcome: Option<&Outcome>) -> Ve
     let mut out: Vec<String> = lines.iter().map(|line| line.text(costs)).collect();
     if let Some(outcome) = outcome {
         out.push(format!("Actual rows: {}, written: {}", outcome.rows, outcome.written));
-        if let Some(Traffic { shards, remote_bytes, locks }) = outcome.traffic {
+        if let Some(Traffic { shards, remote_bytes, locks, tied }) = outcome.traffic {
             out.push(format!("Shards: {shards}  From Other Nodes: {}kB", remote_bytes.div_ceil(1024)));
+            out.extend((tied > 0).then(|| format!("Tied Reads: {tied}")));
             out.push(format!("Lock Time: {:.3} ms", locks.as_secs_f64() * 1e3));
         }
+        out.extend(outcome.result_cache.iter().map(|verdict| format!("Result Cache: {verdict}")));
         out.push(format!("Execution Time: {:.3} ms", outcome.milliseconds()));
     }
     out
@@ -110,11 +114,15 @@ pub(super) fn json(lines: &[Line], costs: bool, outcome: Option<&Outcome>) -> St
     if let Some(outcome) = outcome {
         document.push(("Actual Rows".to_owned(), outcome.rows.into()));
         document.push(("Rows Written".to_owned(), outcome.written.into()));
-        if let Some(Traffic { shards, remote_bytes, locks }) = outcome.traffic {
+        if let Some(Traffic { shards, remote_bytes, locks, tied }) = outcome.traffic {
             document.push(("Shards".to_owned(), shards.into()));
             document.push(("Bytes From Other Nodes".to_owned(), remote_bytes.into()));
+            document.extend((tied > 0).then(|| ("Tied Reads".to_owned(), tied.into())));
             document.push(("Lock Time".to_owned(), Json::milliseconds(locks.as_secs_f64() * 1e3)));
         }
+        document.extend(
+            outcome.result_cache.as_deref().map(|verdict| ("Result Cache".to_owned(), verdict.into())),
+        );
         document.push(("Execution Time".to_owned(), Json::milliseconds(outcome.milliseconds())));
     }
     let mut out = String::new();

@@ -124,6 +124,8 @@ pub struct ParsedStatement {
     pub(crate) source: Arc<str>,
     /// The statement's text, without its terminator.
     pub text: Arc<str>,
+    /// A text that determines the syntax tree: that of a template, or of the statement behind EXPLAIN's options.
+    pub(crate) identity: Arc<str>,
     /// The statement's text without `AT TIMESTAMP`.
     pub(crate) change: Arc<str>,
     /// The statement's position in the query string, in characters from 1.
@@ -187,6 +189,11 @@ impl ParsedStatement {
             return Err(invalid());
         }
         Ok(Some((at, self.change.clone())))
+    }
+
+    /// The text and the hints by which the result cache knows a query. EXPLAIN has those of its query.
+    pub fn identity(&self) -> [&str; 2] {
+        [self.identity.trim(), self.hints.as_deref().unwrap_or_default()]
     }
 
     /// The syntax tree, if the statement is a query.
@@ -340,6 +347,7 @@ fn parse_statement(
         }
         tokens = tokens[c.at..].to_vec();
     }
+    let explained_from = tokens.first().filter(|_| explain.is_some()).map(|t| t.span.start.column);
     let syntax = read_syntax(tokens, source, range, &mut clauses)?;
     let whole = range == (0, source.len());
     let text: Arc<str> = if whole { source.clone() } else { Arc::from(source[range.0..range.1].trim()) };
@@ -347,11 +355,14 @@ fn parse_statement(
         Some(clause) => Arc::from(source[range.0..Offsets::new(source).byte(clause.start)].trim()),
         None => text.clone(),
     };
+    let identity = explained_from.and_then(|from| source.get(Offsets::new(source).byte(from)..range.1));
+    let identity = identity.map_or_else(|| text.clone(), Arc::from);
     let clauses = Opaque::new(clauses);
     let parsed = |syntax| ParsedStatement {
         is_about_backups: matches!(syntax, Syntax::Command(Command::Backup(_))),
         has_as_of: clauses.as_of.is_some(),
         change: change.clone(),
+        identity: identity.clone(),
         syntax: Opaque::new(syntax),
         clauses: clauses.clone(),
         source: source.clone(),

@@ -10,6 +10,7 @@ mod peer;
 mod shard;
 #[cfg(test)]
 mod tests;
+mod tie;
 mod types;
 
 /// The generated code.

@@ -371,7 +371,7 @@ impl<'a> Reader<'a> {
             self.zone = Some(TimeZone::named(text).ok_or(Fault::Syntax)?);
             return Ok(ZONE);
         };
-        let now = || self.ctx.time_zone.to_local(self.ctx.transaction_timestamp);
+        let now = || self.ctx.time_zone.to_local(self.ctx.now());
         Ok(match word {
             Word::Filler => 0,
             Word::Afternoon(pm) => {
@@ -415,7 +415,7 @@ impl<'a> Reader<'a> {
                 }
                 self.is_julian = true;
                 self.set_day(day);
-                let offset = self.ctx.time_zone.offset_at(self.ctx.transaction_timestamp);
+                let offset = self.ctx.time_zone.offset_at(self.ctx.now());
                 self.zone = Some(TimeZone::Fixed(offset));
                 DATE | TIME | ZONE
             }

@@ -100,7 +100,7 @@ impl Moment {
                         (Some(_), Ok(local)) => ctx.time_zone.offset_for_local(local),
                         // A date beyond all timestamps is so in every zone.
                         (Some(_), Err(_)) => 0,
-                        (None, _) => ctx.time_zone.offset_at(ctx.transaction_timestamp),
+                        (None, _) => ctx.time_zone.offset_at(ctx.now()),
                     };
                     i64::from(seconds) * US_PER_SECOND
                 }
