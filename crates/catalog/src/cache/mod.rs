@@ -70,6 +70,8 @@ pub struct CatalogCache {
     /// Locked before `state`.
     standing: ReadMostly<site::Standing>,
     was_paired: AtomicBool,
+    /// See [`CatalogCache::hold_until_start`].
+    is_held: AtomicBool,
     term: AtomicU64,
 }
 
@@ -88,6 +90,7 @@ impl CatalogCache {
         CatalogCache {
             standing: ReadMostly::new(site::Standing::of(&kv.site())),
             was_paired: AtomicBool::new(false),
+            is_held: AtomicBool::new(false),
             term: AtomicU64::new(0),
             kv,
             lease,
@@ -112,6 +115,15 @@ impl CatalogCache {
         CatalogCache { reinstate: Some(reinstate), ..self }
     }
 
+    /// Lets no transaction have the catalog before [`CatalogCache::start`] has ended, for a node that admits clients earlier.
+    pub fn hold_until_start(&self) {
+        self.is_held.store(true, Ordering::Release);
+    }
+
+    fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Acquire)
+    }
+
     /// Loads the catalog of a starting node, which must plan nothing before. The node may have missed a told fence, so
     /// it reads again once all such fences have passed. At a site that serves nothing yet, the first statement loads it.
     ///
@@ -119,15 +131,17 @@ impl CatalogCache {
     /// As for [`CatalogCache::acquire`].
     pub async fn start(&self) -> Result<(), KvError> {
         let serves = self.check_serves().is_ok();
-        if serves {
+        if serves && !self.is_held() {
             self.acquire().await?;
         }
         self.wait_past(self.kv.now()?.latest() + Self::TOLD_AHEAD_MAX).await?;
         if !serves && self.check_serves().is_err() {
             self.state.write().forget();
-            return Ok(());
+        } else {
+            self.refresh().await.map_err(kv_error)?;
         }
-        self.refresh().await.map_err(kv_error)
+        self.is_held.store(false, Ordering::Release);
+        Ok(())
     }
 
     /// The current version number; 0 before the first refresh.
@@ -154,6 +168,9 @@ impl CatalogCache {
 
     /// The current version, or `None` if its lease has expired or its fence may have been reached.
     pub fn try_acquire(&self) -> Result<Option<CatalogGuard>, KvError> {
+        if self.is_held() {
+            return Ok(None);
+        }
         if self.was_paired() {
             let site = self.site();
             if !site.role.writes() {
@@ -189,6 +206,10 @@ impl CatalogCache {
             return Ok(guard);
         }
         let wait = async {
+            while self.is_held() {
+                self.kv.now()?;
+                tokio::time::sleep(FOLLOW_PAUSE).await;
+            }
             loop {
                 let site = self.site();
                 if !site.role.writes() {
