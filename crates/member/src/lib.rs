@@ -12,6 +12,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod bootstrap;
+mod copies;
 mod global;
 mod leaders;
 mod member;
@@ -27,6 +28,7 @@ mod vacuum;
 mod versions;
 
 pub use bootstrap::{SYSTEM_GROUP, USER_GROUP, number, requests};
+pub use copies::Copies;
 pub use member::{Member, MemberConfig};
 pub use meridian_kv::nodes::Decommissioned;
 pub use versions::{folder_version, raise_folder};

@@ -10,7 +10,7 @@ use meridian_catalog::{Licence, Reinstate};
 use meridian_keys::SystemKey;
 use meridian_kv::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
 use meridian_kv::{lessees, nodes};
-use meridian_kv_api::KvError;
+use meridian_kv_api::{CopyHost, KvError};
 use meridian_node::{DiskModel, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
 use meridian_rpc::admin::{BootstrapRequest, CatalogNews, NodeAddress};
 use meridian_rpc::peer::Transport;
@@ -22,6 +22,7 @@ use meridian_types::{ClusterVersion, Duration, GroupId, NodeId, TtInterval};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use crate::copies::{self, Copies};
 use crate::leaders::Leading;
 use crate::placement::Placing;
 use crate::roles::Host;
@@ -31,6 +32,10 @@ use crate::{Refused, placement, records, scrubs, succession};
 
 /// How long a node plans on a catalog without having verified it; see decision 6.
 const SCHEMA_LEASE: Duration = Duration::from_secs(3);
+/// A copy that has not reached the cluster by then admits clients all the same.
+const ALONE_AFTER: Duration = Duration::from_secs(1);
+/// The pause between two looks at the tentative writes of a leaving node.
+const HAND_OFF_PAUSE: Duration = Duration::from_millis(250);
 
 /// What a member is put together from.
 pub struct MemberConfig {
@@ -86,13 +91,17 @@ pub struct Member {
     pub catalog: Arc<CatalogCache>,
     /// The drivers for a second site.
     pub site: Option<Arc<Site>>,
+    /// The bases and logs of available tables.
+    pub copies: Arc<Copies>,
+    settings: Arc<ClusterSettings>,
+    /// The outcome of reaching the cluster, once there is one.
+    joined: tokio::sync::watch::Sender<Option<Result<(), Refused>>>,
     me: NodeAddress,
     nodes: Arc<dyn NodeAdmin>,
     horizons: Arc<Horizons>,
     shards_per_table: u32,
     described: Vec<(String, String)>,
     sql: Option<SocketAddr>,
-    jobs: Option<Handle>,
     long_statements: Option<Handle>,
     temporary: Option<TemporaryFiles>,
     memory: Arc<meridian_session::NodeMemory>,
@@ -181,6 +190,17 @@ impl Member {
             .under(licence)
             .reinstated_by(reinstate(gateway.clone()));
         let catalog = Arc::new(catalog);
+        let settings = Arc::new(ClusterSettings::new(config.jobs, config.version.clone()));
+        let is_simulated = session_seed.is_some();
+        let copies = Copies::open(
+            node.clone(),
+            &gateway,
+            catalog.clone(),
+            settings.clone(),
+            seed.rotate_left(48),
+            is_simulated,
+        )?;
+        copies.set_known(&known);
         let site = config.site.map(|site| {
             gateway.set_cluster(site.cluster);
             let sql = Arc::new(StoredSql { gateway: gateway.ungated() });
@@ -201,7 +221,9 @@ impl Member {
             shards_per_table: config.shards_per_table,
             described: config.described,
             sql: config.sql,
-            jobs: config.jobs,
+            copies,
+            settings,
+            joined: tokio::sync::watch::Sender::new(None),
             long_statements: config.long_statements,
             temporary: config.temporary,
             memory,
@@ -237,16 +259,63 @@ impl Member {
     /// Waits until the cluster works, and serves sessions. `first` are the nodes that the cluster began with, where this
     /// one knows them. What it starts ends with `shutdown`.
     ///
+    /// A copy waits only briefly, and then serves available transactions until it has [joined](Member::joined).
+    ///
     /// # Errors
     /// The node was decommissioned, or its build is too old.
     pub async fn serve(
-        &self,
+        self: &Arc<Self>,
         first: Option<Vec<NodeId>>,
         shutdown: &CancellationToken,
     ) -> Result<SessionFactory, Refused> {
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().answer()));
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().keep_time()));
+        if self.recall().await {
+            self.catalog.hold_until_start();
+            let (this, ending) = (self.clone(), shutdown.clone());
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
+                let joined = this.join(first, &ending).await;
+                this.joined.send_replace(Some(joined));
+            }));
+            match tokio::time::timeout(ALONE_AFTER.into(), self.joined()).await {
+                Ok(joined) => joined?,
+                Err(_) => {
+                    tracing::info!("the cluster is not reached yet: only available transactions are served")
+                }
+            }
+        } else {
+            self.join(first, shutdown).await?;
+            self.joined.send_replace(Some(Ok(())));
+        }
+        Ok(self.open_sessions(shutdown))
+    }
+
+    /// Returns once the node serves strict transactions too.
+    ///
+    /// # Errors
+    /// As for [`Member::serve`].
+    pub async fn joined(&self) -> Result<(), Refused> {
+        let mut outcome = self.joined.subscribe();
+        let outcome = *outcome.wait_for(Option::is_some).await.expect("the member holds the sender");
+        outcome.unwrap_or(Ok(()))
+    }
+
+    /// Takes the settings and the site's view from the newest base. `false` if there is none that can be read.
+    async fn recall(&self) -> bool {
+        let Some(base) = self.copies.newest_base() else { return false };
+        let base = self.copies.read_at(base);
+        let recalled = async {
+            self.settings.recall(&*base).await?;
+            self.gateway.recall_site(&*base).await
+        };
+        recalled.await.inspect_err(|error| tracing::warn!(%error, "this copy can't start alone")).is_ok()
+    }
+
+    /// Waits until the cluster works, and starts all that needs it.
+    async fn join(&self, first: Option<Vec<NodeId>>, shutdown: &CancellationToken) -> Result<(), Refused> {
         let versions = Versions { cluster: self.version.clone(), log: self.log.clone(), node: self.me.node };
         records::ensure(&self.gateway, first, &self.me, &versions).await?;
-        let settings = Arc::new(ClusterSettings::new(self.jobs.clone(), self.version.clone()));
+        let settings = self.settings.clone();
         if let Some(site) = &self.site {
             site.start(shutdown);
             // A primary needs its view lease before it can read the catalog.
@@ -264,6 +333,7 @@ impl Member {
             gateway.clone(),
             self.horizons.clone(),
             self.node.clone(),
+            self.copies.clone(),
         );
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(heed));
         let vacuum = crate::vacuum::run(gateway.clone(), self.node.clone());
@@ -284,6 +354,7 @@ impl Member {
         let scrubbing = scrubs::run(self.node.clone(), cluster.clone(), settings.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(scrubbing));
         let placing = Placing {
+            copies: self.copies.clone(),
             node: self.node.clone(),
             gateway: gateway.clone(),
             cluster: cluster.clone(),
@@ -295,6 +366,15 @@ impl Member {
         let succession =
             succession::run(gateway.clone(), cluster.clone(), self.nodes.clone(), self.me.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(succession));
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(copies::watch(self.copies.clone())));
+        tokio::spawn(
+            shutdown.clone().run_until_cancelled_owned(copies::choose(self.copies.clone(), cluster)),
+        );
+        Ok(())
+    }
+
+    fn open_sessions(&self, shutdown: &CancellationToken) -> SessionFactory {
+        let (gateway, cluster, catalog) = (self.gateway.clone(), self.cluster.clone(), self.catalog.clone());
         let settings = ServerSettings {
             defaults: [
                 ("gateway_region".into(), self.me.region.clone()),
@@ -304,7 +384,7 @@ impl Member {
             .chain(self.described.clone())
             .collect(),
             address: self.sql,
-            cluster: settings,
+            cluster: self.settings.clone(),
             long_statements: self.long_statements.clone(),
             temporary: self.temporary.clone(),
             memory: self.memory.clone(),
@@ -312,7 +392,7 @@ impl Member {
         };
         let sessions = SessionFactory::new(Arc::new(gateway), cluster, catalog, settings);
         sessions.start_background(Box::pin(shutdown.clone().cancelled_owned()));
-        Ok(sessions)
+        sessions
     }
 
     /// The nodes that were decommissioned.
@@ -338,7 +418,16 @@ impl Member {
     /// # Errors
     /// As for [`ClusterAdmin::move_one_away`].
     pub async fn decommission(&self, node: NodeId) -> Result<Option<usize>, KvError> {
-        if !self.cluster.is_vacated(node).await? {
+        let is_vacated = self.cluster.is_vacated(node).await?;
+        // A base must not lose its replicas, nor a tentative write its only log.
+        if !self.copies.has_handed_off(node).await? {
+            tokio::time::sleep(HAND_OFF_PAUSE.into()).await;
+            let shards = self.cluster.descriptors().await?;
+            return Ok(Some(
+                shards.iter().flat_map(|shard| &shard.replicas).filter(|(at, _)| *at == node).count(),
+            ));
+        }
+        if !is_vacated {
             return self.cluster.move_one_away(node).await.map(Some);
         }
         nodes::mark(&self.gateway, node).await?;
@@ -348,6 +437,7 @@ impl Member {
     /// Other nodes have come or gone.
     pub fn set_known(&self, known: &[NodeAddress]) {
         self.node.set_peers(known);
+        self.copies.set_known(known);
         if let Some(site) = &self.site {
             site.set_nodes(known);
         }

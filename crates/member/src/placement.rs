@@ -84,6 +84,7 @@ pub(crate) async fn split_large(node: Arc<Node>, cluster: Arc<ClusterAdmin>, set
 
 /// What a placer works with.
 pub(crate) struct Placing {
+    pub(crate) copies: Arc<crate::Copies>,
     pub(crate) node: Arc<Node>,
     pub(crate) gateway: Gateway,
     pub(crate) cluster: Arc<ClusterAdmin>,
@@ -256,7 +257,8 @@ impl Placing {
             placer.known.shards().filter(|group| !newest.contains_key(group)).collect();
         groups.into_iter().for_each(|group| placer.known.forget_shard(group));
         placer.generations.retain(|group, _| newest.contains_key(group));
-        let policies = Policies::new(&self.catalog.latest());
+        let catalog = self.catalog.latest();
+        let (policies, needs) = (Policies::new(&catalog), self.copies.needs(&catalog).await?);
         let mut borders = Vec::new();
         let mut measured = Vec::new();
         let is_recovering = self.cluster.is_recovering().await?;
@@ -272,6 +274,7 @@ impl Placing {
                     Arc::default()
                 }
             };
+            let policy = needs.add_to(policy, &span, &members);
             let led = leaders.get(&group).copied();
             let bytes = sizes.get(&group).copied().unwrap_or_default();
             if !placer.stops.contains_key(&group) {
@@ -370,9 +373,10 @@ impl Placing {
     fn start(self: &Arc<Self>, placer: &mut Placer, step: Move, info: MoveInfo, votes_min: usize) {
         let (this, stop) = (self.clone(), CancellationToken::new());
         placer.stops.insert(step.group, (step, stop.clone()));
+        let leaves_replica = placer.known.leaves_replica(&step);
         // Ends with the move, with its token, or with the placer.
         placer.running.spawn(async move {
-            let carried_out = stop.run_until_cancelled(this.carry_out(step, votes_min)).await;
+            let carried_out = stop.run_until_cancelled(this.carry_out(step, votes_min, leaves_replica)).await;
             let error = match carried_out {
                 Some(Ok(())) => None,
                 Some(Err(error)) => Some(error.to_string()),
@@ -393,9 +397,18 @@ impl Placing {
         });
     }
 
-    async fn carry_out(&self, step: Move, votes_min: usize) -> Result<(), KvError> {
+    async fn carry_out(&self, step: Move, votes_min: usize, leaves_replica: bool) -> Result<(), KvError> {
         let group = step.group.get();
         match (step.from, step.to) {
+            (Some(from), to) if leaves_replica => {
+                // A vote that passes to another node is not missed, also in a move that was resumed.
+                let votes_min = if to.is_some() {
+                    votes_min.saturating_add(1).min(meridian_kv::VOTERS)
+                } else {
+                    votes_min
+                };
+                self.cluster.pass_vote(group, from, to, votes_min).await
+            }
             (Some(from), Some(to)) => self.cluster.move_replica(group, from, to).await,
             (None, Some(to)) => {
                 let changes: &[ReplicaChange] = match step.kind {

@@ -79,11 +79,11 @@ fn has_pieces(catalog: &CatalogSnapshot, table: &TableDesc) -> bool {
 fn parts(catalog: &CatalogSnapshot, table: &TableDesc) -> Vec<(Span, Policy)> {
     let id = TableId::new(table.storage.0.into());
     let (regions, locality) = (catalog.regions_of(table), catalog.locality_of(table));
+    let available_in =
+        catalog.schema_by_id(table.schema).filter(|_| table.is_available()).map(|schema| schema.database.0);
     let of = |part, locality: &Locality| {
-        placed(
-            regions.map(|regions| policy(regions, locality)).unwrap_or_default(),
-            catalog.placement_of(table, part),
-        )
+        let regional = regions.map(|regions| policy(regions, locality)).unwrap_or_default();
+        Policy { available_in, ..placed(regional, catalog.placement_of(table, part)) }
     };
     let rows = index_span(id, IndexId::PRIMARY);
     let by_row = regions.filter(|_| locality == Locality::ByRow && table.hides_key());
@@ -133,7 +133,7 @@ impl Policies {
         if catalog
             .databases()
             .all(|database| database.notes.regions.is_none() && database.notes.placements.is_empty())
-            && catalog.tables().all(|table| table.notes.placements.is_empty())
+            && catalog.tables().all(|table| table.notes.placements.is_empty() && !table.is_available())
         {
             return Policies::default();
         }

@@ -51,9 +51,9 @@ pub(crate) struct Parts {
     pub(crate) clock: Arc<NodeClock>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) pg: PgServer,
-    /// Set once SQL is served.
+    /// Set once strict transactions are served.
     pub(crate) ready: Arc<AtomicBool>,
-    /// Set just before.
+    /// Set once clients are admitted.
     pub(crate) sessions: Arc<OnceLock<SessionFactory>>,
     pub(crate) shards_per_table: u32,
     pub(crate) runtimes: Runtimes,
@@ -75,6 +75,16 @@ pub(crate) struct Member {
 }
 
 impl Member {
+    /// Waits until the node serves strict transactions too, and from then on reports it as ready.
+    ///
+    /// # Errors
+    /// The cluster refuses the node.
+    pub(crate) async fn become_ready(&self) -> Result<(), ServerError> {
+        self.store.joined().await?;
+        self.ready.store(true, Ordering::Release);
+        Ok(())
+    }
+
     /// Returns once the node can't write any more: another process has to take its folder over.
     pub(crate) async fn storage_failed(&self) {
         while !self.store.node.is_disk_failed() {
@@ -196,7 +206,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     // Ends with the shutdown.
     let looking = look_for_departures(store.clone(), admin.clone(), stop);
     tokio::spawn(shutdown.run_until_cancelled_owned(looking));
-    ready.store(true, Ordering::Release);
+
     let (closing, served) = (CancellationToken::new(), CancellationToken::new());
     let elsewhere = cancel_elsewhere(peers, admin.me().node);
     let serving = pg.serve(sessions, elsewhere, closing.clone());

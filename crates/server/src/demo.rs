@@ -146,6 +146,10 @@ async fn run(
         members = starting => members?,
         () = stop.cancelled() => return Ok(()),
     };
+    for member in &members {
+        let Some(ready) = stop.run_until_cancelled(member.become_ready()).await else { return Ok(()) };
+        ready?;
+    }
     if options.standby {
         tokio::select! {
             paired = sites::pair(options, &layouts, &hosts) => paired?,

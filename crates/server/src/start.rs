@@ -198,9 +198,9 @@ async fn run(
         }
     };
     let until_stopped = async {
-        if !asked {
-            joining.await?;
-        }
+        let asking = async { if asked { Ok(()) } else { joining.await } };
+        let ready = async { stop.run_until_cancelled(member.become_ready()).await.unwrap_or(Ok(())) };
+        tokio::try_join!(asking, ready)?;
         stop.cancelled().await;
         Ok(())
     };

@@ -5,7 +5,7 @@ use meridian_datum::SqlError;
 use meridian_exec::sql_error;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{
-    Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
+    Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
 };
 use meridian_types::{Duration, Key, Span, Timestamp};
 
@@ -32,6 +32,11 @@ pub(crate) async fn read_all(
 ) -> Result<Vec<(Key, Bytes)>, KvError> {
     let bound = ReadBound::AtLeast(kv.now()?.earliest().saturating_sub(STALENESS).max(since));
     let txn = kv.begin_read_only(ReadOnlyOptions { bound, single_operation: true });
+    scan_all(&*txn, span).await
+}
+
+/// All rows of `span` in a snapshot.
+pub(crate) async fn scan_all(txn: &dyn KvTxn, span: Span) -> Result<Vec<(Key, Bytes)>, KvError> {
     let mut rest = Some(span);
     let mut rows = Vec::new();
     while let Some(span) = rest {

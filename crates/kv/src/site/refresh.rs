@@ -126,6 +126,22 @@ impl Gateway {
         self.core.background(keep_lease(Arc::downgrade(&self.core)));
     }
 
+    /// Takes the site's lineage and view from an old snapshot, unless they are known. The gate stays closed.
+    ///
+    /// # Errors
+    /// The snapshot cannot be read.
+    pub async fn recall_site(&self, snapshot: &dyn KvTxn) -> Result<(), KvError> {
+        let state = state_of(snapshot.get(SystemKey::Site.encode(), Locking::PLAIN).await?)?;
+        let history = Some(read_history(snapshot).await?);
+        let reading = Reading { state, copy: None, history, at: Timestamp::ZERO, until: Timestamp::ZERO };
+        self.core.site.change(|known| {
+            if !known.is_read() {
+                known.adopt(reading);
+            }
+        });
+        Ok(())
+    }
+
     /// Reads the site's record, its frontier and the history of views. On return this node heeds them.
     ///
     /// # Errors

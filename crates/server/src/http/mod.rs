@@ -18,12 +18,13 @@ mod ready;
 mod site;
 mod views;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
 use axum::Router;
-use axum::extract::{ConnectInfo, Path, RawQuery, State};
+use axum::extract::{ConnectInfo, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
@@ -124,9 +125,11 @@ pub(crate) async fn serve(listener: TcpListener, pages: Arc<Pages>, shutdown: Ca
     }
 }
 
-async fn ready(State(pages): State<Arc<Pages>>, RawQuery(query): RawQuery) -> Response {
-    let must_write =
-        query.unwrap_or_default().split('&').any(|pair| pair.split('=').next() == Some("primary"));
+async fn ready(State(pages): State<Arc<Pages>>, Query(query): Query<BTreeMap<String, String>>) -> Response {
+    if let Some(database) = query.get("available") {
+        return readiness(ready::obstacle_for_copy(&pages, database).await);
+    }
+    let must_write = query.contains_key("primary");
     readiness(ready::obstacle_for_clients(&pages, must_write).await)
 }
 

@@ -21,6 +21,20 @@ pub(super) async fn obstacle_for_clients(pages: &Pages, must_write: bool) -> Opt
     obstacle(pages).await.or_else(|| SiteSeen::of(&pages.site)?.obstacle(must_write))
 }
 
+/// Why the node does not serve available transactions in a database. Neither a clock nor a leader is needed for them.
+pub(super) async fn obstacle_for_copy(pages: &Pages, database: &str) -> Option<String> {
+    let Some(member) = pages.site.member().filter(|_| pages.sessions.get().is_some()) else {
+        return Some("SQL is not served yet".to_owned());
+    };
+    if member.node.is_disk_failed() || member.node.space().room == Room::Full {
+        return Some("the disk has failed or is full".to_owned());
+    }
+    if member.is_drained() {
+        return Some("this node is drained".to_owned());
+    }
+    member.copies.obstacle(database).await
+}
+
 /// What keeps a node from serving, or `None`.
 async fn obstacle(pages: &Pages) -> Option<String> {
     if !pages.ready.load(Ordering::Acquire) {

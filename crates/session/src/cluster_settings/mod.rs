@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use meridian_datum::SqlError;
 use meridian_keys::SystemKey;
-use meridian_kv_api::{Kv, KvError, TXN_BYTES_MAX};
+use meridian_kv_api::{Kv, KvError, KvTxn, TXN_BYTES_MAX};
 use meridian_plan::session::Isolation;
 use meridian_schema::Pace;
-use meridian_types::{ClusterVersion, Duration, Gate, ReadMostly, Timestamp, Version};
+use meridian_types::{ClusterVersion, Duration, Gate, Key, ReadMostly, Timestamp, Version};
 use tokio::runtime::Handle;
 
 use crate::system_rows::{self, Change};
@@ -299,10 +299,30 @@ impl ClusterSettings {
             let values = self.values.read();
             (values.sets, values.last_set)
         };
-        let mut found = BTreeMap::new();
-        let mut target = None;
+
         let epoch = kv.site_epoch();
         let (rows, has_shared) = site::read(kv, since).await?;
+        self.adopt(rows, has_shared, before);
+        if has_shared {
+            self.values.write().shared_epoch = Some(epoch);
+        }
+        Ok(())
+    }
+
+    /// Takes the settings from a copy's base, for a node that may have to start alone.
+    ///
+    /// # Errors
+    /// The base cannot be read.
+    pub async fn recall(&self, base: &dyn KvTxn) -> Result<(), KvError> {
+        let before = self.values.read().sets;
+        self.adopt(system_rows::scan_all(base, SystemKey::all_settings()).await?, true, before);
+        Ok(())
+    }
+
+    /// Parses stored settings that were read after `before` local changes.
+    fn adopt(&self, rows: Vec<(Key, Bytes)>, has_shared: bool, before: u64) {
+        let mut found = BTreeMap::new();
+        let mut target = None;
         if !has_shared {
             found.extend(
                 self.values.read().known.clone().into_iter().filter(|(name, _)| site::is_shared(name)),
@@ -325,10 +345,6 @@ impl ClusterSettings {
         }
         self.values.write().target = target;
         self.take(found, before);
-        if has_shared {
-            self.values.write().shared_epoch = Some(epoch);
-        }
-        Ok(())
     }
 
     fn learn(&self, version: Version) {
