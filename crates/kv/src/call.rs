@@ -91,7 +91,7 @@ pub(crate) fn error_of(error: ShardError) -> KvError {
         ShardError::BelowHorizon { at, horizon } => KvError::SnapshotTooOld { at, horizon },
         ShardError::InFuture { at } => KvError::InFuture { at },
         ShardError::OutcomeUnknown => KvError::Ambiguous,
-        // Only `Commit` gets this error, and `commit_one` handles it.
+        // The senders of commits handle this error.
         ShardError::Unproven => KvError::Retry { reason: RetryReason::Changed },
         ShardError::Overloaded
         | ShardError::Unfit { .. }
@@ -405,7 +405,12 @@ impl Core {
             let may_have_moved = shard.group() != ROOT_GROUP && !self.has(Planted::AskOldMembers);
             if may_have_moved && read_map_at <= Instant::now() {
                 // Boxed because of recursion: reading the map may start a search for the root shard.
-                let outdated = Box::pin(self.is_outdated(&shard.descriptor, tries)).await;
+                let outdated = tokio::select! {
+                    biased;
+                    outdated = Box::pin(self.is_outdated(&shard.descriptor, tries)) => outdated,
+                    // The map's leader may have died with this one, and be replaced later.
+                    () = Box::pin(self.await_leader(shard)) => return Ok(()),
+                };
                 if outdated.map_err(Failure::GaveUp)? {
                     return Err(Failure::Moved);
                 }
@@ -421,6 +426,18 @@ impl Core {
             tries.pause(self, "a shard has no leader").await.map_err(Failure::GaveUp)?;
         }
         Ok(())
+    }
+
+    /// Probes the members until one leads, if reading the shard map takes long.
+    async fn await_leader(&self, shard: &Shard) {
+        tokio::time::sleep(limits::READ_MAP_EVERY).await;
+        loop {
+            if let SearchResult::Leader(leader) = self.ask_members(shard).await {
+                shard.set_leader(leader);
+                return self.refresh_if_unknown(shard, leader);
+            }
+            tokio::time::sleep(limits::PAUSE_MAX).await;
+        }
     }
 
     /// Probes all members at once, then the leaders that they name.

@@ -14,6 +14,7 @@
 //! them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::future::{join_all, try_join_all};
 use futures::stream::{self, StreamExt, TryStreamExt};
@@ -22,7 +23,7 @@ use meridian_shard::{
     AbortReason, LockMode, Outcome, ReadMode, ReadOp, ReadResult, ReadSet, Registration, Request, Response,
     ShardError, TxnRef, WaitPolicy, Write,
 };
-use meridian_types::{Key, Span, Timestamp, TxnId};
+use meridian_types::{Gate, Key, Span, Timestamp, TxnId};
 
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Core;
@@ -31,6 +32,9 @@ use crate::router::Shard;
 use crate::two_phase::TwoPhase;
 use crate::txn::Touched;
 use crate::wait_limits::WaitLimits;
+
+/// How long commits ask for votes under full leases, after the votes of one have left no timestamp.
+const FULL_LEASES_FOR: meridian_types::Duration = meridian_types::Duration::from_secs(30);
 
 /// Constraints on the commit timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,15 +46,22 @@ pub(crate) struct Bounds {
     pub(crate) since: Timestamp,
     /// The snapshot of the plain reads. The commit timestamp must be above it.
     pub(crate) above: Timestamp,
+    /// The commit is expected to be quick, so votes under short leases will do.
+    pub(crate) is_prompt: bool,
 }
 
 impl Bounds {
-    pub(crate) const NONE: Bounds =
-        Bounds { min: Timestamp::ZERO, max: Timestamp::MAX, since: Timestamp::MAX, above: Timestamp::ZERO };
+    pub(crate) const NONE: Bounds = Bounds {
+        min: Timestamp::ZERO,
+        max: Timestamp::MAX,
+        since: Timestamp::MAX,
+        above: Timestamp::ZERO,
+        is_prompt: false,
+    };
 }
 
 /// A shard's part in a commit.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Part {
     pub(crate) shard: Arc<Shard>,
     pub(crate) registration: Option<Registration>,
@@ -62,7 +73,7 @@ pub(crate) struct Part {
     pub(crate) bytes: usize,
     /// Chunks staged.
     pub(crate) staged: u32,
-    /// The read set that the shard validates as part of `Commit`.
+    /// The read set that the shard validates as part of `Commit` or `Prepare`.
     pub(crate) reads: ReadSet,
 }
 
@@ -189,7 +200,16 @@ impl Core {
     ) -> Result<Timestamp, KvError> {
         let mut tries = Tries::with(wait_limits);
         loop {
-            let parts = wait_limits.unless_stopped(self.parts(writes, read, &mut tries)).await;
+            let grouped = async {
+                let mut parts = self.parts(writes, read, &mut tries).await?;
+                self.spread_checks(&reads, &mut parts, &mut tries).await?;
+                // The keys no longer lie in one shard, and older leaders validate reads only in `Commit`.
+                if parts.len() > 1 && !reads.is_empty() && !self.is_open(Gate::Replication3) {
+                    return Err(KvError::Retry { reason: RetryReason::Changed });
+                }
+                Ok(parts)
+            };
+            let parts = wait_limits.unless_stopped(grouped).await;
             let mut parts = match parts {
                 Ok(Ok(parts)) => parts,
                 Ok(Err(error)) | Err(error) => {
@@ -197,15 +217,6 @@ impl Core {
                     return Err(error);
                 }
             };
-            match &mut parts[..] {
-                _ if reads.spans.is_empty() => {}
-                [part] => part.reads = reads.clone(),
-                // The keys no longer lie in one shard, so `Commit` cannot validate the reads.
-                _ => {
-                    self.roll_back(id, read.iter().cloned());
-                    return Err(KvError::Retry { reason: RetryReason::Changed });
-                }
-            }
             match (self.commit_parts(id, &mut parts, bounds, wait_limits).await, &mut parts[..]) {
                 (Ok(commit_ts), _) => return Ok(commit_ts),
                 // The transaction held no locks at this shard, so the writes can be routed again.
@@ -235,7 +246,13 @@ impl Core {
         let parts = std::mem::take(parts);
         let two_phase = TwoPhase::new(Arc::clone(self), id, parts, bounds, wait_limits.clone());
         // Finish even if the client disconnects: a prepared participant blocks other transactions until recovery.
-        self.detached(two_phase.run()).await.map_err(Failure::GaveUp)
+        let result = self.detached(two_phase.run()).await;
+        if let Err(KvError::Retry { reason: RetryReason::NoTimestamp }) = result
+            && let Ok(now) = self.now()
+        {
+            self.slow_until.store((now.latest() + FULL_LEASES_FOR).as_nanos(), Ordering::Relaxed);
+        }
+        result.map_err(Failure::GaveUp)
     }
 
     /// Rolls back after a failed commit, unless the outcome is unknown.
@@ -304,7 +321,7 @@ impl Core {
             let mut tries = Tries::with(wait_limits);
             match self.ask(&part.shard, &mut tries, Resend::IfRefused, &make).await {
                 Err(Failure::Refused(ShardError::Unproven)) => {
-                    self.compare_reads(id, part, wait_limits).await?
+                    self.compare_reads(id, part, WaitPolicy::Wait, wait_limits).await?
                 }
                 answer => break answer,
             }
@@ -317,19 +334,24 @@ impl Core {
     }
 
     /// Locks and validates the read set after the leader answered `Unproven`.
-    async fn compare_reads(
+    pub(crate) async fn compare_reads(
         &self,
         id: TxnId,
         part: &mut Part,
+        wait: WaitPolicy,
         wait_limits: &WaitLimits,
     ) -> Result<(), Failure> {
-        let ReadSet { since, spans } = std::mem::take(&mut part.reads);
+        let (since, spans) = (part.reads.since, std::mem::take(&mut part.reads.spans));
         let ops: Vec<ReadOp> = spans.into_iter().map(|span| ReadOp::Changed { span, since }).collect();
-        let (txn, mode, wait) = (part.txn(id), LockMode::Shared, WaitPolicy::Wait);
+        let (txn, mode) = (part.txn(id), LockMode::Shared);
         let make = || Request::Read { mode: ReadMode::Locking { txn, mode, wait }, ops: ops.clone() };
         let wait_limits = WaitLimits { locks: None, ..wait_limits.clone() };
         let changed = Failure::GaveUp(KvError::Retry { reason: RetryReason::Changed });
-        match self.ask(&part.shard, &mut Tries::with(&wait_limits), Resend::Always, &make).await? {
+        let answer = self.ask(&part.shard, &mut Tries::with(&wait_limits), Resend::Always, &make).await;
+        if matches!(answer, Err(Failure::Refused(ShardError::WouldBlock))) {
+            return Err(changed);
+        }
+        match answer? {
             Response::Read { results, registration: Some(registration), .. }
                 if part.registration.is_none_or(|known| known == registration)
                     && results.iter().all(|result| *result == ReadResult::Changed(false)) =>

@@ -55,6 +55,9 @@ pub(crate) struct Core {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) router: Router,
     pub(crate) live: Live,
+    /// Until this time, in nanoseconds, commits ask for votes under full leases, because one found no timestamp.
+    pub(crate) slow_until: std::sync::atomic::AtomicU64,
+    pub(crate) finished: crate::conclude::Finished,
     pub(crate) site: SiteGate,
     pub(crate) hedging: Hedging,
     pub(crate) deadlocks: Detector,
@@ -82,6 +85,8 @@ impl Gateway {
             clock,
             router: Router::new(&config.bootstrap),
             live: Live::default(),
+            slow_until: Default::default(),
+            finished: Default::default(),
             site: SiteGate::new(),
             hedging: Hedging::default(),
             deadlocks: Detector::default(),

@@ -139,6 +139,7 @@ impl Load {
 impl Txn {
     /// Brings all writes that are held to the shards.
     pub(crate) async fn hide_buffer(&self) -> Result<(), KvError> {
+        self.live().state.lock().late.stop_assuming();
         self.confirm_guesses().await?;
         let (layers, first, wait_limits) = {
             let mut state = self.open()?;

@@ -8,13 +8,13 @@
 //!        | refused, or no window           | a vote is missing        | all: committed at the greatest prepare_ts
 //!        v                                 v                          v
 //!   Resolve(Aborted) to all         Resolve(Aborted) at the     wait until it has passed: the client is answered here
-//!                                   coordinator, then ask:      meanwhile Resolve(s) at the coordinator, then at the
-//!                                   the first outcome stands    others, then Forget
+//!                                   coordinator, then ask:      meanwhile all shards are told (see `conclude`)
+//!                                   the first outcome stands
 //! ```
 //! Invariants:
 //! - an abort is reported only if some shard will never prepare, the votes' windows do not intersect, or the
 //!   coordinator has logged the abort;
-//! - no participant is told of a commit before the coordinator has logged it, because recovery cannot collect the vote
+//! - no participant gets `Resolve` for a commit that no shard has on record, because recovery cannot collect the vote
 //!   of a resolved participant (I-9).
 
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use meridian_kv_api::{KvError, RetryReason};
 use meridian_shard::{Outcome, Request, Response, ShardError, Vote};
 use meridian_types::{Key, Timestamp};
 
-use crate::call::{Failure, Resend, Tries, unexpected};
+use crate::call::{Failure, Resend, unexpected};
 use crate::commit::{Bounds, Part};
 use crate::limits::{DATED_AHEAD_MAX, OUTCOME_WITHIN};
 use crate::two_phase::{TwoPhase, prepare_request};
@@ -91,7 +91,7 @@ impl TwoPhase {
     async fn ask_readers(&self) -> Result<Bounds, Failure> {
         let readers = self.others.iter().filter(|part| part.key.is_none());
         let votes = readers.map(|part| async {
-            let make = || prepare_request(self.id, part, &self.outcome_key, self.bounds, &[]);
+            let make = |part: &Part| prepare_request(self.id, part, &self.outcome_key, self.bounds, &[]);
             self.vote(part, Resend::Always, &make).await
         });
         let window = try_join_all(votes).await?.into_iter().fold(Vote::ANY, Vote::and);
@@ -106,7 +106,7 @@ impl TwoPhase {
         let coordinator = std::iter::once((&self.coordinator, &participants[..]));
         let writers = self.others.iter().filter(|part| part.key.is_some()).map(|part| (part, &[][..]));
         let votes = coordinator.chain(writers).map(|(part, participants)| async move {
-            let make = || prepare_request(self.id, part, &self.outcome_key, bounds, participants);
+            let make = |part: &Part| prepare_request(self.id, part, &self.outcome_key, bounds, participants);
             self.vote(part, Resend::IfRefused, &make).await
         });
         match try_join_all(votes).await {
@@ -123,9 +123,9 @@ impl TwoPhase {
         &self,
         part: &Part,
         resend: Resend,
-        make: &(dyn Fn() -> Request + Sync),
+        make: &(dyn Fn(&Part) -> Request + Sync),
     ) -> Result<Vote, Failure> {
-        match self.core.ask(&part.shard, &mut Tries::with(&self.wait_limits), resend, make).await? {
+        match self.core.ask_with_checks(self.id, part, &self.wait_limits, resend, make).await? {
             Response::Voted(vote) => Ok(vote),
             other => Err(Failure::GaveUp(unexpected("Prepare", &other))),
         }
@@ -147,12 +147,15 @@ impl TwoPhase {
             .unwrap_or(Err(Failure::GaveUp(KvError::Ambiguous)))
     }
 
-    /// Logs the commit at the coordinator, then tells the other participants. Until it is logged, recovery needs all of
-    /// their votes.
+    /// Tells the shards of the commit. Without `Conclude` the coordinator comes first: until it has logged the commit,
+    /// recovery needs all votes.
     async fn settle(self, commit_ts: Timestamp) {
         // An entry with a future timestamp blocks later entries of its shard. A participant that closes timestamps
         // ahead votes for such a timestamp, so wait until it is nearly due.
         self.core.wait_past(commit_ts.saturating_sub(DATED_AHEAD_MAX)).await;
+        if self.may_conclude() {
+            return self.conclude(commit_ts).await;
+        }
         let outcome = Outcome::Committed(commit_ts);
         // If the coordinator is unreachable, its recovery derives the same outcome from the votes.
         if self.core.resolve(self.id, outcome, &self.coordinator).await {

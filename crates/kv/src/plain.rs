@@ -213,7 +213,7 @@ impl Txn {
             return None;
         }
         let (since, read_set) = state.view.take()?;
-        Some(ReadSet { since, spans: read_set.iter().collect() })
+        Some(ReadSet { since, spans: read_set.iter().collect(), expected: Vec::new() })
     }
 
     /// True if the transaction wrote nothing, and read at a snapshot older than its start.

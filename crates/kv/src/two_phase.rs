@@ -21,6 +21,7 @@
 //! - if the outcome is unknown, the gateway sends nothing and leaves the transaction to the shards' recovery.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::future::{join_all, try_join_all};
 use meridian_kv_api::{KvError, RetryReason};
@@ -49,6 +50,8 @@ pub(crate) fn prepare_request(
         max_ts: bounds.max,
         since: bounds.since,
         participants: participants.to_vec(),
+        reads: part.reads.clone(),
+        is_prompt: bounds.is_prompt,
     }
 }
 
@@ -71,9 +74,12 @@ impl TwoPhase {
         core: Arc<Core>,
         id: TxnId,
         mut parts: Vec<Part>,
-        bounds: Bounds,
+        mut bounds: Bounds,
         wait_limits: WaitLimits,
     ) -> Self {
+        bounds.is_prompt = bounds.min == Timestamp::ZERO
+            && !parts.iter().any(Part::is_big)
+            && core.latest().as_nanos() >= core.slow_until.load(Ordering::Relaxed);
         let rank = |part: &Part| (part.key.is_some(), part.shard.leader() == Some(core.node), part.bytes);
         let best = (0..parts.len()).rev().max_by_key(|i| rank(&parts[*i])).expect("a transaction has parts");
         let coordinator = parts.remove(best);
@@ -115,9 +121,9 @@ impl TwoPhase {
         let wait_limits = &self.wait_limits;
         let votes = try_join_all(self.others.iter_mut().map(|part| async move {
             core.stage(id, part, wait_limits).await?;
-            let make = || prepare_request(id, part, coordinator, bounds, &[]);
+            let make = |part: &Part| prepare_request(id, part, coordinator, bounds, &[]);
             loop {
-                match core.ask(&part.shard, &mut Tries::with(wait_limits), Resend::Always, &make).await {
+                match core.ask_with_checks(id, part, wait_limits, Resend::Always, &make).await {
                     Ok(Response::Voted(vote)) => return Ok(vote),
                     Ok(other) => return Err(Failure::GaveUp(unexpected("Prepare", &other))),
                     // The leader changed. Resend: if the record reached the log, the new leader votes from it.
@@ -138,15 +144,18 @@ impl TwoPhase {
     /// Second phase, up to the moment at which the transaction is committed.
     async fn decide(&self, window: Vote) -> Result<Timestamp, Failure> {
         let participants: Vec<Key> = self.others.iter().filter_map(|part| part.key.clone()).collect();
-        let make = || Request::Decide {
-            txn: self.coordinator.txn(self.id),
-            writes: self.coordinator.writes.clone(),
-            staged_chunks: self.coordinator.staged,
+        let make = |part: &Part| Request::Decide {
+            txn: part.txn(self.id),
+            writes: part.writes.clone(),
+            staged_chunks: part.staged,
+            reads: part.reads.clone(),
             window,
             participants: participants.clone(),
         };
-        let mut tries = Tries::with(&self.wait_limits);
-        let answer = self.core.ask(&self.coordinator.shard, &mut tries, Resend::IfRefused, &make).await;
+        let answer = self
+            .core
+            .ask_with_checks(self.id, &self.coordinator, &self.wait_limits, Resend::IfRefused, &make)
+            .await;
         if let Ok(Response::Committed { waited, .. }) = &answer {
             self.wait_limits.note_commit_wait(*waited);
         }
@@ -175,7 +184,8 @@ impl TwoPhase {
                 // The coordinator keeps the outcome until every written participant has applied it (I-9).
                 let everyone =
                     self.others.iter().zip(told).all(|(part, was_told)| was_told || part.key.is_none());
-                if everyone {
+                // Without such participants there is no record to forget.
+                if everyone && self.others.iter().any(|part| part.key.is_some()) {
                     let mut tries = Tries::within(BACKGROUND_WITHIN);
                     let make = || Request::Forget { id, key: self.outcome_key.clone() };
                     // If this fails, the coordinator's recovery repeats it.
@@ -190,12 +200,16 @@ impl Core {
     /// Sends the outcome to a participant. Returns `false` on failure; the participant's recovery then asks the
     /// coordinator.
     pub(crate) async fn resolve(&self, id: TxnId, outcome: Outcome, part: &Part) -> bool {
+        self.tell_part(part, &|| Request::Resolve { id, outcome, key: part.key.clone() }).await
+    }
+
+    /// Sends an idempotent request to a part, wherever its key has moved. Returns `false` on failure.
+    pub(crate) async fn tell_part(&self, part: &Part, make: &(dyn Fn() -> Request + Sync)) -> bool {
         let mut tries = Tries::within(BACKGROUND_WITHIN);
-        let make = || Request::Resolve { id, outcome, key: part.key.clone() };
-        match (self.ask(&part.shard, &mut tries, Resend::Always, &make).await, &part.key) {
+        match (self.ask(&part.shard, &mut tries, Resend::Always, make).await, &part.key) {
             (Ok(_), _) => true,
             (Err(Failure::Moved), Some(key)) => {
-                self.ask_key(key, &mut tries, Resend::Always, &make).await.is_ok()
+                self.ask_key(key, &mut tries, Resend::Always, make).await.is_ok()
             }
             (Err(_), _) => false,
         }

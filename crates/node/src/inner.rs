@@ -255,6 +255,7 @@ impl Inner {
         let seed = self.seed ^ group.get().rotate_left(32) ^ u64::from(self.node.get());
         let mut config = Config::new(group, self.node, seed);
         config.log_retain = self.options.log_retain;
+        config.paxos.economize();
         #[cfg(feature = "planted-bugs")]
         if let Some(crate::Planted::Shard(bug)) = self.planted.get() {
             config.planted = Some(*bug);

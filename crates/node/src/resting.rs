@@ -285,8 +285,21 @@ impl Inner {
     /// The connection to a peer is gone.
     pub(crate) fn beats_lost(self: &Arc<Self>, peer: NodeId) {
         self.round_trips.forget(peer);
+        self.suspect(peer);
         let lost = self.resting.leading.lock().lose(peer);
         self.rouse(lost);
+    }
+
+    /// Lets the followers of a peer that may be dead campaign as soon as their votes end (docs/decisions/0097).
+    fn suspect(self: &Arc<Self>, peer: NodeId) {
+        // Many groups at rest would all campaign at once, and no client waits for them.
+        let cells = if self.cell_count() <= AWAKE_MAX { self.cells() } else { self.awake_cells() };
+        for cell in cells {
+            let follows = cell.core.lock().replica.leader_hint() == Some(peer);
+            if follows {
+                self.step(&cell, Input::Suspect(peer));
+            }
+        }
     }
 
     /// Groups at rest on this node: those that it leads (or is about to), and the others.

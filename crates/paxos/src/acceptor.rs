@@ -153,6 +153,7 @@ impl Replica {
         // A leader that no longer extends its lease (its clock may be unsure) must not hold up its successor.
         if lease.is_some() {
             core.await_leader(now);
+            core.heed_suspicion(now);
         }
         core.heard(now);
         if slots.is_none() {

@@ -312,7 +312,11 @@ impl Replica {
             // The member promised a higher ballot to a failed candidate, and now refuses this leader's accepts.
             // Campaign with a higher ballot; the lease keeps other nodes from winning.
             Role::Leader(leader) if leader.ballot == ballot && promised > ballot => {
-                if leader.leads(from) && core.must_wait(now).is_none() {
+                if leader.has_lapsed(now) {
+                    // Without a lease it may have a successor, whom a higher ballot would disturb.
+                    role.follow(core.leader_hint, out);
+                    core.await_leader(now);
+                } else if leader.leads(from) && core.must_wait(now).is_none() {
                     self.campaign(now, out);
                 }
             }

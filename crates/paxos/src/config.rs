@@ -30,6 +30,10 @@ pub struct Config {
     pub campaign: Duration,
     /// A hand-over waits this long for the log to be chosen and the successor to have it.
     pub hand_over_wait: Duration,
+    /// The longest delay of entries for peers outside the quickest quorum. Zero delays nothing.
+    pub pace: Duration,
+    /// The length of a busy leader's lease; below `renew_below`.
+    pub short_lease: Option<Duration>,
     /// The bug that the simulation must find.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<crate::Planted>,
@@ -49,9 +53,17 @@ impl Config {
             retransmit: Duration::from_millis(500),
             campaign: Duration::from_millis(1_500),
             hand_over_wait: Duration::from_millis(500),
+            pace: Duration::ZERO,
+            short_lease: None,
             #[cfg(feature = "planted-bugs")]
             planted: None,
         }
+    }
+
+    /// Delays messages that no client waits for, and shortens the leases of busy leaders. Nodes run with both.
+    pub fn economize(&mut self) {
+        self.pace = Duration::from_millis(5);
+        self.short_lease = Some(Duration::from_nanos(self.lease.as_nanos() * 2 / 5));
     }
 
     /// How often a request that depends on the clock or on the lease is tried again.

@@ -38,6 +38,8 @@ pub(crate) struct Core {
     pub(crate) leader_hint: Option<NodeId>,
     /// A follower considers an election at this time (monotonic).
     pub(crate) election_at: Timestamp,
+    /// A node whose connection has just broken, and until when that counts.
+    pub(crate) suspected: Option<(NodeId, Timestamp)>,
     /// The commit index of the leader with this ballot.
     pub(crate) known_commit: (Ballot, Slot),
     pub(crate) catch_up: Option<CatchUp>,
@@ -86,6 +88,7 @@ impl Core {
             round: promised.round.max(hard.vote.map_or(0, |(b, _)| b.round)),
             leader_hint: None,
             election_at: now.mono,
+            suspected: None,
             known_commit: (Ballot::ZERO, Slot::ZERO),
             catch_up: None,
             handed_over: None,

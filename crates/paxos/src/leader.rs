@@ -10,8 +10,10 @@ use meridian_types::{Ballot, Duration, NodeId, Slot, Timestamp, limits};
 
 use crate::candidate::Candidate;
 use crate::core::Core;
+use crate::failover::Terms;
 use crate::hand_over::HandingOver;
 use crate::log::{entry_bytes, message_len};
+use crate::pace::{Pace, RoundTrip, UNSENT_BYTES_MAX};
 use crate::planted::Planted;
 use crate::progress::Progress;
 use crate::{
@@ -29,17 +31,21 @@ pub(crate) struct Leader {
     pub(crate) floor: Timestamp,
     pub(crate) peers: BTreeMap<NodeId, Progress>,
     pub(crate) handing_over: Option<HandingOver>,
+    pub(crate) pace: Pace,
+    pub(crate) terms: Terms,
     /// The leader's own accepts are durable up to this slot.
     own_match: Slot,
     /// Own writes in flight: the token that covers them and their last slot.
     own_writes: VecDeque<(PersistToken, Slot)>,
     own_lease_end: Timestamp,
     /// The latest lease end that any quorum has granted. The shard relies on this one.
-    lease_end: Timestamp,
+    pub(crate) lease_end: Timestamp,
+    /// The leader steps down here. It is later than `lease_end` if that lease is short.
+    office_end: Timestamp,
     /// The lease end that a quorum of the current members has granted. It can be below `lease_end` after a membership
     /// change.
     quorum_lease_end: Timestamp,
-    /// The lease end in monotonic time, used while TrueTime is unavailable.
+    /// `office_end` in monotonic time, used while TrueTime is unavailable.
     lease_end_mono: Timestamp,
     renew_at: Timestamp,
     asked_at: Timestamp,
@@ -74,6 +80,9 @@ impl Leader {
             floor,
             peers: BTreeMap::new(),
             handing_over: None,
+            pace: Pace::default(),
+            terms: Terms::default(),
+            office_end: lease_end,
             own_match: chosen,
             own_writes: VecDeque::new(),
             own_lease_end: candidate.own_lease_end(),
@@ -112,9 +121,10 @@ impl Leader {
     }
 
     pub(crate) fn propose(&mut self, core: &mut Core, commands: Vec<Command>, now: Now, out: &mut Outputs) {
-        let mut entries = Vec::with_capacity(commands.len());
-        let mut slot = core.log.last();
         let mut room = self.capacity(core);
+        let mut entries = std::mem::take(&mut self.pace.held);
+        self.pace.release_at = None;
+        let mut slot = entries.last().map_or(core.log.last(), |entry| entry.slot);
         for command in commands {
             if room == 0 {
                 break;
@@ -135,6 +145,10 @@ impl Leader {
         }
     }
 
+    pub(crate) fn release_held(&mut self, core: &mut Core, now: Now, out: &mut Outputs) {
+        self.propose(core, Vec::new(), now, out);
+    }
+
     /// How many commands may be proposed.
     pub(crate) fn capacity(&self, core: &Core) -> usize {
         if self.handing_over.is_some()
@@ -143,7 +157,7 @@ impl Leader {
         {
             return 0;
         }
-        let in_flight = core.log.last().get() - core.log.chosen().get();
+        let in_flight = core.log.last().get() - core.log.chosen().get() + self.pace.held.len() as u64;
         limits::PIPELINE_SLOTS_MAX.saturating_sub(in_flight) as usize
     }
 
@@ -214,24 +228,40 @@ impl Leader {
         }
     }
 
-    /// Accepts the leader's proposals locally and sends them to the followers at once, so that its fsync overlaps the
+    /// Accepts the leader's proposals locally and sends them to a quorum at once, so that its fsync overlaps the
     /// network (life of a write, step 6).
     fn accept_own(&mut self, core: &mut Core, entries: Vec<LogEntry>, now: Now, out: &mut Outputs) {
+        let mut bytes = 0;
         for entry in &entries {
             let is_new = core.log.accept(entry);
             assert!(is_new, "slot {} is proposed twice at ballot {}", entry.slot, entry.ballot);
-            self.in_flight_bytes += entry_bytes(entry);
+            bytes += entry_bytes(entry);
             if matches!(entry.command, Command::Membership(_)) {
                 self.reconfiguring = Some(entry.slot);
+                self.hurry(core, now);
             }
         }
+        self.in_flight_bytes += bytes;
+        self.terms.note_proposal(now);
+        if self.in_flight_bytes >= UNSENT_BYTES_MAX {
+            // Lease votes queue behind large writes.
+            self.terms.keep_full(&core.config, now);
+        }
+        self.choose_prompt_peers(core, now);
         let last = entries.last().expect("only called with entries").slot;
         self.own_writes.push_back((core.next_token(), last));
         let lease = self.lease_if_due(core, now);
         let ballot = self.ballot;
         for (node, peer) in &mut self.peers {
             let lease = lease.filter(|_| core.membership.is_voting(*node));
-            if peer.streaming {
+            let is_due = peer.is_prompt || lease.is_some() || peer.unsent_bytes + bytes >= UNSENT_BYTES_MAX;
+            if peer.streaming && !is_due {
+                peer.unsent_bytes += bytes.max(1);
+                self.pace.send_at.get_or_insert(core.next_pulse(1, now));
+                if core.planted(Planted::CountUnsent) {
+                    peer.skip_to(last);
+                }
+            } else if peer.streaming {
                 send_accept(core, ballot, *node, peer, &entries, lease, now, out);
             } else if lease.is_some() {
                 send_accept(core, ballot, *node, peer, &[], lease, now, out);
@@ -274,12 +304,14 @@ impl Leader {
         if let Some((first, last)) = slots {
             assert!(last <= core.log.last(), "{from} accepted slot {last}, which was never proposed");
             peer.accepted(first, last);
+            peer.round_trip.answered(last, now);
         }
         if peer.matched > before || !peer.is_waiting() {
             peer.resend_at = peer.is_waiting().then_some(now.mono + core.config.retransmit);
         }
         if !peer.streaming {
             peer.streaming = true;
+            (peer.unsent_bytes, peer.round_trip) = (0, RoundTrip::default());
             peer.skip_to(commit);
             peer.sent = peer.matched;
             let rest: Vec<_> = core.log.from(peer.sent.next()).cloned().collect();
@@ -329,7 +361,8 @@ impl Leader {
             self.adopt_membership(core, now, out);
         }
         if core.log.chosen() > before && !self.peers.is_empty() {
-            self.notify_at.get_or_insert(now.mono + core.config.commit_notify);
+            let at = self.notify_time(core, now);
+            self.notify_at = Some(self.notify_at.map_or(at, |earlier| earlier.min(at)));
             if before < self.awaited {
                 self.tell_chosen(core, now, out);
             }
@@ -337,9 +370,19 @@ impl Leader {
     }
 
     /// See [`Input::Announce`](crate::Input::Announce).
-    pub(crate) fn announce(&mut self, core: &Core, now: Now, out: &mut Outputs) {
+    pub(crate) fn announce(&mut self, core: &mut Core, now: Now, out: &mut Outputs) {
+        self.hurry(core, now);
+        self.release_held(core, now, out);
+        self.send_unsent(core, now, out);
         self.awaited = core.log.last();
         self.tell_chosen(core, now, out);
+    }
+
+    fn send_unsent(&mut self, core: &Core, now: Now, out: &mut Outputs) {
+        self.pace.send_at = None;
+        for (node, peer) in self.peers.iter_mut().filter(|(_, p)| p.streaming && p.unsent_bytes > 0) {
+            send_accept(core, self.ballot, *node, peer, &[], None, now, out);
+        }
     }
 
     /// Sends the commit index to the followers that have not had it.
@@ -380,6 +423,12 @@ impl Leader {
         if now.mono >= self.lease_end_mono {
             self.update_lease(core, now);
         }
+        if self.pace.release_at.is_some_and(|at| now.mono >= at) {
+            self.release_held(core, now, out);
+            self.send_unsent(core, now, out);
+        } else if self.pace.send_at.is_some_and(|at| now.mono >= at) {
+            self.send_unsent(core, now, out);
+        }
         if now.mono >= self.renew_at {
             let lease = self.lease_if_due(core, now);
             self.heartbeat(core, lease, now, out);
@@ -407,6 +456,8 @@ impl Leader {
         self.handing_over.is_none()
             && self.reconfiguring.is_none()
             && self.notify_at.is_none()
+            && self.pace.held.is_empty()
+            && self.has_full_lease(&core.config)
             && self.own_match == last
             && self.quorum_lease_end >= self.lease_end
             && self.peers.values().all(knows)
@@ -441,12 +492,18 @@ impl Leader {
         }
         self.asked_at = now.mono;
         self.renew_at = now.mono + core.config.retry();
-        let lease = LeaseRequest { leader_earliest: now.tt?.earliest(), length: core.config.lease };
+        let tt = now.tt?;
+        let length = self.next_lease_length(&core.config, tt, now);
+        let lease = LeaseRequest { leader_earliest: tt.earliest(), length };
         if core.grant(self.ballot, lease, now).is_some() {
             self.own_lease_end = self.own_lease_end.max(lease.leader_earliest + lease.length);
         }
         self.update_lease(core, now);
         Some(lease)
+    }
+
+    pub(crate) fn renew_now(&mut self, now: Now) {
+        (self.asked_at, self.renew_at) = (Timestamp::ZERO, now.mono);
     }
 
     /// Extends the lease to the latest time that a quorum of votes covers (Spanner, appendix A).
@@ -461,15 +518,16 @@ impl Leader {
         self.quorum_lease_end = core.membership.reached_without(&core.lost, end_of);
         self.lease_end = self.lease_end.max(self.quorum_lease_end);
         core.own_lease_end = core.own_lease_end.max(self.lease_end);
-        self.lease_end_mono = now.mono + self.lease_end.since(tt.earliest()) + Duration::from_nanos(1);
+        self.office_end = self.terms.with_grace(&core.config, self.lease_end);
+        self.lease_end_mono = now.mono + self.office_end.since(tt.earliest()) + Duration::from_nanos(1);
         let due = self.quorum_lease_end.saturating_sub(core.config.renew_below).since(tt.latest());
         self.renew_at = (now.mono + due).max(self.asked_at + core.config.retry());
     }
 
-    /// True when the lease has run out, or may have.
+    /// True when the lease and its grace have run out, or may have.
     pub(crate) fn is_over(&self, now: Now) -> bool {
         match now.tt {
-            Some(tt) => !tt.before(self.lease_end),
+            Some(tt) => !tt.before(self.office_end),
             None => now.mono >= self.lease_end_mono,
         }
     }
@@ -485,9 +543,10 @@ impl Leader {
     }
 
     /// The shortest chosen prefix among the peers that have a running lease vote and need no snapshot.
-    pub(crate) fn slowest(&self, truncated: Slot, now: Now) -> Option<Slot> {
+    pub(crate) fn slowest(&self, core: &Core, now: Now) -> Option<Slot> {
         let tt = now.tt?;
-        let follow = self.peers.values().filter(|p| tt.before(p.lease_end) && p.chosen >= truncated);
+        let votes = |p: &Progress| tt.before(self.terms.with_grace(&core.config, p.lease_end));
+        let follow = self.peers.values().filter(|p| votes(p) && p.chosen >= core.log.truncated());
         follow.map(|p| p.chosen).min()
     }
 
@@ -498,7 +557,10 @@ impl Leader {
     pub(crate) fn next_wake(&self) -> Timestamp {
         let resend = self.peers.values().filter_map(|p| p.resend_at).min();
         let hand_over = self.handing_over.as_ref().map(|h| h.give_up_at);
-        let others = [self.notify_at, resend, hand_over].into_iter().flatten().min();
+        let others = [self.notify_at, self.pace.send_at, self.pace.release_at, resend, hand_over]
+            .into_iter()
+            .flatten()
+            .min();
         let own = self.renew_at.min(self.lease_end_mono);
         others.map_or(own, |t| t.min(own))
     }
@@ -521,7 +583,8 @@ impl Leader {
     }
 }
 
-/// Sends entries, or a heartbeat, in messages of bounded size; the lease request rides on the first.
+/// Sends entries, or a heartbeat, in messages of bounded size; the lease request rides on the first. Entries that
+/// were put off go along, or the peer would find a gap below the commit index.
 #[expect(clippy::too_many_arguments, reason = "one place that fills the fields of Accept")]
 fn send_accept(
     core: &Core,
@@ -534,6 +597,14 @@ fn send_accept(
     out: &mut Outputs,
 ) {
     let commit = core.log.chosen();
+    let unsent: Vec<LogEntry>;
+    let entries = if peer.streaming && std::mem::take(&mut peer.unsent_bytes) > 0 {
+        peer.skip_to(core.log.truncated());
+        unsent = core.log.from(peer.sent.next()).cloned().collect();
+        &unsent
+    } else {
+        entries
+    };
     let mut rest = entries;
     loop {
         let (head, tail) = rest.split_at(message_len(rest));
@@ -547,6 +618,7 @@ fn send_accept(
     peer.commit_told = commit;
     if let Some(last) = entries.last() {
         peer.sent = last.slot;
+        peer.round_trip.sent(last.slot, now);
         peer.resend_at.get_or_insert(now.mono + core.config.retransmit);
     }
 }

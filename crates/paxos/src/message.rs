@@ -250,6 +250,11 @@ pub enum Input {
     /// slots, answered in [`Outputs::proposed`]. Where that is shorter than the commands, the rest was refused (not
     /// leading, handing over, pipeline full, a membership under way or not allowed) and may be proposed again.
     Propose(Vec<Command>),
+    /// Gives a command its slot, but starts no round for it. It leaves with the next [`Input::Propose`], even an empty
+    /// one, or after four times [`crate::Config::pace`].
+    ProposeLater(Bytes),
+    /// The connection to a node has broken. If that node leads, this replica campaigns as soon as its vote ends.
+    Suspect(NodeId),
     /// The shard has applied everything up to here.
     Applied(Slot),
     /// Drop log entries up to here (below the applied slot that the data engine has made durable).

@@ -26,4 +26,8 @@ pub enum Planted {
     WitnessKeepsNothing,
     /// A witness cuts its log like any other member, whatever the voters have (breaks I-9, once a voter is lost).
     WitnessCutsLog,
+    /// A voter takes a broken connection for the leader's death, and ends its lease vote (breaks I-4).
+    TrustBrokenConnection,
+    /// A leader counts entries that it has put off for a peer as accepted there (breaks I-2).
+    CountUnsent,
 }

@@ -7,7 +7,7 @@
 //!       +------- any answer: resend the rest -------+
 //! ```
 //!
-//! A streamed member gets every entry at once; a probed one gets heartbeats only, so that a dead member costs nothing.
+//! A streamed member gets every entry; a probed one gets heartbeats only, so that a dead member costs nothing.
 //! Slots at or below the commit index are never re-sent by accepts: the member pulls them as chosen ones (`CatchUp`).
 //!
 //! Invariant: `matched <= sent`; every slot up to `matched` is chosen or accepted by the member at this ballot.
@@ -15,6 +15,8 @@
 use std::collections::BTreeMap;
 
 use meridian_types::{Slot, Timestamp};
+
+use crate::pace::RoundTrip;
 
 #[derive(Debug)]
 pub(crate) struct Progress {
@@ -38,6 +40,11 @@ pub(crate) struct Progress {
     pub(crate) streaming: bool,
     /// When to give up waiting for an answer to what was sent.
     pub(crate) resend_at: Option<Timestamp>,
+    /// Gets new entries without delay.
+    pub(crate) is_prompt: bool,
+    /// The size of the entries above `sent` that were put off.
+    pub(crate) unsent_bytes: usize,
+    pub(crate) round_trip: RoundTrip,
 }
 
 impl Progress {
@@ -53,6 +60,9 @@ impl Progress {
             lease_end: Timestamp::ZERO,
             streaming: true,
             resend_at: None,
+            is_prompt: true,
+            unsent_bytes: 0,
+            round_trip: RoundTrip::default(),
         }
     }
 

@@ -95,6 +95,12 @@ impl Replica {
                     leader.propose(core, commands, now, out);
                 }
             }
+            Input::ProposeLater(command) => {
+                if let Role::Leader(leader) = role {
+                    leader.hold(core, crate::Command::Normal(command), now, out);
+                }
+            }
+            Input::Suspect(node) => core.suspect(node, now),
             Input::Applied(slot) => {
                 assert!(slot <= core.emitted, "slot {slot} was applied but only {} emitted", core.emitted);
                 core.applied = core.applied.max(slot);
@@ -113,6 +119,8 @@ impl Replica {
             Input::Campaign => self.campaign_on_request(now, out),
             Input::HandOver { to, floor } => {
                 if let Role::Leader(leader) = role {
+                    leader.hurry(core, now);
+                    leader.release_held(core, now, out);
                     leader.hand_over(core, to, floor, now, out);
                 }
             }
@@ -252,7 +260,9 @@ impl Replica {
     /// membership change is in flight.
     pub fn can_propose(&self, now: Now) -> usize {
         match &self.role {
-            Role::Leader(leader) if !leader.is_over(now) => leader.capacity(&self.core),
+            Role::Leader(leader) if !leader.is_over(now) && !leader.has_lapsed(now) => {
+                leader.capacity(&self.core)
+            }
             Role::Leader(_) | Role::Follower(_) | Role::Candidate(_) | Role::Failed => 0,
         }
     }
@@ -293,7 +303,7 @@ impl Replica {
     /// The bytes of log that the slowest live follower lacks. Zero unless this replica leads.
     pub fn lagging_bytes(&self, now: Now) -> usize {
         let Role::Leader(leader) = &self.role else { return 0 };
-        let slowest = leader.slowest(self.core.log.truncated(), now);
+        let slowest = leader.slowest(&self.core, now);
         slowest.map_or(0, |slot| self.core.log.from(slot.next()).map(entry_bytes).sum())
     }
 

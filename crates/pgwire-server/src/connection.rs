@@ -314,7 +314,8 @@ where
                     self.error(&error);
                     self.mode = Mode::SkipToSync;
                 }
-                if (failed || self.sink.is_full()) && self.flush_failed().await {
+                // A Sync flushes anyway, and its commit may have to withdraw the answer.
+                if (failed || (self.sink.is_full() && !self.sync_follows)) && self.flush_failed().await {
                     return Next::Close;
                 }
             }

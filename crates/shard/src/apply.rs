@@ -369,7 +369,9 @@ impl State {
                 );
                 Effect::Committed { txn, s }
             }
-            Command::Resolve { txn, outcome } => self.apply_resolve(txn, outcome, reader, batch),
+            Command::Resolve { txn, outcome, others } => {
+                self.apply_resolve(txn, outcome, others, reader, batch)
+            }
             Command::AbortRecord { txn, at } => {
                 self.record_outcome(
                     OutcomeRecord { txn, outcome: Outcome::Aborted, participants: vec![] },
@@ -381,12 +383,12 @@ impl State {
                 Effect::AbortRecorded { txn }
             }
             Command::Forget { txn } => {
-                if let Some(mut record) = self.awaiting.remove(&txn) {
-                    batch.delete(Family::State, outcome_key(self.group, &txn, Timestamp::MAX));
-                    record.participants.clear();
-                    self.record_outcome(record, self.decided, batch);
-                }
+                self.apply_forget(&txn, batch);
                 Effect::Forgotten { txn }
+            }
+            Command::ForgetAll { txns } => {
+                txns.iter().for_each(|txn| self.apply_forget(txn, batch));
+                Effect::None
             }
             Command::Rollback { txn } => {
                 if self.unresolved(&txn).is_none() {
@@ -445,10 +447,19 @@ impl State {
         }
     }
 
+    fn apply_forget(&mut self, txn: &TxnId, batch: &mut WriteBatch) {
+        if let Some(mut record) = self.awaiting.remove(txn) {
+            batch.delete(Family::State, outcome_key(self.group, txn, Timestamp::MAX));
+            record.participants.clear();
+            self.record_outcome(record, self.decided, batch);
+        }
+    }
+
     fn apply_resolve(
         &mut self,
         txn: TxnId,
         outcome: Outcome,
+        others: Vec<Key>,
         reader: &dyn Reader,
         batch: &mut WriteBatch,
     ) -> Effect {
@@ -461,19 +472,20 @@ impl State {
                 self.drop_hidden(&txn, batch);
             }
             batch.delete(Family::State, local::prepared(self.group, &txn));
-            self.settle_decision(&txn, outcome, batch);
+            self.settle_decision(&txn, outcome, others, batch);
         }
         Effect::Resolved { txn, outcome }
     }
 
-    /// Turns a staged decision into an outcome record. An abort needs no acknowledgements, because a query that finds
-    /// no record also yields an abort.
-    fn settle_decision(&mut self, txn: &TxnId, outcome: Outcome, batch: &mut WriteBatch) {
+    /// Turns a staged decision, or a part that knows the `others`, into an outcome record. An abort needs no
+    /// acknowledgements, because a query that finds no record also yields an abort.
+    fn settle_decision(&mut self, txn: &TxnId, outcome: Outcome, others: Vec<Key>, batch: &mut WriteBatch) {
         let record = &self.unresolved(txn).expect("the caller looked it up").record;
-        if !record.is_decision() {
+        if !record.is_decision() && others.is_empty() {
             return;
         }
         let (participants, at) = match outcome {
+            Outcome::Committed(s) if !record.is_decision() => (others, s),
             Outcome::Committed(s) => (record.participants.clone(), s),
             Outcome::Aborted => (Vec::new(), record.prepare_ts),
         };
@@ -599,6 +611,7 @@ impl State {
             | Command::Prepare(_)
             | Command::AbortRecord { .. }
             | Command::Forget { .. }
+            | Command::ForgetAll { .. }
             | Command::Rollback { .. }
             | Command::Lead
             | Command::Unseal

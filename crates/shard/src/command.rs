@@ -27,13 +27,15 @@ pub(crate) enum Command {
     Prepare(PrepareRecord),
     /// The coordinator decides to commit at `s`.
     Decide { txn: TxnId, s: Timestamp, writes: Vec<Write>, staged_chunks: u32, participants: Vec<Key> },
-    /// A participant learns the outcome.
-    Resolve { txn: TxnId, outcome: Outcome },
+    /// A participant learns the outcome. It keeps a record until `others`, if there are any, have it too.
+    Resolve { txn: TxnId, outcome: Outcome, others: Vec<Key> },
     /// Nobody had decided, and nobody will: a later commit of this transaction fails. `at` says for how long to
     /// remember.
     AbortRecord { txn: TxnId, at: Timestamp },
     /// Every participant has applied.
     Forget { txn: TxnId },
+    /// The same for many transactions.
+    ForgetAll { txns: Vec<TxnId> },
     /// Drops the staged chunks of a transaction that did not prepare.
     Rollback { txn: TxnId },
     /// Keys at or above `at` become `new_group`, whose timestamps start above `floor`.
@@ -101,6 +103,9 @@ const OUTRANK: u8 = 23;
 const OPEN_MARK: u8 = 24;
 const HIDE_FILE: u8 = 25;
 const REWRITE: u8 = 26;
+/// A [`Command::Resolve`] that names other parts.
+const CONCLUDE: u8 = 32;
+const FORGET_ALL: u8 = 33;
 const HOLD: u8 = 105;
 
 /// A chunk of staged writes with the span that its transaction has locked for it.
@@ -170,7 +175,16 @@ impl Command {
                 e.u8(DECIDE).txn(txn).timestamp(*s).varint(u64::from(*staged_chunks));
                 e.keys(participants).writes(writes);
             }
-            Command::Resolve { txn, outcome } => {
+            Command::ForgetAll { txns } => {
+                e.u8(FORGET_ALL).varint(txns.len() as u64);
+                for txn in txns {
+                    e.txn(txn);
+                }
+            }
+            Command::Resolve { txn, outcome, others } if !others.is_empty() => {
+                e.u8(CONCLUDE).txn(txn).outcome(*outcome).keys(others);
+            }
+            Command::Resolve { txn, outcome, .. } => {
                 e.u8(RESOLVE).txn(txn).outcome(*outcome);
             }
             Command::AbortRecord { txn, at } => {
@@ -265,7 +279,11 @@ impl Command {
                     (d.txn()?, d.timestamp()?, d.varint32()?, d.keys()?);
                 Command::Decide { txn, s, writes: d.writes()?, staged_chunks, participants }
             }
-            RESOLVE => Command::Resolve { txn: d.txn()?, outcome: d.outcome()? },
+            RESOLVE => Command::Resolve { txn: d.txn()?, outcome: d.outcome()?, others: Vec::new() },
+            CONCLUDE => Command::Resolve { txn: d.txn()?, outcome: d.outcome()?, others: d.keys()? },
+            FORGET_ALL => {
+                Command::ForgetAll { txns: (0..d.varint()?).map(|_| d.txn()).collect::<Result<_, _>>()? }
+            }
             ABORT_RECORD => Command::AbortRecord { txn: d.txn()?, at: d.timestamp()? },
             FORGET => Command::Forget { txn: d.txn()? },
             ROLLBACK => Command::Rollback { txn: d.txn()? },
@@ -307,6 +325,18 @@ impl Command {
         d.finish((origin, command))
     }
 
+    /// True for the entries of small transactions. Only the leader's clients wait for them.
+    pub(crate) fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            Command::Commit { .. }
+                | Command::Prepare(_)
+                | Command::Decide { .. }
+                | Command::Resolve { .. }
+                | Command::Forget { .. }
+        )
+    }
+
     /// True for what a replica without data passes over.
     pub(crate) fn concerns_data(&self) -> bool {
         match self {
@@ -328,6 +358,7 @@ impl Command {
             | Command::Prepare(_)
             | Command::AbortRecord { .. }
             | Command::Forget { .. }
+            | Command::ForgetAll { .. }
             | Command::Rollback { .. } => true,
             Command::Split { .. }
             | Command::Lead
@@ -349,6 +380,7 @@ impl Command {
             Command::Resolve { outcome: Outcome::Aborted, .. }
             | Command::AbortRecord { .. }
             | Command::Forget { .. }
+            | Command::ForgetAll { .. }
             | Command::Rollback { .. } => true,
             Command::Stage { .. }
             | Command::Hide(_)
@@ -392,6 +424,7 @@ impl Command {
             | Command::Resolve { outcome: Outcome::Aborted, .. }
             | Command::AbortRecord { .. }
             | Command::Forget { .. }
+            | Command::ForgetAll { .. }
             | Command::Rollback { .. }
             | Command::Split { .. }
             | Command::Lead

@@ -43,7 +43,7 @@ enum Admission {
 }
 
 /// True for the span of one key.
-fn is_point(span: &Span) -> bool {
+pub(crate) fn is_point(span: &Span) -> bool {
     let end = span.end.as_ref().and_then(|end| end.as_bytes().split_last());
     end.is_some_and(|(last, rest)| *last == 0 && rest == span.start.as_bytes())
 }
@@ -72,6 +72,7 @@ impl Replica {
         if leader.is_draining() && !matches!(work, Work::Read { .. }) {
             return self.defer(id, work, deadline, cx);
         }
+        let Some(work) = self.check(id, work, deadline, cx) else { return };
         if let Some(owner) = self.state.hold_in_the_way(&work) {
             return self.meet_hold(owner, id, work, cx);
         }

@@ -29,7 +29,7 @@ use crate::{AbortReason, Outcome, Request, RequestId, Response, ShardError};
 
 impl Replica {
     pub(crate) fn decide(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
-        let Work::Decide { txn, writes, staged_chunks, window, participants } = work else {
+        let Work::Decide { txn, writes, staged_chunks, window, participants, reads } = work else {
             unreachable!("the caller matched")
         };
         if !self.has_chunks(&txn, staged_chunks) {
@@ -52,7 +52,7 @@ impl Replica {
                 self.on_lock_events(events, cx);
             }
             Err(Unassignable::Later) => {
-                let work = Work::Decide { txn, writes, staged_chunks, window, participants };
+                let work = Work::Decide { txn, writes, staged_chunks, window, participants, reads };
                 self.defer(id, work, deadline, cx);
             }
             Err(Unassignable::Never) => {

@@ -61,6 +61,8 @@ pub enum Input {
     NeighbourStopped,
     /// Stop leading at once, without a hand-over, because this replica cannot apply its own proposals.
     Resign,
+    /// The connection to a node has broken, so it may be dead.
+    Suspect(NodeId),
     /// A log write failed: no votes and no leading any more.
     StorageFailed,
 }
@@ -96,7 +98,7 @@ pub struct Serve {
     pub at: Timestamp,
     /// Goes into the reply.
     pub registration: Option<Registration>,
-    /// Under locks: values that are newer than what the data engine has, by position in `ops` (docs/decisions/0024).
+    /// Values that are newer than what the data engine has, by position in `ops` (docs/decisions/0024).
     pub overlay: Vec<(usize, Option<bytes::Bytes>)>,
     /// For locking reads: the greatest commit timestamp in `overlay`.
     pub newest: Timestamp,

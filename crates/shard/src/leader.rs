@@ -10,8 +10,8 @@
 //!       |                                |  \--Prepare, none----> Voted --Resolve, Rollback, silence--> (no entry)
 //!       +-- wounded, silent, rollback ---+
 //! ```
-//! Invariants: a transaction that is not Active is pinned in the lock table, or is Deciding and has released its locks
-//! (`overlay.rs`). Every transaction with a proposal in flight is registered.
+//! Invariants: a transaction that is not Active is pinned in the lock table, or has released its locks
+//! (`overlay.rs`, `conclude.rs`). Every transaction with a proposal in flight is registered.
 
 use std::collections::BTreeMap;
 
@@ -61,6 +61,8 @@ pub(crate) struct Txn {
     pub(crate) after: Slot,
     /// The slot of its prepare record, where this leader has proposed one.
     pub(crate) prepared_in: Slot,
+    /// It is prepared and known to be committed, and its writes are in the overlay.
+    pub(crate) is_concluded: bool,
     /// Its hidden writes at this shard.
     pub(crate) load: Option<Load>,
 }
@@ -111,12 +113,15 @@ pub(crate) enum Work {
         max_ts: Timestamp,
         since: Timestamp,
         participants: Vec<Key>,
+        reads: ReadSet,
+        is_prompt: bool,
     },
     Decide {
         txn: TxnRef,
         writes: Vec<Write>,
         staged_chunks: u32,
         window: Vote,
+        reads: ReadSet,
         participants: Vec<Key>,
     },
 }
@@ -141,6 +146,11 @@ impl Work {
                 span.contains_span(lock) && writes.iter().all(|w| lock.contains(w.key.as_bytes()))
             }
             Work::File { keys, .. } => span.contains_span(keys),
+            Work::Commit { reads, .. } | Work::Prepare { reads, .. } | Work::Decide { reads, .. }
+                if reads.expected.iter().any(|e| !span.contains(e.key.as_bytes())) =>
+            {
+                false
+            }
             Work::Hide { writes, .. }
             | Work::Commit { writes, .. }
             | Work::Prepare { writes, .. }
@@ -180,6 +190,8 @@ pub(crate) struct InFlight {
     /// In the order of their keys.
     pub(crate) writes: Vec<Write>,
     pub(crate) spans: Vec<Span>,
+    /// The writes are committed even if this entry is lost.
+    pub(crate) is_concluded: bool,
 }
 
 impl InFlight {
@@ -187,7 +199,11 @@ impl InFlight {
     pub(crate) fn new(ts: Timestamp, mut writes: Vec<Write>, spans: Vec<Span>) -> InFlight {
         // Gateways send sorted writes, so this is normally one linear pass.
         writes.sort_by(|a, b| a.key.cmp(&b.key));
-        InFlight { ts: Some(ts), writes, spans }
+        InFlight { ts: Some(ts), writes, spans, is_concluded: false }
+    }
+
+    pub(crate) fn write_of(&self, key: &Key) -> Option<&Write> {
+        self.writes.binary_search_by(|w| w.key.cmp(key)).ok().map(|at| &self.writes[at])
     }
 
     /// True when a read of `op` at `t` must wait for it.
@@ -197,8 +213,7 @@ impl InFlight {
         }
         match op {
             ReadOp::Get(key) => {
-                self.writes.binary_search_by(|w| w.key.cmp(key)).is_ok()
-                    || self.spans.iter().any(|s| s.contains(key.as_bytes()))
+                self.write_of(key).is_some() || self.spans.iter().any(|s| s.contains(key.as_bytes()))
             }
             ReadOp::Scan { span, .. }
             | ReadOp::Changed { span, .. }
@@ -285,6 +300,8 @@ pub(crate) struct Leader {
     pub(crate) retry: Vec<(RequestId, Work, Timestamp)>,
     /// Requests that arrived before the leader was ready, or that it holds back for a quiet moment.
     pub(crate) stalled: Vec<(RequestId, Request, Timestamp)>,
+    /// Some of `stalled` wait for the renewal of a short lease.
+    pub(crate) awaits_renewal: bool,
     pub(crate) awaits: BTreeMap<TxnId, Replies>,
     /// Abort records in flight.
     pub(crate) aborting: BTreeMap<TxnId, Slot>,
@@ -336,6 +353,7 @@ impl Leader {
             lock_waits: BTreeMap::new(),
             retry: Vec::new(),
             stalled: Vec::new(),
+            awaits_renewal: false,
             awaits: BTreeMap::new(),
             aborting: BTreeMap::new(),
             resolving: BTreeMap::new(),
@@ -406,6 +424,7 @@ impl Leader {
             may_have_staged: false,
             after: Slot::ZERO,
             prepared_in: Slot::ZERO,
+            is_concluded: false,
             load: None,
         };
         let previous = self.txns.insert(txn, fresh);

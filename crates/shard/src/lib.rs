@@ -18,6 +18,7 @@
 //! | `commit.rs` | registration, locks, one-shard commit, rollback |
 //! | `overlay.rs` | locks released at proposal, and reads of proposed writes |
 //! | `participant.rs`, `coordinator.rs` | the two sides of two-phase commit |
+//! | `checks.rs`, `conclude.rs` | checks that come with a commit; outcomes that cost no round |
 //! | `timestamp.rs` | assignment, floor, closed timestamps |
 //! | `reads.rs` | locking, strong, leader and follower reads |
 //! | `recent.rs` | validation of lock-free reads |
@@ -45,9 +46,11 @@ mod absorb;
 mod apply;
 mod base;
 pub mod beats;
+mod checks;
 mod codec;
 mod command;
 mod commit;
+mod conclude;
 mod config;
 mod coordinator;
 mod driver;

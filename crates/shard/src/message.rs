@@ -13,9 +13,8 @@
 //!     | Prepare ------------------>| log Prepare                   |
 //!     | Prepare(participants) ------------------------------------>| log Prepare: a staged decision
 //!     | <-- Votes: committed at the greatest prepare_ts ---------- |
-//!     | Resolve(s) ----------------------------------------------->| log Resolve: the outcome is on record
-//!     | Resolve(s) --------------->| log Resolve, apply at s, unlock
-//!     | Forget (all acknowledged) -------------------------------->| log Forget
+//!     | Conclude(s) -------------->|------------------------------>| unlock; log Resolve with the next entry
+//!     | ForgetAll (all answered) ->|------------------------------>| log ForgetAll with the next entry
 //!     |                            |                               |
 //!     |           big writes, or a least timestamp: two rounds     |
 //!     | Stage* ------------------->|                               |
@@ -87,6 +86,22 @@ pub struct ReadSet {
     pub since: Timestamp,
     /// Empty if there is nothing to validate.
     pub spans: Vec<Span>,
+    /// Keys that were not read at all. Needs `Gate::Replication3`.
+    pub expected: Vec<Expectation>,
+}
+
+impl ReadSet {
+    /// True if there is nothing to check.
+    pub fn is_empty(&self) -> bool {
+        self.spans.is_empty() && self.expected.is_empty()
+    }
+}
+
+/// A key that must exist, or must not, for a transaction to commit. It aborts too if the key's lock is not free.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Expectation {
+    pub key: Key,
+    pub exists: bool,
 }
 
 /// The window in which a participant can commit.
@@ -226,6 +241,10 @@ pub enum Request {
         /// record is a staged decision: when all are prepared the transaction is committed ([`Vote::outcome`]). Empty
         /// everywhere else.
         participants: Vec<Key>,
+        /// As in `Commit`, but the leader also locks them. Needs `Gate::Replication3`.
+        reads: ReadSet,
+        /// The commit timestamp will be close to the present, so a vote under a short lease will do.
+        is_prompt: bool,
     },
     /// Second phase at the coordinator, with its own writes and all votes. Answered after commit wait.
     Decide {
@@ -238,6 +257,8 @@ pub enum Request {
         window: Vote,
         /// One key of each participant with a prepare record, by which recovery sends it the outcome.
         participants: Vec<Key>,
+        /// As in `Prepare`.
+        reads: ReadSet,
     },
     /// Tells the outcome to a participant, or to a shard that only holds locks. At the coordinator of a one-round
     /// commit, the first `Resolve` puts the outcome on record. Answered once applied. Idempotent: a shard that holds
@@ -254,6 +275,19 @@ pub enum Request {
         /// A key of the coordinator's shard.
         key: Key,
     },
+    /// Tells a written shard that all parts of a one-round commit have voted. Unlike `Resolve`, it may reach the
+    /// coordinator last. Answered once applied. Idempotent. Needs `Gate::Replication3`.
+    Conclude {
+        id: TxnId,
+        /// The commit timestamp.
+        at: Timestamp,
+        /// A written key of this part.
+        key: Key,
+        /// A written key of each other part, including the coordinator's.
+        others: Vec<Key>,
+    },
+    /// `Forget` for many transactions, answered before it is logged. Needs `Gate::Replication3`.
+    ForgetAll { ids: Vec<TxnId> },
     /// Drops an unprepared transaction's locks and staged chunks. A prepared one is left alone.
     Rollback { id: TxnId },
     /// Fails the transaction's requests that are waiting for a lock with [`ShardError::LockTimeout`]. Granted locks

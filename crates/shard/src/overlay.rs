@@ -10,7 +10,7 @@
 //! Locking scans also wait, which saves merging pages with the overlay. SKIP LOCKED treats rows in the overlay as
 //! locked.
 //!
-//! Reads without locks never look here (I-8).
+//! Reads without locks never look here (I-8). A commit over several shards enters the overlay too (`conclude.rs`).
 //!
 //! Invariant: each key maps to the last released slot that writes it, and that slot is in flight.
 
@@ -176,6 +176,13 @@ impl Replica {
     /// ends or votes without a log entry of its own.
     pub(crate) fn depends_on(&self, request: &Request) -> Option<Slot> {
         let txn = match request {
+            // SKIP LOCKED would pass over rows whose commit is acknowledged.
+            Request::Read {
+                mode: ReadMode::Locking { wait: crate::WaitPolicy::SkipLocked { .. }, .. },
+                ops,
+            } => {
+                return self.last_concluded(ops);
+            }
             Request::EndReads { txn } => txn,
             Request::Commit { txn, writes, staged_chunks: 0, .. }
             | Request::Prepare { txn, writes, staged_chunks: 0, .. }

@@ -38,7 +38,23 @@ pub(crate) fn restore_locks(locks: &mut LockTable, record: &PrepareRecord, spans
 
 impl Replica {
     pub(crate) fn prepare(&mut self, id: RequestId, work: Work, deadline: Timestamp, cx: &mut Step<'_>) {
-        let Work::Prepare { txn, writes, staged_chunks, coordinator, max_ts, since, participants } = work
+        // The end of the lease bounds the vote of a transaction that has read here.
+        if let Work::Prepare { is_prompt: false, .. } = work
+            && !self.paxos.lengthen_lease(cx.now)
+        {
+            return self.defer(id, work, deadline, cx);
+        }
+        let Work::Prepare {
+            txn,
+            writes,
+            staged_chunks,
+            coordinator,
+            max_ts,
+            since,
+            participants,
+            reads,
+            is_prompt,
+        } = work
         else {
             unreachable!("the caller matched")
         };
@@ -74,8 +90,17 @@ impl Replica {
                 self.on_lock_events(events, cx);
             }
             Err(Unassignable::Later) => {
-                let work =
-                    Work::Prepare { txn, writes, staged_chunks, coordinator, max_ts, since, participants };
+                let work = Work::Prepare {
+                    txn,
+                    writes,
+                    staged_chunks,
+                    coordinator,
+                    max_ts,
+                    since,
+                    participants,
+                    reads,
+                    is_prompt,
+                };
                 self.defer(id, work, deadline, cx);
             }
             Err(Unassignable::Never) => {
@@ -225,7 +250,7 @@ impl Replica {
             let spans = self.staged_spans(&txn);
             self.note_written(s, &writes, &spans);
         }
-        self.propose_plain(Command::Resolve { txn, outcome }, cx);
+        self.propose_plain(Command::Resolve { txn, outcome, others: Vec::new() }, cx);
     }
 
     pub(crate) fn on_resolved(&mut self, txn: TxnId, outcome: Outcome, cx: &mut Step<'_>) {
@@ -253,7 +278,11 @@ impl Replica {
     }
 
     pub(crate) fn start_recovery_timer(&mut self, txn: TxnId, cx: &Step<'_>) {
-        let pause = self.config.recovery_after;
+        let mut pause = self.config.recovery_after;
+        if self.leader_mut().txns.get(&txn).is_some_and(|state| state.is_concluded) {
+            // The record holds nobody up, and gateways gather what is to be forgotten.
+            pause = pause + pause + pause;
+        }
         let timer = Timer { due: cx.now.mono + pause, pause };
         self.leader_mut().recovery.insert(txn, timer);
     }

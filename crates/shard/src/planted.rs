@@ -84,6 +84,12 @@ pub enum Planted {
     AbandonOutlivesRewind,
     /// An ingest does not raise `last_commit`, so rewinds and strong reads miss its versions (breaks S-4).
     IngestLeavesLastCommit,
+    /// A participant resolves a commit before the coordinator has logged it, and keeps no record (breaks I-9).
+    ConcludeWithoutRecord,
+    /// The reads that come with `Prepare` are proved and not locked (breaks two-phase locking).
+    PrepareProvesUnlocked,
+    /// The keys that a commit expects are looked up without the commits in flight (breaks two-phase locking).
+    ExpectApplied,
 }
 
 impl crate::Config {

@@ -220,7 +220,14 @@ impl Replica {
             }
             Verdict::Ask(at) => self.ask_to_close(at, cx),
             Verdict::Poll => read.polls = true,
-            Verdict::Wait => {}
+            Verdict::Wait => {
+                if let Some((at, overlay)) = self.read_concluded(&read.ops, read.at, cx.now) {
+                    cx.out
+                        .serve
+                        .push(Serve { overlay, ..Serve::at(read.id, read.ops, at, self.marks_at(at)) });
+                    return None;
+                }
+            }
         }
         if cx.now.mono >= read.deadline {
             let error = if self.leader.is_some() { ShardError::Overloaded } else { self.not_leader() };

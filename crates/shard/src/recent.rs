@@ -207,8 +207,8 @@ impl Replica {
         // Prepared and preparing transactions have no commit timestamp yet, so `recent` lacks them.
         let op = |span: &Span| ReadOp::Changed { span: span.clone(), since: reads.since };
         let ops: Vec<ReadOp> = reads.spans.iter().map(op).collect();
-        let waits = !self.config.has(Planted::PassOverPrepared)
-            && self.is_blocked(&ops, Timestamp::MAX, Timestamp::MAX);
+        let waits =
+            !self.config.has(Planted::PassOverPrepared) && self.is_blocked_by_undecided(&ops, Timestamp::MAX);
         if waits { Proof::Unknown } else { Proof::Holds }
     }
 }
@@ -226,7 +226,7 @@ mod tests {
     }
 
     fn reads(since: u64, from: u64, to: u64) -> ReadSet {
-        ReadSet { since: ts(since), spans: vec![Span::new(key(from), Some(key(to)))] }
+        ReadSet { since: ts(since), spans: vec![Span::new(key(from), Some(key(to)))], expected: Vec::new() }
     }
 
     #[test]

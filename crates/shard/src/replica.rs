@@ -11,13 +11,15 @@
 //!       reads that waited
 //! ```
 
+mod proposals;
+
 use meridian_paxos as paxos;
 use meridian_storage::Reader;
 use meridian_types::{Duration, NodeId, Slot, Span, Timestamp};
 
 use crate::apply::{Bugs, Effect, Emitted};
 use crate::command::Command;
-use crate::leader::{InFlight, Leader, Phase, Timer};
+use crate::leader::{Leader, Phase, Timer};
 use crate::membership::DATA_PAUSE;
 use crate::merge::Merging;
 use crate::planted::Planted;
@@ -148,6 +150,7 @@ impl Replica {
                 self.state.is_neighbour_stopped = true;
             }
             Input::Resign => self.paxos(paxos::Input::Resign, &mut cx),
+            Input::Suspect(node) => self.paxos(paxos::Input::Suspect(node), &mut cx),
             Input::StorageFailed => {
                 self.failed = true;
                 self.paxos(paxos::Input::StorageFailed, &mut cx);
@@ -174,34 +177,6 @@ impl Replica {
         self.role_changes.extend(from.role_change.take());
     }
 
-    /// True when one more command may be proposed.
-    pub(crate) fn can_propose(&self) -> bool {
-        self.leader.is_some() && self.role_changes.is_empty() && self.paxos.can_propose(self.last_now) > 0
-    }
-
-    /// Proposes a command. The caller has asked [`Replica::can_propose`] in this step.
-    pub(crate) fn propose(&mut self, command: Command, flight: InFlight, cx: &mut Step<'_>) -> Slot {
-        let origin = self.leader_mut().ballot;
-        let command = paxos::Command::Normal(command.encode(origin));
-        self.paxos(paxos::Input::Propose(vec![command]), cx);
-        let slot = *self.paxos_out.proposed.first().expect("a leader with room takes a proposal");
-        let leader = self.leader.as_mut().expect("only a leader proposes");
-        assert!(slot > leader.last_slot, "slot {slot} was given twice");
-        leader.last_slot = slot;
-        leader.in_flight.insert(slot, flight);
-        slot
-    }
-
-    /// The slot that the last proposal got, if it was taken.
-    pub(crate) fn proposed_first(&self) -> Option<Slot> {
-        self.paxos_out.proposed.first().copied()
-    }
-
-    /// Proposes a command that reads need not wait for while it is in flight.
-    pub(crate) fn propose_plain(&mut self, command: Command, cx: &mut Step<'_>) -> Slot {
-        self.propose(command, InFlight::default(), cx)
-    }
-
     pub(crate) fn leader_mut(&mut self) -> &mut Leader {
         self.leader.as_mut().expect("the caller made sure that this replica leads")
     }
@@ -214,6 +189,7 @@ impl Replica {
             }
             self.emit(cx);
             self.become_ready(cx);
+            self.resume_after_renewal(cx);
             self.retry(cx);
             self.erase_dropped(cx);
             self.advance_quieting(cx);
@@ -224,6 +200,7 @@ impl Replica {
             // Released locks can unblock dependent requests, and the reverse.
             while self.release_locks(cx) || self.retry_dependants(cx) {}
             self.retry_reads(cx);
+            self.release_held_entries(cx);
             if self.role_changes.is_empty() {
                 return;
             }
@@ -445,7 +422,8 @@ impl Replica {
         if cx.now.tt.is_none() {
             return cx.reply(id, Err(ShardError::Unfit { reason: UnfitReason::Clock }));
         }
-        let leads = self.paxos.leadership(cx.now).is_some() && self.role_changes.is_empty();
+        let has_lapsed = self.paxos.awaits_renewal(cx.now);
+        let leads = (has_lapsed || self.paxos.leadership(cx.now).is_some()) && self.role_changes.is_empty();
         let hint = self.paxos.leader_hint();
         let Some(leader) = self.leader.as_mut().filter(|_| leads) else {
             let leader = hint.filter(|node| *node != self.config.paxos.node);
@@ -455,7 +433,9 @@ impl Replica {
             let leader = Some(handing_over.to);
             return cx.reply(id, Err(ShardError::NotLeader { group: self.state.group, leader }));
         }
+        leader.awaits_renewal |= has_lapsed;
         if !leader.serving
+            || has_lapsed
             || matches!(leader.merging, Some(Merging::Deciding { .. }))
             || leader.holds_back(&request)
         {
@@ -507,16 +487,37 @@ impl Replica {
             Request::Commit { txn, writes, staged_chunks, max_ts, since, reads } => {
                 self.start(id, Work::Commit { txn, writes, staged_chunks, max_ts, since, reads }, cx);
             }
-            Request::Prepare { txn, writes, staged_chunks, coordinator, max_ts, since, participants } => {
-                let work =
-                    Work::Prepare { txn, writes, staged_chunks, coordinator, max_ts, since, participants };
+            Request::Prepare {
+                txn,
+                writes,
+                staged_chunks,
+                coordinator,
+                max_ts,
+                since,
+                participants,
+                reads,
+                is_prompt,
+            } => {
+                let work = Work::Prepare {
+                    txn,
+                    writes,
+                    staged_chunks,
+                    coordinator,
+                    max_ts,
+                    since,
+                    participants,
+                    reads,
+                    is_prompt,
+                };
                 self.start(id, work, cx);
             }
-            Request::Decide { txn, writes, staged_chunks, window, participants } => {
-                self.start(id, Work::Decide { txn, writes, staged_chunks, window, participants }, cx);
+            Request::Decide { txn, writes, staged_chunks, window, participants, reads } => {
+                self.start(id, Work::Decide { txn, writes, staged_chunks, window, participants, reads }, cx);
             }
             Request::Resolve { id: txn, outcome, key } => self.resolve(id, txn, outcome, key, cx),
             Request::Forget { id: txn, key } => self.forget(id, txn, &key, cx),
+            Request::Conclude { id: txn, at, key, others } => self.conclude(id, (txn, at), key, others, cx),
+            Request::ForgetAll { ids } => self.forget_all(id, ids, cx),
             Request::Rollback { id: txn } => self.rollback(id, txn, cx),
             Request::CancelWaits { id: txn } => self.cancel_waits(id, txn, cx),
             Request::EndReads { txn } => self.end_reads(id, txn, cx),

@@ -29,6 +29,7 @@ impl Input {
             | Input::NeighbourStopped
             | Input::Collect(_)
             | Input::Resign
+            | Input::Suspect(_)
             | Input::StorageFailed => false,
         }
     }

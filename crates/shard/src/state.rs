@@ -419,10 +419,20 @@ impl State {
 
     /// True when some prepared transaction that may commit at or below `t` writes what `op` reads.
     pub(crate) fn prepared_blocks(&self, op: &ReadOp, t: Timestamp) -> bool {
+        self.prepared_blocks_among(op, t, |_| true)
+    }
+
+    /// The same for the transactions that `counts` selects.
+    pub(crate) fn prepared_blocks_among(
+        &self,
+        op: &ReadOp,
+        t: Timestamp,
+        counts: impl Fn(&TxnId) -> bool,
+    ) -> bool {
         if self.prepared.is_empty() {
             return false;
         }
-        let early = |txn: &TxnId| self.prepared[txn].record.prepare_ts <= t;
+        let early = |txn: &TxnId| self.prepared[txn].record.prepare_ts <= t && counts(txn);
         match op {
             ReadOp::Get(key) => {
                 self.prepared_keys.get(key).is_some_and(|owners| owners.iter().any(early))

@@ -64,7 +64,11 @@ impl Replica {
         if s > max {
             return Err(Unassignable::Never);
         }
-        if s >= leadership.lease_end || leader.frozen.is_some() {
+        if s >= leadership.lease_end {
+            self.paxos.lengthen_lease(cx.now);
+            return Err(Unassignable::Later);
+        }
+        if leader.frozen.is_some() {
             return Err(Unassignable::Later);
         }
         assert!(leadership.ballot == leader.ballot, "the lease is of another ballot");

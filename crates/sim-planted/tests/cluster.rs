@@ -22,6 +22,7 @@ fn hunt(bug: Planted, load: Option<Load>, seeds: u64) -> Box<Violation> {
         Fault::Load,
         Fault::Levels,
         Fault::Merge,
+        Fault::Thrift,
     ];
     let faults = late.into_iter().fold(Faults::all(), Faults::without);
     hunt_under(faults, bug, load, seeds)
@@ -290,6 +291,7 @@ fn a_closed_timestamp_without_its_slot_is_found_within_20_seeds() {
 fn a_sweep_above_the_horizon_is_found_within_20_seeds() {
     let faults = Faults::all()
         .without(Fault::Merge)
+        .without(Fault::Thrift)
         .without(Fault::Witness)
         .without(Fault::Schema)
         .without(Fault::Reset);
@@ -552,4 +554,47 @@ fn a_row_that_is_dated_below_the_horizon_is_found_within_40_seeds() {
     let calm = Load { clients: 8, keys: 9, pause: Duration::from_millis(20) };
     let found = hunt_under(faults, Planted::Driver(DriverBug::DateBelowHorizon), Some(calm), 40);
     assert!(matches!(found.broken, Broken::LostUpdate { .. }), "{found}");
+}
+
+/// Nodes and gateways that save rounds.
+fn thrifty(bug: Planted, faults: &[Fault], keys: u64, seeds: u64) -> Box<Violation> {
+    let faults = faults.iter().copied().fold(Faults::NONE.with(Fault::Thrift), Faults::with);
+    hunt_under(faults, bug, Some(Load { clients: 16, keys, pause: Duration::from_millis(2) }), seeds)
+}
+
+#[test]
+fn a_participant_that_is_told_before_the_last_vote_is_found_within_20_seeds() {
+    let found = thrifty(Planted::Driver(DriverBug::ConcludeEarly), &[], 24, 20);
+    assert!(is_anomaly(&found) || matches!(found.broken, Broken::Undead { .. }), "{found}");
+}
+
+#[test]
+fn a_participant_that_concludes_without_a_record_is_found_within_20_seeds() {
+    let found = thrifty(Planted::Shard(Shard::ConcludeWithoutRecord), &[Fault::Vanish], 24, 20);
+    assert!(is_anomaly(&found), "{found}");
+}
+
+#[test]
+fn reads_that_a_prepare_proves_and_does_not_lock_are_found_within_60_seeds() {
+    let found = thrifty(Planted::Shard(Shard::PrepareProvesUnlocked), &[], 9, 60);
+    assert!(is_anomaly(&found), "{found}");
+}
+
+#[test]
+fn an_insert_that_misses_a_commit_in_flight_is_found_within_100_seeds() {
+    let found = thrifty(Planted::Shard(Shard::ExpectApplied), &[], 24, 100);
+    assert!(is_anomaly(&found), "{found}");
+}
+
+#[test]
+fn a_broken_connection_that_ends_a_lease_is_found_within_20_seeds() {
+    let found = thrifty(Planted::Paxos(Paxos::TrustBrokenConnection), &[Fault::Reset, Fault::Pause], 24, 20);
+    let breaks_lease = matches!(found.broken, Broken::TwoLeaders { .. } | Broken::TimestampWentBack { .. });
+    assert!(breaks_lease || is_anomaly(&found), "{found}");
+}
+
+#[test]
+fn entries_that_are_counted_and_not_sent_are_found_within_40_seeds() {
+    let found = thrifty(Planted::Paxos(Paxos::CountUnsent), &[Fault::Partition, Fault::Crash], 24, 40);
+    assert!(breaks_replicas(&found) || is_anomaly(&found) || asserts(&found, "I-2"), "{found}");
 }

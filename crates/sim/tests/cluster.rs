@@ -23,6 +23,7 @@ fn without_late_faults() -> Options {
         Fault::Load,
         Fault::Levels,
         Fault::Merge,
+        Fault::Thrift,
     ];
     let faults = late.into_iter().fold(Faults::all(), Faults::without);
     Options { faults, ..Options::default() }
@@ -30,7 +31,10 @@ fn without_late_faults() -> Options {
 
 /// What seeds were recorded with before machines slept and moved, and shards merged.
 fn without_machines() -> Options {
-    Options { faults: Faults::all().without(Fault::Machines).without(Fault::Merge), ..Options::default() }
+    Options {
+        faults: Faults::all().without(Fault::Machines).without(Fault::Merge).without(Fault::Thrift),
+        ..Options::default()
+    }
 }
 
 fn busy() -> Load {

@@ -498,6 +498,8 @@ impl State {
             | Request::Rebuild
             | Request::Rewrite { .. }
             | Request::Census { .. }
+            | Request::Conclude { .. }
+            | Request::ForgetAll { .. }
             | Request::WhenQuiet(_)
             | Request::Survive { .. } => panic!("whole nodes are tested with these, not the fake"),
             Request::TransferLeader { to } => {
@@ -632,7 +634,9 @@ impl State {
                 let (name, writes) = (self.name(txn.id), render_writes(writes, *staged_chunks));
                 format!("Commit {name}{} {writes}{}", registered(txn.registration), render_bound(*max_ts))
             }
-            Request::Prepare { txn, writes, staged_chunks, coordinator, max_ts, since, participants } => {
+            Request::Prepare {
+                txn, writes, staged_chunks, coordinator, max_ts, since, participants, ..
+            } => {
                 self.since.push(*since);
                 let (name, writes) = (self.name(txn.id), render_writes(writes, *staged_chunks));
                 let (registration, bound) = (registered(txn.registration), render_bound(*max_ts));
@@ -641,7 +645,7 @@ impl State {
                     if with.is_empty() { String::new() } else { format!(" with [{}]", with.join(" ")) };
                 format!("Prepare {name}{registration} {writes} -> {}{bound}{with}", text(coordinator))
             }
-            Request::Decide { txn, writes, staged_chunks, window, participants } => {
+            Request::Decide { txn, writes, staged_chunks, window, participants, .. } => {
                 let (name, writes) = (self.name(txn.id), render_writes(writes, *staged_chunks));
                 let participants: Vec<String> = participants.iter().map(text).collect();
                 let (from, bound) = (window.prepare_ts.as_nanos(), render_bound(window.max_ts));
@@ -691,6 +695,8 @@ impl State {
             | Request::Rebuild
             | Request::Rewrite { .. }
             | Request::Census { .. }
+            | Request::Conclude { .. }
+            | Request::ForgetAll { .. }
             | Request::WhenQuiet(_)
             | Request::Survive { .. } => format!("{request:?}"),
             Request::TransferLeader { to } => format!("TransferLeader to {to:?}"),
@@ -746,6 +752,8 @@ fn keys_of(request: &Request) -> Vec<Span> {
         | Request::Rebuild
         | Request::Rewrite { .. }
         | Request::Census { .. }
+        | Request::Conclude { .. }
+        | Request::ForgetAll { .. }
         | Request::WhenQuiet(_)
         | Request::Survive { .. }
         | Request::TransferLeader { .. } => Vec::new(),

@@ -6,6 +6,8 @@
 //! ```
 //! A guess that holds is what a locking read at that later moment returns, and its lock stays until the commit.
 //!
+//! An INSERT that is a whole transaction *assumes* that its checks pass, and its commit makes them (docs/decisions/0096).
+//!
 //! Invariant: no write leaves the gateway while a guess is open.
 
 use std::collections::{BTreeMap, HashSet};
@@ -14,8 +16,8 @@ use bytes::Bytes;
 use meridian_kv_api::{
     KvError, LockWait, Locking, ReadLock, Reads, ScanPage, ScanRequest, SpanSet, SpansRequest,
 };
-use meridian_shard::Write;
-use meridian_types::{Duration, Key, KeyValues, Span, Timestamp};
+use meridian_shard::{Expectation, Write};
+use meridian_types::{Duration, Gate, Key, KeyValues, Span, Timestamp};
 
 use super::{LockingReader, Txn, TxnState};
 use crate::plain::CHANGED;
@@ -27,6 +29,8 @@ use crate::{read, sweep};
 const PROMPT_READS: usize = 64;
 /// A read of more keys is worth its own request.
 const SMALL_READ_KEYS: usize = 8;
+/// The leader looks assumed keys up under the replica's lock.
+const ASSUMPTIONS_MAX: usize = 32;
 const BATCH_KEYS: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
 /// Guesses from an older snapshot would be wrong more often.
@@ -38,6 +42,9 @@ const PARENTS_BYTES: usize = 8 << 20;
 #[derive(Default)]
 pub(crate) struct LateLocks {
     pub(super) is_allowed: bool,
+    pub(super) may_assume: bool,
+    /// These outlast the statement.
+    assumptions: Vec<Expectation>,
     small_reads: usize,
     /// The snapshot of the current batch.
     at: Option<Timestamp>,
@@ -64,7 +71,24 @@ impl LateLocks {
     }
 
     pub(super) fn end_statement(&mut self) {
-        *self = LateLocks { hidden: std::mem::take(&mut self.hidden), ..LateLocks::default() };
+        let (hidden, assumptions) = (std::mem::take(&mut self.hidden), self.take_assumptions());
+        *self = LateLocks { hidden, assumptions, ..LateLocks::default() };
+    }
+
+    pub(crate) fn take_assumptions(&mut self) -> Vec<Expectation> {
+        std::mem::take(&mut self.assumptions)
+    }
+
+    /// Turns the assumptions into guesses, because no commit message will carry them.
+    pub(crate) fn stop_assuming(&mut self) {
+        self.may_assume = false;
+        for Expectation { key, exists } in self.take_assumptions() {
+            self.add(
+                key,
+                exists.then(Bytes::new),
+                if exists { Locking::KEY_SHARE } else { Locking::EXCLUSIVE },
+            );
+        }
     }
 
     /// Notes ascending writes that are about to be hidden at the shards.
@@ -116,6 +140,30 @@ impl LateLocks {
 }
 
 impl Txn {
+    /// The answer for each of `keys` if the read is a check that may be left to the commit. That pays only if it saves
+    /// a message.
+    pub(super) fn assume(&self, keys: &[Key], locking: Locking) -> Option<Option<Bytes>> {
+        let exists = locking == Locking::KEY_SHARE;
+        if !exists && locking != Locking::EXCLUSIVE {
+            return None;
+        }
+        let late = &mut self.live.state.lock().late;
+        let is_remote = |key: &Key| {
+            let leader = self.core.router.shard(key).and_then(|shard| shard.leader());
+            leader.is_some_and(|leader| leader != self.core.node)
+        };
+        let assumes = late.may_assume
+            && late.guesses.is_empty()
+            && late.assumptions.len() + keys.len() <= ASSUMPTIONS_MAX
+            && self.core.is_open(Gate::Replication3)
+            && keys.iter().any(is_remote)
+            && keys.iter().all(|key| index_of(key).is_some());
+        assumes.then(|| {
+            late.assumptions.extend(keys.iter().map(|key| Expectation { key: key.clone(), exists }));
+            exists.then(Bytes::new)
+        })
+    }
+
     /// Counts a locking read of so many keys. Returns `true` if [`Txn::guess`] is worth a try.
     pub(super) fn may_guess(&self, keys: usize, locking: Locking) -> bool {
         if keys > SMALL_READ_KEYS || locking.wait != LockWait::Wait || locking.lock == ReadLock::None {
@@ -123,7 +171,8 @@ impl Txn {
         }
         let late = &mut self.live.state.lock().late;
         late.small_reads += usize::from(late.is_allowed);
-        late.is_allowed && late.small_reads > PROMPT_READS
+        // A guess must not contradict an assumption about the same key.
+        late.is_allowed && late.small_reads > PROMPT_READS && late.assumptions.is_empty()
     }
 
     /// True if this node has a replica of the key, and another one leads it.

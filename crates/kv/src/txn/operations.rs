@@ -139,6 +139,9 @@ impl KvTxn for Txn {
         if let Some(value) = self.own_write(&key, locking)? {
             return Ok(value);
         }
+        if let Some(value) = self.assume(std::slice::from_ref(&key), locking) {
+            return Ok(value);
+        }
         if !self.reads_plainly(locking)
             && self.may_guess(1, locking)
             && let Some(value) = Box::pin(self.guess(&key, locking)).await?
@@ -183,6 +186,10 @@ impl KvTxn for Txn {
             }
         }
         if stored.is_empty() {
+            return Ok(values);
+        }
+        if let Some(value) = self.assume(&stored, locking) {
+            positions.into_iter().for_each(|i| values[i].clone_from(&value));
             return Ok(values);
         }
         let plain = match self.reads_plainly(locking) {
@@ -265,7 +272,8 @@ impl KvTxn for Txn {
     fn set_batching(&self, batching: Batching) {
         self.series.switch(batching.reads);
         self.guess_series.switch(batching.locks);
-        self.live.state.lock().late.is_allowed = batching.locks;
+        let late = &mut self.live.state.lock().late;
+        (late.is_allowed, late.may_assume) = (batching.locks, batching.checks);
     }
 
     fn has_late_locks(&self) -> bool {
@@ -382,6 +390,8 @@ impl KvTxn for Txn {
         if self.live.state.lock().buffer.bytes() <= CHUNK_BYTES {
             return Ok(());
         }
+        self.live.state.lock().late.stop_assuming();
+        self.confirm_guesses().await?;
         Box::pin(self.validate_reads()).await?;
         let (buffer, touched, wait_limits) = {
             let mut state = self.open()?;
@@ -412,6 +422,11 @@ impl KvTxn for Txn {
 
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
         self.live.state.lock().load.check_whole()?;
+        // Confirming a guess may move the snapshot, which needs the read set.
+        let checks = if self.has_late_locks() { None } else { self.checks_for_commit() };
+        if checks.is_none() {
+            self.live.state.lock().late.stop_assuming();
+        }
         if self.has_late_locks() {
             let wait_limits = self.commit_wait_limits(&self.live.state.lock());
             if let Ok(Err(error)) | Err(error) = wait_limits.unless_stopped(self.confirm_guesses()).await {
@@ -419,7 +434,7 @@ impl KvTxn for Txn {
                 return self.unless_stopped(Err(error));
             }
         }
-        let mut reads = ReadSet::default();
+        let mut reads = checks.unwrap_or_default();
         if self.has_read_old() {
             match self.note(Box::pin(self.advance_snapshot()).await) {
                 Ok(true) => {}
@@ -468,6 +483,7 @@ impl KvTxn for Txn {
     }
 
     async fn rollback_confirmed(&self) -> Result<(), KvError> {
+        self.live.state.lock().late.stop_assuming();
         self.confirm_guesses().await?;
         let (touched, wait_limits) = {
             let mut state = self.live.state.lock();

@@ -4,7 +4,9 @@ mod error;
 mod read;
 mod standby;
 
-use meridian_shard::{Census, Outcome, ReadSet, Registration, Request, Response, TxnRef, Vote, Write};
+use meridian_shard::{
+    Census, Expectation, Outcome, ReadSet, Registration, Request, Response, TxnRef, Vote, Write,
+};
 use meridian_types::{Duration, GroupId, Key, NodeId, Slot, Timestamp};
 
 use super::proto::{request as q, response as r};
@@ -95,6 +97,21 @@ fn unless_present(since: Timestamp) -> Option<u64> {
     (since != Timestamp::MAX).then(|| since.as_nanos())
 }
 
+fn encode_reads(reads: ReadSet) -> Option<q::ReadSet> {
+    let expectation = |e: Expectation| q::Expectation { key: e.key.into_bytes(), exists: e.exists };
+    (!reads.is_empty()).then(|| q::ReadSet {
+        since: reads.since.as_nanos(),
+        spans: each(reads.spans),
+        expected: reads.expected.into_iter().map(expectation).collect(),
+    })
+}
+
+fn decode_reads(reads: Option<q::ReadSet>) -> ReadSet {
+    let q::ReadSet { since, spans, expected } = reads.unwrap_or_default();
+    let expected = expected.into_iter().map(|e| Expectation { key: Key::new(e.key), exists: e.exists });
+    ReadSet { since: ts(since), spans: each(spans), expected: expected.collect() }
+}
+
 impl From<Request> for proto::Request {
     fn from(request: Request) -> Self {
         use q::Kind as K;
@@ -125,32 +142,44 @@ impl From<Request> for proto::Request {
                 to_layer: layers.end,
             }),
             Request::Commit { txn, writes, staged_chunks, max_ts, since, reads } => K::Commit(q::Commit {
-                reads: (!reads.spans.is_empty())
-                    .then(|| q::ReadSet { since: reads.since.as_nanos(), spans: each(reads.spans) }),
+                reads: encode_reads(reads),
                 txn: Some(txn.into()),
                 writes: each(writes),
                 staged_chunks,
                 max_ts: max_ts.as_nanos(),
                 since: unless_present(since),
             }),
-            Request::Prepare { txn, writes, staged_chunks, coordinator, max_ts, since, participants } => {
-                K::Prepare(q::Prepare {
-                    txn: Some(txn.into()),
-                    writes: each(writes),
-                    staged_chunks,
-                    coordinator: coordinator.into_bytes(),
-                    max_ts: max_ts.as_nanos(),
-                    since: unless_present(since),
-                    participants: participants.into_iter().map(Key::into_bytes).collect(),
-                })
-            }
-            Request::Decide { txn, writes, staged_chunks, window, participants } => K::Decide(q::Decide {
+            Request::Prepare {
+                txn,
+                writes,
+                staged_chunks,
+                coordinator,
+                max_ts,
+                since,
+                participants,
+                reads,
+                is_prompt,
+            } => K::Prepare(q::Prepare {
+                reads: encode_reads(reads),
+                is_prompt,
                 txn: Some(txn.into()),
                 writes: each(writes),
                 staged_chunks,
-                window: Some(window.into()),
+                coordinator: coordinator.into_bytes(),
+                max_ts: max_ts.as_nanos(),
+                since: unless_present(since),
                 participants: participants.into_iter().map(Key::into_bytes).collect(),
             }),
+            Request::Decide { txn, writes, staged_chunks, window, participants, reads } => {
+                K::Decide(q::Decide {
+                    reads: encode_reads(reads),
+                    txn: Some(txn.into()),
+                    writes: each(writes),
+                    staged_chunks,
+                    window: Some(window.into()),
+                    participants: participants.into_iter().map(Key::into_bytes).collect(),
+                })
+            }
             Request::Resolve { id, outcome, key } => K::Resolve(q::Resolve {
                 id: Some(id.into()),
                 outcome: Some(outcome.into()),
@@ -159,6 +188,13 @@ impl From<Request> for proto::Request {
             Request::Forget { id, key } => {
                 K::Forget(q::Forget { id: Some(id.into()), key: key.into_bytes() })
             }
+            Request::Conclude { id, at, key, others } => K::Conclude(q::Conclude {
+                id: Some(id.into()),
+                at: at.as_nanos(),
+                key: key.into_bytes(),
+                others: others.into_iter().map(Key::into_bytes).collect(),
+            }),
+            Request::ForgetAll { ids } => K::ForgetAll(q::ForgetAll { ids: each(ids) }),
             Request::Rollback { id } => K::Rollback(id.into()),
             Request::CancelWaits { id } => K::CancelWaits(id.into()),
             Request::EndReads { txn } => K::EndReads(txn.into()),
@@ -263,12 +299,11 @@ impl TryFrom<proto::Request> for Request {
                 staged_chunks: m.staged_chunks,
                 max_ts: ts(m.max_ts),
                 since: m.since.map_or(Timestamp::MAX, ts),
-                reads: m.reads.map_or_else(ReadSet::default, |reads| ReadSet {
-                    since: ts(reads.since),
-                    spans: each(reads.spans),
-                }),
+                reads: decode_reads(m.reads),
             },
             K::Prepare(m) => Request::Prepare {
+                reads: decode_reads(m.reads),
+                is_prompt: m.is_prompt,
                 txn: txn(m.txn, "prepare.txn")?,
                 writes: each(m.writes),
                 staged_chunks: m.staged_chunks,
@@ -278,6 +313,7 @@ impl TryFrom<proto::Request> for Request {
                 participants: m.participants.into_iter().map(Key::new).collect(),
             },
             K::Decide(m) => Request::Decide {
+                reads: decode_reads(m.reads),
                 txn: txn(m.txn, "decide.txn")?,
                 writes: each(m.writes),
                 staged_chunks: m.staged_chunks,
@@ -290,6 +326,13 @@ impl TryFrom<proto::Request> for Request {
                 key: m.key.map(Key::new),
             },
             K::Forget(m) => Request::Forget { id: need(m.id, "forget.id")?.into(), key: Key::new(m.key) },
+            K::Conclude(m) => Request::Conclude {
+                id: need(m.id, "conclude.id")?.into(),
+                at: ts(m.at),
+                key: Key::new(m.key),
+                others: m.others.into_iter().map(Key::new).collect(),
+            },
+            K::ForgetAll(m) => Request::ForgetAll { ids: each(m.ids) },
             K::CancelWaits(id) => Request::CancelWaits { id: id.into() },
             K::Rollback(id) => Request::Rollback { id: id.into() },
             K::EndReads(t) => Request::EndReads { txn: t.try_into()? },

@@ -141,9 +141,15 @@ fn requests() -> Vec<Request> {
             writes: writes(),
             staged_chunks: 1,
             max_ts: Timestamp::MAX,
-            reads: ReadSet { since: ts(7), spans: vec![Span::ALL, Span::point(&key("k"))] },
+            reads: ReadSet {
+                since: ts(7),
+                spans: vec![Span::ALL, Span::point(&key("k"))],
+                expected: Vec::new(),
+            },
         },
         Request::Prepare {
+            reads: ReadSet::default(),
+            is_prompt: false,
             since: ts(8),
             txn: TxnRef { id: txn_id(), registration: None },
             writes: writes(),
@@ -153,6 +159,11 @@ fn requests() -> Vec<Request> {
             participants: vec![],
         },
         Request::Prepare {
+            reads: ReadSet {
+                expected: vec![meridian_shard::Expectation { key: key("k"), exists: true }],
+                ..ReadSet::default()
+            },
+            is_prompt: true,
             since: Timestamp::MAX,
             txn: txn_ref(),
             writes: writes(),
@@ -162,6 +173,7 @@ fn requests() -> Vec<Request> {
             participants: vec![key("p"), key("q")],
         },
         Request::Decide {
+            reads: ReadSet::default(),
             txn: txn_ref(),
             writes: vec![],
             staged_chunks: 0,
@@ -170,6 +182,8 @@ fn requests() -> Vec<Request> {
         },
         Request::Resolve { id: txn_id(), outcome: Outcome::Committed(ts(4)), key: None },
         Request::Resolve { id: txn_id(), outcome: Outcome::Aborted, key: Some(Key::copy_from(b"k")) },
+        Request::Conclude { id: txn_id(), at: ts(7), key: key("k"), others: vec![key("l")] },
+        Request::ForgetAll { ids: vec![txn_id()] },
         Request::Forget { id: txn_id(), key: Key::copy_from(b"k") },
         Request::Rollback { id: txn_id() },
         Request::CancelWaits { id: txn_id() },

@@ -117,11 +117,11 @@ fn commands() -> Vec<(Command, Vec<u8>)> {
         (abandon(None, true), [b"\x01\x07\x02\x10", &t(7)[..], b"\x01a\x00\x01"].concat()),
         (Command::Fill { at: at(7), writes: writes() }, [b"\x01\x07\x02\x0c", &t(7)[..], WRITES].concat()),
         (
-            Command::Resolve { txn: txn(), outcome: Outcome::Committed(at(7)) },
+            Command::Resolve { txn: txn(), others: Vec::new(), outcome: Outcome::Committed(at(7)) },
             [b"\x01\x07\x02\x05", TXN, b"\x01", &t(7)].concat(),
         ),
         (
-            Command::Resolve { txn: txn(), outcome: Outcome::Aborted },
+            Command::Resolve { txn: txn(), others: Vec::new(), outcome: Outcome::Aborted },
             [b"\x01\x07\x02\x05", TXN, b"\x02"].concat(),
         ),
         (Command::AbortRecord { txn: txn(), at: at(7) }, [b"\x01\x07\x02\x06", TXN, &t(7)].concat()),

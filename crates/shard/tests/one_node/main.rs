@@ -258,7 +258,17 @@ fn commit_of(txn: TxnRef, writes: Vec<Write>) -> Request {
 fn prepare_of(txn: TxnRef, writes: Vec<Write>) -> Request {
     let (coordinator, participants) = (key("zz"), Vec::new());
     let (max_ts, since) = (Timestamp::MAX, Timestamp::MAX);
-    Request::Prepare { txn, writes, staged_chunks: 0, coordinator, max_ts, since, participants }
+    Request::Prepare {
+        txn,
+        writes,
+        staged_chunks: 0,
+        coordinator,
+        max_ts,
+        since,
+        participants,
+        reads: ReadSet::default(),
+        is_prompt: true,
+    }
 }
 
 fn get(k: &str) -> Vec<ReadOp> {
@@ -423,6 +433,7 @@ fn a_preparing_transaction_does_not_wait_for_an_older_one() {
 
 fn decide(age: u64, prepare_ts: Timestamp) -> Request {
     Request::Decide {
+        reads: ReadSet::default(),
         txn: blind(age),
         writes: vec![put("c", "1")],
         staged_chunks: 0,

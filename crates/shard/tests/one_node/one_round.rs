@@ -12,6 +12,8 @@ fn stage(txn: TxnRef, writes: Vec<Write>, participants: Vec<Key>) -> Request {
         coordinator,
         max_ts,
         participants,
+        reads: ReadSet::default(),
+        is_prompt: true,
     }
 }
 

@@ -19,6 +19,7 @@ mod levels;
 mod load;
 mod plain;
 mod reads;
+mod thrift;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,8 +67,11 @@ pub(super) struct World<'a> {
     pub(super) clients: usize,
     pub(super) has_schema: bool,
     pub(super) schema_bug: Option<SchemaBug>,
-    /// For a bug that must be found.
+    /// For bugs that must be found.
     pub(super) tells_early: bool,
+    pub(super) concludes_early: bool,
+    /// See [`Fault::Thrift`](super::Fault::Thrift).
+    pub(super) is_thrifty: bool,
     /// When the gateway wants to be woken, at the latest.
     pub(super) timer: &'a mut Option<Timestamp>,
     pub(super) keys: u64,
@@ -191,6 +195,8 @@ struct Txn {
     noted: Vec<Span>,
     /// The commit proves it, if that is in one shard.
     proves: Option<bool>,
+    /// The checks that go with each part of the commit.
+    checks: BTreeMap<GroupId, ReadSet>,
     /// Of a weaker isolation level.
     weak: Option<levels::Weak>,
     /// When the present read is given up.

@@ -84,9 +84,13 @@ impl Cluster {
                 self.heal_network_later();
             }
             // Around the length of a lease.
-            Fault::Pause => self.pause(victim, 2_500_000),
+            Fault::Pause => {
+                self.pause(victim, 2_500_000);
+                self.suspect(victim);
+            }
             Fault::Reset => {
                 self.network.mute(nodes, victim);
+                self.suspect(victim);
                 let heals = Duration::from_micros(self.rng.below(20_000));
                 self.scheduler.after(heals, Event::HealNetwork);
                 // Often more is wrong: before what was lost is sent again the node falls silent.
@@ -115,6 +119,7 @@ impl Cluster {
             | Fault::Vanish
             | Fault::Witness
             | Fault::Levels
+            | Fault::Thrift
             | Fault::Load
             | Fault::Schema => {
                 unreachable!("these happen all the time")
@@ -162,10 +167,25 @@ impl Cluster {
         self.node_calls.retain(|_, (node, _)| *node != id);
         self.tells.retain(|(node, _), _| *node != id);
         self.votes.retain(|(node, _), _| *node != id);
+        self.suspect(id);
         // Often it is back at once: what a voter has forgotten matters most while others still remember.
         let downtime = if self.rng.chance(1, 3) { 60_000 } else { 1_500_000 };
         let downtime = Duration::from_micros(20_000 + self.rng.below(downtime));
         self.scheduler.after(downtime, Event::Restart { node: id });
+    }
+
+    /// Tells the other nodes that their connections to one have broken, whether or not it is dead.
+    fn suspect(&mut self, id: NodeId) {
+        if !self.has(Fault::Thrift) {
+            return;
+        }
+        let now = self.scheduler.now();
+        let others = self.nodes.values().filter(|node| node.id != id && node.asleep_until < now);
+        let replicas: Vec<_> =
+            others.flat_map(|node| node.replicas.keys().map(|group| (node.id, *group))).collect();
+        for (node, group) in replicas {
+            self.step(node, group, meridian_shard::Input::Suspect(id));
+        }
     }
 
     pub(super) fn restart(&mut self, id: NodeId) {

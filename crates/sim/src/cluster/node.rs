@@ -209,6 +209,9 @@ fn shard_config(group: GroupId, node: NodeId, setup: &Setup, rng: &mut SeededRng
     shard.close_lag = Duration::from_millis(60);
     shard.recovery_after = Duration::from_millis(400);
     shard.recovery_pause_max = Duration::from_millis(1_600);
+    if setup.weather.faults.has(super::Fault::Thrift) {
+        shard.paxos.economize();
+    }
     shard.log_retain = setup.weather.log_retain;
     #[cfg(feature = "planted-bugs")]
     match setup.planted {

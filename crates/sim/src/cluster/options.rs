@@ -58,11 +58,14 @@ pub enum Fault {
     Levels,
     /// Neighbours with the same members merge.
     Merge,
+    /// Nodes and gateways save rounds and messages, and busy leaders have short leases (docs/decisions/0094 to 0097).
+    /// Without it they behave as those of the release before.
+    Thrift,
 }
 
 impl Fault {
     /// All of them, with the names that the command line knows.
-    pub const ALL: [(Fault, &'static str); 23] = [
+    pub const ALL: [(Fault, &'static str); 24] = [
         (Fault::Loss, "loss"),
         (Fault::Duplication, "duplication"),
         (Fault::Reordering, "reordering"),
@@ -86,6 +89,7 @@ impl Fault {
         (Fault::Load, "load"),
         (Fault::Levels, "levels"),
         (Fault::Merge, "merge"),
+        (Fault::Thrift, "thrift"),
     ];
 }
 
@@ -289,6 +293,7 @@ impl Weather {
                     | Fault::Machines
                     | Fault::Load
                     | Fault::Merge
+                    | Fault::Thrift
             );
             if is_late && !options.faults.has(fault) {
                 continue;

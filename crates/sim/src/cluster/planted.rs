@@ -54,6 +54,8 @@ pub enum DriverBug {
     CountUnprepared,
     /// A gateway tells participants of a commit before the coordinator has it on record (breaks I-9).
     TellEarly,
+    /// A gateway tells a participant of the commit before the last vote (breaks atomicity).
+    ConcludeEarly,
     /// Recovery of a staged decision commits at the coordinator's prepare timestamp, below that of a participant (breaks I-8).
     CommitAtOwnTimestamp,
     /// A gateway goes on with the snapshot of the statement before (breaks READ COMMITTED).

@@ -575,6 +575,7 @@ impl Cluster {
         let clients = self.setup.weather.load.clients;
         let schema_bug = self.setup.schema_bug();
         let tells_early = self.has_bug(DriverBug::TellEarly);
+        let concludes_early = self.has_bug(DriverBug::ConcludeEarly);
         let keeps_snapshots = self.has_bug(DriverBug::KeepSnapshot);
         let overwrites = self.has_bug(DriverBug::OverwriteNewer);
         let mut world = World {
@@ -594,6 +595,8 @@ impl Cluster {
             has_schema,
             schema_bug,
             tells_early,
+            concludes_early,
+            is_thrifty: self.setup.weather.faults.has(Fault::Thrift),
             timer: &mut timer,
             keys: self.setup.weather.load.keys,
             pause: self.setup.weather.load.pause,

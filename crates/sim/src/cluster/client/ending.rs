@@ -38,6 +38,9 @@ impl Client {
         for (group, (_, key)) in &txn.registrations {
             shards.entry(*group).or_insert_with(|| (key.clone(), Vec::new()));
         }
+        if w.is_thrifty {
+            self.spread_checks(&mut shards, w);
+        }
         self.txn().unanswered.retain(|group| !shards.contains_key(group));
         let max_ts = match w.tt {
             Some(tt) if w.rng.chance(1, 20) => tt.latest() + Duration::from_micros(w.rng.below(20_000)),
@@ -90,9 +93,19 @@ impl Client {
         let (_, coordinator, _) = txn.coordinator.clone().expect("it was chosen before");
         // What it has read in other shards may have been in flight then.
         let since = if txn.is_one_round { txn.since.max(txn.window.prepare_ts) } else { txn.since };
+        let (reads, is_prompt) = (txn.checks_at(group), txn.is_prompt());
         let (max_ts, txn) = (txn.window.max_ts, txn.reference(group));
-        let request =
-            Request::Prepare { txn, writes, staged_chunks: 0, coordinator, max_ts, since, participants };
+        let request = Request::Prepare {
+            txn,
+            writes,
+            staged_chunks: 0,
+            coordinator,
+            max_ts,
+            since,
+            participants,
+            reads,
+            is_prompt,
+        };
         self.call_group(group, &at, request, Route::Leader, w);
     }
 
@@ -116,6 +129,9 @@ impl Client {
     /// One round: all have voted, so that the transaction is committed, or aborted, for whoever knows that.
     pub(super) fn on_staged(&mut self, w: &mut World<'_>) {
         let Outcome::Committed(s) = self.txn().window.outcome() else { return self.abort(w) };
+        if w.is_thrifty {
+            self.conclude_some(s, w);
+        }
         if w.tells_early {
             let (id, outcome) = (self.txn().id, Outcome::Committed(s));
             for key in self.txn().logged.clone() {
@@ -126,7 +142,7 @@ impl Client {
         if self.may_vanish(w) {
             return;
         }
-        if w.rng.chance(1, 2) {
+        if !w.is_thrifty && w.rng.chance(1, 2) {
             // The gateway of the product lets nobody wait for the clock.
             self.tell_coordinator(Outcome::Committed(s), w);
         }
@@ -147,8 +163,10 @@ impl Client {
         match w.tt {
             Some(tt) if tt.after(s) => {
                 self.record(Known::Committed(s), w);
-                if !self.may_vanish(w) {
-                    self.settle(Stage::Settling, Outcome::Committed(s), w);
+                match self.may_vanish(w) {
+                    true => {}
+                    false if w.is_thrifty => self.conclude_all(s, w),
+                    false => self.settle(Stage::Settling, Outcome::Committed(s), w),
                 }
             }
             Some(tt) => w.sleep(s.next().since(tt.earliest())),
@@ -204,7 +222,14 @@ impl Client {
         let (group, key, writes) = txn.coordinator.clone().expect("a distributed transaction has one");
         let reference = txn.reference(group);
         let (window, participants) = (txn.window, txn.logged.clone());
-        let request = Request::Decide { txn: reference, writes, staged_chunks: 0, window, participants };
+        let request = Request::Decide {
+            txn: reference,
+            writes,
+            staged_chunks: 0,
+            window,
+            participants,
+            reads: txn.checks_at(group),
+        };
         self.call_group(group, &key, request, Route::Leader, w);
     }
 
@@ -238,6 +263,9 @@ impl Client {
         };
         txn.window = txn.window.and(vote);
         if open > 0 {
+            if is_staging && w.concludes_early {
+                Self::fire_and_forget(call.group, txn.conclusion(&call.key, txn.window.prepare_ts), w);
+            }
             return;
         }
         if is_staging {
@@ -260,6 +288,9 @@ impl Client {
         match answer {
             Ok(Response::Committed { commit_ts, .. }) => self.ended(Outcome::Committed(commit_ts), w),
             Err(ShardError::AlreadyDecided { outcome: Outcome::Aborted }) => self.ended(Outcome::Aborted, w),
+            Err(ShardError::Unproven) if !is_doubtful && matches!(self.txn().stage, Stage::Deciding) => {
+                self.abort(w)
+            }
             // The only copy of the request: nothing was done.
             Err(ShardError::Unproven) if !is_doubtful => {
                 self.txn().coordinator = None;
@@ -314,7 +345,13 @@ impl Client {
         let (id, outcome) = (txn.id, txn.outcome);
         let (_, key, _) = txn.coordinator.clone().expect("a distributed transaction has one");
         if matches!(outcome, Some(Outcome::Committed(_))) && w.rng.chance(9, 10) {
-            Self::fire_and_forget(w.group_of(&key), Request::Forget { id, key }, w);
+            if w.is_thrifty {
+                for key in txn.written_parts() {
+                    Self::fire_and_forget(w.group_of(&key), Request::ForgetAll { ids: vec![id] }, w);
+                }
+            } else {
+                Self::fire_and_forget(w.group_of(&key), Request::Forget { id, key }, w);
+            }
         }
         self.idle(w);
     }

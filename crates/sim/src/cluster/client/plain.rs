@@ -14,7 +14,11 @@ impl Txn {
 
     /// What its commit proves.
     pub(super) fn read_set(&self) -> ReadSet {
-        ReadSet { since: self.snapshot.unwrap_or_default(), spans: self.noted.clone() }
+        ReadSet {
+            since: self.snapshot.unwrap_or_default(),
+            spans: self.noted.clone(),
+            expected: self.checks.values().flat_map(|checks| checks.expected.clone()).collect(),
+        }
     }
 }
 
@@ -78,6 +82,9 @@ impl Client {
         let proves = *txn.proves.get_or_insert_with(|| w.rng.chance(2, 3));
         if proves && is_one {
             return false;
+        }
+        if proves && w.is_thrifty {
+            return self.waits_past(at, w);
         }
         if !self.waits_past(at, w) {
             self.compare(w);

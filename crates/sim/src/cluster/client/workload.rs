@@ -89,6 +89,7 @@ impl Client {
             snapshot: None,
             noted: Vec::new(),
             proves: None,
+            checks: BTreeMap::new(),
             weak,
             patience: None,
             unanswered: BTreeSet::new(),

@@ -1,0 +1,129 @@
+//! Checks that travel with `Commit` or `Prepare` instead of a request before it (docs/decisions/0096).
+//!
+//! Each takes the locks that the request before would have taken, but never waits for one: the transaction may be
+//! prepared at another shard already, where nobody can wound it.
+
+use meridian_locks::{Acquired, Discipline, Mode, Need, Target, Ticket};
+use meridian_types::{Span, Timestamp};
+
+use crate::commit::is_point;
+use crate::leader::Work;
+use crate::planted::Planted;
+use crate::recent::Proof;
+use crate::replica::{Replica, Step};
+use crate::{AbortReason, Expectation, ReadSet, RequestId, ShardError, TxnRef};
+
+/// Why a request cannot go on.
+enum Obstacle {
+    Changed,
+    Unproven,
+    /// An expectation holds only thanks to an entry in flight.
+    Unapplied,
+}
+
+impl Replica {
+    /// Makes the checks of admitted work. Returns the work if it may go on; otherwise it is answered or queued.
+    pub(crate) fn check(
+        &mut self,
+        id: RequestId,
+        work: Work,
+        deadline: Timestamp,
+        cx: &mut Step<'_>,
+    ) -> Option<Work> {
+        let (txn, reads, spans) = match &work {
+            // A commit proves its spans without locks, in the step that assigns its timestamp.
+            Work::Commit { txn, reads, .. } => (*txn, reads, &[][..]),
+            Work::Prepare { txn, reads, .. } | Work::Decide { txn, reads, .. } => {
+                (*txn, reads, &reads.spans[..])
+            }
+            _ => return Some(work),
+        };
+        // A pinned transaction has passed its checks, and holds their locks.
+        if (spans.is_empty() && reads.expected.is_empty()) || self.leader_mut().locks.is_pinned(&txn.id) {
+            return Some(work);
+        }
+        let mut events = Vec::new();
+        let checked = self.examine(txn, reads, spans, cx).and_then(|needs| {
+            let locks = &mut self.leader_mut().locks;
+            match locks.acquire(Ticket(id.0), txn.id, needs, Discipline::NoWait, &mut events) {
+                Acquired::Granted => Ok(()),
+                _ => Err(Obstacle::Changed),
+            }
+        });
+        match checked {
+            Ok(()) => {
+                self.note_locks(&txn.id, cx);
+                self.leader_mut().txns.get_mut(&txn.id).expect("it was admitted").has_reads = true;
+                if events.is_empty() {
+                    return Some(work);
+                }
+                // The events may end this transaction, so it is admitted again after them.
+                self.defer(id, work, deadline, cx);
+            }
+            Err(Obstacle::Unapplied) => self.defer(id, work, deadline, cx),
+            Err(Obstacle::Unproven) => cx.reply(id, Err(ShardError::Unproven)),
+            Err(Obstacle::Changed) => {
+                self.drop_txn(txn.id, cx);
+                cx.abort(id, AbortReason::Changed);
+            }
+        }
+        self.on_lock_events(events, cx);
+        None
+    }
+
+    /// Returns the locks that keep the checks true, if they are true now.
+    fn examine(
+        &mut self,
+        txn: TxnRef,
+        reads: &ReadSet,
+        spans: &[Span],
+        cx: &Step<'_>,
+    ) -> Result<Vec<Need>, Obstacle> {
+        let mut needs = Vec::with_capacity(spans.len() + reads.expected.len());
+        if !spans.is_empty() {
+            // Hidden versions are locks that the lock table does not know.
+            let has_loads = self.has_loads() || self.is_hiding();
+            match self.prove(reads) {
+                Proof::Holds if !has_loads => {}
+                Proof::Holds | Proof::Unknown => return Err(Obstacle::Unproven),
+                Proof::Changed => return Err(Obstacle::Changed),
+            }
+        }
+        for span in spans.iter().filter(|s| !s.is_empty() && !self.config.has(Planted::PrepareProvesUnlocked))
+        {
+            let target =
+                if is_point(span) { Target::Point(span.start.clone()) } else { Target::Span(span.clone()) };
+            needs.push(Need { target, mode: Mode::Proof });
+        }
+        for Expectation { key, exists } in &reads.expected {
+            let mode = if *exists { Mode::KeyShare } else { Mode::Exclusive };
+            if !self.is_unhidden(txn, key, cx)
+                || self.state.holder(&txn.id, &Span::point(key), mode).is_some()
+            {
+                return Err(Obstacle::Changed);
+            }
+            let marks = self.marks_for(&txn.id);
+            // The retry reads the key in the ordinary way, and reports a failing disk.
+            let stored = meridian_mvcc::look(cx.reader, key.as_bytes(), Timestamp::MAX, Some(&marks));
+            let stored = stored.map_err(|_| Obstacle::Changed)?;
+            let (is_stored, since) =
+                stored.map_or((false, Timestamp::ZERO), |s| (s.value.is_some(), s.since));
+            // A vote lies above `shown`, which lags while the data engine's last batch is unconfirmed.
+            let is_shown = since <= self.state.shown || self.state.confirmed == self.state.emitted;
+            let (mut newest, mut is_steady) = (is_stored, is_shown);
+            let sees_flights = !self.config.has(Planted::ExpectApplied);
+            for flight in self.leader_mut().in_flight.values().filter(|_| sees_flights) {
+                newest = flight.write_of(key).map_or(newest, |write| write.value.is_some());
+                is_steady &= newest == is_stored;
+            }
+            if newest != *exists {
+                return Err(Obstacle::Changed);
+            }
+            if !is_steady {
+                return Err(Obstacle::Unapplied);
+            }
+            needs.push(Need { target: Target::Point(key.clone()), mode });
+        }
+        Ok(needs)
+    }
+}
