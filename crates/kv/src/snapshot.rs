@@ -15,6 +15,7 @@
 //! [series](crate::series).
 
 mod gated;
+mod unchanged;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,8 +25,8 @@ use std::task::Poll;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
-    Batching, FragmentPage, FragmentRequest, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions,
-    Savepoint, ScanPage, ScanRequest, SpansRequest, Stretch, Traffic,
+    Batching, EarlierRead, FragmentPage, FragmentRequest, KvError, KvTxn, KvWrite, Locking, ReadBound,
+    ReadOnlyOptions, Savepoint, ScanPage, ScanRequest, SpansRequest, Stretch, Traffic,
 };
 use meridian_rpc::CallError;
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response};
@@ -508,6 +509,14 @@ impl KvTxn for Snapshot {
         self.choose().ok()?;
         self.traffic.add_spans(&self.core, spans);
         self.common_timestamp().filter(|_| self.core.is_open(meridian_types::Gate::Reads3))
+    }
+
+    fn knows_changes(&self) -> bool {
+        self.core.is_open(meridian_types::Gate::Reads3)
+    }
+
+    async fn are_unchanged(&self, reads: &[EarlierRead]) -> Result<Vec<bool>, KvError> {
+        self.compare(reads).await
     }
 
     async fn write(&self, _writes: Vec<KvWrite>) -> Result<(), KvError> {

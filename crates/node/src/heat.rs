@@ -52,6 +52,7 @@ fn rows(request: &Request, any: u64) -> Option<(u64, bool, &Key)> {
             | ReadOp::Changed { span, .. }
             | ReadOp::Changes { span, .. }
             | ReadOp::Versions { span, .. }
+            | ReadOp::Unchanged { span, .. }
             | ReadOp::Digest { span, .. } => Some((ops.len() as u64, false, &span.start)),
         },
         Request::Commit { writes, .. } | Request::Prepare { writes, .. } | Request::Decide { writes, .. } => {

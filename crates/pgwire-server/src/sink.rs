@@ -93,6 +93,14 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
         }
     }
 
+    fn takes_encoded(&self) -> bool {
+        true
+    }
+
+    fn encoded(&mut self, rows: &[u8]) {
+        self.buffer.put_slice(rows);
+    }
+
     fn complete(&mut self, tag: CommandTag) {
         let start = encode::begin(&mut self.buffer, b'C');
         tag.write(&mut self.buffer).expect("a buffer takes any tag");

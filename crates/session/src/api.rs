@@ -253,6 +253,14 @@ pub trait ResultSink: Send {
     /// A value that cannot be encoded; it fails the statement.
     fn batch(&mut self, rows: &RowDescription, batch: &Batch, context: &EvalContext) -> Result<(), SqlError>;
 
+    /// `true` if the sink implements [`ResultSink::encoded`]. All such sinks of a node must encode rows alike.
+    fn takes_encoded(&self) -> bool {
+        false
+    }
+
+    /// Cached DataRows: the bytes that [`ResultSink::batch`] has appended to this sink or another.
+    fn encoded(&mut self, _rows: &[u8]) {}
+
     /// CommandComplete.
     fn complete(&mut self, tag: CommandTag);
 

@@ -46,6 +46,8 @@ pub(crate) struct CachedPlan {
     pub(crate) following: Vec<Arc<ParsedStatement>>,
     /// The statement is planned at Execute. New plans of it inherit this flag.
     pub(crate) is_late: bool,
+    /// Planning has read the clock, as for the literal `'today'`.
+    pub(crate) has_read_clock: bool,
     /// The statement's entry in the statistics, if it is counted.
     pub(crate) shape: Option<Arc<Shape>>,
     /// The statement becomes a job.
@@ -93,6 +95,7 @@ impl CachedPlan {
             source,
             following: Vec::new(),
             is_late: false,
+            has_read_clock: false,
             shape: None,
             defer: None,
             path: None,
@@ -138,6 +141,10 @@ impl CachedPlan {
                 self.source.as_ref().map(|(parsed, _)| statistics.shape(&parsed.text, class))
             }
         };
+        // A point query does not pass the cache at all, unless it reads stale.
+        if let (Some(shape), StatementPlan::PointSelect(_)) = (&shape, &self.planned.plan) {
+            shape.results.set_reason(Some(crate::results::Reason::Point));
+        }
         CachedPlan { shape, ..self }
     }
 

@@ -17,6 +17,7 @@ use meridian_plan::{PlannedStatement, StatementPlan};
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
 use crate::portal::Portal;
+use crate::results::{Fill, Reason};
 use crate::routines::is_routine;
 use crate::session::{CopyState, Session};
 use crate::settings::staleness::Staleness;
@@ -239,8 +240,10 @@ impl Session {
         self.preserve_cursor_snapshots().await?;
         let statement = self.statement(planned, params)?;
         match &planned.plan {
-            StatementPlan::Query(_) => {
-                Box::pin(self.run_query(plan, statement, rows, describes, sink)).await?;
+            StatementPlan::Query(_) | StatementPlan::PointSelect(_)
+                if plan.point.is_none() || self.reads_stale() =>
+            {
+                Box::pin(self.run_through_cache(plan, statement, rows, describes, sink)).await?;
             }
             StatementPlan::Explain(_) => {
                 Box::pin(self.run_explain(plan, statement, describes, sink)).await?;
@@ -371,21 +374,31 @@ impl Session {
         })
     }
 
-    async fn run_query(
+    /// Runs an operator tree or a point query, and sends its rows. `fill` gets them too.
+    pub(crate) async fn run_query(
         &mut self,
         plan: &CachedPlan,
         statement: Statement,
         rows: Option<Arc<RowDescription>>,
         describes: bool,
+        mut fill: Option<&mut Fill>,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         self.note_cursors();
         let statement = Arc::new(statement);
-        let mut execution = Execution::start(statement.clone());
+        let mut point = plan.point.as_ref();
+        let mut execution = point.is_none().then(|| Execution::start(statement.clone()));
         let mut sent = 0u64;
         let mut described = !describes;
         loop {
-            let batch = self.serve(pin!(execution.next())).await?;
+            let batch = match (&mut execution, point.take()) {
+                (Some(execution), _) => self.serve(pin!(execution.next())).await?,
+                (None, Some(point)) => {
+                    let mut run = Box::pin(point.run(&statement));
+                    self.serve(run.as_mut()).await?.0
+                }
+                (None, None) => None,
+            };
             // The first batch has chosen the timestamp.
             if sent == 0 {
                 self.check_read()?;
@@ -398,11 +411,18 @@ impl Session {
             let Some(batch) = batch else { break };
             if let Some(rows) = &rows {
                 sent += batch.len() as u64;
+                let start = sink.position();
                 sink.batch(rows, &batch, &statement.eval)?;
-                self.drain(sink).await?;
+                let is_kept = fill.as_mut().is_some_and(|fill| fill.collect(sink.appended(start)));
+                if !is_kept {
+                    self.drain(sink).await?;
+                }
             }
         }
-        self.complete(sink, command_tag(&plan.planned.tag, sent, execution.affected()));
+        if let Some(fill) = fill.filter(|_| self.locks.has_warnings()) {
+            fill.refuse(Reason::Notice);
+        }
+        self.complete(sink, command_tag(&plan.planned.tag, sent, statement.affected()));
         Ok(())
     }
 
@@ -414,8 +434,11 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         let StatementPlan::Explain(explain) = &plan.planned.plan else { panic!("EXPLAIN is explained") };
-        let lines =
-            if explain.analyze { self.analyze(explain, &statement).await? } else { explain.lines.clone() };
+        let lines = if explain.analyze {
+            self.analyze(plan, explain, &statement).await?
+        } else {
+            explain.lines.clone()
+        };
         let rows = plan.rows.clone().unwrap_or_default();
         if describes {
             sink.describe(&rows);
@@ -431,9 +454,14 @@ impl Session {
     }
 
     /// Runs the statement of EXPLAIN ANALYZE and discards its rows. Returns the plan with the measured statistics.
-    async fn analyze(&mut self, explain: &Explain, outer: &Statement) -> Result<Vec<String>, SqlError> {
-        let statement = self.statement(&Arc::new(explain.statement.clone()), outer.params.clone())?;
-        self.serve(pin!(statement.explain_analyze(explain.form, Box::new(|| None)))).await
+    async fn analyze(
+        &mut self,
+        plan: &CachedPlan,
+        explain: &Explain,
+        outer: &Statement,
+    ) -> Result<Vec<String>, SqlError> {
+        let (statement, verdict) = self.explained(plan, explain, outer).await?;
+        self.serve(pin!(statement.explain_analyze(explain.form, verdict))).await
     }
 
     async fn run_copy(&mut self, statement: Statement, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {

@@ -367,6 +367,7 @@ impl Session {
         if let Some(shape) = &plan.shape {
             let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
             shape.note(&result, begins, self.clock.row_count, took);
+            shape.results.set_reason(Some(crate::results::Reason::Portal));
         }
         if begins {
             self.audit(&plan.planned, || plan.text(), &result);

@@ -74,6 +74,7 @@ pub(crate) struct Shared {
     pub(crate) conflicts: Conflicts,
     pub(crate) copied: CopyBudget,
     pub(crate) statistics: Statistics,
+    pub(crate) results: Arc<crate::results::ResultCache>,
     pub(crate) written: Written,
     pub(crate) usage: crate::usage::Counts,
     pub(crate) clock: Arc<WallClock>,
@@ -242,6 +243,11 @@ impl SessionFactory {
         &self.shared.server.memory
     }
 
+    /// The bytes of the result cache, which are a part of [`Self::memory`].
+    pub fn result_cache_bytes(&self) -> usize {
+        self.shared.results.bytes()
+    }
+
     /// A factory of sessions on a store.
     pub fn new(
         kv: Arc<dyn Kv>,
@@ -255,6 +261,7 @@ impl SessionFactory {
             shared: Arc::new(Shared {
                 locks: NodeLocks::new(kv.clone(), cluster.local_node()),
                 sequences: NodeSequences::new(kv.clone()),
+                results: crate::results::ResultCache::new(&server.memory, &server.cluster),
                 notifications: NodeNotifications::new(kv.clone(), cluster.clone()),
                 kv,
                 cluster,
@@ -279,6 +286,7 @@ impl SessionFactory {
     pub fn start_background(&self, shutdown: BoxFuture<'static, ()>) {
         let shutdown = shutdown.shared();
         tokio::spawn(self.clone().follow_role(shutdown.clone()));
+        tokio::spawn(self.shared.results.clone().keep_up(self.shared.kv.clone(), shutdown.clone()));
         tokio::spawn(self.clone().keep_advisory_locks(shutdown.clone()));
         tokio::spawn(self.clone().deliver_notifications(shutdown));
     }
@@ -373,7 +381,7 @@ impl SessionFactory {
 
     /// What the sessions of this node count, by name.
     pub fn counters(&self) -> Vec<(String, u64)> {
-        self.shared.retries.list()
+        self.shared.retries.list().into_iter().chain(self.shared.results.counters()).collect::<Vec<_>>()
     }
 
     /// How the latencies of statements are distributed on this node, by the names of their class and of the part.

@@ -67,6 +67,7 @@ mod receipts;
 mod recording;
 mod replication;
 mod rerun;
+mod results;
 mod roles;
 mod routines;
 mod running;

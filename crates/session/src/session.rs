@@ -383,6 +383,7 @@ impl Session {
         let source = Some((parsed.clone(), types.to_vec()));
         let mut plan = CachedPlan::new(planned, source, point, &snapshot, self.private_catalog().as_ref());
         plan.path = Some(effective);
+        plan.has_read_clock = eval.has_told_time();
         if let StatementPlan::Session(s) = &plan.planned.plan {
             match s.as_ref() {
                 SessionStatement::Fetch { name, is_move: false, .. } => plan.rows = self.cursor_rows(name),

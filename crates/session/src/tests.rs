@@ -92,6 +92,14 @@ impl ResultSink for TextSink {
         Ok(())
     }
 
+    fn takes_encoded(&self) -> bool {
+        true
+    }
+
+    fn encoded(&mut self, rows: &[u8]) {
+        self.out.push_str(std::str::from_utf8(rows).unwrap());
+    }
+
     fn complete(&mut self, tag: CommandTag) {
         writeln!(self.out, "{tag}").unwrap();
         if let Some(hook) = &mut self.on_complete {
@@ -211,7 +219,9 @@ impl World {
         World::with_settings(kv, ServerSettings::default()).await
     }
 
-    async fn with_settings(kv: MemoryKv, settings: ServerSettings) -> World {
+    async fn with_settings(kv: MemoryKv, mut settings: ServerSettings) -> World {
+        // Tests count the executor's work, which must not depend on how long a statement took.
+        settings.defaults.push(("result_cache".to_owned(), "off".to_owned()));
         let shared: Arc<MemoryKv> = Arc::new(kv.clone());
         let catalog = Arc::new(CatalogCache::new(shared.clone(), Duration::from_secs(3)));
         catalog.refresh().await.unwrap();

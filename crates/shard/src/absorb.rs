@@ -128,6 +128,7 @@ impl State {
         self.floor = self.floor.max(floor);
         self.decided = self.decided.max(right.decided);
         self.last_commit = self.last_commit.max(right.last_commit);
+        self.watch.reset();
         // Strong reads find the new keys from here on, and the data engine has their versions already.
         self.shown = self.shown.max(right.last_commit);
         self.gc_horizon = self.gc_horizon.max(right.gc_horizon);

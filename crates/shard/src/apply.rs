@@ -247,6 +247,7 @@ impl State {
                 Content::Command { origin, .. } if !self.epoch.counts(origin) => Effect::None,
                 Content::Command { command: Command::Lead, origin } => {
                     self.epoch = Epoch::of(origin);
+                    self.watch.reset();
                     Effect::None
                 }
                 Content::Command { command, .. } if !self.holds_data && command.concerns_data() => {
@@ -512,6 +513,12 @@ impl State {
             put_versions(batch, &chunk.writes, s);
         }
         put_versions(batch, writes, s);
+        if self.watch.is_listing(s) {
+            let mut spans = self.marks.spans_of(txn);
+            spans.extend(self.staged.get(txn).into_iter().flat_map(|chunks| chunks.values().cloned()));
+            self.watch.wrote_in(&spans, s);
+            self.watch.wrote(writes.iter().map(|write| (&write.key, s)));
+        }
         self.drop_staged(txn, batch);
         self.show_hidden(txn, s, batch);
         self.last_commit = self.last_commit.max(s);

@@ -238,6 +238,7 @@ impl Replica {
                         ReadOp::Scan { span, .. }
                         | ReadOp::Changes { span, .. }
                         | ReadOp::Versions { span, .. }
+                        | ReadOp::Unchanged { span, .. }
                         | ReadOp::Digest { span, .. } => {
                             needs.lacking.push(Need { target: Target::Span(span.clone()), mode });
                         }

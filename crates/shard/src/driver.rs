@@ -148,7 +148,7 @@ impl Serve {
             ReadOp::Changed { since, .. } => Some(*since),
             ReadOp::Changes { after, .. } => Some(after.snapshot()),
             ReadOp::Versions { after, .. } => *after,
-            ReadOp::Get(_) | ReadOp::Scan { .. } | ReadOp::Digest { .. } => None,
+            ReadOp::Get(_) | ReadOp::Scan { .. } | ReadOp::Digest { .. } | ReadOp::Unchanged { .. } => None,
         });
         compared.fold(self.at, Timestamp::min)
     }

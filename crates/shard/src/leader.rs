@@ -219,6 +219,7 @@ impl InFlight {
             | ReadOp::Changed { span, .. }
             | ReadOp::Changes { span, .. }
             | ReadOp::Versions { span, .. }
+            | ReadOp::Unchanged { span, .. }
             | ReadOp::Digest { span, .. } => {
                 let first = self.writes.partition_point(|w| w.key < span.start);
                 self.writes.get(first).is_some_and(|w| span.contains(w.key.as_bytes()))

@@ -81,6 +81,7 @@ mod state;
 mod status;
 mod survival;
 mod timestamp;
+mod unchanged;
 mod wounds;
 
 pub use absorb::Seal;

@@ -280,6 +280,7 @@ impl Replica {
                 ReadOp::Scan { span: scanned, .. }
                 | ReadOp::Changed { span: scanned, .. }
                 | ReadOp::Versions { span: scanned, .. }
+                | ReadOp::Unchanged { span: scanned, .. }
                 | ReadOp::Digest { span: scanned, .. }
                 | ReadOp::Changes { span: scanned, .. } => span(scanned),
             }),

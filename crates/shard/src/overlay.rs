@@ -164,6 +164,7 @@ impl Replica {
                 | ReadOp::Changed { span, .. }
                 | ReadOp::Changes { span, .. }
                 | ReadOp::Versions { span, .. }
+                | ReadOp::Unchanged { span, .. }
                 | ReadOp::Digest { span, .. } => {
                     keys.extend(overlay.keys_in(span).map(|(key, _)| key.clone()));
                 }

@@ -84,6 +84,12 @@ pub enum Planted {
     AbandonOutlivesRewind,
     /// An ingest does not raise `last_commit`, so rewinds and strong reads miss its versions (breaks S-4).
     IngestLeavesLastCommit,
+    /// A look of the result cache does not wait for prepared transactions (breaks C-1).
+    LookPassesOverPrepared,
+    /// Keys that a replica does not remember count as unchanged (breaks C-1).
+    ForgottenIsUnchanged,
+    /// A look does not count the commits from before a split (breaks C-1).
+    SplitResetsLastCommit,
     /// A participant resolves a commit before the coordinator has logged it, and keeps no record (breaks I-9).
     ConcludeWithoutRecord,
     /// The reads that come with `Prepare` are proved and not locked (breaks two-phase locking).

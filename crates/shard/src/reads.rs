@@ -28,6 +28,7 @@ use crate::leader::Work;
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::timestamp::FUTURE_MAX;
+use crate::unchanged::asks_for_changes;
 use crate::{
     ClosedTimestamp, Now, ReadMode, ReadOp, ReadResult, RequestId, Response, Serve, ShardError, TxnRef,
     WaitPolicy,
@@ -85,6 +86,7 @@ pub(crate) fn ops_inside(ops: &[ReadOp], span: &Span) -> bool {
         ReadOp::Scan { span: scanned, .. }
         | ReadOp::Changed { span: scanned, .. }
         | ReadOp::Versions { span: scanned, .. }
+        | ReadOp::Unchanged { span: scanned, .. }
         | ReadOp::Digest { span: scanned, .. }
         | ReadOp::Changes { span: scanned, .. } => span.contains_span(scanned),
     })
@@ -137,7 +139,9 @@ impl Replica {
 
     /// True if `ops` overlap a proposal in flight at or below `t`, or a transaction prepared at or below `prepared_by`.
     pub(crate) fn is_blocked(&self, ops: &[ReadOp], t: Timestamp, prepared_by: Timestamp) -> bool {
+        let passes_over = self.config.has(Planted::LookPassesOverPrepared) && asks_for_changes(ops);
         if !self.config.has(Planted::ReadBelowPrepared)
+            && !passes_over
             && ops.iter().any(|op| self.state.prepared_blocks(op, prepared_by))
         {
             return true;
@@ -203,6 +207,11 @@ impl Replica {
         };
         read.polls = false;
         match verdict {
+            Verdict::Serve(at) if asks_for_changes(&read.ops) => {
+                let answer = self.answer_unchanged(&read.ops, at, cx.now);
+                cx.reply(read.id, Ok(answer));
+                return None;
+            }
             Verdict::Serve(at) => {
                 let is_of_changes = |op: &ReadOp| {
                     matches!(op, ReadOp::Changed { .. } | ReadOp::Versions { .. } | ReadOp::Changes { .. })
@@ -403,6 +412,7 @@ impl Replica {
                 ReadOp::Changed { .. }
                 | ReadOp::Changes { .. }
                 | ReadOp::Versions { .. }
+                | ReadOp::Unchanged { .. }
                 | ReadOp::Digest { .. } => {}
             }
         }
@@ -505,9 +515,11 @@ fn serve_kept(
             Some(ReadResult::Rows { rows, resume })
         }
         // These bypass the cache. A scrub, for one, must check the stored files.
-        ReadOp::Digest { .. } | ReadOp::Changed { .. } | ReadOp::Versions { .. } | ReadOp::Changes { .. } => {
-            None
-        }
+        ReadOp::Digest { .. }
+        | ReadOp::Changed { .. }
+        | ReadOp::Unchanged { .. }
+        | ReadOp::Versions { .. }
+        | ReadOp::Changes { .. } => None,
     })
 }
 
@@ -549,6 +561,8 @@ fn serve_op(
             };
             meridian_mvcc::versions_during(reader, &interval).map(ReadResult::Versions)
         }
+        // Only the replica's memory could tell, and it answers no request that also reads rows.
+        ReadOp::Unchanged { .. } => Ok(ReadResult::Changed(true)),
         ReadOp::Changed { span, since } => {
             let marks = serve.marks.as_deref();
             meridian_mvcc::has_changed(reader, span, (*since, serve.at), marks).map(ReadResult::Changed)

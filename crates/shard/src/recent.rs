@@ -75,7 +75,7 @@ impl Recent {
         );
     }
 
-    fn record(&mut self, written: impl Iterator<Item = (Key, Timestamp)>) {
+    pub(crate) fn record(&mut self, written: impl Iterator<Item = (Key, Timestamp)>) {
         for (key, at) in written {
             let newest = self.by_key.entry(key).or_default();
             *newest = at.max(*newest);
@@ -137,6 +137,26 @@ impl Recent {
             }
         }
         Proof::Holds
+    }
+
+    /// Whether a span has no version above `since`; `None` where that is not known, or would take more than `steps`.
+    pub(crate) fn is_unwritten(&self, span: &Span, since: Timestamp, steps: &mut usize) -> Option<bool> {
+        if since < self.spans_since || span.is_empty() {
+            return None;
+        }
+        if since < self.since {
+            *steps = steps.checked_sub(self.spans.len())?;
+            if self.spans.iter().any(|(part, newest)| *newest > since && part.overlaps(span)) {
+                return None;
+            }
+        }
+        for newest in self.newest_in(span) {
+            *steps = steps.checked_sub(1)?;
+            if *newest > since {
+                return Some(false);
+            }
+        }
+        Some(true)
     }
 
     fn newest_in(&self, span: &Span) -> impl Iterator<Item = &Timestamp> {

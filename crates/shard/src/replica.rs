@@ -188,6 +188,7 @@ impl Replica {
                 self.change_role(change, cx);
             }
             self.emit(cx);
+            self.state.watch.begin(cx.now);
             self.become_ready(cx);
             self.resume_after_renewal(cx);
             self.retry(cx);

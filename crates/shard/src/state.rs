@@ -104,6 +104,7 @@ pub(crate) struct State {
     pub(crate) gated: VecDeque<(Slot, Duration)>,
     /// How long the gate has held up the entry that was confirmed last.
     pub(crate) waited: Duration,
+    pub(crate) watch: crate::unchanged::Watch,
     pub(crate) vouched: crate::base::Vouched,
 }
 
@@ -368,6 +369,7 @@ impl State {
             unconfirmed: VecDeque::new(),
             gated: VecDeque::new(),
             waited: Duration::ZERO,
+            watch: Default::default(),
             vouched: Default::default(),
         };
         for (txn, chunk, lock) in recovered.staged {
@@ -442,6 +444,7 @@ impl State {
             | ReadOp::Changed { span, .. }
             | ReadOp::Changes { span, .. }
             | ReadOp::Versions { span, .. }
+            | ReadOp::Unchanged { span, .. }
             | ReadOp::Digest { span, .. } => {
                 if span.is_empty() {
                     return false;

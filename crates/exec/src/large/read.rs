@@ -109,8 +109,10 @@ pub(super) fn payloads<'a>(
 
 /// A snapshot for a single operation serves no second one, but another at its timestamp has the pieces of its rows.
 pub(super) fn second_snapshot(stmt: &Statement, values: &[StandIn]) -> Option<Box<dyn KvTxn>> {
+    // The result cache gives its executions a snapshot for all keys, but leaves that of EXPLAIN ANALYZE as it is.
+    let is_noted = stmt.eval.observer.is_some() && stmt.stats.is_none();
     let is_spent = stmt.planned.single_operation
-        && stmt.eval.observer.is_none()
+        && !is_noted
         && stmt.txn.id().is_none()
         && !values.iter().any(is_temporary);
     stmt.txn.read_timestamp().filter(|_| is_spent).map(|at| snapshot(stmt, ReadBound::At(at)))

@@ -300,6 +300,10 @@ impl<'h, 'b> Run<'h, 'b> {
             return Err(error);
         };
         self.host.statement().cancel.check()?;
+        // Other errors, such as a lack of memory or of a quorum, need not come again with the same rows.
+        if !["21", "22", "23", "42", "P0"].iter().any(|class| error.state.code().starts_with(class)) {
+            self.host.statement().eval.note(meridian_datum::Input::Session);
+        }
         // Its cursor was opened after the mark.
         self.open_query = None;
         self.host.undo().await?;

@@ -547,7 +547,7 @@ impl State {
         let (span, reverse, limit) = match op {
             ReadOp::Get(key) => return ReadResult::Value(self.read(&key, at)),
             ReadOp::Scan { span, reverse, limit_rows, .. } => (span, reverse, limit_rows),
-            ReadOp::Changed { span, since } => {
+            ReadOp::Changed { span, since } | ReadOp::Unchanged { span, since } => {
                 let inside = self.data.iter().filter(|(key, _)| span.contains(key.as_bytes()));
                 let changed = inside.into_iter().any(|(_, versions)| versions.keys().any(|t| *t > since));
                 return ReadResult::Changed(changed);
@@ -711,6 +711,7 @@ fn span_of(op: &ReadOp) -> Span {
         | ReadOp::Changed { span, .. }
         | ReadOp::Changes { span, .. }
         | ReadOp::Versions { span, .. }
+        | ReadOp::Unchanged { span, .. }
         | ReadOp::Digest { span, .. } => span.clone(),
     }
 }
@@ -773,6 +774,7 @@ fn render_op(op: &ReadOp) -> String {
         ReadOp::Get(key) => text(key),
         ReadOp::Changed { span, .. } => format!("changed {}", render_span(span)),
         ReadOp::Versions { span, .. } => format!("versions {}", render_span(span)),
+        ReadOp::Unchanged { span, .. } => format!("unchanged {}", render_span(span)),
         ReadOp::Digest { span, .. } => format!("digest {}", render_span(span)),
         ReadOp::Changes { span, .. } => format!("changes {}", render_span(span)),
         ReadOp::Scan { span, reverse, limit_rows, .. } => {

@@ -218,7 +218,10 @@ fn requests() -> Vec<Request> {
         Request::Survive { lost: vec![NodeId::new(2), NodeId::new(3)], generation: 9 },
         Request::Read {
             mode: ReadMode::At(ts(77)),
-            ops: vec![ReadOp::Digest { span: Span::ALL, limit_bytes: 5 }],
+            ops: vec![
+                ReadOp::Digest { span: Span::ALL, limit_bytes: 5 },
+                ReadOp::Unchanged { span: Span::ALL, since: ts(5) },
+            ],
         },
         Request::FillFile {
             at: Timestamp::from_nanos(5),

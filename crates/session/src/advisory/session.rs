@@ -390,6 +390,10 @@ impl SessionLocks {
         std::mem::take(&mut self.state.lock().warnings)
     }
 
+    pub(crate) fn has_warnings(&self) -> bool {
+        self.has_warnings.load(Ordering::SeqCst)
+    }
+
     /// A new request of the client begins.
     pub(crate) fn begin_statement(&self) {
         let mut state = self.state.lock();

@@ -57,6 +57,7 @@ pub struct ClusterSettings {
     weakest: AtomicUsize,
     /// Classes of statements, as bits.
     audited: AtomicU8,
+    results_percent: AtomicU8,
     /// In nanoseconds.
     slow_after: AtomicU64,
     version: Arc<ClusterVersion>,
@@ -84,6 +85,7 @@ impl ClusterSettings {
             transaction_bytes_max: AtomicUsize::new(TXN_BYTES_MAX),
             weakest: AtomicUsize::new(0),
             audited: AtomicU8::new(0),
+            results_percent: AtomicU8::new(3),
             slow_after: AtomicU64::new(0),
             version,
         }
@@ -161,6 +163,11 @@ impl ClusterSettings {
         Some(self.slow_after.load(Ordering::Relaxed))
             .filter(|nanos| *nanos > 0)
             .map(std::time::Duration::from_nanos)
+    }
+
+    /// The result cache's share of the memory.
+    pub(crate) fn results_percent(&self) -> usize {
+        self.results_percent.load(Ordering::Relaxed).into()
     }
 
     /// The classes of statements that are written to the log, as bits.
@@ -262,6 +269,9 @@ impl ClusterSettings {
 
     /// Copies the settings that hot paths read into atomics.
     fn publish(&self) {
+        if let Value::Count(percent) = self.parsed(table::RESULTS_PERCENT) {
+            self.results_percent.store(percent as u8, Ordering::Relaxed);
+        }
         self.pace.set(self.duration(REST));
         self.pace.set_backup_rate(self.bytes(BACKUP_RATE));
         if let Value::Count(rows) = self.parsed(SMALL_TABLE_ROWS) {

@@ -67,6 +67,7 @@ pub(super) const SHARD_BYTES_MAX: &str = "shards.bytes_max";
 pub(super) const SHARD_REQUESTS_MAX: &str = "shards.requests_max";
 pub(super) const MERGE_AFTER: &str = "shards.merge_after";
 pub(super) const CACHE_PERCENT: &str = "scans.cache_percent";
+pub(super) const RESULTS_PERCENT: &str = "results.cache_percent";
 pub(super) const SCRUB_EVERY: &str = "scrubs.every";
 pub(super) const SCRUB_RATE: &str = "scrubs.bytes_per_second";
 pub(super) const PLACEMENT: &str = "placement.automatic";
@@ -165,6 +166,12 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         default: "12",
         range: Range::Counts(0, 60),
         description: "How much of its machine's memory a node may use for rows and columns that are scanned again and again.",
+    },
+    Definition {
+        name: RESULTS_PERCENT,
+        default: "3",
+        range: Range::Counts(0, 10),
+        description: "How much of its machine's memory a node may use for the results of repeated queries.",
     },
     Definition {
         name: SCRUB_EVERY,

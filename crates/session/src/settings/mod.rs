@@ -12,6 +12,7 @@ mod listing;
 pub(crate) mod network;
 mod options;
 mod receipts;
+mod results;
 mod rights;
 mod routines;
 mod server;
@@ -50,6 +51,8 @@ pub(crate) struct Settings {
     effective: Arc<Effective>,
     /// Decoded when a routine first asks.
     routines: Option<Arc<RoutineSettings>>,
+    /// The last answer of [`Settings::for_results`], and its generation.
+    results: Option<(u64, Arc<str>)>,
     /// The owner of the SECURITY DEFINER procedure that is running, who is the current role meanwhile.
     definer: Option<Arc<str>>,
     /// Counts changes.
@@ -110,6 +113,9 @@ pub(crate) struct Effective {
     pub(crate) temp_file_limit: Option<u64>,
     /// `hedged_reads`
     pub(crate) hedged_reads: bool,
+    /// `tied_reads`
+    pub(crate) tied_reads: bool,
+    pub(crate) result_cache: crate::results::Mode,
     /// `transparent_retries`
     pub(crate) transparent_retries: bool,
     /// `transparent_retry_limit` in bytes.
@@ -232,6 +238,7 @@ impl Settings {
             told: BTreeMap::new(),
             told_generation: 0,
             routines: None,
+            results: None,
         };
         settings.recompute();
         settings.changed_reports();
@@ -514,6 +521,8 @@ impl Settings {
                 .and_then(|kilobytes| u64::try_from(kilobytes).ok())
                 .map(|kilobytes| kilobytes * 1024),
             hedged_reads: &*self.value("hedged_reads") == "on",
+            tied_reads: &*self.value("tied_reads") == "on",
+            result_cache: crate::results::Mode::named(&self.value("result_cache")),
             transparent_retries: &*self.value("transparent_retries") == "on",
             transparent_retry_limit: bytes("transparent_retry_limit"),
             copy_retry_limit: bytes("copy_retry_limit"),
@@ -568,6 +577,8 @@ impl Effective {
             memory_limit: 0,
             temp_file_limit: None,
             hedged_reads: true,
+            tied_reads: false,
+            result_cache: crate::results::Mode::Auto,
             transparent_retries: true,
             transparent_retry_limit: 0,
             copy_retry_limit: 0,

@@ -46,6 +46,7 @@ pub(crate) struct Shape {
     /// How often it was planned.
     plans: AtomicU64,
     pub(crate) contention: crate::txn::turns::Contention,
+    pub(crate) results: crate::results::Habits,
     /// Of all statements of its class.
     class: Arc<Parts>,
 }
@@ -171,6 +172,7 @@ impl Statistics {
     /// Zeroes the counts. The shapes stay, since plans hold them.
     pub(crate) fn reset(&self) {
         for (_, s) in self.executed(&self.shapes.lock()) {
+            s.results.reset_counts();
             let counters =
                 [&s.executions, &s.failures, &s.retries, &s.rows, &s.nanos, &s.max_nanos, &s.plans];
             counters.into_iter().chain(&s.spent).for_each(|counter| counter.store(0, Ordering::Relaxed));
@@ -254,6 +256,7 @@ impl Statistics {
                 seconds(&shape.max_nanos),
             ];
             row.extend(shape.spent.iter().map(seconds));
+            row.extend(shape.results.columns());
             row
         };
         self.executed(&shapes).map(row).collect()

@@ -70,6 +70,14 @@ impl ResultSink for Digesting<'_> {
         self.inner.batch(rows, batch, context)
     }
 
+    fn takes_encoded(&self) -> bool {
+        self.inner.takes_encoded()
+    }
+
+    fn encoded(&mut self, rows: &[u8]) {
+        self.inner.encoded(rows);
+    }
+
     fn complete(&mut self, tag: CommandTag) {
         self.inner.complete(tag);
     }

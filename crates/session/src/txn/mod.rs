@@ -63,7 +63,7 @@ pub(crate) struct Txn {
     pub(crate) lock_timeout: Option<Duration>,
     /// The store's transaction was a snapshot for one statement. The next statement needs a new one.
     pub(crate) kv_is_spent: bool,
-    /// The store's read-write transaction may take an old snapshot.
+    /// The store's transaction may take an old snapshot.
     pub(crate) began_stale: bool,
     pub(crate) outlook: Outlook,
     /// The catalog that its statements are planned on.

@@ -76,7 +76,11 @@ impl Txn {
             let is_shared = self.is_explicit || (self.outlook != Outlook::Unknown && planned.as_of.is_none());
             let single_operation = !is_shared && planned.single_operation;
             self.kv_is_spent = !is_shared;
+            self.began_stale = matches!(bound, ReadBound::AtLeast(_));
             let kv = store.begin_read_only(ReadOnlyOptions { bound, single_operation });
+            if effective.tied_reads {
+                kv.set_tying(true);
+            }
             if !effective.hedged_reads {
                 kv.set_hedging(false);
             }
@@ -107,7 +111,7 @@ impl Txn {
     }
 
     /// A snapshot of bounded staleness must not be older than the plan's catalog, or than the session's receipt.
-    fn stale_bound(&self, staleness: Staleness, floors: Floors, now: TtInterval) -> ReadBound {
+    pub(crate) fn stale_bound(&self, staleness: Staleness, floors: Floors, now: TtInterval) -> ReadBound {
         let floor =
             self.lease.as_ref().map_or(floors.seen, |lease| lease.guard().exists_from().max(floors.seen));
         match staleness.bound(now) {

@@ -86,6 +86,9 @@ pub enum ReadOp {
         /// The timestamp of the earlier read.
         since: Timestamp,
     },
+    /// Like `Changed` at a timestamp, but answered from memory: a span counts as changed unless the replica knows better.
+    /// Needs `Gate::Reads3`.
+    Unchanged { span: Span, since: Timestamp },
     /// The changes committed to a span between two positions. A leader tracks recently written keys, and reads only
     /// those if it can.
     Changes {
@@ -124,6 +127,7 @@ impl ReadOp {
             | ReadOp::Changed { span, .. }
             | ReadOp::Changes { span, .. }
             | ReadOp::Versions { span, .. }
+            | ReadOp::Unchanged { span, .. }
             | ReadOp::Digest { span, .. } => Some(span),
         }
     }
@@ -164,7 +168,7 @@ pub enum ReadResult {
         /// The rest, `None` when the scan is complete.
         resume: Option<Span>,
     },
-    /// For [`ReadOp::Changed`].
+    /// For [`ReadOp::Changed`] and [`ReadOp::Unchanged`].
     Changed(bool),
     /// For [`ReadOp::Digest`].
     Digest(Digest),

@@ -102,6 +102,14 @@ impl State {
     pub(crate) fn apply_rewrite(&mut self, entry: Entry, batch: &mut WriteBatch) -> Effect {
         let newest = entry.newest().unwrap_or_default();
         self.last_commit = self.last_commit.max(newest);
+        match &entry {
+            Entry::Erase { .. } | Entry::Reset { .. } => self.watch.reset(),
+            _ if !self.watch.is_listing(newest) => {}
+            Entry::Ingest { versions, .. } => {
+                self.watch.wrote(versions.iter().map(|version| (&version.key, version.at)))
+            }
+            Entry::IngestFile { keys, .. } => self.watch.wrote_in(std::slice::from_ref(keys), newest),
+        }
         match entry {
             Entry::Ingest { versions, .. } => {
                 let (mut keys, mut values, mut ends) =

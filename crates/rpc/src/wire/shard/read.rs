@@ -118,6 +118,9 @@ impl From<ReadOp> for proto::ReadOp {
                 limit_rows: limit_rows as u64,
                 limit_bytes: limit_bytes as u64,
             }),
+            ReadOp::Unchanged { span, since } => {
+                K::Unchanged(Changed { span: Some(span.into()), since: since.as_nanos() })
+            }
             ReadOp::Changed { span, since } => {
                 K::Changed(Changed { span: Some(span.into()), since: since.as_nanos() })
             }
@@ -154,6 +157,9 @@ impl TryFrom<proto::ReadOp> for ReadOp {
                 limit_rows: size(s.limit_rows, "scan.limit_rows")?,
                 limit_bytes: size(s.limit_bytes, "scan.limit_bytes")?,
             },
+            K::Unchanged(c) => {
+                ReadOp::Unchanged { span: need(c.span, "unchanged.span")?.into(), since: ts(c.since) }
+            }
             K::Changed(c) => {
                 ReadOp::Changed { span: need(c.span, "changed.span")?.into(), since: ts(c.since) }
             }

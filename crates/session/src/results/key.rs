@@ -1,0 +1,120 @@
+//! Decides whether a statement may use the cache, and builds its key. Keys are compared whole.
+
+use std::sync::Arc;
+
+use meridian_catalog::SessionInfo;
+use meridian_datum::{Datum, encode_values};
+use meridian_exec::Statement;
+use meridian_plan::{PlannedStatement, StatementPlan};
+
+use super::planted::Bug;
+use super::{Habits, Mode, Reason};
+use crate::api::{Format, RowDescription};
+use crate::cache::CachedPlan;
+use crate::session::Session;
+use crate::settings::Effective;
+
+const KEY_BYTES_MAX: usize = 64 << 10;
+
+/// The oids of `record` and `record[]`, whose encoded values do not tell the types of their fields.
+const ANONYMOUS_ROWS: [u32; 2] = [2249, 2287];
+
+/// Appends a text behind its length, so that no two lists of texts give the same bytes.
+fn push(key: &mut Vec<u8>, text: &str) {
+    key.extend((text.len() as u32).to_le_bytes());
+    key.extend(text.as_bytes());
+}
+
+/// `true` if a text means the same under both. A prepared statement keeps its literals as they were first read.
+fn plan_alike(a: &Arc<Effective>, b: &Arc<Effective>) -> bool {
+    Arc::ptr_eq(a, b)
+        || (a.time_zone == b.time_zone
+            && a.date_style == b.date_style
+            && a.formats == b.formats
+            && a.role == b.role
+            && a.session_user == b.session_user
+            && a.search_path == b.search_path
+            && a.row_security == b.row_security
+            && a.plan_methods == b.plan_methods)
+}
+
+impl Session {
+    /// `true` in a read-only transaction of bounded staleness. Only there can a cached point query save a message.
+    pub(crate) fn reads_stale(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|t| t.began_stale && t.kv_read_only)
+    }
+
+    /// The mode in which `planned` uses the cache. It is the query of `plan`, or the one that `plan` explains.
+    pub(super) fn cache_mode(&self, plan: &CachedPlan, planned: &PlannedStatement) -> Result<Mode, Reason> {
+        let t = self.transaction.as_ref().expect("a statement runs in a transaction");
+        let refuse = |applies: bool, reason: Reason| if applies { Err(reason) } else { Ok(()) };
+        refuse(!planned.is_read_only || planned.has_effects, Reason::Locks)?;
+        refuse(!t.kv_read_only || t.calls.is_nested(), Reason::Transaction)?;
+        let effective = self.settings.lock().effective().clone();
+        refuse(
+            effective.result_cache == Mode::Off || self.shared.server.cluster.results_percent() == 0,
+            Reason::Off,
+        )?;
+        refuse(self.past.current.is_some(), Reason::Past)?;
+        refuse(!matches!(planned.plan, StatementPlan::Query(_)) && !self.reads_stale(), Reason::Point)?;
+        refuse(planned.uses.is_empty(), Reason::NoTable)?;
+        refuse(self.private_catalog().is_some(), Reason::OwnCatalog)?;
+        refuse(!t.kv.as_ref().is_some_and(|kv| kv.knows_changes()), Reason::Upgrade)?;
+        refuse(plan.has_read_clock, Reason::Clock)?;
+        refuse(!plan.path.as_ref().is_some_and(|then| plan_alike(then, &effective)), Reason::Replan)?;
+        Ok(effective.result_cache)
+    }
+
+    /// The key of a query, and how many of the settings in `habits` it has. Without `rows`, all columns are text.
+    pub(super) fn result_key(
+        &self,
+        plan: &CachedPlan,
+        statement: &Statement,
+        rows: Option<&Arc<RowDescription>>,
+        habits: &Habits,
+    ) -> Option<(Vec<u8>, usize)> {
+        let (cache, [text, hints]) = (&self.shared.results, plan.source.as_ref()?.0.identity());
+        let bytes = text.len() + statement.params.iter().map(Datum::heap_size).sum::<usize>();
+        if bytes > KEY_BYTES_MAX {
+            return None;
+        }
+        let (effective, given) = {
+            let mut settings = self.settings.lock();
+            (settings.effective().clone(), settings.for_results())
+        };
+        let mut key = Vec::with_capacity(bytes + given.len() + 128);
+        key.extend(statement.catalog.version().to_le_bytes());
+        key.extend(self.shared.kv.site_epoch().to_le_bytes());
+        // A stale reader must not wait for a strong one, which a partition may hold up.
+        key.push(self.reads_stale().into());
+        key.push(statement.session.is_unlisted().into());
+        let role: &str = if cache.has(Bug::KeyLacksRole) { "" } else { &effective.role };
+        for part in [&*self.database, role, &*given, text, hints] {
+            push(&mut key, part);
+        }
+        // Trailing NULLs leave no bytes, so the values need a length too.
+        let start = key.len() + 4;
+        key.resize(start, 0);
+        encode_values(&statement.params, &mut key);
+        let length = (key.len() - start) as u32;
+        key[start - 4..start].copy_from_slice(&length.to_le_bytes());
+        for ty in &plan.planned.param_types {
+            if ANONYMOUS_ROWS.contains(&ty.oid()) {
+                return None;
+            }
+            key.extend(ty.oid().to_le_bytes());
+        }
+        let fields = rows.map_or(&[][..], |rows| &rows.fields[..]);
+        let upto = fields.iter().rposition(|field| field.format == Format::Binary).map_or(0, |last| last + 1);
+        key.extend((upto as u32).to_le_bytes());
+        key.extend(fields[..upto].iter().map(|field| field.format as u8));
+        let names = habits.settings.read();
+        for name in names.iter().filter(|_| !cache.has(Bug::SettingIsNotCompared)) {
+            let value = self.view.setting(name);
+            push(&mut key, name);
+            key.push(value.is_some().into());
+            push(&mut key, &value.unwrap_or_default());
+        }
+        (key.len() <= KEY_BYTES_MAX).then_some((key, names.len()))
+    }
+}

@@ -1,0 +1,209 @@
+//! The result cache (docs/result-cache.md, docs/decisions/0087).
+//!
+//! **C-1: a hit gives the rows that the statement could give at its read timestamp.** An execution is a function of its
+//! [`key`], the catalog and the rows in the spans that it [`notes`]. A result therefore holds until one of those spans
+//! gets a version. Readers ask the shards about that ([`look`]), so writers do nothing for the cache.
+//!
+//! ```text
+//!   key --> entry --unchanged--> hit
+//!    |        | changed
+//!    v        v
+//!   lease --taken by another--> wait, then look at that result; twice at most
+//!    |
+//!    v
+//!   execute, and note the inputs --> entry
+//! ```
+
+mod explain;
+mod habits;
+mod key;
+mod look;
+mod notes;
+pub(crate) mod planted;
+mod renewal;
+mod store;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_datum::Result;
+use meridian_exec::Statement;
+use tokio::time::Instant;
+
+use crate::api::{CommandTag, ResultSink, RowDescription};
+use crate::cache::CachedPlan;
+use crate::session::Session;
+use habits::Outcome;
+pub(crate) use habits::{Habits, Reason};
+use look::Look;
+pub(crate) use notes::Fill;
+use planted::Bug;
+pub(crate) use store::ResultCache;
+use store::{Claim, Eagerness, Entry, Lease};
+
+/// Under `auto`, a quicker statement is not worth an entry.
+const COSTLY: Duration = Duration::from_millis(1);
+
+/// A statement this slow takes a lease even for a key that is new, because others may come while it runs.
+const SLOW: Duration = Duration::from_millis(10);
+
+/// Results that are replaced as fast as a reader can look at them do not hold it up for more rounds.
+const ROUNDS_MAX: usize = 6;
+
+/// `result_cache`
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mode {
+    Off,
+    Auto,
+    On,
+}
+
+impl Mode {
+    pub(crate) fn named(name: &str) -> Mode {
+        match name {
+            "off" => Mode::Off,
+            "on" => Mode::On,
+            _ => Mode::Auto,
+        }
+    }
+}
+
+/// A query that the cache may answer.
+#[derive(Clone, Copy)]
+struct Query<'a> {
+    plan: &'a CachedPlan,
+    habits: &'a Habits,
+    rows: &'a Arc<RowDescription>,
+    describes: bool,
+    eagerness: Eagerness,
+}
+
+/// The end of a search in the cache.
+enum Found {
+    Entry(Arc<Entry>, Outcome),
+    /// The reader computes for all. The key has the values of so many of the settings that the statement reads.
+    Lease(Lease, usize),
+    /// The reader computes for itself.
+    Nothing(Reason),
+}
+
+impl Session {
+    /// Runs an operator tree or a point query, or sends its cached result.
+    pub(crate) async fn run_through_cache(
+        &mut self,
+        plan: &CachedPlan,
+        statement: Statement,
+        rows: Option<Arc<RowDescription>>,
+        describes: bool,
+        sink: &mut dyn ResultSink,
+    ) -> Result<()> {
+        let is_query = plan.planned.tag == meridian_plan::planned::CommandTag::Select;
+        let mut timed = None;
+        if let Some((shape, rows)) =
+            plan.shape.as_ref().zip(rows.as_ref()).filter(|_| is_query && sink.takes_encoded())
+        {
+            let habits = &shape.results;
+            match self
+                .cache_mode(plan, &plan.planned)
+                .and_then(|mode| habits.eagerness(mode, plan.point.is_some()))
+            {
+                Ok(eagerness) => {
+                    let query = Query { plan, habits, rows, describes, eagerness };
+                    return Box::pin(self.answer_query(query, statement, sink)).await;
+                }
+                Err(reason) => {
+                    habits.set_reason(Some(reason));
+                    timed = (reason == Reason::Cheap).then(|| (habits, Instant::now()));
+                }
+            }
+        }
+        self.run_query(plan, statement, rows, describes, None, sink).await?;
+        if let Some((habits, begun)) = timed {
+            habits.note_cost(begun.elapsed());
+        }
+        Ok(())
+    }
+
+    async fn answer_query(
+        &mut self,
+        query: Query<'_>,
+        mut statement: Statement,
+        sink: &mut dyn ResultSink,
+    ) -> Result<()> {
+        let Query { plan, habits, rows, describes, eagerness } = query;
+        let mut fill = match self.search_cache(query, &statement).await? {
+            Found::Entry(entry, outcome) => {
+                self.check_read()?;
+                if describes {
+                    sink.describe(rows);
+                }
+                sink.encoded(&entry.rows);
+                self.shared.results.count(habits, outcome);
+                self.drain(sink).await?;
+                self.complete(sink, CommandTag::Select(entry.count));
+                return Ok(());
+            }
+            Found::Lease(lease, settings) => {
+                if self.may_move_snapshot() && statement.txn.read_timestamp().is_some() {
+                    // A timestamp from after the lease serves all readers that came before it.
+                    statement = self.statement(&plan.planned, statement.params.clone())?;
+                }
+                let fill = Fill::new(lease, settings, &statement)?;
+                statement = fill.observe(statement);
+                Some(fill)
+            }
+            Found::Nothing(reason) => {
+                habits.set_reason(Some(reason));
+                None
+            }
+        };
+        self.shared.results.count(habits, Outcome::Miss);
+        let begun = Instant::now();
+        self.run_query(plan, statement, Some(rows.clone()), describes, fill.as_mut(), sink).await?;
+        let took = begun.elapsed();
+        habits.note_cost(took);
+        if let Some(fill) = fill {
+            let is_costly = eagerness == Eagerness::Always || took >= COSTLY;
+            habits.set_reason(fill.finish(habits, self.clock.row_count, is_costly).err());
+            self.drain(sink).await?;
+        }
+        Ok(())
+    }
+
+    async fn search_cache(&mut self, query: Query<'_>, statement: &Statement) -> Result<Found> {
+        let freshness = self.freshness()?;
+        // A second execution lies above a snapshot that cannot move.
+        let mut waits_left = if freshness.is_some() { 2 } else { 1 };
+        for _ in 0..ROUNDS_MAX {
+            let Some((key, settings)) =
+                self.result_key(query.plan, statement, Some(query.rows), query.habits)
+            else {
+                return Ok(Found::Nothing(Reason::Parameters));
+            };
+            let (entry, outcome) = match self.shared.results.claim(&key, query.eagerness) {
+                Claim::Entry(entry) => (entry, Outcome::Hit),
+                Claim::Lease(lease) => return Ok(Found::Lease(lease, settings)),
+                Claim::Alone(reason) => return Ok(Found::Nothing(reason)),
+                Claim::Wait(_) if waits_left == 0 => break,
+                Claim::Wait(flight) => {
+                    waits_left -= 1;
+                    let Some(entry) = self.cancel.guard(flight.result()).await? else { continue };
+                    if self.shared.results.has(Bug::WaiterDoesNotLook) {
+                        return Ok(Found::Entry(entry, Outcome::Shared));
+                    }
+                    (entry, Outcome::Shared)
+                }
+            };
+            match look::look(&entry, statement, freshness).await? {
+                Look::Holds(snapshot) => {
+                    self.transaction.as_mut().expect("a statement runs in a transaction").kv = Some(snapshot);
+                    self.shared.results.note_hit(&entry, freshness);
+                    return Ok(Found::Entry(entry, outcome));
+                }
+                Look::Changed => self.shared.results.discard(&key, &entry),
+                Look::Later => return Ok(Found::Nothing(Reason::OlderSnapshot)),
+            }
+        }
+        Ok(Found::Nothing(Reason::Changing))
+    }
+}
