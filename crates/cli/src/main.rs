@@ -12,7 +12,7 @@ mod sim;
 mod workload;
 
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use meridian_server::{Runtimes, ServerError};
@@ -64,17 +64,22 @@ fn main() -> ExitCode {
         command => command,
     };
     let started = (
-        threads("meridian", sql_workers(), SQL_STACK).build(),
+        threads("meridian", main_workers(), SQL_STACK).build(),
         threads("replication", 1, REPLICATION_STACK).build(),
         // One reads rows while the other encodes them. Expressions of a schema change are as deep as those of any statement.
         threads("jobs", 2, SQL_STACK).on_thread_start(meridian_server::give_way).build(),
         threads("long", cores(), SQL_STACK).on_thread_start(meridian_server::give_way).build(),
     );
-    let (sql, replication, jobs, long) = match started {
-        (Ok(sql), Ok(replication), Ok(jobs), Ok(long)) => (sql, replication, jobs, long),
+    let (main, replication, jobs, long) = match started {
+        (Ok(main), Ok(replication), Ok(jobs), Ok(long)) => (main, replication, jobs, long),
         (Err(error), ..) | (_, Err(error), ..) | (.., Err(error), _) | (.., Err(error)) => {
             return fail(&format!("cannot start threads: {error}"));
         }
+    };
+    let serves_sql = matches!(command, Command::Demo(_) | Command::Start(_));
+    let loops = match meridian_loops::start(if serves_sql { cores() } else { 0 }, SQL_STACK) {
+        Ok(loops) => loops,
+        Err(error) => return fail(&format!("cannot start threads: {error}")),
     };
     let runtimes = Runtimes {
         replication: replication.handle().clone(),
@@ -83,11 +88,15 @@ fn main() -> ExitCode {
     };
     let result = match command {
         Command::Check(args) => return proof::check(&args),
-        Command::Workload(args) => return sql.block_on(workload::workload(args.step)),
-        command => sql.block_on(run(command, &runtimes)),
+        Command::Workload(args) => return main.block_on(workload::workload(args.step)),
+        command => main.block_on(run(command, &runtimes)),
     };
     // Connections of clients that never leave must not hold up the exit.
-    sql.shutdown_timeout(EXIT_WITHIN);
+    let deadline = Instant::now() + EXIT_WITHIN;
+    for runtime in loops {
+        runtime.shutdown_timeout(deadline.saturating_duration_since(Instant::now()));
+    }
+    main.shutdown_timeout(EXIT_WITHIN);
     long.shutdown_timeout(EXIT_WITHIN);
     jobs.shutdown_timeout(EXIT_WITHIN);
     replication.shutdown_timeout(EXIT_WITHIN);
@@ -97,9 +106,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// The rest of the cores is for replication, the log, the engine and the kernel. A session's work is short and mostly
-/// waits: with a worker per core they would mainly wake each other.
-fn sql_workers() -> usize {
+/// Threads for the command itself and for a node's background tasks. Connections run on the loops.
+fn main_workers() -> usize {
     (cores() / 2).max(1)
 }
 

@@ -6,10 +6,12 @@ pub mod clock;
 mod counters;
 mod heap;
 mod pipes;
+mod poller;
 pub mod tcp;
 mod threads;
 
 pub use counters::{Counter, DisruptionMarker};
 pub use heap::{CountingAllocator, release_freed_memory};
 pub use pipes::end_with_the_reader;
+pub use poller::{Poller, wake_on_time};
 pub use threads::{give_way, give_way_to_jobs};

@@ -174,9 +174,14 @@ impl Core {
         Duration::from_nanos(half + self.rng.lock().below(ns - half))
     }
 
+    /// A session's tasks stay on its loop, so that they wake no other thread and use the loop's links.
+    fn runtime(&self) -> &Handle {
+        meridian_loops::runtime().unwrap_or(&self.runtime)
+    }
+
     /// Spawns a task that is never joined. The task must bound its own retries.
     pub(crate) fn background(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.runtime.spawn(task);
+        self.runtime().spawn(task);
     }
 
     /// Runs a task to its end even when the caller stops waiting for it.
@@ -185,8 +190,8 @@ impl Core {
         task: impl Future<Output = Result<T, KvError>> + Send + 'static,
     ) -> Result<T, KvError> {
         let running = match meridian_trace::current() {
-            None => self.runtime.spawn(task),
-            traced => self.runtime.spawn(meridian_trace::scope(traced, task)),
+            None => self.runtime().spawn(task),
+            traced => self.runtime().spawn(meridian_trace::scope(traced, task)),
         };
         match running.await {
             Ok(result) => result,

@@ -1,7 +1,8 @@
 //! Who drives a node, and how those that wait are woken.
 
-use std::time::Instant;
+use std::sync::Arc;
 
+use meridian_kernel::Poller;
 use parking_lot::{Condvar, MutexGuard};
 use tokio::sync::Notify;
 
@@ -14,40 +15,40 @@ pub(crate) enum Driving {
     Tasks,
 }
 
-/// Wakes the one that waits at a queue or for a moment: a thread on a condition variable, or a task.
-pub(crate) struct Bell {
-    thread: Condvar,
-    task: Option<Notify>,
+/// Wakes the one that waits at a queue or for a moment.
+pub(crate) enum Bell {
+    Thread(Condvar),
+    /// The log thread, which also waits for sockets.
+    Poller(Arc<Poller>),
+    Task(Notify),
 }
 
 impl Bell {
     pub(crate) fn new(driving: Driving) -> Self {
-        Bell { thread: Condvar::new(), task: (driving == Driving::Tasks).then(Notify::new) }
+        match driving {
+            Driving::Threads => Bell::Thread(Condvar::new()),
+            Driving::Tasks => Bell::Task(Notify::new()),
+        }
     }
 
     /// Wakes it, or the next one that comes to wait as a task.
     pub(crate) fn ring(&self) {
-        match &self.task {
-            None => drop(self.thread.notify_one()),
-            Some(task) => task.notify_one(),
+        match self {
+            Bell::Thread(thread) => drop(thread.notify_one()),
+            Bell::Poller(poller) => poller.ring(),
+            Bell::Task(task) => task.notify_one(),
         }
     }
 
-    /// The thread's wait.
+    /// The wait for [`Bell::Thread`].
     pub(crate) fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {
-        self.thread.wait(guard);
+        let Bell::Thread(thread) = self else { unreachable!("only a thread's bell blocks") };
+        thread.wait(guard);
     }
 
-    /// The thread's wait, to `until` at the longest.
-    pub(crate) fn wait_until<T>(&self, guard: &mut MutexGuard<'_, T>, until: Instant) {
-        self.thread.wait_until(guard, until);
-    }
-
-    /// The task's wait. It may end for nothing.
-    ///
-    /// # Panics
-    /// In a node that threads drive.
+    /// The wait for [`Bell::Task`]. It may end for nothing.
     pub(crate) async fn rung(&self) {
-        self.task.as_ref().expect("a node that tasks drive").notified().await;
+        let Bell::Task(task) = self else { unreachable!("only a task's bell is awaited") };
+        task.notified().await;
     }
 }

@@ -16,6 +16,7 @@ use meridian_types::{GroupId, NodeId, Slot, Timestamp};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
+use crate::applies::ApplyJob;
 use crate::demand::Demand;
 use crate::heat::Heat;
 use crate::resting::{NEVER_IDLE, Rest};
@@ -58,8 +59,10 @@ pub(crate) struct Core {
     pub(crate) durable: Slot,
     /// The applied slot at the last check of log sizes.
     pub(crate) measured: Slot,
-    /// Batches at the apply thread: while there are any, every later batch goes there too, to keep the order.
+    /// Batches that the data engine does not have yet.
     pub(crate) applies_queued: usize,
+    /// Batches that wait for the thread that is applying this replica's small ones; `None` while no thread is.
+    pub(crate) gathered: Option<Vec<ApplyJob>>,
     /// The group that the batch of the present step absorbs.
     pub(crate) absorbed: Option<GroupId>,
     /// Whether the group rests, with node-wide beats in place of its own heartbeats.
@@ -118,6 +121,7 @@ impl Cell {
                 durable: Slot::ZERO,
                 measured: Slot::ZERO,
                 applies_queued: 0,
+                gathered: None,
                 absorbed: None,
                 rest: Rest::Awake,
                 idle_at: NEVER_IDLE,

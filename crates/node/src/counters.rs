@@ -43,6 +43,8 @@ counters! {
     local_calls,
     /// Requests of gateways elsewhere.
     remote_calls,
+    /// Calls to other nodes that took a link instead of the gRPC stream.
+    link_calls,
     /// Requests answered without waiting.
     ready_answers,
     /// Synced writes of the log.
@@ -63,6 +65,10 @@ counters! {
     messages_dropped,
     /// Batches of messages received from other nodes.
     frames_received,
+    /// Batches among them that came over a link.
+    link_frames,
+    /// Turns that were taken for the log thread during long writes.
+    deputy_turns,
     /// Rounds of beats: one message to every other node, for all groups at rest.
     beat_rounds,
     /// Snapshots sent and installed there.

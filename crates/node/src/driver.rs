@@ -1,12 +1,10 @@
 //! Steps a replica and carries out its outputs.
 //!
 //! ```text
-//!   lock ----------------------------------------------------------------------------------- unlock
-//!     step -> send, log writer, data engine -+-> Applied -> step -> ...      -> reads, answers, hand-offs
-//!                                            +-> big: apply thread -> (lock) Applied -> step
+//!   lock ------------------------------------------------ unlock
+//!     step -> queue messages, log writes and batches        -> reads, answers, data engine (`applies`), hand-offs
 //! ```
-//! Under the lock nothing waits: messages and log writes are queued, and batches for the data engine are buffered
-//! writes. Reads and answers come after the unlock, on the thread that made the step.
+//! Under the lock nothing waits. Reads and answers come after the unlock, on the thread that made the step.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,11 +12,10 @@ use std::sync::atomic::Ordering;
 use meridian_paxos::Envelope;
 use meridian_rpc::peer::PeerMessage;
 use meridian_shard::{
-    CreateReplica, Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError,
-    UnfitReason,
+    Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError, UnfitReason,
 };
-use meridian_storage::{Durability, StorageError, WriteBatch};
-use meridian_types::{GroupId, NodeId, Slot, Timestamp};
+use meridian_storage::StorageError;
+use meridian_types::{NodeId, Timestamp};
 use parking_lot::{MutexGuard, RwLockReadGuard};
 use smallvec::SmallVec;
 
@@ -32,28 +29,8 @@ use crate::log_writer::LogJob;
 use crate::resting::Rest;
 use crate::room::adds_rows;
 
-/// A larger batch is applied on its own thread, so that the replica's lock is not held for milliseconds.
-const INLINE_APPLY_BYTES: usize = 256 << 10;
-
 /// Requests that may wait at one replica; further ones are refused as overload.
 const WAITERS_MAX: usize = 65_536;
-
-/// A batch for the apply thread.
-pub(crate) struct ApplyJob {
-    pub(crate) cell: Arc<Cell>,
-    pub(crate) slot: Slot,
-    batch: WriteBatch,
-    create: Vec<CreateReplica>,
-    absorbed: Option<GroupId>,
-}
-
-impl ApplyJob {
-    /// True if the batch must survive a crash: a new replica starts to count in quorums, and an absorbed one loses its
-    /// log.
-    fn is_synced(&self) -> bool {
-        !self.create.is_empty() || self.absorbed.is_some()
-    }
-}
 
 /// The outputs of a step that are handled after the lock is released.
 #[derive(Default)]
@@ -64,7 +41,11 @@ pub(crate) struct Effects {
     recovery: SmallVec<[Recovery; 0]>,
     snapshot_to: SmallVec<[NodeId; 1]>,
     close: SmallVec<[(NodeId, Timestamp); 1]>,
-    campaign: SmallVec<[Arc<Cell>; 0]>,
+    /// The replica has gathered batches that no thread is writing yet.
+    pub(crate) applies: bool,
+    pub(crate) campaign: SmallVec<[Arc<Cell>; 0]>,
+    /// Messages may wait for the log thread.
+    sends: bool,
     /// Set if this node was removed from the group: the generation of that change.
     removed: Option<u64>,
 }
@@ -221,7 +202,7 @@ impl Inner {
         RequestState::Ready(answer)
     }
 
-    /// Steps the replica with `input`, then with each input that follows at once, such as `Applied`.
+    /// Steps the replica with `input`, then with each input that follows at once.
     pub(crate) fn drive(
         self: &Arc<Self>,
         cell: &Arc<Cell>,
@@ -239,6 +220,7 @@ impl Inner {
             self.counters.steps.add(1);
             cell.horizon.store(core.replica.gc_horizon().as_nanos(), Ordering::Release);
             // Life of a write, step 6: Accepts leave before the log write, so the fsync overlaps the network.
+            effects.sends |= !core.outputs.send.is_empty();
             self.send_all(core.outputs.send.drain(..));
             let out = &mut core.outputs;
             if !out.persist.is_empty() || !out.send_after_persist.is_empty() {
@@ -249,9 +231,9 @@ impl Inner {
                 let after = std::mem::take(&mut out.send_after_persist);
                 self.log_writer.jobs.push(LogJob { cell, token, persist, after, bytes });
             }
-            next = self.apply(cell, core);
+            effects.applies |= self.queue_applies(cell, core);
             self.collect(cell, core, own, effects);
-            next = next.or_else(|| self.stop_neighbour(core, &mut effects.replies));
+            next = self.stop_neighbour(core, &mut effects.replies);
         }
         if core.rest == Rest::Joining && !core.is_leading {
             self.wake(cell, core, self.clock.now());
@@ -259,97 +241,6 @@ impl Inner {
         if let Some(at) = core.replica.next_wake() {
             self.timer.schedule(cell, at);
         }
-    }
-
-    /// Writes the step's batches to the data engine, or hands them to the apply thread (life of a write, step 8).
-    /// Returns `Input::Applied` if they were written here.
-    fn apply(self: &Arc<Self>, cell: &Arc<Cell>, core: &mut Core) -> Option<Input> {
-        let out = &mut core.outputs;
-        let create = std::mem::take(&mut out.create);
-        if !create.is_empty() {
-            let spans = create.iter().map(|c| (c.descriptor.group, c.descriptor.span.clone()));
-            self.coming.lock().extend(spans);
-        }
-        let mut applies = out.apply.drain(..);
-        let Some(first) = applies.next() else {
-            assert!(create.is_empty(), "a replica is created as the effect of an applied entry");
-            return None;
-        };
-        let (mut slot, mut batch) = (first.slot, first.batch);
-        for more in applies {
-            slot = more.slot;
-            batch.append(more.batch);
-        }
-        let job = ApplyJob { cell: cell.clone(), slot, batch, create, absorbed: core.absorbed.take() };
-        // A batch that syncs or ingests files waits for the disk, which must not happen under the lock.
-        let is_big = job.batch.bytes() > INLINE_APPLY_BYTES || job.is_synced() || job.batch.moves_files();
-        if core.applies_queued > 0 || is_big {
-            core.applies_queued += 1;
-            self.apply_later(job);
-            return None;
-        }
-        match self.write_data(&job.batch) {
-            Ok(()) => {
-                core.applied = slot;
-                Some(Input::Applied(slot))
-            }
-            Err(StorageError::NoSpace { .. }) => {
-                // The apply thread retries until the disk has space.
-                core.applies_queued += 1;
-                self.apply_later(job);
-                None
-            }
-            Err(error) => {
-                self.data_failed(&error);
-                None
-            }
-        }
-    }
-
-    fn apply_later(&self, job: ApplyJob) {
-        self.backlog.add(job.batch.bytes());
-        self.applier.push(job);
-    }
-
-    fn write_data(&self, batch: &WriteBatch) -> Result<(), StorageError> {
-        self.counters.applies.add(1);
-        self.data.write_kept(batch, Durability::Buffered)?;
-        self.note_deleted(batch);
-        Ok(())
-    }
-
-    /// The apply thread's work on one batch.
-    pub(crate) fn apply_big(self: &Arc<Self>, job: ApplyJob) {
-        let cell = job.cell.clone();
-        let written = self.rooms.wait(|| self.is_stopped(), || self.write_data(&job.batch));
-        let written = written.and_then(|()| if job.is_synced() { self.data.sync() } else { Ok(()) });
-        if let (Ok(()), Some(group)) = (&written, job.absorbed) {
-            self.forget_absorbed(group);
-        }
-        self.backlog.remove(job.batch.bytes());
-        let mut effects = Effects::default();
-        let mut core = cell.core.lock();
-        core.applies_queued -= 1;
-        if let Err(error) = written {
-            return self.data_failed(&error);
-        }
-        if self.is_stopped() {
-            return;
-        }
-        // Create the children even if the parent was removed meanwhile: their groups may need them.
-        for child in job.create {
-            effects.campaign.extend(self.create_replica(&child));
-            self.coming.lock().remove(&child.descriptor.group);
-        }
-        if core.phase == Phase::Stopped {
-            return self.unlock_and_finish(&cell, core, effects);
-        }
-        core.applied = job.slot;
-        if core.phase == Phase::Installing {
-            return self.unlock_and_finish(&cell, core, effects);
-        }
-        self.drive(&cell, &mut core, Input::Applied(job.slot), None, &mut effects);
-        self.unlock_and_finish(&cell, core, effects);
     }
 
     /// Moves the outputs that are handled without the lock into `effects`.
@@ -393,10 +284,19 @@ impl Inner {
     }
 
     /// Releases the lock, then executes the reads, delivers the replies, and starts follow-up work.
-    fn unlock_and_finish(self: &Arc<Self>, cell: &Arc<Cell>, core: MutexGuard<'_, Core>, effects: Effects) {
+    pub(crate) fn unlock_and_finish(
+        self: &Arc<Self>,
+        cell: &Arc<Cell>,
+        core: MutexGuard<'_, Core>,
+        effects: Effects,
+    ) {
         // Taken before the unlock, so that no snapshot replaces the data between the step and the read.
         let guard: Option<RwLockReadGuard<'_, ()>> = (!effects.reads.is_empty()).then(|| cell.data.read());
+        let leads = core.is_leading;
         drop(core);
+        if effects.sends {
+            self.send_soon();
+        }
         for (waiter, read) in effects.reads {
             let answer = self.read(cell, &read);
             let waiter = waiter.expect("the caller of a step has taken its own read");
@@ -405,6 +305,9 @@ impl Inner {
         drop(guard);
         for (waiter, answer) in effects.replies {
             self.deliver(waiter, answer);
+        }
+        if effects.applies {
+            self.apply_soon(cell, leads);
         }
         for work in effects.recovery {
             self.recover(cell.group, work);
@@ -440,7 +343,7 @@ impl Inner {
         match waiter {
             Waiter::Local(sender) => drop(sender.send(answer.map_err(Into::into))),
             Waiter::Remote { peer, call } => {
-                self.remote_calls.lock().remove(&(peer, call));
+                self.calls.incoming(call).lock().remove(&(peer, call));
                 self.send(peer, PeerMessage::Answer { id: call, result: answer });
             }
         }
@@ -453,6 +356,21 @@ impl Inner {
 
     /// Like [`Inner::send`]; returns `false` if the message was dropped.
     pub(crate) fn try_send(&self, to: NodeId, message: PeerMessage) -> bool {
+        let is_for_log_thread = message.is_for_log_thread();
+        let sent = self.queue(to, message);
+        if is_for_log_thread {
+            self.send_soon();
+        }
+        sent
+    }
+
+    fn send_soon(&self) {
+        if let Some(log_thread) = &self.log_thread {
+            log_thread.send_soon();
+        }
+    }
+
+    fn queue(&self, to: NodeId, message: PeerMessage) -> bool {
         self.traces.sends(to, &message);
         let sent = self.transport.send(to, message).is_ok();
         let counter = if sent { &self.counters.messages_sent } else { &self.counters.messages_dropped };
@@ -460,9 +378,10 @@ impl Inner {
         sent
     }
 
+    /// Queues messages without waking the log thread, which would miss the log write that follows them.
     pub(crate) fn send_all(&self, envelopes: impl Iterator<Item = Envelope>) {
         for envelope in envelopes {
-            self.send(envelope.to, PeerMessage::Paxos(envelope));
+            self.queue(envelope.to, PeerMessage::Paxos(envelope));
         }
     }
 

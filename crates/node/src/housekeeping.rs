@@ -146,17 +146,8 @@ impl Inner {
                 self.step(&cell, Input::Cancel(id));
             }
         }
-        let lost: Vec<(NodeId, u64)> = {
-            let mut outgoing = self.outgoing.lock();
-            let gone = |(id, o): (&u64, &crate::inner::Outgoing)| o.is_forgotten().then_some((o.node, *id));
-            let lost: Vec<(NodeId, u64)> = outgoing.iter().filter_map(gone).collect();
-            for (_, id) in &lost {
-                outgoing.remove(id);
-            }
-            lost
-        };
-        for (node, id) in lost {
-            self.send(node, PeerMessage::Cancel { id });
+        for (id, call) in self.calls.end_if(|_, call| call.is_forgotten()) {
+            self.send(call.node, PeerMessage::Cancel { id });
         }
     }
 

@@ -4,25 +4,26 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use meridian_kernel::Poller;
 use meridian_paxos::Envelope;
-use meridian_rpc::CallError;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::Transport;
-use meridian_shard::{Config, CreateReplica, Input, Recovery, Replica, RequestId, Response};
+use meridian_shard::{Config, CreateReplica, Input, Recovery, Replica};
 use meridian_storage::{Durability, Engine, Gaps, PageCache, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Span};
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::oneshot;
 
+use crate::applies::ApplyJob;
 use crate::background::Starter;
 use crate::backlog::Backlog;
-use crate::bell::Driving;
+use crate::bell::{Bell, Driving};
+use crate::calls::Calls;
 use crate::cell::{Cell, Phase};
 use crate::clock::NodeClock;
 use crate::counters::Counters;
-use crate::driver::ApplyJob;
 use crate::garbage::Horizons;
 use crate::log_store;
+use crate::log_thread::LogThread;
 use crate::log_writer::{Done, Inbox, LogObserver, LogWriter};
 use crate::marks::Marks;
 use crate::node::NodeOptions;
@@ -40,27 +41,6 @@ pub trait RecoveryHandler: Send + Sync {
     fn recover(&self, group: GroupId, work: Recovery);
 }
 
-/// What to do with the reply to a remote call.
-pub(crate) enum OnReply {
-    /// Pass it to the waiting caller.
-    Tell(oneshot::Sender<Result<Response, CallError>>),
-    /// Feed it to this group as a closed timestamp.
-    Close(GroupId),
-}
-
-/// A call to another node that has no answer yet.
-pub(crate) struct Outgoing {
-    pub(crate) node: NodeId,
-    pub(crate) then: OnReply,
-}
-
-impl Outgoing {
-    /// True if the caller has stopped waiting.
-    pub(crate) fn is_forgotten(&self) -> bool {
-        matches!(&self.then, OnReply::Tell(sender) if sender.is_closed())
-    }
-}
-
 pub(crate) struct Inner {
     pub(crate) node: NodeId,
     pub(crate) driving: Driving,
@@ -75,13 +55,14 @@ pub(crate) struct Inner {
     cells: RwLock<HashMap<GroupId, Arc<Cell>>>,
     leading: Mutex<BTreeMap<GroupId, Arc<Cell>>>,
     next_request: AtomicU64,
-    pub(crate) next_call: AtomicU64,
-    /// Calls to other nodes, by id.
-    pub(crate) outgoing: Mutex<BTreeMap<u64, Outgoing>>,
-    /// Calls of other nodes that wait, by caller and its id.
-    pub(crate) remote_calls: Mutex<BTreeMap<(NodeId, u64), (GroupId, RequestId)>>,
+    pub(crate) next_snapshot: AtomicU64,
+    pub(crate) calls: Calls,
+    /// `None` in a node that tasks drive.
+    pub(crate) log_thread: Option<LogThread>,
     pub(crate) log_writer: LogWriter,
-    pub(crate) applier: Inbox<ApplyJob>,
+    pub(crate) applier: Inbox<(Arc<Cell>, ApplyJob)>,
+    /// Held shared while a small batch is written, so that a stop can wait for that.
+    pub(crate) applying: RwLock<()>,
     pub(crate) timer: Timer,
     pub(crate) snapshots: Snapshots,
     /// Spans of removed replicas whose data is not erased yet.
@@ -114,6 +95,12 @@ impl Inner {
     pub(crate) fn new(config: crate::NodeConfig, driving: Driving) -> Result<Self, StorageError> {
         let pages = PageCache::new(0, config.options.page_rows_min);
         let gaps = Gaps::new(config.options.row_cache_bytes / 4, config.options.page_rows_min);
+        let poller = (driving == Driving::Threads).then(Poller::new).transpose();
+        let poller =
+            poller.map_err(|error| StorageError::NoFiles { detail: error.to_string() })?.map(Arc::new);
+        let log_bell = || poller.clone().map_or_else(|| Bell::new(driving), Bell::Poller);
+        let log_thread =
+            poller.clone().map(|poller| LogThread::new(poller.clone(), config.transport.open_links(poller)));
         Ok(Inner {
             marks: Marks::load(&*config.log)?,
             #[cfg(feature = "planted-bugs")]
@@ -131,14 +118,15 @@ impl Inner {
             cells: RwLock::default(),
             leading: Mutex::default(),
             next_request: AtomicU64::new(0),
-            // Call ids must not repeat after a restart. The seed differs on each start.
-            next_call: AtomicU64::new(config.seed << 20),
-            outgoing: Mutex::default(),
-            remote_calls: Mutex::default(),
+            // Ids must not repeat after a restart. The seed differs on each start.
+            next_snapshot: AtomicU64::new(config.seed << 20),
+            calls: Calls::new(config.seed),
+            log_thread,
             traces: Default::default(),
-            log_writer: LogWriter::new(driving),
-            applier: Inbox::new(driving),
-            timer: Timer::new(driving),
+            log_writer: LogWriter::new(log_bell()),
+            applier: Inbox::new(Bell::new(driving)),
+            applying: RwLock::default(),
+            timer: Timer::new(log_bell()),
             snapshots: Snapshots::default(),
             erasing: Mutex::default(),
             coming: Mutex::default(),
@@ -308,15 +296,6 @@ impl Inner {
         }
     }
 
-    /// The timer thread.
-    pub(crate) fn run_timer(self: &Arc<Self>) {
-        let mut due = Vec::new();
-        let clock = self.clock.clone();
-        while self.timer.wait(|| clock.mono(), |at| clock.instant_of(at), &mut due) {
-            self.tick(&mut due);
-        }
-    }
-
     /// Ticks the replicas whose timers have expired.
     pub(crate) fn tick(self: &Arc<Self>, due: &mut Vec<(u64, GroupId)>) {
         for (at, group) in due.drain(..) {
@@ -364,12 +343,12 @@ impl Inner {
             };
             drop(waiters);
         }
-        self.outgoing.lock().clear();
-        self.remote_calls.lock().clear();
+        drop(self.applying.write());
+        self.calls.clear();
     }
 }
 
-/// What the log writer's threads call.
+/// The log writer's way into the node.
 pub(crate) struct Observer(pub(crate) Arc<Inner>);
 
 impl LogObserver for Observer {

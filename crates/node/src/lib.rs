@@ -9,9 +9,9 @@
 //!   timer ----------> [cell lock] step   +-- persist --> log writer: one batch, one fsync for all groups
 //!   log writer -----> [cell lock] step   +-- apply ----> data engine, buffered (big ones: apply thread)
 //! ```
-//! A replica has no input queue. A request runs on its caller's thread, an incoming message on the transport's thread,
-//! and the step after an fsync on the log writer's. An uncontended read thus costs a function call and a mutex. Calls
-//! to other nodes share their frames with all other traffic between the two nodes.
+//! A replica has no input queue. A request runs on its caller's thread, or on the loop that reads it from another node.
+//! Paxos messages, ticks and the step after an fsync run on the log thread. An uncontended read thus costs a function
+//! call.
 //!
 //! What it does not know: transactions, SQL, routing by key (a gateway's business; cross-shard recovery is handed to a
 //! [`RecoveryHandler`]), and how a message looks on the wire.
@@ -26,9 +26,11 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod applies;
 mod background;
 mod backlog;
 mod bell;
+mod calls;
 mod cell;
 mod census;
 mod chronyd;
@@ -47,6 +49,7 @@ mod inner;
 mod local;
 mod log_shares;
 mod log_store;
+mod log_thread;
 mod log_writer;
 mod marks;
 mod merges;

@@ -4,8 +4,7 @@
 //!   steps --LogJob--> queue --everything that waits--> one batch, one fsync --> release messages --> Persisted
 //! ```
 //! A batch holds the jobs that were queued during the previous write. Batches thus grow under load, and an idle writer
-//! adds no delay. The `Persisted` steps run on the writer's thread if no job is waiting. Otherwise they run on a second
-//! thread, to keep the disk busy.
+//! adds no delay. [`crate::log_thread`] drives it.
 //!
 //! **I-3**: `after` of a job is released only when the job's writes, and all before it, are durable. After an error
 //! nothing is written or released any more.
@@ -17,7 +16,7 @@ use meridian_paxos::{Envelope, Persist, PersistToken};
 use meridian_storage::WriteBatch;
 use parking_lot::Mutex;
 
-use crate::bell::{Bell, Driving};
+use crate::bell::Bell;
 use crate::cell::Cell;
 use crate::copies::Records;
 use crate::log_store;
@@ -50,9 +49,9 @@ pub(crate) struct Inbox<T> {
 }
 
 impl<T> Inbox<T> {
-    pub(crate) fn new(driving: Driving) -> Self {
+    pub(crate) fn new(ready: Bell) -> Self {
         let queue = Mutex::new(Queue { items: Vec::new(), stopped: false, nudged: false });
-        Inbox { queue, ready: Bell::new(driving) }
+        Inbox { queue, ready }
     }
 
     pub(crate) fn push(&self, item: T) {
@@ -104,8 +103,17 @@ impl<T> Inbox<T> {
         runs
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.queue.lock().items.is_empty()
+    /// As [`Inbox::take`], but `None` instead of a wait.
+    pub(crate) fn take_now(&self) -> Option<Vec<T>> {
+        let mut queue = self.queue.lock();
+        let has_work = std::mem::take(&mut queue.nudged) || !queue.items.is_empty();
+        (has_work && !queue.stopped).then(|| std::mem::take(&mut queue.items))
+    }
+
+    /// True if [`Inbox::take_now`] would return something.
+    pub(crate) fn has_work(&self) -> bool {
+        let queue = self.queue.lock();
+        (queue.nudged || !queue.items.is_empty()) && !queue.stopped
     }
 
     /// Drops what is queued and takes nothing more.
@@ -133,17 +141,16 @@ pub(crate) trait LogObserver: Send + Sync {
     fn write(&self, batch: &WriteBatch) -> bool;
 }
 
-/// The queues of the two threads.
+/// The queues of the log thread.
 pub(crate) struct LogWriter {
     pub(crate) jobs: Inbox<LogJob>,
-    done: Inbox<Done>,
     /// They join the next batch.
     records: Mutex<Vec<Records>>,
 }
 
 impl LogWriter {
-    pub(crate) fn new(driving: Driving) -> Self {
-        LogWriter { jobs: Inbox::new(driving), done: Inbox::new(driving), records: Mutex::default() }
+    pub(crate) fn new(ready: Bell) -> Self {
+        LogWriter { jobs: Inbox::new(ready), records: Mutex::default() }
     }
 
     pub(crate) fn push_records(&self, records: Records) {
@@ -155,31 +162,10 @@ impl LogWriter {
 
     pub(crate) fn stop(&self) {
         self.jobs.stop();
-        self.done.stop();
         self.records.lock().clear();
     }
 
-    /// The writing thread.
-    pub(crate) fn run_writer(&self, observer: &dyn LogObserver) {
-        let mut jobs = Vec::new();
-        while self.jobs.take(&mut jobs) {
-            let mut rest = std::mem::take(&mut jobs).into_iter().peekable();
-            let mut is_first = true;
-            while std::mem::take(&mut is_first) || rest.peek().is_some() {
-                let Some(done) = self.write_batch(&mut rest, observer) else { return };
-                if done.is_empty() {
-                    continue;
-                }
-                if rest.peek().is_none() && self.jobs.is_empty() && self.done.is_empty() {
-                    observer.persisted(done);
-                } else {
-                    self.done.push(done);
-                }
-            }
-        }
-    }
-
-    /// Does the work of both threads in one task, for simulations. `disk` models the write latency, and is awaited
+    /// Writes the log from a task, for simulations. `disk` models the write latency, and is awaited
     /// before each batch. A node that stops during that wait loses the batch.
     pub(crate) async fn run_task<F: Future<Output = ()>>(
         &self,
@@ -201,7 +187,7 @@ impl LogWriter {
     }
 
     /// Writes one batch of jobs and sends the messages that waited for it. Returns `None` if the write failed.
-    fn write_batch(
+    pub(crate) fn write_batch(
         &self,
         rest: &mut Peekable<std::vec::IntoIter<LogJob>>,
         observer: &dyn LogObserver,
@@ -244,15 +230,5 @@ impl LogWriter {
             let _ = durable.send(());
         }
         Some(done)
-    }
-
-    /// The second thread: runs `Persisted` steps while the writer is busy.
-    pub(crate) fn run_follow_up(&self, observer: &dyn LogObserver) {
-        let mut batches = Vec::new();
-        while self.done.take(&mut batches) {
-            for done in batches.drain(..) {
-                observer.persisted(done);
-            }
-        }
     }
 }

@@ -135,6 +135,16 @@ impl Marks {
         }
     }
 
+    /// The last mark of a peer that agrees.
+    pub(crate) fn agreed(&self, peer: NodeId) -> Option<Mark> {
+        self.state.lock().peers.get(&peer).filter(|peer| peer.agrees).map(|peer| peer.heard)
+    }
+
+    /// True for a mark in this node's own past, unless it is known to have gone back.
+    pub(crate) fn has(&self, mark: Mark) -> bool {
+        self.state.lock().has(mark) && !self.went_back.load(Ordering::Acquire)
+    }
+
     /// What of a peer's messages may be heeded now; the rest waits until it has agreed.
     fn admit(&self, from: NodeId, messages: Vec<PeerMessage>) -> Vec<PeerMessage> {
         let mut state = self.state.lock();

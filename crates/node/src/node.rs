@@ -22,8 +22,9 @@ use crate::counters::Counters;
 use crate::driven::DiskModel;
 use crate::garbage::Horizons;
 use crate::housekeeping::Stop;
-use crate::inner::{Inner, Observer, RecoveryHandler};
+use crate::inner::{Inner, RecoveryHandler};
 use crate::log_store::{self, LogState};
+use crate::log_thread::LogThread;
 use crate::peers::Handler;
 use crate::{driven, removal, snapshot_rows};
 
@@ -410,6 +411,7 @@ impl Node {
         self.stop.stop();
         self.inner.timer.stop();
         self.inner.log_writer.stop();
+        self.inner.log_thread.iter().for_each(LogThread::stop);
         self.inner.applier.stop();
         self.tasks.iter().for_each(AbortHandle::abort);
         let me = std::thread::current().id();
@@ -476,11 +478,10 @@ impl ShardClient for Node {
 fn start_threads(inner: &Arc<Inner>, stop: &Arc<Stop>) -> Vec<JoinHandle<()>> {
     type Body = Box<dyn FnOnce(Arc<Inner>) + Send>;
     let stop = stop.clone();
-    let bodies: [(&str, Body); 5] = [
-        ("log-writer", Box::new(|i| i.log_writer.run_writer(&Observer(i.clone())))),
-        ("log-follow-up", Box::new(|i| i.log_writer.run_follow_up(&Observer(i.clone())))),
+    let bodies: [(&str, Body); 4] = [
+        ("log", Box::new(|i| i.log_thread.iter().for_each(|thread| thread.run(&i)))),
+        ("log-deputy", Box::new(|i| i.log_thread.iter().for_each(|thread| thread.run_deputy(&i)))),
         ("applier", Box::new(|i| i.run_applier())),
-        ("timer", Box::new(|i| i.run_timer())),
         ("housekeeping", Box::new(move |i| i.run_housekeeping(&stop))),
     ];
     bodies

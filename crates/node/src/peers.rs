@@ -1,19 +1,19 @@
 //! Calls to local and remote replicas, and the dispatch of incoming messages.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use meridian_paxos::Message;
-use meridian_rpc::peer::{PeerHandler, PeerMessage, SendError, SnapshotPart};
+use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, SendError, SnapshotPart};
 use meridian_rpc::{Call, CallError};
 use meridian_shard::{ClosedTimestamp, Input, Request, Response, ShardError};
 use meridian_types::{Ballot, GroupId, NodeId, Timestamp};
 use tokio::sync::oneshot;
 
 use crate::backlog::lighten;
+use crate::calls::OnReply;
 use crate::cell::{Cell, Waiter};
 use crate::driver::RequestState;
-use crate::inner::{Inner, OnReply, Outgoing};
+use crate::inner::Inner;
 
 impl Inner {
     /// A call to a replica on this node: a step on the caller's thread.
@@ -42,27 +42,39 @@ impl Inner {
     /// A call to a replica on another node.
     pub(crate) fn call_remote(&self, node: NodeId, group: GroupId, request: Request) -> Call {
         self.counters.remote_calls.add(1);
-        let id = self.next_call.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();
         // Register first: the reply may arrive before `send` returns.
-        self.outgoing.lock().insert(id, Outgoing { node, then: OnReply::Tell(sender) });
+        let id = self.begin_call(node, &request, OnReply::Tell(sender));
         let trace = meridian_trace::current();
         let error = match self.transport.send(node, PeerMessage::Call { id, group, request, trace }) {
             Ok(()) => return Call::Pending { node, answer },
             Err(SendError::Full) => ShardError::Overloaded.into(),
             Err(SendError::Disconnected) => CallError::Unreachable { node },
         };
-        self.outgoing.lock().remove(&id);
+        self.calls.end(id);
         Call::Ready(Some(Err(error)))
+    }
+
+    /// Chooses the lane of a call, and returns its id.
+    pub(crate) fn begin_call(&self, node: NodeId, request: &Request, then: OnReply) -> u64 {
+        let links = self.log_thread.as_ref().and_then(|thread| thread.links.as_ref());
+        let id = self.calls.begin(
+            node,
+            links.map_or(Lane::STREAM, |links| links.lane_to(node, request)),
+            request,
+            then,
+        );
+        self.counters.link_calls.add((Lane::of_call(id) != Lane::STREAM).into());
+        id
     }
 
     /// Asks the leader to close a timestamp for a local reader. If the request is lost, the replica asks again.
     pub(crate) fn ask_to_close(&self, leader: NodeId, group: GroupId, at: Timestamp) {
-        let id = self.next_call.fetch_add(1, Ordering::Relaxed);
-        self.outgoing.lock().insert(id, Outgoing { node: leader, then: OnReply::Close(group) });
-        let message = PeerMessage::Call { id, group, request: Request::CloseTimestamp { at }, trace: None };
+        let request = Request::CloseTimestamp { at };
+        let id = self.begin_call(leader, &request, OnReply::Close(group));
+        let message = PeerMessage::Call { id, group, request, trace: None };
         if self.transport.send(leader, message).is_err() {
-            self.outgoing.lock().remove(&id);
+            self.calls.end(id);
         }
     }
 
@@ -89,17 +101,17 @@ impl Inner {
         match begun {
             RequestState::Ready(result) => self.send(peer, PeerMessage::Answer { id: call, result }),
             RequestState::Waiting(id) => {
-                self.remote_calls.lock().insert((peer, call), (group, id));
+                self.calls.incoming(call).lock().insert((peer, call), (group, id));
                 // If another thread has already replied, it missed this entry, so remove it here.
                 if !cell.core.lock().waiters.contains_key(&id) {
-                    self.remote_calls.lock().remove(&(peer, call));
+                    self.calls.incoming(call).lock().remove(&(peer, call));
                 }
             }
         }
     }
 
     fn cancel(self: &Arc<Self>, peer: NodeId, call: u64) {
-        let noted = self.remote_calls.lock().remove(&(peer, call));
+        let noted = self.calls.incoming(call).lock().remove(&(peer, call));
         let Some((group, id)) = noted else { return };
         let Some(cell) = self.cell(group) else { return };
         let waiter = cell.core.lock().waiters.remove(&id);
@@ -142,7 +154,7 @@ impl Inner {
                 self.serve_traced(parent, (from, id), group, request)
             }
             PeerMessage::Answer { id, result } => {
-                let waiting = self.outgoing.lock().remove(&id);
+                let waiting = self.calls.end(id);
                 match waiting.map(|w| w.then) {
                     // The caller may have stopped waiting.
                     Some(OnReply::Tell(sender)) => drop(sender.send(result.map_err(Into::into))),
@@ -188,6 +200,33 @@ impl PeerHandler for Handler {
         self.0.admit(from, messages, |message| self.0.receive_one(from, message, &mut last));
     }
 
+    fn receive_admitted(&self, from: NodeId, messages: Vec<PeerMessage>) {
+        if self.0.is_stopped() || self.0.went_back() {
+            return;
+        }
+        self.0.counters.frames_received.add(1);
+        self.0.counters.link_frames.add(1);
+        let mut last = None;
+        messages.into_iter().for_each(|message| self.0.receive_one(from, message, &mut last));
+    }
+
+    fn agreed_mark(&self, peer: NodeId) -> Option<Mark> {
+        self.0.marks.agreed(peer)
+    }
+
+    fn has_mark(&self, mark: Mark) -> bool {
+        self.0.marks.has(mark)
+    }
+
+    fn answers_lost(&self, peer: NodeId, lane: Lane) {
+        self.0.calls.end_if(|id, call| call.node == peer && Lane::of_call(id) == lane);
+    }
+
+    fn callers_lost(&self, peer: NodeId, lane: Lane) {
+        let calls = self.0.calls.waiting_from(peer).into_iter();
+        calls.filter(|call| Lane::of_call(*call) == lane).for_each(|call| self.0.cancel(peer, call));
+    }
+
     fn connected(&self, peer: NodeId) {
         self.0.marks.connected(peer);
         if !self.0.is_stopped() {
@@ -197,18 +236,8 @@ impl PeerHandler for Handler {
 
     fn disconnected(&self, peer: NodeId) {
         self.0.marks.disconnected(peer);
-        // Dropping the senders tells the callers.
-        let lost: Vec<Outgoing> = {
-            let mut outgoing = self.0.outgoing.lock();
-            let ids: Vec<u64> = outgoing.iter().filter(|(_, o)| o.node == peer).map(|(id, _)| *id).collect();
-            ids.iter().filter_map(|id| outgoing.remove(id)).collect()
-        };
-        drop(lost);
-        let calls: Vec<u64> = {
-            let remote = self.0.remote_calls.lock();
-            remote.keys().filter(|(node, _)| *node == peer).map(|(_, call)| *call).collect()
-        };
-        for call in calls {
+        self.0.calls.end_if(|_, call| call.node == peer);
+        for call in self.0.calls.waiting_from(peer) {
             self.0.cancel(peer, call);
         }
         self.0.snapshots.peer_lost(peer);

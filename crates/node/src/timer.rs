@@ -1,7 +1,6 @@
 //! Wakes replicas at the moments that they ask for.
 //!
-//! One thread waits on a condition variable with an absolute deadline, which is exact to tens of microseconds; commit
-//! wait is often shorter than the millisecond of an async runtime's timer wheel.
+//! The first deadline is the timeout of the log thread's wait, so commit wait needs no thread of its own.
 //!
 //! Every replica has at most one entry that counts. To ask for an earlier moment adds an entry; to ask for a later one
 //! changes nothing, and the tick that comes too early does no harm. So most steps touch nothing but one atomic.
@@ -16,7 +15,7 @@ use meridian_types::{GroupId, Timestamp};
 use parking_lot::Mutex;
 use tokio::time::Instant as RuntimeInstant;
 
-use crate::bell::{Bell, Driving};
+use crate::bell::Bell;
 use crate::cell::Cell;
 
 #[derive(Default)]
@@ -47,8 +46,8 @@ pub(crate) struct Timer {
 }
 
 impl Timer {
-    pub(crate) fn new(driving: Driving) -> Self {
-        Timer { state: Mutex::default(), changed: Bell::new(driving) }
+    pub(crate) fn new(changed: Bell) -> Self {
+        Timer { state: Mutex::default(), changed }
     }
 
     /// Makes sure that `cell` is ticked at `at` or earlier.
@@ -74,29 +73,17 @@ impl Timer {
         self.changed.ring();
     }
 
-    /// Waits until something is due, and says what; false once stopped.
-    pub(crate) fn wait(
-        &self,
-        now: impl Fn() -> Timestamp,
-        instant_of: impl Fn(Timestamp) -> Instant,
-        due: &mut Vec<(u64, GroupId)>,
-    ) -> bool {
-        due.clear();
-        let mut state = self.state.lock();
-        while !state.stopped {
-            let next = state.take_due(now(), due);
-            if !due.is_empty() {
-                return true;
-            }
-            match next {
-                Some(at) => self.changed.wait_until(&mut state, instant_of(at)),
-                None => self.changed.wait(&mut state),
-            }
-        }
-        false
+    /// The first deadline.
+    pub(crate) fn next(&self) -> Option<Timestamp> {
+        self.state.lock().heap.peek().map(|Reverse((at, _))| Timestamp::from_nanos(*at))
     }
 
-    /// As [`Timer::wait`], for a task.
+    /// Adds the entries whose time has come.
+    pub(crate) fn take_due(&self, now: Timestamp, due: &mut Vec<(u64, GroupId)>) {
+        self.state.lock().take_due(now, due);
+    }
+
+    /// Lets a task wait until something is due, and says what; false once stopped.
     pub(crate) async fn waited(
         &self,
         now: impl Fn() -> Timestamp,

@@ -31,6 +31,7 @@ mod frames;
 mod function_call;
 mod hba;
 mod input;
+mod moving;
 mod recode;
 mod server;
 mod sink;

@@ -12,7 +12,6 @@ use meridian_datum::{SqlError, SqlState};
 use meridian_session::{ResultSink, SessionFactory, SessionParams};
 use meridian_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadHalf, WriteHalf};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
@@ -26,6 +25,7 @@ use crate::connection::{Ending, Exchange, OnNetworkChange, serve};
 use crate::encode;
 use crate::hba::{AccessRules, Client, Method};
 use crate::input::{Input, hang_up};
+use crate::moving::MovingSocket;
 use crate::sink::WireSink;
 use crate::socket::ClientSocket;
 use crate::startup::{Encryption, Opening, negotiate};
@@ -86,8 +86,8 @@ pub trait SqlStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
 }
 
 impl SqlStream for ClientSocket {
-    type Reader = ClientSocket<OwnedReadHalf>;
-    type Writer = OwnedWriteHalf;
+    type Reader = ClientSocket;
+    type Writer = MovingSocket;
 
     fn halves(self) -> (Self::Reader, Self::Writer) {
         self.halves()
@@ -241,7 +241,9 @@ impl PgServer {
                         }
                     };
                     let shared = shared.clone();
-                    connections.spawn(async move { shared.connection(stream, peer).await });
+                    meridian_loops::spawn(
+                        connections.track_future(async move { shared.connection(stream, peer).await }),
+                    );
                 }
                 Err(error) => {
                     // Out of file descriptors, most likely: accepting again at once would spin.

@@ -24,9 +24,10 @@ use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{Instant, Interval};
 use tracing::debug;
+
+use crate::moving::MovingSocket;
 
 /// How often the acknowledgements are looked at, at the least.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -34,27 +35,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// So many attempts in vain are needed to call a client silent: single packets are lost.
 const ATTEMPTS: u8 = 3;
 
-/// What holds a TCP socket.
-pub(crate) trait HasTcp {
-    /// The socket.
-    fn tcp(&self) -> &TcpStream;
-}
-
-impl HasTcp for TcpStream {
-    fn tcp(&self) -> &TcpStream {
-        self
-    }
-}
-
-impl HasTcp for OwnedReadHalf {
-    fn tcp(&self) -> &TcpStream {
-        self.as_ref()
-    }
-}
-
 /// A client's connection, or the half of it that is read.
-pub(crate) struct ClientSocket<T = TcpStream> {
-    socket: T,
+pub(crate) struct ClientSocket {
+    socket: MovingSocket,
     vigil: Vigil,
 }
 
@@ -65,35 +48,36 @@ impl ClientSocket {
     /// The client has left already.
     pub(crate) fn new(socket: TcpStream) -> io::Result<ClientSocket> {
         socket.set_nodelay(true)?;
-        Ok(ClientSocket { socket, vigil: Vigil::new() })
+        Ok(ClientSocket { socket: MovingSocket::new(socket), vigil: Vigil::new() })
     }
 
     pub(crate) fn wishes(&self) -> Arc<Wishes> {
         self.vigil.wishes.clone()
     }
 
-    pub(crate) fn halves(self) -> (ClientSocket<OwnedReadHalf>, OwnedWriteHalf) {
-        let (reader, writer) = self.socket.into_split();
-        (ClientSocket { socket: reader, vigil: self.vigil }, writer)
+    pub(crate) fn halves(self) -> (ClientSocket, MovingSocket) {
+        let writer = self.socket.clone();
+        (self, writer)
     }
 }
 
-impl<T: AsyncRead + HasTcp + Unpin> AsyncRead for ClientSocket<T> {
+impl AsyncRead for ClientSocket {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let ClientSocket { socket, vigil } = self.get_mut();
+        let mut socket = socket.here()?;
         match Pin::new(&mut *socket).poll_read(cx, buffer) {
             // The connection is read whenever nothing else is to be done, so the vigil needs no task of its own.
-            Poll::Pending => vigil.poll(socket.tcp(), cx).map(Err),
+            Poll::Pending => vigil.poll(&socket, cx).map(Err),
             done => done,
         }
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for ClientSocket<T> {
+impl AsyncWrite for ClientSocket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.get_mut().socket).poll_write(cx, data)
     }
@@ -253,7 +237,7 @@ mod tests {
         server.wishes().set(settings);
         let mut byte = [0];
         assert!(futures::poll!(std::pin::pin!(server.read(&mut byte))).is_pending(), "nothing was sent");
-        let socket = SockRef::from(&server.socket);
+        let socket = SockRef::from(&*server.socket.here().unwrap()).try_clone().unwrap();
         assert!(socket.keepalive().unwrap());
         assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(7));
         assert_eq!(socket.tcp_keepalive_interval().unwrap(), Duration::from_secs(5));

@@ -1,4 +1,4 @@
-//! The transport between processes: one gRPC stream per ordered pair of nodes.
+//! The transport between processes: one gRPC stream per ordered pair of nodes, and [`links`] beside it.
 //!
 //! ```text
 //!   dialling --connected, Hello--> streaming --broken or closed--> backing off --> dialling
@@ -9,7 +9,10 @@
 //! Invariant: `disconnected(peer)` is called after every end of a stream from or to the peer, so that nobody waits for
 //! an answer that a broken stream took with it.
 
+pub(crate) mod links;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -18,6 +21,7 @@ use std::time::{Duration, Instant};
 
 use futures::Stream;
 use hyper_util::client::legacy::connect::HttpConnector;
+use meridian_kernel::Poller;
 use meridian_types::{ClusterId, ClusterVersion, NodeId, Spoken, Version};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
@@ -26,9 +30,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use self::links::{Socket, TcpLinks};
 use crate::admin::NodeAddress;
 use crate::latency::LatencyTable;
-use crate::peer::{LIVENESS, PeerHandler, PeerMessage, SendError, Transport};
+use crate::peer::{LIVENESS, Links, PeerHandler, PeerMessage, SendError, Transport};
 use crate::queue::{Epoch, SendQueue, Taken};
 use crate::security::Security;
 use crate::wire::proto::peer_client::PeerClient;
@@ -82,12 +87,13 @@ pub struct GrpcConfig {
     pub version: Arc<ClusterVersion>,
 }
 
-struct Link {
+/// The stream to one peer.
+struct Way {
     address: String,
     queue: Arc<SendQueue>,
     /// Milliseconds since the transport's start at which the peer was last heard; zero for never.
     heard: AtomicU64,
-    /// Dropping it ends the link's task.
+    /// Dropping it ends the way's task.
     _stop: watch::Sender<()>,
 }
 
@@ -96,7 +102,8 @@ struct Link {
 pub struct GrpcTransport {
     config: GrpcConfig,
     started: Instant,
-    links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
+    ways: RwLock<BTreeMap<NodeId, Arc<Way>>>,
+    links: OnceLock<Arc<TcpLinks>>,
     handler: OnceLock<Weak<dyn PeerHandler>>,
     runtime: tokio::runtime::Handle,
     stopped: AtomicBool,
@@ -112,7 +119,8 @@ impl GrpcTransport {
         Arc::new_cyclic(|this| GrpcTransport {
             config,
             started: Instant::now(),
-            links: RwLock::default(),
+            ways: RwLock::default(),
+            links: OnceLock::new(),
             handler: OnceLock::new(),
             runtime,
             stopped: AtomicBool::new(false),
@@ -133,6 +141,18 @@ impl GrpcTransport {
         if let Some(handler) = self.handler() {
             handler.disconnected(peer);
         }
+        // The handler has cancelled the peer's calls in all lanes, and the end of their links tells the callers.
+        self.close_links(|node| node == peer);
+    }
+
+    fn close_links(&self, is_gone: impl Fn(NodeId) -> bool) {
+        if let Some(links) = self.links.get() {
+            links.close(is_gone);
+        }
+    }
+
+    fn address_of(&self, peer: NodeId) -> Option<String> {
+        Some(self.ways.read().get(&peer)?.address.clone())
     }
 
     fn hello(&self, to: NodeId) -> proto::Hello {
@@ -149,25 +169,25 @@ impl GrpcTransport {
     }
 
     fn heard(&self, from: NodeId) {
-        if let Some(link) = self.links.read().get(&from) {
+        if let Some(way) = self.ways.read().get(&from) {
             let ms = self.started.elapsed().as_millis() as u64;
-            link.heard.store(ms.max(1), Ordering::Relaxed);
+            way.heard.store(ms.max(1), Ordering::Relaxed);
         }
     }
 
-    fn connect(&self, peer: NodeId, address: &NodeAddress) -> Arc<Link> {
+    fn connect(&self, peer: NodeId, address: &NodeAddress) -> Arc<Way> {
         let (stop, stopped) = watch::channel(());
         let queue = Arc::new(SendQueue::new());
         queue.set_delay(self.config.latency.get(&self.config.region, &address.region));
-        // The task is owned by the link: it ends when the link's sender is dropped.
-        self.runtime.spawn(run_link(
+        // The task is owned by the way: it ends when the way's sender is dropped.
+        self.runtime.spawn(keep_stream(
             self.this.clone(),
             peer,
             (address.address.clone(), self.config.security.clone()),
             queue.clone(),
             stopped,
         ));
-        Arc::new(Link { address: address.address.clone(), queue, heard: AtomicU64::new(0), _stop: stop })
+        Arc::new(Way { address: address.address.clone(), queue, heard: AtomicU64::new(0), _stop: stop })
     }
 
     /// Reads one incoming stream to its end.
@@ -246,8 +266,15 @@ impl GrpcTransport {
 
 impl Transport for GrpcTransport {
     fn send(&self, to: NodeId, message: PeerMessage) -> Result<(), SendError> {
-        match self.links.read().get(&to) {
-            Some(link) => link.queue.push(message),
+        let message = match self.links.get() {
+            Some(links) => match links.send(to, message) {
+                ControlFlow::Break(sent) => return sent,
+                ControlFlow::Continue(message) => message,
+            },
+            None => message,
+        };
+        match self.ways.read().get(&to) {
+            Some(way) => way.queue.push(message),
             None => Err(SendError::Disconnected),
         }
     }
@@ -256,26 +283,30 @@ impl Transport for GrpcTransport {
         if self.stopped.load(Ordering::Acquire) {
             return;
         }
-        let mut links = self.links.write();
-        links.retain(|node, link| {
-            let stays = peers.iter().any(|p| p.node == *node && p.address == link.address);
+        let mut ways = self.ways.write();
+        let mut gone = Vec::new();
+        ways.retain(|node, way| {
+            let stays = peers.iter().any(|p| p.node == *node && p.address == way.address);
             if !stays {
-                link.queue.close();
+                gone.push(*node);
+                way.queue.close();
             }
             stays
         });
         for peer in peers.iter().filter(|p| p.node != self.config.node) {
-            links.entry(peer.node).or_insert_with(|| self.connect(peer.node, peer));
+            ways.entry(peer.node).or_insert_with(|| self.connect(peer.node, peer));
         }
+        drop(ways);
+        self.close_links(|node| gone.contains(&node));
     }
 
     fn is_live(&self, node: NodeId) -> bool {
         if node == self.config.node {
             return true;
         }
-        let links = self.links.read();
-        let Some(link) = links.get(&node) else { return false };
-        let heard = link.heard.load(Ordering::Relaxed);
+        let ways = self.ways.read();
+        let Some(way) = ways.get(&node) else { return false };
+        let heard = way.heard.load(Ordering::Relaxed);
         let now = self.started.elapsed().as_millis() as u64;
         heard != 0 && now.saturating_sub(heard) <= LIVENESS.as_millis()
     }
@@ -284,17 +315,24 @@ impl Transport for GrpcTransport {
         assert!(self.handler.set(handler).is_ok(), "a transport has one handler");
     }
 
+    fn open_links(&self, poller: Arc<Poller>) -> Option<Box<dyn Links>> {
+        let links = Arc::new(TcpLinks::new(&self.this.upgrade()?, poller));
+        assert!(self.links.set(links.clone()).is_ok(), "a transport has one log thread");
+        Some(Box::new(links))
+    }
+
     fn shutdown(&self) {
         self.stopped.store(true, Ordering::Release);
-        for link in std::mem::take(&mut *self.links.write()).into_values() {
-            link.queue.close();
+        for way in std::mem::take(&mut *self.ways.write()).into_values() {
+            way.queue.close();
         }
+        self.close_links(|_| true);
         self.stop.send_replace(());
     }
 }
 
-/// Keeps one outgoing stream up until the link is dropped.
-async fn run_link(
+/// Keeps one outgoing stream up until the way is dropped.
+async fn keep_stream(
     transport: Weak<GrpcTransport>,
     peer: NodeId,
     (address, security): (String, Security),
@@ -427,6 +465,13 @@ impl PeerEndpoint {
     /// Streams are accepted from here on.
     pub fn set(&self, transport: Arc<GrpcTransport>) {
         assert!(self.transport.set(transport).is_ok(), "an endpoint has one transport");
+    }
+
+    /// Takes a connection that wants to be a link.
+    pub(crate) async fn accept_link(&self, socket: Socket) {
+        if let Some(links) = self.transport.get().and_then(|transport| transport.links.get()) {
+            links.accept(socket).await;
+        }
     }
 }
 

@@ -10,7 +10,7 @@
 //! below, and plain data. The crate knows nothing of what messages mean; it neither retries a call nor matches an
 //! answer to one.
 //!
-//! Invariants: messages between two nodes arrive in the order in which they were sent, at most once, or not at all;
+//! Invariants: messages on one connection arrive in the order in which they were sent, at most once, or not at all;
 //! what waits for a peer is bounded; a malformed message ends its stream with an error and never panics.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]

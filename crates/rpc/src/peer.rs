@@ -1,12 +1,15 @@
 //! What nodes say to each other, and the seam over which they say it.
 //!
-//! A transport carries messages between ordered pairs of nodes. It keeps their order, may lose any of them (the
+//! A transport carries messages between ordered pairs of nodes. It keeps their order within each [`Lane`], and among
+//! those [for the log thread](PeerMessage::is_for_log_thread) except when their link opens. It may lose any of them (the
 //! protocols above retransmit), never duplicates one, and bounds what it queues. It implements no protocol itself:
 //! calls, answers and snapshots are matched up by the node.
 
-use std::sync::Weak;
+use std::cell::Cell;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use meridian_kernel::Poller;
 use meridian_paxos::{Command, Envelope, LogEntry, Message};
 use meridian_shard::beats::{Beat, BeatAnswer};
 use meridian_shard::{
@@ -228,6 +231,11 @@ impl PeerMessage {
             }
     }
 
+    /// True for the messages that log threads exchange where there are [`Links`].
+    pub fn is_for_log_thread(&self) -> bool {
+        matches!(self, PeerMessage::Paxos(_) | PeerMessage::Closed(_))
+    }
+
     /// True for what must not be dropped because a queue is full: it is bounded by what the receiver asked for itself,
     /// and it would wait for it in vain.
     pub fn is_answer(&self) -> bool {
@@ -258,7 +266,7 @@ fn writes_weight(writes: &[Write]) -> usize {
     writes.iter().map(|w| 16 + w.key.as_bytes().len() + w.value.as_ref().map_or(0, Bytes::len)).sum()
 }
 
-fn request_weight(request: &Request) -> usize {
+pub(crate) fn request_weight(request: &Request) -> usize {
     match request {
         Request::Stage { writes, .. }
         | Request::Hide { writes, .. }
@@ -298,6 +306,57 @@ pub enum SendError {
     Disconnected,
 }
 
+/// The way of a call to its peer. The low bits of a call's id name it, so that its answer and its cancellation find it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Lane(pub(crate) u8);
+
+impl Lane {
+    /// The number of lanes. Loops share them on larger machines.
+    pub const COUNT: usize = 64;
+
+    /// The gRPC stream.
+    pub const STREAM: Lane = Lane(0);
+
+    /// The lane that a call's id names.
+    pub fn of_call(id: u64) -> Lane {
+        Lane((id % Lane::COUNT as u64) as u8)
+    }
+
+    /// A number below [`Lane::COUNT`].
+    pub fn index(self) -> usize {
+        self.0.into()
+    }
+}
+
+thread_local! {
+    static IS_LOG_THREAD: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Declares that the calling thread calls [`Links::flush`] before it sleeps, so its messages need wake nobody.
+pub fn become_log_thread() {
+    IS_LOG_THREAD.set(true);
+}
+
+/// True after [`become_log_thread`].
+pub fn is_log_thread() -> bool {
+    IS_LOG_THREAD.get()
+}
+
+/// The connections of a transport that the node's own threads drive. Only one log thread at a time flushes and serves.
+pub trait Links: Send + Sync {
+    /// The lane for a call of this thread.
+    fn lane_to(&self, peer: NodeId, request: &Request) -> Lane;
+
+    /// True if [`Links::flush`] has work. The sender of a message for the log thread has to wake that thread.
+    fn has_unsent(&self) -> bool;
+
+    /// Writes the messages for other log threads, and the answers that this one has given.
+    fn flush(&self);
+
+    /// Reads and writes the link that the poller has reported as `token`.
+    fn serve(&self, token: u32, handler: &dyn PeerHandler);
+}
+
 /// Carries messages to other nodes.
 pub trait Transport: Send + Sync {
     /// Queues `message` for `to`. Never blocks, never calls back.
@@ -312,11 +371,16 @@ pub trait Transport: Send + Sync {
     /// Where incoming messages go. Messages that arrive before are dropped.
     fn attach(&self, handler: Weak<dyn PeerHandler>);
 
+    /// Begins to use links, if the transport has any. The caller's log thread waits at `poller`.
+    fn open_links(&self, _poller: Arc<Poller>) -> Option<Box<dyn Links>> {
+        None
+    }
+
     /// Ends all connections and drops what is queued. No delivery begins after the return; one under way may still end.
     fn shutdown(&self);
 }
 
-/// Receives messages from other nodes. May be called from several threads, but for one peer only from one at a time.
+/// Receives messages from other nodes. May be called from several threads, but for one connection from one at a time.
 pub trait PeerHandler: Send + Sync {
     /// These came, in the order in which they were sent.
     fn receive(&self, from: NodeId, messages: Vec<PeerMessage>);
@@ -326,4 +390,25 @@ pub trait PeerHandler: Send + Sync {
 
     /// A connection from or to `peer` ended: answers that were under way may be lost.
     fn disconnected(&self, peer: NodeId);
+
+    /// As [`PeerHandler::receive`], from a link whose ends have compared their marks.
+    fn receive_admitted(&self, from: NodeId, messages: Vec<PeerMessage>) {
+        self.receive(from, messages);
+    }
+
+    /// The last mark that was heard of `peer`, once both agree on their histories. No link opens before.
+    fn agreed_mark(&self, _peer: NodeId) -> Option<Mark> {
+        None
+    }
+
+    /// True for a mark in this node's own history.
+    fn has_mark(&self, _mark: Mark) -> bool {
+        false
+    }
+
+    /// A link ended, and this node's calls in it get no answer.
+    fn answers_lost(&self, _peer: NodeId, _lane: Lane) {}
+
+    /// A link ended, and nobody waits for the calls that came in it.
+    fn callers_lost(&self, _peer: NodeId, _lane: Lane) {}
 }

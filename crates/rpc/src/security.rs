@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 use parking_lot::RwLock;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::{RootCertStore, ServerConfig};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::service::Interceptor;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
@@ -33,6 +33,9 @@ pub const OPERATOR: &str = "root";
 
 /// The common name that nodes show to another site and to a view service.
 pub const STANDBY: &str = "standby";
+
+/// The name of links in a TLS handshake.
+pub(crate) const LINK_PROTOCOL: &[u8] = b"meridian-link";
 
 /// The PEM files for calls between clusters. Clusters that share one authority need none of them.
 #[derive(Clone, Default)]
@@ -113,6 +116,20 @@ impl Security {
         Some(ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&c.authorities)).identity(identity))
     }
 
+    /// The same for a link; `None` without certificates.
+    pub(crate) fn link_connector(&self) -> Result<Option<TlsConnector>, SecurityError> {
+        let Some(credentials) = self.0.as_ref().map(|credentials| credentials.read()) else {
+            return Ok(None);
+        };
+        let chain = CertificateDer::pem_slice_iter(&credentials.chain).collect::<Result<_, _>>()?;
+        let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots(&credentials.authorities)?)
+            .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&credentials.key)?)?;
+        config.alpn_protocols.push(LINK_PROTOCOL.into());
+        Ok(Some(Arc::new(config).into()))
+    }
+
     /// The present certificates, for dialling another cluster.
     pub(crate) fn for_other_sites(&self) -> Security {
         let Some(credentials) = &self.0 else { return Security::none() };
@@ -153,7 +170,7 @@ impl Security {
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain, key)?;
-        config.alpn_protocols.push(b"h2".into());
+        config.alpn_protocols = vec![b"h2".into(), LINK_PROTOCOL.into()];
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
 
@@ -168,11 +185,21 @@ impl Security {
     }
 }
 
-fn verifier(authorities: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, SecurityError> {
+/// True if a verified chain speaks for a node.
+pub(crate) fn is_node(chain: &[CertificateDer<'_>]) -> bool {
+    chain.first().and_then(common_name).is_some_and(|name| name == NODE)
+}
+
+fn roots(authorities: &[u8]) -> Result<RootCertStore, SecurityError> {
     let mut roots = RootCertStore::empty();
     for authority in CertificateDer::pem_slice_iter(authorities) {
         roots.add(authority?)?;
     }
+    Ok(roots)
+}
+
+fn verifier(authorities: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, SecurityError> {
+    let roots = roots(authorities)?;
     Ok(WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(ring::default_provider()))
         .build()?)
 }

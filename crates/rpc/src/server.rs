@@ -73,7 +73,7 @@ pub async fn serve_node(
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), ServeError> {
     let NodeServices { peers, admin, site, time } = services;
-    let peer_server = PeerServer::new(PeerService(peers))
+    let peer_server = PeerServer::new(PeerService(peers.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let admin_server = AdminServer::new(AdminService(admin));
@@ -89,7 +89,7 @@ pub async fn serve_node(
         .add_service(InterceptedService::new(admin_server, security.only(&[NODE, OPERATOR])))
         .add_optional_service(site_server)
         .add_optional_service(time.map(|t| TimeMasterServer::new(TimeMasterService(t))));
-    run(router, listener, security, shutdown).await
+    run(router, listener, peers, security, shutdown).await
 }
 
 /// Serves time alone, until `shutdown` is ready.
@@ -103,12 +103,13 @@ pub async fn serve_time_master(
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), ServeError> {
     let router = builder().add_service(TimeMasterServer::new(TimeMasterService(time)));
-    run(router, listener, security, shutdown).await
+    run(router, listener, Arc::default(), security, shutdown).await
 }
 
 async fn run(
     router: tonic::transport::server::Router,
     listener: TcpListener,
+    peers: Arc<PeerEndpoint>,
     security: &Security,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), ServeError> {
@@ -122,10 +123,10 @@ async fn run(
         if security.is_on() {
             // Looked at now, so that a node with bad certificates does not start.
             security.acceptor()?;
-            let incoming = incoming::encrypted(listener, security.clone());
+            let incoming = incoming::encrypted(listener, security.clone(), peers);
             router.serve_with_incoming_shutdown(incoming, stop).await?;
         } else {
-            router.serve_with_incoming_shutdown(incoming::plain(listener), stop).await?;
+            router.serve_with_incoming_shutdown(incoming::plain(listener, peers), stop).await?;
         }
         Ok(())
     };

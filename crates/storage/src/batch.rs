@@ -119,11 +119,38 @@ impl WriteBatch {
     pub fn append(&mut self, mut other: WriteBatch) {
         let ingests = matches!(other.mutations.first(), Some(Mutation::Ingest { .. }));
         assert!(self.is_empty() || !ingests, "a file is taken in before all else of its batch");
+        // Each log entry's batch ends with its group's applied slot, of which only the last counts.
+        if let (
+            Some(Mutation::Put { family, key, value }),
+            Some(Mutation::Put { family: same, key: again, .. }),
+        ) = (self.mutations.last(), other.mutations.last())
+            && (*family, *same) == (Family::State, Family::State)
+            && key == again
+        {
+            self.bytes -= key.len() + value.len();
+            self.mutations.pop();
+        }
         self.bytes += other.bytes;
         self.moves_files |= other.moves_files;
         self.deletes_rows |= other.deletes_rows;
         self.revives_rows |= other.revives_rows;
         self.mutations.append(&mut other.mutations);
+    }
+
+    /// A copy of some of the changes.
+    pub fn part(&self, changes: std::ops::Range<usize>) -> WriteBatch {
+        let mut part = WriteBatch { revives_rows: self.revives_rows, ..WriteBatch::new() };
+        for mutation in self.mutations[changes].iter().cloned() {
+            match mutation {
+                Mutation::Put { family, key, value } => part.put(family, key, value),
+                Mutation::PutRows { rows } => part.put_rows(rows),
+                Mutation::Delete { family, key } => part.delete(family, key),
+                Mutation::DeleteSpan { family, span } => part.delete_span(family, span),
+                Mutation::Settle { files } => part.settle(files),
+                Mutation::Ingest { versions, file } => part.ingest(versions, file),
+            }
+        }
+        part
     }
 
     /// The changes in order.

@@ -68,7 +68,7 @@ impl Inner {
         {
             return;
         }
-        let id = self.next_call.fetch_add(1, Ordering::Relaxed);
+        let id = self.next_snapshot.fetch_add(1, Ordering::Relaxed);
         // Bounded by the chunks under way.
         let (sender, events) = mpsc::unbounded_channel();
         {

@@ -1,0 +1,187 @@
+//! The calls between this node and others that have no answer yet.
+//!
+//! Each lane has its own tables, so loops share no lock.
+//!
+//! Invariant: the unanswered calls of a transaction to one node are all in one lane, and so arrive in order. A statement
+//! may change its thread at any wait, and a `Rollback` that overtook a request for locks would leave them behind.
+
+use std::collections::BTreeMap;
+
+use meridian_rpc::CallError;
+use meridian_rpc::peer::Lane;
+use meridian_shard::{ReadMode, Request, RequestId, Response};
+use meridian_types::{GroupId, NodeId, Timestamp, TxnId};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+/// Independently locked parts of the table of pins. The number is prime, since coarse clocks give round timestamps.
+const PIN_STRIPES: u64 = 251;
+
+/// A node that is called, and the first start of the calling transaction. All attempts have the same, so a retry follows
+/// the rollback before it.
+type Pin = (NodeId, Timestamp);
+
+/// The lane of a transaction's unanswered calls, and their number.
+type Pins = BTreeMap<Pin, (Lane, u32)>;
+
+/// The recipient of the reply to a remote call.
+pub(crate) enum OnReply {
+    /// Pass it to the waiting caller.
+    Tell(oneshot::Sender<Result<Response, CallError>>),
+    /// Feed it to this group as a closed timestamp.
+    Close(GroupId),
+}
+
+/// A call to another node.
+pub(crate) struct Outgoing {
+    pub(crate) node: NodeId,
+    pub(crate) then: OnReply,
+    pin: Option<Pin>,
+}
+
+impl Outgoing {
+    /// True if the caller has stopped waiting.
+    pub(crate) fn is_forgotten(&self) -> bool {
+        matches!(&self.then, OnReply::Tell(sender) if sender.is_closed())
+    }
+}
+
+/// The waiting calls of other nodes, by caller and id.
+type Incoming = BTreeMap<(NodeId, u64), (GroupId, RequestId)>;
+
+#[repr(align(128))]
+struct Tables {
+    /// The last id, and the calls by id.
+    outgoing: Mutex<(u64, BTreeMap<u64, Outgoing>)>,
+    incoming: Mutex<Incoming>,
+}
+
+pub(crate) struct Calls {
+    lanes: Vec<Tables>,
+    pins: Vec<Mutex<Pins>>,
+}
+
+/// The transaction whose other requests this one must not overtake.
+fn transaction_of(request: &Request) -> Option<TxnId> {
+    match request {
+        Request::Read { mode: ReadMode::Locking { txn, .. }, .. }
+        | Request::Stage { txn, .. }
+        | Request::Hide { txn, .. }
+        | Request::OpenMark { txn, .. }
+        | Request::HideFile { txn, .. }
+        | Request::Withdraw { txn, .. }
+        | Request::Commit { txn, .. }
+        | Request::Prepare { txn, .. }
+        | Request::Decide { txn, .. }
+        | Request::EndReads { txn }
+        | Request::Hold { txn, .. } => Some(txn.id),
+        Request::Resolve { id, .. }
+        | Request::Rollback { id }
+        | Request::CancelWaits { id }
+        | Request::QueryOutcome { id, .. }
+        | Request::Release { id, .. } => Some(*id),
+        _ => None,
+    }
+}
+
+impl Calls {
+    /// Ids must not repeat after a restart, so `seed` differs on each start.
+    pub(crate) fn new(seed: u64) -> Calls {
+        let tables = |lane| Tables {
+            outgoing: Mutex::new((seed << 26 | lane, BTreeMap::new())),
+            incoming: Mutex::default(),
+        };
+        Calls {
+            lanes: (0..Lane::COUNT as u64).map(tables).collect(),
+            pins: std::iter::repeat_with(Mutex::default).take(PIN_STRIPES as usize).collect(),
+        }
+    }
+
+    /// Registers a call, in `lane` unless its transaction is bound to another, and returns its id.
+    pub(crate) fn begin(&self, node: NodeId, mut lane: Lane, request: &Request, then: OnReply) -> u64 {
+        let pin = transaction_of(request).map(|txn| (node, txn.first_start));
+        if let Some(pin) = pin {
+            let mut pins = self.pins(pin).lock();
+            let (pinned, count) = pins.entry(pin).or_insert((lane, 0));
+            *count += 1;
+            lane = *pinned;
+        }
+        let (id, calls) = &mut *self.lanes[lane.index()].outgoing.lock();
+        *id = id.wrapping_add(Lane::COUNT as u64);
+        calls.insert(*id, Outgoing { node, then, pin });
+        *id
+    }
+
+    fn pins(&self, (_, start): Pin) -> &Mutex<Pins> {
+        &self.pins[(start.as_nanos() % PIN_STRIPES) as usize]
+    }
+
+    fn unpin(&self, call: &Outgoing) {
+        let Some(pin) = call.pin else { return };
+        let mut pins = self.pins(pin).lock();
+        let (_, count) = pins.get_mut(&pin).expect("a pin lasts as long as its calls");
+        *count -= 1;
+        if *count == 0 {
+            pins.remove(&pin);
+        }
+    }
+
+    /// Removes a call to another node.
+    pub(crate) fn end(&self, id: u64) -> Option<Outgoing> {
+        let call = self.lanes[Lane::of_call(id).index()].outgoing.lock().1.remove(&id)?;
+        self.unpin(&call);
+        Some(call)
+    }
+
+    /// Removes calls to other nodes. Dropping one tells its caller that the node is unreachable.
+    pub(crate) fn end_if(&self, is_over: impl Fn(u64, &Outgoing) -> bool) -> Vec<(u64, Outgoing)> {
+        let mut ended = Vec::new();
+        for lane in &self.lanes {
+            ended.extend(lane.outgoing.lock().1.extract_if(.., |id, call| is_over(*id, call)));
+        }
+        ended.iter().for_each(|(_, call)| self.unpin(call));
+        ended
+    }
+
+    /// The table for another node's call.
+    pub(crate) fn incoming(&self, call: u64) -> &Mutex<Incoming> {
+        &self.lanes[Lane::of_call(call).index()].incoming
+    }
+
+    /// The ids of a peer's calls that wait here.
+    pub(crate) fn waiting_from(&self, peer: NodeId) -> Vec<u64> {
+        let mut calls = Vec::new();
+        for lane in &self.lanes {
+            calls
+                .extend(lane.incoming.lock().range((peer, 0)..=(peer, u64::MAX)).map(|((_, call), _)| *call));
+        }
+        calls
+    }
+
+    pub(crate) fn clear(&self) {
+        self.end_if(|_, _| true);
+        self.lanes.iter().for_each(|lane| lane.incoming.lock().clear());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transaction_keeps_its_lane_while_a_call_is_unanswered() {
+        let calls = Calls::new(u64::MAX);
+        let call = |start, node, lane| {
+            let id = TxnId { first_start: Timestamp::from_nanos(start), node: NodeId::new(1), seq: lane };
+            let then = OnReply::Close(GroupId::new(1));
+            calls.begin(NodeId::new(node), Lane::of_call(lane), &Request::Rollback { id }, then)
+        };
+        let lane = |id| Lane::of_call(id).index();
+        let (first, second) = (call(10, 2, 1), call(10, 2, 2));
+        assert_eq!([first, second, call(11, 2, 3), call(10, 3, 4)].map(lane), [1, 1, 3, 4]);
+        calls.end(first).unwrap();
+        assert_eq!(lane(call(10, 2, 5)), 1);
+        assert_eq!(calls.end_if(|id, _| lane(id) == 1).len(), 2);
+        assert_eq!(lane(call(10, 2, 5)), 5);
+    }
+}

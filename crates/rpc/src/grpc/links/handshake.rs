@@ -1,0 +1,130 @@
+//! The opening of a link: each end says who it is, and which mark of the other's history it has last heard.
+//!
+//! A node that does not find that mark in its own history has gone back in time, and drops the link (I-3). So the
+//! messages of an open link need no further admission.
+
+use std::io;
+use std::time::Duration;
+
+use meridian_types::NodeId;
+use prost::Message;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_util::either::Either;
+
+use super::link::{Link, malformed};
+use super::{Lane, Role};
+use crate::grpc::{GrpcTransport, UNACKNOWLEDGED};
+use crate::security::is_node;
+use crate::wire::proto::LinkHello;
+
+/// The first byte of a link. HTTP/2 begins with another.
+pub(crate) const MAGIC: u8 = 0xD1;
+
+/// An opening that takes longer is given up.
+const OPEN_WITHIN: Duration = Duration::from_secs(4);
+
+/// An idle link is probed after this time, so that a caller learns of an end that only the peer has seen.
+const PROBE_AFTER: Duration = Duration::from_secs(5);
+
+/// A connection in clear text, or an encrypted one.
+pub(crate) type Socket = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+
+pub(super) async fn dial(transport: &GrpcTransport, peer: NodeId, role: Role) -> io::Result<Link> {
+    let lane = if let Role::Calling(lane) = role { lane.0.into() } else { 0 };
+    let hello = hello_for(transport, peer, lane)?;
+    let address = transport.address_of(peer).ok_or(io::ErrorKind::NotFound)?;
+    let opening = async {
+        let stream = TcpStream::connect(&address).await?;
+        stream.set_nodelay(true)?;
+        let mut socket = match transport.config.security.link_connector().map_err(malformed)? {
+            None => Either::Left(stream),
+            Some(connector) => {
+                let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
+                let name =
+                    ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(malformed)?;
+                Either::Right(Box::new(connector.connect(name, stream).await?.into()))
+            }
+        };
+        write(&mut socket, &hello).await?;
+        if read(transport, &mut socket).await? != (peer, lane) {
+            return Err(malformed("another node answers"));
+        }
+        into_link(peer, socket)
+    };
+    tokio::time::timeout(OPEN_WITHIN, opening).await?
+}
+
+pub(super) async fn accept(transport: &GrpcTransport, mut socket: Socket) -> io::Result<(Role, Link)> {
+    let opening = async {
+        let (peer, lane) = read(transport, &mut socket).await?;
+        let role = match lane {
+            0 => Role::Log,
+            lane if (lane as usize) < Lane::COUNT => Role::Serving(Lane(lane as u8)),
+            _ => return Err(malformed("no such lane")),
+        };
+        write(&mut socket, &hello_for(transport, peer, lane)?).await?;
+        Ok((role, into_link(peer, socket)?))
+    };
+    tokio::time::timeout(OPEN_WITHIN, opening).await?
+}
+
+fn hello_for(transport: &GrpcTransport, peer: NodeId, lane: u32) -> io::Result<LinkHello> {
+    let mark = transport.handler().and_then(|handler| handler.agreed_mark(peer));
+    let mark = mark.ok_or_else(|| io::Error::other("the nodes have not compared their histories yet"))?;
+    Ok(LinkHello { hello: Some(transport.hello(peer)), lane, yours: Some(mark.into()) })
+}
+
+async fn write(socket: &mut Socket, hello: &LinkHello) -> io::Result<()> {
+    let mut bytes = vec![MAGIC];
+    bytes.extend(u16::try_from(hello.encoded_len()).map_err(malformed)?.to_be_bytes());
+    hello.encode(&mut bytes)?;
+    socket.write_all(&bytes).await?;
+    socket.flush().await
+}
+
+/// Reads and checks the other end's hello. Returns its node and the lane.
+async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::Result<(NodeId, u32)> {
+    if let Either::Right(tls) = socket
+        && !is_node(tls.get_ref().1.peer_certificates().unwrap_or_default())
+    {
+        return Err(io::Error::other("the certificate is not a node's"));
+    }
+    if socket.read_u8().await? != MAGIC {
+        return Err(malformed("not a link"));
+    }
+    let mut bytes = vec![0; socket.read_u16().await?.into()];
+    socket.read_exact(&mut bytes).await?;
+    let LinkHello { hello, lane, yours } = LinkHello::decode(&bytes[..])?;
+    let peer = transport.check_hello(hello.as_ref()).map_err(malformed)?;
+    if transport.address_of(peer).is_none() {
+        return Err(io::Error::other("the node is not in the address book"));
+    }
+    if !transport.handler().zip(yours).is_some_and(|(handler, mark)| handler.has_mark(mark.into())) {
+        return Err(io::Error::other("the peer remembers another history of this node"));
+    }
+    Ok((peer, lane))
+}
+
+fn into_link(peer: NodeId, socket: Socket) -> io::Result<Link> {
+    let (stream, tls) = match socket {
+        Either::Left(stream) => (stream, None),
+        Either::Right(tls) => match *tls {
+            TlsStream::Client(tls) => {
+                let (stream, tls) = tls.into_inner();
+                (stream, Some(tls.into()))
+            }
+            TlsStream::Server(tls) => {
+                let (stream, tls) = tls.into_inner();
+                (stream, Some(tls.into()))
+            }
+        },
+    };
+    let options = SockRef::from(&stream);
+    options.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
+    options.set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_AFTER).with_interval(UNACKNOWLEDGED))?;
+    Ok(Link::new(peer, stream.into_std()?, tls))
+}

@@ -1,0 +1,258 @@
+//! Plain connections for the messages on a transaction's way (docs/decisions/0092 and 0093).
+//!
+//! | messages | connection | read and written by |
+//! |---|---|---|
+//! | Paxos, closed timestamps | one *log link* for each pair of nodes | the log threads |
+//! | a loop's calls, and their answers | one *call link* from the loop to each peer | that loop, and a loop of the peer |
+//! | all others | the gRPC stream | the threads of replication |
+//!
+//! A link is dialled when it is first wanted. Until it stands, and below [`Gate::Replication3`], its messages take the
+//! stream.
+//!
+//! Invariant: the handler hears of each call link's end before that link has a successor.
+
+mod calls;
+mod handshake;
+mod link;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::ControlFlow;
+use std::os::fd::AsFd;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use meridian_kernel::Poller;
+use meridian_shard::Request;
+use meridian_types::{ClusterVersion, Gate, NodeId};
+use parking_lot::{Mutex, RwLock};
+
+pub(crate) use self::handshake::{MAGIC, Socket};
+use self::link::{Flushed, Link};
+use super::GrpcTransport;
+use crate::peer::{Lane, Links, PeerHandler, PeerMessage, SendError, is_log_thread, request_weight};
+
+/// The pause after a dial, before the next one for the same link.
+const DIAL_PAUSE: Duration = Duration::from_millis(250);
+
+/// A heavier request takes the stream, where it holds up no short one.
+const CALL_BYTES_MAX: usize = 128 << 10;
+
+/// The use of a link, as seen from this node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Role {
+    Log,
+    Calling(Lane),
+    Serving(Lane),
+}
+
+/// The links of one role. Different loops share no cache line.
+#[derive(Default)]
+#[repr(align(128))]
+struct Table(RwLock<BTreeMap<NodeId, Arc<Link>>>);
+
+/// The links of one node.
+pub(crate) struct TcpLinks {
+    transport: Weak<GrpcTransport>,
+    node: NodeId,
+    version: Arc<ClusterVersion>,
+    poller: Arc<Poller>,
+    tables: Vec<Table>,
+    dialling: Mutex<BTreeSet<(NodeId, Role)>>,
+    /// Held while a link enters or leaves its table.
+    changing: Mutex<()>,
+    /// The links that the log thread has to flush.
+    unsent: Mutex<Vec<(Role, Arc<Link>)>>,
+}
+
+impl TcpLinks {
+    pub(crate) fn new(transport: &Arc<GrpcTransport>, poller: Arc<Poller>) -> TcpLinks {
+        TcpLinks {
+            transport: Arc::downgrade(transport),
+            node: transport.config.node,
+            version: transport.config.version.clone(),
+            poller,
+            tables: std::iter::repeat_with(Table::default).take(2 * Lane::COUNT + 1).collect(),
+            dialling: Mutex::default(),
+            changing: Mutex::default(),
+            unsent: Mutex::default(),
+        }
+    }
+
+    fn table(&self, role: Role) -> &RwLock<BTreeMap<NodeId, Arc<Link>>> {
+        let index = match role {
+            Role::Calling(lane) => lane.index(),
+            Role::Serving(lane) => Lane::COUNT + lane.index(),
+            Role::Log => 2 * Lane::COUNT,
+        };
+        &self.tables[index].0
+    }
+
+    fn handler(&self) -> Option<Arc<dyn PeerHandler>> {
+        self.transport.upgrade()?.handler()
+    }
+
+    /// Queues a message on its link, or gives it back for the stream.
+    pub(crate) fn send(
+        self: &Arc<Self>,
+        to: NodeId,
+        message: PeerMessage,
+    ) -> ControlFlow<Result<(), SendError>, PeerMessage> {
+        let role = match &message {
+            PeerMessage::Call { id, .. } | PeerMessage::Cancel { id } => Role::Calling(Lane::of_call(*id)),
+            PeerMessage::Answer { id, .. } => Role::Serving(Lane::of_call(*id)),
+            _ if message.is_for_log_thread() => Role::Log,
+            _ => return ControlFlow::Continue(message),
+        };
+        let Some(link) = self.table(role).read().get(&to).cloned() else {
+            match role {
+                Role::Log if self.node < to => self.dial(to, role),
+                // The peer would cancel this call when it notices the link's end, and the caller would never learn.
+                Role::Calling(lane) if lane != Lane::STREAM => {
+                    return ControlFlow::Break(Err(SendError::Disconnected));
+                }
+                _ => {}
+            }
+            return ControlFlow::Continue(message);
+        };
+        let is_first = link.push(message);
+        if is_first == Ok(true) {
+            if role == Role::Log || is_log_thread() {
+                self.unsent.lock().push((role, link));
+            } else {
+                link.task.wake();
+            }
+        }
+        ControlFlow::Break(is_first.map(drop))
+    }
+
+    fn flush_log(&self, link: &Arc<Link>) {
+        let flushed = link.flush().and_then(|flushed| {
+            let has_more = flushed != Flushed::All;
+            if link.awaits_room.swap(has_more, Ordering::Relaxed) == has_more {
+                return Ok(());
+            }
+            self.poller.watch_writes(link.socket.as_fd(), link.peer.get(), has_more)
+        });
+        if let Err(error) = flushed {
+            self.end(Role::Log, link, &error);
+        }
+    }
+
+    fn dial(self: &Arc<Self>, peer: NodeId, role: Role) {
+        if !self.version.has(Gate::Replication3) || !self.dialling.lock().insert((peer, role)) {
+            return;
+        }
+        let Some(transport) = self.transport.upgrade() else { return };
+        let runtime =
+            meridian_loops::runtime().filter(|_| role != Role::Log).unwrap_or(&transport.runtime).clone();
+        let links = self.clone();
+        runtime.spawn(async move {
+            let dialled = handshake::dial(&transport, peer, role).await;
+            if let Err(error) = dialled.and_then(|link| links.adopt(role, link)) {
+                tracing::debug!(peer = peer.get(), ?role, %error, "no link to peer");
+            }
+            tokio::time::sleep(DIAL_PAUSE).await;
+            links.dialling.lock().remove(&(peer, role));
+        });
+    }
+
+    /// Takes a connection that another node has dialled.
+    pub(crate) async fn accept(self: &Arc<Self>, socket: Socket) {
+        let Some(transport) = self.transport.upgrade() else { return };
+        let accepted = handshake::accept(&transport, socket).await;
+        if let Err(error) = accepted.and_then(|(role, link)| self.adopt(role, link)) {
+            tracing::debug!(%error, "refused a link");
+        }
+    }
+
+    fn adopt(self: &Arc<Self>, role: Role, link: Link) -> io::Result<()> {
+        let (link, _changing) = (Arc::new(link), self.changing.lock());
+        let handler = self.handler().ok_or(io::ErrorKind::NotConnected)?;
+        self.remove(role, link.peer);
+        if role == Role::Log {
+            // The poller does not see frames that were decrypted with the handshake.
+            link.receive(|messages| handler.receive_admitted(link.peer, messages))?;
+        }
+        let mut table = self.table(role).write();
+        let task = || calls::drive(self.clone(), role, link.clone(), Arc::downgrade(&handler));
+        match role {
+            Role::Log => self.poller.add(link.socket.as_fd(), link.peer.get())?,
+            Role::Calling(_) => drop(tokio::spawn(task())),
+            Role::Serving(_) => meridian_loops::spawn(task()),
+        }
+        table.insert(link.peer, link);
+        Ok(())
+    }
+
+    /// Closes a link and tells the handler. The caller holds `changing`.
+    fn remove(&self, role: Role, peer: NodeId) {
+        let Some(link) = self.table(role).write().remove(&peer) else { return };
+        link.close();
+        match (role, self.handler()) {
+            (Role::Log, _) => self.poller.remove(link.socket.as_fd()),
+            (Role::Calling(lane), Some(handler)) => handler.answers_lost(peer, lane),
+            (Role::Serving(lane), Some(handler)) => handler.callers_lost(peer, lane),
+            (_, None) => {}
+        }
+    }
+
+    fn end(&self, role: Role, link: &Arc<Link>, error: &io::Error) {
+        if error.kind() == io::ErrorKind::InvalidData {
+            tracing::error!(peer = link.peer.get(), %error, "malformed frame");
+        }
+        tracing::debug!(peer = link.peer.get(), ?role, %error, "a link ended");
+        let _changing = self.changing.lock();
+        if self.table(role).read().get(&link.peer).is_some_and(|listed| Arc::ptr_eq(listed, link)) {
+            self.remove(role, link.peer);
+        }
+    }
+
+    /// Closes the links of some peers. Their readers then tell the handler.
+    pub(crate) fn close(&self, is_gone: impl Fn(NodeId) -> bool) {
+        let _changing = self.changing.lock();
+        for table in &self.tables {
+            table.0.read().values().filter(|link| is_gone(link.peer)).for_each(|link| link.close());
+        }
+    }
+}
+
+impl Links for Arc<TcpLinks> {
+    fn lane_to(&self, peer: NodeId, request: &Request) -> Lane {
+        let Some(index) = meridian_loops::current().filter(|_| request_weight(request) <= CALL_BYTES_MAX)
+        else {
+            return Lane::STREAM;
+        };
+        let lane = Lane(1 + (index % (Lane::COUNT - 1)) as u8);
+        if self.table(Role::Calling(lane)).read().contains_key(&peer) {
+            return lane;
+        }
+        self.dial(peer, Role::Calling(lane));
+        Lane::STREAM
+    }
+
+    fn has_unsent(&self) -> bool {
+        !self.unsent.lock().is_empty()
+    }
+
+    fn flush(&self) {
+        let unsent = std::mem::take(&mut *self.unsent.lock());
+        for (role, link) in unsent {
+            if role == Role::Log {
+                self.flush_log(&link);
+            } else if !matches!(link.flush(), Ok(Flushed::All)) {
+                link.task.wake();
+            }
+        }
+    }
+
+    fn serve(&self, token: u32, handler: &dyn PeerHandler) {
+        let Some(link) = self.table(Role::Log).read().get(&NodeId::new(token)).cloned() else { return };
+        match link.receive(|messages| handler.receive_admitted(link.peer, messages)) {
+            Ok(_) if link.awaits_room.load(Ordering::Relaxed) => self.flush_log(&link),
+            Ok(_) => {}
+            Err(error) => self.end(Role::Log, &link, &error),
+        }
+    }
+}
