@@ -12,7 +12,7 @@ const GIB: u64 = 1 << 30;
 
 /// Members and a policy from words: `N` votes and the first one leads, `N+` serves reads only, `N-` is a witness, `home=R`,
 /// `spread=R,R`, `read=R,R`, `votes=VOTERS+WITNESSES`, `work=ROWS` (several nodes ask for them if their number is round), `loading=on`,
-/// `changing=on`.
+/// `changing=on`, `copy=N`.
 fn shard(group: GroupId, bytes: u64, words: &[&str]) -> ShardView {
     let regions = |list: &str| list.split(',').map(str::to_owned).collect::<BTreeSet<_>>();
     let (mut members, mut policy, mut work, mut is_loading) = (Vec::new(), Policy::default(), 0, false);
@@ -26,6 +26,7 @@ fn shard(group: GroupId, bytes: u64, words: &[&str]) -> ShardView {
                 policy.votes =
                     Some(Votes { voters: voters.parse().unwrap(), witnesses: witnesses.parse().unwrap() });
             }
+            Some(("copy", node)) => policy.copies.extend([NodeId::new(node.parse().unwrap())]),
             Some(("loading", _)) => is_loading = true,
             Some(("changing", _)) => {}
             Some((_, list)) => policy.readers = regions(list),
@@ -383,4 +384,21 @@ fn a_shard_gets_three_voters_where_no_policy_names_a_number() {
     assert_eq!(of(&three, "1 2 changing=on"), "nothing", "whoever has removed one may add the next");
     assert_eq!(of(two, "1"), "nothing", "two voters stop more often than one");
     assert_eq!(of(&format!("{three}\n node 4 a/a4/m4 live 50"), "1 2 3 4"), "nothing");
+}
+
+#[test]
+fn a_copy_gets_its_replica_and_keeps_it_while_it_is_lost() {
+    let nodes = "
+        node 1 a/a1/m1 live 50
+        node 2 a/a2/m2 live 50
+        node 3 a/a3/m3 live 50
+        node 4 b/b1/m4 live 50
+        node 5 b/b2/m5 lost 50
+        shard 1 0";
+    assert_eq!(next(&format!("{nodes} 1 2 3 copy=4")), "1: new -> 4, Copy");
+    assert_eq!(next(&format!("{nodes} 1 2 3- copy=3")), "1: 3 -> 4, Copy");
+    assert_eq!(next(&format!("{nodes} 1 2 3 5+ copy=5")), "nothing");
+    assert_eq!(next(&format!("{nodes} 1 2 3 4+ copy=1")), "1: 4 -> nowhere, Unwanted");
+    let voting = cluster(&format!("{nodes} 1 2 5 copy=5"));
+    assert!(voting.leaves_replica(&voting.next(Timestamp::from_nanos(1)).unwrap()));
 }

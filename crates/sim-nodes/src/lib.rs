@@ -28,6 +28,7 @@
 //! must reach each shard that has a quorum. So is *setting back* ([`set_back`]): a node starts on an older copy of its
 //! folder. And [`scrubs`]: the rows of one replica change behind its back. In [`voters`] operators move replicas and
 //! decommission nodes at the same time, beside the placer.
+//! [`copies`] cuts the copies of available tables apart.
 //!
 //! *Two sites.* [`sites`] runs a primary, its standby and a view service, with a network between the three.
 //!
@@ -41,6 +42,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod admin;
+mod copies;
 mod faults;
 mod host;
 mod leftovers;
@@ -58,6 +60,7 @@ mod upgrades;
 mod voters;
 mod world;
 
+pub use copies::{Shopped, copies};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
 pub use run::{Options, Report, Violation, run};

@@ -143,3 +143,13 @@ fn fresh_seeds() {
     let begun = Instant::now();
     (first..).take_while(|seed| *seed == first || more_seeds() && begun.elapsed() < FRESH).for_each(run_seed);
 }
+
+#[test]
+fn copies_go_on_while_they_are_cut_off_and_agree_in_the_end() {
+    listen();
+    let only: Option<u64> = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok());
+    for seed in only.map_or(1..=if more_seeds() { 30 } else { 2 }, |seed| seed..=seed) {
+        let shopped = meridian_sim_nodes::copies(seed, Planted::default());
+        println!("seed {seed}: {:?}", shopped.unwrap_or_else(|violation| panic!("{violation}")));
+    }
+}

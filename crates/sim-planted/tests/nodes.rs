@@ -74,3 +74,24 @@ fn replicas_that_go_to_a_leaving_node_are_found_within_5_seeds() {
     let found = harm(Gateway::ForgetLeaving, 5);
     assert!(found.what.contains("which is leaving"), "{found}");
 }
+
+/// The bug must break one of.
+fn hunt_among_copies(bug: Store, seeds: u64) {
+    let planted = Planted { store: Some(bug), ..Planted::default() };
+    let found = (1..=seeds).find_map(|seed| meridian_sim_nodes::copies(seed, planted).err());
+    let found = found.unwrap_or_else(|| panic!("{bug:?} was not found in {seeds} seeds"));
+    println!("{bug:?}: seed {}", found.seed);
+    assert!(found.what.lines().next().is_some_and(|line| line.contains("A-")), "{found}");
+    let without = meridian_sim_nodes::copies(found.seed, Planted::default());
+    assert!(without.is_ok(), "seed {} fails without the bug, too: {without:?}", found.seed);
+}
+
+#[test]
+fn a_base_above_a_prepared_transaction_is_found_within_10_seeds() {
+    hunt_among_copies(Store::Shard(meridian_shard::Planted::BaseAbovePrepared), 10);
+}
+
+#[test]
+fn a_base_that_is_not_synced_is_found_within_5_seeds() {
+    hunt_among_copies(Store::UnsyncedBase, 5);
+}
