@@ -6,6 +6,8 @@
 //! ```
 //! A stalled link keeps what is sent, as a connection does whose packets are lost. Once it has been silent for too long it
 //! breaks, which loses everything on it, and both ends are told.
+//!
+//! Replication, calls and all other messages overtake each other, as they do on their separate connections.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -23,7 +25,7 @@ const LINK_MAX: usize = 100_000;
 
 #[derive(Default)]
 struct Link {
-    /// In the order of sending, each with the millisecond of its arrival.
+    /// In the order of arrival, each with the millisecond of its arrival.
     messages: VecDeque<(u64, PeerMessage)>,
     /// Since when it is stalled.
     stalled: Option<u64>,
@@ -196,6 +198,16 @@ impl State {
     }
 }
 
+/// Messages keep their order only if this is equal.
+fn connection_of(message: &PeerMessage) -> u8 {
+    match message {
+        PeerMessage::Call { .. } | PeerMessage::Cancel { .. } => 1,
+        PeerMessage::Answer { .. } => 2,
+        _ if message.is_for_log_thread() => 3,
+        _ => 0,
+    }
+}
+
 /// One node's end.
 struct End {
     network: Arc<Network>,
@@ -217,8 +229,10 @@ impl Transport for End {
         if link.messages.len() >= LINK_MAX {
             return Err(SendError::Full);
         }
-        let earliest = link.messages.back().map_or(0, |(at, _)| *at);
-        link.messages.push_back(((now + delay).max(earliest), message));
+        let before = link.messages.iter().rfind(|(_, other)| connection_of(other) == connection_of(&message));
+        let arrival = (now + delay).max(before.map_or(0, |(at, _)| *at));
+        let place = link.messages.partition_point(|(at, _)| *at <= arrival);
+        link.messages.insert(place, (arrival, message));
         Ok(())
     }
 
