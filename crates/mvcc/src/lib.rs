@@ -110,16 +110,10 @@ pub fn look<R: Reader + ?Sized>(
     let mut row = Vec::new();
     version::push_row_prefix(&mut row, key);
     let ticket = match reader.recall(&row) {
-        Recall::Newest { at: commit, stored } if commit <= at => {
-            let (mark, value) = split_stored(&stored, &row)?;
-            if let Some(since) = shown_since(mark, commit, marks).filter(|since| *since <= at) {
-                let start = stored.len() - value.map_or(0, <[u8]>::len);
-                let value = value.is_some().then(|| stored.slice(start..));
-                return Ok(Some(Seen { commit, since, value }));
-            }
-            None
-        }
-        Recall::Newest { .. } => None,
+        Recall::Newest { at: commit, stored } => match recalled(&row, (commit, &stored), at, marks)? {
+            None => None,
+            seen => return Ok(seen),
+        },
         Recall::Unknown(ticket) => ticket,
     };
     // The row cache needs the newest version, which is usually also the one that the read wants.
@@ -140,6 +134,22 @@ pub fn look<R: Reader + ?Sized>(
         }
     }
     newest_shown(&mut *cursor, at, marks, |_| true)
+}
+
+/// A cached version, if a read at `at` sees it.
+fn recalled(
+    row: &[u8],
+    (commit, stored): (Timestamp, &Bytes),
+    at: Timestamp,
+    marks: Option<&Marks>,
+) -> Result<Option<Seen>, StorageError> {
+    let (mark, value) = split_stored(stored, row)?;
+    let since = shown_since(mark, commit, marks).filter(|since| commit <= at && *since <= at);
+    Ok(since.map(|since| Seen {
+        commit,
+        since,
+        value: value.map(|value| stored.slice(stored.len() - value.len()..)),
+    }))
 }
 
 /// The first visible version of the row, from the cursor's position on.

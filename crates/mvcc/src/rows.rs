@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use meridian_keys::version;
-use meridian_storage::{Cursor, Family, Reader, StorageError};
+use meridian_storage::{Cursor, Family, Reader, Recall, StorageError};
 use meridian_types::{Span, Timestamp};
 
-use crate::{Marks, STEPS_BEFORE_SEEK, Seen, newest_shown};
+use crate::{Marks, STEPS_BEFORE_SEEK, Seen, newest_shown, recalled};
 
 /// After this many ascending keys, the reads try to step from row to row.
 const ASCENDING_MIN: u32 = 16;
@@ -81,6 +81,12 @@ impl<'a> Rows<'a> {
                 Ok(seen)
             }
             _ => {
+                // A miss is not cached: the cursor's view of the engine is older than the ticket.
+                if let Recall::Newest { at: commit, stored } = self.reader.recall(row)
+                    && let Some(seen) = recalled(row, (commit, &stored), at, self.marks)?
+                {
+                    return Ok(Some(seen));
+                }
                 if !self.cursor.seek(&self.sought)? || !in_row(self.cursor.key()) {
                     return Ok(None);
                 }

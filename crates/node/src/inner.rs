@@ -34,6 +34,9 @@ use crate::row_cache::RowCache;
 use crate::snapshots::Snapshots;
 use crate::timer::Timer;
 
+/// The most memory for spans of deleted rows.
+const GAP_BYTES_MAX: usize = 16 << 20;
+
 /// Cross-shard work that a replica asks for and that needs routing. Called on the node's own threads: it must not
 /// block.
 pub trait RecoveryHandler: Send + Sync {
@@ -94,7 +97,8 @@ pub(crate) struct Inner {
 impl Inner {
     pub(crate) fn new(config: crate::NodeConfig, driving: Driving) -> Result<Self, StorageError> {
         let pages = PageCache::new(0, config.options.page_rows_min);
-        let gaps = Gaps::new(config.options.row_cache_bytes / 4, config.options.page_rows_min);
+        let gaps =
+            Gaps::new((config.options.row_cache_bytes / 4).min(GAP_BYTES_MAX), config.options.page_rows_min);
         let poller = (driving == Driving::Threads).then(Poller::new).transpose();
         let poller =
             poller.map_err(|error| StorageError::NoFiles { detail: error.to_string() })?.map(Arc::new);

@@ -20,19 +20,23 @@
 //!
 //! Memory is bounded. Each stripe has a young and an old half, and a hit moves a row to the young one. When the young
 //! half is full, it replaces the old one.
+//!
+//! A span is dropped lazily, because a large cache takes long to scan: each stripe notes the span, and compares a row with
+//! the spans that came since the row was last used.
 
-use std::collections::HashMap;
-
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_keys::version;
+use meridian_keys::{local, version};
+use meridian_shard::ShardDescriptor;
 use meridian_storage::{
     Cursor, Durability, Engine, Family, Gaps, Mutation, NextRow, PageCache, Reader, Recall, Space,
     StorageError, Ticket, WriteBatch,
 };
 use meridian_types::{Span, Timestamp};
 use parking_lot::Mutex;
+
 /// Number of independently locked partitions.
 const STRIPES: usize = 64;
 
@@ -42,10 +46,36 @@ const STORED_BYTES_MAX: usize = 4 << 10;
 /// Overhead per entry: the hash table slot and two allocations.
 const ENTRY_BYTES: usize = 96;
 
+/// Dropped spans that a stripe remembers apart. Older ones are merged.
+const DROPPED_MAX: usize = 32;
+
 /// A row's newest version.
 struct Entry {
     at: Timestamp,
     stored: Bytes,
+    /// The stripe's ticket when the entry was last known to be valid.
+    checked: u64,
+}
+
+/// Spans of versions that have changed as a whole, oldest first, each with its ticket.
+#[derive(Default)]
+struct Dropped(VecDeque<(u64, Span)>);
+
+impl Dropped {
+    fn push(&mut self, ticket: u64, versions: Span) {
+        self.0.push_back((ticket, versions));
+        if self.0.len() > DROPPED_MAX
+            && let (Some((_, first)), Some((_, second))) = (self.0.pop_front(), self.0.front_mut())
+        {
+            second.start = first.start.min(second.start.clone());
+            second.end = first.end.zip(second.end.take()).map(|(a, b)| a.max(b));
+        }
+    }
+
+    fn covers(&self, row: &[u8], since: u64) -> bool {
+        let mut later = self.0.iter().rev().take_while(|(ticket, _)| *ticket > since);
+        later.any(|(_, span)| span.contains(row) || span.start.as_bytes().starts_with(row))
+    }
 }
 
 type Rows = HashMap<Box<[u8]>, Entry>;
@@ -57,16 +87,19 @@ struct Stripe {
     young: Rows,
     young_bytes: usize,
     old: Rows,
+    dropped: Dropped,
 }
 
 impl Stripe {
     fn recall(&mut self, row: &[u8], half: usize) -> Recall {
-        if let Some(entry) = self.young.get(row) {
-            return Recall::Newest { at: entry.at, stored: entry.stored.clone() };
+        if let Some(entry) = self.young.get_mut(row) {
+            if !self.dropped.covers(row, std::mem::replace(&mut entry.checked, self.ticket)) {
+                return Recall::Newest { at: entry.at, stored: entry.stored.clone() };
+            }
+            self.forget(row);
         }
-        let Some((row, entry)) = self.old.remove_entry(row) else {
-            return Recall::Unknown(Some(Ticket(self.ticket)));
-        };
+        let old = self.old.remove_entry(row).filter(|(row, entry)| !self.dropped.covers(row, entry.checked));
+        let Some((row, entry)) = old else { return Recall::Unknown(Some(Ticket(self.ticket))) };
         let found = Recall::Newest { at: entry.at, stored: entry.stored.clone() };
         drop(self.insert(row, entry, half));
         found
@@ -118,7 +151,7 @@ impl RowCache {
     }
 
     /// Updates the caches after a write. If the write failed, its effect is unknown and its rows are evicted.
-    fn note(&self, batch: &WriteBatch, is_written: bool, had_files: bool) {
+    fn note(&self, batch: &WriteBatch, is_written: bool) {
         // Only a rewind revives rows by removing versions. The vacuum must not cut gaps.
         self.gaps.written(batch.mutations().iter().filter_map(|mutation| match mutation {
             Mutation::Put { family: Family::Data, key, .. } => version::row_prefix(key),
@@ -144,8 +177,7 @@ impl RowCache {
                 }
                 Mutation::Delete { family: Family::Data, key } => self.note_version(key, None),
                 Mutation::DeleteSpan { family: Family::Data, span } => self.forget(span),
-                Mutation::Settle { .. } if had_files => self.forget(&Span::ALL),
-                Mutation::Ingest { versions, .. } => self.forget_rows(versions),
+                Mutation::Ingest { versions, .. } => self.forget(versions),
                 Mutation::Put { .. }
                 | Mutation::Delete { .. }
                 | Mutation::DeleteSpan { .. }
@@ -158,13 +190,23 @@ impl RowCache {
         self.engine.cursor(Family::Files, files).first() != Ok(false)
     }
 
-    /// True if the batch may settle files. Every split and every removal of a table settles, mostly nothing.
-    fn settles_files(&self, batch: &WriteBatch) -> bool {
-        batch.moves_files()
-            && batch.mutations().iter().any(|mutation| match mutation {
-                Mutation::Settle { files } => self.has_files(files),
-                other => matches!(other, Mutation::Put { family: Family::Files, .. }),
-            })
+    /// The versions that a group's files can hold: those of its shard, since a split settles all files first.
+    fn versions_of(&self, files: &Span) -> Span {
+        let group =
+            local::group_of(files.start.as_bytes()).ok().filter(|group| local::group_span(*group) == *files);
+        let stored =
+            group.and_then(|group| self.engine.get(Family::State, &local::descriptor(group)).ok()?);
+        let shard = stored.and_then(|bytes| ShardDescriptor::decode(bytes).ok());
+        shard.map_or(Span::ALL, |shard| version::versions_in(&shard.span))
+    }
+
+    /// The versions that the batch may bring in by files. Every split and every removal of a table settles, mostly nothing.
+    fn settled_by(&self, batch: &WriteBatch) -> Vec<Span> {
+        let settled = |mutation: &Mutation| match mutation {
+            Mutation::Settle { files } if self.has_files(files) => Some(self.versions_of(files)),
+            _ => None,
+        };
+        if batch.moves_files() { batch.mutations().iter().filter_map(settled).collect() } else { Vec::new() }
     }
 
     /// Updates a cached row with a new version. `None` evicts the row.
@@ -176,34 +218,21 @@ impl RowCache {
             Some(stored) if stored.len() <= STORED_BYTES_MAX => {
                 if let Some(entry) = stripe.entry(row).filter(|e| e.at <= at) {
                     // Copy the value: a slice could keep a much larger buffer alive.
-                    *entry = Entry { at, stored: Bytes::copy_from_slice(stored) };
+                    (entry.at, entry.stored) = (at, Bytes::copy_from_slice(stored));
                 }
             }
             _ => stripe.forget(row),
         }
     }
 
-    /// Evicts only the rows in a span, by scanning the whole cache. Loads call this often, and must not evict other
-    /// tables' rows.
-    fn forget_rows(&self, versions: &Span) {
+    /// Evicts the rows, pages and gaps in a span.
+    fn forget(&self, versions: &Span) {
         self.pages.forget(versions);
         self.gaps.forget(versions);
         for stripe in &self.stripes {
             let stripe = &mut *stripe.lock();
             stripe.ticket += 1;
-            for rows in [&mut stripe.young, &mut stripe.old] {
-                rows.retain(|row, _| !versions.contains(row));
-            }
-        }
-    }
-
-    /// Evicts the pages in a span, and all single rows, since those are not ordered by key.
-    fn forget(&self, versions: &Span) {
-        self.pages.forget(versions);
-        self.gaps.forget(versions);
-        for stripe in &self.stripes {
-            let mut stripe = stripe.lock();
-            *stripe = Stripe { ticket: stripe.ticket + 1, ..Stripe::default() };
+            stripe.dropped.push(stripe.ticket, versions.clone());
         }
     }
 }
@@ -237,7 +266,7 @@ impl Reader for RowCache {
         if stored.len() > STORED_BYTES_MAX {
             return;
         }
-        let entry = Entry { at, stored: Bytes::copy_from_slice(stored) };
+        let entry = Entry { at, stored: Bytes::copy_from_slice(stored), checked: ticket.0 };
         let row: Box<[u8]> = row.into();
         let mut stripe = self.stripe(&row).lock();
         if stripe.ticket == ticket.0 {
@@ -254,9 +283,10 @@ impl Engine for RowCache {
     }
 
     fn write_kept(&self, batch: &WriteBatch, durability: Durability) -> Result<(), StorageError> {
-        let had_files = self.settles_files(batch);
+        let settled = self.settled_by(batch);
         let written = self.engine.write_kept(batch, durability);
-        self.note(batch, written.is_ok(), had_files);
+        settled.iter().for_each(|versions| self.forget(versions));
+        self.note(batch, written.is_ok());
         written
     }
 
@@ -276,8 +306,11 @@ impl Engine for RowCache {
         if !self.has_files(files) {
             return Ok(());
         }
+        let before = self.versions_of(files);
         let placed = self.engine.place(files);
-        self.forget(&Span::ALL);
+        self.forget(&before);
+        // The shard may have grown meanwhile.
+        self.forget(&self.versions_of(files));
         placed
     }
 
@@ -388,6 +421,26 @@ mod tests {
         meridian_mvcc::erase_span(&mut batch, &Span::ALL);
         cache.write(batch, Durability::Buffered).unwrap();
         assert_eq!(value(&cache, b"a", 50), None);
+    }
+
+    #[test]
+    fn rows_beside_erased_spans_stay() {
+        let engine = Arc::new(MemoryEngine::default());
+        let cache = RowCache::new(engine, 1 << 20, PageCache::new(0, 1), Gaps::new(0, 1));
+        for key in 0..100 {
+            put(&cache, &[key], 10, b"x");
+            value(&cache, &[key], 50);
+        }
+        for key in 1..99 {
+            let mut batch = WriteBatch::new();
+            meridian_mvcc::erase_span(
+                &mut batch,
+                &Span::new(Key::new(vec![key]), Some(Key::new(vec![key + 1]))),
+            );
+            cache.write(batch, Durability::Buffered).unwrap();
+        }
+        let kept = (0..100).filter(|key| matches!(cache.recall(&row(&[*key])), Recall::Newest { .. }));
+        assert_eq!(kept.collect::<Vec<u8>>(), [0, 99]);
     }
 
     #[test]

@@ -168,7 +168,8 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         disk: None,
         options: NodeOptions {
             memory_bytes: crate::memory::of_process(),
-            row_cache_bytes: crate::memory::share(NodeOptions::default().row_cache_bytes, 32),
+            row_cache_bytes: crate::memory::share(NodeOptions::default().row_cache_bytes, 32)
+                + crate::memory::spare(10),
             ..NodeOptions::default()
         },
         shards_per_table,

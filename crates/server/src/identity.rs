@@ -29,12 +29,12 @@ use crate::ServerError;
 use crate::open_files::OpenFiles;
 use crate::private::make_private;
 
-/// Bytes of uncompressed blocks that a node caches. A small machine gives a sixteenth of its memory.
+/// Bytes of uncompressed blocks that a node caches. A small machine gives a sixteenth of its memory, a large one more.
 const BLOCK_CACHE_BYTES: usize = 256 << 20;
 
 /// The size of the block cache on this machine.
 pub(crate) fn block_cache_bytes() -> usize {
-    crate::memory::share(BLOCK_CACHE_BYTES, 16)
+    crate::memory::share(BLOCK_CACHE_BYTES, 16) + crate::memory::spare(25)
 }
 
 /// A member of a cluster.

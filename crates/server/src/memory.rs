@@ -16,6 +16,9 @@ const ASSUMED: u64 = 2 << 30;
 /// The kernel is asked at most this often. In between, the allocator's count tells the change.
 const MEASURE_EVERY: Duration = Duration::from_millis(20);
 
+/// Caches grow with the memory beyond this. Below it, statements need the room more.
+const CACHES_GROW_FROM: usize = 4 << 30;
+
 static LIMIT: OnceLock<usize> = OnceLock::new();
 
 /// Lets the process use no more than `bytes`. It has an effect only before the first node starts.
@@ -31,6 +34,11 @@ pub(crate) fn of_process() -> usize {
 /// The size of a cache or a buffer: `usual`, or one part in `parts` of a small memory.
 pub(crate) fn share(usual: usize, parts: usize) -> usize {
     usual.min(of_process() / parts)
+}
+
+/// A node's part of `percent` of the memory that a large machine has to spare for a cache.
+pub(crate) fn spare(percent: usize) -> usize {
+    of_process().saturating_sub(CACHES_GROW_FROM) / 100 * percent / crate::open_files::nodes()
 }
 
 /// The resident bytes of the process, without the pages of files, which the kernel can take back.

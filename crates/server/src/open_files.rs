@@ -59,6 +59,11 @@ pub(crate) fn shared_by(nodes: usize) {
     NODES.store(nodes.max(1) as u64, Ordering::Relaxed);
 }
 
+/// The number of nodes in this process.
+pub(crate) fn nodes() -> usize {
+    NODES.load(Ordering::Relaxed) as usize
+}
+
 /// The limit, raised.
 fn raised() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);

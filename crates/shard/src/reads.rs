@@ -435,8 +435,8 @@ impl Replica {
     }
 }
 
-/// A request with at least this many reads shares one cursor among them.
-const ROWS_AT_ONCE: usize = 4;
+/// A request with at least this many reads shares one cursor among them. Smaller ones fill the row cache.
+const ROWS_AT_ONCE: usize = 16;
 
 /// A request with at least this many point reads first checks whether their whole key range is empty. That is the usual
 /// case for the uniqueness checks of a load.

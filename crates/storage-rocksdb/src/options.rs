@@ -86,7 +86,7 @@ pub struct Options {
 /// A job for each core, within bounds. RocksDB gives a quarter of them to flushes and the rest to compactions, at least one each.
 fn background_jobs() -> i32 {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    i32::try_from(cores).unwrap_or(i32::MAX).clamp(2, 8)
+    i32::try_from(cores).unwrap_or(i32::MAX).clamp(2, 16)
 }
 
 impl Options {
@@ -149,6 +149,11 @@ impl Options {
         db.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
         // Overwriting a file's blocks spares the sync a commit of the file system's journal.
         db.set_recycle_log_file_num(self.wal_recycled);
+        if self.all_synced {
+            // Linux caches a file in pieces as large as the writes that first filled it, and each later sync handles a whole
+            // piece. With this buffer no write exceeds a block of the write-ahead log.
+            db.set_writable_file_max_buffer_size(16 << 10);
+        }
         // A family that is rarely written would otherwise keep the logs of all others alive, and unfit to be recycled.
         db.set_max_total_wal_size(self.wal_bytes_max);
         // Files reach the disk as they are written. All at once at their end, they would hold up the commits' syncs by a tenth of a
