@@ -14,8 +14,11 @@
 mod author;
 mod gossip;
 mod log;
+pub mod merge;
 mod message;
 pub mod planted;
+#[cfg(test)]
+mod simulation;
 mod vector;
 mod write;
 

@@ -23,6 +23,12 @@ pub enum Bug {
     ReadSkipsHeldBack,
     /// A node keeps a hint without its predecessors.
     HintLacksPredecessors,
+    /// An update of a missing row inserts it.
+    UpdateInserts,
+    /// A deletion takes a row that it never saw.
+    DeletesUnseenRow,
+    /// A counter is merged as a value.
+    CounterAsValue,
 }
 
 #[cfg(test)]

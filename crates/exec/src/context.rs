@@ -59,6 +59,8 @@ pub struct Statement {
     /// How many of the enclosing functions are triggers.
     pub(crate) trigger_depth: u32,
     pub(crate) enclosing: Option<Arc<Enclosing>>,
+    /// `Some` while the write of an available transaction is merged.
+    pub(crate) turn: Option<Arc<crate::available::Turn>>,
     /// How many commands of functions the catalog and the settings reflect.
     pub(crate) commands_seen: u64,
     env: Environment,
@@ -115,6 +117,7 @@ impl Statement {
             depth: 0,
             trigger_depth: 0,
             enclosing: None,
+            turn: None,
             commands_seen: env.deferred.commands().count(),
             env,
             subqueries: SubqueryCache::default(),
@@ -167,6 +170,7 @@ impl Statement {
             depth,
             enclosing,
             commands_seen: self.commands_seen,
+            turn: self.turn.clone(),
             trigger_depth: self.trigger_depth,
             nested_writes: self.nested_writes.within(),
             ..Statement::new(planned, env)

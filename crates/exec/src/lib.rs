@@ -21,6 +21,7 @@
 //! - [`routine`]: user-defined functions and procedures.
 //! - `fragment`: filters and aggregates that run on the node that has the rows.
 //! - [`ChangeStream`]: the changes of published tables, for subscribers.
+//! - [`available`]: stamps and merges the rows of available tables.
 //! - `spill`: temporary files for rows that do not fit into memory.
 //! - [`sql_error`] maps the store's errors to SQLSTATEs.
 //!
@@ -36,6 +37,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod available;
 mod cancel;
 mod changes;
 mod check;

@@ -203,7 +203,7 @@ impl CompiledPoint {
         let row = Row::Values(&old);
         let resolved = ctx.resolve_row(p.assignments.iter().map(|(_, e)| e), row).await?;
         let mut new = dml::assign(ctx.scope_with(&resolved), &old, &p.assignments, row)?;
-        self.writer.complete(&mut new)?;
+        self.writer.complete_change(ctx.stmt, Some(&old), &mut new, self.changed.iter().copied())?;
         let new = [new];
         Box::pin(Constraints::new(&p.table, &p.checks).check(ctx, &new)).await.map_err(|(_, e)| e)?;
         let stmt = ctx.stmt;

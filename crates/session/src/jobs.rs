@@ -174,10 +174,15 @@ impl SessionFactory {
 
     /// What jobs need that are no statement.
     pub(crate) fn job_services(&self) -> Result<DdlServices, SqlError> {
+        self.services_in("defaultdb")
+    }
+
+    /// The services for work in a database that no session does.
+    pub(crate) fn services_in(&self, database: &str) -> Result<DdlServices, SqlError> {
         let shared = self.shared.clone();
         let settings = Settings::new(ROOT, &shared.server.defaults)?;
         let memory = shared.memory_limits(settings.effective());
-        let database: Arc<str> = "defaultdb".into();
+        let database: Arc<str> = database.into();
         let info = SessionInfo {
             id: 0,
             pid: 0,

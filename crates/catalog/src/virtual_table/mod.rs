@@ -59,6 +59,10 @@ pub enum ClusterTable {
     DatabaseRegions,
     /// `meridian.localities`
     Localities,
+    /// `meridian.available_tables`
+    AvailableTables,
+    /// `meridian.conflicts`
+    MergeConflicts,
     /// `meridian.placements`
     Placements,
     /// `pg_catalog.pg_timezone_names`, which each node has from its own system
@@ -287,6 +291,8 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "regions") => Cluster(C::Regions),
         ("meridian", "database_regions") => Cluster(C::DatabaseRegions),
         ("meridian", "localities") => Cluster(C::Localities),
+        ("meridian", "available_tables") => Cluster(C::AvailableTables),
+        ("meridian", "conflicts") => Cluster(C::MergeConflicts),
         ("meridian", "placements") => Cluster(C::Placements),
         ("meridian", "leases") => Cluster(C::Leases),
         ("meridian", "locks") => Cluster(C::Locks),

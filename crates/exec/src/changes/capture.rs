@@ -70,6 +70,20 @@ impl Statement {
             Written::Updated(rows, _) => self.count_rows(table, Use::Updated, rows.len()),
             Written::Deleted(rows) => self.count_rows(table, Use::Deleted, rows.len()),
         }
+        if let Some(stamping) = &writer.stamping {
+            // At its turn, a write may replace a row by one with any values.
+            if let (Written::Updated(old, new), None) = (rows, &self.turn) {
+                old.iter().zip(new).try_for_each(|(old, new)| stamping.check_directions(old, new))?;
+            }
+            // Subscribers hear of a tentative write when it is committed.
+            if let Some(rights) = self.deferred.used_rights() {
+                rights.note(self);
+                return Ok(());
+            }
+            if self.turn.as_ref().is_some_and(|turn| turn.is_tentative) {
+                return Ok(());
+            }
+        }
         let Some(log) = &writer.log else { return Ok(()) };
         Box::pin(self.log_steps(log, rows.steps(writer), &|route| rows.is_sent_by(route))).await
     }

@@ -98,7 +98,7 @@ impl<'t, 'a> Inserter<'t, 'a> {
 
     /// Adds a row; writes when a batch is full.
     pub(crate) async fn push(&mut self, mut row: TableRow, out: &mut Vec<Batch>) -> Result<()> {
-        self.target.writer.complete(&mut row)?;
+        self.target.writer.complete_change(self.target.ctx.stmt, None, &mut row, [])?;
         self.bytes += row.iter().map(meridian_datum::Datum::heap_size).sum::<usize>();
         self.rows.push(row);
         // A BEFORE trigger must see the rows inserted before its own, so they are written one by one.

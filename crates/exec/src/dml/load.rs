@@ -57,6 +57,7 @@ impl Target<'_> {
             && self.plan.returning.is_none()
             && self.plan.parent.is_none()
             && self.writer.exclusions.is_empty()
+            && self.writer.stamping.is_none()
             && self
                 .writer
                 .secondary

@@ -140,7 +140,12 @@ async fn events_and_columns(own: &Target<'_>, rows: &Batch) -> Result<Vec<Deed>>
                 for (at, (ordinal, _)) in assignments.iter().enumerate() {
                     new[*ordinal] = values.column(at).get(row);
                 }
-                own.writer.complete(&mut new)?;
+                own.writer.complete_change(
+                    own.ctx.stmt,
+                    Some(&old),
+                    &mut new,
+                    assignments.iter().map(|(o, _)| *o),
+                )?;
                 deeds.push(Deed::Update { old, new });
             }
             deeds

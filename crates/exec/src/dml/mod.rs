@@ -43,7 +43,7 @@ pub use constraints::key_text;
 pub(crate) use constraints::{Constraints, duplicate_key};
 pub(crate) use delete::remove;
 pub use fill::{fill_table, refill_table};
-pub(crate) use insert::{FailedRow, Inserter};
+pub(crate) use insert::{FailedRow, Inserter, insert_new};
 pub(crate) use load::{Loader, Lot};
 pub(crate) use nested_writes::NestedWrites;
 use partitioned::Parts;
@@ -230,7 +230,12 @@ impl<'a> Target<'a> {
         if event != TriggerEvent::Delete
             && let Some(row) = &mut row
         {
-            self.writer.complete(row)?;
+            self.writer.complete_change(
+                self.ctx.stmt,
+                old.map(Vec::as_slice),
+                row,
+                changed.iter().copied(),
+            )?;
         }
         Ok(row)
     }

@@ -71,7 +71,8 @@ impl Triggers {
         is_wanted: impl Fn(&TriggerDesc) -> bool,
     ) -> Option<Triggers> {
         let all = stmt.catalog.triggers(table);
-        if all.is_empty() {
+        // A merged write has the effects of its triggers already.
+        if all.is_empty() || stmt.turn.is_some() {
             return None;
         }
         let is_replica = stmt.session.is_replica();

@@ -257,7 +257,8 @@ impl<'a, 't> Reader<'a, 't> {
             for ((ordinal, _), value) in self.assignments.iter().zip(values) {
                 new[*ordinal] = value;
             }
-            self.target.writer.complete(&mut new)?;
+            let assigned = self.assignments.iter().map(|(o, _)| *o);
+            self.target.writer.complete_change(self.target.ctx.stmt, Some(&old), &mut new, assigned)?;
             changes.old.push(old);
             changes.new.push(new);
             changes.rest.push(if self.keeps_rest { rest } else { Vec::new() });

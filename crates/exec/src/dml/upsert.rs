@@ -318,7 +318,12 @@ async fn change(
     let resolved = target.ctx.resolve_row(assignments.iter().map(|(_, e)| e), row).await?;
     let scope = target.ctx.scope_with(&resolved);
     let mut new = update::assign(scope, old, assignments, row)?;
-    target.writer.complete(&mut new)?;
+    target.writer.complete_change(
+        target.ctx.stmt,
+        Some(old),
+        &mut new,
+        assignments.iter().map(|(o, _)| *o),
+    )?;
     let assigned: Vec<usize> = assignments.iter().map(|(o, _)| *o).collect();
     let mut changed = target.writer.changed(assigned.clone());
     if target.has_before_triggers(TriggerEvent::Update) {

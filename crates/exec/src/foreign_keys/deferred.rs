@@ -4,7 +4,7 @@
 use crate::routine::{Commands, Cursors};
 use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use meridian_catalog::{CatalogSnapshot, ObjectId, TableDesc, TableId, Timing};
 use meridian_datum::{Datum, Result};
@@ -14,6 +14,7 @@ use smallvec::SmallVec;
 
 use super::follow::{Cause, broken_by, violation};
 use super::link::Link;
+use crate::available::UsedRights;
 use crate::changes::{LogState, PendingLog, WrittenTables};
 use crate::context::Statement;
 use crate::ddl_event::Firing;
@@ -34,6 +35,8 @@ struct Shared {
     /// The tables that were written, and the objects that statements of functions and triggers were planned on.
     used: Mutex<SmallVec<[ObjectId; 4]>>,
     commands: Commands,
+    /// Set in an available transaction.
+    rights: OnceLock<Box<UsedRights>>,
 }
 
 #[derive(Debug, Default)]
@@ -55,6 +58,7 @@ impl Default for Deferred {
             log: Mutex::default(),
             used: Mutex::default(),
             commands: Commands::default(),
+            rights: OnceLock::new(),
         }))
     }
 }
@@ -102,6 +106,21 @@ impl Deferred {
     /// The way from the transaction's functions to its session.
     pub fn commands(&self) -> &Commands {
         &self.0.commands
+    }
+
+    /// Says that the transaction's rows become a tentative write. Call it before the first statement runs.
+    pub fn set_tentative(&self) {
+        self.0.rights.get_or_init(Box::default);
+    }
+
+    /// `true` after [`Deferred::set_tentative`].
+    pub fn is_tentative(&self) -> bool {
+        self.used_rights().is_some()
+    }
+
+    /// `None` in a strict transaction.
+    pub(crate) fn used_rights(&self) -> Option<&UsedRights> {
+        self.0.rights.get().map(Box::as_ref)
     }
 
     /// Whether a constraint is not looked at now.

@@ -68,8 +68,15 @@ impl KeyEvent {
     }
 
     /// Does what the constraint asks for.
-    pub(crate) async fn follow(self, stmt: &Statement) -> Result<()> {
+    pub(crate) async fn follow(mut self, stmt: &Statement) -> Result<()> {
         let action = self.action();
+        if stmt.turn.is_some() && action != KeyAction::NoAction {
+            // A merged write has its own cascades already. Rows under a key that it gave to another parent stay.
+            let keys = self.keys.iter().map(|change| change.key.clone()).collect();
+            let mut gone = Box::pin(self.link.without_parent(stmt, Side::Parent, keys)).await?;
+            gone.sort_unstable();
+            self.keys.retain(|change| gone.binary_search(&change.key).is_ok());
+        }
         let deletes = (action, self.cause) == (KeyAction::Cascade, Cause::Removed);
         if self.writes()
             && !deletes
@@ -207,7 +214,7 @@ async fn update(
     for (change, rows) in keys.iter().zip(found) {
         for row in rows {
             let mut next = setter.apply(stmt, link, change, &row).await?;
-            target.writer.complete(&mut next)?;
+            target.writer.complete_change(stmt, Some(&row), &mut next, changed.iter().copied())?;
             let Some(next) =
                 target.run_before_triggers(TriggerEvent::Update, Some(&row), Some(next), changed).await?
             else {
@@ -225,7 +232,7 @@ async fn update(
     dml::write(&target, &old, &new, &changed).await
 }
 
-pub(super) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>) -> Result<T>) -> Result<T> {
+pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>) -> Result<T>) -> Result<T> {
     f(&PlanContext {
         snapshot: &stmt.catalog,
         database: stmt.session.database(),
@@ -243,7 +250,7 @@ pub(super) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>)
 }
 
 /// A write to a table that no statement has written.
-pub(super) fn nested(stmt: &Statement, table: &TableRef, has_new_rows: bool) -> Result<Modify> {
+pub(crate) fn nested(stmt: &Statement, table: &TableRef, has_new_rows: bool) -> Result<Modify> {
     let mut checks = Vec::new();
     for check in table.checks.iter().filter(|_| has_new_rows) {
         let condition = with_context(stmt, |ctx| plan_check(ctx, table, &check.expr))?;

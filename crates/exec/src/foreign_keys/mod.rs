@@ -26,7 +26,7 @@ use meridian_plan::modify::Modify;
 use meridian_types::Key;
 
 pub use deferred::{Deferred, DeferredMark};
-pub(crate) use follow::{Cause, KeyChange, KeyEvent};
+pub(crate) use follow::{Cause, KeyChange, KeyEvent, nested, with_context};
 pub use link::Link;
 pub(crate) use link::Side;
 
@@ -110,6 +110,24 @@ impl Watch {
             gone(stmt, link, Cause::Removed, changes.collect()).await?;
         }
         Ok(())
+    }
+
+    /// The keys of the parents that a new or changed row needs.
+    pub(crate) fn parent_keys(
+        &self,
+        stmt: &Statement,
+        old: Option<&[Datum]>,
+        new: &[Datum],
+    ) -> Result<Vec<Key>> {
+        let mut keys = Vec::new();
+        for link in &self.own {
+            if let Some(values) = link.reference(stmt, new)?
+                && old.is_none_or(|old| pick(old, link.from()) != values)
+            {
+                keys.extend(link.parent_key(stmt, Side::Child, &values)?);
+            }
+        }
+        Ok(keys)
     }
 
     /// Looks for the parents of rows.

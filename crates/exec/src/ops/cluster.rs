@@ -167,6 +167,8 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::Regions => super::regions::region_rows(stmt).await?,
         ClusterTable::DatabaseRegions => super::regions::database_rows(stmt).await?,
         ClusterTable::Localities => super::regions::locality_rows(stmt),
+        ClusterTable::AvailableTables => crate::available::table_rows(stmt),
+        ClusterTable::MergeConflicts => crate::available::conflict_rows(stmt).await?,
         ClusterTable::Placements => super::regions::placement_rows(stmt),
         ClusterTable::TimeZones => {
             TimeZone::all().map(|zone| zone_row(&zone, stmt.eval.transaction_timestamp)).collect()

@@ -23,7 +23,9 @@ use super::reader::key_columns;
 use super::sketch::{list_token, push_sketch};
 use super::stored::Stored;
 use super::successor::{Occasion, RowConverter};
+use crate::available::Stamping;
 use crate::changes::TableLog;
+use crate::context::Statement;
 use crate::exclusion::Exclusion;
 use crate::large::LargeValues;
 
@@ -442,6 +444,8 @@ pub struct TableWriter {
     pub secondary: Vec<IndexWriter>,
     pub(crate) exclusions: Vec<Exclusion>,
     generated: Generated,
+    /// `None` unless the table is available.
+    pub(crate) stamping: Option<Arc<Stamping>>,
     /// `None` unless the table is published.
     pub(crate) log: Option<Arc<TableLog>>,
 }
@@ -471,7 +475,14 @@ impl TableWriter {
         secondary.extend(others.into_iter().map(|e| e.writer));
         let generated = Generated::of(catalog, table)?;
         let primary = IndexWriter::new(catalog, table, &table.primary)?;
-        Ok(TableWriter { primary, secondary, exclusions, generated, log: None })
+        Ok(TableWriter {
+            primary,
+            secondary,
+            exclusions,
+            generated,
+            stamping: Stamping::of(table),
+            log: None,
+        })
     }
 
     /// Computes the generated columns of a row before it is written.
@@ -482,8 +493,25 @@ impl TableWriter {
         self.generated.complete(row)
     }
 
-    /// The `assigned` ordinals, plus the generated columns that depend on them.
-    pub(crate) fn changed(&self, assigned: Vec<usize>) -> Vec<usize> {
+    /// Like `complete`, and stamps the row of an available table.
+    pub(crate) fn complete_change(
+        &self,
+        stmt: &Statement,
+        old: Option<&[Datum]>,
+        new: &mut [Datum],
+        assigned: impl IntoIterator<Item = usize>,
+    ) -> Result<()> {
+        if let Some(stamping) = &self.stamping {
+            stamping.stamp(stmt, old, new, &Vec::from_iter(assigned))?;
+        }
+        self.complete(new)
+    }
+
+    /// The `assigned` ordinals, plus the generated columns and the stamps.
+    pub(crate) fn changed(&self, mut assigned: Vec<usize>) -> Vec<usize> {
+        if let Some(stamping) = self.stamping.as_ref().filter(|s| !assigned.contains(&s.ordinal)) {
+            assigned.push(stamping.ordinal);
+        }
         self.generated.changed(assigned)
     }
 

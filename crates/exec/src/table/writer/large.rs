@@ -154,6 +154,7 @@ impl TableWriter {
             index.is_of_successor() || is_used && !index.is_untouched_by(&[ordinal])
         };
         self.log.is_some()
+            || self.stamping.is_some()
             || self.secondary.iter().any(reads)
             // A removal through a parent table computes the generated columns too.
             || self.generated.involves(ordinal)

@@ -1,0 +1,134 @@
+//! The bytes of a write's rows, and of a row's stamps. Tags never change.
+
+use std::collections::BTreeMap;
+
+use meridian_available::merge::{Action, RowStamps};
+use meridian_available::{Origin, Stamp};
+use meridian_catalog::{ChangeRecord, SiblingRecord, StampRecord, StampsRecord};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, decode_values, encode_values};
+use meridian_types::Timestamp;
+use prost::Message;
+
+use super::rights::Right;
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct WriteRecord {
+    #[prost(string, tag = "1")]
+    pub(super) role: String,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) rights: Vec<Right>,
+    #[prost(message, repeated, tag = "3")]
+    pub(super) tables: Vec<TableRecord>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct TableRecord {
+    #[prost(uint32, tag = "1")]
+    pub(super) id: u32,
+    /// The name, for the conflict if the table is dropped.
+    #[prost(string, tag = "2")]
+    pub(super) name: String,
+    /// The id of the hidden column. A table that becomes available again has another one, and perhaps other rules.
+    #[prost(uint32, tag = "3")]
+    pub(super) stamps: u32,
+    /// Columns from this id on were added after the write.
+    #[prost(uint32, tag = "4")]
+    pub(super) next_column: u32,
+    #[prost(message, repeated, tag = "5")]
+    pub(super) rows: Vec<RowRecord>,
+}
+
+/// Values by column id. Columns that a write leaves alone take no room, however large they are.
+pub(super) type Values = BTreeMap<u32, Vec<u8>>;
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct RowRecord {
+    #[prost(btree_map = "uint32, bytes", tag = "1")]
+    pub(super) key: Values,
+    /// The stamps of the old row, without the values of siblings.
+    #[prost(message, optional, tag = "2")]
+    pub(super) seen: Option<StampsRecord>,
+    /// The old values of columns whose rules combine values.
+    #[prost(btree_map = "uint32, bytes", tag = "3")]
+    pub(super) old: Values,
+    #[prost(btree_map = "uint32, bytes", tag = "4")]
+    pub(super) new: Values,
+    #[prost(bool, tag = "5")]
+    pub(super) deletes: bool,
+    #[prost(bool, tag = "6")]
+    pub(super) inserts: bool,
+}
+
+impl WriteRecord {
+    pub(super) fn of(bytes: &[u8]) -> Result<WriteRecord> {
+        WriteRecord::decode(bytes)
+            .map_err(|e| SqlError::new(SqlState::DATA_CORRUPTED, format!("malformed write: {e}")))
+    }
+}
+
+impl RowRecord {
+    pub(super) fn action(&self) -> Action {
+        match (self.deletes, self.inserts) {
+            (false, false) => Action::Update,
+            (false, true) => Action::Insert,
+            (true, false) => Action::Delete,
+            (true, true) => Action::Replace,
+        }
+    }
+}
+
+pub(super) fn value_bytes(value: &Datum) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_values(std::slice::from_ref(value), &mut bytes);
+    bytes
+}
+
+pub(super) fn value_of(bytes: &[u8], ty: &DataType) -> Result<Datum> {
+    Ok(decode_values(bytes, std::slice::from_ref(ty))?.pop().unwrap_or_default())
+}
+
+/// Decodes the hidden column of a row.
+pub(super) fn stamps_in(column: &Datum) -> Result<RowStamps> {
+    StampsRecord::of(column).map(stamps_of)
+}
+
+pub(super) fn stamps_of(record: StampsRecord) -> RowStamps {
+    let stamp = |s: StampRecord| Stamp { at: Timestamp::from_nanos(s.time), origin: Origin(s.origin) };
+    let mut stamps = RowStamps::default();
+    for change in &record.changes {
+        stamps.born.extend(change.inserted.then_some(stamp(change.stamp)));
+        stamps.columns.extend(change.columns.iter().map(|column| (*column, stamp(change.stamp))));
+    }
+    // The row is older than its table's availability.
+    if stamps.born.is_empty() {
+        stamps.born.insert(Stamp::default());
+    }
+    stamps.siblings = record.siblings.into_iter().map(|s| ((s.column, stamp(s.stamp)), s.value)).collect();
+    stamps
+}
+
+/// Encodes the hidden column of a row.
+pub(super) fn stamps_value(stamps: RowStamps, is_tentative: bool) -> Datum {
+    let stored = |s: Stamp| StampRecord { time: s.at.as_nanos(), origin: s.origin.0 };
+    let mut writes: BTreeMap<Stamp, Vec<u32>> =
+        stamps.born.iter().map(|stamp| (*stamp, Vec::new())).collect();
+    for (column, stamp) in stamps.columns {
+        writes.entry(stamp).or_default().push(column);
+    }
+    let change =
+        |(s, columns)| ChangeRecord { stamp: stored(s), inserted: stamps.born.contains(&s), columns };
+    let sibling = |((column, s), value)| SiblingRecord { stamp: stored(s), column, value };
+    let record = StampsRecord {
+        is_tentative,
+        changes: writes.into_iter().map(change).collect(),
+        siblings: stamps.siblings.into_iter().map(sibling).collect(),
+    };
+    Datum::bytea(record.encode_to_vec())
+}
+
+impl TableRecord {
+    /// `true` if the table has been available ever since the write.
+    pub(super) fn fits(&self, table: &meridian_catalog::TableDesc) -> bool {
+        table.stamps_ordinal().is_some_and(|at| table.columns[at].id.0 == self.stamps)
+    }
+}

@@ -1,0 +1,142 @@
+//! Every writer of an available table fills its hidden column, like a generated one.
+
+use std::sync::Arc;
+
+use meridian_available::merge::RowStamps;
+use meridian_available::{Origin, Stamp};
+use meridian_catalog::{MergeRule, TableDesc};
+use meridian_datum::{ArrayValue, Datum, Result, SqlError};
+use meridian_plan::same_value;
+use meridian_types::Timestamp;
+
+use super::record::{stamps_in, stamps_value};
+use crate::context::Statement;
+use crate::kv_error::sql_error;
+
+/// Marks the changes of an open available transaction, which gets its stamp at its commit.
+pub(super) const OPEN: Stamp = Stamp { at: Timestamp::ZERO, origin: Origin(u64::MAX) };
+
+/// A column that is neither generated nor in the primary key.
+#[derive(Debug)]
+pub(super) struct MergedColumn {
+    pub(super) ordinal: usize,
+    pub(super) id: u32,
+    pub(super) rule: MergeRule,
+    name: String,
+}
+
+/// The layout of an available table.
+#[derive(Debug)]
+pub(crate) struct Stamping {
+    /// The ordinal of the hidden column.
+    pub(crate) ordinal: usize,
+    pub(super) key: Vec<usize>,
+    pub(super) columns: Vec<MergedColumn>,
+}
+
+impl Stamping {
+    /// `None` for an ordinary table.
+    pub(crate) fn of(table: &TableDesc) -> Option<Arc<Stamping>> {
+        let (ordinal, key) = (table.stamps_ordinal()?, table.key_ordinals());
+        let all = table.columns.iter().enumerate();
+        let merged =
+            all.filter(|(at, c)| *at != ordinal && !c.generated && !key.contains(at)).map(|(ordinal, c)| {
+                let rule = table.merge_rule(c.id).unwrap_or_default();
+                MergedColumn { ordinal, id: c.id.0, rule, name: c.name.clone() }
+            });
+        let columns = merged.collect();
+        Some(Arc::new(Stamping { ordinal, key, columns }))
+    }
+
+    /// Sorts the sets of a new or changed row, and stamps it. An assignment counts even if the value stays, because it
+    /// must win over earlier writes and replace siblings.
+    pub(crate) fn stamp(
+        &self,
+        stmt: &Statement,
+        old: Option<&[Datum]>,
+        new: &mut [Datum],
+        assigned: &[usize],
+    ) -> Result<()> {
+        // A row with another key is another row.
+        let old = old.filter(|old| self.key.iter().all(|at| same_value(&old[*at], &new[*at])));
+        let before = old.map(|old| stamps_in(&old[self.ordinal])).transpose()?;
+        let (stamp, is_tentative) =
+            next_stamp(stmt, before.as_ref().map(RowStamps::newest).unwrap_or_default())?;
+        let mut stamps = before.unwrap_or_else(|| RowStamps::inserted(stamp, []));
+        self.forget_dropped(&mut stamps);
+        for column in &self.columns {
+            let (at, value) = (column.ordinal, &mut new[column.ordinal]);
+            if old.map_or(value.is_null(), |old| !assigned.contains(&at) && same_value(&old[at], value)) {
+                continue;
+            }
+            if column.rule == MergeRule::Set {
+                *value = merge_sets(&Datum::Null, value, &Datum::Null);
+            }
+            stamps.assign(column.id, stamp);
+        }
+        new[self.ordinal] = stamps_value(stamps, is_tentative);
+        Ok(())
+    }
+
+    pub(super) fn forget_dropped(&self, stamps: &mut RowStamps) {
+        let exists = |id: &u32| self.columns.binary_search_by_key(id, |column| column.id).is_ok();
+        stamps.columns.retain(|id, _| exists(id));
+        stamps.siblings.retain(|(id, _), _| exists(id));
+    }
+
+    /// Refuses a change against the direction of MAX or MIN, which merging would undo.
+    pub(crate) fn check_directions(&self, old: &[Datum], new: &[Datum]) -> Result<()> {
+        for MergedColumn { ordinal, rule, name, .. } in &self.columns {
+            if matches!(rule, MergeRule::Max | MergeRule::Min)
+                && exceeds(*rule, &old[*ordinal], &new[*ordinal])
+            {
+                let way = if *rule == MergeRule::Max { "grow" } else { "fall" };
+                let message = format!("column \"{name}\" has MERGE {}, and can only {way}", rule.word());
+                return Err(SqlError::invalid_parameter(message).with_column(name.clone()));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The stamp of a change to a row whose greatest stamp is `newest`, and whether the change is tentative.
+fn next_stamp(stmt: &Statement, newest: Stamp) -> Result<(Stamp, bool)> {
+    if let Some(turn) = &stmt.turn {
+        return Ok((Stamp { at: turn.stamp.at.max(newest.at.next()), ..turn.stamp }, turn.is_tentative));
+    }
+    if stmt.deferred.is_tentative() {
+        return Ok((OPEN, true));
+    }
+    let at = stmt.kv.now().map_err(sql_error)?.latest().max(newest.at.next());
+    // Commit wait then covers the stamp, so every later write has a greater one.
+    stmt.txn.raise_commit_timestamp(at);
+    Ok((Stamp { at, origin: Origin::default() }, false))
+}
+
+/// `true` if `value` wins over `other` under MAX or MIN. NULL loses to every value.
+pub(super) fn exceeds(rule: MergeRule, value: &Datum, other: &Datum) -> bool {
+    !value.is_null()
+        && (other.is_null() || if rule == MergeRule::Max { value > other } else { value < other })
+}
+
+/// `current` with the elements that `new` adds to `old`, and without those that it removes; sorted and distinct.
+pub(super) fn merge_sets(old: &Datum, new: &Datum, current: &Datum) -> Datum {
+    let sorted = |value: &Datum| {
+        let mut elements =
+            if let Datum::Array(array) = value { array.elements().to_vec() } else { Vec::new() };
+        elements.sort();
+        elements
+    };
+    let (before, after, mut merged) = (sorted(old), sorted(new), sorted(current));
+    merged.retain(|element| before.binary_search(element).is_err() || after.binary_search(element).is_ok());
+    merged.extend(after.into_iter().filter(|element| before.binary_search(element).is_err()));
+    merged.sort();
+    merged.dedup();
+    match (new, current) {
+        (Datum::Null, _) if merged.is_empty() => Datum::Null,
+        (Datum::Array(array), _) | (_, Datum::Array(array)) => {
+            Datum::Array(Arc::new(ArrayValue::new(array.element_type().clone(), merged)))
+        }
+        _ => Datum::Null,
+    }
+}
