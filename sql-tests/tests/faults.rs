@@ -22,6 +22,8 @@ mod freshness;
 mod growth;
 #[path = "faults/input.rs"]
 mod input;
+#[path = "faults/links.rs"]
+mod links;
 #[path = "faults/members.rs"]
 mod members;
 #[path = "faults/memory.rs"]

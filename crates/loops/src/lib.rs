@@ -55,7 +55,6 @@ struct Loop {
     /// The next so many tasks that wake move to the loop `target`.
     leaving: AtomicU32,
     target: AtomicUsize,
-    moves: AtomicU64,
 }
 
 /// Starts the loops of the process. They run until the returned runtimes are shut down.
@@ -84,11 +83,6 @@ pub fn current() -> Option<usize> {
 /// The runtime of the [`current`] loop, for tasks that stay on it.
 pub fn runtime() -> Option<&'static Handle> {
     Some(&loops().get(current()?)?.runtime)
-}
-
-/// How often a task has moved to another loop.
-pub fn moves() -> u64 {
-    loops().iter().map(|this| this.moves.load(Relaxed)).sum()
 }
 
 fn loads() -> Vec<u32> {
@@ -130,7 +124,6 @@ impl Loop {
             woken: Notify::new(),
             leaving: 0.into(),
             target: 0.into(),
-            moves: 0.into(),
         };
         Ok((runtime, this))
     }
@@ -154,7 +147,6 @@ impl Loop {
                 task.as_mut().poll(cx).map(|()| None)
             });
             if let Some(target) = target.await {
-                self.moves.fetch_add(1, Relaxed);
                 loops()[target].adopt(task);
             }
         });

@@ -2,16 +2,18 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use meridian_kernel::Poller;
 use meridian_rpc::admin::CatalogNews;
 use meridian_rpc::admin::*;
-use meridian_rpc::peer::{PeerHandler, PeerMessage, SendError, Transport};
+use meridian_rpc::peer::{Mark, PeerHandler, PeerMessage, SendError, Transport};
 use meridian_rpc::*;
 use meridian_shard::LockStatus;
-use meridian_types::{ClusterId, GroupId, NodeId, Timestamp};
+use meridian_types::{ClusterId, ClusterVersion, Gate, GroupId, NodeId, Timestamp};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -19,13 +21,27 @@ use tokio::sync::mpsc;
 enum Event {
     Received(NodeId, Vec<PeerMessage>),
     Disconnected(NodeId),
+    RefusedMark,
 }
 
-struct Recorder(mpsc::UnboundedSender<Event>);
+/// The flag says that the node has gone back in time.
+struct Recorder(mpsc::UnboundedSender<Event>, AtomicBool);
 
 impl PeerHandler for Recorder {
     fn receive(&self, from: NodeId, messages: Vec<PeerMessage>) {
         self.0.send(Event::Received(from, messages)).ok();
+    }
+
+    fn agreed_mark(&self, _: NodeId) -> Option<Mark> {
+        Some(Mark { number: 1, token: 1 })
+    }
+
+    fn has_mark(&self, _: Mark) -> bool {
+        let went_back = self.1.load(Ordering::SeqCst);
+        if went_back {
+            self.0.send(Event::RefusedMark).ok();
+        }
+        !went_back
     }
 
     fn disconnected(&self, peer: NodeId) {
@@ -95,13 +111,15 @@ struct Node {
     transport: Arc<GrpcTransport>,
     address: NodeAddress,
     events: mpsc::UnboundedReceiver<Event>,
-    _handler: Arc<Recorder>,
+    handler: Arc<Recorder>,
+    version: Arc<ClusterVersion>,
     _stop: tokio::sync::oneshot::Sender<()>,
 }
 
 async fn start(node: u32, cluster: u128) -> Node {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
+    let version = Arc::new(ClusterVersion::default());
     let transport = GrpcTransport::new(
         GrpcConfig {
             cluster: ClusterId::new(cluster),
@@ -110,12 +128,12 @@ async fn start(node: u32, cluster: u128) -> Node {
             incarnation: u64::from(node),
             latency: LatencyTable::none(),
             security: Security::none(),
-            version: Default::default(),
+            version: version.clone(),
         },
         tokio::runtime::Handle::current(),
     );
     let (sender, events) = mpsc::unbounded_channel();
-    let handler = Arc::new(Recorder(sender));
+    let handler = Arc::new(Recorder(sender, false.into()));
     let weak: Weak<Recorder> = Arc::downgrade(&handler);
     transport.attach(weak);
     let endpoint = Arc::new(PeerEndpoint::default());
@@ -128,7 +146,7 @@ async fn start(node: u32, cluster: u128) -> Node {
         serve_node(listener, services, &Security::none(), stop).await
     });
     let address = NodeAddress { node: NodeId::new(node), address, ..NodeAddress::default() };
-    Node { transport, address, events, _handler: handler, _stop: stop }
+    Node { transport, address, events, handler, version, _stop: stop }
 }
 
 fn message(n: u64) -> PeerMessage {
@@ -147,7 +165,7 @@ async fn receive(node: &mut Node, count: usize) -> Vec<PeerMessage> {
     while all.len() < count {
         match node.events.recv().await.unwrap() {
             Event::Received(_, messages) => all.extend(messages),
-            Event::Disconnected(_) => {}
+            Event::Disconnected(_) | Event::RefusedMark => {}
         }
     }
     all
@@ -215,6 +233,43 @@ async fn administration_and_time_are_answered() {
     assert_eq!(reply, Ok(JoinReply { cluster: Some(ClusterId::new(1 << 100)), node: None, nodes: vec![me] }));
     let mut time = TimeClient::new(&node.address.address, Security::none());
     assert_eq!(time.poll().await.map(|r| r.time), Ok(Timestamp::from_nanos(42)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_link_needs_the_cluster_version_and_a_known_history() {
+    let (a, mut b) = (start(1, 5).await, start(2, 5).await);
+    let peers = [a.address.clone(), b.address.clone()];
+    let [(near, _), (far, poller)] = [&a, &b].map(|node| {
+        node.transport.set_peers(&peers);
+        let poller = Arc::new(Poller::new().unwrap());
+        (node.transport.open_links(poller.clone()).unwrap(), poller)
+    });
+    let closed = || PeerMessage::Closed(Vec::new());
+    let takes_link = async || {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        send(&a, 2, closed()).await;
+        near.has_unsent()
+    };
+    for _ in 0..20 {
+        assert!(!takes_link().await, "an older node would not understand it");
+    }
+    b.handler.1.store(true, Ordering::SeqCst);
+    a.version.learn(Gate::Replication3.version()).unwrap();
+    for _ in 0..2 {
+        while !std::iter::from_fn(|| b.events.try_recv().ok()).any(|event| event == Event::RefusedMark) {
+            assert!(!takes_link().await, "the peer has forgotten its promises");
+        }
+    }
+    b.handler.1.store(false, Ordering::SeqCst);
+    while !takes_link().await {}
+    near.flush();
+    let (sender, mut events) = mpsc::unbounded_channel();
+    let (log_thread, mut ready) = (Recorder(sender, false.into()), Vec::new());
+    while events.is_empty() {
+        poller.wait(|| Duration::MAX, &mut ready);
+        ready.drain(..).for_each(|token| far.serve(token, &log_thread));
+    }
+    assert_eq!(events.try_recv(), Ok(Event::Received(NodeId::new(1), vec![closed()])));
 }
 
 #[tokio::test]

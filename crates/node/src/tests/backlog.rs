@@ -52,6 +52,14 @@ fn a_leader_whose_disk_stalls_pushes_back_and_goes_on_when_it_does_not() {
     });
     assert_eq!(block_on(commit(4)), Err(CallError::Shard(ShardError::Overloaded)));
     assert!(node.counters().requests_pushed_back.get() > 0);
+    // The log thread is stuck, so only its deputy can tick the replica.
+    let lease_end = || node.replica_status(GROUP)?.lease_end;
+    let before = lease_end();
+    eventually("the lease is renewed", || {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+        (lease_end() > before).then_some(())
+    });
+    assert!(node.counters().deputy_turns.get() > 0);
     log.set_shut(false);
     let answer = block_on(waiting);
     assert!(is_committed(&answer), "{answer:?}");

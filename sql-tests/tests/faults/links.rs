@@ -1,0 +1,37 @@
+//! Calls and replication take links of their own, and find them again after a crash.
+
+use std::time::Duration;
+
+use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
+
+/// Writes at every node until all receive over links, and the two that do not lead have called over them.
+async fn until_links_carry(cluster: &Cluster) {
+    let counts = |name| [0, 1, 2].map(|node| cluster.metric(node, name).unwrap_or(0));
+    let (frames, calls) = ("meridian_link_frames_total", "meridian_link_calls_total");
+    let (frames_before, calls_before) = (counts(frames), counts(calls));
+    let grown =
+        |name, before: [usize; 3]| counts(name).iter().zip(before).filter(|(now, then)| *now > then).count();
+    eventually("links carry calls and entries", Duration::from_secs(120), || async {
+        for node in 0..3 {
+            let Ok(client) = connect(&cluster.url(node)).await else { return false };
+            if client.batch_execute("UPDATE hits SET n = n + 1 WHERE id = 1").await.is_err() {
+                return false;
+            }
+        }
+        grown(frames, frames_before) == 3 && grown(calls, calls_before) >= 2
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn links_open_again_after_a_crash() {
+    let mut cluster = Cluster::start(ClusterKind::Processes, "links").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    client.batch_execute("CREATE TABLE hits (id int PRIMARY KEY, n int)").await.unwrap();
+    client.batch_execute("INSERT INTO hits VALUES (1, 0)").await.unwrap();
+    until_links_carry(&cluster).await;
+    cluster.kill(1);
+    cluster.restart(1);
+    cluster.wait_ready(1).await;
+    until_links_carry(&cluster).await;
+}
