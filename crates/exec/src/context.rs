@@ -67,6 +67,7 @@ pub struct Statement {
     pub(crate) subqueries: SubqueryCache,
     pub(crate) ctes: Vec<OnceCell<StoredRows>>,
     pub(crate) twins: crate::ops::TwinRows,
+    pub(crate) distribution: crate::fragment::Distribution,
     pub(crate) large: crate::large::LargeValues,
     pub(crate) catalog_rows: crate::ops::CatalogRows,
     /// Rows written by the statement's own operator (not by those in its WITH list).
@@ -123,6 +124,7 @@ impl Statement {
             subqueries: SubqueryCache::default(),
             ctes,
             twins: crate::ops::TwinRows::default(),
+            distribution: crate::fragment::Distribution::default(),
             large: crate::large::LargeValues::default(),
             catalog_rows: crate::ops::CatalogRows::default(),
             affected: AtomicU64::new(0),

@@ -33,13 +33,10 @@ impl Statement {
                 let (batch, affected) = point.run(&stmt).await?;
                 (rows, written) = (batch.map_or(0, |b| b.len() as u64), affected);
             }
-            let outcome = Outcome {
-                rows,
-                written,
-                took: started.elapsed(),
-                traffic: traffic(),
-                result_cache: verdict(),
-            };
+            let mut traffic = traffic();
+            traffic.iter_mut().for_each(|traffic| traffic.remote_bytes += stmt.distribution.received());
+            let outcome =
+                Outcome { rows, written, took: started.elapsed(), traffic, result_cache: verdict() };
             Ok(explain_with_stats(&stmt.planned, form, &stmt.catalog, Some((&stmt.stats(), outcome))))
         })
     }

@@ -19,7 +19,7 @@
 //! - `ops`: operators. `eval`: expressions. `dml`: writes, constraints and RETURNING. [`copy`]: COPY.
 //! - [`table`]: the encoding of rows as keys and values. `check`: compares tables with their indexes.
 //! - [`routine`]: user-defined functions and procedures.
-//! - `fragment`: filters and aggregates that run on the node that has the rows.
+//! - `fragment`: filters, joins and aggregates that run on the nodes that have the rows.
 //! - [`ChangeStream`]: the changes of published tables, for subscribers.
 //! - [`available`]: stamps and merges the rows of available tables.
 //! - `spill`: temporary files for rows that do not fit into memory.
@@ -81,7 +81,7 @@ pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};
 pub use context::{Ctx, Environment, Statement};
 pub use ddl_event::Firing;
 pub use foreign_keys::{Deferred, DeferredMark};
-pub use fragment::serve_fragment;
+pub use fragment::{TaskHost, TaskServices, serve_fragment};
 pub use kv_error::{is_ambiguous, is_retry, sql_error};
 pub use locking::lock_table;
 pub use memory::{MemoryAccount, MemoryLimits, Reservation};

@@ -89,6 +89,11 @@ impl MemoryAccount {
         if bytes > self.0.limit { Err(out_of_memory(self.0.limit)) } else { self.0.node.check(0, bytes) }
     }
 
+    /// The limits of memory and of temporary files.
+    pub(crate) fn limits(&self) -> (usize, Option<u64>) {
+        (self.0.limit, self.disk().and_then(|disk| disk.limit))
+    }
+
     /// The account of the node.
     pub(crate) fn node(&self) -> &Arc<NodeMemory> {
         &self.0.node

@@ -123,6 +123,9 @@ impl Explainer<'_> {
         let stats = self.stats.and_then(|stats| stats.of(size.plan?)).copied();
         let expected = size.plan.map_or_else(|| Expected::of_points(size.rows), Expected::of);
         self.lines.push(Line::Operator { depth, title: text.to_owned(), expected, stats });
+        for remark in self.stats.zip(size.plan).map(|(stats, plan)| stats.remarks(plan)).unwrap_or_default() {
+            self.detail(depth, remark);
+        }
     }
 
     fn detail(&mut self, depth: usize, text: &str) {
@@ -648,6 +651,7 @@ fn function_name(f: &SetFunction) -> String {
         SetFunction::DdlReport(report) => report.name().into(),
         SetFunction::Counter(_) => "sequence".into(),
         SetFunction::Given(_) => "given rows".into(),
+        SetFunction::Partitions => "partitions".into(),
         SetFunction::AccessItems => "aclexplode".into(),
         SetFunction::Virtual(v) => v.name.into(),
         SetFunction::Cluster(c) => format!("{c:?}"),

@@ -151,6 +151,32 @@ impl AsOf {
 }
 
 impl PlannedStatement {
+    /// The statement around a part of another node's query. That node has checked the privileges.
+    pub fn of_fragment(plan: Plan) -> Self {
+        PlannedStatement {
+            plan: StatementPlan::Query(plan),
+            param_types: Vec::new(),
+            columns: None,
+            wire_types: crate::WireTypes::default(),
+            tag: CommandTag::Select,
+            ctes: Vec::new(),
+            uses: Vec::new(),
+            needs: Needs::default(),
+            is_read_only: true,
+            writes_by_calls: false,
+            is_costly: false,
+            single_operation: false,
+            writes_apart: false,
+            locks_for_session: false,
+            locks_rows: false,
+            has_effects: false,
+            cacheable: false,
+            as_of: None,
+            notices: Vec::new(),
+            probes: Vec::new(),
+        }
+    }
+
     /// Whether running it changes the cluster (`meridian.split_at` and the like), which no rollback undoes.
     pub fn changes_cluster(&self) -> bool {
         match &self.plan {

@@ -30,6 +30,12 @@ pub enum PlanMethod {
     EarlyRows,
     /// Scans that filter and aggregate at the nodes that have the rows.
     Fragments,
+    /// The small side of a join sent to the nodes that have the other side.
+    BroadcastJoin,
+    /// Joins and groups by ranges of keys, at the nodes that have those ranges.
+    RangeJoin,
+    /// Rows divided among the nodes by their join keys or group keys.
+    Exchange,
     /// Each page of a long scan aggregated by itself.
     PartialAggregate,
     /// Equal aggregates computed once.
@@ -80,7 +86,7 @@ pub enum PlanMethod {
 
 impl PlanMethod {
     /// Every method with the name of its setting.
-    pub const SETTINGS: [(PlanMethod, &'static str); 34] = [
+    pub const SETTINGS: [(PlanMethod, &'static str); 37] = [
         (PlanMethod::SeqScan, "enable_seqscan"),
         (PlanMethod::IndexScan, "enable_indexscan"),
         (PlanMethod::HashJoin, "enable_hashjoin"),
@@ -92,6 +98,9 @@ impl PlanMethod {
         (PlanMethod::JoinFilter, "enable_join_filter"),
         (PlanMethod::EarlyRows, "enable_early_rows"),
         (PlanMethod::Fragments, "enable_fragments"),
+        (PlanMethod::BroadcastJoin, "enable_broadcast_join"),
+        (PlanMethod::RangeJoin, "enable_range_join"),
+        (PlanMethod::Exchange, "enable_exchange"),
         (PlanMethod::PartialAggregate, "enable_partial_aggregate"),
         (PlanMethod::SharedAggregate, "enable_shared_aggregate"),
         (PlanMethod::SimpleConditions, "enable_simple_conditions"),

@@ -77,6 +77,7 @@ pub(crate) struct Shared {
     pub(crate) results: Arc<crate::results::ResultCache>,
     pub(crate) written: Written,
     pub(crate) usage: crate::usage::Counts,
+    pub(crate) tasks: meridian_exec::TaskHost,
     pub(crate) clock: Arc<WallClock>,
     next_session: AtomicU64,
     /// Seeds of sessions.
@@ -274,6 +275,7 @@ impl SessionFactory {
                 statistics: Statistics::default(),
                 written: Written::default(),
                 usage: Default::default(),
+                tasks: Default::default(),
                 next_session: AtomicU64::new(1),
                 rng,
                 started: clock.now(),

@@ -1,16 +1,43 @@
 //! Fragments of other nodes' queries, which belong to no session here.
 
-use meridian_datum::Result;
+use std::sync::Arc;
+
+use meridian_datum::{Result, SqlError};
+use meridian_exec::TaskServices;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
 
 use crate::factory::SessionFactory;
 
 impl SessionFactory {
+    /// The tasks of distributed queries that run here, or whose output is kept here.
+    pub fn query_tasks(&self) -> usize {
+        self.shared.tasks.tasks()
+    }
+
+    fn task_services(&self) -> Result<TaskServices> {
+        let (shared, server) = (self.shared.clone(), &self.shared.server);
+        let threads = server.long_statements.clone();
+        Ok(TaskServices {
+            kv: shared.kv.clone(),
+            cluster: shared.cluster.clone(),
+            threads: threads.ok_or_else(|| SqlError::internal("this node has no threads for tasks"))?,
+            memory: server.memory.clone(),
+            files: server.temporary.clone(),
+            note_use: Arc::new(move |database, table, index, uses| {
+                shared.note_use(database, table, index, uses)
+            }),
+        })
+    }
+
     /// Runs a fragment on the threads of long statements.
     ///
     /// # Errors
     /// Whatever keeps it from being run. The node that asks does the work itself then.
     pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage> {
+        if request.is_message() {
+            let output = self.shared.tasks.answer(self.task_services()?, request.fragment).await?;
+            return Ok(FragmentPage { output, rows_read: 0, resume: None });
+        }
         let shared = &self.shared;
         meridian_exec::serve_fragment(
             shared.kv.clone(),

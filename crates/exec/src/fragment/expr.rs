@@ -89,10 +89,22 @@ fn named(form: Form, own: &ResolvedFunction) -> Option<wire::Expr> {
 
 /// Encodes an expression. Returns `None` if another node could not compute the same value.
 pub(super) fn encode(scope: Scope<'_>, e: &Expr) -> Option<wire::Expr> {
-    encode_within(scope, e, DEPTH_MAX)
+    encode_with(scope, e, &mut |_| None)
 }
 
-fn encode_within(scope: Scope<'_>, e: &Expr, depth: usize) -> Option<wire::Expr> {
+/// Gets the first chance to encode each subexpression that is no constant.
+type Other<'f, 'e> = &'f mut dyn FnMut(&'e Expr) -> Option<wire::Expr>;
+
+pub(super) fn encode_with<'e>(scope: Scope<'_>, e: &'e Expr, other: Other<'_, 'e>) -> Option<wire::Expr> {
+    encode_within(scope, e, other, DEPTH_MAX)
+}
+
+fn encode_within<'e>(
+    scope: Scope<'_>,
+    e: &'e Expr,
+    other: Other<'_, 'e>,
+    depth: usize,
+) -> Option<wire::Expr> {
     let depth = depth.checked_sub(1)?;
     let of = |form: Form| wire::Expr { form: form.into(), ..wire::Expr::default() };
     let typed = |form, types: &[&DataType]| {
@@ -101,6 +113,9 @@ fn encode_within(scope: Scope<'_>, e: &Expr, depth: usize) -> Option<wire::Expr>
     if e.is_row_independent() && is_self_contained(e) {
         let values = encoded(&[scope.datum(e, Row::None).ok()?]);
         return Some(wire::Expr { values, number: 1, ..typed(Form::Const, &[&e.ty()])? });
+    }
+    if let Some(sent) = other(e) {
+        return Some(sent);
     }
     let mut sent = match e {
         Expr::Column { index, .. } => wire::Expr { number: *index as u32, ..of(Form::Column) },
@@ -131,14 +146,25 @@ fn encode_within(scope: Scope<'_>, e: &Expr, depth: usize) -> Option<wire::Expr>
     };
     let mut args = Vec::new();
     e.for_each_child(&mut |child| args.push(child));
-    sent.args = args.into_iter().map(|arg| encode_within(scope, arg, depth)).collect::<Option<_>>()?;
+    sent.args =
+        args.into_iter().map(|arg| encode_within(scope, arg, &mut *other, depth)).collect::<Option<_>>()?;
     Some(sent)
 }
 
 /// The inverse of [`encode`], over a row of `columns`.
 pub(super) fn decode(e: &wire::Expr, columns: &[DataType]) -> Option<Expr> {
+    decode_with(e, columns, &|_, _, _| None)
+}
+
+/// `other` decodes subqueries and their outer values. It gets the decoded arguments and the type.
+pub(super) fn decode_with(
+    e: &wire::Expr,
+    columns: &[DataType],
+    other: &dyn Fn(&wire::Expr, Vec<Expr>, DataType) -> Option<Expr>,
+) -> Option<Expr> {
     let types = decode_types(&e.types)?;
-    let mut args: Vec<Expr> = e.args.iter().map(|arg| decode(arg, columns)).collect::<Option<_>>()?;
+    let mut args: Vec<Expr> =
+        e.args.iter().map(|arg| decode_with(arg, columns, other)).collect::<Option<_>>()?;
     let (ty, flag, negated) = (types.first().cloned(), e.flag, e.negated);
     let values = || {
         // Each value takes at least one byte, so a malformed count cannot cause a large allocation.
@@ -158,6 +184,7 @@ pub(super) fn decode(e: &wire::Expr, columns: &[DataType]) -> Option<Expr> {
             let context = if flag { CastContext::Explicit } else { CastContext::Assignment };
             Expr::Cast { input: last(&mut args)?, from: ty?, to: types.get(1)?.clone(), context }
         }
+        Form::Outer | Form::Subquery => other(e, args, ty?)?,
         Form::And => Expr::And(args),
         Form::Or => Expr::Or(args),
         Form::Not => Expr::Not(last(&mut args)?),

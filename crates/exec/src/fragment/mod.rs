@@ -8,9 +8,12 @@
 //!
 //! A fragment is self-contained: the remote node needs no catalog, session or settings. It is only an optimisation. The
 //! gateway evaluates whatever a fragment cannot express, and reads the rows itself if a fragment fails.
+//!
+//! This module sends the work of one scan, and streams its results. [`tree`] sends joins and the operators above them.
 
 mod expr;
 mod serve;
+mod tree;
 mod wire;
 
 use std::sync::Arc;
@@ -29,6 +32,8 @@ use crate::ops::{JoinFilter, JoinKeys};
 use crate::table::{IndexReader, Layout, Prefix};
 
 pub use serve::serve_fragment;
+pub(crate) use tree::{Distribution, offer};
+pub use tree::{TaskHost, TaskServices};
 
 /// A node runs only fragments of its own version. Raise it with any change to the meaning of a fragment.
 const VERSION: u32 = 1;

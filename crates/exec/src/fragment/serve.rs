@@ -89,7 +89,7 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
 }
 
 /// Waits for this node's clock to reach `at`. The gateway's clock may be ahead, within the uncertainty.
-async fn catch_up(kv: &dyn Kv, at: Timestamp) -> Result<()> {
+pub(super) async fn catch_up(kv: &dyn Kv, at: Timestamp) -> Result<()> {
     let latest = kv.now().map_err(sql_error)?.latest();
     if at > latest {
         tokio::time::sleep(TIME_SLICE.min(at.since(latest).into())).await;

@@ -121,9 +121,12 @@ pub(super) struct Expr {
     #[prost(bool, tag = "7")]
     pub(super) negated: bool,
     /// By form: IS TRUE and not FALSE, GREATEST and not LEAST, ALL and not ANY, an IN list with a NULL, an explicit
-    /// cast.
+    /// cast, EXISTS and not a scalar subquery.
     #[prost(bool, tag = "8")]
     pub(super) flag: bool,
+    /// The plan of a subquery.
+    #[prost(message, repeated, tag = "340")]
+    pub(super) plans: Vec<super::tree::wire::Node>,
 }
 
 /// The variants of [`meridian_plan::Expr`] that can be sent.
@@ -146,6 +149,9 @@ pub(super) enum Form {
     Extremum = 13,
     InSet = 14,
     AnyAll = 15,
+    /// This form and the next occur only in trees.
+    Outer = 16,
+    Subquery = 17,
 }
 
 /// The result of one request.

@@ -28,6 +28,7 @@ mod merge_join;
 mod once;
 mod pairs;
 pub(crate) mod partial;
+mod partitions;
 mod points;
 mod read_ahead;
 mod recursive;
@@ -63,7 +64,9 @@ pub(crate) use apply::batched;
 pub use cluster::timestamptz;
 pub(crate) use cluster::virtual_rows;
 pub(crate) use filter::{keep, passing, project};
+pub(crate) use groups::hash_rows;
 pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
+pub(crate) use scan::index_of;
 pub(crate) use source::cte_rows;
 pub(crate) use twins::TwinRows;
 pub(crate) use virtual_scan::CatalogRows;
@@ -124,14 +127,18 @@ impl Operator for Nothing {
 
 /// Starts an operator.
 pub(crate) fn build<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
-    let op = make(ctx, plan)?;
+    let op = match crate::fragment::offer(ctx, plan) {
+        Some(op) => op,
+        None => make(ctx, plan)?,
+    };
     Ok(match &ctx.stmt.stats {
         None => op,
         Some(stats) => Box::new(measured::MeasuredOp::new(op, plan, stats)),
     })
 }
 
-fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
+/// Starts an operator at this node.
+pub(crate) fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
     Ok(match &plan.op {
         Op::Scan(scan) => Box::new(scan::ScanOp::new(ctx, scan)?),
         Op::InvertedScan(scan) => Box::new(inverted::InvertedScanOp::new(ctx, scan)?),
@@ -191,7 +198,10 @@ fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> {
         Op::VirtualScan { table, columns, filter } => {
             Box::new(virtual_scan::VirtualScanOp::new(ctx, table, columns, filter.as_ref()))
         }
-        Op::CteScan { index } => Box::new(source::CteScanOp::new(ctx, *index)),
+        Op::CteScan { index } => match ctx.stmt.distribution.assignment() {
+            Some(task) => task.input(ctx.stmt, *index, &plan.types)?,
+            None => Box::new(source::CteScanOp::new(ctx, *index)),
+        },
         Op::RecursiveUnion(union) => Box::new(recursive::RecursiveOp::new(ctx, union, &plan.types)?),
         Op::WorkScan { index } => Box::new(recursive::WorkScanOp::new(ctx, ctx.work_rows(*index))),
         Op::Modify(modify) => {

@@ -74,7 +74,7 @@ struct RowLocker {
     writer: IndexWriter,
 }
 
-pub(super) fn index_of(table: &meridian_catalog::TableDesc, id: IndexId) -> Result<&IndexDesc> {
+pub(crate) fn index_of(table: &meridian_catalog::TableDesc, id: IndexId) -> Result<&IndexDesc> {
     table.index(id).ok_or_else(|| SqlError::internal("a plan names an index that its table lacks"))
 }
 
@@ -124,9 +124,13 @@ impl<'a> ScanOp<'a> {
         self.ctx.stmt.note_scan(self.scan, 1, 0);
         self.wanted = limit_value(self.ctx, self.scan.limit.as_ref()).await?.unwrap_or(u64::MAX);
         let index = index_of(&self.scan.table, self.scan.index)?;
-        let spans =
-            evaluate_spans(self.ctx, &self.ctx.stmt.catalog, &self.scan.table, index, &self.scan.spans)
-                .await?;
+        let spans = match self.ctx.stmt.distribution.assignment().and_then(|task| task.spans(self.scan)) {
+            Some(spans) => spans,
+            None => {
+                evaluate_spans(self.ctx, &self.ctx.stmt.catalog, &self.scan.table, index, &self.scan.spans)
+                    .await?
+            }
+        };
         let prefix = Prefix::of(&self.ctx.stmt.catalog, &self.scan.table, index)?;
         let is_merged = self.scan.ordered && prefix.buckets() > 0;
         // One range of the plan becomes a span for each bucket or region.

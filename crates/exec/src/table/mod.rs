@@ -42,7 +42,7 @@ pub use reader::{Decoded, IndexReader};
 pub use successor::Occasion;
 pub use writer::{EntryBuffer, IndexWriter, TableWriter};
 
-pub(crate) use key::{after_token, push_token, push_token_start};
+pub(crate) use key::{after_token, key_direction, push_token, push_token_start};
 pub(crate) use reader::Layout;
 pub(crate) use sketch::{list_token, sketch_of};
 pub(crate) use spans::{KeySpans, evaluate as evaluate_spans};

@@ -40,6 +40,7 @@ pub(super) fn is_set_returning(name: &str) -> bool {
             | "pg_get_publication_tables"
             | "pg_listening_channels"
             | "meridian.truetime"
+            | "meridian.partitions"
             | "meridian.split_at"
             | "meridian.check_table"
             | "meridian.merge_at"
@@ -580,6 +581,11 @@ impl Binder<'_> {
             self.note_virtual_read(&v);
             let outputs = v.columns.iter().map(|c| (Arc::<str>::from(c.name), c.ty.clone())).collect();
             return Ok((SetFunction::Virtual(v), Vec::new(), outputs));
+        }
+        if let ("partitions", [(table, p)]) = (name, args.as_slice()) {
+            let table = self.coerce(table.clone(), &DataType::RegClass, CastContext::Implicit, *p)?;
+            let outputs = SetFunction::PARTITION_COLUMNS.map(|(name, ty)| (name.into(), ty)).to_vec();
+            return Ok((SetFunction::Partitions, vec![table], outputs));
         }
         let Some(&(_, function)) = ClusterFunction::ALL.iter().find(|(known, _)| *known == name) else {
             let message = format!("function meridian.{name}() does not exist");

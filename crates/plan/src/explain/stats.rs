@@ -134,12 +134,15 @@ impl Spent {
 
 /// The statistics of a statement's operators, keyed by the address of their plan node. A running plan does not move.
 #[derive(Clone, Debug, Default)]
-pub struct PlanStats(HashMap<usize, OperatorStats>);
+pub struct PlanStats {
+    operators: HashMap<usize, OperatorStats>,
+    remarks: HashMap<usize, Vec<String>>,
+}
 
 impl PlanStats {
     /// Adds one run of an operator.
     pub fn add(&mut self, plan: &Plan, more: OperatorStats) {
-        let stats = self.0.entry(std::ptr::from_ref(plan) as usize).or_default();
+        let stats = self.operators.entry(std::ptr::from_ref(plan) as usize).or_default();
         stats.loops += more.loops;
         stats.rows += more.rows;
         stats.first += more.first;
@@ -151,8 +154,18 @@ impl PlanStats {
         stats.batches = stats.batches.max(more.batches);
     }
 
-    pub(super) fn of(&self, plan: &Plan) -> Option<&OperatorStats> {
-        self.0.get(&(std::ptr::from_ref(plan) as usize))
+    /// Adds a line `Name: value` below an operator.
+    pub fn remark(&mut self, plan: &Plan, line: String) {
+        self.remarks.entry(std::ptr::from_ref(plan) as usize).or_default().push(line);
+    }
+
+    pub(super) fn remarks(&self, plan: &Plan) -> &[String] {
+        self.remarks.get(&(std::ptr::from_ref(plan) as usize)).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// The statistics of an operator that has run.
+    pub fn of(&self, plan: &Plan) -> Option<&OperatorStats> {
+        self.operators.get(&(std::ptr::from_ref(plan) as usize))
     }
 }
 

@@ -54,6 +54,8 @@ pub enum SetFunction {
     Given(Arc<[DataType]>),
     /// `aclexplode(list)`: a row for each privilege of an access list.
     AccessItems,
+    /// `meridian.partitions(table)`: a query for each shard.
+    Partitions,
     /// `meridian.truetime()` and the like: a virtual table in the guise of a function.
     Virtual(Arc<VirtualTable>),
     /// `meridian.split_at`, `merge_at`, `move_replica`, `transfer_leader`.
@@ -72,6 +74,18 @@ pub(crate) const ACCESS_COLUMNS: [(&str, DataType); 4] = [
 ];
 
 impl SetFunction {
+    /// The columns of `meridian.partitions`.
+    pub(crate) const PARTITION_COLUMNS: [(&'static str, DataType); 8] = [
+        ("number", DataType::Int4),
+        ("relation", DataType::Text),
+        ("condition", DataType::Text),
+        ("as_of", DataType::Int8),
+        ("snapshot", DataType::Text),
+        ("node_id", DataType::Int8),
+        ("sql_address", DataType::Text),
+        ("query", DataType::Text),
+    ];
+
     /// Calls `f` with the function, or with each of those that step together, and its arguments.
     pub fn each<'a, A>(&'a self, args: &'a [A], f: &mut dyn FnMut(&'a SetFunction, &'a [A])) {
         let SetFunction::Lockstep(functions) = self else { return f(self, args) };
@@ -107,6 +121,7 @@ impl SetFunction {
             SetFunction::Counter(_) => SEQUENCE_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Given(types) => types.to_vec(),
             SetFunction::AccessItems => ACCESS_COLUMNS.map(|(_, ty)| ty).to_vec(),
+            SetFunction::Partitions => Self::PARTITION_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Virtual(v) => v.columns.iter().map(|c| c.ty.clone()).collect(),
             SetFunction::Cluster(function) => vec![function.result_type()],
             SetFunction::Lockstep(_) => {

@@ -21,7 +21,7 @@ pub(super) fn write_gauge(out: &mut String, name: &str, help: &str, value: f64) 
 }
 
 /// The metrics of the node's engines and memory. `accounted` is the bytes that statements and sessions hold.
-pub(crate) fn resources(engines: &[EngineMetrics], accounted: usize) -> String {
+pub(crate) fn resources(engines: &[EngineMetrics], accounted: usize, query_tasks: usize) -> String {
     let mut out = String::new();
     let mut gauge = |name: &str, help: &str, value: usize| write_gauge(&mut out, name, help, value as f64);
     gauge(
@@ -46,6 +46,7 @@ pub(crate) fn resources(engines: &[EngineMetrics], accounted: usize) -> String {
         crate::memory::resident().unwrap_or(0),
     );
     gauge("memory_accounted_bytes", "Memory that statements and sessions hold.", accounted);
+    gauge("query_tasks", "Tasks of distributed queries that run here, or whose output is kept.", query_tasks);
     out
 }
 
@@ -186,7 +187,7 @@ mod tests {
     #[test]
     fn an_engine_that_has_stopped_its_writes_is_shown() {
         let stopped = EngineMetrics { write_stopped: true, ..EngineMetrics::default() };
-        let text = resources(&[EngineMetrics::default(), stopped], 0);
+        let text = resources(&[EngineMetrics::default(), stopped], 0, 0);
         assert!(
             text.contains("\nmeridian_writes_stopped 1\n") && text.contains("\nmeridian_writes_delayed 0\n")
         );

@@ -153,7 +153,8 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
                 metrics::render(&status, pages.peers.addresses().len(), pages.peers.certificate_ends());
             let engines = pages.folder.upgrade().map(|folder| [folder.log.metrics(), folder.data.metrics()]);
             let accounted = pages.sessions.get().map_or(0, |sessions| sessions.memory().used());
-            let resources = metrics::resources(engines.as_slice().as_flattened(), accounted);
+            let tasks = pages.sessions.get().map_or(0, |sessions| sessions.query_tasks());
+            let resources = metrics::resources(engines.as_slice().as_flattened(), accounted, tasks);
             let site = SiteSeen::of(&pages.site).map(|site| site.metrics()).unwrap_or_default();
             (kind, status + &resources + &site + &metrics::latencies(latencies)).into_response()
         }
