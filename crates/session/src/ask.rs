@@ -49,7 +49,7 @@ impl SessionFactory {
 
     /// Whether a user that has shown who it is may see what all sessions do. Asks nobody: the last catalog that is known counts.
     pub fn may_watch(&self, user: &str) -> bool {
-        Authority::of(&self.shared.catalog.latest(), user, DATABASE, false).is(WATCHERS)
+        Authority::of(&self.shared.known_catalog(), user, DATABASE, false).is(WATCHERS)
     }
 
     /// What the password of a role that may log in is checked against. Where its row can't be read, for want of a quorum, the last

@@ -5,6 +5,7 @@
 //!   a block's own changes     a draft over the leased version
 //!   reads of the past         the version of that moment
 //!   reads on a standby        the version of the frontier, to which the lease is pinned
+//!   available transactions    the version of the copy's base, without a lease
 //! ```
 //!
 //! The catalog may change while a block is open. If the change touches nothing that the block has used, later
@@ -191,6 +192,14 @@ impl Session {
     /// possible.
     pub(crate) async fn lease(&mut self) -> Result<(), SqlError> {
         self.time_transaction();
+        if self.shared.copies.is_used() && Box::pin(self.lease_at_base()).await? {
+            return Ok(());
+        }
+        self.lease_strictly().await
+    }
+
+    /// [`Session::lease`] for a transaction that needs the schema lease.
+    pub(crate) async fn lease_strictly(&mut self) -> Result<(), SqlError> {
         let Some(t) = &mut self.transaction else { return Ok(()) };
         if t.is_failed {
             return Ok(());
@@ -251,6 +260,9 @@ impl Session {
         if self.awaits_receipt(parsed) {
             Box::pin(self.await_receipt()).await?;
         }
+        if self.shared.copies.is_used() {
+            Box::pin(self.heed_consistency(parsed)).await?;
+        }
         if parsed.is_about_backups() {
             self.past.current = None;
             return Ok(());
@@ -303,7 +315,7 @@ impl Session {
     fn stale_timestamp(&self, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
         let staleness = self.settings.lock().effective().staleness;
         let may_write = self.transaction.as_ref().is_some_and(|t| t.may_write() && !t.modes.read_only);
-        if staleness == Default::default() || may_write || !parsed.is_query() {
+        if staleness == Default::default() || may_write || !parsed.is_query() || self.is_available() {
             return Ok(None);
         }
         let now = self.shared.kv.now().map_err(sql_error)?;
@@ -322,7 +334,7 @@ impl Session {
         self.with_temporary(match &self.transaction {
             Some(Txn { changed_catalog: Some(draft), .. }) => draft.lock().catalog().clone(),
             Some(Txn { lease: Some(lease), .. }) => lease.base().clone(),
-            _ => self.shared.catalog.latest(),
+            _ => self.unleased_catalog(),
         })
     }
 
@@ -344,6 +356,9 @@ impl Session {
 
     /// Commits the store's read-write transaction at a timestamp at which its catalog version is valid.
     pub(crate) async fn commit_planned(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
+        if self.transaction.as_ref().is_some_and(|t| t.available.has_begun()) {
+            return Box::pin(self.commit_tentative(kv)).await.map(|()| None);
+        }
         // The commit must precede the expiry of the session's advisory locks.
         if let Some(until) = self.locks.bound()? {
             kv.limit_commit_timestamp(until);

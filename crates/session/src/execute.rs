@@ -204,6 +204,7 @@ impl Session {
         let planned = &plan.planned;
         self.check_failed(planned)?;
         self.check_room(planned)?;
+        self.transaction.iter().try_for_each(|t| t.available.check(planned))?;
         self.send_notices(planned, sink);
         if !planned.needs.is_empty() && matches!(planned.plan, StatementPlan::Session(_)) {
             let (role, catalog) = (self.role(), self.snapshot());
@@ -332,6 +333,8 @@ impl Session {
         self.authorize(planned, &effective.role, &catalog)?;
         let t = self.transaction.as_mut().expect("a transaction of the session is open");
         t.has_run = true;
+        t.available.check(planned)?;
+        t.deferred.check_tentative(planned)?;
         if let Some(kv) = &t.kv
             && effective.lock_timeout != t.lock_timeout
         {

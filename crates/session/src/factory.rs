@@ -66,6 +66,7 @@ pub(crate) struct Shared {
     pub(crate) cluster: Arc<dyn Cluster>,
     pub(crate) catalog: Arc<CatalogCache>,
     pub(crate) server: ServerSettings,
+    pub(crate) copies: crate::available::NodeCopies,
     pub(crate) locks: Arc<NodeLocks>,
     pub(crate) sequences: Arc<NodeSequences>,
     pub(crate) notifications: Arc<NodeNotifications>,
@@ -260,6 +261,7 @@ impl SessionFactory {
         let clock = Arc::new(WallClock::new(kv.clone()));
         SessionFactory {
             shared: Arc::new(Shared {
+                copies: crate::available::NodeCopies::new(),
                 locks: NodeLocks::new(kv.clone(), cluster.local_node()),
                 sequences: NodeSequences::new(kv.clone()),
                 results: crate::results::ResultCache::new(&server.memory, &server.cluster),
@@ -287,6 +289,7 @@ impl SessionFactory {
     /// Starts what a node does beside its sessions: jobs, subscriptions, advisory locks and notifications. It ends with `shutdown`.
     pub fn start_background(&self, shutdown: BoxFuture<'static, ()>) {
         let shutdown = shutdown.shared();
+        self.start_copies(shutdown.clone());
         tokio::spawn(self.clone().follow_role(shutdown.clone()));
         tokio::spawn(self.shared.results.clone().keep_up(self.shared.kv.clone(), shutdown.clone()));
         tokio::spawn(self.clone().keep_advisory_locks(shutdown.clone()));
@@ -298,20 +301,19 @@ impl SessionFactory {
     /// # Errors
     /// 3D000 for an unknown database; the errors of `SET` for settings of the start-up packet.
     pub async fn open(&self, params: SessionParams) -> Result<Session, SqlError> {
-        self.check_site().await?;
+        self.shared.for_login(self.check_site(), drop).await?;
         if params.database == TEMPLATE
             && self.shared.kv.site_role().writes()
             && self.shared.catalog.latest().database(TEMPLATE).is_none()
         {
             self.create_template().await?;
         }
-        let catalog = self.shared.catalog.acquire().await.map_err(sql_error)?;
-        let Some(database) = catalog.snapshot().database(&params.database).cloned() else {
+        let catalog = self.shared.login_catalog().await?;
+        let Some(database) = catalog.database(&params.database).cloned() else {
             let message = format!("database \"{}\" does not exist", params.database);
             return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
         };
-        drop(catalog);
-        let mut login = self.admit(&params).await?;
+        let mut login = self.admit(&params, catalog).await?;
         // Settings of the role come after those of the database, and win.
         login.settings.splice(..0, meridian_catalog::settings_in(&database.notes.hints));
         let replicates = params.replicates;
@@ -342,14 +344,16 @@ impl SessionFactory {
                 .insert(0, ("default_transaction_isolation".to_owned(), isolation_name(level).to_owned()));
         }
         let defaults = &self.shared.server.defaults;
-        let catalog = self.shared.catalog.latest();
+        let catalog = self.shared.known_catalog();
         let setter = Setter::at_login(&catalog, &params.user, login.is_unlisted);
         let settings = Settings::at_login(setter, defaults, &login.settings, &params.settings)?;
         let id = self.shared.next_session.fetch_add(1, Ordering::Relaxed);
         let seed = self.shared.rng.lock().random();
         let session = Session::new(self.shared.clone(), (id, seed), params, settings, login.is_unlisted);
         session.note_superuser();
-        session.settings.lock().note_standby(!self.shared.catalog.site().role.writes());
+        // A copy that has started alone does not know its site's role, but takes writes.
+        let is_copy = self.shared.copies.serves(&session.database);
+        session.settings.lock().note_standby(!self.shared.catalog.site().role.writes() && !is_copy);
         // The client is told of all settings at start-up.
         session.settings.lock().changed_reports();
         Ok(session)
@@ -360,8 +364,12 @@ impl SessionFactory {
     /// # Errors
     /// It can't be read.
     pub async fn role(&self, name: &str) -> Result<Option<RoleDesc>, SqlError> {
-        self.shared.catalog.check_serves().map_err(sql_error)?;
-        let role = roles::role(&*self.shared.kv, name).await?;
+        let stored = async {
+            self.shared.catalog.check_serves().map_err(sql_error)?;
+            roles::role(&*self.shared.kv, name).await
+        };
+        let role =
+            self.shared.for_login(stored, |known| Some(RoleDesc::clone(known.roles().named(name)?))).await?;
         let now = self.shared.clock.now();
         // A password that is over is none.
         Ok(role.map(|role| match role.valid_until {
@@ -375,15 +383,23 @@ impl SessionFactory {
     /// # Errors
     /// The catalog can't be read.
     pub async fn roles_of(&self, name: &str) -> Result<Vec<String>, SqlError> {
-        let catalog = self.shared.catalog.acquire().await.map_err(sql_error)?;
-        let roles = catalog.snapshot().roles();
+        let catalog = self.shared.login_catalog().await?;
+        let roles = catalog.roles();
         let closure = roles.named(name).map(|role| roles.closure(role.id, false)).unwrap_or_default();
         Ok(closure.into_iter().filter_map(|id| roles.get(id)).map(|role| role.name.to_string()).collect())
     }
 
     /// What the sessions of this node count, by name.
     pub fn counters(&self) -> Vec<(String, u64)> {
-        self.shared.retries.list().into_iter().chain(self.shared.results.counters()).collect::<Vec<_>>()
+        self.shared
+            .retries
+            .list()
+            .into_iter()
+            .chain(self.shared.copies_counters())
+            .collect::<Vec<_>>()
+            .into_iter()
+            .chain(self.shared.results.counters())
+            .collect::<Vec<_>>()
     }
 
     /// How the latencies of statements are distributed on this node, by the names of their class and of the part.

@@ -37,6 +37,7 @@ mod advisory;
 pub mod api;
 mod ask;
 mod audit;
+mod available;
 mod backslashes;
 mod backups;
 mod cache;
@@ -98,6 +99,7 @@ pub use api::{
     Severity, SinkClosed, StatementDescription, TransactionStatus,
 };
 pub use audit::AUDIT;
+pub use available::CopiesStatus;
 pub use cluster_settings::{ClusterSettings, VERSION, VERSION_TARGET};
 pub use factory::{ServerSettings, SessionFactory, SessionInfo};
 pub use meridian_catalog::notify::Notification;

@@ -181,7 +181,7 @@ impl Session {
 
     /// Updates the setting `is_superuser`.
     pub(crate) fn note_superuser(&self) {
-        let (role, catalog) = (self.role(), self.shared.catalog.latest());
+        let (role, catalog) = (self.role(), self.shared.known_catalog());
         let who = Authority::of(&catalog, &role, "", self.identity.is_unlisted && role == self.identity.user);
         self.settings.lock().note_superuser(who.is_superuser());
     }
@@ -258,12 +258,16 @@ impl SessionFactory {
     ///
     /// # Errors
     /// The role may not log in, has too many sessions on this node, or may not connect to the database.
-    pub(crate) async fn admit(&self, params: &SessionParams) -> Result<Login, SqlError> {
+    pub(crate) async fn admit(
+        &self,
+        params: &SessionParams,
+        mut catalog: Arc<CatalogSnapshot>,
+    ) -> Result<Login, SqlError> {
         let shared = &self.shared;
-        let mut catalog = shared.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
         if catalog.roles().named(&params.user).is_none() {
             // This node's catalog may not have the role yet.
-            if role(&*shared.kv, &params.user).await?.is_none() {
+            let stored = async { Ok(role(&*shared.kv, &params.user).await?.is_some()) };
+            if !shared.for_login(stored, |known| known.roles().named(&params.user).is_some()).await? {
                 return Ok(Login { is_unlisted: true, settings: Vec::new() });
             }
             shared.catalog.refresh().await.map_err(|e| e.into_sql(sql_error))?;

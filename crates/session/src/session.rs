@@ -166,7 +166,7 @@ impl Session {
         ));
         Session {
             origin: Origin::Client,
-            identity: Identity::new(user, is_unlisted, shared.catalog.latest().shared_roles().clone()),
+            identity: Identity::new(user, is_unlisted, shared.known_catalog().shared_roles().clone()),
             memory: SessionMemory::new(&shared, cancel.clone()),
             shared,
             database,
@@ -249,6 +249,9 @@ impl Session {
             return self.lease().await;
         }
         if !matches!(self.shared.catalog.try_acquire(), Ok(Some(_))) {
+            if self.shared.copies.is_used() && Box::pin(self.plans_at_base()).await? {
+                return Ok(());
+            }
             Box::pin(self.await_catalog()).await?;
         }
         Ok(())

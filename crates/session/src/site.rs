@@ -49,6 +49,7 @@ impl SessionFactory {
                 workers.spawn(self.clone().run_jobs(pending()));
                 workers.spawn(self.clone().run_subscriptions(pending()));
                 workers.spawn(self.clone().keep_change_log(pending()));
+                workers.spawn(self.clone().keep_conflicts());
             }
             tokio::select! {
                 biased;

@@ -62,11 +62,12 @@ impl Session {
         let floors = if is_strong { Floors::default() } else { self.floors()? };
         let t = self.transaction.as_mut().expect("a transaction of the session is open");
         let kv = t.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, past, floors)?;
-        self.info.lock().txn = kv.id();
+        self.info.lock().txn = kv.id().filter(|_| !t.available.is_at_base());
         t.kv = Some(match &self.temporary {
             Some(temporary) => temporary.beside(kv),
             None => kv,
         });
+        self.note_tentative_reads();
         Ok(())
     }
 
@@ -86,7 +87,7 @@ impl Session {
 
     /// The id of the store's current read-write transaction.
     pub(crate) fn attempt_id(&self) -> Option<TxnId> {
-        self.transaction.as_ref().and_then(|t| t.kv.as_ref()).and_then(|kv| kv.id())
+        self.transaction.as_ref().filter(|t| !t.available.is_at_base())?.kv.as_ref()?.id()
     }
 
     /// Commits the implicit transaction, if one is open.

@@ -173,7 +173,7 @@ impl SessionView for View {
         let mut settings = self.settings.lock();
         let procedure = settings.definer();
         let definer = definer.or(procedure.as_deref());
-        let (catalog, effective) = (self.shared.catalog.latest(), settings.effective().clone());
+        let (catalog, effective) = (self.shared.known_catalog(), settings.effective().clone());
         let at_login = Setter::at_login(&catalog, &self.user, self.is_unlisted);
         Setter { session_user: &effective.session_user, role: &effective.role, definer, ..at_login }
             .check(name, value)?;
@@ -357,7 +357,7 @@ impl SessionView for View {
     }
 
     async fn receipt_outcome(&self, receipt: &str) -> Result<&'static str, SqlError> {
-        crate::receipts::outcome(receipt, &*self.shared.kv)
+        crate::receipts::outcome(receipt, &self.shared).await
     }
 
     async fn queue_usage(&self) -> Result<f64, SqlError> {
@@ -385,6 +385,7 @@ impl SessionView for View {
                 let all = self.shared.server.cluster.all().into_iter();
                 all.map(|row| row.iter().map(|s| text(s)).collect()).collect()
             }
+            ClusterTable::Copies => self.shared.copies_rows(),
             ClusterTable::Conflicts => self.shared.conflicts.rows(),
             ClusterTable::Statements => self.shared.statistics.rows(),
             ClusterTable::StatStatements => self.shared.statistics.pg_rows(),

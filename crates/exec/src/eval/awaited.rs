@@ -210,6 +210,9 @@ fn walk<'f>(
 async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Result<Datum> {
     use CatalogFunction as F;
     stmt.eval.note(meridian_datum::Input::Session);
+    if stmt.deferred.is_tentative() {
+        crate::majority::check_call(function)?;
+    }
     if function == F::Notify {
         crate::ops::standby::refuse_on_standby(&*stmt.kv, "NOTIFY")?;
         // It takes NULL for nothing said.

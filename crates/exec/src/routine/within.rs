@@ -173,6 +173,7 @@ impl Host for Within<'_> {
 
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome> {
         let Query { text, planned, .. } = query;
+        self.statement().deferred.check_tentative(planned)?;
         if !matches!(planned.plan, StatementPlan::Query(_) | StatementPlan::PointSelect(_)) {
             self.outer.eval.note(Input::Session);
         }

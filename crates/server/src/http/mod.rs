@@ -12,6 +12,7 @@
 mod assets;
 mod cluster;
 mod connections;
+mod copies;
 mod login;
 mod metrics;
 mod ready;
@@ -156,7 +157,9 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let tasks = pages.sessions.get().map_or(0, |sessions| sessions.query_tasks());
             let resources = metrics::resources(engines.as_slice().as_flattened(), accounted, tasks);
             let site = SiteSeen::of(&pages.site).map(|site| site.metrics()).unwrap_or_default();
-            (kind, status + &resources + &site + &metrics::latencies(latencies)).into_response()
+            let copies =
+                copies::metrics(pages.sessions.get().map(SessionFactory::copies_status).unwrap_or_default());
+            (kind, status + &resources + &site + &copies + &metrics::latencies(latencies)).into_response()
         }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
     }
@@ -176,7 +179,9 @@ async fn cluster_view(
     if let Some(site) = SiteSeen::of(&pages.site) {
         view["site"] = site.json();
         if let Some(alerts) = view["alerts"].as_array_mut() {
-            alerts.extend(site.alerts().into_iter().map(serde_json::Value::String));
+            let of_copies =
+                copies::alerts(pages.sessions.get().map(SessionFactory::copies_status).unwrap_or_default());
+            alerts.extend(site.alerts().into_iter().chain(of_copies).map(serde_json::Value::String));
         }
     }
     if let Some(cuts) = pages.cuts.get() {

@@ -3,24 +3,26 @@
 //! **a statement after a receipt sees each of its commits that reaches this cluster, or fails.** The statement
 //! first waits until the commits have arrived. Its snapshot then lies at or above them, and so has them all (I-8).
 
-mod outcome;
+pub(crate) mod outcome;
 pub(crate) mod token;
 mod wait;
 
 use std::sync::Arc;
 
+use meridian_available::Context;
+use meridian_catalog::DatabaseId;
 use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, Reads, SiteStatus};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
 use meridian_types::{Duration, Timestamp};
 
 use crate::api::ResultSink;
+use crate::factory::Shared;
 use crate::session::Session;
 use crate::txn::Txn;
 use outcome::Outcome;
-use token::{Receipt, Stamp};
+use token::{Receipt, Stamp, Trace};
 
 /// A timestamp further ahead of the clock is refused, so that no receipt can delay commits for long.
 const AHEAD_MAX: Duration = Duration::from_secs(1);
@@ -31,8 +33,12 @@ pub(crate) struct Causes {
     /// The view and timestamp of the newest one in this cluster. It covers the earlier ones, since none was lost.
     view: u64,
     at: Timestamp,
-    /// The stamps of other clusters.
+    /// The stamps of other clusters, and the traces of other databases.
     foreign: Receipt,
+    /// The trace of the session's database.
+    trace: Option<(DatabaseId, Trace)>,
+    /// The timestamp from which snapshots have all of that trace, if it is known.
+    trace_committed: Option<Timestamp>,
     /// The `after_receipt` that has arrived, and the timestamp from which snapshots have it.
     arrived: Option<(Arc<str>, Timestamp)>,
     /// The view in which a statement has committed apart from the session's transaction, at an unknown timestamp.
@@ -55,10 +61,40 @@ impl Causes {
         (self.view, self.at) = (self.view.max(view), self.at.max(at));
     }
 
+    /// The trace, to add to it.
+    pub(crate) fn trace_of(&mut self, database: DatabaseId) -> &mut Trace {
+        self.trace_committed = None;
+        self.trace.take_if(|(known, _)| *known != database);
+        &mut self.trace.get_or_insert_with(|| (database, Trace::default())).1
+    }
+
+    /// The context that an available transaction must see. It includes the session's strict commits.
+    pub(crate) fn context(&self) -> Context {
+        let context = self.trace.as_ref().map(|(_, trace)| trace.context.clone()).unwrap_or_default();
+        Context { base: context.base.max(self.at), ..context }
+    }
+
+    /// True if `covers` holds for [`Causes::context`], which this does not build.
+    pub(crate) fn is_covered(&self, covers: impl Fn(&Context) -> bool) -> bool {
+        covers(&Context { base: self.at, ..Context::default() })
+            && self.trace.as_ref().is_none_or(|(_, trace)| covers(&trace.context))
+    }
+
+    /// The context for whose commit a strict transaction must wait.
+    pub(crate) fn uncommitted(&self) -> Option<(DatabaseId, Context)> {
+        let (database, trace) = self.trace.as_ref().filter(|_| self.trace_committed.is_none())?;
+        Some((*database, trace.context.clone()))
+    }
+
+    pub(crate) fn note_committed(&mut self, at: Timestamp) {
+        self.trace_committed = Some(at);
+    }
+
     /// The session's receipt. It always has a stamp of this cluster.
     fn receipt(&self, site: &SiteStatus) -> Receipt {
         let view = if self.view == 0 { site.view } else { self.view };
-        self.foreign.clone().with([Stamp { lineage: site.lineage, view, at: self.at }])
+        let trace = self.trace.clone().map(|(database, trace)| ((site.lineage, database), trace));
+        self.foreign.clone().with([Stamp { lineage: site.lineage, view, at: self.at }]).with_traces(trace)
     }
 
     /// The timestamp from which snapshots have `after`, if it has arrived.
@@ -74,7 +110,7 @@ impl Causes {
         name.eq_ignore_ascii_case("receipt").then(|| {
             let awaited = after.filter(|_| self.arrival(after).is_none());
             let awaited: Receipt = awaited.and_then(|text| text.parse().ok()).unwrap_or_default();
-            self.receipt(&kv.site()).with(awaited.stamps()).to_string()
+            self.receipt(&kv.site()).and(awaited).to_string()
         })
     }
 }
@@ -82,8 +118,10 @@ impl Causes {
 /// Parses a client's receipt, and compares it with the clock.
 fn checked(text: &str, kv: &dyn Kv) -> Result<Receipt> {
     let receipt: Receipt = text.parse()?;
-    let limit = kv.now().map_err(sql_error)?.latest() + AHEAD_MAX;
-    if receipt.stamps().any(|stamp| stamp.at > limit) {
+    // A copy needs no clock: it takes a receipt in only once its base has reached it.
+    let limit = kv.now().map_or(Timestamp::MAX, |now| now.latest() + AHEAD_MAX);
+    let bases = receipt.traces.values().map(|trace| trace.context.base);
+    if receipt.stamps().map(|stamp| stamp.at).chain(bases).any(|at| at > limit) {
         return Err(SqlError::invalid_parameter("the receipt lies in the future")
             .with_hint("Check the clock of the cluster that has issued it."));
     }
@@ -91,13 +129,20 @@ fn checked(text: &str, kv: &dyn Kv) -> Result<Receipt> {
 }
 
 /// `meridian.outcome`
-pub(crate) fn outcome(text: &str, kv: &dyn Kv) -> Result<&'static str> {
-    Ok(Outcome::of(&checked(text, kv)?, &kv.site()).unwrap_or(Outcome::Unknown).name())
+pub(crate) async fn outcome(text: &str, shared: &Shared) -> Result<&'static str> {
+    let (receipt, site) = (checked(text, &*shared.kv)?, shared.kv.site());
+    let mut outcome = Outcome::of(&receipt, &site).unwrap_or(Outcome::Unknown);
+    for ((lineage, database), trace) in &receipt.traces {
+        if *lineage == site.lineage {
+            outcome = outcome.max(shared.outcome_of(*database, trace).await?);
+        }
+    }
+    Ok(outcome.name())
 }
 
 /// `meridian.merge_receipts`
 pub(crate) fn merge(first: &str, second: &str, kv: &dyn Kv) -> Result<String> {
-    Ok(checked(first, kv)?.with(checked(second, kv)?.stamps()).within_limit()?.to_string())
+    Ok(checked(first, kv)?.and(checked(second, kv)?).within_limit()?.to_string())
 }
 
 /// `true` if the statement may commit through transactions other than the session's.
@@ -124,15 +169,33 @@ impl Session {
     /// Waits for `after_receipt`, merges it into the session's receipt, and moves on to a catalog that has its commits.
     pub(crate) async fn await_receipt(&mut self) -> Result<()> {
         let Some(text) = self.settings.lock().after_receipt() else { return Ok(()) };
-        let receipt = checked(&text, &*self.shared.kv)?;
-        let at = self.wait_for_arrival(&receipt).await?;
+        let mut receipt = checked(&text, &*self.shared.kv)?;
+        let (site, is_available) = (self.shared.kv.site(), self.is_available());
+        let is_local = |stamp: Stamp| stamp.lineage == site.lineage && stamp.view == site.view;
+        let mut at = match is_available && receipt.stamps().all(is_local) {
+            true => receipt.stamps().map(|stamp| stamp.at).max().unwrap_or_default(),
+            false => self.wait_for_arrival(&receipt).await?,
+        };
+        let database = self.shared.known_catalog().database(&self.database).map(|database| database.id);
+        let trace = database.and_then(|database| receipt.traces.remove(&(site.lineage, database)));
+        if let Some(database) = database.filter(|_| is_available || trace.is_some()) {
+            let mut context = trace.as_ref().map(|trace| trace.context.clone()).unwrap_or_default();
+            context.base = context.base.max(at);
+            at = self.await_given(database, &context).await?.unwrap_or(at);
+        }
         let has_cursors = self.portals.any(crate::portal::Portal::has_pending_reads);
-        if let Some(t) = &mut self.transaction {
+        if let Some(t) = self.transaction.as_mut().filter(|t| !t.available.has_begun()) {
             t.raise_snapshot(at, has_cursors)?;
         }
         let site = self.shared.kv.site();
         let mut causes = self.info.lock().causes.clone();
         causes.foreign = causes.foreign.with(receipt.stamps().filter(|stamp| stamp.lineage != site.lineage));
+        causes.foreign = causes.foreign.with_traces(receipt.traces);
+        if let Some((database, given)) = database.zip(trace) {
+            let trace = causes.trace_of(database);
+            trace.context.merge(&given.context);
+            trace.own = given.own;
+        }
         causes.note(site.view, at);
         causes.receipt(&site).within_limit()?;
         causes.arrived = Some((text, at));
@@ -162,12 +225,12 @@ impl Session {
             return Err(SqlError::invalid_parameter("the timestamp of the read lies before the receipt")
                 .with_hint("Use a bounded staleness such as 'max 10s', or RESET after_receipt."));
         }
-        Ok(Floors { given, seen: causes.at })
+        Ok(Floors { given, seen: causes.at.max(causes.trace_committed.unwrap_or_default()) })
     }
 
     /// Remembers a statement whose commit the session's transaction will not report.
     pub(crate) fn note_commits_apart(&self, planned: &PlannedStatement) {
-        if commits_apart(planned) {
+        if commits_apart(planned) && !self.transaction.as_ref().is_some_and(|t| t.available.is_at_base()) {
             let site = self.shared.kv.site();
             self.info.lock().causes.unstamped = site.role.writes().then_some(site.view);
         }
@@ -186,7 +249,7 @@ impl Session {
 
     /// Under `monotonic_reads`, merges the open transaction's snapshot into the receipt.
     pub(crate) fn note_reads(&self) {
-        if !self.settings.lock().effective().receipts.is_monotonic {
+        if self.note_tentative_reads() || !self.settings.lock().effective().receipts.is_monotonic {
             return;
         }
         let Some(t) = &self.transaction else { return };

@@ -6,12 +6,16 @@ use super::token::{Receipt, Stamp};
 
 /// The result of `meridian.outcome`. A receipt has the greatest outcome of its stamps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Committed,
     /// The site will know later.
     Pending,
+    /// A write to available tables awaits its commit.
+    Tentative,
     /// The commits belong to another cluster, or to the successor of this primary.
     Unknown,
+    /// Such a write has failed at its turn.
+    Rejected,
     /// A failover has cut the history below the timestamp.
     Lost,
 }
@@ -22,6 +26,8 @@ impl Outcome {
             Outcome::Committed => "committed",
             Outcome::Pending => "pending",
             Outcome::Unknown => "unknown",
+            Outcome::Tentative => "tentative",
+            Outcome::Rejected => "rejected",
             Outcome::Lost => "lost",
         }
     }

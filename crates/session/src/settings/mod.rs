@@ -7,6 +7,7 @@
 //!
 //! The few settings that statements consult are kept decoded in [`Effective`], recomputed when a layer changes.
 
+pub(crate) mod available;
 pub(crate) mod list;
 mod listing;
 pub(crate) mod network;
@@ -131,6 +132,7 @@ pub(crate) struct Effective {
     /// `read_staleness` or `spanner.read_only_staleness`, whichever is not strong.
     pub(crate) staleness: Staleness,
     pub(crate) receipts: receipts::ReceiptSettings,
+    pub(crate) available: available::AvailableSettings,
     /// `shards_per_table`
     pub(crate) shards_per_table: usize,
     /// `schema_change_mode` is `async`.
@@ -531,6 +533,7 @@ impl Settings {
             default_isolation: self.value("default_transaction_isolation"),
             staleness,
             receipts: self.receipts(),
+            available: self.available(),
             shards_per_table: self.value("shards_per_table").parse().unwrap_or(0),
             defers_schema_changes: &*self.value("schema_change_mode") == "async",
             random_serials: &*self.value("serial_values") == "random",
@@ -587,6 +590,7 @@ impl Effective {
             default_isolation: "serializable".into(),
             staleness: Staleness::Strong,
             receipts: Default::default(),
+            available: Default::default(),
             shards_per_table: 0,
             defers_schema_changes: false,
             random_serials: false,

@@ -4,6 +4,7 @@
 //! PostgreSQL's planner, caches and background work are remembered and shown: drivers, poolers and dump tools send them
 //! before their first statement, and no answer depends on them.
 
+use super::available::BY_TABLE;
 use super::value::{Kind, Unit};
 
 /// Who may change a setting.
@@ -142,6 +143,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     superuser("commit_delay", "0", number(0, 100_000)),
     user("commit_siblings", "5", number(0, 1_000)),
     superuser("compute_query_id", "auto", Kind::Enum(&["auto", "on", "off", "regress"])),
+    user("consistency", "strict", Kind::Enum(&["strict", "available"])),
     user("constraint_exclusion", "partition", Kind::Enum(&["partition", "on", "off"])),
     user("copy_retry_limit", "64MB", kilobytes(0)),
     user("cpu_index_tuple_cost", "0.005", COST),
@@ -304,6 +306,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("plan_cache_mode", "auto", Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"])),
     user("quote_all_identifiers", "off", B),
     user("random_page_cost", "4", COST),
+    user("read_quorum", BY_TABLE, Kind::Quorum { is_for_writes: false }),
     user("read_staleness", "strong", Kind::Staleness),
     user("receipt_timeout", "5s", milliseconds(0)),
     user("recursive_worktable_factor", "10", Kind::Real { min: 0.001, max: 1e6 }),
@@ -323,6 +326,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     superuser("session_replication_role", "origin", Kind::Enum(&["origin", "replica", "local"])),
     user("shards_per_table", "0", Kind::Int { min: 0, max: 1024, unit: Unit::None }),
     server("shared_preload_libraries", ""),
+    user("sloppy_quorum", "on", B),
     user("spanner.read_only_staleness", "STRONG", Kind::SpannerStaleness),
     reported("standard_conforming_strings", "on", B),
     user("statement_memory_limit", "256MB", kilobytes(0)),
@@ -373,6 +377,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("wal_sender_timeout", "1min", milliseconds(0)),
     user("wal_skip_threshold", "2MB", kilobytes(0)),
     user("work_mem", "4MB", kilobytes(64)),
+    user("write_quorum", BY_TABLE, Kind::Quorum { is_for_writes: true }),
     user("xmlbinary", "base64", Kind::Enum(&["base64", "hex"])),
     user("xmloption", "content", Kind::Enum(&["content", "document"])),
     guarded("zero_damaged_pages", "off", B),

@@ -85,6 +85,8 @@ pub(crate) enum Kind {
     SpannerStaleness,
     /// The text of `SHOW receipt`.
     Receipt,
+    /// A number of nodes, or `table`. Writes also take `committed`.
+    Quorum { is_for_writes: bool },
 }
 
 fn invalid(name: &str, value: &str) -> SqlError {
@@ -358,6 +360,9 @@ impl Kind {
                     return Err(invalid(name, value).with_detail(detail));
                 }
                 Ok(format!("pg_catalog.{plain}"))
+            }
+            Kind::Quorum { is_for_writes } => {
+                super::available::normal_quorum(value, is_for_writes).ok_or_else(|| invalid(name, value))
             }
             Kind::Receipt => {
                 value.parse::<crate::receipts::token::Receipt>().map(|_| value.trim().to_owned())

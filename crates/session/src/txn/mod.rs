@@ -68,6 +68,7 @@ pub(crate) struct Txn {
     pub(crate) outlook: Outlook,
     /// The catalog that its statements are planned on.
     pub(crate) lease: Option<Lease>,
+    pub(crate) available: crate::available::Availability,
     /// The settings that a rollback restores.
     pub(crate) settings: SettingsMark,
     /// Oldest first.
@@ -151,6 +152,7 @@ impl Txn {
             began_stale: false,
             outlook: Outlook::Unknown,
             lease: None,
+            available: Default::default(),
             settings,
             savepoints: Vec::new(),
             started,

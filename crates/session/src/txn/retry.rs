@@ -264,6 +264,7 @@ impl Txn {
         self.has_run = false;
         self.savepoints.clear();
         self.lease = None;
+        self.available.reset();
         self.changed_catalog = None;
         self.new_tables.clear();
         self.deferred = Default::default();
@@ -295,7 +296,7 @@ impl Txn {
     /// Rolls the store's transaction back. The next one inherits its age.
     pub(crate) async fn roll_back_kv(&mut self) {
         if let Some(kv) = self.kv.take() {
-            self.retry_of = kv.id().or(self.retry_of);
+            self.retry_of = kv.id().filter(|_| !self.available.is_at_base()).or(self.retry_of);
             kv.rollback().await;
         }
     }

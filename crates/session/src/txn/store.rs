@@ -63,6 +63,11 @@ impl Txn {
         past: Option<Timestamp>,
         floors: Floors,
     ) -> Result<Arc<dyn KvTxn>, SqlError> {
+        if past.is_none()
+            && let Some(kv) = self.begin_at_base(effective)
+        {
+            return Ok(kv);
+        }
         let staleness = effective.staleness;
         let as_of = planned.as_of.or(self.modes.as_of);
         let stays_read_only = self.modes.read_only && self.savepoints.iter().all(|mark| mark.read_only);

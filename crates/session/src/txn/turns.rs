@@ -73,6 +73,7 @@ impl Txn {
         contention.turns_left.load(Ordering::Relaxed) > 0
             && self.is_explicit
             && !self.is_failed
+            && !self.available.is_at_base()
             && !self.modes.read_only
             && self.turn.is_none()
             && self.modes.reads(weakest) == Reads::Proved

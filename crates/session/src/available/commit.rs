@@ -1,0 +1,144 @@
+//! The commit of an available transaction: its write is logged, and then awaits its quorum.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_available::Write;
+use meridian_catalog::WriteQuorum;
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::available::written_rows;
+use meridian_exec::sql_error;
+use meridian_kv_api::{KvError, KvTxn, RetryReason};
+use meridian_plan::PlannedStatement;
+use meridian_types::{Key, Timestamp};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::consistency::Mode;
+use super::own::{Proposal, Verdict};
+use super::txn::CopyTxn;
+use super::{LocalCopy, merging};
+use crate::execute::write_placeholder;
+use crate::session::Session;
+
+/// The longest wait for a turn. Its holder may be waiting for its client.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Bounds commit wait under a clock that is about to become unsure.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
+
+impl LocalCopy {
+    /// One of the keys for which retried transactions queue. A new transaction must not overtake them.
+    fn contended(&self, keys: &[Key]) -> Option<Key> {
+        let turns = self.turns.lock();
+        keys.iter().find(|key| turns.get(*key).is_some_and(|queue| Arc::strong_count(queue) > 1)).cloned()
+    }
+
+    fn queue_of(&self, key: Key) -> Arc<tokio::sync::Mutex<()>> {
+        let mut turns = self.turns.lock();
+        turns.retain(|_, queue| Arc::strong_count(queue) > 1);
+        turns.entry(key).or_default().clone()
+    }
+
+    /// Waits until a stamp has certainly passed, so that a write that begins after the answer gets a greater one.
+    async fn wait_out(&self, stamp: Timestamp) {
+        if let Some(now) = self.host.time().sure.filter(|now| now.earliest() < stamp) {
+            sleep(COMMIT_WAIT_MAX.min(stamp.next().since(now.earliest()).into())).await;
+        }
+    }
+}
+
+impl Session {
+    /// Commits an available transaction. `kv` may wrap its transaction for the sake of temporary tables.
+    pub(crate) async fn commit_tentative(&mut self, kv: &dyn KvTxn) -> Result<()> {
+        let Some(Mode::Begun(copy, txn)) = self.transaction.as_ref().map(|t| &t.available.mode) else {
+            unreachable!("the transaction is available")
+        };
+        let (copy, txn) = (copy.clone(), txn.clone());
+        let (keys, schema) = (txn.written_keys(), txn.state().base.schema.clone());
+        let of_tables = keys.iter().filter_map(|key| Some(schema.quorums_of(key).ok()?.write)).max();
+        if let Some(of_tables) = of_tables
+            && let Some(write) = Box::pin(self.log_write(&copy, &txn, keys)).await?
+        {
+            self.info.lock().causes.trace_of(copy.database).note_own(&write);
+            Box::pin(self.await_quorum(&copy, &write, of_tables)).await?;
+            copy.wait_out(write.stamp.at).await;
+        }
+        txn.take_writes();
+        kv.commit().await.map(drop).map_err(sql_error)
+    }
+
+    /// `None` if the transaction has left all rows as they were.
+    async fn log_write(
+        &mut self,
+        copy: &LocalCopy,
+        txn: &CopyTxn,
+        keys: Vec<Key>,
+    ) -> Result<Option<Arc<Write>>> {
+        let is_first = self.transaction.as_ref().is_some_and(|t| t.retries() == 0);
+        if let Some(key) = copy.contended(&keys).filter(|_| is_first) {
+            return Err(self.queue_for(copy, key).await);
+        }
+        // The transaction may have become read-only after its writes.
+        let planned = PlannedStatement { writes_by_calls: true, ..write_placeholder() };
+        let (statement, snapshot) = (self.statement(&Arc::new(planned), Vec::new())?, txn.state());
+        self.shared.check_age(copy, &snapshot)?;
+        let before = Arc::new(CopyTxn::over(snapshot.clone()));
+        let Some(rows) = written_rows(&statement, before, keys.clone()).await? else { return Ok(None) };
+        self.cancel.check()?;
+        let (reply, verdict) = oneshot::channel();
+        let proposal = Proposal { snapshot, keys, payload: rows.bytes, seen: rows.seen.at, reply };
+        copy.proposals.send(proposal).map_err(|_| meridian_exec::outdated_plan())?;
+        match verdict.await.map_err(|_| sql_error(KvError::Ambiguous))?? {
+            Verdict::Conflict(key) => Err(self.queue_for(copy, key).await),
+            Verdict::Logged(write) => {
+                self.transaction.iter_mut().for_each(|t| t.available.turn = None);
+                Ok(Some(write))
+            }
+        }
+    }
+
+    /// Returns the conflict once it is the transaction's turn at the key. Without locks, a retry could lose for ever.
+    async fn queue_for(&mut self, copy: &LocalCopy, key: Key) -> SqlError {
+        let queue = copy.queue_of(key);
+        let turn = &mut self.transaction.as_mut().expect("the transaction is open").available.turn;
+        turn.take_if(|held| !Arc::ptr_eq(tokio::sync::OwnedMutexGuard::mutex(held), &queue));
+        if turn.is_none() {
+            match self.cancel.guard(timeout(TURN_WAIT_MAX, queue.lock_owned())).await {
+                Ok(taken) => *turn = taken.ok(),
+                Err(cancelled) => return cancelled,
+            }
+        }
+        sql_error(KvError::Retry { reason: RetryReason::Changed })
+    }
+
+    async fn await_quorum(
+        &mut self,
+        copy: &LocalCopy,
+        write: &Arc<Write>,
+        of_tables: WriteQuorum,
+    ) -> Result<()> {
+        let (settings, shared) = (self.settings.lock().effective().available, self.shared.clone());
+        let quorum = settings.write_quorum.unwrap_or(of_tables);
+        if quorum == WriteQuorum::Nodes(1) {
+            return Ok(());
+        }
+        let rejection = async {
+            if let WriteQuorum::Nodes(nodes) = quorum {
+                copy.write_quorum(write, nodes, settings.is_sloppy).await;
+                return Ok(None);
+            }
+            let at = shared.await_applied(copy.database, &[write.dot].into_iter().collect()).await?;
+            shared.kv.await_answerable(at).await.map_err(sql_error)?;
+            merging::rejection(&*shared.committed_rows(), copy.database, write.dot).await
+        };
+        if let Ok(Ok(Ok(rejection))) = self.cancel.guard(timeout(settings.timeout, rejection)).await {
+            return rejection.map_or(Ok(()), Err);
+        }
+        let message =
+            format!("the write has not reached write_quorum = {quorum}, but stays in this copy's log");
+        Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
+            .with_detail(format!("Its receipt is {}", self.show_causes("receipt").unwrap_or_default()))
+            .with_hint("Do not repeat it. Ask meridian.outcome with the receipt."))
+    }
+}

@@ -1,0 +1,320 @@
+//! Decides whether a transaction is strict or available, and gives it the session's guarantees.
+//!
+//! The setting counts at the transaction's first query. Until then the transaction may change between the schema lease
+//! and the catalog of a base. A strict session on a copy that is cut off borrows the latter for commands such as SET:
+//! it could otherwise never ask for availability.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use meridian_available::Context;
+use meridian_catalog::{CatalogGuard, CatalogSnapshot, DatabaseId};
+use meridian_datum::{Result, SqlError, SqlState};
+use meridian_exec::sql_error;
+use meridian_kv_api::{KvTxn, Reads};
+use meridian_plan::ParsedStatement;
+use meridian_types::Timestamp;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::timeout;
+
+use super::LocalCopy;
+use super::state::State;
+use super::txn::{CopyTxn, User};
+use crate::catalog_access::Lease;
+use crate::factory::Shared;
+use crate::session::Session;
+use crate::settings::Effective;
+use crate::txn::Txn;
+
+/// A transaction's use of a copy.
+#[derive(Default)]
+pub(crate) struct Availability {
+    pub(super) mode: Mode,
+    /// See [`User::Client`]. `Some` once an attempt has been available.
+    asked: Option<Arc<AtomicU32>>,
+    /// Its place in the queue of a key that it has lost a conflict over.
+    pub(super) turn: Option<OwnedMutexGuard<()>>,
+}
+
+#[derive(Default)]
+pub(super) enum Mode {
+    #[default]
+    Strict,
+    /// Strict, but without a schema lease so far.
+    CutOff(Arc<State>),
+    /// Available, unless the setting changes before the first query.
+    Chosen(Arc<LocalCopy>, Arc<State>),
+    Begun(Arc<LocalCopy>, Arc<CopyTxn>),
+}
+
+impl Availability {
+    /// True if the transaction plans on a catalog without a lease.
+    pub(crate) fn is_at_base(&self) -> bool {
+        !matches!(self.mode, Mode::Strict)
+    }
+
+    /// True if the transaction reads a tentative state.
+    pub(crate) fn has_begun(&self) -> bool {
+        matches!(self.mode, Mode::Begun(..))
+    }
+
+    /// Prepares the next attempt.
+    pub(crate) fn reset(&mut self) {
+        self.mode = Mode::Strict;
+    }
+}
+
+impl Txn {
+    /// Begins a transaction over the tentative state; `None` in a strict one with a lease.
+    pub(crate) fn begin_at_base(&mut self, effective: &Effective) -> Option<Arc<dyn KvTxn>> {
+        let (copy, state) = match &self.available.mode {
+            Mode::Strict => return None,
+            Mode::CutOff(state) => {
+                (self.kv_read_only, self.kv_is_spent) = (true, true);
+                return Some(Arc::new(CopyTxn::new(state.clone(), User::CutOff)));
+            }
+            Mode::Chosen(copy, state) => (copy.clone(), state.clone()),
+            // ROLLBACK TO has undone all of it.
+            Mode::Begun(copy, txn) => (copy.clone(), txn.state()),
+        };
+        let asked = self.available.asked.get_or_insert_default().clone();
+        let user = User::Client { copy: copy.clone(), settings: effective.available, asked };
+        let txn = Arc::new(CopyTxn::new(state, user));
+        self.available.mode = Mode::Begun(copy, txn.clone());
+        (self.kv_read_only, self.reads) = (false, Reads::Snapshot);
+        self.deferred.set_tentative();
+        Some(txn)
+    }
+
+    /// True if a query has run under the schema lease.
+    fn stays_strict(&self) -> bool {
+        self.has_run && !self.available.is_at_base()
+    }
+}
+
+impl Shared {
+    /// Refuses a base that is older than `available.max_age`: other nodes no longer keep what it needs.
+    pub(super) fn check_age(&self, copy: &LocalCopy, state: &State) -> Result<()> {
+        let age = copy.host.time().aging.since(state.base.at);
+        if age <= self.server.cluster.available_max_age() {
+            return Ok(());
+        }
+        let message = "this copy has been cut off for longer than available.max_age";
+        Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).with_detail(format!(
+            "Its base is {} s old. It keeps its tentative writes.",
+            age.as_millis() / 1000
+        )))
+    }
+}
+
+fn too_late(message: &'static str, hint: &'static str) -> SqlError {
+    SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message).with_hint(hint)
+}
+
+impl Session {
+    fn wants_available(&self) -> bool {
+        self.settings.lock().effective().available.is_wanted
+            && self.replication.is_none()
+            && !self.transaction.as_ref().is_some_and(Txn::stays_strict)
+    }
+
+    /// The copy that serves the session's next query; `None` if that query is strict.
+    async fn chosen_copy(&mut self) -> Result<Option<(Arc<LocalCopy>, Arc<State>)>> {
+        if !self.wants_available() {
+            return Ok(None);
+        }
+        let copies = &self.shared.copies;
+        if let Some(serving) = copies.serving(&self.database) {
+            return Ok(Some(serving));
+        }
+        self.cancel.guard(copies.started()).await?;
+        Ok(copies.serving(&self.database))
+    }
+
+    /// True if a copy would serve the session's next query.
+    pub(crate) fn is_available(&self) -> bool {
+        self.wants_available() && self.shared.copies.serves(&self.database)
+    }
+
+    /// The catalog for planning before a transaction has leased one.
+    pub(crate) fn unleased_catalog(&self) -> Arc<CatalogSnapshot> {
+        let copies = &self.shared.copies;
+        match (copies.is_used() && self.wants_available()).then(|| copies.serving(&self.database)).flatten() {
+            Some((_, state)) => state.base.catalog().clone(),
+            None => self.shared.known_catalog(),
+        }
+    }
+
+    /// Waits for the schema lease. A copy that is cut off returns its state instead.
+    async fn state_if_cut_off(&mut self) -> Result<Option<Arc<State>>> {
+        let shared = &self.shared;
+        if self.origin.is_node() || matches!(shared.catalog.try_acquire(), Ok(Some(_))) {
+            return Ok(None);
+        }
+        let lease = async { shared.catalog.acquire().await.map_err(sql_error) };
+        match Box::pin(self.cancel.guard(shared.unless_cut_off(lease))).await? {
+            Ok(leased) => leased.map(|_| None),
+            Err(state) => Ok(Some(state)),
+        }
+    }
+
+    /// True if the next statement can be parsed without the schema lease.
+    pub(crate) async fn plans_at_base(&mut self) -> Result<bool> {
+        Ok(self.chosen_copy().await?.is_some() || self.state_if_cut_off().await?.is_some())
+    }
+
+    fn enter(&mut self, mode: Mode, guard: CatalogGuard) {
+        // A role that an older catalog lacks would count as dropped.
+        if guard.snapshot().version() >= self.shared.catalog.version() {
+            self.identity.follow_roles(guard.snapshot().shared_roles(), &self.settings);
+        }
+        if let Some(t) = &mut self.transaction {
+            (t.available.mode, t.lease) = (mode, Some(Lease::new(guard)));
+        }
+    }
+
+    /// Gives the open transaction the catalog of a base. Returns `false` if it needs the schema lease instead.
+    pub(crate) async fn lease_at_base(&mut self) -> Result<bool> {
+        let Some(t) = self.transaction.as_ref().filter(|t| !t.is_failed && !t.stays_strict()) else {
+            return Ok(false);
+        };
+        if t.available.has_begun() {
+            return Ok(true);
+        }
+        let has_lease = t.lease.is_some() && !t.available.is_at_base();
+        // A replay has no later chance to wait for the lease. It does without only on its way to SET LOCAL consistency.
+        let may_borrow =
+            !has_lease && (t.retries() == 0 || (t.available.asked.is_some() && !t.follows_commit));
+        if let Some((copy, state)) = self.chosen_copy().await? {
+            let guard = state.base.schema.guard.clone();
+            self.enter(Mode::Chosen(copy, state), guard);
+            return Ok(true);
+        }
+        if may_borrow && let Some(state) = self.state_if_cut_off().await? {
+            let guard = CatalogGuard::unleased(self.shared.newer_catalog(&state));
+            self.enter(Mode::CutOff(state), guard);
+            return Ok(true);
+        }
+        self.leave_base();
+        Ok(false)
+    }
+
+    fn leave_base(&mut self) {
+        if let Some(t) = self.transaction.as_mut().filter(|t| t.available.is_at_base()) {
+            (t.available.mode, t.lease) = (Mode::Strict, None);
+        }
+    }
+
+    /// Before a statement is planned, waits until it can see all that the session has seen or written.
+    pub(crate) async fn heed_consistency(&mut self, parsed: &ParsedStatement) -> Result<()> {
+        if self.is_failed() || parsed.is_session_only() {
+            return Ok(());
+        }
+        if self.transaction.as_ref().is_some_and(|t| t.available.has_begun()) {
+            return self.continue_available().await;
+        }
+        if let Some((copy, state)) = self.chosen_copy().await?
+            && let Some(state) = self.fitting_state(&copy, state).await?
+        {
+            self.shared.check_age(&copy, &state)?;
+            let guard = state.base.schema.guard.clone();
+            self.enter(Mode::Chosen(copy, state), guard);
+            return Ok(());
+        }
+        self.leave_base();
+        if self.transaction.as_ref().is_some_and(|t| t.lease.is_none()) {
+            Box::pin(self.lease_strictly()).await?;
+        } else if self.transaction.is_none() && !matches!(self.shared.catalog.try_acquire(), Ok(Some(_))) {
+            Box::pin(self.await_catalog()).await?;
+        }
+        let uncommitted = self.info.lock().causes.uncommitted();
+        if let Some((database, context)) = uncommitted {
+            let at = Box::pin(self.await_committed(database, &context)).await?;
+            self.info.lock().causes.note_committed(at);
+        }
+        Ok(())
+    }
+
+    async fn continue_available(&mut self) -> Result<()> {
+        let Some(Mode::Begun(copy, txn)) = self.transaction.as_ref().map(|t| &t.available.mode) else {
+            return Ok(());
+        };
+        let (copy, txn) = (copy.clone(), txn.clone());
+        if !self.wants_available() {
+            let hint = "SET consistency before the transaction's first query.";
+            return Err(too_late("an available transaction cannot become strict", hint));
+        }
+        let needed = self.info.lock().causes.context();
+        if !txn.state().covers(&needed)
+            && !self.await_shown(&copy, &needed).await?.is_some_and(|s| txn.move_to(s))
+        {
+            let hint = "SET after_receipt before the transaction's first query.";
+            return Err(too_late("the transaction's snapshot is older than the receipt", hint));
+        }
+        self.shared.check_age(&copy, &txn.state())
+    }
+
+    /// A state with the session's context and, unless the node is cut off, with the schema that the node knows.
+    async fn fitting_state(&mut self, copy: &LocalCopy, state: Arc<State>) -> Result<Option<Arc<State>>> {
+        let version = self.shared.catalog.version();
+        if version > state.base.catalog().version().max(copy.unreached_version.load(Ordering::Relaxed)) {
+            let reached =
+                async { Ok(copy.await_state(|state| state.base.catalog().version() >= version).await) };
+            if Box::pin(self.cancel.guard(self.shared.unless_cut_off(reached))).await?.is_err() {
+                copy.unreached_version.fetch_max(version, Ordering::Relaxed);
+            }
+        } else if self.info.lock().causes.is_covered(|context| state.covers(context)) {
+            return Ok(Some(state));
+        }
+        let needed = self.info.lock().causes.context();
+        Box::pin(self.await_shown(copy, &needed)).await
+    }
+
+    /// Limits a wait for a context by `receipt_timeout`.
+    async fn patiently<T>(&mut self, wait: impl Future<Output = T>, message: &'static str) -> Result<T> {
+        let patience = self.settings.lock().effective().available.timeout;
+        self.cancel.guard(timeout(patience, wait)).await?.map_err(|_| {
+            SqlError::new(SqlState::CANNOT_CONNECT_NOW, message).with_hint(
+                "Try again, or raise receipt_timeout. DISCARD ALL gives up the session's guarantees.",
+            )
+        })
+    }
+
+    async fn await_shown(&mut self, copy: &LocalCopy, context: &Context) -> Result<Option<Arc<State>>> {
+        self.patiently(copy.await_context(context), "this copy lacks writes that the session has seen").await
+    }
+
+    async fn await_committed(&mut self, database: DatabaseId, context: &Context) -> Result<Timestamp> {
+        let shared = self.shared.clone();
+        let applied = shared.await_applied(database, &context.seen);
+        self.patiently(applied, "tentative writes that the session has seen are not committed yet").await?
+    }
+
+    /// Waits for the context of a receipt. A strict session gets the timestamp from which snapshots have it.
+    pub(crate) async fn await_given(
+        &mut self,
+        database: DatabaseId,
+        context: &Context,
+    ) -> Result<Option<Timestamp>> {
+        if let Some((copy, _)) = self.chosen_copy().await?
+            && self.await_shown(&copy, context).await?.is_some()
+        {
+            return Ok(None);
+        }
+        Ok(Some(self.await_committed(database, context).await?.max(context.base)))
+    }
+
+    /// Adds the state that an available transaction has read to the session's context. `false` for a strict one.
+    pub(crate) fn note_tentative_reads(&self) -> bool {
+        let Some(Mode::Begun(copy, txn)) = self.transaction.as_ref().map(|t| &t.available.mode) else {
+            return false;
+        };
+        let state = txn.state();
+        let causes = &mut self.info.lock().causes;
+        let context = &mut causes.trace_of(copy.database).context;
+        let unapplied = context.seen.dots().filter(|dot| !state.base.applied.contains(*dot));
+        context.seen = unapplied.chain(state.shown.dots()).collect();
+        context.base = context.base.max(state.base.at);
+        true
+    }
+}
