@@ -203,7 +203,7 @@ impl Member {
         copies.set_known(&known);
         let site = config.site.map(|site| {
             gateway.set_cluster(site.cluster);
-            let sql = Arc::new(StoredSql { gateway: gateway.ungated() });
+            let sql = Arc::new(StoredSql { gateway: gateway.ungated(), copies: copies.clone() });
             let site =
                 Site::new(me.node, gateway.clone(), cluster.clone(), sql, config.version.clone(), site);
             site.set_nodes(&known);

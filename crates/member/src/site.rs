@@ -21,6 +21,7 @@ const CATALOGS_MAX: usize = 32;
 pub(crate) struct StoredSql {
     /// Passes the site's gate.
     pub(crate) gateway: Gateway,
+    pub(crate) copies: Arc<crate::Copies>,
 }
 
 fn internal(error: impl std::fmt::Display) -> KvError {
@@ -47,6 +48,23 @@ impl SqlLayer for StoredSql {
         let moments = CatalogStore::moments(&self.gateway, after, until).await.map_err(kv_error)?;
         let moments = moments.into_iter().chain([after]).collect();
         Ok(Box::new(Describer { gateway: self.gateway.clone(), moments, catalogs: BTreeMap::new() }))
+    }
+
+    async fn tentative_writes(&self) -> Result<Vec<Value>, KvError> {
+        let records = self.copies.gather_logs().await?;
+        if records.is_empty() {
+            return Ok(Vec::new());
+        }
+        let present = self
+            .gateway
+            .begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+        let catalog = CatalogStore::load(&*present).await.map_err(kv_error)?;
+        let lines = meridian_session::describe_uncommitted(&*present, &catalog, records).await?;
+        Ok(lines.into_iter().map(|line| serde_json::from_str(&line).unwrap_or(Value::String(line))).collect())
+    }
+
+    async fn erase_tentative_writes(&self) -> Result<(), KvError> {
+        self.copies.erase_logs().await
     }
 }
 

@@ -24,6 +24,12 @@ pub trait SqlLayer: Send + Sync {
 
     /// A reader of the versions that were committed between the two timestamps.
     async fn describer(&self, after: Timestamp, until: Timestamp) -> Result<Box<dyn Describe>, KvError>;
+
+    /// The tentative writes that a deposed site has not committed, each as an object of JSON.
+    async fn tentative_writes(&self) -> Result<Vec<Value>, KvError>;
+
+    /// Erases those writes from all nodes.
+    async fn erase_tentative_writes(&self) -> Result<(), KvError>;
 }
 
 /// Makes versions readable.

@@ -17,6 +17,7 @@ mod consistency;
 mod copy;
 mod follow;
 mod gossip;
+mod lost;
 pub(crate) mod merging;
 mod monitor;
 mod node;
@@ -28,5 +29,6 @@ mod txn;
 
 pub(crate) use consistency::Availability;
 pub(crate) use copy::LocalCopy;
+pub use lost::describe_uncommitted;
 pub use monitor::CopiesStatus;
 pub(crate) use node::NodeCopies;

@@ -15,10 +15,10 @@ use crate::{Site, SiteError};
 /// A file ends with the line that reaches this size.
 const FILE_BYTES: usize = 16 << 20;
 
-/// The outcome of [`write_lost`].
+/// The changes that were written out.
 pub(crate) struct Lost {
     pub(crate) changes: u64,
-    /// At least one, which may be empty.
+    /// [`write_lost`] makes at least one, which may be empty.
     pub(crate) files: Vec<String>,
     /// False if the horizon had passed the cut. The files then have each key's last change, and may lack deletions.
     pub(crate) is_complete: bool,
@@ -38,6 +38,25 @@ pub(crate) async fn write_lost(
         }
         written => written,
     }
+}
+
+/// Writes out the tentative writes of available tables, and erases them. A repetition may find fewer, so it writes other
+/// files. There are no files without such writes.
+pub(crate) async fn give_up_tentative(site: &Site, state: &SiteState, url: &str) -> Result<Lost, SiteError> {
+    let stem = format!("lost-view-{}-tentative-{}", state.view, site.gateway.now()?.latest().as_nanos());
+    let (mut lost, mut text) = (Lost { changes: 0, files: Vec::new(), is_complete: true }, String::new());
+    for write in site.sql.tentative_writes().await? {
+        if text.len() >= FILE_BYTES {
+            lost.put(site, url, &stem, std::mem::take(&mut text)).await?;
+        }
+        let _ = writeln!(text, "{write}");
+        lost.changes += 1;
+    }
+    if lost.changes > 0 {
+        lost.put(site, url, &stem, text).await?;
+    }
+    site.sql.erase_tentative_writes().await?;
+    Ok(lost)
 }
 
 async fn write_files(
@@ -98,6 +117,7 @@ fn is_derived(key: &[u8]) -> bool {
                 | Filled(_)
                 | History(_)
                 | Job(_)
+                | SystemKey::Applied { .. }
                 | Statistics { .. })
         );
     }

@@ -33,7 +33,7 @@ use meridian_types::Timestamp;
 use crate::{Site, SiteError};
 
 pub(crate) use check::is_equal_at;
-pub(crate) use lost::write_lost;
+pub(crate) use lost::{give_up_tentative, write_lost};
 pub(crate) use news::Waiting;
 pub(crate) use records::{copy_anew, lease_end, progress_key};
 

@@ -78,6 +78,7 @@ async fn give_up_changes(site: &Arc<Site>, state: &SiteState, url: &str) -> Done
     let cut = successor(site, state).await?.cut;
     gateways::drain(site).await?;
     let lost = follow::write_lost(site, state, cut, url).await?;
+    let tentative = follow::give_up_tentative(site, state, url).await?;
     let next = record::change(site, |present, _| {
         if (present.step, present.view) == (Step::Deposed, state.view) {
             (present.step, present.cut, present.deadline) = (Step::Rejoining, cut, Timestamp::ZERO);
@@ -91,6 +92,10 @@ async fn give_up_changes(site: &Arc<Site>, state: &SiteState, url: &str) -> Done
     });
     if lost.changes > 0 {
         reply.lines.extend(lost.files.iter().map(|file| format!("  {file}")));
+    }
+    if tentative.changes > 0 {
+        reply.lines.push(format!("Lost tentative writes: {}. They are in {url}:", tentative.changes));
+        reply.lines.extend(tentative.files.iter().map(|file| format!("  {file}")));
     }
     if !lost.is_complete {
         reply.lines.push("Some changes may be missing, because the cut is older than gc.ttl.".into());
