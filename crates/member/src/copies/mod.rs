@@ -220,12 +220,16 @@ impl CopyHost for Copies {
         let is_here = |set: &CopySet| set.database == database && set.nodes.contains(&self.node());
         let Some(set) = self.databases().into_iter().find(is_here) else { return Ok(None) };
         if let Some(base) = self.find_base(&set).await? {
-            self.change(|sets| {
+            let recorded = self.change(|sets| {
                 for set in sets.iter_mut().filter(|set| is_here(set)) {
                     set.base = set.base.max(Some(base));
                 }
-            })
-            .await?;
+            });
+            match recorded.await {
+                // The old base still serves reads.
+                Err(KvError::DiskFull) => {}
+                recorded => recorded?,
+            }
         }
         Ok(self.set_of(database).and_then(|set| set.base))
     }

@@ -159,21 +159,21 @@ impl CopyStore {
     /// engine, so it is lost whenever the rows are.
     pub async fn record_bases(&self, record: Bytes) -> Result<(), StorageError> {
         let stopped = || StorageError::Io { detail: "the node has stopped".into() };
-        let store = self.clone();
-        let write = move || {
-            if store.0.is_stopped() {
-                return Err(stopped());
-            }
-            let mut batch = WriteBatch::new();
-            batch.put(Family::Node, local::NODE_COPIES, record);
-            // A synced write would hold up the applies that queue behind it.
-            let written = store.0.data.write(batch, Durability::Buffered);
-            let sync = |()| if store.0.has(Planted::UnsyncedBase) { Ok(()) } else { store.0.data.sync() };
-            written.and_then(sync).inspect_err(|error| store.note_failure(error))
-        };
-        if self.0.driving == Driving::Tasks {
-            return write();
+        if self.0.is_stopped() {
+            return Err(stopped());
         }
-        tokio::task::spawn_blocking(write).await.unwrap_or_else(|_| Err(stopped()))
+        let mut batch = WriteBatch::new();
+        batch.put(Family::Node, local::NODE_COPIES, record);
+        // A synced write would hold up the applies that queue behind it.
+        self.0.data.write(batch, Durability::Buffered).inspect_err(|error| self.note_failure(error))?;
+        if self.0.has(Planted::UnsyncedBase) {
+            return Ok(());
+        }
+        let store = self.clone();
+        let sync = move || store.0.data.sync().inspect_err(|error| store.note_failure(error));
+        if self.0.driving == Driving::Tasks {
+            return sync();
+        }
+        tokio::task::spawn_blocking(sync).await.unwrap_or_else(|_| Err(stopped()))
     }
 }

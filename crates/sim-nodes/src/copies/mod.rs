@@ -3,7 +3,7 @@
 //! ```text
 //!   one copy is cut off -> a second one, with a newer base, joins it -> no time masters, both restart -> random faults
 //! ```
-//! Nodes 3, 4 and 5 are the copies. The placer gives them the replicas that they lack.
+//! Nodes 3, 4 and 5 are the copies. The placer gives them the replicas that they lack. In the end one is decommissioned.
 
 mod shop;
 
@@ -166,6 +166,26 @@ impl Run {
         Ok(())
     }
 
+    /// Decommissions a copy while it takes writes, and switches it off.
+    fn retire(&mut self) -> Result<(), String> {
+        let [_, helper, leaving] = COPIES;
+        self.bases.remove(&leaving);
+        let face = self.world.faces.lock()[&helper].clone();
+        let member = face.member.clone();
+        let retired = face.handle.spawn(async move {
+            while !matches!(member.decommission(leaving).await, Ok(None)) {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        });
+        self.world.until("the decommission", retired)?;
+        let left = self.world.faces.lock()[&leaving].member.copies.load_logs();
+        self.world.host(leaving).crash();
+        match left.map_err(|error| error.to_string())?.len() {
+            0 => Ok(()),
+            writes => Err(format!("a decommissioned node has {writes} tentative writes")),
+        }
+    }
+
     fn check_readings(&self) -> Result<(), String> {
         let face = self.world.faces.lock()[&COPIES[0]].clone();
         for (database, base, first) in
@@ -204,11 +224,15 @@ impl Run {
             self.step()?;
         }
         faults.heal_all(&mut self.world);
-        clients.iter().for_each(|client| client.abort());
         self.await_bases(&COPIES)?;
         self.check_readings()?;
+        self.await_trade(&COPIES)?;
+        self.ledger.lock().leaving = Some(COPIES[2]);
+        self.retire()?;
+        self.step()?;
+        clients.iter().for_each(|client| client.abort());
 
-        let agreed = self.world.clients.spawn(agree(COPIES.map(|node| self.place(node))));
+        let agreed = self.world.clients.spawn(agree([COPIES[0], COPIES[1]].map(|node| self.place(node))));
         let committed =
             self.world.until("A-4: the agreement of all copies with the committed rows", agreed)?;
         let ledger = self.ledger.lock();
@@ -222,7 +246,7 @@ impl Run {
 }
 
 /// The committed rows, once every copy shows just these.
-async fn agree(places: [NodePlace; 3]) -> View {
+async fn agree(places: [NodePlace; 2]) -> View {
     'anew: loop {
         tokio::time::sleep(Duration::from_millis(500)).await;
         let Some(committed) = look_anew(&places[0], "SET consistency = strict").await else { continue };

@@ -61,6 +61,8 @@ pub(super) struct Ledger {
     pub(super) quorum_reads: usize,
     /// While it is set, no statement asks for another node.
     pub(super) stays_local: bool,
+    /// A node that ceases to be a copy shows only committed writes from then on.
+    pub(super) leaving: Option<NodeId>,
     pub(super) last_error: String,
     pub(super) violation: Option<String>,
 }
@@ -91,6 +93,9 @@ impl Ledger {
 
     fn note(&mut self, node: NodeId, view: &View, by_quorum: &BTreeSet<usize>) -> Result<(), String> {
         self.check(view)?;
+        if self.leaving == Some(node) {
+            return Ok(());
+        }
         let before = self.shown.insert(node, view.events.clone()).unwrap_or_default();
         if let Some(id) = before.difference(&view.events).next() {
             return Err(format!("A-5: write {id} is no longer shown"));
