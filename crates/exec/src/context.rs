@@ -146,7 +146,7 @@ impl Statement {
         Statement { stats: Some(Mutex::default()), ..self }
     }
 
-    /// Makes the statement read through `txn`, and report its other inputs. The snapshot must serve all keys.
+    /// Makes the statement read through `txn`, and report its other inputs.
     #[must_use]
     pub fn observed(
         mut self,

@@ -60,6 +60,7 @@ pub(crate) struct Core {
     pub(crate) finished: crate::conclude::Finished,
     pub(crate) site: SiteGate,
     pub(crate) hedging: Hedging,
+    pub(crate) ties: crate::snapshot::tied::Ties,
     pub(crate) deadlocks: Detector,
     pub(crate) admin: OnceLock<Arc<dyn NodeAdmin>>,
     pub(crate) splitter: Mutex<Option<Splitter>>,
@@ -89,6 +90,7 @@ impl Gateway {
             finished: Default::default(),
             site: SiteGate::new(),
             hedging: Hedging::default(),
+            ties: Default::default(),
             deadlocks: Detector::default(),
             admin: OnceLock::new(),
             splitter: Mutex::default(),
@@ -133,9 +135,11 @@ impl Gateway {
     }
 
     /// What the gateway has counted since its start, by name.
-    pub fn counters(&self) -> [(&'static str, u64); 2] {
+    pub fn counters(&self) -> [(&'static str, u64); 4] {
+        let [tied, unserved] = [&self.core.ties.sent, &self.core.ties.unserved]
+            .map(|count| count.load(std::sync::atomic::Ordering::Relaxed));
         let (sent, won) = self.core.hedging.counts();
-        [("hedged_reads", sent), ("hedged_reads_won", won)]
+        [("hedged_reads", sent), ("hedged_reads_won", won), ("tied_reads", tied), ("ties_unserved", unserved)]
     }
 
     /// The read-write transactions that are open on this gateway, with the bytes that each has buffered.

@@ -58,6 +58,8 @@ pub(crate) enum Kind {
     Points,
     /// A page of a span.
     Scan,
+    /// A fragment of a query, over many pages.
+    Fragment,
 }
 
 /// Latency estimates for one kind of read at one node.
@@ -155,6 +157,11 @@ impl Hedging {
             (_, None) => DELAY_AT_FIRST,
         };
         Some(Hedge { node: second, after })
+    }
+
+    /// The time after which a read at `node` is unusually slow; `None` before the first sample.
+    pub(crate) fn p95(&self, kind: Kind, node: NodeId) -> Option<Duration> {
+        self.latency(node, kind).map(|latency| latency.p95.max(DELAY_MIN))
     }
 
     /// Takes a hedge from the budget, if there is one.

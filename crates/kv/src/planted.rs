@@ -17,6 +17,10 @@ pub enum Planted {
     MoveUnplanned,
     /// Nobody heeds that a node is being decommissioned (it is given replicas while it is emptied).
     ForgetLeaving,
+    /// The answer of a twin that has yielded counts as an empty page (breaks I-8).
+    YieldedIsEmpty,
+    /// A twin that has yielded is not asked again (a read hangs on a replica that stalls).
+    NoTimerAfterYield,
 }
 
 impl Core {

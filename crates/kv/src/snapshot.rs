@@ -15,6 +15,7 @@
 //! [series](crate::series).
 
 mod gated;
+pub(crate) mod tied;
 mod unchanged;
 
 use std::pin::pin;
@@ -59,6 +60,7 @@ pub(crate) struct Snapshot {
     /// The span of the scan for which a leader chose the timestamp.
     first_scan: OnceLock<Span>,
     hedges: AtomicBool,
+    ties: AtomicBool,
     /// Any replica is likely to have closed the present, as those of GLOBAL tables have.
     nearby: AtomicBool,
     traffic: Counter,
@@ -92,6 +94,7 @@ impl Snapshot {
             chosen: Mutex::new(None),
             first_scan: OnceLock::new(),
             hedges,
+            ties: AtomicBool::new(false),
             nearby,
             traffic: Counter::default(),
             prefers_local: AtomicBool::new(false),
@@ -262,7 +265,8 @@ impl Snapshot {
             .filter(move |node| *node != first && (chosen.is_closed || shard.leader() == Some(*node)))
     }
 
-    /// Awaits the answer of `first`, and asks a second replica where that takes long.
+    /// Awaits the answer of `first`, and asks a second replica where that takes long. The slower of the two is then
+    /// put into `loser`.
     async fn hedged(
         &self,
         shard: &Shard,
@@ -270,6 +274,7 @@ impl Snapshot {
         kind: Kind,
         make: &(dyn Fn() -> Request + Sync),
         answer: impl Future<Output = Result<Response, Failure>>,
+        loser: &mut Option<NodeId>,
     ) -> Result<Response, Failure> {
         let mut answer = pin!(answer);
         let began = Instant::now();
@@ -297,6 +302,7 @@ impl Snapshot {
                     answer = &mut answer => {
                         done(first, began);
                         done(hedge.node, asked);
+                        *loser = Some(hedge.node);
                         return answer;
                     }
                     answer = &mut second => {
@@ -305,6 +311,7 @@ impl Snapshot {
                             done(first, began);
                             done(hedge.node, asked);
                             hedging.note_won();
+                            *loser = Some(first);
                             self.count(shard, hedge.node, &response);
                             return Ok(response);
                         }
@@ -415,6 +422,13 @@ impl Reader for Snapshot {
             return Ok(results);
         }
         let first = follower.unwrap_or_else(|| self.core.leader_or_guess(shard));
+        if self.may_tie(shard)
+            && chosen.is_some_and(|chosen| !chosen.by_leader)
+            && matches!(ops[..], [ReadOp::Scan { .. }])
+            && let Some(response) = Box::pin(self.tied_scan(shard, first, make())).await
+        {
+            return self.accept(mode, response).map_err(Failure::GaveUp);
+        }
         let answer = async {
             if let Some(node) = follower
                 && let Some(answer) = self.ask_follower(node, shard, make()).await
@@ -424,7 +438,11 @@ impl Reader for Snapshot {
             let answer = self.core.ask(shard, tries, Resend::Always, &make).await;
             answer.inspect(|response| self.count(shard, self.core.leader_or_guess(shard), response))
         };
-        let answer = self.hedged(shard, first, kind, &make, answer).await;
+        let mut loser = None;
+        let answer = self.hedged(shard, first, kind, &make, answer, &mut loser).await;
+        if let Some(loser) = loser {
+            self.core.client.cancel_dropped(loser, shard.group());
+        }
         let results = self.accept(mode, answer?).map_err(Failure::GaveUp)?;
         if let (None, [ReadOp::Scan { span, .. }]) = (chosen, ops.as_slice()) {
             self.first_scan.get_or_init(|| span.clone());
@@ -488,17 +506,15 @@ impl KvTxn for Snapshot {
 
     async fn run_fragment(&self, request: ScanRequest, fragment: Bytes) -> Option<FragmentPage> {
         let ScanRequest { span, reverse, .. } = request;
-        let (admin, shard) = (self.core.admin.get()?, self.core.router.shard(&span.start)?);
+        let shard = self.core.router.shard(&span.start)?;
         let entered = self.enter(Keys::Span(&span)).await.ok()?;
         self.choose().ok()?;
         let chosen = self.chosen().filter(|chosen| !chosen.by_leader || self.continues_first_scan(&span))?;
         let leader = || shard.leader().filter(|node| self.core.client.is_live(*node));
         let node = self.follower(&shard, Some(chosen), Kind::Scan).or_else(leader);
         let node = node.or_else(|| self.live_replicas(&shard).next())?;
-        let page = admin
-            .run_fragment(node, FragmentRequest { at: chosen.at, span, reverse, fragment, tie: None })
-            .await;
-        let page = page.inspect_err(|error| tracing::debug!(%node, %error, "a fragment was not run")).ok()?;
+        let request = FragmentRequest { at: chosen.at, span, reverse, fragment, tie: None };
+        let page = self.race_fragment(&shard, node, request).await?;
         self.traffic.add(shard.group(), page.output.len() as u64);
         self.leave(entered, page).await.ok()
     }
@@ -540,6 +556,10 @@ impl KvTxn for Snapshot {
 
     fn set_hedging(&self, on: bool) {
         self.hedges.store(on, Ordering::Relaxed);
+    }
+
+    fn set_tying(&self, on: bool) {
+        self.ties.store(on, Ordering::Relaxed);
     }
 
     fn take_traffic(&self) -> Traffic {

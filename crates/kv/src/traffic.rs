@@ -14,6 +14,7 @@ use crate::gateway::Core;
 struct Counted {
     shards: BTreeSet<GroupId>,
     remote_bytes: u64,
+    tied: u64,
 }
 
 /// Clones that are made after the first [`Counter::take`] count into the same sums.
@@ -51,9 +52,16 @@ impl Counter {
         }
     }
 
+    pub(crate) fn note_tie(&self) {
+        if let Some(counted) = self.0.get() {
+            counted.lock().tied += 1;
+        }
+    }
+
     /// The sums, which begin anew.
     pub(crate) fn take(&self) -> Traffic {
-        let Counted { shards, remote_bytes } = std::mem::take(&mut *self.0.get_or_init(Arc::default).lock());
-        Traffic { shards: shards.len() as u64, remote_bytes, ..Traffic::default() }
+        let Counted { shards, remote_bytes, tied } =
+            std::mem::take(&mut *self.0.get_or_init(Arc::default).lock());
+        Traffic { shards: shards.len() as u64, remote_bytes, tied, ..Traffic::default() }
     }
 }

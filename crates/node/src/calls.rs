@@ -40,6 +40,10 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
+    pub(crate) fn is_of_transaction(&self) -> bool {
+        self.pin.is_some()
+    }
+
     /// True if the caller has stopped waiting.
     pub(crate) fn is_forgotten(&self) -> bool {
         matches!(&self.then, OnReply::Tell(sender) if sender.is_closed())

@@ -83,4 +83,12 @@ counters! {
     replicas_removed,
     /// Versions of deleted rows that the vacuum has removed.
     versions_vacuumed,
+    /// Scans and fragments of other nodes that were taken from their queues.
+    scans_run,
+    /// Scans and fragments that found their queue full.
+    scans_refused,
+    /// Tied requests that have told their twin of their start.
+    ties_started,
+    /// Tied requests that were dropped, because their twin had started.
+    ties_yielded,
 }

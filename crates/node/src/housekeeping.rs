@@ -151,6 +151,20 @@ impl Inner {
         }
     }
 
+    /// The sweep for the loser of a hedge or a tie.
+    pub(crate) fn cancel_dropped(self: &Arc<Self>, node: NodeId, group: meridian_types::GroupId) {
+        if node != self.node {
+            for (id, _) in self
+                .calls
+                .end_if(|_, call| call.node == node && call.is_forgotten() && !call.is_of_transaction())
+            {
+                self.send(node, PeerMessage::Cancel { id });
+            }
+        } else if let Some(cell) = self.cell(group) {
+            gone(&cell).into_iter().for_each(|id| self.step(&cell, Input::Cancel(id)));
+        }
+    }
+
     /// Raises the horizons of the shards that this node leads, and tells compactions of those that its replicas heed.
     pub(crate) fn collect_garbage(self: &Arc<Self>) {
         let retention = self.horizons.retention();

@@ -75,6 +75,7 @@ pub(crate) struct Inner {
     pub(crate) coming: Mutex<BTreeMap<GroupId, Span>>,
     pub(crate) resting: Resting,
     pub(crate) round_trips: RoundTrips,
+    pub(crate) scans: Arc<crate::scans::Scans>,
     pub(crate) copies: crate::copies::Copies,
     pub(crate) traces: crate::traces::Traces,
     pub(crate) counters: Counters,
@@ -136,6 +137,7 @@ impl Inner {
             coming: Mutex::default(),
             resting: Resting::new(config.seed << 20),
             round_trips: RoundTrips::default(),
+            scans: Arc::default(),
             copies: Default::default(),
             counters: Counters::default(),
             rooms: Rooms::default(),
@@ -156,6 +158,7 @@ impl Inner {
 
     pub(crate) fn set_peers(&self, peers: &[NodeAddress]) {
         self.transport.set_peers(peers);
+        self.scans.set_regions(peers);
         *self.peers.lock() = peers.iter().map(|p| p.node).filter(|n| *n != self.node).collect();
     }
 

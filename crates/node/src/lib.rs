@@ -64,6 +64,7 @@ mod resting;
 mod room;
 mod round_trips;
 mod row_cache;
+mod scans;
 mod size;
 mod snapshot_rows;
 mod snapshots;
@@ -89,5 +90,6 @@ pub use node::{Node, NodeConfig, NodeOptions};
 pub use oscillator::Oscillator;
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
+pub use scans::{FragmentTurn, NoTurn};
 pub use system_clock::{CheckedMaster, KernelClock};
 pub use vacuum::FillBound;

@@ -84,7 +84,7 @@ impl Default for NodeOptions {
 
 /// The replicas of one node, and the threads that drive them. Dropping it stops it.
 pub struct Node {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
     stop: Arc<Stop>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// In the place of threads.
@@ -447,6 +447,18 @@ impl ShardClient for Node {
         } else {
             self.inner.call_remote(node, group, request)
         }
+    }
+
+    fn call_tied(&self, node: NodeId, request: Request, tie: meridian_rpc::Tie) -> Call {
+        self.inner.call_tied(node, request, tie)
+    }
+
+    fn cancel_dropped(&self, node: NodeId, group: GroupId) {
+        self.inner.cancel_dropped(node, group);
+    }
+
+    fn share_region(&self, a: NodeId, b: NodeId) -> bool {
+        self.inner.scans.share_region(a, b)
     }
 
     fn is_live(&self, node: NodeId) -> bool {

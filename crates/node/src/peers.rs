@@ -111,6 +111,7 @@ impl Inner {
     }
 
     fn cancel(self: &Arc<Self>, peer: NodeId, call: u64) {
+        self.scans.cancel(peer, call);
         let noted = self.calls.incoming(call).lock().remove(&(peer, call));
         let Some((group, id)) = noted else { return };
         let Some(cell) = self.cell(group) else { return };
@@ -146,6 +147,13 @@ impl Inner {
                     Some(cell) => self.step(cell, Input::Paxos { from, message: envelope.message }),
                     None => self.report_unknown(from, envelope.group),
                 }
+            }
+            PeerMessage::TiedCall { id, request, tie } => {
+                self.queue_scan((from, id), tie.group, request, Some(tie))
+            }
+            PeerMessage::Started { gateway, number } => self.on_started(gateway, number),
+            PeerMessage::Call { id, group, request, trace: None } if crate::scans::is_long(id, &request) => {
+                self.queue_scan((from, id), group, request, None);
             }
             PeerMessage::Call { id, group, request, trace: None } => {
                 self.serve_call(from, id, group, request)

@@ -9,6 +9,10 @@ use crate::inner::Inner;
 pub enum Planted {
     /// A node that went back in time votes on (breaks I-3: what it had accepted is forgotten).
     TrustFolder,
+    /// A tied request tells its twin that it has started while it still waits (breaks T-1).
+    StartedOnArrival,
+    /// It does so although its replica cannot serve the timestamp yet (the read waits for the replica that lags).
+    StartedBeforeSafeTime,
     /// A copy's base is used before it is durable (breaks A-5).
     UnsyncedBase,
     /// All replicas of the node have this bug.

@@ -1,4 +1,4 @@
-//! How long it takes to reach other nodes and come back, as the answers to beats tell. For operators: nothing is decided by it.
+//! How long it takes to reach other nodes and come back, as the answers to beats tell.
 
 use std::collections::BTreeMap;
 
@@ -53,6 +53,10 @@ impl RoundTrips {
     /// A connection has ended: its node may be elsewhere when it comes back.
     pub(crate) fn forget(&self, peer: NodeId) {
         self.0.lock().remove(&peer);
+    }
+
+    pub(crate) fn to(&self, peer: NodeId) -> Option<Duration> {
+        self.0.lock().get(&peer)?.known
     }
 
     /// Those that are known.

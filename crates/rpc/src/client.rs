@@ -62,6 +62,19 @@ pub trait ShardClient: Send + Sync {
     /// Sends `request` to the replica of `group` on `node`.
     fn call(&self, node: NodeId, group: GroupId, request: Request) -> Call;
 
+    /// Sends one of two tied scans. The answer may be [`Response::Yielded`].
+    fn call_tied(&self, node: NodeId, request: Request, tie: crate::Tie) -> Call {
+        self.call(node, tie.group, request)
+    }
+
+    /// Cancels at once the reads at this replica whose [`Call`] was dropped. Otherwise that takes up to a second.
+    fn cancel_dropped(&self, _node: NodeId, _group: GroupId) {}
+
+    /// True if both nodes are known to lie in one region.
+    fn share_region(&self, _a: NodeId, _b: NodeId) -> bool {
+        false
+    }
+
     /// True when `node` was heard from lately; a hint for the choice of a replica.
     fn is_live(&self, node: NodeId) -> bool;
 

@@ -128,6 +128,22 @@ pub enum PeerMessage {
         /// The caller's span, where the client traces the statement.
         trace: Option<meridian_trace::Context>,
     },
+    /// A scan that another replica is asked for too. Needs `Gate::Reads3`.
+    TiedCall {
+        /// Names the answer, as for any call.
+        id: u64,
+        /// The read.
+        request: Request,
+        /// Its shard and its twin.
+        tie: crate::Tie,
+    },
+    /// The sender runs a tied request, so the receiver may drop its twin.
+    Started {
+        /// The node that has sent both.
+        gateway: NodeId,
+        /// Its number for the pair.
+        number: u64,
+    },
     /// The answer to a call.
     Answer {
         /// Of which.
@@ -207,7 +223,9 @@ impl PeerMessage {
         MESSAGE_OVERHEAD
             + match self {
                 PeerMessage::Paxos(envelope) => paxos_weight(&envelope.message),
-                PeerMessage::Call { request, .. } => request_weight(request),
+                PeerMessage::Call { request, .. } | PeerMessage::TiedCall { request, .. } => {
+                    request_weight(request)
+                }
                 PeerMessage::Answer { result: Ok(Response::Read { results, .. }), .. } => {
                     results.iter().map(result_weight).sum()
                 }
@@ -224,6 +242,7 @@ impl PeerMessage {
                 PeerMessage::Answer { .. }
                 | PeerMessage::Cancel { .. }
                 | PeerMessage::UnknownGroup { .. }
+                | PeerMessage::Started { .. }
                 | PeerMessage::NotMember { .. }
                 | PeerMessage::Marks(_)
                 | PeerMessage::SnapshotOffer { .. }

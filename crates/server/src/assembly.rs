@@ -363,6 +363,20 @@ impl Running for RunningMember {
 
     async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         let sessions = self.sessions.get().ok_or(AdminError::NotInitialised)?;
+        let turn = self.store.node.fragment_turn(request.at, request.span.clone(), request.tie);
+        let _turn = match if request.is_message() { Ok(None) } else { turn.await.map(Some) } {
+            Ok(turn) => turn,
+            Err(meridian_node::NoTurn::Yielded) => {
+                return Ok(FragmentPage {
+                    output: Default::default(),
+                    rows_read: 0,
+                    resume: Some(request.span),
+                });
+            }
+            Err(meridian_node::NoTurn::Overloaded) => {
+                return Err(AdminError::Failed { detail: "too many fragments wait".into() });
+            }
+        };
         sessions.run_fragment(request).await.map_err(|e| AdminError::Failed { detail: e.to_string() })
     }
 

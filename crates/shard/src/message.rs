@@ -504,4 +504,6 @@ pub enum Response {
     Census(Census),
     /// To everything else.
     Done,
+    /// The node has dropped a tied read, because its twin has started.
+    Yielded,
 }

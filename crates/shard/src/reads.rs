@@ -246,6 +246,24 @@ impl Replica {
         Some(read)
     }
 
+    /// True if a read at a timestamp would be admitted without waiting.
+    pub fn could_read(&mut self, mode: ReadMode, ops: &[ReadOp], now: Now) -> bool {
+        let (at, safe) = match mode {
+            ReadMode::At(at) => (at, at),
+            ReadMode::Past { at, safe } => (at, safe.max(at)),
+            ReadMode::Strong | ReadMode::Locking { .. } => return false,
+        };
+        let leads = self.leader.is_some() && self.paxos.leadership(now).is_some();
+        let verdict = if leads {
+            self.judge_at_leader(ops, at, safe, now)
+        } else {
+            self.judge_at_follower(ops, at, safe)
+        };
+        matches!(verdict, Verdict::Serve(_))
+            && self.state.holds_data
+            && ops_inside(ops, &self.state.descriptor.span)
+    }
+
     fn judge_at_leader(&mut self, ops: &[ReadOp], at: Timestamp, safe: Timestamp, now: Now) -> Verdict {
         let Some(tt) = now.tt else { return Verdict::Poll };
         if safe > tt.latest() + FUTURE_MAX {

@@ -172,7 +172,7 @@ async fn a_read_that_its_replica_keeps_waiting_is_answered_by_a_second_one() {
             other => panic!("{other:?} after {took:?}"),
         }
     }
-    assert_eq!(gateway.counters(), [("hedged_reads", hedged), ("hedged_reads_won", hedged)]);
+    assert_eq!(gateway.counters()[..2], [("hedged_reads", hedged), ("hedged_reads_won", hedged)]);
     assert!((1..=2).contains(&hedged), "{hedged}: two of a hundred");
 }
 

@@ -234,6 +234,12 @@ impl From<PeerMessage> for proto::PeerMessage {
                 };
                 K::Answer(p::Answer { id, result: Some(result) })
             }
+            PeerMessage::TiedCall { id, request, tie } => {
+                K::TiedCall(p::TiedCall { id, request: Some(request.into()), tie: Some(tie.into()) })
+            }
+            PeerMessage::Started { gateway, number } => {
+                K::Started(p::Started { gateway: gateway.get(), number })
+            }
             PeerMessage::Cancel { id } => K::Cancel(id),
             PeerMessage::Closed(groups) => K::Closed(p::Closed { groups: each(groups) }),
             PeerMessage::Beat(beat) => K::Beat(beat.into()),
@@ -291,6 +297,14 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
                     p::answer::Result::Error(error) => Err(error.try_into()?),
                 },
             },
+            K::TiedCall(c) => PeerMessage::TiedCall {
+                id: c.id,
+                request: need(c.request, "tied_call.request")?.try_into()?,
+                tie: need(c.tie, "tied_call.tie")?.into(),
+            },
+            K::Started(s) => {
+                PeerMessage::Started { gateway: meridian_types::NodeId::new(s.gateway), number: s.number }
+            }
             K::Cancel(id) => PeerMessage::Cancel { id },
             K::Closed(c) => PeerMessage::Closed(all(c.groups)?),
             K::Beat(b) => PeerMessage::Beat(b.try_into()?),

@@ -437,6 +437,7 @@ impl From<Response> for proto::Response {
             Response::Census(Census { changed, weight, spans }) => {
                 K::Census(r::Census { changed: each(changed), weight, spans: each(spans) })
             }
+            Response::Yielded => K::Yielded(proto::Empty {}),
             Response::Done => K::Done(proto::Empty {}),
         };
         proto::Response { kind: Some(kind), waited_ns }
@@ -478,6 +479,7 @@ impl TryFrom<proto::Response> for Response {
             K::Census(m) => {
                 Response::Census(Census { changed: each(m.changed), weight: m.weight, spans: each(m.spans) })
             }
+            K::Yielded(_) => Response::Yielded,
             K::Done(_) => Response::Done,
         })
     }

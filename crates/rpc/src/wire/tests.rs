@@ -255,6 +255,7 @@ fn responses() -> Vec<Response> {
         Response::Read { results: vec![], read_ts: ts(0), registration: None },
         Response::Staged { registration: registration() },
         Response::Rewritten { closed: ts(3), rest: Some(Key::MIN) },
+        Response::Yielded,
         Response::Census(Census { changed: vec![Span::point(&key("a"))], weight: 7, spans: vec![Span::ALL] }),
         Response::Read {
             results: vec![ReadResult::Versions(VersionsPage {
@@ -336,6 +337,18 @@ fn peer_messages() -> Vec<PeerMessage> {
             left: vec![group],
         }),
         PeerMessage::UnknownGroup { group },
+        PeerMessage::Started { gateway: NodeId::new(4), number: 9 },
+        PeerMessage::TiedCall {
+            id: 3,
+            request: Request::Read { mode: ReadMode::At(ts(5)), ops: Vec::new() },
+            tie: crate::Tie {
+                gateway: NodeId::new(4),
+                number: 9,
+                group,
+                twin: NodeId::new(2),
+                is_second: true,
+            },
+        },
         PeerMessage::NotMember { group, generation: 4 },
         PeerMessage::Copy(crate::CopyMessage::Gossip("g".into())),
         PeerMessage::Copy(crate::CopyMessage::AskBase { database: 3 }),

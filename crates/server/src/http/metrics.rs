@@ -20,6 +20,17 @@ pub(super) fn write_gauge(out: &mut String, name: &str, help: &str, value: f64) 
         .expect("a string takes any text");
 }
 
+pub(crate) fn result_cache(bytes: usize) -> String {
+    let mut out = String::new();
+    write_gauge(
+        &mut out,
+        "result_cache_bytes",
+        "Memory that cached results and their keys hold.",
+        bytes as f64,
+    );
+    out
+}
+
 /// The metrics of the node's engines and memory. `accounted` is the bytes that statements and sessions hold.
 pub(crate) fn resources(engines: &[EngineMetrics], accounted: usize, query_tasks: usize) -> String {
     let mut out = String::new();

@@ -317,6 +317,10 @@ impl KvTxn for Beside {
         self.kv.set_lock_timeout(timeout);
     }
 
+    fn set_tying(&self, on: bool) {
+        self.kv.set_tying(on);
+    }
+
     fn set_hedging(&self, on: bool) {
         self.kv.set_hedging(on);
     }
