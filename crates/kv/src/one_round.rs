@@ -14,8 +14,8 @@
 //! Invariants:
 //! - an abort is reported only if some shard will never prepare, the votes' windows do not intersect, or the
 //!   coordinator has logged the abort;
-//! - no participant gets `Resolve` for a commit that no shard has on record, because recovery cannot collect the vote
-//!   of a resolved participant (I-9).
+//! - no participant gets `Resolve` for a commit before the coordinator has logged it, because recovery cannot collect
+//!   the vote of a resolved participant (I-9).
 
 use std::sync::Arc;
 

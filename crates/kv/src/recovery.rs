@@ -80,7 +80,11 @@ impl Core {
     }
 
     async fn tell_participants(&self, id: TxnId, outcome: Outcome, participants: Vec<Key>, here: Key) {
-        let told = join_all(participants.iter().map(|key| self.resolve_at(id, outcome, key))).await;
+        let Some((first, others)) = participants.split_first() else { return };
+        if !self.resolve_at(id, outcome, first).await {
+            return;
+        }
+        let told = join_all(others.iter().map(|key| self.resolve_at(id, outcome, key))).await;
         if told.into_iter().all(|was_told| was_told) {
             let make = || Request::Forget { id, key: here.clone() };
             if let Err(failure) = self.ask_key(&here, &mut Tries::new(), Resend::Always, &make).await {

@@ -12,6 +12,7 @@ mod one_round;
 mod overlay;
 mod plain;
 mod replicas;
+mod rounds;
 mod routing;
 mod site;
 mod snapshot;

@@ -46,6 +46,8 @@ impl Replica {
             return self.resolve(id, txn, outcome, Some(key), cx);
         };
         let writes = prepared.record.writes.clone();
+        // Recovery tells the first part before the others.
+        others.sort_by_key(|other| *other != prepared.record.coordinator);
         if !self.can_propose() || self.leader_mut().frozen.is_some() {
             return cx.reply(id, Err(ShardError::Overloaded));
         }

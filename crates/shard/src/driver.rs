@@ -201,6 +201,8 @@ pub enum Recovery {
         gives_up: bool,
     },
     /// A decided transaction was not forgotten: send `Resolve` to each participant, then `Forget` to this group.
+    /// The first participant must answer before the others are told: it may be the coordinator, which needs their votes
+    /// until it has logged the outcome.
     TellParticipants {
         id: TxnId,
         outcome: Outcome,

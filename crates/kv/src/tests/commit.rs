@@ -127,7 +127,6 @@ async fn one_written_shard_decides_when_those_that_were_read_have_voted() {
             "n1 g2 Decide t4 {b=1} from 77 max 2000000000 tell []",
             "n2 g3 Resolve t4 committed",
             "n3 g4 Resolve t4 committed",
-            "n1 g2 Forget t4",
         ],
     );
 }
@@ -155,7 +154,6 @@ async fn a_commit_that_may_not_come_early_takes_its_timestamp_from_a_window() {
         &fake.trace(),
         &[
             "n1 g2 Decide t4 {b=1} from 1500000000 max 2000000000 tell []",
-            "n1 g2 Forget t4",
             "n2 g3 Prepare t5 {i=2} -> b max 2000000000",
             "n1 g2 Decide t5 {b=1} from 1500000000 max 2000000000 tell [i]",
             "n2 g3 Resolve t5 committed",

@@ -41,6 +41,10 @@ struct NodeState {
     waiting: BTreeMap<RequestId, oneshot::Sender<Result<Response, CallError>>>,
     next_request: u64,
     recovery: Vec<Recovery>,
+    /// The kinds of the requests so far.
+    requests: Vec<&'static str>,
+    /// Steps that wrote the log.
+    rounds: usize,
 }
 
 impl Clock for Node {
@@ -50,6 +54,12 @@ impl Clock for Node {
 }
 
 impl Node {
+    /// The requests and the number of rounds since the last call.
+    pub(super) fn take_work(&self) -> (String, usize) {
+        let mut state = self.state.lock();
+        (std::mem::take(&mut state.requests).join(" "), std::mem::take(&mut state.rounds))
+    }
+
     fn moment(&self) -> Now {
         let since: meridian_types::Duration = self.epoch.elapsed().into();
         let mono = Timestamp::from_nanos(1_000_000_000_000) + since;
@@ -62,7 +72,9 @@ impl Node {
             self.engine.write(initial_state(descriptor, floor, true), Durability::Synced).unwrap();
         }
         let recovered = recover(&self.engine, group).unwrap().unwrap();
-        let replica = Replica::new(Config::new(group, node(1), group.get()), recovered, self.moment());
+        let mut config = Config::new(group, node(1), group.get());
+        config.paxos.economize();
+        let replica = Replica::new(config, recovered, self.moment());
         state.groups.insert(group, replica);
         self.step(state, group, Input::Campaign);
     }
@@ -75,6 +87,7 @@ impl Node {
             let Some(replica) = state.groups.get_mut(&group) else { return };
             replica.step(input, self.moment(), &self.engine, &mut out);
             if !out.persist.is_empty() {
+                state.rounds += 1;
                 inputs.push(Input::Persisted(out.token));
             }
             if let Some(last) = out.apply.last().map(|a| a.slot) {
@@ -125,6 +138,15 @@ impl ShardClient for Node {
         if !state.groups.contains_key(&group) {
             return Call::Ready(Some(Err(CallError::Shard(ShardError::UnknownGroup { group }))));
         }
+        state.requests.push(match request {
+            Request::Read { .. } => "Read",
+            Request::Prepare { .. } => "Prepare",
+            Request::Decide { .. } => "Decide",
+            Request::Resolve { .. } => "Resolve",
+            Request::Conclude { .. } => "Conclude",
+            Request::ForgetAll { .. } => "ForgetAll",
+            _ => "Other",
+        });
         state.next_request += 1;
         let id = RequestId(state.next_request);
         let (asker, answer) = oneshot::channel();

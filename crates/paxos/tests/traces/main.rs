@@ -6,6 +6,7 @@
 //! Virtual time is in milliseconds; clocks are exact to one millisecond; the lease is 3 s.
 #![allow(clippy::unwrap_used)]
 
+mod economy;
 mod render;
 mod world;
 

@@ -19,6 +19,7 @@ pub(crate) struct World {
     flight: VecDeque<Envelope>,
     cut: BTreeSet<(NodeId, NodeId)>,
     lines: Vec<String>,
+    economizes: bool,
     out: Outputs,
 }
 
@@ -65,6 +66,11 @@ impl World {
         let mut next = || words.next().unwrap_or_else(|| panic!("{line}: a word is missing"));
         match command {
             "cluster" => self.cluster(members(words)),
+            "economize" => self.economizes = true,
+            "suspect" => self.step(node(next()), Input::Suspect(node(next()))),
+            "later" => {
+                self.step(node(next()), Input::ProposeLater(Bytes::copy_from_slice(next().as_bytes())))
+            }
             "join" => self.join(node(next())),
             "campaign" => self.step(node(next()), Input::Campaign),
             "propose" => {
@@ -159,7 +165,10 @@ impl World {
             membership: node.membership.clone(),
             applied: node.applied,
         };
-        let config = Config::new(GroupId::new(1), id, u64::from(id.get()));
+        let mut config = Config::new(GroupId::new(1), id, u64::from(id.get()));
+        if self.economizes {
+            config.economize();
+        }
         node.replica = Some(Replica::new(config, recovered, now));
     }
 

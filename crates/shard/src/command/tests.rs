@@ -126,6 +126,11 @@ fn commands() -> Vec<(Command, Vec<u8>)> {
         ),
         (Command::AbortRecord { txn: txn(), at: at(7) }, [b"\x01\x07\x02\x06", TXN, &t(7)].concat()),
         (Command::Collect { horizon: at(7) }, [&b"\x01\x07\x02\x0b"[..], &t(7)].concat()),
+        (
+            Command::Resolve { txn: txn(), outcome: Outcome::Committed(at(7)), others: vec![key("b")] },
+            [b"\x01\x07\x02\x20", TXN, b"\x01", &t(7), b"\x01\x01b"].concat(),
+        ),
+        (Command::ForgetAll { txns: vec![txn(), txn()] }, [b"\x01\x07\x02\x21\x02", TXN, TXN].concat()),
         (Command::Lead, b"\x01\x07\x02\x0a".to_vec()),
         (Command::Forget { txn: txn() }, [b"\x01\x07\x02\x07", TXN].concat()),
         (Command::Rollback { txn: txn() }, [b"\x01\x07\x02\x08", TXN].concat()),

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod abandoned;
+mod checks;
 mod done_before;
 mod hot_rows;
 mod loads;

@@ -219,3 +219,30 @@ fn a_read_that_was_given_up_gets_no_lock_when_its_transaction_prepares() {
     let late = shard.lock(txn20, LockMode::Shared, get("x"));
     assert_eq!(shard.answer(late), Err(aborted(AbortReason::LocksLost)));
 }
+
+#[test]
+fn a_concluded_part_is_free_at_once_and_keeps_the_outcome_for_the_others() {
+    let mut shard = Shard::new();
+    let at = voted(shard.call(part(blind(10)))).prepare_ts;
+    shard.held_log = Some(None);
+    let told =
+        shard.ask(Request::Conclude { id: txn(10), at, key: key("p"), others: vec![key("a"), key("c")] });
+    let one = Some(Bytes::from_static(b"1"));
+    assert_eq!(shard.strong("p"), (one.clone(), at));
+    assert_eq!(shard.reads(11, "p").1, one);
+    assert_eq!(voted(shard.call(ask(10, "p"))).prepare_ts, at);
+    assert!(shard.answers.is_empty(), "nothing is durable yet");
+
+    let token = shard.held_log.take().flatten().unwrap();
+    shard.step(Input::Persisted(token));
+    assert_eq!(shard.answer(told), Ok(Response::Done));
+    let outcome = Outcome::Committed(at);
+    assert_eq!(shard.call(ask(10, "p")), Ok(Response::Outcome(Some(outcome))));
+    shard.pass(Duration::from_secs(4));
+    let participants = vec![key("c"), key("a")];
+    let tell = Recovery::TellParticipants { id: txn(10), outcome, participants, here: Key::MIN };
+    assert_eq!(std::mem::take(&mut shard.recovery), [tell], "the coordinator comes first");
+    shard.call(Request::ForgetAll { ids: vec![txn(10), txn(12)] }).unwrap();
+    shard.pass(Duration::from_secs(60));
+    assert_eq!(shard.recovery, []);
+}

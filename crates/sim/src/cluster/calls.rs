@@ -16,6 +16,7 @@ pub(super) enum NodeCall {
     Ask { txn: TxnId, here: Key },
     Vote { txn: TxnId },
     Tell { txn: TxnId, here: Key },
+    TellFirst { txn: TxnId, outcome: Outcome, participants: Vec<Key>, here: Key },
     Close { group: GroupId },
     Absorb { right: GroupId, left_generation: u64 },
     Ignore,
@@ -51,15 +52,24 @@ impl Cluster {
                 self.ask_to_absorb(id, right, left_generation, gives_up);
             }
             Recovery::TellParticipants { id: txn, outcome, participants, here } => {
-                self.tells.remove(&(id, txn));
-                for key in participants {
-                    let group = self.group_of(&key);
-                    let what = NodeCall::Tell { txn, here: here.clone() };
-                    let request = Request::Resolve { id: txn, outcome, key: Some(key) };
-                    let call = self.node_call(id, group, request, what);
-                    self.tells.entry((id, txn)).or_default().insert(call);
+                if !self.has(super::Fault::Thrift) {
+                    return self.tell(id, txn, outcome, participants, &here);
                 }
+                let group = self.group_of(&participants[0]);
+                let request = Request::Resolve { id: txn, outcome, key: Some(participants[0].clone()) };
+                self.node_call(id, group, request, NodeCall::TellFirst { txn, outcome, participants, here });
             }
+        }
+    }
+
+    fn tell(&mut self, id: NodeId, txn: TxnId, outcome: Outcome, participants: Vec<Key>, here: &Key) {
+        self.tells.remove(&(id, txn));
+        for key in participants {
+            let group = self.group_of(&key);
+            let what = NodeCall::Tell { txn, here: here.clone() };
+            let request = Request::Resolve { id: txn, outcome, key: Some(key) };
+            let call = self.node_call(id, group, request, what);
+            self.tells.entry((id, txn)).or_default().insert(call);
         }
     }
 
@@ -86,6 +96,9 @@ impl Cluster {
                 self.node_call(node, group, request, NodeCall::Ignore);
             }
             (NodeCall::Vote { txn }, Ok(answer)) => self.on_vote(node, txn, call, answer),
+            (NodeCall::TellFirst { txn, outcome, participants, here }, Ok(Response::Done)) => {
+                self.tell(node, txn, outcome, participants, &here);
+            }
             (NodeCall::Tell { txn, here }, Ok(Response::Done)) => {
                 let Some(open) = self.tells.get_mut(&(node, txn)) else { return };
                 open.remove(&call);
