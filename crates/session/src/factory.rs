@@ -396,8 +396,6 @@ impl SessionFactory {
             .list()
             .into_iter()
             .chain(self.shared.copies_counters())
-            .collect::<Vec<_>>()
-            .into_iter()
             .chain(self.shared.results.counters())
             .collect::<Vec<_>>()
     }

@@ -80,7 +80,7 @@ impl Shared {
     pub(super) async fn unless_cut_off<T>(
         &self,
         work: impl Future<Output = Result<T>>,
-    ) -> std::result::Result<Result<T>, Arc<State>> {
+    ) -> Result<Result<T>, Arc<State>> {
         let Some(host) = self.copies.is_used().then(|| self.kv.copy_host()).flatten() else {
             return Ok(work.await);
         };
@@ -171,21 +171,16 @@ struct Keeper {
     factory: SessionFactory,
     host: Arc<dyn CopyHost>,
     running: BTreeMap<u64, Running>,
+    /// The logs could not be read.
+    is_damaged: bool,
 }
 
 impl SessionFactory {
     /// Loads the node's logs at once, so that no session misses them, and keeps them until `shutdown`.
     pub(crate) fn start_copies(&self, shutdown: impl Future<Output = ()> + Send + 'static) {
         let Some(host) = self.shared.kv.copy_host() else { return };
-        let mut keeper = Keeper { factory: self.clone(), host, running: BTreeMap::new() };
-        if let Err(problem) = keeper.load() {
-            // A part of the log would show fewer writes than before.
-            tracing::error!(
-                problem,
-                "the tentative writes cannot be read; all transactions of this node are strict"
-            );
-            return;
-        }
+        let mut keeper = Keeper { factory: self.clone(), host, running: BTreeMap::new(), is_damaged: false };
+        keeper.load(&[]);
         keeper.follow_placement();
         tokio::spawn(keeper.run(shutdown));
     }
@@ -198,14 +193,32 @@ impl Drop for Keeper {
 }
 
 impl Keeper {
-    fn load(&mut self) -> std::result::Result<(), String> {
+    fn read_logs(&self) -> Result<BTreeMap<u64, Vec<Arc<Write>>>, String> {
         let mut logs: BTreeMap<u64, Vec<Arc<Write>>> = BTreeMap::new();
         for record in self.host.load_logs().map_err(|e| e.to_string())? {
-            let write = Write::decode(&record.value).ok_or("a record is malformed")?;
-            logs.entry(record.database).or_default().push(Arc::new(write));
+            if !self.running.contains_key(&record.database) {
+                let write = Write::decode(&record.value).ok_or("a record is malformed")?;
+                logs.entry(record.database).or_default().push(Arc::new(write));
+            }
         }
-        logs.into_iter().for_each(|(database, writes)| self.start(database, Log::recover(writes)));
-        Ok(())
+        Ok(logs)
+    }
+
+    /// Starts the logs on disk that are not running, and those of the `new` databases.
+    fn load(&mut self, new: &[u64]) {
+        match self.read_logs() {
+            Ok(mut logs) => {
+                for database in new {
+                    logs.entry(*database).or_default();
+                }
+                logs.into_iter().for_each(|(database, writes)| self.start(database, Log::recover(writes)));
+            }
+            // A part of a log would show fewer writes than before.
+            Err(problem) => {
+                self.is_damaged = true;
+                tracing::error!(%problem, "the tentative writes cannot be read, so this node starts no copy");
+            }
+        }
     }
 
     fn start(&mut self, database: u64, log: Log) {
@@ -243,10 +256,9 @@ impl Keeper {
 
     fn follow_placement(&mut self) {
         let sets = self.host.databases();
-        for set in &sets {
-            if !self.running.contains_key(&set.database) {
-                self.start(set.database, Log::default());
-            }
+        let new: Vec<u64> = sets.iter().map(|set| set.database).filter(|id| !self.running.contains_key(id)).collect();
+        if !new.is_empty() && !self.is_damaged {
+            self.load(&new);
         }
         let (factory, node) = (&self.factory, self.host.node());
         self.running.retain(|database, running| {

@@ -81,6 +81,11 @@ impl Writer {
         if writes.is_empty() {
             return Ok(verdicts);
         }
+        // A decommission may have found the log empty as soon as the base was gone.
+        if !copy.host.databases().iter().any(|set| set.database == copy.id() && set.base.is_some()) {
+            self.author = new_author(&copy);
+            return Err(outdated_plan());
+        }
         if let Err(error) = copy.persist(&writes).await {
             // The records may yet be found after a restart, so their dots are spent.
             self.author = new_author(&copy);
