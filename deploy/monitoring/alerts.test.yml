@@ -18,6 +18,10 @@ tests:
       - {series: 'meridian_clock_epsilon_seconds{instance="well"}', values: 0.001x60}
       - {series: 'meridian_clock_master_accepted{instance="well", master="m"}', values: 1x60}
       - {series: 'meridian_certificate_seconds{instance="well"}', values: 9000000x60}
+      - {series: 'meridian_available_base_age_seconds{instance="well"}', values: 1x60}
+      - {series: 'meridian_available_write_age_seconds{instance="well"}', values: 1x60}
+      - {series: 'meridian_available_log_fullness{instance="well"}', values: 0x60}
+      - {series: 'meridian_available_rejected_total{instance="well"}', values: 0x60}
       - {series: 'meridian_standby_lag_seconds{instance="well"}', values: 0.2 9 0.2x60}
       - {series: 'meridian_standby_bypassed{instance="well"}', values: 0 1 0x60}
       - {series: 'meridian_site_lease_seconds{instance="well"}', values: 11x60}
@@ -37,6 +41,10 @@ tests:
       - {series: 'meridian_clock_epsilon_seconds{instance="ill"}', values: 0.02x60}
       - {series: 'meridian_clock_master_accepted{instance="ill", master="m"}', values: 0x60}
       - {series: 'meridian_certificate_seconds{instance="ill"}', values: 86400x60}
+      - {series: 'meridian_available_base_age_seconds{instance="ill"}', values: 90x60}
+      - {series: 'meridian_available_write_age_seconds{instance="ill"}', values: 90x60}
+      - {series: 'meridian_available_log_fullness{instance="ill"}', values: 0.9x60}
+      - {series: 'meridian_available_rejected_total{instance="ill"}', values: 0+1x60}
       - {series: 'meridian_standby_lag_seconds{instance="ill"}', values: 90x60}
       - {series: 'meridian_standby_bypassed{instance="ill"}', values: 1x60}
       - {series: 'meridian_site_lease_seconds{instance="ill"}', values: 0x60}
@@ -45,4 +53,4 @@ tests:
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
-        exp_samples: [{labels: '{instance="ill"}', value: 17}]
+        exp_samples: [{labels: '{instance="ill"}', value: 21}]

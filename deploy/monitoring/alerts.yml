@@ -85,6 +85,33 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the certificate ends in {{ $value | humanizeDuration }}"
           action: Put a new one into the folder of --certs, and reload the node.
+      - alert: MeridianCopyCutOff
+        expr: meridian_available_base_age_seconds > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: this copy of available tables sees no commits"
+          action: Restore its links. It refuses statements after available.max_age.
+      - alert: MeridianWritesStayTentative
+        expr: meridian_available_write_age_seconds > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: tentative writes wait for their commit"
+          action: See that a copy reaches a majority, and look for the committer's errors in the logs.
+      - alert: MeridianTentativeLogFull
+        expr: meridian_available_log_fullness > 0.8
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: this copy will soon refuse available writes"
+          action: Restore its links, or send its clients to another copy.
+      - alert: MeridianWritesRejected
+        expr: increase(meridian_available_rejected_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: answered writes to available tables were rejected"
+          action: Read meridian.conflicts, which has their rows and the reasons.
       - alert: MeridianStandbyBehind
         expr: meridian_standby_lag_seconds > 5
         for: 1m

@@ -9,6 +9,7 @@ mod backup_choice;
 mod backups;
 mod block_ddl;
 mod constrain;
+mod copies;
 mod cursors;
 mod differential;
 mod foreign_keys;

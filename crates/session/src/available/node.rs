@@ -256,7 +256,8 @@ impl Keeper {
 
     fn follow_placement(&mut self) {
         let sets = self.host.databases();
-        let new: Vec<u64> = sets.iter().map(|set| set.database).filter(|id| !self.running.contains_key(id)).collect();
+        let new: Vec<u64> =
+            sets.iter().map(|set| set.database).filter(|id| !self.running.contains_key(id)).collect();
         if !new.is_empty() && !self.is_damaged {
             self.load(&new);
         }
