@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a test harness stops at the first surprise")]
 
 pub mod backup_drill;
+mod cached;
 pub mod chaos;
 mod client;
 mod cluster;
@@ -21,6 +22,7 @@ mod skips;
 mod soak;
 pub mod standby_drill;
 
+pub use cached::run_file_cached;
 pub use client::{SltClient, SltError, run_file};
 pub use cluster::{Cluster, ClusterKind, connect, eventually, meridian_binary, package_folder};
 pub use network::Network;

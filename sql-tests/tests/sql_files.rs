@@ -87,7 +87,9 @@ async fn sql_files_answer_as_postgresql() {
     let files = files_in(&package_folder().join("sql"), "slt");
     assert!(files.len() >= 10, "the SQL files are missing");
     // Not the node that leads, so that requests cross the transport.
-    let (records, failures) = run_all(&cluster.url(1), &files).await;
+    // Under `auto`, timing would decide which answers come from the cache.
+    let url = format!("{} options='-c result_cache=on'", cluster.url(1));
+    let (records, failures) = run_all(&url, &files).await;
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     assert!(records >= 2_500, "only {records} records were run");
 }

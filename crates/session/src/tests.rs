@@ -28,6 +28,7 @@ mod random_backups;
 mod receipts;
 mod replace;
 mod replay;
+pub(crate) mod results;
 mod retry;
 mod rights;
 mod routine_work;

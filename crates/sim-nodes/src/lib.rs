@@ -30,6 +30,8 @@
 //! decommission nodes at the same time, beside the placer.
 //! [`copies`] cuts the copies of available tables apart.
 //!
+//! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (T-1).
+//!
 //! *Two sites.* [`sites`] runs a primary, its standby and a view service, with a network between the three.
 //!
 //! *Upgrades.* In all runs a node starts with a build that is drawn by lot, this one or the next; [`upgrades`] is a run that looks
@@ -51,10 +53,12 @@ mod network;
 mod operator;
 mod place;
 mod planted;
+mod results;
 mod run;
 mod scrubs;
 mod set_back;
 mod sites;
+mod ties;
 mod time;
 mod upgrades;
 mod voters;
@@ -63,9 +67,11 @@ mod world;
 pub use copies::{Shopped, copies};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
+pub use results::results;
 pub use run::{Options, Report, Violation, run};
 pub use scrubs::scrubs;
 pub use set_back::set_back;
 pub use sites::{Scenario, SitesReport, sites};
+pub use ties::ties;
 pub use upgrades::upgrades;
 pub use voters::voters;

@@ -25,7 +25,7 @@ use crate::world::{World, stream};
 const ROWS: usize = 600;
 
 /// The first column of the answer, as soon as there is one with a row.
-async fn ask(place: Arc<dyn Place>, sql: String) -> Vec<String> {
+pub(crate) async fn ask(place: Arc<dyn Place>, sql: String) -> Vec<String> {
     loop {
         if let Ok(client) = place.connect().await
             && let Some(rows) = column(&client, &sql).await.filter(|rows| !rows.is_empty())

@@ -153,3 +153,24 @@ fn copies_go_on_while_they_are_cut_off_and_agree_in_the_end() {
         println!("seed {seed}: {:?}", shopped.unwrap_or_else(|violation| panic!("{violation}")));
     }
 }
+
+#[test]
+fn cached_results_are_those_of_their_timestamps() {
+    listen();
+    for seed in 1..=if more_seeds() { 40 } else { 4 } {
+        let hits = meridian_sim_nodes::results(seed, Planted::default())
+            .unwrap_or_else(|violation| panic!("{violation}"));
+        println!("seed {seed}: {hits} hits");
+        assert!(hits > 10, "seed {seed}: {hits} hits");
+    }
+}
+
+#[test]
+fn one_of_two_tied_requests_runs() {
+    listen();
+    for seed in 1..=2 {
+        let yields = meridian_sim_nodes::ties(seed, Planted::default())
+            .unwrap_or_else(|violation| panic!("{violation}"));
+        assert!(yields > 100, "seed {seed}: {yields} requests have yielded");
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! differential 'host=127.0.0.1 port=5432 user=postgres dbname=a' 'host=127.0.0.1 port=15432 user=root dbname=b' [SECONDS [SEED [SEEDS]]]
+//! differential POSTGRESQL MERIDIAN cache [STATEMENTS [SEED]]
 //! ```
 //! The databases should be empty: tables named t1, t2 and so on are made and dropped. Without a seed, one that nobody has tried
 //! before; each difference is printed with its own.
@@ -25,6 +26,16 @@ async fn main() -> ExitCode {
     let number = |i: usize| numbers.get(i).and_then(|n| n.parse::<u64>().ok());
     let new = || SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |since| since.as_secs());
     let pair = Pair::connect(oracle, subject).await;
+    if numbers.first().is_some_and(|word| word == "cache") {
+        let (report, hits) =
+            pair.run_cached(number(2).unwrap_or_else(new), number(1).unwrap_or(1_000_000)).await;
+        report.differences.iter().take(SHOWN).for_each(|difference| println!("{difference}"));
+        let (all, equal, wrong) = (report.statements, report.equal, report.differences.len());
+        println!(
+            "{all} statements: {equal} answers equal to PostgreSQL's, {hits} from the cache, {wrong} changed by it"
+        );
+        return ExitCode::from(u8::from(wrong > 0 || hits == 0));
+    }
     let within = Duration::from_secs(number(0).unwrap_or(60));
     let report = pair.run(number(1).unwrap_or_else(new), number(2).unwrap_or(u64::MAX), within).await;
     let refused = show("refused by both", &report.refused_by_both);

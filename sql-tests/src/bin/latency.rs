@@ -6,8 +6,9 @@
 //!                                  with files in this folder, and two epsilon
 //! latency reads ROUNDS URL...      reads of one row at each of these nodes: strong, and of the past
 //! latency hedges SECONDS URL HTTP PID   reads of the past at this node, while the process PID stands still again and again
+//! latency ties SECONDS             remote scans in a cluster of its own, of which one replica stands still a fifth of the time
 //! ```
-//! All make a table `latency` of fifty shards, one row in each, led where they were made. A commit is timed alone: the
+//! The others make a table `latency` of fifty shards, one row in each, led where they were made. A commit is timed alone: the
 //! transaction has read and locked its rows before.
 
 #![allow(clippy::unwrap_used, reason = "a developer's tool")]
@@ -16,8 +17,8 @@ use std::io::{Read, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use meridian_sql_tests::connect;
 use meridian_sql_tests::floor::Floor;
+use meridian_sql_tests::{Cluster, ClusterKind, connect};
 use tokio_postgres::Client;
 
 /// Shards, and rows, of the table.
@@ -39,12 +40,13 @@ async fn main() -> ExitCode {
         ["floor", url, folder] => floor(url, folder, 5_000).await,
         ["floor", url, folder, rounds] => floor(url, folder, rounds.parse().unwrap()).await,
         ["hedges", seconds, url, http, pid] => hedges(seconds.parse().unwrap(), url, http, pid).await,
+        ["ties", seconds] => ties(seconds.parse().unwrap()).await,
         ["reads", rounds, ref urls @ ..] if !urls.is_empty() => reads(urls, rounds.parse().unwrap()).await,
         _ => {
             eprintln!(
                 "usage: latency commits URL [ROUNDS] | latency floor URL FOLDER [ROUNDS]
              \x20      | latency reads ROUNDS URL...
-             \x20      | latency hedges SECONDS URL HTTP PID"
+             \x20      | latency hedges SECONDS URL HTTP PID | latency ties SECONDS"
             );
             return ExitCode::from(2);
         }
@@ -173,7 +175,10 @@ async fn reads(urls: &[&str], rounds: usize) {
         let client = connect(url).await.unwrap();
         let read = client.prepare("SELECT v FROM latency WHERE k = 0").await.unwrap();
         for (name, setting) in STALENESS {
-            client.batch_execute(&format!("SET read_staleness = '{setting}'")).await.unwrap();
+            client
+                .batch_execute(&format!("SET result_cache = off; SET read_staleness = '{setting}'"))
+                .await
+                .unwrap();
             let mut times = Times::default();
             for _ in 0..rounds {
                 let start = Instant::now();
@@ -204,8 +209,9 @@ async fn hedges(seconds: u64, url: &str, http: &str, pid: &str) {
     for setting in ["off", "on", "off", "on"] {
         let before = hedged(http);
         let end = Instant::now() + Duration::from_secs(seconds);
-        let readers: Vec<_> =
-            (0..READERS).map(|n| tokio::spawn(reader(url.to_owned(), setting, n, end))).collect();
+        let readers: Vec<_> = (0..READERS)
+            .map(|n| tokio::spawn(reader(url.to_owned(), format!("hedged_reads = {setting}"), POINT, n, end)))
+            .collect();
         while Instant::now() + STANDSTILL_EVERY < end {
             tokio::time::sleep(STANDSTILL_EVERY - STANDSTILL).await;
             signal(pid, "-STOP");
@@ -223,11 +229,73 @@ async fn hedges(seconds: u64, url: &str, http: &str, pid: &str) {
     }
 }
 
-async fn reader(url: String, setting: &'static str, number: u64, end: Instant) -> Vec<Duration> {
+const POINT: &str = "SELECT v FROM latency WHERE k = 0";
+const SCAN: &str = "SELECT max(v) FROM latency WHERE k BETWEEN 1 AND 200";
+
+/// Compares hedges alone with ties. The extra work is the share of reads that a second replica has run too.
+async fn ties(seconds: u64) {
+    let mut cluster = Cluster::start(ClusterKind::Processes, "ties").await;
+    let home = connect(&cluster.url(0)).await.unwrap();
+    for sql in [
+        "SET CLUSTER SETTING placement.automatic = off",
+        "CREATE TABLE latency (k INT PRIMARY KEY, v INT NOT NULL)",
+        "INSERT INTO latency SELECT generate_series(1, 200), 0",
+        "SELECT meridian.split_at('latency', 1)",
+    ] {
+        home.batch_execute(sql).await.unwrap();
+    }
+    let gateway = cluster.add_node();
+    cluster.wait_ready(gateway).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let port = "SELECT split_part(sql_address, ':', 2)::int FROM meridian.nodes JOIN meridian.shards ON leader = node_id
+                WHERE table_name = 'latency' ORDER BY start_key LIMIT 1";
+    let port: i32 = home.query_one(port, &[]).await.unwrap().get(0);
+    let busy = (0..3).find(|node| i32::from(cluster.pg_port(*node)) == port).unwrap();
+    let count = |node, name: &str| cluster.metric(node, &format!("meridian_{name}_total")).unwrap() as f64;
+    let counts = || {
+        [
+            count(gateway, "hedged_reads"),
+            count(gateway, "tied_reads"),
+            (0..3).map(|node| count(node, "ties_started")).sum(),
+        ]
+    };
+    println!("| tied_reads | reads | mean, ms | median | p99 | extra work |\n|---|---|---|---|---|---|");
+    for setting in ["off", "on", "off", "on"] {
+        let (before, end) = (counts(), Instant::now() + Duration::from_secs(seconds));
+        let read =
+            |n| tokio::spawn(reader(cluster.url(gateway), format!("tied_reads = {setting}"), SCAN, n, end));
+        let readers: Vec<_> = (0..READERS).map(read).collect();
+        while Instant::now() + 5 * STANDSTILL < end {
+            tokio::time::sleep(4 * STANDSTILL).await;
+            cluster.signal(busy, "STOP");
+            tokio::time::sleep(STANDSTILL).await;
+            cluster.signal(busy, "CONT");
+        }
+        let mut times = Times::default();
+        for reader in readers {
+            times.0.extend(reader.await.unwrap());
+        }
+        let (reads, after) = (times.0.len(), counts());
+        let [hedged, tied, started] = [0, 1, 2].map(|at| after[at] - before[at]);
+        println!(
+            "| {setting} | {reads} | {} | {:.1} % |",
+            times.cells(),
+            (hedged + started - tied) / reads as f64 * 100.0
+        );
+    }
+}
+
+async fn reader(
+    url: String,
+    setting: String,
+    query: &'static str,
+    number: u64,
+    end: Instant,
+) -> Vec<Duration> {
     let client = connect(&url).await.unwrap();
-    let settings = format!("SET read_staleness = 'exact 1s'; SET hedged_reads = {setting}");
+    let settings = format!("SET read_staleness = 'exact 1s'; SET {setting}");
     client.batch_execute(&settings).await.unwrap();
-    let read = client.prepare("SELECT v FROM latency WHERE k = 0").await.unwrap();
+    let read = client.prepare(query).await.unwrap();
     let mut due = Instant::now() + EVERY * u32::try_from(number).unwrap() / READERS as u32;
     let mut times = Vec::new();
     while due < end {

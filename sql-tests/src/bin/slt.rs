@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! slt demo   FILE...
+//! slt cached FILE...
 //! slt run    'host=127.0.0.1 port=15432 user=root dbname=defaultdb' FILE...
 //! slt record 'host=127.0.0.1 port=5432 user=postgres dbname=postgres' FILE...
 //! slt score  'host=127.0.0.1 port=15432 user=root dbname=defaultdb' FILE...
@@ -9,6 +10,7 @@
 //! slt specs  'URL of a node;URL of another' FILE...
 //! ```
 //! `demo` runs each file on a new `meridian demo`, as `make slt` does.
+//! `cached` does so with the result cache on, and repeats each query whose result was kept.
 //! `specs` runs PostgreSQL's isolation specs, and prints for each whether the transactions that committed are serializable;
 //! with `HIDDEN_RETRIES` set, the server is left to run transactions again that lose a conflict.
 //! `score` gives each file a database of its own, goes on after failures, and ends with their most frequent causes;
@@ -20,7 +22,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use meridian_sql_tests::isolation::{Conflicts, Spec, Verdict, run_spec};
-use meridian_sql_tests::{Cluster, ClusterKind, Score, record_file, run_file, score_file};
+use meridian_sql_tests::{Cluster, ClusterKind, Score, record_file, run_file, run_file_cached, score_file};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -30,8 +32,13 @@ async fn main() -> ExitCode {
     {
         return on_demo_clusters(files).await;
     }
+    if let [mode, files @ ..] = args.as_slice()
+        && mode == "cached"
+    {
+        return cached(files).await;
+    }
     let [mode, url, files @ ..] = args.as_slice() else {
-        eprintln!("usage: slt run|record|score|failures|specs URL FILE..., or slt demo FILE...");
+        eprintln!("usage: slt run|record|score|failures|specs URL FILE..., or slt demo|cached FILE...");
         return ExitCode::from(2);
     };
     if mode == "specs" {
@@ -61,6 +68,21 @@ async fn on_demo_clusters(files: &[String]) -> ExitCode {
         // Not the node that leads, so that requests cross the transport.
         failed += usize::from(!passes(&cluster.url(1), Path::new(file)).await);
     }
+    summary(files.len(), failed)
+}
+
+async fn cached(files: &[String]) -> ExitCode {
+    let (mut failed, mut hits) = (0, 0);
+    for file in files {
+        match run_file_cached(&Cluster::start(ClusterKind::Demo, "slt").await, 1, Path::new(file)).await {
+            Ok(more) => hits += more,
+            Err(error) => {
+                println!("{file}: FAILED\n{error}");
+                failed += 1;
+            }
+        }
+    }
+    println!("{hits} answers came from the cache");
     summary(files.len(), failed)
 }
 

@@ -12,6 +12,7 @@
 //!
 //! A difference with a legitimate reason (`reason.rs`) is counted under it. Any other is printed and fails the run.
 
+mod cached;
 mod catalogue;
 mod compare;
 mod expression;

@@ -94,7 +94,7 @@ async fn rows_are_filtered_and_aggregated_where_they_are() {
     until_far_has(&home, "none").await;
     home.batch_execute("SET enable_partial_aggregate = off").await.unwrap();
     for client in [&home, &far] {
-        client.batch_execute("SET TimeZone = 'Asia/Kolkata'").await.unwrap();
+        client.batch_execute("SET TimeZone = 'Asia/Kolkata'; SET result_cache = off").await.unwrap();
     }
 
     for block in ["", "BEGIN"] {
@@ -125,6 +125,18 @@ async fn rows_are_filtered_and_aggregated_where_they_are() {
 
     let failed = far.batch_execute("SELECT sum(1 / (id - 25000)) FROM sale").await.unwrap_err();
     assert_eq!(failed.code().unwrap().code(), "22012");
+
+    // A cached result follows the rows that a fragment has read, and tied fragments give the same answers.
+    far.batch_execute("SET result_cache = on; SET tied_reads = on").await.unwrap();
+    for id in [5_000, 15_000, 29_000] {
+        home.batch_execute(&format!("UPDATE sale SET late = 7 WHERE id = {id}")).await.unwrap();
+        let expected = rows(&home, SHIPPED[0]).await;
+        for _ in 0..2 {
+            assert_eq!(rows(&far, SHIPPED[0]).await, expected);
+        }
+    }
+    assert!(cluster.metric(node, "meridian_tied_reads_total") > Some(0));
+    far.batch_execute("SET result_cache = off; RESET tied_reads").await.unwrap();
 
     // Without the node that it has asked so far.
     let expected = rows(&home, SHIPPED[0]).await;

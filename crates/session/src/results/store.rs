@@ -153,6 +153,7 @@ impl Lease {
             _ if entry.bytes() > self.cache.room() / 4 => Err(Reason::NoRoom),
             _ => {
                 self.cache.change(&self.key, |slot| slot.entry = Some(entry));
+                self.cache.kept.fetch_add(1, Relaxed);
                 Ok(())
             }
         }
@@ -180,6 +181,7 @@ pub(crate) struct ResultCache {
     pub(super) memory: Arc<NodeMemory>,
     settings: Arc<ClusterSettings>,
     counts: [AtomicU64; 3],
+    kept: AtomicU64,
     pub(super) renewals: Renewals,
     #[cfg(test)]
     pub(crate) planted: OnceLock<super::planted::Bug>,
@@ -195,6 +197,7 @@ impl ResultCache {
             memory: memory.clone(),
             settings: settings.clone(),
             counts: Default::default(),
+            kept: AtomicU64::new(0),
             renewals: Renewals::default(),
             #[cfg(test)]
             planted: OnceLock::new(),
@@ -308,8 +311,9 @@ impl ResultCache {
 
     /// The counts since the node started, by name.
     pub(crate) fn counters(&self) -> impl Iterator<Item = (String, u64)> {
-        let counts = self.counts.iter().chain([&self.renewals.count]).map(|count| count.load(Relaxed));
-        ["hits", "misses", "shared", "renewals"]
+        let counts =
+            self.counts.iter().chain([&self.kept, &self.renewals.count]).map(|count| count.load(Relaxed));
+        ["hits", "misses", "shared", "kept", "renewals"]
             .map(|name| format!("result_cache_{name}"))
             .into_iter()
             .zip(counts)

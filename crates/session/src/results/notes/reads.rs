@@ -170,7 +170,32 @@ impl KvTxn for Noting {
 
 #[cfg(test)]
 mod tests {
+    use meridian_kv_api::{EarlierRead, Kv, MemoryKv, ReadBound, ReadOnlyOptions};
+
     use super::*;
+    use crate::tests::results::store::Slow;
+
+    /// Whether the result of a fragment passes for unchanged after an insertion into its span.
+    async fn outlives_insertion(bug: Option<Bug>) -> bool {
+        let (kv, cache) = (Slow(MemoryKv::new()), ResultCache::new(&Arc::default(), &Arc::default()));
+        bug.into_iter().for_each(|bug| cache.planted.set(bug).unwrap());
+        let snapshot =
+            || kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+        let noting = Noting::new(snapshot().into(), cache);
+        let request = ScanRequest { span: Span::ALL, reverse: false, limit: 10, locking: Locking::PLAIN };
+        noting.run_fragment(request, Bytes::new()).await.unwrap();
+        let txn = kv.begin(Default::default());
+        txn.write(vec![KvWrite { key: Key::copy_from(b"k"), value: Some("v".into()) }]).await.unwrap();
+        txn.commit().await.unwrap();
+        let read = EarlierRead { spans: noting.spans(), since: noting.read_timestamp().unwrap() };
+        snapshot().are_unchanged(&[read]).await.unwrap()[0]
+    }
+
+    #[tokio::test]
+    async fn the_span_of_a_fragment_is_noted() {
+        assert!(!outlives_insertion(None).await);
+        assert!(outlives_insertion(Some(Bug::FragmentIsNotNoted)).await);
+    }
 
     #[test]
     fn joined_spans_keep_all_keys_and_spare_the_tables_in_between() {
