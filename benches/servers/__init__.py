@@ -1,0 +1,1 @@
+"""Servers that the benchmarks start on loopback, each in a temporary folder."""

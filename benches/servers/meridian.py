@@ -1,0 +1,61 @@
+"""Meridian as one process for each node, or as the demo."""
+
+import http.client
+import subprocess
+from pathlib import Path
+
+from pairs.pair import run, until
+
+from .group import Group, figure, sql
+
+BINARY = run(str(Path(__file__).parents[2] / "deploy/binary")).strip()
+# A cluster has up to ten ports of each kind.
+SQL, HTTP, PEERS, TIME = 0, 10, 20, 30
+
+
+class Meridian(Group):
+    def __init__(self, port: int) -> None:
+        super().__init__()
+        self.port = port
+        self.urls: list[str] = []
+
+    def at(self, kind: int, node: int) -> str:
+        return f"127.0.0.1:{self.port + kind + node}"
+
+    def start(self, nodes: int) -> None:
+        masters = [self.at(TIME, master) for master in range(3)]
+        for master in masters:
+            self.spawn(master, BINARY, "time-master", "--listen", master)
+        peers = ",".join(self.at(PEERS, node) for node in range(nodes))
+        for node in range(nodes):
+            self.spawn(f"node{node}", BINARY, "start", "--insecure", "--data", f"node{node}", "--join", peers,
+                       "--pg", self.at(SQL, node), "--http", self.at(HTTP, node), "--listen", self.at(PEERS, node),
+                       "--time-masters", ",".join(masters))
+        init = [BINARY, "init", "--host", self.at(PEERS, 0)]
+        until("init", lambda: subprocess.run(init, capture_output=True, check=False).returncode == 0)
+        self.await_nodes(nodes)
+
+    def start_world(self, nodes: int) -> None:
+        self.spawn("demo", BINARY, "demo", "--latency", "world", "--nodes", str(nodes), "--data", "demo",
+                   "--pg-port", str(self.port + SQL), "--http-port", str(self.port + HTTP))
+        self.await_nodes(nodes)
+
+    def demo(self, *command: str) -> None:
+        run(BINARY, "demo", *command, "--http-port", str(self.port + HTTP))
+
+    def await_nodes(self, nodes: int) -> None:
+        self.urls = [f"postgresql://root@{self.at(SQL, node)}/defaultdb" for node in range(nodes)]
+        until("all nodes serve", lambda: all(sql(url, "SELECT true") for url in self.urls))
+
+    def lead_at_first_node(self) -> None:
+        transfer = "SELECT meridian.transfer_leader(shard, 1) FROM meridian.shards WHERE leader <> 1"
+        until("node 1 leads", lambda: sql(self.urls[0], transfer, "SELECT bool_and(leader = 1) FROM meridian.shards"))
+
+    def metrics(self, *names: str) -> list[float]:
+        """The sums over all nodes."""
+        pages = []
+        for node in range(len(self.urls)):
+            connection = http.client.HTTPConnection(self.at(HTTP, node))
+            connection.request("GET", "/metrics")
+            pages.append(connection.getresponse().read().decode())
+        return [sum(figure(rf"\nmeridian_{name} (\S+)", page) for page in pages) for name in names]

@@ -1,0 +1,142 @@
+#!/usr/bin/python3
+"""Short transactions beside PostgreSQL with two quorum standbys, and their cost on more nodes and shards.
+
+Needs Debian's postgresql-15, python3-psycopg and python3-psutil. MERIDIAN_BIN chooses the binary.
+"""
+
+import argparse
+import statistics
+import time
+from collections.abc import Callable
+from functools import partial
+
+from pairs.pair import run, until
+from servers.group import Group, figure, load_pgbench, pgbench, row, sql
+from servers.meridian import BINARY, Meridian
+from servers.postgres import Postgres
+
+ACCOUNTS = 500_000
+Turn = Callable[[], list[float]]
+
+
+def medians(options: argparse.Namespace, *contenders: Turn) -> list[list[float]]:
+    """The contenders take turns, so that a slow minute of the machine hits all of them."""
+    turns = [[contender() for contender in contenders] for _ in range(options.turns)]
+    return [[statistics.median(values) for values in zip(*results)] for results in zip(*turns)]
+
+
+def cost(group: Group, seconds: int, load: Callable[[], float]) -> list[float]:
+    """Transactions a second, and the processor microseconds of one. For Meridian also its syncs and messages."""
+    def counters() -> list[float]:
+        own = group.metrics("log_writes_total", "messages_sent_total") if isinstance(group, Meridian) else []
+        return [group.processor_seconds() * 1e6, *own]
+
+    before, rate, after = counters(), load(), counters()
+    return [rate, *((last - first) / (rate * seconds) for first, last in zip(before, after))]
+
+
+def turn(options: argparse.Namespace, group: Group, urls: list[str], script: str, clients: int) -> Turn:
+    return partial(cost, group, options.seconds, partial(pgbench, urls, clients, options.seconds, "-b", script))
+
+
+def compare(options: argparse.Namespace, name: str, clients: int, *contenders: Turn) -> None:
+    theirs, ours = medians(options, *contenders)
+    row(name, clients, f"{theirs[0]:,.0f}", f"{ours[0]:,.0f}", f"{ours[0] / theirs[0]:.2f}",
+        f"{theirs[1]:,.0f}", f"{ours[1]:,.0f}")
+
+
+def tpcc(url: str, level: str, seconds: int, *flags: str) -> float:
+    report = run(BINARY, "workload", "run", "tpcc", f"--url={url}", f"--isolation={level}", f"--duration={seconds}s", *flags)
+    return figure(r"([\d.]+)/s;", report)
+
+
+def beside_postgres(options: argparse.Namespace) -> None:
+    with Postgres() as postgres, Meridian(options.port) as meridian:
+        meridian.start(3)
+        both = [(postgres, postgres.start_quorum(options.port + 40)), (meridian, meridian.urls[0])]
+        row("workload", "clients", "PostgreSQL, tps", "Meridian", "ratio", "PostgreSQL, CPU µs", "Meridian")
+        if "pgbench" in options.parts:
+            for _, url in both:
+                load_pgbench(url)
+            meridian.lead_at_first_node()
+            for script in ("tpcb-like", "simple-update", "select-only"):
+                for clients in options.clients:
+                    compare(options, script, clients, *(turn(options, group, [url], script, clients) for group, url in both))
+        if "tpcc" in options.parts:
+            for _, url in both:
+                run(BINARY, "workload", "init", "tpcc", f"--url={url}", "--warehouses=2")
+            meridian.lead_at_first_node()
+            for level in ("read-committed", "serializable"):
+                loads = [(group, partial(tpcc, url, level, options.seconds, "--no-check")) for group, url in both]
+                compare(options, f"TPC-C, {level}", 8, *(partial(cost, group, options.seconds, load) for group, load in loads))
+            # This run fails unless the consistency conditions hold.
+            tpcc(meridian.urls[0], "serializable", 0)
+
+
+def report_costs(options: argparse.Namespace, name: str, meridian: Meridian, urls: list[str], clients: int) -> None:
+    scripts = ("select-only", "simple-update")
+    select, update = medians(options, *(turn(options, meridian, urls, script, clients) for script in scripts))
+    row(name, *(f"{value:,.0f}" for value in select[:2] + update[:2]), *(f"{value:.1f}" for value in update[2:]))
+
+
+def spread(options: argparse.Namespace, nodes: int, clients: int) -> None:
+    with Meridian(options.port) as meridian:
+        meridian.start(nodes)
+        url = meridian.urls[0]
+        load_pgbench(url)
+        if nodes == 3:
+            meridian.lead_at_first_node()
+            report_costs(options, "3 nodes, at the leader", meridian, [url], clients)
+        sql(url, "SET CLUSTER SETTING leaders.follow_clients = off", "SET CLUSTER SETTING placement.automatic = off",
+            f"SELECT meridian.split_at('pgbench_accounts', n * {ACCOUNTS // 12}) FROM generate_series(1, 11) n")
+        lead_everywhere(url, nodes)
+        report_costs(options, f"spread over {nodes} nodes", meridian, meridian.urls, clients)
+
+
+def lead_everywhere(url: str, nodes: int) -> None:
+    """Deals the leaders out, and gives each shard to the set of three nodes that its leader belongs to."""
+    for number, shard in enumerate(sql(url, "SELECT array_agg(shard ORDER BY shard) FROM meridian.shards")):
+        leader = number % nodes
+        wanted = {leader // 3 * 3 + member for member in (1, 2, 3)}
+        present = set(sql(url, f"SELECT array_agg(node_id) FROM meridian.replicas WHERE shard = {shard}"))
+        for source, target in zip(present - wanted, wanted - present):
+            sql(url, f"SELECT meridian.move_replica({shard}, {source}, {target})")
+        until("a leader moves", partial(sql, url, f"SELECT meridian.transfer_leader({shard}, {leader + 1})", "SELECT true"))
+
+
+def shards(options: argparse.Namespace) -> None:
+    with Meridian(options.port) as meridian:
+        meridian.start(3)
+        url = meridian.urls[0]
+        load_pgbench(url)
+        sql(url, "CREATE TABLE idle (id int PRIMARY KEY)")
+        meridian.lead_at_first_node()
+        for first, last in ((1, 9), (10, 9_999)):
+            sql(url, f"SELECT count(meridian.split_at('idle', n)) FROM generate_series({first}, {last}) n")
+            # New shards come to rest.
+            time.sleep(5)
+            report_costs(options, f"{last + 1:,} shards", meridian, [url], 8)
+
+
+def main() -> None:
+    parts = ["pgbench", "tpcc", "spread", "shards"]
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--parts", nargs="+", choices=parts, default=parts)
+    parser.add_argument("--clients", nargs="+", type=int, default=[1, 8, 32], help="of the part pgbench")
+    parser.add_argument("--turns", type=int, default=5)
+    parser.add_argument("--seconds", type=int, default=10, help="of each turn")
+    parser.add_argument("--port", type=int, default=16200, help="the first of 50 ports")
+    options = parser.parse_args()
+    if {"pgbench", "tpcc"} & set(options.parts):
+        beside_postgres(options)
+    if {"spread", "shards"} & set(options.parts):
+        row("cluster", "selects/s", "CPU µs", "updates/s", "CPU µs", "syncs", "messages")
+    if "spread" in options.parts:
+        spread(options, 3, 8)
+        spread(options, 9, 18)
+    if "shards" in options.parts:
+        shards(options)
+
+
+if __name__ == "__main__":
+    main()
