@@ -52,6 +52,7 @@ chaos: release
 	$(TARGET)/release/chaos network
 	$(TARGET)/release/chaos backup
 	$(TARGET)/release/chaos standby
+	$(TARGET)/release/chaos available
 	$(TARGET)/release/chaos growth
 	./deploy/differential scripts 1 100
 	./deploy/differential dumps 1 40

@@ -133,6 +133,15 @@ impl Cluster {
     /// A cluster of processes whose nodes are in network namespaces of their own, so that the ways between them can be
     /// cut. Where there can be none, a line says why.
     pub async fn start_apart(name: &str) -> Option<Cluster> {
+        Self::start_apart_in(name, &[]).await
+    }
+
+    /// The same with each node in a region of its own.
+    pub async fn start_in_regions(name: &str) -> Option<Cluster> {
+        Self::start_apart_in(name, &["america", "europe", "asia"]).await
+    }
+
+    async fn start_apart_in(name: &str, regions: &[&str]) -> Option<Cluster> {
         let network = match Network::create(NODES) {
             Ok(network) => network,
             Err(error) => {
@@ -141,6 +150,9 @@ impl Cluster {
             }
         };
         let mut cluster = Self::processes(new_folder(name), None, Some(network));
+        for (command, region) in cluster.commands.iter_mut().zip(regions) {
+            command.extend(["--region", region].map(String::from));
+        }
         cluster.begin(true).await;
         Some(cluster)
     }

@@ -4,6 +4,8 @@
 
 #[path = "faults/advisory.rs"]
 mod advisory;
+#[path = "faults/available_drill.rs"]
+mod available_drill;
 #[path = "faults/backup.rs"]
 mod backup;
 #[path = "faults/bank.rs"]

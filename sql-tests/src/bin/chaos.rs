@@ -6,6 +6,7 @@
 //! chaos network [SEED]    the same under faults of the network, where the nodes can be in namespaces of their own
 //! chaos backup [BACKUPS] [SECONDS]  a chain of backups under load and kills, a dropped table, a restore to the second before
 //! chaos standby [CHANGES] [SEED] [NODES]  two sites change roles under load, by kills, cut links and switch-overs
+//! chaos available [ROUNDS] [SEED]  carts and counters in three regions that are cut apart, with kills
 //! chaos growth [MB] [SEED]  five nodes fill up while nodes come and go; status 1 where a writer waits beyond two lease lengths
 //! chaos failover [ROUNDS] time without writes after SIGKILL of the leader; status 1 beyond two lease lengths
 //! chaos drain [ROUNDS]    the longest gap between writes while their leader is drained
@@ -23,7 +24,7 @@ use meridian_sql_tests::chaos::{
     FAILOVER_BOUND, FAULTS, Fault, NETWORK_FAULTS, drains, failover, isolation, moves, run,
 };
 use meridian_sql_tests::standby_drill::{self, Change};
-use meridian_sql_tests::{Cluster, ClusterKind, Sites, backup_drill, growth, objects, soak};
+use meridian_sql_tests::{Cluster, ClusterKind, Sites, available_drill, backup_drill, growth, objects, soak};
 
 /// At least as long are the workloads run under faults.
 const CHAOS: Duration = Duration::from_secs(300);
@@ -67,6 +68,13 @@ async fn main() -> ExitCode {
             standby(number.unwrap_or(10), seed, nodes.clamp(1, 5) as usize).await;
             ExitCode::SUCCESS
         }
+        Some("available") => {
+            if let Some(cluster) = Cluster::start_in_regions("available").await {
+                let (rounds, seed) = (number.unwrap_or(12), numbers.get(1).copied().unwrap_or(1));
+                println!("{:?}", available_drill::run(&mut cluster.without_limit(), rounds, seed).await);
+            }
+            ExitCode::SUCCESS
+        }
         Some("growth") => {
             let megabytes = number.unwrap_or(5_000).max(64) as i64;
             let grown = growth::run(megabytes, &growth::MISHAPS, numbers.get(1).copied().unwrap_or(1)).await;
@@ -103,6 +111,7 @@ async fn main() -> ExitCode {
             eprintln!(
                 "usage: chaos run [SEED] | chaos network [SEED] | chaos failover [ROUNDS] | chaos drain [ROUNDS] | \
                  chaos backup [BACKUPS] [SECONDS] | chaos growth [MB] [SEED] | chaos standby [CHANGES] [SEED] [NODES] | \
+                 chaos available [ROUNDS] [SEED] | \
                  chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
             );
             ExitCode::from(2)
