@@ -96,6 +96,13 @@ impl Poller {
         ready.extend(events[..count].iter().filter_map(|event| u32::try_from(event.u64).ok()));
     }
 
+    /// As [`Poller::wait`], but deaf to rings.
+    pub fn wait_for_sockets(&self, patience: Duration, ready: &mut Vec<u32>) {
+        let mut events = [libc::epoll_event { events: 0, u64: 0 }; EVENTS];
+        let count = self.events(patience, &mut events);
+        ready.extend(events[..count].iter().filter_map(|event| u32::try_from(event.u64).ok()));
+    }
+
     fn events(&self, patience: Duration, events: &mut [libc::epoll_event; EVENTS]) -> usize {
         let seconds = patience.as_secs().min(3_600).cast_signed();
         let timeout = libc::timespec { tv_sec: seconds, tv_nsec: patience.subsec_nanos().into() };

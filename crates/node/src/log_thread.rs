@@ -35,10 +35,19 @@ const LARGE_JOBS: usize = 64;
 /// How often the deputy looks for a write that is slow without warning. It sleeps while nothing is written.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
+fn knob(at: usize, usual: u64) -> Duration {
+    static ALL: std::sync::OnceLock<Vec<u64>> = std::sync::OnceLock::new();
+    let all = ALL.get_or_init(|| {
+        std::env::var("KNOBS").unwrap_or_default().split(',').filter_map(|n| n.parse().ok()).collect()
+    });
+    Duration::from_micros(all.get(at).copied().unwrap_or(usual))
+}
+
 /// Buffers that are reused from turn to turn.
 #[derive(Default)]
 struct Turn {
     ready: Vec<u32>,
+    linger: Duration,
     due: Vec<(u64, GroupId)>,
 }
 
@@ -126,10 +135,16 @@ impl LogThread {
         meridian_kernel::wake_on_time();
         let has_jobs = || node.log_writer.jobs.has_work();
         let mut slow_writes = 0;
+        let (mut proposed, mut many) = (false, false);
         while !node.is_stopped() {
             let mut turn = self.turn.lock();
             // The answers that waited for the last write go first.
-            self.flush();
+            if proposed {
+                turn.linger = knob(0, 0);
+            }
+            if !proposed || (knob(0, 0) + knob(1, 0)).is_zero() {
+                self.flush();
+            }
             self.report_durable(node);
             self.apply(node);
             let jobs = loop {
@@ -138,7 +153,19 @@ impl LogThread {
                 if self.gathered.lock().1 || !has_jobs() {
                     self.apply(node);
                 }
+                if many && proposed && has_jobs() && !knob(1, 0).is_zero() {
+                    let until = Instant::now() + knob(1, 0);
+                    while Instant::now() < until {
+                        turn.linger = until.saturating_duration_since(Instant::now());
+                        self.wait_and_step(node, &mut turn, has_jobs);
+                        self.apply(node);
+                    }
+                }
                 let jobs = node.log_writer.jobs.take_now();
+                if let Some(jobs) = &jobs {
+                    proposed = jobs.iter().all(|job| job.after.is_empty());
+                    many = true;
+                }
                 self.flush();
                 if jobs.is_some() || node.is_stopped() {
                     break jobs;
@@ -166,7 +193,7 @@ impl LogThread {
                 self.poller.ring();
                 let begun = Instant::now();
                 let Some(done) = node.log_writer.write_batch(&mut rest, &observer) else { return };
-                if begun.elapsed() > SLOW_WRITE {
+                if begun.elapsed() > SLOW_WRITE + knob(2, 0) {
                     *slow_writes = RECENT_WRITES.min(*slow_writes + 1);
                 } else if !done.is_empty() {
                     *slow_writes = slow_writes.saturating_sub(1);
@@ -228,7 +255,14 @@ impl LogThread {
             let until = |at| node.clock.instant_of(at).saturating_duration_since(Instant::now());
             node.timer.next().map_or(Duration::MAX, until)
         };
-        self.poller.wait(patience, &mut turn.ready);
+        let linger = std::mem::take(&mut turn.linger);
+        if linger.is_zero() {
+            self.poller.wait(patience, &mut turn.ready);
+        } else {
+            let until = |at| node.clock.instant_of(at).saturating_duration_since(Instant::now());
+            self.poller
+                .wait_for_sockets(node.timer.next().map_or(linger, until).min(linger), &mut turn.ready);
+        }
         if let Some(links) = &self.links {
             let handler = Handler(node.clone());
             turn.ready.drain(..).for_each(|token| links.serve(token, &handler));
