@@ -100,12 +100,12 @@ def available_tables(backlog: int) -> None:
         until("three copies", lambda: sql(strict, "SELECT count(base) = 3 FROM meridian.copies"))
         measure("Meridian", urls, lambda: meridian.demo("cut", "europe-west"), lambda: meridian.demo("heal"))
 
-        script.write_text("\\set key random(10, 10000)\n" + COUNT % ":key")
+        script.write_text("\\set key random(10, 10000)\n" + COUNT % ":key" + ";\n")
         turns = [[1e6 / pgbench([url], 1, 1, "-f", str(script)) for url in (strict, urls[0])] for _ in range(5)]
         row("Meridian", "a read by key, strict and available, µs", *(f"{statistics.median(times):.0f}" for times in zip(*turns)))
 
         meridian.demo("cut", "europe-west")
-        script.write_text("\\set key random(10, 10000)\n" + LIKE % ":key")
+        script.write_text("\\set key random(10, 10000)\n" + LIKE % ":key" + ";\n")
         report = run("pgbench", "-n", "-Mprepared", "-c10", f"-t{backlog // 10}", "-f", str(script), urls[1])
         row("Meridian", "writes a second of ten clients, cut off", round(figure(r"tps = ([\d.]+)", report)))
         meridian.demo("heal")
