@@ -48,6 +48,8 @@ def measure(address, rows, queries):
     connection = psycopg2.connect(address)
     connection.autocommit = True
     cursor = connection.cursor()
+    # Searches are repeated, and must run each time. PostgreSQL has no such setting.
+    cursor.execute("SELECT set_config(name, 'off', false) FROM pg_settings WHERE name = 'result_cache'")
     cursor.execute("CREATE EXTENSION IF NOT EXISTS vector")
     cursor.execute(f"CREATE TABLE near_item (id int PRIMARY KEY, v vector({DIMENSIONS}))")
     lines = "".join(f"{number}\t{text(vector)}\n" for number, vector in enumerate(rows))

@@ -125,6 +125,8 @@ class Meridian(Meter):
 
     def __init__(self, port: int, database: str, http_port: int) -> None:
         super().__init__(port, database)
+        # A statement is measured several times, and must run each time.
+        self.session.require("SET result_cache = off")
         self.observer = Session(port, database, "root")
         self.http_port = http_port
 

@@ -77,7 +77,7 @@ async fn plans_change_no_answer() {
         for switches in SWITCHES {
             let off: String =
                 switches.split_whitespace().map(|way| format!("SET enable_{way} = off;")).collect();
-            client.batch_execute(&format!("RESET ALL; {off}")).await.unwrap();
+            client.batch_execute(&format!("RESET ALL; SET result_cache = off; {off}")).await.unwrap();
             let (found, plan) = (rows(&client, query).await, plan(&client, query).await);
             assert!(
                 *first.get_or_insert_with(|| found.clone()) == found,
@@ -96,7 +96,7 @@ async fn plans_change_no_answer() {
     ] {
         assert!(plans.iter().any(|plan| plan.contains(operator)), "no plan has a {operator}");
     }
-    client.batch_execute("RESET ALL").await.unwrap();
+    client.batch_execute("RESET ALL; SET result_cache = off").await.unwrap();
     assert!(!plan(&client, QUERIES[6]).await.contains("Sort"), "the first rows come by the index");
 
     let join = "SELECT count(*) FROM head h JOIN line l ON l.head = h.id";
