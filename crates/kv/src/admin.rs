@@ -63,6 +63,23 @@ pub trait NodeAdmin: Send + Sync {
     /// The members of the cluster, as far as this node knows, with what they say of themselves.
     async fn nodes(&self) -> Result<Vec<NodeInfo>, KvError>;
 
+    /// Where the members stand, without their loads. On a real network this asks nobody.
+    async fn places(&self) -> Result<Vec<NodeReport>, KvError> {
+        let place = |info: NodeInfo| NodeReport {
+            node: info.node,
+            region: info.region,
+            zone: info.zone,
+            machine: info.address,
+            load: None,
+        };
+        Ok(self.nodes().await?.into_iter().map(place).collect())
+    }
+
+    /// Whether one member answers. On a real network this asks no other.
+    async fn answers(&self, node: NodeId) -> Result<bool, KvError> {
+        Ok(self.nodes().await?.iter().any(|info| info.node == node && info.is_live))
+    }
+
     /// The replicas on a node.
     async fn replicas(&self, node: NodeId) -> Result<Vec<ReplicaStatus>, KvError>;
 
@@ -71,7 +88,7 @@ pub trait NodeAdmin: Send + Sync {
         self.replicas(node).await
     }
 
-    /// Every node with what the placement of replicas has to know of it.
+    /// Every node with what the placement of replicas has to know of it. Other fields of replicas may be stale.
     async fn reports(&self) -> Result<Vec<NodeReport>, KvError> {
         Err(KvError::Unavailable { detail: "nodes do not report here".into() })
     }
@@ -257,7 +274,7 @@ impl ClusterAdmin {
 
     /// The nodes of the cluster.
     pub(crate) async fn member_nodes(&self) -> Result<Vec<NodeId>, KvError> {
-        Ok(self.nodes.nodes().await?.into_iter().map(|info| info.node).collect())
+        Ok(self.nodes.places().await?.into_iter().map(|info| info.node).collect())
     }
 
     /// Gives the leadership of a shard to a node's replica, if that may lead.

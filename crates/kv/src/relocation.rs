@@ -199,7 +199,7 @@ impl ClusterAdmin {
 
     /// Why a move to a node has to be undone. `answered` is when the node was last heard from.
     async fn obstacle(&self, to: NodeId, answered: &mut Instant) -> Result<Option<String>, KvError> {
-        if self.nodes.nodes().await?.iter().any(|info| info.node == to && info.is_live) {
+        if self.nodes.answers(to).await? {
             *answered = Instant::now();
         } else if answered.elapsed() >= AWAY_MAX {
             return Ok(Some(format!("node {to} does not answer")));

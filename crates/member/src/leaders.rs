@@ -1,9 +1,9 @@
 //! What a node does every second for the shards that it leads.
 //!
-//! - Leaders follow their clients: a shard that another node asks for nearly alone ([`Node::misplaced`]) is given to that
+//! - Leaders follow their clients: a shard that another node asks for nearly alone is given to that
 //!   node, while the cluster setting `leaders.follow_clients` is on. Rows that are at home in a region are led there.
-//! - A shard that is asked for too much is split at the key that halves it ([`Node::overloaded`]), if another machine can
-//!   lead a half: on one machine that would make transactions longer and nothing quicker.
+//! - A shard that is asked for too much is split at the key that halves it, if another machine can
+//!   lead a half, or threads wait for its lock. Otherwise that would make transactions longer and nothing quicker.
 //! - Shards of GLOBAL tables close timestamps ahead (`global.rs`).
 
 use std::sync::Arc;
@@ -12,14 +12,15 @@ use std::time::Duration;
 use meridian_catalog::CatalogCache;
 use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, Urgency};
 use meridian_kv_api::{Cluster, Kv, KvError};
-use meridian_node::Node;
+use meridian_node::{Node, Remedy};
+use meridian_rpc::ShardClient;
 use meridian_session::ClusterSettings;
 use meridian_types::{GroupId, NodeId};
 
 use crate::global::Global;
 use crate::policy::{Found, Policies};
 
-/// How often a node looks. What a second has shown is little; [`Node::misplaced`] wants to see it several times.
+/// How often a node looks. What a second has shown is little; [`Node::look_at_load`] wants to see it several times.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// What a node looks after its shards with.
@@ -45,39 +46,34 @@ impl Leading {
                 Duration::ZERO.into()
             };
             global.look(&self.node, &self.catalog, ahead);
-            // Looked at even where nobody follows, so that the next look is about a second, too.
-            let misplaced = self.node.misplaced();
-            let overloaded = self.node.overloaded(self.settings.shard_requests_max());
-            if !overloaded.is_empty() && self.has_another_machine().await.unwrap_or(false) {
-                for (group, key) in overloaded {
-                    match self.cluster.split_by_itself(key, Urgency::Optional).await {
-                        Ok(()) => tracing::info!(
-                            group = group.get(),
-                            "a shard was asked for too much and was split"
-                        ),
-                        Err(error) => {
-                            tracing::info!(group = group.get(), %error, "a busy shard is not split yet")
-                        }
-                    }
-                }
-            }
-            if !self.settings.leaders_follow_clients() {
-                continue;
-            }
-            for (group, to) in misplaced {
-                if !self.may_lead(group, to).await.unwrap_or(false) {
-                    continue;
-                }
-                match self.cluster.lead_from(group, to).await {
-                    Ok(()) => {
-                        tracing::info!(group = group.get(), to = to.get(), "leadership follows the clients")
-                    }
-                    Err(error) => {
-                        tracing::debug!(group = group.get(), to = to.get(), %error, "it stays here")
-                    }
+            for (group, remedy) in self.node.look_at_load(self.settings.shard_requests_max()) {
+                if let Err(error) = self.ease(group, remedy).await {
+                    tracing::debug!(group = group.get(), %error, "a busy shard stays as it is");
                 }
             }
         }
+    }
+
+    async fn ease(&self, group: GroupId, remedy: Remedy) -> Result<(), KvError> {
+        match remedy {
+            Remedy::Split { at, is_contended } => {
+                if is_contended || self.has_another_machine().await? {
+                    self.cluster.split_by_itself(at, Urgency::Optional).await?;
+                    tracing::info!(
+                        group = group.get(),
+                        is_contended,
+                        "a shard was asked for too much and was split"
+                    );
+                }
+            }
+            Remedy::LeadFrom(to) => {
+                if self.settings.leaders_follow_clients() && self.may_lead(group, to).await? {
+                    self.cluster.lead_from(group, to).await?;
+                    tracing::info!(group = group.get(), to = to.get(), "leadership follows the clients");
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Whether the policy of a shard lets a node lead it.
@@ -89,14 +85,13 @@ impl Leading {
         let shard = self.node.descriptors().into_iter().find(|d| d.group == group);
         let Some(Found::One(policy)) = shard.map(|d| policies.look(&d.span)) else { return Ok(false) };
         let Some(home) = &policy.home else { return Ok(true) };
-        Ok(self.cluster.nodes().await?.iter().any(|info| info.node == to && info.region == *home))
+        Ok(self.nodes.places().await?.iter().any(|info| info.node == to && info.region == *home))
     }
 
-    /// Whether a node on another machine can take replicas.
+    /// Whether a node on another machine lives.
     async fn has_another_machine(&self) -> Result<bool, KvError> {
-        let reports = self.nodes.reports().await?;
+        let reports = self.nodes.places().await?;
         let here = reports.iter().find(|r| r.node == self.cluster.local_node()).map(|r| r.machine.clone());
-        let takes = |r: &meridian_kv::NodeReport| r.load.as_ref().is_some_and(|load| load.takes);
-        Ok(reports.iter().any(|r| Some(&r.machine) != here.as_ref() && takes(r)))
+        Ok(reports.iter().any(|r| Some(&r.machine) != here.as_ref() && self.node.is_live(r.node)))
     }
 }

@@ -20,9 +20,10 @@ use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, Urge
 use meridian_kv_api::{Cluster as _, Kv, KvError, MoveInfo, ReplicaChange};
 use meridian_node::Node;
 use meridian_paxos::MemberKind;
-use meridian_placement::{Away, Cluster, Move, NodeState, NodeView, Place, ShardView};
+use meridian_placement::{Away, Cluster, Move, NodeState, NodeView, Place, ShardView, Why};
 use meridian_session::ClusterSettings;
-use meridian_types::{GroupId, NodeId, Timestamp};
+use meridian_shard::{ShardDescriptor, ShardWork};
+use meridian_types::{GroupId, Key, NodeId, Timestamp};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -37,12 +38,25 @@ const SPLIT_EVERY: Duration = Duration::from_secs(2);
 const PLACE_EVERY: Duration = Duration::from_secs(5);
 const LOOKS_BEFORE_LOST: u32 = 4;
 
-/// A look asks every node about every replica. While all is in its place, looks lie further apart by this much for each shard.
+/// A look weighs every shard. While all is in its place, looks lie further apart by this much for each shard.
 const CALM_PAUSE_A_SHARD: Duration = Duration::from_millis(3);
 const CALM_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Copies that are made at a time.
-const MOVES_MAX: usize = 2;
+/// While work is being shared out, a look follows as soon as the leaders have measured again.
+const SHARE_EVERY: Duration = Duration::from_secs(2);
+
+/// The end of a move brings the next look forward, but leaves this pause, and more for each shard.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+const PAUSE_MIN_A_SHARD: Duration = Duration::from_micros(100);
+
+/// A move for work that has failed is not tried again for so long.
+const REST_AFTER_FAILURE: meridian_types::Duration = meridian_types::Duration::from_secs(20);
+
+/// A new leader, or a shard that was split, has measured its work after so long.
+const MEASURED_AFTER: meridian_types::Duration = meridian_types::Duration::from_millis(2_000);
+
+/// Attempts to let a replica lead that was moved for work. One fails if a transaction holds its locks for long.
+const LEAD_ATTEMPTS: usize = 5;
 
 /// A shard that was moved stays for so long, unless something is wrong.
 const REST: meridian_types::Duration = meridian_types::Duration::from_secs(600);
@@ -99,9 +113,22 @@ struct Placer {
     known: Cluster,
     away: Away,
     /// Moves that go on, and how to stop them.
-    running: JoinSet<GroupId>,
+    running: JoinSet<(GroupId, bool)>,
     stops: BTreeMap<GroupId, (Move, CancellationToken)>,
+    /// Moves that have ended since the last look, and whether they were carried out.
+    ended: Vec<(GroupId, bool)>,
     has_resumed: bool,
+    /// The shard map. It is read again when the leaders report other generations.
+    map: BTreeMap<GroupId, ShardDescriptor>,
+    work: BTreeMap<GroupId, Work>,
+    /// The keys that halve the work of busy shards.
+    halves: BTreeMap<GroupId, Key>,
+    /// Silent nodes, and when their schema leases were last suspended.
+    suspended: BTreeMap<NodeId, Timestamp>,
+    /// The number of nodes and the catalog's version at the last look.
+    surroundings: (usize, u64),
+    /// The last look has split shards or moved leaders.
+    is_sharing: bool,
     /// The generation of each shard, and since when it has had it.
     generations: BTreeMap<GroupId, (u64, Timestamp)>,
     small: Small,
@@ -111,10 +138,51 @@ struct Placer {
     is_calm: bool,
 }
 
+/// The work of a shard in rows a second, smoothed over the looks.
+struct Work {
+    rows: u64,
+    is_shared: bool,
+    leader: Option<NodeId>,
+    /// Reports before this moment may be of another leader or span.
+    valid_from: Timestamp,
+}
+
 impl Placer {
-    fn calm_pause(&self) -> Duration {
-        let shards = if self.is_calm { u32::try_from(self.generations.len()).unwrap_or(u32::MAX) } else { 0 };
-        (CALM_PAUSE_A_SHARD * shards).min(CALM_PAUSE_MAX)
+    fn shards(&self) -> u32 {
+        u32::try_from(self.generations.len()).unwrap_or(u32::MAX)
+    }
+
+    fn is_due(&self, after: Duration, surroundings: (usize, u64)) -> bool {
+        let has_ended = self.ended.iter().any(|(_, is_done)| *is_done);
+        let pause = if has_ended {
+            PAUSE_MIN
+        } else if self.is_sharing {
+            SHARE_EVERY
+        } else if self.is_calm && self.surroundings == surroundings {
+            (CALM_PAUSE_A_SHARD * self.shards()).clamp(PLACE_EVERY, CALM_PAUSE_MAX)
+        } else {
+            PLACE_EVERY
+        };
+        after >= pause.max(PAUSE_MIN_A_SHARD * self.shards())
+    }
+
+    /// Takes in a leader's report, and returns the shard's work and whether several nodes ask for it.
+    fn weigh(&mut self, group: GroupId, led: Option<(NodeId, &ShardWork)>, now: Timestamp) -> (u64, bool) {
+        // The system shard's work is mostly the cluster's own, and its leader is the placer.
+        let led = led.filter(|_| group != ROOT_GROUP);
+        let leader = led.map(|(leader, _)| leader);
+        let work =
+            self.work.entry(group).or_insert(Work { rows: 0, is_shared: false, leader, valid_from: now });
+        if work.leader != leader {
+            (work.leader, work.valid_from) = (leader, now + MEASURED_AFTER);
+        }
+        if let Some((_, reported)) = led.filter(|_| now >= work.valid_from) {
+            let rows = reported.reads + reported.writes;
+            work.rows = if work.rows == 0 || rows == 0 { rows } else { work.rows.midpoint(rows) };
+            work.is_shared = reported.is_shared;
+            self.halves.extend(reported.split_at.clone().map(|at| (group, at)));
+        }
+        (work.rows, work.is_shared)
     }
 }
 
@@ -123,34 +191,47 @@ impl Placing {
     pub(crate) async fn run(self) {
         let begun = Instant::now();
         let this = Arc::new(self);
-        let mut placer = None;
+        let (mut placer, mut looked): (Option<Placer>, _) = (None, begun);
         loop {
-            let lost_after = Duration::from(this.settings.lost_after());
-            let pause = PLACE_EVERY.max(placer.as_ref().map_or(Duration::ZERO, Placer::calm_pause));
-            tokio::time::sleep(pause.min(lost_after / LOOKS_BEFORE_LOST)).await;
-            if !this.settings.places_replicas() || !this.node.led_groups().contains(&ROOT_GROUP) {
+            let is_moving = placer.as_ref().is_some_and(|placer| !placer.stops.is_empty());
+            let longest = Duration::from(this.settings.lost_after()) / LOOKS_BEFORE_LOST;
+            tokio::time::sleep(longest.min(if is_moving { PAUSE_MIN } else { SHARE_EVERY / 2 })).await;
+            if !this.settings.places_replicas() || !this.node.leads(ROOT_GROUP) {
                 // What goes on stops, and is finished by the next one.
-                placer = None;
+                (placer, looked) = (None, Instant::now());
                 continue;
             }
             let now = Timestamp::from_nanos(begun.elapsed().as_nanos() as u64);
             let placer = placer.get_or_insert_with(Placer::default);
+            while let Some(ended) = placer.running.try_join_next() {
+                placer.ended.push(ended.expect("a move ends without a panic"));
+            }
+            let surroundings = (this.node.peer_count(), this.catalog.version());
+            if looked.elapsed() < longest && !placer.is_due(looked.elapsed(), surroundings) {
+                continue;
+            }
+            placer.surroundings = surroundings;
             if let Err(error) = this.look(placer, now).await {
                 tracing::debug!(%error, "replicas can't be placed now");
             }
+            looked = Instant::now();
         }
     }
 
     async fn look(self: &Arc<Self>, placer: &mut Placer, now: Timestamp) -> Result<(), KvError> {
         placer.is_calm = false;
+        for (group, is_done) in std::mem::take(&mut placer.ended) {
+            let rests_until = match placer.stops.remove(&group).map(|(step, _)| step.why) {
+                Some(Why::Busy | Why::Follows) if is_done => now,
+                Some(Why::Busy | Why::Follows) => now + REST_AFTER_FAILURE,
+                _ => now + REST,
+            };
+            placer.known.end(group, rests_until);
+        }
         let reports = self.nodes.reports().await?;
         self.note_nodes(placer, &reports, &self.cluster.leaving().await?, now);
         self.note_shards(placer, &reports, now).await?;
-        while let Some(ended) = placer.running.try_join_next() {
-            let group = ended.expect("a move ends without a panic");
-            placer.stops.remove(&group);
-            placer.known.end(group, now + REST);
-        }
+        placer.known.survey(self.settings.shard_requests_max(), now);
         let is_away = |step: &Move| step.to.is_some_and(|to| placer.known.state(to) != NodeState::Live);
         for (step, stop) in placer.stops.values().filter(|(step, _)| is_away(step)) {
             tracing::info!(group = step.group.get(), "a replica's new node is away: the move ends");
@@ -163,9 +244,12 @@ impl Placing {
                 self.resume(placer, unfinished).await;
             }
         }
-        while placer.known.moving() < MOVES_MAX
-            && let Some(step) = placer.known.next(now)
-        {
+        let coarse = placer.known.too_coarse().into_iter();
+        let splits: Vec<_> =
+            coarse.filter_map(|group| placer.halves.remove_entry(&group)).take(SPLITS_MAX).collect();
+        splits.iter().for_each(|(group, _)| placer.known.hold(*group, now));
+        let hand_overs = placer.known.hand_overs(now);
+        while let Some(step) = placer.known.next(now) {
             let info = MoveInfo {
                 group: step.group.get(),
                 from: step.from,
@@ -182,11 +266,22 @@ impl Placing {
             let votes_min = placer.known.votes(step.group).saturating_sub(1);
             self.start(placer, step, info, votes_min);
         }
-        let hand_overs = placer.known.hand_overs(now);
-        placer.is_calm = hand_overs.is_empty()
+        placer.is_sharing = !splits.is_empty() || !hand_overs.is_empty();
+        placer.is_calm = !placer.is_sharing
             && placer.stops.is_empty()
             && placer.chores.is_empty()
             && reports.iter().all(|report| report.load.is_some());
+        for (group, at) in splits {
+            if let Err(error) = self.cluster.split_by_itself(at, Urgency::Optional).await {
+                tracing::debug!(group = group.get(), %error, "a busy shard is not split yet");
+                continue;
+            }
+            tracing::info!(group = group.get(), "a shard was split, so that more nodes share its work");
+            placer
+                .work
+                .entry(group)
+                .and_modify(|work| (work.rows, work.valid_from) = (work.rows / 2, now + MEASURED_AFTER));
+        }
         for (group, to) in hand_overs {
             match self.cluster.lead_from(group, to).await {
                 Ok(()) => tracing::info!(group = group.get(), to = to.get(), "leadership was moved"),
@@ -213,6 +308,12 @@ impl Placing {
         let states = placer.away.judge(&answers.collect::<Vec<_>>(), self.settings.lost_after(), now);
         for ((report, place), state) in reports.iter().zip(places).zip(states) {
             let load = report.load.as_ref();
+            if load.is_some() {
+                placer.suspended.remove(&report.node);
+            } else if placer.suspended.get(&report.node).is_none_or(|at| now.since(*at) >= STEADY_AFTER) {
+                placer.suspended.insert(report.node, now);
+                self.cluster.suspend_lease(report.node);
+            }
             let view = NodeView {
                 place,
                 state,
@@ -234,7 +335,7 @@ impl Placing {
         now: Timestamp,
     ) -> Result<(), KvError> {
         let mut sizes: BTreeMap<GroupId, u64> = BTreeMap::new();
-        let mut leaders = BTreeMap::new();
+        let (mut leaders, mut generations) = (BTreeMap::new(), BTreeMap::new());
         for report in reports {
             for replica in report.load.iter().flat_map(|load| &load.replicas) {
                 let group = replica.descriptor.group;
@@ -242,17 +343,21 @@ impl Placing {
                 *size = replica.bytes.max(*size);
                 if replica.is_leader {
                     leaders.insert(group, (report.node, &replica.work));
+                    generations.insert(group, replica.descriptor.generation);
                 }
             }
         }
-        // A shard that was split may still have an older record for some of its keys.
-        let mut newest: BTreeMap<_, (u64, _, _)> = BTreeMap::new();
-        for shard in self.cluster.descriptors().await? {
-            match newest.get(&shard.group) {
-                Some((generation, ..)) if *generation >= shard.generation => {}
-                _ => drop(newest.insert(shard.group, (shard.generation, shard.replicas, shard.span))),
-            }
+        let mapped = placer.map.iter().map(|(group, shard)| (group, &shard.generation));
+        if placer.map.is_empty() || !mapped.eq(&generations) {
+            let mut records = self.cluster.descriptors().await?;
+            // A shard that was split may still have an older record for some of its keys.
+            records.sort_by_key(|shard| shard.generation);
+            placer.map.clear();
+            placer.map.extend(records.into_iter().map(|shard| (shard.group, shard)));
         }
+        let newest = placer.map.clone();
+        placer.work.retain(|group, _| newest.contains_key(group));
+        placer.halves.clear();
         let groups: BTreeSet<GroupId> =
             placer.known.shards().filter(|group| !newest.contains_key(group)).collect();
         groups.into_iter().for_each(|group| placer.known.forget_shard(group));
@@ -262,7 +367,9 @@ impl Placing {
         let mut borders = Vec::new();
         let mut measured = Vec::new();
         let is_recovering = self.cluster.is_recovering().await?;
-        for (group, (generation, members, span)) in newest {
+        for ShardDescriptor { group, span, generation, replicas: members } in newest.into_values() {
+            let led = leaders.get(&group).copied();
+            let (work, is_shared) = placer.weigh(group, led, now);
             let since = placer.generations.entry(group).or_insert((generation, now));
             if since.0 != generation {
                 *since = (generation, now);
@@ -275,9 +382,8 @@ impl Placing {
                 }
             };
             let policy = needs.add_to(policy, &span, &members);
-            let led = leaders.get(&group).copied();
             let bytes = sizes.get(&group).copied().unwrap_or_default();
-            if !placer.stops.contains_key(&group) {
+            if !placer.stops.contains_key(&group) && !placer.known.is_placed_by_work(group) {
                 measured.push(Measured {
                     group,
                     span,
@@ -290,8 +396,8 @@ impl Placing {
                 members,
                 leader: led.map(|(leader, ..)| leader),
                 policy,
-                work: led.map_or(0, |(_, work)| work.reads + work.writes),
-                is_shared: led.is_some_and(|(_, work)| work.is_shared),
+                work,
+                is_shared,
                 is_loading: led.is_some_and(|(_, work)| work.is_loading),
                 is_steady: now.since(since.1) >= STEADY_AFTER,
                 is_changing: is_recovering || now.since(since.1) < CHANGING_FOR,
@@ -392,8 +498,9 @@ impl Placing {
                 ),
                 Some(error) => tracing::info!(group = info.group, error, "a replica was not moved"),
             }
+            let is_done = error.is_none();
             this.finish(info, error).await;
-            step.group
+            (step.group, is_done)
         });
     }
 
@@ -408,6 +515,16 @@ impl Placing {
                     votes_min
                 };
                 self.cluster.pass_vote(group, from, to, votes_min).await
+            }
+            (Some(from), Some(to)) if step.why == Why::Busy => {
+                self.cluster.move_replica(group, from, to).await?;
+                for _ in 1..LEAD_ATTEMPTS {
+                    if self.cluster.lead_from(step.group, to).await.is_ok() {
+                        return Ok(());
+                    }
+                    tokio::time::sleep(PAUSE_MIN).await;
+                }
+                self.cluster.lead_from(step.group, to).await
             }
             (Some(from), Some(to)) => self.cluster.move_replica(group, from, to).await,
             (None, Some(to)) => {

@@ -146,6 +146,9 @@ impl Versions {
 
     /// Has the version raised once every node speaks a newer one and none was renewed lately.
     async fn consider(&self, gateway: &Gateway, settings: &ClusterSettings) -> Result<(), KvError> {
+        if self.cluster.get() >= self.spoken().newest {
+            return Ok(());
+        }
         let all: Vec<Noted> = members(gateway).await?.iter().map(|(_, record)| Noted::of(record)).collect();
         let Some(common) = all.iter().map(|noted| noted.newest).min() else { return Ok(()) };
         let last = all.iter().map(|noted| noted.renewed).max().unwrap_or_default();

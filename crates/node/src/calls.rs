@@ -5,7 +5,7 @@
 //! Invariant: the unanswered calls of a transaction to one node are all in one lane, and so arrive in order. A statement
 //! may change its thread at any wait, and a `Rollback` that overtook a request for locks would leave them behind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_rpc::CallError;
 use meridian_rpc::peer::Lane;
@@ -37,6 +37,7 @@ pub(crate) struct Outgoing {
     pub(crate) node: NodeId,
     pub(crate) then: OnReply,
     pin: Option<Pin>,
+    was_seen: bool,
 }
 
 impl Outgoing {
@@ -112,7 +113,7 @@ impl Calls {
         }
         let (id, calls) = &mut *self.lanes[lane.index()].outgoing.lock();
         *id = id.wrapping_add(Lane::COUNT as u64);
-        calls.insert(*id, Outgoing { node, then, pin });
+        calls.insert(*id, Outgoing { node, then, was_seen: false, pin });
         *id
     }
 
@@ -145,6 +146,17 @@ impl Calls {
         }
         ended.iter().for_each(|(_, call)| self.unpin(call));
         ended
+    }
+
+    /// The nodes with calls that were unanswered at the last look, too.
+    pub(crate) fn awaited(&self) -> BTreeSet<NodeId> {
+        let mut nodes = BTreeSet::new();
+        for lane in &self.lanes {
+            for call in lane.outgoing.lock().1.values_mut() {
+                nodes.extend(std::mem::replace(&mut call.was_seen, true).then_some(call.node));
+            }
+        }
+        nodes
     }
 
     /// The table for another node's call.

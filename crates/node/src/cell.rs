@@ -13,10 +13,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use meridian_rpc::CallError;
 use meridian_shard::{Outputs, Replica, RequestId, Response, Serve, ShardError, ShardWork};
 use meridian_types::{GroupId, NodeId, Slot, Timestamp};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use tokio::sync::oneshot;
 
 use crate::applies::ApplyJob;
+use crate::core_lock::{CoreLock, Traffic};
 use crate::demand::Demand;
 use crate::heat::Heat;
 use crate::resting::{NEVER_IDLE, Rest};
@@ -74,6 +75,11 @@ pub(crate) struct Core {
     pub(crate) demand: Demand,
     /// The request load on this leader.
     pub(crate) heat: Heat,
+    pub(crate) traffic: Traffic,
+    /// The generation whose members the node's contacts have met.
+    pub(crate) met: u64,
+    /// The node's count of beats when this replica last took them over.
+    pub(crate) beats_seen: u64,
     /// The last estimate of the shard's size on disk.
     pub(crate) size: Option<Size>,
     /// Detects a leader whose proposals are not being chosen.
@@ -95,7 +101,7 @@ impl Core {
 /// A replica of a group on this node.
 pub(crate) struct Cell {
     pub(crate) group: GroupId,
-    pub(crate) core: Mutex<Core>,
+    pub(crate) core: CoreLock,
     /// The monotonic time of the next tick; `u64::MAX` if none is scheduled.
     pub(crate) scheduled: AtomicU64,
     /// Whether the group rests; a copy that can be read without the lock.
@@ -111,7 +117,7 @@ impl Cell {
         Cell {
             group,
             horizon: AtomicU64::new(replica.gc_horizon().as_nanos()),
-            core: Mutex::new(Core {
+            core: CoreLock::new(Core {
                 replica,
                 outputs: Outputs::default(),
                 waiters: BTreeMap::new(),
@@ -128,6 +134,9 @@ impl Cell {
                 idle_since: Timestamp::ZERO,
                 demand: Demand::new(Timestamp::ZERO),
                 heat: Heat::default(),
+                traffic: Traffic::default(),
+                met: 0,
+                beats_seen: 0,
                 size: None,
                 stall: Stall::default(),
                 vacuumed: None,

@@ -2,18 +2,20 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use meridian_types::Striped;
+
 /// One counter.
 #[derive(Debug, Default)]
-pub struct Counter(AtomicU64);
+pub struct Counter(Striped<AtomicU64>);
 
 impl Counter {
     pub(crate) fn add(&self, n: u64) {
-        self.0.fetch_add(n, Ordering::Relaxed);
+        self.0.own().fetch_add(n, Ordering::Relaxed);
     }
 
     /// Its value.
     pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.0.iter().map(|part| part.load(Ordering::Relaxed)).sum()
     }
 }
 
@@ -47,6 +49,8 @@ counters! {
     link_calls,
     /// Requests answered without waiting.
     ready_answers,
+    /// Reads that did not lock their replica.
+    window_reads,
     /// Synced writes of the log.
     log_writes,
     /// Bytes of them.
@@ -69,7 +73,7 @@ counters! {
     link_frames,
     /// Turns that were taken for the log thread during long writes.
     deputy_turns,
-    /// Rounds of beats: one message to every other node, for all groups at rest.
+    /// Rounds of beats: one message to each node that shares a group, for all groups at rest.
     beat_rounds,
     /// Snapshots sent and installed there.
     snapshots_sent,

@@ -16,14 +16,16 @@ use meridian_shard::{
 };
 use meridian_storage::StorageError;
 use meridian_types::{NodeId, Timestamp};
-use parking_lot::{MutexGuard, RwLockReadGuard};
+use parking_lot::RwLockReadGuard;
 use smallvec::SmallVec;
 
 use crate::background::Hurry;
 use crate::backlog::persist_bytes;
 use crate::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
+use crate::core_lock::CoreGuard;
 use crate::damage;
 use crate::demand::Demand;
+use crate::heat::Heat;
 use crate::inner::Inner;
 use crate::log_writer::LogJob;
 use crate::resting::Rest;
@@ -122,6 +124,9 @@ impl Inner {
         from: NodeId,
         waiter: impl FnOnce() -> Waiter,
     ) -> RequestState {
+        if let Some(answer) = self.read_through_window(cell, &mut request, from) {
+            return RequestState::Ready(answer);
+        }
         self.look_after_writes();
         if self.rooms.is_saving(cell.group) && adds_rows(&request) {
             return RequestState::Ready(Err(ShardError::Unfit { reason: UnfitReason::Disk }));
@@ -157,10 +162,7 @@ impl Inner {
             self.place_files(cell, id, request);
             return RequestState::Waiting(id);
         }
-        if core.is_leading && is_for_clients(&request) {
-            core.demand.note(from);
-            core.heat.note(&request);
-        }
+        self.note_request(&mut core, &request, from);
         let now = self.clock.now();
         if core.rest == Rest::Leading && !core.replica.holds_lease(now) {
             self.take_over(&mut core, now);
@@ -202,6 +204,18 @@ impl Inner {
         RequestState::Ready(answer)
     }
 
+    /// Counts a request towards a leader's load.
+    pub(crate) fn note_request(&self, core: &mut Core, request: &Request, from: NodeId) {
+        if !core.is_leading {
+            return;
+        }
+        core.traffic.note(request, self.options.window_reads_min);
+        if is_for_clients(request) {
+            core.demand.note(from);
+            core.heat.note(request);
+        }
+    }
+
     /// Steps the replica with `input`, then with each input that follows at once.
     pub(crate) fn drive(
         self: &Arc<Self>,
@@ -235,6 +249,10 @@ impl Inner {
             self.collect(cell, core, own, effects);
             next = self.stop_neighbour(core, &mut effects.replies);
         }
+        if core.met != core.replica.descriptor().generation {
+            core.met = core.replica.descriptor().generation;
+            self.contacts.meet(core.replica.descriptor());
+        }
         if core.rest == Rest::Joining && !core.is_leading {
             self.wake(cell, core, self.clock.now());
         }
@@ -251,7 +269,7 @@ impl Inner {
         own: Option<RequestId>,
         effects: &mut Effects,
     ) {
-        let Core { replica, outputs: out, waiters, is_leading, demand, .. } = core;
+        let Core { replica, outputs: out, waiters, is_leading, demand, heat, .. } = core;
         for serve in out.serve.drain(..) {
             if Some(serve.id) == own {
                 effects.reads.push((None, serve));
@@ -279,6 +297,7 @@ impl Inner {
         if let Some(leading) = out.leading.take() {
             *is_leading = leading;
             *demand = Demand::new(self.clock.now().mono);
+            *heat = Heat::new(self.clock.mono());
             self.note_leading(cell, leading);
         }
     }
@@ -287,7 +306,7 @@ impl Inner {
     pub(crate) fn unlock_and_finish(
         self: &Arc<Self>,
         cell: &Arc<Cell>,
-        core: MutexGuard<'_, Core>,
+        core: CoreGuard<'_>,
         effects: Effects,
     ) {
         // Taken before the unlock, so that no snapshot replaces the data between the step and the read.
@@ -326,7 +345,7 @@ impl Inner {
         }
     }
 
-    fn read(self: &Arc<Self>, cell: &Cell, read: &Serve) -> Result<Response, ShardError> {
+    pub(crate) fn read(self: &Arc<Self>, cell: &Cell, read: &Serve) -> Result<Response, ShardError> {
         let answer = meridian_shard::serve(&*self.data, read).map_err(|error| {
             match &error {
                 // Running out of file descriptors is temporary, so the disk is not marked as failed.

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use meridian_keys::{IndexId, IndexKey, index_span, root_row};
 use meridian_shard::{LoadShape, ReadOp, Request, ShardWork};
-use meridian_types::{Key, Span, Timestamp};
+use meridian_types::{Key, NodeId, Span, Timestamp};
 
 /// Of so many requests one is sampled.
 const SAMPLE_EVERY: u64 = 16;
@@ -22,10 +22,23 @@ const SAMPLES_MAX: usize = 256;
 const SAMPLES_MIN: usize = 64;
 
 /// So many looks in a row must show a shard hot before it is split.
-const LOOKS: u32 = 5;
+pub(crate) const LOOKS: u32 = 5;
 
 /// Less in a second has no shape worth a look at the samples.
 const BUSY: u64 = 100;
+
+/// A way to ease a leader's load.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Remedy {
+    /// The node of another voter sends nearly all requests.
+    LeadFrom(NodeId),
+    /// The shard has been hot for some seconds, and this key halves its load.
+    Split {
+        at: Key,
+        /// Threads wait for the replica's lock, so the split helps even on one machine.
+        is_contended: bool,
+    },
+}
 
 /// What a leader knows of its load.
 #[derive(Debug, Default)]
@@ -40,6 +53,8 @@ pub(crate) struct Heat {
     samples: VecDeque<Key>,
     /// Looks in a row that were above the limit.
     hot: u32,
+    /// Looks in a row that found the replica's lock busy.
+    pub(crate) contended: u32,
 }
 
 /// The number of rows that a request is about, whether it writes them, and the key of one of them.
@@ -64,6 +79,11 @@ fn rows(request: &Request, any: u64) -> Option<(u64, bool, &Key)> {
 }
 
 impl Heat {
+    /// The load of a leadership that begins at `now` (monotonic).
+    pub(crate) fn new(now: Timestamp) -> Self {
+        Heat { looked_at: now, ..Heat::default() }
+    }
+
     /// A request has come to the leader.
     pub(crate) fn note(&mut self, request: &Request) {
         self.requests += 1;
@@ -106,7 +126,8 @@ impl Heat {
         let (reads, writes) = self.rates;
         let shape = || self.shape(&self.busiest_index(shard)).or_else(|| self.shape(shard));
         let shape = if reads + writes >= BUSY { shape() } else { None };
-        ShardWork { reads, writes, is_shared, shape, ..ShardWork::default() }
+        let split_at = if reads + writes >= BUSY { self.split_point(shard) } else { None };
+        ShardWork { reads, writes, is_shared, shape, split_at, ..ShardWork::default() }
     }
 
     /// The part of the shard that is of the index with most samples.

@@ -32,6 +32,9 @@ const TRUNCATE_STEP: u64 = 500;
 /// How many of these intervals lie between two looks for versions that need not be kept any longer.
 const COLLECT_EVERY: u64 = 20;
 
+/// How many of these intervals lie between two looks for nodes that share no group any more.
+const PARTNERS_EVERY: u64 = 100;
+
 /// What has to look at all replicas does so less often for each so many of them.
 const REPLICAS_A_LOOK: usize = 1_000;
 
@@ -102,6 +105,10 @@ impl Inner {
         }
         if rounds.done.is_multiple_of(COLLECT_EVERY * stretch) {
             self.collect_garbage();
+        }
+        if rounds.done.is_multiple_of(PARTNERS_EVERY * stretch) {
+            let meet = |cell: Arc<Cell>| self.contacts.meet(cell.core.lock().replica.descriptor());
+            self.contacts.renew_partners(|| self.cells_in_any_order().into_iter().for_each(meet));
         }
         if rounds.done.is_multiple_of(MERGE_FILES_EVERY) {
             self.merge_small_files();

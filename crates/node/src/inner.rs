@@ -10,7 +10,7 @@ use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::Transport;
 use meridian_shard::{Config, CreateReplica, Input, Recovery, Replica};
 use meridian_storage::{Durability, Engine, Gaps, PageCache, StorageError, WriteBatch};
-use meridian_types::{GroupId, NodeId, Span};
+use meridian_types::{GroupId, NodeId, ReadMostly, Span};
 use parking_lot::{Mutex, RwLock};
 
 use crate::applies::ApplyJob;
@@ -20,6 +20,7 @@ use crate::bell::{Bell, Driving};
 use crate::calls::Calls;
 use crate::cell::{Cell, Phase};
 use crate::clock::NodeClock;
+use crate::contacts::Contacts;
 use crate::counters::Counters;
 use crate::garbage::Horizons;
 use crate::log_store;
@@ -55,7 +56,7 @@ pub(crate) struct Inner {
     pub(crate) data: Arc<dyn Engine>,
     pub(crate) log: Arc<dyn Engine>,
     pub(crate) transport: Arc<dyn Transport>,
-    cells: RwLock<HashMap<GroupId, Arc<Cell>>>,
+    cells: ReadMostly<HashMap<GroupId, Arc<Cell>>>,
     leading: Mutex<BTreeMap<GroupId, Arc<Cell>>>,
     next_request: AtomicU64,
     pub(crate) next_snapshot: AtomicU64,
@@ -74,6 +75,7 @@ pub(crate) struct Inner {
     /// so the span never appears to be free.
     pub(crate) coming: Mutex<BTreeMap<GroupId, Span>>,
     pub(crate) resting: Resting,
+    pub(crate) contacts: Contacts,
     pub(crate) round_trips: RoundTrips,
     pub(crate) scans: Arc<crate::scans::Scans>,
     pub(crate) copies: crate::copies::Copies,
@@ -120,7 +122,7 @@ impl Inner {
             data: Arc::new(RowCache::new(config.data, config.options.row_cache_bytes, pages, gaps)),
             log: config.log,
             transport: config.transport,
-            cells: RwLock::default(),
+            cells: ReadMostly::default(),
             leading: Mutex::default(),
             next_request: AtomicU64::new(0),
             // Ids must not repeat after a restart. The seed differs on each start.
@@ -136,6 +138,7 @@ impl Inner {
             erasing: Mutex::default(),
             coming: Mutex::default(),
             resting: Resting::new(config.seed << 20),
+            contacts: Contacts::default(),
             round_trips: RoundTrips::default(),
             scans: Arc::default(),
             copies: Default::default(),
@@ -160,6 +163,7 @@ impl Inner {
         self.transport.set_peers(peers);
         self.scans.set_regions(peers);
         *self.peers.lock() = peers.iter().map(|p| p.node).filter(|n| *n != self.node).collect();
+        self.contacts.set_nodes(&self.peers.lock());
     }
 
     /// The other nodes.
@@ -264,6 +268,7 @@ impl Inner {
         let former = self.cells.write().insert(cell.group, cell.clone());
         assert!(former.is_none(), "group {} has two replicas on one node", cell.group);
         let core = cell.core.lock();
+        self.contacts.meet(core.replica.descriptor());
         if let Some(at) = core.replica.next_wake() {
             self.timer.schedule(cell, at);
         }

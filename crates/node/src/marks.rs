@@ -3,7 +3,7 @@
 //! A folder that was restored from a copy, and a machine that was set back to a snapshot, have the right identity and
 //! have forgotten promises (I-3). Only the other nodes can tell. So a node draws a *mark* at each start, and in each
 //! second in which it has written to its log: the next number, and a random token. It keeps the marks in the log's
-//! engine and tells the others, and they remember the last one.
+//! engine and tells the nodes that share a group with it, and they remember the last one.
 //!
 //! ```text
 //!   connected --> A: "the last mark of yours that I know is b7"      B: is b7 in my history?
@@ -182,6 +182,13 @@ impl Marks {
         })
     }
 
+    /// A question that any running peer answers.
+    pub(crate) fn probe(&self, to: NodeId) -> PeerMarks {
+        let state = self.state.lock();
+        let yours = state.peers.get(&to).map_or(Mark::NONE, |peer| peer.heard);
+        PeerMarks { latest: state.latest(), yours, confirms: None, asks: true }
+    }
+
     /// Takes in what a peer says; what to answer. `Err` where it remembers a mark that is not in this node's past.
     fn take_in(&self, from: NodeId, marks: PeerMarks) -> Result<Option<PeerMarks>, Mark> {
         let mut state = self.state.lock();
@@ -329,7 +336,7 @@ impl Inner {
             state.peers.iter().filter(|(_, peer)| peer.agrees).map(|(n, peer)| (*n, peer.heard)).collect();
         drop(state);
         // Only what is durable is told: a crash must not look like a way back.
-        for (node, yours) in tell {
+        for (node, yours) in tell.into_iter().filter(|(node, _)| self.contacts.is_partner(*node)) {
             let marks = PeerMarks { latest: mark, yours, confirms: None, asks: false };
             self.send(node, PeerMessage::Marks(marks));
         }

@@ -21,6 +21,7 @@ use crate::clock::NodeClock;
 use crate::counters::Counters;
 use crate::driven::DiskModel;
 use crate::garbage::Horizons;
+use crate::heat::{LOOKS, Remedy};
 use crate::housekeeping::Stop;
 use crate::inner::{Inner, RecoveryHandler};
 use crate::log_store::{self, LogState};
@@ -66,6 +67,8 @@ pub struct NodeOptions {
     pub page_rows_min: usize,
     /// After so many rounds of housekeeping, ten a second, without a chosen entry a leader gives up.
     pub stalled_rounds: u64,
+    /// A leader with so many plain reads in a second admits them without its lock.
+    pub window_reads_min: u64,
 }
 
 impl Default for NodeOptions {
@@ -78,6 +81,7 @@ impl Default for NodeOptions {
             memory_bytes: 2 << 30,
             page_rows_min: 64,
             stalled_rounds: 100,
+            window_reads_min: 2_000,
         }
     }
 }
@@ -175,6 +179,16 @@ impl Node {
     /// The address book, complete.
     pub fn set_peers(&self, peers: &[NodeAddress]) {
         self.inner.set_peers(peers);
+    }
+
+    /// The number of other nodes in the address book.
+    pub fn peer_count(&self) -> usize {
+        self.inner.peers().len()
+    }
+
+    /// True while a group is led from here.
+    pub fn leads(&self, group: GroupId) -> bool {
+        self.inner.cell(group).is_some_and(|cell| cell.core.lock().is_leading)
     }
 
     /// The clock.
@@ -339,19 +353,33 @@ impl Node {
         self.inner.leading_cells().iter().map(|cell| cell.group).collect()
     }
 
-    /// Shards that are led from here although another voter's node asks for nearly all that they do, and that node. To be
-    /// called about once a second. A shard that takes in a load stays, since the load would not outlive the move.
-    pub fn misplaced(&self) -> Vec<(GroupId, NodeId)> {
-        let me = self.inner.node;
-        let wanted = |cell: Arc<Cell>| {
-            let mut core = cell.core.lock();
-            let now = self.inner.clock.now().mono;
+    /// Measures the load of the leaders here, and says what would ease it. To be called about once a second. A shard is
+    /// hot above `rows_max` rows a second.
+    pub fn look_at_load(&self, rows_max: u64) -> Vec<(GroupId, Remedy)> {
+        let (inner, now) = (&self.inner, self.inner.clock.mono());
+        let remedy = |cell: Arc<Cell>| {
+            let core = &mut *cell.core.lock();
             core.heat.look(now);
-            let to = core.demand.look(me, now)?;
-            let is_voter = core.replica.descriptor().replicas.contains(&(to, MemberKind::Voter));
-            (is_voter && !core.replica.has_loads()).then_some((cell.group, to))
+            let is_busy = core.traffic.look(inner.options.window_reads_min);
+            core.heat.contended = if is_busy { core.heat.contended % LOOKS + 1 } else { 0 };
+            let (is_hot, is_contended) = (core.heat.is_hot(rows_max), core.heat.contended == LOOKS);
+            let wanted = core.demand.look(inner.node, now);
+            // A load would not outlive a split or a hand-over.
+            if !(is_hot || is_contended || wanted.is_some())
+                || core.phase != Phase::Serving
+                || core.replica.has_loads()
+            {
+                return None;
+            }
+            let shard = core.replica.descriptor();
+            let at = if is_hot || is_contended { core.heat.split_point(&shard.span) } else { None };
+            let voter = wanted.filter(|to| shard.replicas.contains(&(*to, MemberKind::Voter)));
+            Some((
+                cell.group,
+                at.map(|at| Remedy::Split { at, is_contended }).or(voter.map(Remedy::LeadFrom))?,
+            ))
         };
-        self.inner.leading_cells().into_iter().filter_map(wanted).collect()
+        inner.leading_cells().into_iter().filter_map(remedy).collect()
     }
 
     /// Lets the leader of a group, while it is here, close timestamps ahead of its clock
@@ -378,20 +406,6 @@ impl Node {
             .iter()
             .filter_map(|cell| Some((cell.group, self.inner.split_point(cell, most)?)))
             .collect()
-    }
-
-    /// Shards that are led from here and were asked for more than so many rows a second for some seconds, with the keys that
-    /// halve that. Where one key is the load, or keys that rise, a split is no help and there is none. To be called after each
-    /// [`Node::misplaced`], which counts.
-    pub fn overloaded(&self, most: u64) -> Vec<(GroupId, Key)> {
-        let split_point = |cell: Arc<Cell>| {
-            let mut core = cell.core.lock();
-            if !core.heat.is_hot(most) || core.phase != Phase::Serving || core.replica.has_loads() {
-                return None;
-            }
-            Some((cell.group, core.heat.split_point(&core.replica.descriptor().span)?))
-        };
-        self.inner.leading_cells().into_iter().filter_map(split_point).collect()
     }
 
     /// Makes the data engine durable and truncates logs now, instead of at the next interval.
@@ -462,7 +476,7 @@ impl ShardClient for Node {
     }
 
     fn is_live(&self, node: NodeId) -> bool {
-        self.inner.transport.is_live(node)
+        self.inner.contacts.is_trusted(node) || self.inner.transport.is_live(node)
     }
 
     fn sorted_files(

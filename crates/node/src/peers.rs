@@ -205,6 +205,7 @@ impl PeerHandler for Handler {
         }
         self.0.counters.frames_received.add(1);
         let mut last = None;
+        self.0.contacts.heard(from);
         self.0.admit(from, messages, |message| self.0.receive_one(from, message, &mut last));
     }
 

@@ -1,7 +1,7 @@
 //! Beats: one message per pair of nodes in place of what every idle group would send. See `meridian_shard::beats`.
 //!
 //! ```text
-//!   housekeeping --100 ms--> leaders with nothing to do join --> Beat to every peer ------> their replicas rest
+//!   housekeeping --100 ms--> leaders with nothing to do join --> Beat to each partner ----> their replicas rest
 //!   Awake --join--> Joining --every member has answered--> Leading --anything but a read--> Awake
 //!   Awake <--------- anything but a read, leave, gap, silence ---------- Following
 //! ```
@@ -10,7 +10,7 @@
 //! its replica is told anything that is not harmless.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_paxos::Now;
 use meridian_rpc::peer::PeerMessage;
@@ -66,6 +66,8 @@ pub(crate) struct Resting {
     following: Mutex<Following>,
     /// A part of `leading`, and locked after it.
     sleepers: Mutex<Sleepers>,
+    /// Counts rounds, beats and answers. While it stands, readers need not lock the lists.
+    beats: AtomicU64,
 }
 
 impl Resting {
@@ -74,6 +76,7 @@ impl Resting {
             leading: Mutex::new(Leading::new(limits::LEASE, first_stream)),
             following: Mutex::default(),
             sleepers: Mutex::default(),
+            beats: AtomicU64::new(1),
         }
     }
 
@@ -99,7 +102,10 @@ impl Inner {
             _ if !input.is_harmless() => self.wake(cell, core, now),
             Rest::Joining => {}
             Rest::Leading | Rest::Following(_) => {
-                self.take_over(core, now);
+                let beats = self.resting.beats.load(Ordering::Acquire);
+                if std::mem::replace(&mut core.beats_seen, beats) != beats {
+                    self.take_over(core, now);
+                }
                 if core.rest == Rest::Leading && !core.replica.holds_lease(now) {
                     self.wake(cell, core, now);
                 }
@@ -194,11 +200,11 @@ impl Inner {
         cell.rests.store(true, Ordering::Release);
     }
 
-    /// Sends a beat to every peer.
+    /// Sends the beats that are [due](crate::contacts).
     pub(crate) fn send_beats(self: &Arc<Self>, round: u64) {
         self.counters.beat_rounds.add(1);
         let now = self.clock.now();
-        let peers = self.peers();
+        let peers = self.contacts.due(round, &self.calls.awaited());
         let mut rouse = Vec::new();
         let mut beats = Vec::with_capacity(peers.len());
         {
@@ -210,12 +216,21 @@ impl Inner {
             rouse.extend(leading.running_out(soon));
             leading.begin_round(now, CLOSE_LAG);
             let ask = round.is_multiple_of(ASK_EVERY);
-            beats.extend(peers.into_iter().map(|peer| (peer, leading.beat(peer, ask, now.mono))));
+            beats.extend(
+                peers
+                    .into_iter()
+                    .map(|(peer, is_partner)| (peer, leading.beat(peer, ask || !is_partner, now.mono))),
+            );
         }
+        self.resting.beats.fetch_add(1, Ordering::Release);
         let room = self.rooms.room();
         for (peer, beat) in beats {
             let beat = Beat { room, ..beat };
             self.round_trips.note_sent(peer, &beat, now.mono);
+            // Without a sure clock a beat asks for nothing, and gets no answer.
+            if now.tt.is_none() && !self.contacts.is_partner(peer) {
+                self.send(peer, PeerMessage::Marks(self.marks.probe(peer)));
+            }
             if !self.try_send(peer, PeerMessage::Beat(beat)) {
                 rouse.extend(self.resting.leading.lock().lose(peer));
             }
@@ -258,6 +273,7 @@ impl Inner {
         }
         let may_grant = !self.is_disk_failed() && !self.is_stopped();
         let answer = self.resting.following.lock().finish(from, beat, self.clock.now(), may_grant);
+        self.resting.beats.fetch_add(1, Ordering::Release);
         if let Some(answer) = answer {
             self.send(from, PeerMessage::BeatAnswer(answer));
         }
@@ -266,6 +282,7 @@ impl Inner {
     pub(crate) fn on_beat_answer(self: &Arc<Self>, from: NodeId, answer: &BeatAnswer) {
         self.round_trips.note_answer(from, answer, self.clock.mono());
         let settled = self.resting.leading.lock().answer(from, answer);
+        self.resting.beats.fetch_add(1, Ordering::Release);
         for group in settled.resting {
             let Some(cell) = self.cell(group) else { continue };
             let mut core = cell.core.lock();
@@ -284,6 +301,7 @@ impl Inner {
 
     /// The connection to a peer is gone.
     pub(crate) fn beats_lost(self: &Arc<Self>, peer: NodeId) {
+        self.contacts.doubt(peer);
         self.round_trips.forget(peer);
         self.suspect(peer);
         let lost = self.resting.leading.lock().lose(peer);

@@ -190,7 +190,7 @@ impl Inner {
                 return Ok(None);
             }
             self.data.write(batch, Durability::Buffered)?;
-            parking_lot::MutexGuard::unlock_fair(core);
+            core.unlock_fair();
             self.counters.versions_vacuumed.add(versions.len() as u64);
         }
         Ok(Some(expired))

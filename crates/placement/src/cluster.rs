@@ -7,7 +7,12 @@ use meridian_types::{GroupId, NodeId, Timestamp};
 
 use crate::area::{Areas, Scope};
 use crate::planted::Planted;
+use crate::sets::Sets;
 use crate::view::{Move, NodeState, NodeView, ShardView, Why};
+use crate::work::Survey;
+
+/// Copies that a node sends at a time, and that it takes.
+const COPIES_MAX: usize = 2;
 
 /// A node and what it has.
 #[derive(Debug)]
@@ -54,6 +59,11 @@ pub struct Cluster {
     pub(crate) led_until: BTreeMap<GroupId, Timestamp>,
     /// Moves that are under way.
     pub(crate) moving: BTreeMap<GroupId, Move>,
+    /// The same by the node that led when they began, and by the node that they go to.
+    sending: BTreeSet<(Option<NodeId>, GroupId)>,
+    taking: BTreeSet<(Option<NodeId>, GroupId)>,
+    pub(crate) sets: Sets,
+    pub(crate) survey: Survey,
     #[cfg(feature = "planted-bugs")]
     pub(crate) planted: Option<Planted>,
 }
@@ -153,7 +163,28 @@ impl Cluster {
     /// The next move, if any is worth it.
     pub fn next(&self, now: Timestamp) -> Option<Move> {
         let repair = self.mend().or_else(|| self.recount()).or_else(|| self.spread_out());
-        repair.or_else(|| self.serve_regions()).or_else(|| self.even_out(now))
+        repair
+            .or_else(|| self.serve_regions())
+            .or_else(|| self.share_work(now))
+            .or_else(|| self.even_out(now))
+    }
+
+    /// True if a shard's leader and a replica's new node both have time for another copy.
+    pub(crate) fn may_copy(&self, group: GroupId, to: Option<NodeId>) -> bool {
+        let has_time = |copies: &BTreeSet<(Option<NodeId>, GroupId)>, node| {
+            copies.range((node, GroupId::new(0))..=(node, GroupId::new(u64::MAX))).count() < COPIES_MAX
+        };
+        has_time(&self.sending, self.shards[&group].leader) && (to.is_none() || has_time(&self.taking, to))
+    }
+
+    /// The first move that `find` has for one of the shards, and that can begin now.
+    pub(crate) fn first_move<'a>(
+        &self,
+        shards: impl Iterator<Item = &'a ShardView>,
+        find: impl Fn(&'a ShardView) -> Option<Move>,
+    ) -> Option<Move> {
+        let free = shards.filter(|shard| self.may_copy(shard.group, None));
+        free.filter_map(find).find(|step| self.may_copy(step.group, step.to))
     }
 
     /// A move begins.
@@ -198,6 +229,8 @@ impl Cluster {
         if let Some(to) = step.to {
             self.reweigh(to, |node| node.coming += step.bytes);
         }
+        self.sending.insert((self.shards[&step.group].leader, step.group));
+        self.taking.insert((step.to, step.group));
         let before = self.moving.insert(step.group, step);
         assert!(before.is_none(), "group {} moves twice at a time", step.group);
         step
@@ -206,6 +239,11 @@ impl Cluster {
     /// A move has ended, well or not. The shard then rests until `rests_until`; news of where it is comes by itself.
     pub fn end(&mut self, group: GroupId, rests_until: Timestamp) {
         let Some(step) = self.moving.remove(&group) else { return };
+        self.sending.retain(|(_, sent)| *sent != group);
+        self.taking.remove(&(step.to, group));
+        if step.why == Why::Busy {
+            self.led_until.insert(group, rests_until + crate::work::STAY);
+        }
         if let Some(to) = step.to {
             self.reweigh(to, |node| node.coming = node.coming.saturating_sub(step.bytes));
         }

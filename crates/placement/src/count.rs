@@ -34,7 +34,7 @@ impl ShardView {
 impl Cluster {
     /// Adds a member that votes, or takes one away.
     pub(crate) fn recount(&self) -> Option<Move> {
-        self.movable(&self.miscounted).find_map(|shard| {
+        self.first_move(self.movable(&self.miscounted), |shard| {
             let Some(wanted) = shard.policy.votes else { return self.replenish(shard) };
             let now = shard.count();
             let missing = match (now.voters < wanted.voters, now.witnesses < wanted.witnesses) {

@@ -64,15 +64,23 @@ impl Cluster {
                 let most = if self.has(Planted::GiveAll) { difference } else { difference / 2 };
                 let least = (most / REPLICAS as u64).max(1);
                 let fits = replicas.range((least, GroupId::new(0))..=(most, GroupId::new(u64::MAX)));
-                let mut largest = fits.rev().take(REPLICAS).map(|(_, group)| &self.shards[group]);
-                Some(largest.find(|shard| self.may_go(shard, from, to, now))?.leave(from, Some(to), why))
+                let mut largest: Vec<_> =
+                    fits.rev().take(REPLICAS).map(|(_, group)| &self.shards[group]).collect();
+                largest.retain(|shard| why == Why::Full || !self.is_placed_by_work(shard.group));
+                largest.sort_by_cached_key(|shard| self.scattering(shard, from, to));
+                Some(largest.iter().find(|shard| self.may_go(shard, from, to, now))?.leave(
+                    from,
+                    Some(to),
+                    why,
+                ))
             },
         )
     }
 
-    fn may_go(&self, shard: &ShardView, from: NodeId, to: NodeId, now: Timestamp) -> bool {
+    pub(crate) fn may_go(&self, shard: &ShardView, from: NodeId, to: NodeId, now: Timestamp) -> bool {
         shard.kind(to).is_none()
             && !self.moving.contains_key(&shard.group)
+            && self.may_copy(shard.group, Some(to))
             && !shard.is_loading
             && shard.rests_until <= now
             && self.is_roomy(&self.nodes[&to], shard.bytes)

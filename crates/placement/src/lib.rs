@@ -13,6 +13,8 @@
 //! 6. a disk is nearly full,
 //! 7. a node holds a tenth more than its share of the cluster's bytes, of its region's or of its zone's.
 //!
+//! In a busy cluster, moves for work (`work.rs`) come before the last two. A node sends and takes two copies at a time.
+//!
 //! All but the first wait while a large transaction writes to the shard.
 //!
 //! Leaders go home, or to nodes that do less, apart from that ([`Cluster::hand_overs`]): that moves no data.
@@ -34,6 +36,7 @@ mod even;
 mod mend;
 mod planted;
 mod policy;
+mod sets;
 mod spread;
 #[cfg(any(test, feature = "planted-bugs"))]
 pub mod trial;

@@ -15,7 +15,7 @@ impl Cluster {
     /// Moves a replica away from a node that is lost, of the shard that can afford it least to wait.
     pub(crate) fn mend(&self) -> Option<Move> {
         let waiting = self.broken.iter().filter(|(_, group)| !self.moving.contains_key(group));
-        waiting.map(|(_, group)| &self.shards[group]).find_map(|shard| {
+        self.first_move(waiting.map(|(_, group)| &self.shards[group]), |shard| {
             let from = self.lost_member(shard)?;
             let is_too_many = is_one_too_many(shard, from);
             let kind = shard.kind(from)?;

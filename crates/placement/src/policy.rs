@@ -81,7 +81,7 @@ impl Cluster {
 
     /// Adds a read-only replica where a region has none, or takes one away that is not needed.
     pub(crate) fn serve_regions(&self) -> Option<Move> {
-        self.movable(&self.misread).find_map(|shard| {
+        self.first_move(self.movable(&self.misread), |shard| {
             let added = self.unread(shard).find_map(|region| {
                 let mut emptiest = self.areas.region(region)?.live.iter().map(|(_, id)| *id);
                 emptiest.find(|id| shard.kind(*id).is_none() && self.is_fit(&self.nodes[id], shard.bytes))
@@ -106,11 +106,14 @@ impl Cluster {
         if !home.is_empty() {
             return home;
         }
-        let eased = self.ease(now);
-        if let Some((group, _)) = eased {
-            self.note_eased(group, now);
+        let mut eased = Vec::new();
+        while eased.len() < HAND_OVERS_MAX
+            && let Some((group, to)) = self.ease(now)
+        {
+            self.note_eased(group, to, now);
+            eased.push((group, to));
         }
-        eased.into_iter().collect()
+        eased
     }
 
     /// Shards that are led from other regions than their homes, each with a voter at home that can lead it.

@@ -154,7 +154,7 @@ impl Cluster {
     /// Moves voters to where the policy wants them, and parts those that are near to each other, where there is a better
     /// place.
     pub(crate) fn spread_out(&self) -> Option<Move> {
-        self.movable(&self.crowded).find_map(|shard| {
+        self.first_move(self.movable(&self.crowded), |shard| {
             let now = self.nearness(shard, None, None);
             let better = shard.voting().filter_map(|(from, kind)| {
                 // One whose absence makes no difference is not the one to move.

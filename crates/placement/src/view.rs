@@ -172,6 +172,10 @@ pub enum Why {
     Full,
     /// Its node has more than its share.
     Uneven,
+    /// Its new node has much less work than the leader's, and is to lead.
+    Busy,
+    /// It follows a busy leader, and a node of that one's set suits it better.
+    Follows,
 }
 
 impl fmt::Display for Why {
@@ -186,6 +190,8 @@ impl fmt::Display for Why {
             Why::Unwanted => "the region needs no replica of its own",
             Why::Crowded => "another voter is as near",
             Why::Full => "the disk is nearly full",
+            Why::Busy => "another node has less work",
+            Why::Follows => "it joins the set of its leader",
             Why::Uneven => "the node has more than its share",
         })
     }

@@ -154,6 +154,17 @@ pub struct DiskStatus {
 /// The span for a status that lists no replica, and so costs the same with any number of them.
 pub const NO_REPLICAS: Span = Span { start: Key::MIN, end: Some(Key::MIN) };
 
+/// Relates a status for the placer to the one before it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Report {
+    /// Names this status.
+    pub number: u64,
+    /// Replicas that are not listed, and not `gone`, are as before.
+    pub is_partial: bool,
+    /// The groups whose replicas have left the node.
+    pub gone: Vec<GroupId>,
+}
+
 /// A node as operators see it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeStatus {
@@ -165,6 +176,8 @@ pub struct NodeStatus {
     pub clock: ClockStatus,
     /// Its replicas.
     pub replicas: Vec<ReplicaStatus>,
+    /// See [`AdminHandler::node_report`].
+    pub report: Report,
     /// Open SQL sessions.
     pub sessions: u64,
     /// Open read-write transactions.
@@ -260,6 +273,11 @@ pub trait AdminHandler: Send + Sync + 'static {
 
     /// The state of this node, with its replicas that have keys in a span.
     async fn node_status(&self, within: Span) -> Result<NodeStatus, AdminError>;
+
+    /// The state of this node. It may leave out the replicas that are as in the report `known`.
+    async fn node_report(&self, _known: u64) -> Result<NodeStatus, AdminError> {
+        self.node_status(Span::ALL).await
+    }
 
     /// Locks at the leaders on this node.
     async fn locks(&self, limit: usize) -> Result<Vec<LockStatus>, AdminError>;

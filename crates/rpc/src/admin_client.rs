@@ -125,9 +125,15 @@ impl AdminClient {
 
     /// The state of the node, with its replicas that have keys in a span.
     pub async fn node_status(&self, within: Span) -> Result<NodeStatus, AdminError> {
-        let request = proto::NodeStatusRequest { within: Some(within.into()) };
+        let request = proto::NodeStatusRequest { within: Some(within.into()), known_report: None };
         let reply = self.ask(self.client.clone().node_status(request)).await?;
         reply.try_into().map_err(malformed)
+    }
+
+    /// See [`crate::admin::AdminHandler::node_report`].
+    pub async fn node_report(&self, known: u64) -> Result<NodeStatus, AdminError> {
+        let request = proto::NodeStatusRequest { within: None, known_report: Some(known) };
+        self.ask(self.client.clone().node_status(request)).await?.try_into().map_err(malformed)
     }
 
     /// Locks at the leaders on the node.

@@ -205,8 +205,12 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::NodeStatusRequest>,
     ) -> Answer<proto::NodeStatusReply> {
-        let within = request.into_inner().within.map_or(Span::ALL, Span::from);
-        Ok(Response::new(self.0.node_status(within).await.map_err(status_of)?.into()))
+        let proto::NodeStatusRequest { within, known_report } = request.into_inner();
+        let status = match known_report {
+            Some(known) => self.0.node_report(known).await,
+            None => self.0.node_status(within.map_or(Span::ALL, Span::from)).await,
+        };
+        Ok(Response::new(status.map_err(status_of)?.into()))
     }
 
     async fn locks(&self, request: Request<proto::LocksRequest>) -> Answer<proto::LocksReply> {

@@ -79,6 +79,7 @@ pub(crate) struct Admin {
     late: Mutex<Option<BootstrapRequest>>,
     /// Nodes that were decommissioned.
     gone: Mutex<BTreeSet<NodeId>>,
+    reported: Mutex<crate::reports::Reported>,
     /// Cancelled once this node is one of them.
     pub(crate) departed: CancellationToken,
 }
@@ -102,6 +103,7 @@ impl Admin {
             running: OnceLock::new(),
             late: Mutex::new(None),
             gone: Mutex::default(),
+            reported: Mutex::default(),
             departed: CancellationToken::new(),
         })
     }
@@ -279,6 +281,12 @@ impl AdminHandler for Admin {
         if let Some(running) = self.running.get() {
             running.status(&mut status, &within);
         }
+        Ok(status)
+    }
+
+    async fn node_report(&self, known: u64) -> Result<NodeStatus, AdminError> {
+        let mut status = self.node_status(Span::ALL).await?;
+        self.reported.lock().shorten(&mut status, known, rand::random());
         Ok(status)
     }
 

@@ -251,7 +251,9 @@ async fn look_for_departures(store: Arc<Store>, admin: Arc<Admin>, stop: Cancell
             }
             Err(error) => tracing::debug!(%error, "the records of nodes could not be read"),
         }
-        if tokio::time::timeout(DEPARTURES_EVERY, admin.departed.cancelled()).await.is_ok() {
+        // A look reads the records of all nodes, so each node of a large cluster looks less often.
+        let pause = DEPARTURES_EVERY * (1 + store.node.peer_count() as u32 / 16);
+        if tokio::time::timeout(pause, admin.departed.cancelled()).await.is_ok() {
             tracing::error!("{Decommissioned}");
             return stop.cancel();
         }

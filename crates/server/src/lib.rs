@@ -28,6 +28,7 @@ mod otlp;
 mod peers;
 mod private;
 mod recover;
+mod reports;
 mod shutdown;
 mod site;
 mod standby;

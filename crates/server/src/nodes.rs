@@ -1,5 +1,6 @@
 //! What the gateway asks single nodes, carried by the address book's clients.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -8,21 +9,41 @@ use meridian_kv_api::{
     ClockInfo, ClockSourceInfo, EpsilonInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus,
     Signal, Usage,
 };
-use meridian_rpc::admin::{AdminError, CatalogNews, NO_REPLICAS, NodeStatus};
+use meridian_rpc::admin::{AdminError, CatalogNews, NO_REPLICAS, NodeAddress, NodeStatus};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus};
 use meridian_types::{NodeId, Span, TxnId};
+use parking_lot::Mutex;
 
-use crate::peers::{Peer, Peers};
+use crate::peers::{Peer, Peers, STATUS_TIMEOUT};
+use crate::reports::Reported;
 
 /// [`NodeAdmin`] over the address book.
 pub(crate) struct PeerNodes {
     peers: Arc<Peers>,
+    reported: Mutex<BTreeMap<NodeId, Reported>>,
 }
 
 impl PeerNodes {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        PeerNodes { peers }
+        PeerNodes { peers, reported: Mutex::default() }
+    }
+
+    /// Asks a node for its changes, and completes them.
+    async fn load(&self, node: NodeId) -> Option<NodeLoad> {
+        let (peer, mut known) =
+            (self.peer(node).ok()?, self.reported.lock().remove(&node).unwrap_or_default());
+        let mut status = answer_of(node, peer.node_report(known.number)).await?;
+        if status.report.number != 0 {
+            known.complete(&mut status);
+            self.reported.lock().insert(node, known);
+        }
+        Some(NodeLoad {
+            takes: !status.draining && !status.disk_failed && status.disk.room == Room::Ample,
+            free: status.disk.free,
+            total: status.disk.total,
+            replicas: status.replicas,
+        })
     }
 
     fn peer(&self, node: NodeId) -> Result<Peer, KvError> {
@@ -30,6 +51,14 @@ impl PeerNodes {
             .peer(node)
             .ok_or_else(|| KvError::Unavailable { detail: format!("there is no node {node}") })
     }
+}
+
+/// A status that comes in time, and not from another node at the same address.
+async fn answer_of(
+    node: NodeId,
+    asked: impl Future<Output = Result<NodeStatus, AdminError>>,
+) -> Option<NodeStatus> {
+    tokio::time::timeout(STATUS_TIMEOUT, asked).await.ok()?.ok().filter(|status| status.node.node == node)
 }
 
 fn unavailable(error: AdminError) -> KvError {
@@ -52,22 +81,27 @@ impl NodeAdmin for PeerNodes {
         Ok(self.peers.all_statuses(NO_REPLICAS).await.into_iter().map(info).collect())
     }
 
-    async fn reports(&self) -> Result<Vec<NodeReport>, KvError> {
-        let load = |status: NodeStatus| NodeLoad {
-            takes: !status.draining && !status.disk_failed && status.disk.room == Room::Ample,
-            free: status.disk.free,
-            total: status.disk.total,
-            replicas: status.replicas,
-        };
-        let report = |seen: crate::http::Seen| NodeReport {
-            node: seen.address.node,
-            region: seen.address.region,
-            zone: seen.address.zone,
+    async fn places(&self) -> Result<Vec<NodeReport>, KvError> {
+        let place = |address: NodeAddress| NodeReport {
+            node: address.node,
+            region: address.region,
+            zone: address.zone,
             // "machine:folder"
-            machine: seen.address.home.split(':').next().unwrap_or_default().to_owned(),
-            load: seen.status.map(load),
+            machine: address.home.split(':').next().unwrap_or_default().to_owned(),
+            load: None,
         };
-        Ok(self.peers.all_statuses(Span::ALL).await.into_iter().map(report).collect())
+        Ok(self.peers.addresses().into_iter().map(place).collect())
+    }
+
+    async fn answers(&self, node: NodeId) -> Result<bool, KvError> {
+        let Ok(peer) = self.peer(node) else { return Ok(false) };
+        Ok(answer_of(node, peer.node_status(NO_REPLICAS)).await.is_some())
+    }
+
+    async fn reports(&self) -> Result<Vec<NodeReport>, KvError> {
+        let ask =
+            |place: NodeReport| async move { NodeReport { load: self.load(place.node).await, ..place } };
+        Ok(futures::future::join_all(self.places().await?.into_iter().map(ask)).await)
     }
 
     async fn replicas(&self, node: NodeId) -> Result<Vec<ReplicaStatus>, KvError> {

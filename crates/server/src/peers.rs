@@ -16,7 +16,7 @@ use parking_lot::RwLock;
 use crate::http::Seen;
 
 /// A status page waits this long for a node that does not answer.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Longer than a schema lease: publishing waits for transactions on older versions to end.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(8);
@@ -159,6 +159,14 @@ impl Peer {
         match self {
             Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.node_status(within).await,
             Peer::Remote(client) => client.node_status(within).await,
+        }
+    }
+
+    pub(crate) async fn node_report(&self, known: u64) -> Result<NodeStatus, AdminError> {
+        match self {
+            // Nothing is sent, so nothing is saved by leaving replicas out.
+            Peer::Local(_) => self.node_status(Span::ALL).await,
+            Peer::Remote(client) => client.node_report(known).await,
         }
     }
 

@@ -332,6 +332,8 @@ pub struct ShardWork {
     pub is_loading: bool,
     /// The distribution over keys, if there are enough requests to tell.
     pub shape: Option<LoadShape>,
+    /// The key at which a split would share the load out, if there is one.
+    pub split_at: Option<Key>,
 }
 
 /// The distribution of requests over a shard's keys.

@@ -21,6 +21,7 @@
 //! | `checks.rs`, `conclude.rs` | checks that come with a commit; outcomes that cost no round |
 //! | `timestamp.rs` | assignment, floor, closed timestamps |
 //! | `reads.rs` | locking, strong, leader and follower reads |
+//! | `window.rs` | reads that do not lock the replica |
 //! | `recent.rs` | validation of lock-free reads |
 //! | `apply.rs`, `state.rs` | the replicated state machine |
 //! | `command.rs`, `codec.rs` | what is persisted |
@@ -82,6 +83,7 @@ mod status;
 mod survival;
 mod timestamp;
 mod unchanged;
+mod window;
 mod wounds;
 
 pub use absorb::Seal;
@@ -98,3 +100,4 @@ pub use planted::Planted;
 pub use reads::serve;
 pub use replica::Replica;
 pub use state::{dataless_rows, initial_state, recover};
+pub use window::{Published, Window};

@@ -113,7 +113,7 @@ pub(crate) struct MarkTable {
     pub(crate) erasing: usize,
     /// Those whose versions are locks.
     locking: Vec<Timestamp>,
-    greatest_shown: Timestamp,
+    pub(crate) greatest_shown: Timestamp,
     /// What readers get.
     view: Arc<Marks>,
     pub(crate) bugs: MarkBugs,

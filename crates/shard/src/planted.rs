@@ -48,6 +48,8 @@ pub enum Planted {
     PassOverInFlight,
     /// Commits do not ask for strong reads that came after the transaction was done with all but its end (breaks I-7).
     ForgetStrongReads,
+    /// Reads that did not lock the replica leave its floor as it is.
+    WindowForgetsReads,
     /// What is abandoned goes at once, though reads of the past may want it (breaks I-8).
     EraseReadable,
     /// The writes of a load are seen from when they were hidden, and not from its commit (breaks I-8).

@@ -87,7 +87,7 @@ pub struct Replica {
     #[cfg(feature = "planted-bugs")]
     pub(crate) kept_overlay: crate::overlay::Overlay,
     /// The last step's moment, to translate waits for TrueTime into moments of the oscillator.
-    last_now: Now,
+    pub(crate) last_now: Now,
 }
 
 impl Replica {

@@ -76,8 +76,8 @@ pub(crate) struct State {
     pub(crate) prepared: BTreeMap<TxnId, Prepared>,
     /// The prepared writers of each key. There are several only while an earlier one's resolution is emitted but not
     /// confirmed.
-    prepared_keys: BTreeMap<Key, SmallVec<[TxnId; 1]>>,
-    prepared_spans: Vec<(Span, TxnId)>,
+    pub(crate) prepared_keys: BTreeMap<Key, SmallVec<[TxnId; 1]>>,
+    pub(crate) prepared_spans: Vec<(Span, TxnId)>,
     /// Outcomes that wait for `Forget`.
     pub(crate) awaiting: BTreeMap<TxnId, OutcomeRecord>,
     /// Spans of the staged chunks of transactions that are not decided.

@@ -165,7 +165,12 @@ impl Host {
             seed: self.rng.random(),
             disk: Some(disk(self.rng.random())),
             // So few that whoever was away needs a snapshot.
-            options: NodeOptions { log_retain: self.log_retain, page_rows_min: 1, ..NodeOptions::default() },
+            options: NodeOptions {
+                log_retain: self.log_retain,
+                page_rows_min: 1,
+                window_reads_min: 0,
+                ..NodeOptions::default()
+            },
             shards_per_table: 2,
             sql: None,
             jobs: None,

@@ -15,3 +15,4 @@ mod room;
 mod standby;
 mod streams;
 mod troubled;
+mod windows;

@@ -205,6 +205,7 @@ impl From<ReplicaStatus> for proto::Replica {
             writes: r.work.writes,
             is_shared: r.work.is_shared,
             is_loading: r.work.is_loading,
+            split_at: r.work.split_at.map(Key::into_bytes),
             shape: r.work.shape.map(|shape| {
                 let (kind, key) = match shape {
                     LoadShape::Key(key) => (1, key),
@@ -253,6 +254,7 @@ impl TryFrom<proto::Replica> for ReplicaStatus {
                 writes: r.writes,
                 is_shared: r.is_shared,
                 is_loading: r.is_loading,
+                split_at: r.split_at.map(Key::new),
                 shape: r.shape.and_then(shape),
             },
         })
@@ -271,6 +273,9 @@ impl From<NodeStatus> for proto::NodeStatusReply {
             cluster: s.cluster.map(Into::into),
             clock: Some(s.clock.into()),
             replicas: each(s.replicas),
+            report: s.report.number,
+            is_partial: s.report.is_partial,
+            gone: s.report.gone.into_iter().map(GroupId::get).collect(),
             sessions: s.sessions,
             transactions: s.transactions,
             page_bytes: s.page_bytes,
@@ -303,6 +308,11 @@ impl TryFrom<proto::NodeStatusReply> for NodeStatus {
             cluster: s.cluster.map(Into::into),
             clock: need(s.clock, "node_status.clock")?.try_into()?,
             replicas: all(s.replicas)?,
+            report: crate::admin::Report {
+                number: s.report,
+                is_partial: s.is_partial,
+                gone: s.gone.into_iter().map(GroupId::new).collect(),
+            },
             sessions: s.sessions,
             transactions: s.transactions,
             page_bytes: s.page_bytes,
