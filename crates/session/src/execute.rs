@@ -342,7 +342,10 @@ impl Session {
             t.lock_timeout = effective.lock_timeout;
         }
         if let Some(kv) = &t.kv {
-            kv.set_batching(t.batching(planned, &effective));
+            let mut batching = t.batching(planned, &effective);
+            // The audit log has a statement's outcome before its commit.
+            batching.checks &= self.shared.server.cluster.audited() == 0;
+            kv.set_batching(batching);
         }
         match &t.kv {
             // To the store, a function's command is a part of the query that has called the function.

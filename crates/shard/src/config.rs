@@ -25,6 +25,8 @@ pub struct Config {
     pub waiters_max: usize,
     /// A commit of one shard releases its locks when it is proposed instead of when it is applied (docs/decisions/0024).
     pub releases_at_proposal: bool,
+    /// A commit stops waiting for the read locks of an older voter after a while (docs/decisions/0005).
+    pub yields_to_voters: bool,
     /// The bug that the simulation must find.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<crate::Planted>,
@@ -44,6 +46,7 @@ impl Config {
             log_bytes: crate::replica::LOG_BYTES_MAX,
             waiters_max: 4_096,
             releases_at_proposal: true,
+            yields_to_voters: true,
             #[cfg(feature = "planted-bugs")]
             planted: None,
         }

@@ -327,6 +327,8 @@ pub(crate) struct Leader {
     /// The entry in flight that erases versions of a load.
     pub(crate) erasing: Option<Slot>,
     pub(crate) next_scan: Timestamp,
+    /// The commits that waited for an older voter at the last scan, each with that voter.
+    pub(crate) behind_voters: Vec<(TxnId, TxnId)>,
 }
 
 impl Leader {
@@ -371,6 +373,7 @@ impl Leader {
             behind_loads: Vec::new(),
             erasing: None,
             next_scan: Timestamp::ZERO,
+            behind_voters: Vec::new(),
         }
     }
 

@@ -15,6 +15,8 @@
 //! bound, or the bound is in the past. In the second case `read_at` is raised, because a writer that locked a validated
 //! key earlier could otherwise get a backdated timestamp.
 
+use std::collections::BTreeSet;
+
 use meridian_locks::{Acquired, Discipline, LockTable, Mode, Need, Target, Ticket};
 use meridian_types::{Key, Span, Timestamp, TxnId};
 
@@ -275,6 +277,34 @@ impl Replica {
             }
         }
         self.drop_txn(txn, cx);
+    }
+
+    /// Aborts the commits over several shards that have waited for the same older voter since the last scan. That
+    /// voter may wait for their own votes elsewhere, and has no record whose recovery would end the deadlock. Every
+    /// cycle has a wait for an older transaction.
+    pub(crate) fn yield_to_voters(&mut self, cx: &mut Step<'_>) {
+        let yields = self.config.yields_to_voters;
+        let leader = self.leader_mut();
+        let before = std::mem::take(&mut leader.behind_voters);
+        let commits =
+            leader.lock_waits.values().filter(|w| matches!(w, Work::Prepare { .. } | Work::Decide { .. }));
+        let commits: BTreeSet<TxnId> = commits.map(|work| work.txn().id).collect();
+        if !yields || commits.is_empty() {
+            return;
+        }
+        let has_voted =
+            |txn: &TxnId| leader.txns.get(txn).is_some_and(|t| matches!(t.phase, Phase::Voted { .. }));
+        let mut waits = leader.locks.waits_for();
+        waits.retain(|(waiter, holder)| {
+            commits.contains(waiter) && holder.is_older_than(waiter) && has_voted(holder)
+        });
+        leader.behind_voters.clone_from(&waits);
+        for (waiter, _) in waits.into_iter().filter(|wait| before.binary_search(wait).is_ok()) {
+            // An earlier abort may have let this one go on.
+            if self.leader_mut().txns.get(&waiter).is_some_and(|t| t.phase == Phase::Active) {
+                self.drop_txn_for(waiter, AbortReason::WouldDeadlock, cx);
+            }
+        }
     }
 
     pub(crate) fn start_recovery_timer(&mut self, txn: TxnId, cx: &Step<'_>) {

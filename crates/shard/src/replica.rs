@@ -596,6 +596,7 @@ impl Replica {
         if leader.serving && now >= leader.next_scan {
             leader.next_scan = now + SCAN_PAUSE;
             self.drop_silent(cx);
+            self.yield_to_voters(cx);
             self.recover_undecided(cx);
         }
     }

@@ -124,3 +124,32 @@ async fn a_wounded_block_is_run_again_unnoticed() {
     assert_eq!(error.code().unwrap().code(), "40001");
     assert_eq!(number(&client, "SELECT n::bigint FROM t WHERE id = 1").await, 403);
 }
+
+/// At least two of the nodes do not lead the shard, and leave the checks to the commit.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lone_insert_reports_its_violation_at_every_node() {
+    let cluster = Cluster::start(ClusterKind::Demo, "lone-inserts").await;
+    let tables =
+        "CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE c (id int PRIMARY KEY, p int REFERENCES p);
+                  INSERT INTO p VALUES (1)";
+    connect(&cluster.url(0)).await.unwrap().batch_execute(tables).await.unwrap();
+    for node in 0..3 {
+        let client = connect(&cluster.url(node)).await.unwrap();
+        client.batch_execute(&format!("INSERT INTO c VALUES ({node}, 1)")).await.unwrap();
+        for (rest, state) in [
+            ("(0, 1)", "23505"),
+            ("(9, 2)", "23503"),
+            ("(0, 2)", "23505"),
+            ("(0, 1) RETURNING 1 / id", "23505"),
+            ("(0, 1) RETURNING repeat('x', 900000)", "23505"),
+        ] {
+            let sql = format!("INSERT INTO c VALUES {rest}");
+            for error in
+                [client.batch_execute(&sql).await.unwrap_err(), client.execute(&sql, &[]).await.unwrap_err()]
+            {
+                assert_eq!(error.code().unwrap().code(), state, "{sql}");
+            }
+        }
+        assert_eq!(number(&client, "SELECT count(*) FROM c").await, node as i64 + 1);
+    }
+}

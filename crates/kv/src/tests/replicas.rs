@@ -45,6 +45,7 @@ struct NodeState {
     requests: Vec<&'static str>,
     /// Steps that wrote the log.
     rounds: usize,
+    delays_answers: bool,
 }
 
 impl Clock for Node {
@@ -54,6 +55,11 @@ impl Clock for Node {
 }
 
 impl Node {
+    /// Makes later answers take some milliseconds, so that concurrent commits interleave.
+    pub(super) fn delay_answers(&self) {
+        self.state.lock().delays_answers = true;
+    }
+
     /// The requests and the number of rounds since the last call.
     pub(super) fn take_work(&self) -> (String, usize) {
         let mut state = self.state.lock();
@@ -152,6 +158,14 @@ impl ShardClient for Node {
         let (asker, answer) = oneshot::channel();
         state.waiting.insert(id, asker);
         self.step(&mut state, group, Input::Request { id, request });
+        if state.delays_answers {
+            let (sender, delayed) = oneshot::channel();
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+                let _ = answer.await.map(|answer| sender.send(answer));
+            });
+            return Call::Pending { node: to, answer: delayed };
+        }
         Call::Pending { node: to, answer }
     }
 

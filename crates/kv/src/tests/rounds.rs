@@ -112,3 +112,13 @@ async fn recovery_tells_nobody_before_the_coordinator() {
     gateway.recover(Recovery::TellParticipants { id, outcome, participants, here: k("b") }).await;
     assert!(!fake.trace().contains("g3 Resolve"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_of_two_commits_that_wait_for_each_others_votes_yields() {
+    let (node, gateway) = two_shards().await;
+    let (one, other) = (reader(&gateway, &["b"]).await, reader(&gateway, &["n"]).await);
+    node.delay_answers();
+    let both = futures::future::join(commit(one, &["n"], "1"), commit(other, &["b"], "2"));
+    let ends = tokio::time::timeout(Duration::from_millis(600), both).await.unwrap();
+    assert_eq!(ends, (Ok(()), Err(KvError::Retry { reason: meridian_kv_api::RetryReason::WouldDeadlock })));
+}

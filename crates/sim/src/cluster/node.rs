@@ -212,6 +212,7 @@ fn shard_config(group: GroupId, node: NodeId, setup: &Setup, rng: &mut SeededRng
     if setup.weather.faults.has(super::Fault::Thrift) {
         shard.paxos.economize();
     }
+    shard.yields_to_voters = setup.weather.faults.has(super::Fault::Thrift);
     shard.log_retain = setup.weather.log_retain;
     #[cfg(feature = "planted-bugs")]
     match setup.planted {
