@@ -3,7 +3,7 @@
 #   MERIDIAN_BIN  the binary (see deploy/binary)
 #   PORT          the first of eleven ports (15960); the drill itself may use that one
 set -euo pipefail
-root=$(cd "$(dirname "$0")/../.." && pwd)
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 binary=$("$root/deploy/binary")
 port=${PORT:-15960}
 folder=$(mktemp -d)
