@@ -132,6 +132,7 @@ impl DdlServices {
                 }
                 Ddl::CreateTableAs { table, query, with_data } => {
                     let (desc, _) = create::table(self, table).await?;
+                    statement.catalog.check_available(None, &desc)?;
                     self.apply(
                         statement,
                         committed,

@@ -18,6 +18,7 @@ mod jobs;
 mod large_values;
 mod logins;
 mod meet;
+mod merging;
 mod missing_values;
 mod modes;
 mod partitions;

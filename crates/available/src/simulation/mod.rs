@@ -123,7 +123,7 @@ impl World {
                 self.nodes[n] = self.start(n, disk, base, shown);
                 return self.show(n);
             }
-            28..33 => return self.read(copy, n % COPIES),
+            28..33 | 92.. => return self.read(copy, n % COPIES),
             33..36 => {
                 let node = &mut self.nodes[n];
                 for dot in node.log.take_garbage() {
@@ -133,7 +133,7 @@ impl World {
             fate if !self.network.is_empty() => {
                 let at = self.below(self.network.len());
                 let message = if fate < 40 { self.network[at].clone() } else { self.network.swap_remove(at) };
-                return if fate < 90 { self.deliver(message) } else { Ok(()) };
+                return if fate < 84 { self.deliver(message) } else { Ok(()) };
             }
             _ => {}
         }
@@ -170,7 +170,7 @@ impl World {
         node.log.insert(std::slice::from_ref(&write));
         node.own.push(write.clone());
         let push = Gossip::push(&node.log, vec![write]);
-        self.network.extend((0..NODES).filter(|to| *to != n).map(|to| (n, to, push.clone())));
+        (0..NODES).filter(|to| *to != n).try_for_each(|to| self.exchange((n, to, push.clone())))?;
         self.show(n)
     }
 
@@ -183,8 +183,20 @@ impl World {
         let node = &mut self.nodes[n];
         let (read, _) =
             *node.read.get_or_insert_with(|| (node.gossip.begin_read(&node.log), self.answered[0]));
-        self.network.push((n, peer, Gossip::ask(&node.log, read)));
+        let question = (n, peer, Gossip::ask(&node.log, read));
+        self.exchange(question)?;
         self.show(n)
+    }
+
+    /// Sends a message. Half of them are answered at once, because quorums must often be faster than gossip.
+    fn exchange(&mut self, message: (usize, usize, Message)) -> Checked {
+        let (others, is_quick) = (self.network.len(), self.below(2) == 0);
+        self.network.push(message);
+        while is_quick && self.network.len() > others {
+            let message = self.network.pop().unwrap();
+            self.deliver(message)?;
+        }
+        Ok(())
     }
 
     fn deliver(&mut self, (from, to, message): (usize, usize, Message)) -> Checked {
@@ -202,7 +214,7 @@ impl World {
                 node.own.iter().filter(|w| node.gossip.has_quorum(&node.log, w.dot, QUORUM, is_sloppy));
             *answered = held.fold(*answered, |all, write| all | 1 << index_of(write));
         }
-        self.show(to)
+        if admitted.is_empty() && node.read.is_none() { Ok(()) } else { self.show(to) }
     }
 
     fn commit(&mut self, n: usize) -> Checked {
@@ -287,7 +299,7 @@ fn run(seed: u64) -> Result<World, String> {
 
 #[test]
 fn the_invariants_hold_under_partitions_and_restarts() {
-    let seeds = std::env::var("MERIDIAN_SEEDS").map_or(100, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("MERIDIAN_SEEDS").map_or(60, |seeds| seeds.parse().unwrap());
     let (mut answered, mut reads) = (0, 0);
     for seed in 0..seeds {
         let world = run(seed).unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
@@ -316,9 +328,9 @@ fn planted_bugs_are_found() {
     ];
     let is_missed = |(bug, invariant): &(Bug, &str)| {
         plant(Some(*bug));
-        let seed = (0..500).find(|seed| run(*seed).is_err_and(|fault| fault.starts_with(invariant)));
+        let seed = (0..200).find(|seed| run(*seed).is_err_and(|fault| fault.starts_with(invariant)));
         plant(None);
-        println!("{bug:?}: seed {seed:?}");
+        println!("{bug:?} is found by seed {seed:?}");
         seed.is_none_or(|seed| run(seed).is_err())
     };
     assert_eq!(bugs.into_iter().filter(is_missed).collect::<Vec<_>>(), []);

@@ -14,7 +14,7 @@ use meridian_kv_api::{KvTxn, Locking};
 use meridian_types::Key;
 use prost::Message;
 
-use super::record::{RowRecord, TableRecord, WriteRecord, stamps_in, value_bytes};
+use super::record::{RowRecord, TableRecord, WriteRecord, stamps_in, types_sum, value_bytes};
 use super::stamping::{OPEN, Stamping};
 use super::table::{read_rows, row_reader};
 use crate::context::{Environment, Statement};
@@ -74,6 +74,7 @@ async fn compare(stmt: &Statement, txn: Arc<dyn KvTxn>, keys: Vec<Key>) -> Resul
             let known = table.columns.iter().filter(|c| !c.hidden).map(|c| c.id.0 + 1).max();
             let (stamps, next_column) = (table.columns[layout.ordinal].id.0, known.unwrap_or_default());
             write.tables.push(TableRecord {
+                types: types_sum(table, next_column),
                 id: table.id.0,
                 name: table.name.clone(),
                 stamps,

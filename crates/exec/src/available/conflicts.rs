@@ -5,7 +5,7 @@ use meridian_datum::{Datum, EvalContext, SqlError, SqlState, to_text};
 use meridian_types::Duration;
 use prost::Message;
 
-use super::record::{RowRecord, TableRecord, Values, WriteRecord, value_of};
+use super::record::{RowRecord, TableRecord, Values, WriteRecord, types_sum, value_of};
 
 /// For how long conflicts are kept.
 pub const CONFLICTS_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -88,9 +88,12 @@ pub(super) fn of_rejected(catalog: &CatalogSnapshot, write: &WriteRecord, error:
     all
 }
 
-/// A table that is no longer available may have other types, so its values cannot be decoded.
+/// A table that is no longer available may have other types. Its values cannot be decoded then.
 fn of_rows(catalog: &CatalogSnapshot, written: &TableRecord) -> Vec<Conflict> {
-    match catalog.table(TableId(written.id)).filter(|table| written.fits(table)) {
+    match catalog
+        .table(TableId(written.id))
+        .filter(|table| written.fits(table) || types_sum(table, written.next_column) == written.types)
+    {
         Some(table) => written
             .rows
             .iter()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use meridian_available::merge::{Action, RowStamps};
 use meridian_available::{Origin, Stamp};
-use meridian_catalog::{ChangeRecord, SiblingRecord, StampRecord, StampsRecord};
+use meridian_catalog::{ChangeRecord, SiblingRecord, StampRecord, StampsRecord, TableDesc};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, decode_values, encode_values};
 use meridian_types::Timestamp;
 use prost::Message;
@@ -36,6 +36,9 @@ pub(super) struct TableRecord {
     pub(super) next_column: u32,
     #[prost(message, repeated, tag = "5")]
     pub(super) rows: Vec<RowRecord>,
+    /// See [`types_sum`].
+    #[prost(fixed32, tag = "6")]
+    pub(super) types: u32,
 }
 
 /// Values by column id. Columns that a write leaves alone take no room, however large they are.
@@ -128,7 +131,13 @@ pub(super) fn stamps_value(stamps: RowStamps, is_tentative: bool) -> Datum {
 
 impl TableRecord {
     /// `true` if the table has been available ever since the write.
-    pub(super) fn fits(&self, table: &meridian_catalog::TableDesc) -> bool {
+    pub(super) fn fits(&self, table: &TableDesc) -> bool {
         table.stamps_ordinal().is_some_and(|at| table.columns[at].id.0 == self.stamps)
     }
+}
+
+/// A checksum of the types of the columns below `next_column`. While it stays, a write's values can be decoded.
+pub(super) fn types_sum(table: &TableDesc, next_column: u32) -> u32 {
+    let known = table.columns.iter().filter(|column| !column.hidden && column.id.0 < next_column);
+    known.fold(0, |sum, column| crc32c::crc32c_append(sum, &column.ty.oid().to_be_bytes()))
 }

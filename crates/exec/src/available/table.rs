@@ -60,6 +60,8 @@ pub(super) struct TableMerger {
     layout: Arc<Stamping>,
     /// In the order of the layout's columns.
     columns: Vec<ColumnPlan>,
+    /// The [domain checks](ColumnPlan::fit) of the key's columns, with their ordinals.
+    key_fits: Vec<(usize, Expr)>,
 }
 
 /// An error rejects only the writes that need the expression.
@@ -116,7 +118,17 @@ impl TableMerger {
             TableWriter::new(catalog, table)?
         };
         let layout = Stamping::of(table).ok_or_else(|| SqlError::internal("an ordinary table is merged"))?;
+        let fit = |at: &usize| {
+            Ok((*at, with_context(stmt, |ctx| plan_merge(ctx, &table.columns[*at], MergeRule::Last))?))
+        };
+        let key_fits = layout
+            .key
+            .iter()
+            .filter(|at| table.columns[**at].ty.is_domain())
+            .map(fit)
+            .collect::<Result<_>>()?;
         Ok(TableMerger {
+            key_fits,
             plan: nested(stmt, table, true)?,
             writer: Arc::new(writer),
             watch: Arc::new(Watch::new(catalog, table)?),
@@ -253,6 +265,9 @@ impl TableMerger {
             } else {
                 plan.check(stmt, &row[column.ordinal]).await?;
             }
+        }
+        for (at, fit) in &self.key_fits {
+            evaluate(stmt, fit, &[Datum::Null, row[*at].clone(), Datum::Null]).await?;
         }
         self.finish(row, RowStamps::inserted(turn.stamp, written.new.keys().copied()), turn)
     }

@@ -92,7 +92,8 @@ pub(super) fn locality_rows(stmt: &Statement) -> Vec<Vec<Datum>> {
             Locality::ByRow => "",
         };
         let home = if home.is_empty() { Datum::Null } else { text(home) };
-        Some(vec![text(&schema.name), text(&table.name), text(locality.to_string()), home])
+        let locality = if table.is_available() { "AVAILABLE".to_owned() } else { locality.to_string() };
+        Some(vec![text(&schema.name), text(&table.name), text(locality), home])
     };
     catalog.tables().filter_map(row).collect()
 }

@@ -12,7 +12,7 @@ use sqlparser::ast;
 use super::definition::{Definition, row_scope};
 use super::expr::{Clause, Cx};
 use super::func::CallSyntax;
-use super::scope::{Scope, ScopeColumn, ScopeTable};
+use super::scope::{Scope, ScopeColumn, ScopeTable, find_table};
 use super::{At, Binder, name_of};
 use crate::PlanContext;
 use crate::ddl::NewColumn;
@@ -61,8 +61,14 @@ fn tables<'s>(scope: &'s Scope<'s>) -> impl Iterator<Item = &'s ScopeTable> {
     std::iter::successors(Some(scope), |scope| scope.parent).flat_map(|scope| &scope.from.tables)
 }
 
+/// The name of a table's column in a scope. The stamps have none, so that no query or definition can depend on them.
+pub(super) fn scope_name(name: &str, is_hidden: bool) -> Arc<str> {
+    if is_hidden && name == ROW_STAMPS { "".into() } else { name.into() }
+}
+
+/// Checks and index expressions have no stamps: their columns have no origin.
 fn stamps_of(table: &ScopeTable) -> Option<&ScopeColumn> {
-    table.columns.iter().find(|column| column.hidden && &*column.name == ROW_STAMPS)
+    table.columns.iter().find(|column| column.hidden && column.name.is_empty() && column.origin.0 != 0)
 }
 
 fn call_of(def: &'static FunctionDef, args: Vec<Expr>, result_type: DataType) -> Expr {
@@ -108,14 +114,14 @@ impl Binder<'_> {
 
 fn tentative_row(written: &ast::Expr, scope: &Scope<'_>) -> Option<Expr> {
     let name = match written {
-        ast::Expr::Identifier(name) => name_of(name),
+        ast::Expr::Identifier(name) => name,
         ast::Expr::CompoundIdentifier(parts) => match parts.as_slice() {
-            [name, all] if crate::parse::markers::is_whole_row(&all.value) => name_of(name),
+            [name, all] if crate::parse::markers::is_whole_row(&all.value) => name,
             _ => return None,
         },
         _ => return None,
     };
-    let stamps = stamps_of(tables(scope).find(|table| *table.alias == name)?)?;
+    let stamps = stamps_of(find_table(scope, None, &name_of(name))?)?;
     Some(call_of(&IS_TENTATIVE, vec![stamps.expr.clone()], DataType::Bool))
 }
 

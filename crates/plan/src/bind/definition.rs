@@ -139,7 +139,7 @@ pub(super) fn row_scope(d: &Definition, cols: &[usize]) -> Scope<'static> {
         .iter()
         .zip(cols)
         .map(|(c, id)| ScopeColumn {
-            name: c.name.as_str().into(),
+            name: super::available::scope_name(&c.name, c.hidden),
             expr: Expr::column(*id, c.ty.of_values()),
             hidden: c.hidden,
             origin: (0, 0),

@@ -569,7 +569,7 @@ pub(super) fn table_columns(table: &TableRef, cols: &[ColId]) -> Vec<ScopeColumn
         .iter()
         .zip(cols)
         .map(|(c, id)| ScopeColumn {
-            name: c.name.as_str().into(),
+            name: super::available::scope_name(&c.name, c.hidden),
             expr: Expr::column(*id, c.ty.of_values()),
             hidden: c.hidden,
             origin: (table.id.oid(), c.id.0 as i16),

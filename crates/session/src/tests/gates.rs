@@ -19,6 +19,7 @@ const LATER: &[&str] = &[
     "ALTER TABLE t ALTER name SET (n_distinct = 3)",
     "ALTER TABLE t ADD EXCLUDE USING gist (during WITH -|-)",
     "CREATE EXTENSION ltree",
+    "ALTER DATABASE defaultdb SET AVAILABLE",
     "SELECT lo_create(0)",
 ];
 

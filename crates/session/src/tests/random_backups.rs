@@ -75,6 +75,12 @@ const STATEMENTS: &[&str] = &[
     "comment on table t{a} is 'table {b}'",
     "comment on publication b{a} is 'publication {b}'",
     "comment on cast (varchar as e{a}) is 'cast {b}'",
+    "alter database drawn set available (copies_per_region = {a})",
+    "create function {s}.j{a}(o int, n int, c int) returns int language sql immutable return n + c",
+    "create table {s}.cart{a} (id int primary key, n int merge using j{b}, e e{b} merge max) locality available",
+    "alter table cart{a} add likes int not null default {b} merge counter",
+    "alter table cart{a} set locality available with (write_quorum = {b})",
+    "insert into cart{a} values ({b}, 1, 'x')",
 ];
 
 /// What the catalog shows, in a form that does not depend on numbers.
@@ -99,6 +105,7 @@ const LOOK: &[&str] = &[
          from pg_cast where castsource >= 16384 or casttarget >= 16384",
     "select pg_get_triggerdef(oid) from pg_trigger where not tgisinternal",
     "select * from pg_policies",
+    "select * from meridian.available_tables",
     "select pg_get_statisticsobjdef(oid) from pg_statistic_ext",
     "select pubname, puballtables, pubinsert, pubtruncate, obj_description(oid, 'pg_publication') from pg_publication",
     "select * from pg_publication_tables",

@@ -293,7 +293,10 @@ impl<'q> Writer<'_, 'q> {
                 self.close();
             }
             N::Call { name, args, variadic } => {
-                self.texts(&[&function_name(name), "("]);
+                match name.strip_prefix("meridian.") {
+                    Some(own) => self.texts(&["meridian.", &function_name(own), "("]),
+                    None => self.texts(&[&function_name(name), "("]),
+                }
                 for (i, arg) in args.iter().enumerate() {
                     self.text(if i > 0 { ", " } else { "" });
                     self.text(if *variadic && i + 1 == args.len() { "VARIADIC " } else { "" });

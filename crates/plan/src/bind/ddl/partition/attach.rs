@@ -59,6 +59,9 @@ impl DdlBinder<'_> {
     }
 
     fn attach(&mut self, parent: &TableRef, table: &TableRef, written: &BoundSyntax) -> Result<Ddl> {
+        if table.is_available() {
+            return Err(SqlError::unsupported("an available table as a partition"));
+        }
         if table.partition.is_some() {
             let message = format!("\"{}\" is already a partition", table.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
