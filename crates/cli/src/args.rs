@@ -436,6 +436,10 @@ pub(crate) struct SimArgs {
     /// Write the trace of the (last) run here.
     #[arg(long)]
     trace: Option<PathBuf>,
+    /// Count the cost of a transaction in clusters of these sizes, without faults, as in `10,30,100,300`.
+    #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(3..=1_000))]
+    #[arg(conflicts_with_all = ["count", "for", "steps", "time", "faults", "trace", "quiet"])]
+    nodes: Vec<u32>,
     /// One line at the end instead of one for each seed.
     #[arg(long)]
     quiet: bool,
@@ -450,6 +454,7 @@ impl From<SimArgs> for SimOptions {
             steps: args.steps,
             time: args.time,
             faults: args.faults,
+            nodes: args.nodes,
             trace: args.trace,
             quiet: args.quiet,
         }

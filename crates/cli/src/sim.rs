@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
 
 use meridian_sim::cluster::{Faults, Options, Report, run};
+use meridian_sim::growth::{self, Cost};
 
 /// What the command line says.
 #[derive(Debug)]
@@ -17,6 +18,7 @@ pub(crate) struct SimOptions {
     pub(crate) faults: Faults,
     pub(crate) trace: Option<PathBuf>,
     pub(crate) quiet: bool,
+    pub(crate) nodes: Vec<u32>,
 }
 
 impl SimOptions {
@@ -50,6 +52,10 @@ fn fresh_seed() -> u64 {
 pub(crate) fn sim(wanted: &SimOptions) -> ExitCode {
     let options = wanted.options();
     let first = wanted.seed.unwrap_or_else(fresh_seed);
+    if !wanted.nodes.is_empty() {
+        print_costs(first, &wanted.nodes);
+        return ExitCode::SUCCESS;
+    }
     let began = Instant::now();
     let mut virtual_seconds = 0.0;
     let mut seeds = 0;
@@ -90,6 +96,14 @@ pub(crate) fn sim(wanted: &SimOptions) -> ExitCode {
         );
     }
     ExitCode::SUCCESS
+}
+
+fn print_costs(seed: u64, sizes: &[u32]) {
+    println!("nodes  transactions  messages each  entries each  messages of an idle node a second");
+    for &nodes in sizes {
+        let Cost { transactions, messages, entries, idle_messages } = growth::run(seed, nodes);
+        println!("{nodes:>5}  {transactions:>12}  {messages:>13.1}  {entries:>12.2}  {idle_messages:>33.1}");
+    }
 }
 
 fn summary(seed: u64, report: &Report) -> String {
@@ -135,6 +149,7 @@ mod tests {
             faults: Faults::all(),
             trace: None,
             quiet: true,
+            nodes: Vec::new(),
         };
         assert_eq!(wanted.replay(7), "meridian sim --seed 7 --faults all");
         wanted.steps = Some(500);

@@ -148,9 +148,17 @@ impl NodeClock {
 
     /// A clock that nothing disciplines, within `epsilon` of this machine's time of day at its creation, for tests.
     pub fn free_running(epsilon: Duration) -> Arc<Self> {
-        let oscillator = Oscillator::beside_time_of_day(0, 0);
+        Self::undisciplined(Oscillator::beside_time_of_day(0, 0), machine_time, epsilon)
+    }
+
+    /// A clock for simulations, which advances by the nanoseconds that its owner adds to `time`.
+    pub fn set_by_hand(time: Arc<std::sync::atomic::AtomicU64>, epsilon: Duration) -> Arc<Self> {
+        Self::undisciplined(Oscillator::set_by_hand(time), || Timestamp::from_nanos(1 << 60), epsilon)
+    }
+
+    fn undisciplined(oscillator: Oscillator, time: fn() -> Timestamp, epsilon: Duration) -> Arc<Self> {
         let shared = SharedClock::new();
-        let (mono, now) = (oscillator.now(), machine_time());
+        let (mono, now) = (oscillator.now(), time());
         shared.publish(Some(ClockSnapshot {
             earliest_mono: mono,
             earliest: now.saturating_sub(epsilon),

@@ -11,6 +11,7 @@
 //! by a crash; what the log writer has not written then is lost, since `disk` comes before the write.
 
 use std::sync::Arc;
+use std::task::{Context, Waker};
 
 use futures::future::BoxFuture;
 use tokio::task::AbortHandle;
@@ -65,4 +66,30 @@ pub(crate) fn start(inner: &Arc<Inner>, disk: DiskModel) -> Vec<AbortHandle> {
         tokio::spawn(timer).abort_handle(),
         tokio::spawn(housekeeping).abort_handle(),
     ]
+}
+
+/// The same loops without a runtime: each call does what is due by the node's clock. The disk takes no time.
+pub(crate) fn by_hand(inner: Arc<Inner>) -> impl FnMut() {
+    let node = inner.clone();
+    let mut queues = Box::pin(async move {
+        let (observer, mut jobs) = (Observer(node.clone()), Vec::new());
+        let applier = async {
+            while node.applier.taken(&mut jobs).await {
+                jobs.drain(..).for_each(|job| node.apply_big(job));
+            }
+        };
+        futures::future::join(node.log_writer.run_task(&observer, || async {}), applier).await;
+    });
+    let (mut due, mut rounds, mut next_round) = (Vec::new(), Rounds::default(), inner.clock.mono());
+    move || {
+        let now = inner.clock.mono();
+        inner.timer.take_due(now, &mut due);
+        inner.tick(&mut due);
+        if now >= next_round {
+            next_round = now + CLOSE_INTERVAL;
+            inner.keep_house(&mut rounds);
+        }
+        let state = queues.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        assert!(state.is_pending(), "a node that has stopped gets no turn");
+    }
 }

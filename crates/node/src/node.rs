@@ -118,6 +118,14 @@ impl Node {
         Ok(Self::attach(inner, Arc::default(), Vec::new(), tasks))
     }
 
+    /// As [`Node::open_driven`], but the node works only when the returned function is called. Snapshots and other
+    /// work in the background still need a runtime.
+    pub fn open_by_hand(config: NodeConfig) -> Result<(Arc<Node>, Box<dyn FnMut()>), StorageError> {
+        let inner = Self::recover(config, Driving::Tasks)?;
+        let turn = Box::new(driven::by_hand(inner.clone()));
+        Ok((Self::attach(inner, Arc::default(), Vec::new(), Vec::new()), turn))
+    }
+
     fn attach(
         inner: Arc<Inner>,
         stop: Arc<Stop>,

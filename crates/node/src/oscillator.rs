@@ -1,5 +1,6 @@
 //! The node's own oscillator.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration as StdDuration, Instant};
 
@@ -24,6 +25,7 @@ const WAIT_MAX: u64 = 3_600_000_000_000;
 enum Source {
     Machine(Machine),
     Runtime(RuntimeInstant),
+    Hand(Arc<AtomicU64>),
 }
 
 /// The machine's counters.
@@ -159,6 +161,11 @@ impl Oscillator {
         Self::counting(Source::Runtime(RuntimeInstant::now()), offset_ns, drift_ppm)
     }
 
+    /// One that counts the nanoseconds which its owner adds to `time`.
+    pub(crate) fn set_by_hand(time: Arc<AtomicU64>) -> Self {
+        Self::counting(Source::Hand(time), 0, 0)
+    }
+
     fn counting(source: Source, offset_ns: i64, drift_ppm: i64) -> Self {
         assert!(drift_ppm.unsigned_abs() < 100_000, "a drift of {drift_ppm} ppm is no clock");
         let mut oscillator = Oscillator {
@@ -175,6 +182,7 @@ impl Oscillator {
     fn source_ns(&self) -> u64 {
         match &self.source {
             Source::Machine(machine) => machine.now_ns(),
+            Source::Hand(time) => time.load(Ordering::Relaxed),
             Source::Runtime(start) => u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX),
         }
     }
@@ -202,7 +210,7 @@ impl Oscillator {
     /// When it will show `mono`, to within its drift.
     pub(crate) fn instant_of(&self, mono: Mono) -> Instant {
         let now = match &self.source {
-            Source::Machine(_) => Instant::now(),
+            Source::Machine(_) | Source::Hand(_) => Instant::now(),
             Source::Runtime(_) => RuntimeInstant::now().into_std(),
         };
         now + StdDuration::from_nanos(mono.since(self.now()).as_nanos().min(WAIT_MAX))

@@ -97,3 +97,9 @@ fn a_base_above_a_prepared_transaction_is_found_within_10_seeds() {
 fn a_base_that_is_not_synced_is_found_within_5_seeds() {
     hunt_among_copies(Store::UnsyncedBase, 5);
 }
+
+#[test]
+fn a_window_that_forgets_its_reads_is_found_by_the_first_seed() {
+    let bug = Store::Shard(meridian_shard::Planted::WindowForgetsReads);
+    assert!(meridian_sim::windows::run(1, |node| node.plant(bug)).is_err());
+}

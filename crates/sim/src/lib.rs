@@ -10,12 +10,16 @@
 //! | [`cluster`] | a cluster: several shards, transactions over them, every kind of fault; what `meridian sim` runs |
 //! | [`paxos`] | one Paxos group alone, with faults far denser than a cluster could bear |
 //! | [`clock`] | the clocks of both |
+//! | [`growth`] | hundreds of nodes without faults, to count messages and entries |
+//! | [`windows`] | one node, whose reads do not lock their replica |
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod clock;
 pub mod cluster;
+pub mod growth;
 pub mod paxos;
 mod scheduler;
+pub mod windows;
 
 pub use clock::{ClockConfig, ErraticClock};
 pub use scheduler::Scheduler;
