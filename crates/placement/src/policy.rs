@@ -62,8 +62,11 @@ impl Cluster {
     /// A read-only replica that a policy does not ask for. Without a policy they are there because somebody wanted them,
     /// and where members are being changed by hand, one may be on its way to become a voter.
     fn unwanted(&self, shard: &ShardView) -> Option<NodeId> {
-        if !shard.policy.is_set() || !shard.is_steady {
+        if !shard.is_steady {
             return None;
+        }
+        if !shard.policy.is_set() {
+            return shard.of_kind(MemberKind::ReadOnly).find(|node| shard.policy.spare.contains(node));
         }
         shard.of_kind(MemberKind::ReadOnly).filter(|node| !shard.is_pinned(*node)).find(|node| {
             let region = self.region(*node);

@@ -12,7 +12,7 @@ const GIB: u64 = 1 << 30;
 
 /// Members and a policy from words: `N` votes and the first one leads, `N+` serves reads only, `N-` is a witness, `home=R`,
 /// `spread=R,R`, `read=R,R`, `votes=VOTERS+WITNESSES`, `work=ROWS` (several nodes ask for them if their number is round), `loading=on`,
-/// `changing=on`, `copy=N`.
+/// `changing=on`, `copy=N`, `spare=N`.
 fn shard(group: GroupId, bytes: u64, words: &[&str]) -> ShardView {
     let regions = |list: &str| list.split(',').map(str::to_owned).collect::<BTreeSet<_>>();
     let (mut members, mut policy, mut work, mut is_loading) = (Vec::new(), Policy::default(), 0, false);
@@ -27,6 +27,7 @@ fn shard(group: GroupId, bytes: u64, words: &[&str]) -> ShardView {
                     Some(Votes { voters: voters.parse().unwrap(), witnesses: witnesses.parse().unwrap() });
             }
             Some(("copy", node)) => policy.copies.extend([NodeId::new(node.parse().unwrap())]),
+            Some(("spare", node)) => policy.spare.extend([NodeId::new(node.parse().unwrap())]),
             Some(("loading", _)) => is_loading = true,
             Some(("changing", _)) => {}
             Some((_, list)) => policy.readers = regions(list),
@@ -399,6 +400,7 @@ fn a_copy_gets_its_replica_and_keeps_it_while_it_is_lost() {
     assert_eq!(next(&format!("{nodes} 1 2 3- copy=3")), "1: 3 -> 4, Copy");
     assert_eq!(next(&format!("{nodes} 1 2 3 5+ copy=5")), "nothing");
     assert_eq!(next(&format!("{nodes} 1 2 3 4+ copy=1")), "1: 4 -> nowhere, Unwanted");
+    assert_eq!(next(&format!("{nodes} 1 2 3 4+ spare=4")), "1: 4 -> nowhere, Unwanted");
     let voting = cluster(&format!("{nodes} 1 2 5 copy=5"));
     assert!(voting.leaves_replica(&voting.next(Timestamp::from_nanos(1)).unwrap()));
 }

@@ -71,6 +71,8 @@ pub struct Policy {
     pub available_in: Option<u32>,
     /// Nodes that keep a replica with data, even while they count as lost.
     pub copies: BTreeSet<NodeId>,
+    /// Copies that do not need the shard. Their read-only replicas are left over from a split.
+    pub spare: BTreeSet<NodeId>,
 }
 
 /// The members that vote.

@@ -51,6 +51,14 @@ impl Needs {
                 || shard.overlaps(&system_span())
                 || members.iter().any(|(member, _)| member == node)
         });
-        if copies.is_empty() { policy } else { Arc::new(Policy { copies, ..Policy::clone(&policy) }) }
+        let is_spare =
+            |node: &NodeId| !copies.contains(node) && members.contains(&(*node, MemberKind::ReadOnly));
+        let spare: BTreeSet<NodeId> =
+            self.0.iter().flat_map(|(_, nodes)| nodes).copied().filter(is_spare).collect();
+        if copies.is_empty() && spare.is_empty() {
+            policy
+        } else {
+            Arc::new(Policy { copies, spare, ..Policy::clone(&policy) })
+        }
     }
 }
