@@ -16,6 +16,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 pub(super) const VIEWS: &[(&str, &str)] = &[
     ("aborts", "SELECT * FROM meridian.aborts ORDER BY last_failure DESC LIMIT 100"),
     ("clock", "SELECT * FROM meridian.clock"),
+    ("copies", "SELECT * FROM meridian.copies ORDER BY 1, 2"),
     ("hot_ranges", "SELECT * FROM meridian.hot_ranges ORDER BY reads + writes DESC LIMIT 100"),
     ("jobs", "SELECT * FROM meridian.jobs ORDER BY created DESC LIMIT 200"),
     ("leases", "SELECT * FROM meridian.leases ORDER BY shard LIMIT 1000"),

@@ -35,13 +35,23 @@ const MOVES = [
   { name: 'state', of: move => move.error ? h('span', { class: 'bad' }, move.error) : move.finished ? `done ${since(move.finished)}` : `began ${since(move.started)}` },
 ];
 
+const COPIES = [
+  { name: 'database', of: copy => copy.database, kind: 'key' },
+  { name: 'node', of: copy => `n${copy.node_id}` },
+  { name: 'kind', of: copy => copy.kind },
+  { name: 'base', of: copy => (copy.base ? since(copy.base) : 'unknown') },
+  { name: 'tentative writes', of: copy => copy.tentative_writes ?? 'unknown', kind: 'num' },
+];
+
 export const shards = {
   title: 'Shards',
-  views: ['hot_ranges', 'shards', 'moves'],
-  show: ({ hot_ranges, shards, moves }) => [
+  views: ['hot_ranges', 'shards', 'moves', 'copies'],
+  show: ({ hot_ranges, shards, moves, copies }) => [
     section('Hot ranges', 'What the leaders of shards are asked for in a second.', shown(hot_ranges, 'Hot ranges', rows =>
       table(hot(Math.max(1, ...rows.flatMap(range => [range.reads, range.writes]))), rows, 'No shard is asked for anything.'))),
     section('Moves', 'Replicas that the cluster moves by itself.', shown(moves, 'Moves', rows => table(MOVES, rows, 'Nothing was moved.'))),
+    section('Copies', 'Nodes that serve available tables, as this node last heard of them.', shown(copies, 'Copies', rows =>
+      table(COPIES, rows, 'No database has available tables.'))),
     section('Shards', 'The largest first, 500 at most.', shown(shards, 'Shards', rows => table(SHARDS, rows, 'There are no shards.'))),
   ],
 };
