@@ -5,7 +5,7 @@
 //! it could otherwise never ask for availability.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::Ordering;
 
 use meridian_available::Context;
 use meridian_catalog::{CatalogGuard, CatalogSnapshot, DatabaseId};
@@ -14,12 +14,13 @@ use meridian_exec::sql_error;
 use meridian_kv_api::{KvTxn, Reads};
 use meridian_plan::ParsedStatement;
 use meridian_types::Timestamp;
+use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
 use super::LocalCopy;
 use super::state::State;
-use super::txn::{CopyTxn, User};
+use super::txn::{Asked, CopyTxn, User};
 use crate::catalog_access::Lease;
 use crate::factory::Shared;
 use crate::session::Session;
@@ -30,8 +31,8 @@ use crate::txn::Txn;
 #[derive(Default)]
 pub(crate) struct Availability {
     pub(super) mode: Mode,
-    /// See [`User::Client`]. `Some` once an attempt has been available.
-    asked: Option<Arc<AtomicU32>>,
+    /// `Some` once an attempt has been available.
+    asked: Option<Arc<Mutex<Asked>>>,
     /// Its place in the queue of a key that it has lost a conflict over.
     pub(super) turn: Option<OwnedMutexGuard<()>>,
 }

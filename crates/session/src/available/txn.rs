@@ -1,11 +1,10 @@
 //! A transaction over one tentative state. It takes no locks, and its writes stay in its buffer.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use meridian_available::WRITE_BYTES_MAX;
+use meridian_available::{Context, WRITE_BYTES_MAX};
 use meridian_kv_api::{
     KvError, KvTxn, KvWrite, Locking, RetryReason, Savepoint, ScanPage, ScanRequest, WriteBuffer,
 };
@@ -26,12 +25,19 @@ pub(super) struct CopyTxn {
     user: User,
 }
 
+/// The quorum reads of all attempts of a transaction. A retry begins on a repaired state, and need not ask again.
+#[derive(Default)]
+pub(super) struct Asked {
+    quorum: u32,
+    needed: Context,
+}
+
 /// The work that a transaction serves.
 pub(super) enum User {
     /// The copy applies a write, or reads the rows that one has replaced.
     Copy,
-    /// A client's available transaction. `asked` is the greatest read quorum that any of its attempts has heard.
-    Client { copy: Arc<LocalCopy>, settings: AvailableSettings, asked: Arc<AtomicU32> },
+    /// A client's available transaction.
+    Client { copy: Arc<LocalCopy>, settings: AvailableSettings, asked: Arc<Mutex<Asked>> },
     /// A strict session that is cut off. It may call functions such as `set_config`, but gets no row.
     CutOff,
 }
@@ -84,14 +90,15 @@ impl CopyTxn {
         let of_table = self.snapshot.lock().0.base.schema.quorums_of(key)?.read;
         if let User::Client { copy, settings, asked } = &self.user {
             let quorum = settings.read_quorum.unwrap_or(of_table);
-            if quorum > asked.load(Ordering::Acquire).max(1) {
+            if quorum > asked.lock().quorum.max(1) {
                 let (needed, repaired) = Box::pin(copy.read_quorum(quorum, settings.timeout)).await?;
-                let fits = self.state().covers(&needed) || self.move_to(repaired);
-                // A retry begins on a state that has all this, and so need not ask again.
-                asked.fetch_max(quorum, Ordering::AcqRel);
-                if !fits {
-                    return Err(KvError::Retry { reason: RetryReason::Changed });
-                }
+                self.move_to(repaired);
+                let mut asked = asked.lock();
+                asked.quorum = asked.quorum.max(quorum);
+                asked.needed.merge(&needed);
+            }
+            if quorum > 1 && !self.state().covers(&asked.lock().needed) {
+                return Err(KvError::Retry { reason: RetryReason::Changed });
             }
         }
         let mut snapshot = self.snapshot.lock();

@@ -31,9 +31,13 @@ pub(super) fn normal_quorum(value: &str, is_for_writes: bool) -> Option<String> 
 }
 
 impl Settings {
+    pub(super) fn wants_available(&self) -> bool {
+        self.lookup("consistency").is_some_and(|value| &**value == "available")
+    }
+
     pub(super) fn available(&self) -> AvailableSettings {
         AvailableSettings {
-            is_wanted: self.lookup("consistency").is_some_and(|value| &**value == "available"),
+            is_wanted: self.wants_available(),
             write_quorum: self.lookup("write_quorum").and_then(|value| WriteQuorum::parse(value)),
             read_quorum: self.lookup("read_quorum").and_then(|value| value.parse().ok()),
             is_sloppy: self.lookup("sloppy_quorum").is_none_or(|value| &**value == "on"),

@@ -14,7 +14,7 @@ pub(super) const AFTER_RECEIPT: &str = "after_receipt";
 pub(crate) struct ReceiptSettings {
     /// `report_receipt`
     pub(crate) is_reported: bool,
-    /// `monotonic_reads`
+    /// `monotonic_reads`. An available session has this guarantee also on a node that runs it strictly.
     pub(crate) is_monotonic: bool,
     /// `receipt_timeout`; `None` when 0.
     pub(crate) timeout: Option<Duration>,
@@ -30,7 +30,7 @@ impl Settings {
         let millis = value::parse_int(&self.value("receipt_timeout"), Unit::Milliseconds);
         ReceiptSettings {
             is_reported: &*self.value("report_receipt") == "on",
-            is_monotonic: &*self.value("monotonic_reads") == "on",
+            is_monotonic: &*self.value("monotonic_reads") == "on" || self.wants_available(),
             timeout: millis
                 .and_then(|ms| u64::try_from(ms).ok())
                 .filter(|ms| *ms > 0)
