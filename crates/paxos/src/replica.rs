@@ -100,6 +100,8 @@ impl Replica {
                     leader.hold(core, crate::Command::Normal(command), now, out);
                 }
             }
+            // Each failed attempt to connect repeats the suspicion, which must not restart a canvass.
+            Input::Suspect(_) if matches!(role, Role::Follower(f) if f.is_canvassing()) => {}
             Input::Suspect(node) => core.suspect(node, now),
             Input::Applied(slot) => {
                 assert!(slot <= core.emitted, "slot {slot} was applied but only {} emitted", core.emitted);
