@@ -20,6 +20,9 @@ pub(super) const ROUND: Duration = Duration::from_millis(200);
 /// A peer that has been silent for more rounds is not asked for its base.
 const SILENCE_MAX: u32 = 15;
 
+/// A base of this age no longer moves by itself.
+const STUCK_AFTER: meridian_types::Duration = meridian_types::Duration::from_secs(3);
+
 /// So many received messages share an fsync at most.
 const BATCH_MAX: usize = 256;
 
@@ -77,10 +80,10 @@ impl LocalCopy {
             self.send([others[rng.below(others.len() as u64) as usize]], &offer);
         }
         // One shard without a leader stops the base too, although the node may reach the others.
-        let lag_max = if self.host.reaches_leaders() { ROUND * SILENCE_MAX } else { Duration::ZERO };
+        let is_stuck = || !self.host.reaches_leaders() || self.host.time().aging.since(own.base) > STUCK_AFTER;
         if let Some((base, node)) = newest
             && own.is_copy
-            && base.since(own.base) > lag_max.into()
+            && base > own.base && is_stuck()
         {
             self.host.learn_from(self.id(), node);
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use meridian_available::{Author, Gossip, Write};
+use meridian_available::{Author, Gossip, WRITE_BYTES_MAX, Write};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{outdated_plan, sql_error};
 use meridian_kv_api::KvError;
@@ -92,13 +92,17 @@ impl Writer {
             return Err(sql_error(if error == KvError::DiskFull { error } else { KvError::Ambiguous }));
         }
         copy.counters.written.fetch_add(writes.len() as u64, Ordering::Relaxed);
-        let (push, copies) = {
+        let bytes: usize = writes.iter().map(|write| write.bytes()).sum();
+// The size of a message is limited.
+let per_message = if bytes > WRITE_BYTES_MAX { 1 } else { writes.len() };
+let (pushes, copies) = {
             let mut core = copy.core.lock();
             core.log.insert(&writes);
-            (Gossip::push(&core.log, writes), core.copies.clone())
+            let pushes: Vec<_> = writes.chunks(per_message).map(|some| Gossip::push(&core.log, some.to_vec())).collect();
+(pushes, core.copies.clone())
         };
         copy.state.send_replace(Some(Arc::new(state)));
-        copy.send(copies, &push);
+        pushes.iter().for_each(|push| copy.send(copies.iter().copied(), push));
         Ok(verdicts)
     }
 
