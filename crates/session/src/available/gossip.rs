@@ -80,10 +80,12 @@ impl LocalCopy {
             self.send([others[rng.below(others.len() as u64) as usize]], &offer);
         }
         // One shard without a leader stops the base too, although the node may reach the others.
-        let is_stuck = || !self.host.reaches_leaders() || self.host.time().aging.since(own.base) > STUCK_AFTER;
+        let is_stuck =
+            || !self.host.reaches_leaders() || self.host.time().aging.since(own.base) > STUCK_AFTER;
         if let Some((base, node)) = newest
             && own.is_copy
-            && base > own.base && is_stuck()
+            && base > own.base
+            && is_stuck()
         {
             self.host.learn_from(self.id(), node);
         }

@@ -93,13 +93,14 @@ impl Writer {
         }
         copy.counters.written.fetch_add(writes.len() as u64, Ordering::Relaxed);
         let bytes: usize = writes.iter().map(|write| write.bytes()).sum();
-// The size of a message is limited.
-let per_message = if bytes > WRITE_BYTES_MAX { 1 } else { writes.len() };
-let (pushes, copies) = {
+        // The size of a message is limited.
+        let per_message = if bytes > WRITE_BYTES_MAX { 1 } else { writes.len() };
+        let (pushes, copies) = {
             let mut core = copy.core.lock();
             core.log.insert(&writes);
-            let pushes: Vec<_> = writes.chunks(per_message).map(|some| Gossip::push(&core.log, some.to_vec())).collect();
-(pushes, core.copies.clone())
+            let pushes: Vec<_> =
+                writes.chunks(per_message).map(|some| Gossip::push(&core.log, some.to_vec())).collect();
+            (pushes, core.copies.clone())
         };
         copy.state.send_replace(Some(Arc::new(state)));
         pushes.iter().for_each(|push| copy.send(copies.iter().copied(), push));
