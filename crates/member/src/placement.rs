@@ -78,15 +78,11 @@ pub(crate) async fn split_large(node: Arc<Node>, cluster: Arc<ClusterAdmin>, set
     loop {
         cluster.split_ahead_of_loads(settings.shard_bytes_max());
         tokio::time::sleep(SPLIT_EVERY).await;
-        let large = node.oversized(settings.shard_bytes_max());
-        let huge = if large.is_empty() {
-            Vec::new()
-        } else {
-            node.oversized(settings.shard_bytes_max().saturating_mul(2))
-        };
-        for (group, key) in large {
+        for (group, key) in node.oversized(settings.shard_bytes_max()) {
             // A shard that never has a quiet moment must not grow without end.
-            let is_huge = huge.iter().any(|(other, _)| *other == group);
+            let is_huge = node
+                .replica_status(group)
+                .is_some_and(|status| status.bytes / 2 > settings.shard_bytes_max());
             let urgency = if is_huge { Urgency::commanded() } else { Urgency::Optional };
             match cluster.split_by_itself(key, urgency).await {
                 Ok(()) => tracing::info!(group = group.get(), "a shard has grown too large and was split"),

@@ -27,7 +27,7 @@ pub(crate) struct Host {
 #[async_trait]
 impl RoleHost for Host {
     fn is_driver(&self) -> bool {
-        self.node.led_groups().contains(&SYSTEM_GROUP)
+        self.node.leads(SYSTEM_GROUP)
     }
 
     fn mode(&self) -> Option<(bool, Duration)> {

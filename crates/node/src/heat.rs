@@ -110,6 +110,11 @@ impl Heat {
         }
     }
 
+    /// True if the last look has found a load worth watching.
+    pub(crate) fn is_warm(&self) -> bool {
+        self.rates.0 + self.rates.1 >= BUSY
+    }
+
     /// Whether the shard has been asked for more than `most` rows a second for some seconds. To be called after each look.
     pub(crate) fn is_hot(&mut self, most: u64) -> bool {
         self.hot = if self.rates.0 + self.rates.1 > most { self.hot + 1 } else { 0 };

@@ -36,7 +36,7 @@ const COLLECT_EVERY: u64 = 20;
 const PARTNERS_EVERY: u64 = 100;
 
 /// What has to look at all replicas does so less often for each so many of them.
-const REPLICAS_A_LOOK: usize = 1_000;
+pub(crate) const REPLICAS_A_LOOK: usize = 1_000;
 
 /// How many of these intervals lie between two looks for small files.
 const MERGE_FILES_EVERY: u64 = 300;
@@ -133,7 +133,12 @@ impl Inner {
                 continue;
             }
             let now = self.clock.now();
+            let before = core.rest;
             self.consider_rest(cell, &mut core, busy.len(), now);
+            // This round's beat closes the same timestamp, and steps no follower for it.
+            if core.rest != before {
+                continue;
+            }
             let Some(closed) = core.replica.closed_for_broadcast(now) else { continue };
             for (node, _) in &core.replica.descriptor().replicas {
                 if *node != self.node {

@@ -23,6 +23,7 @@ use crate::clock::NodeClock;
 use crate::contacts::Contacts;
 use crate::counters::Counters;
 use crate::garbage::Horizons;
+use crate::housekeeping::REPLICAS_A_LOOK;
 use crate::log_store;
 use crate::log_thread::LogThread;
 use crate::log_writer::{Done, Inbox, LogObserver, LogWriter};
@@ -93,6 +94,10 @@ pub(crate) struct Inner {
     pub(crate) stopped: AtomicBool,
     /// The groups that this node leads and that do not rest.
     pub(crate) awake_leaders: Mutex<BTreeSet<GroupId>>,
+    /// The leaders that had a load worth watching at the last look.
+    pub(crate) warm_leaders: Mutex<BTreeSet<GroupId>>,
+    pub(crate) load_looks: AtomicU64,
+    pub(crate) size_looks: AtomicU64,
     pub(crate) is_merging_files: AtomicBool,
     pub(crate) is_vacuuming: AtomicBool,
 }
@@ -150,6 +155,9 @@ impl Inner {
             disk_failed: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             awake_leaders: Mutex::default(),
+            warm_leaders: Mutex::default(),
+            load_looks: AtomicU64::new(0),
+            size_looks: AtomicU64::new(0),
             is_vacuuming: AtomicBool::new(false),
             is_merging_files: AtomicBool::new(false),
         })
@@ -217,6 +225,21 @@ impl Inner {
 
     pub(crate) fn leading_cells(&self) -> Vec<Arc<Cell>> {
         self.leading.lock().values().cloned().collect()
+    }
+
+    pub(crate) fn led_groups(&self) -> Vec<GroupId> {
+        self.leading.lock().keys().copied().collect()
+    }
+
+    /// The leaders for a periodic look: the warm ones, and about [`REPLICAS_A_LOOK`] others, which take turns.
+    pub(crate) fn leaders_in_turn(&self, looks: &AtomicU64) -> Vec<Arc<Cell>> {
+        let (leading, mut warm) = (self.leading.lock(), self.warm_leaders.lock());
+        warm.retain(|group| leading.contains_key(group));
+        let turns = 1 + leading.len() / REPLICAS_A_LOOK;
+        let turn = looks.fetch_add(1, Ordering::Relaxed) as usize % turns;
+        let due =
+            leading.iter().enumerate().filter(|(at, (group, _))| at % turns == turn || warm.contains(*group));
+        due.map(|(_, (_, cell))| cell.clone()).collect()
     }
 
     pub(crate) fn note_leading(&self, cell: &Arc<Cell>, leading: bool) {

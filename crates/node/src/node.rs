@@ -358,16 +358,18 @@ impl Node {
 
     /// Groups that are led from here.
     pub fn led_groups(&self) -> Vec<GroupId> {
-        self.inner.leading_cells().iter().map(|cell| cell.group).collect()
+        self.inner.led_groups()
     }
 
     /// Measures the load of the leaders here, and says what would ease it. To be called about once a second. A shard is
     /// hot above `rows_max` rows a second.
     pub fn look_at_load(&self, rows_max: u64) -> Vec<(GroupId, Remedy)> {
         let (inner, now) = (&self.inner, self.inner.clock.mono());
+        let mut warm = std::collections::BTreeSet::new();
         let remedy = |cell: Arc<Cell>| {
             let core = &mut *cell.core.lock();
             core.heat.look(now);
+            warm.extend(core.heat.is_warm().then_some(cell.group));
             let is_busy = core.traffic.look(inner.options.window_reads_min);
             core.heat.contended = if is_busy { core.heat.contended % LOOKS + 1 } else { 0 };
             let (is_hot, is_contended) = (core.heat.is_hot(rows_max), core.heat.contended == LOOKS);
@@ -387,7 +389,9 @@ impl Node {
                 at.map(|at| Remedy::Split { at, is_contended }).or(voter.map(Remedy::LeadFrom))?,
             ))
         };
-        inner.leading_cells().into_iter().filter_map(remedy).collect()
+        let remedies = inner.leaders_in_turn(&inner.load_looks).into_iter().filter_map(remedy).collect();
+        *inner.warm_leaders.lock() = warm;
+        remedies
     }
 
     /// Lets the leader of a group, while it is here, close timestamps ahead of its clock
@@ -407,10 +411,10 @@ impl Node {
     }
 
     /// Shards of more than so many bytes that are led from here, with the keys that halve them. One that takes in a load is left
-    /// whole, since the load would not outlive the split.
+    /// whole, since the load would not outlive the split. Thousands of leaders are looked at in turns.
     pub fn oversized(&self, most: u64) -> Vec<(GroupId, Key)> {
         self.inner
-            .leading_cells()
+            .leaders_in_turn(&self.inner.size_looks)
             .iter()
             .filter_map(|cell| Some((cell.group, self.inner.split_point(cell, most)?)))
             .collect()

@@ -150,6 +150,7 @@ impl Inner {
         }
         core.rest = Rest::Awake;
         core.idle_since = now.mono;
+        core.stall = Default::default();
         core.replica.rouse();
         cell.rests.store(false, Ordering::Release);
         if core.is_leading {
@@ -251,7 +252,10 @@ impl Inner {
                 }
             }
         }
-        self.rouse(beat.leaves.iter().copied());
+        // Most have been woken by the leader's entry already.
+        let rests =
+            |group: &GroupId| self.cell(*group).is_some_and(|cell| cell.rests.load(Ordering::Acquire));
+        self.rouse(beat.leaves.iter().copied().filter(rests));
         for join in &beat.joins {
             let cell = self.cell(join.group);
             let rests = cell.is_some_and(|cell| {

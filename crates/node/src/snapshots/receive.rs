@@ -164,7 +164,7 @@ impl Inner {
             let core = cell.core.lock();
             core.replica.descriptor().span.overlaps(span) && !goes(&core.replica)
         };
-        let is_had = || self.cells().iter().any(|cell| cell.group != group && has_some(cell));
+        let is_had = || self.cells_in_any_order().iter().any(|cell| cell.group != group && has_some(cell));
         let is_coming = || self.coming.lock().values().any(|coming| coming.overlaps(span));
         // A split moves a span from the parent's cell to `coming`, then to the child's cell. Checking in the same order
         // cannot miss it.
