@@ -66,6 +66,14 @@ impl SqlLayer for StoredSql {
     async fn erase_tentative_writes(&self) -> Result<(), KvError> {
         self.copies.erase_logs().await
     }
+
+    async fn pause_copies(&self, until: Timestamp) -> Result<(), KvError> {
+        self.copies.pause(until).await
+    }
+
+    async fn await_tentative_writes(&self) -> Result<(), KvError> {
+        self.copies.await_empty_logs().await
+    }
 }
 
 struct Describer {

@@ -30,6 +30,12 @@ pub trait SqlLayer: Send + Sync {
 
     /// Erases those writes from all nodes.
     async fn erase_tentative_writes(&self) -> Result<(), KvError>;
+
+    /// Makes available transactions strict from now until a time, which replaces that of an earlier call.
+    async fn pause_copies(&self, until: Timestamp) -> Result<(), KvError>;
+
+    /// Returns once all copies heed that pause, and their writes are committed. The caller limits the wait.
+    async fn await_tentative_writes(&self) -> Result<(), KvError>;
 }
 
 /// Makes versions readable.

@@ -11,7 +11,7 @@ use meridian_kv_api::{
     Cluster, CopyHost, CopySet, Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
 };
 use meridian_placement::{Candidate, NodeState, choose_copies};
-use meridian_types::NodeId;
+use meridian_types::{Key, NodeId, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use super::Copies;
@@ -54,6 +54,11 @@ impl Wishes {
     }
 }
 
+/// The key of the time until which all nodes act as if there were no lists.
+fn pause_key() -> Key {
+    SystemKey::SiteNote("copies.paused".into()).encode()
+}
+
 impl Copies {
     /// True at a site that is known to be no primary. Its tentative writes could never be committed.
     pub(super) fn is_demoted(&self) -> bool {
@@ -83,9 +88,34 @@ impl Copies {
         Ok(lists)
     }
 
+    /// Lets all copies give their bases up and commit their logs. They keep their replicas.
+    pub(crate) async fn pause(&self, until: Timestamp) -> Result<(), KvError> {
+        if self.lists().await?.is_empty() {
+            return Ok(());
+        }
+        let write = KvWrite { key: pause_key(), value: Some(until.as_nanos().to_be_bytes().to_vec().into()) };
+        self.gateway.update(vec![pause_key()], |_| Ok(vec![write.clone()])).await
+    }
+
+    async fn is_paused(&self, now: Timestamp) -> Result<bool, KvError> {
+        if self.gateway.site_state().is_none() {
+            return Ok(false);
+        }
+        let txn = self
+            .gateway
+            .begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
+        let stored = txn.get(pause_key(), Locking::PLAIN).await?;
+        let until = stored.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_be_bytes);
+        Ok(now.as_nanos() < until)
+    }
+
     async fn adopt_lists(&self) -> Result<(), KvError> {
         let now = self.gateway.now()?.earliest();
-        let lists = if self.is_demoted() { BTreeMap::new() } else { self.lists().await? };
+        let lists = if self.is_demoted() || self.is_paused(now).await? {
+            BTreeMap::new()
+        } else {
+            self.lists().await?
+        };
         *self.watched.lock() = now;
         self.change(|sets| {
             let before = std::mem::take(sets);

@@ -1,4 +1,4 @@
-//! The logs of other nodes, for `node decommission` and `standby rejoin`.
+//! The logs of other nodes, for `node decommission`, `standby switch` and `standby rejoin`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use super::{Copies, unavailable};
 const PAGE_BYTES: usize = 1 << 20;
 const ATTEMPTS: usize = 5;
 const PATIENCE: Duration = Duration::from_secs(2);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 type Page = Vec<(Bytes, Bytes)>;
 
@@ -102,6 +103,20 @@ impl Copies {
         let peers =
             peers.filter(|peer| peer.is_live || lists.values().any(|nodes| nodes.contains(&peer.node)));
         Ok(peers.map(|peer| peer.node).chain([self.node()]).collect())
+    }
+
+    /// Returns once no node has a base or a tentative write.
+    pub(crate) async fn await_empty_logs(&self) -> Result<(), KvError> {
+        let start = Bytes::new();
+        while self.newest_base().is_some() {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        for node in self.holders().await? {
+            while !self.page(node, &start, false).await?.is_empty() {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        }
+        Ok(())
     }
 
     /// The records of all logs of a site that is no primary any more, each once.

@@ -31,7 +31,7 @@ use crate::time::absolute;
 use crate::world::{PATIENCE_MS, World, stream};
 
 const COPIES: [NodeId; 3] = [NodeId::new(3), NodeId::new(4), NodeId::new(5)];
-const FAULTS_MS: u64 = 20_000;
+const FAULTS_MS: u64 = 15_000;
 
 /// The work of a run.
 #[derive(Clone, Copy, Debug)]

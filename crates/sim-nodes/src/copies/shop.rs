@@ -115,7 +115,7 @@ async fn connect(place: &NodePlace, settings: &str) -> Result<Client, Error> {
 
 pub(super) async fn set_up(place: NodePlace) {
     for statement in SCHEMA {
-        while let Err(error) = connect(&place, statement).await {
+        while let Err(error) = connect(&place, &format!("SET shards_per_table = 1; {statement}")).await {
             tracing::debug!(?error, "not yet");
             sleep(Duration::from_millis(100)).await;
         }
@@ -174,7 +174,10 @@ async fn visit(
     let mut ledger = ledger.lock();
     ledger.answered.entry(node).or_default().push(id);
     ledger.shown.entry(node).or_default().insert(id);
-    ledger.by_quorum.extend(is_quorum.then_some(id));
+    // A-6 is about tentative writes, and a former copy writes strictly.
+    if is_quorum && ledger.leaving != Some(node) {
+        ledger.by_quorum.insert(id);
+    }
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meridian_kv::SITE_LEASE;
 use meridian_kv_api::Kv;
 use meridian_rpc::site::proto::RoleReply;
 use meridian_standby::{SiteState, Step};
@@ -18,11 +19,24 @@ const CLOSED_MAX: Duration = Duration::from_secs(12);
 /// The time that the standby has to catch up, while the primary is still open.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);
 
+/// Copies take tentative writes again after this time if the command dies. It outlasts all the command's waits.
+const COPIES_PAUSE: Duration = Duration::from_secs(180);
+
 pub(super) async fn command(site: &Arc<Site>) -> Done<RoleReply> {
     let state = record::fresh(site).await?;
     if !state.is_followed() {
         return misplaced(&state, "a switch-over is commanded at the primary");
     }
+    site.sql.pause_copies(now(site)? + COPIES_PAUSE.into()).await?;
+    let outcome = switch(site, state).await;
+    // Every node knows the site's new role by then. If this fails, the pause runs out by itself.
+    if let Ok(now) = now(site) {
+        let _unless_failed = site.sql.pause_copies(now + SITE_LEASE).await;
+    }
+    outcome
+}
+
+async fn switch(site: &Arc<Site>, state: SiteState) -> Done<RoleReply> {
     prepare(site, &state).await?;
     let (began, deadline) = (Instant::now(), now(site)? + CLOSED_MAX.into());
     let closed = record::change(site, |present, _| {
@@ -63,6 +77,11 @@ async fn prepare(site: &Arc<Site>, state: &SiteState) -> Done {
     if !other.follows() {
         return misplaced(&other, "it must follow before it can take over");
     }
+    // The standby gets committed rows only.
+    let Ok(committed) = timeout(CATCH_UP_WITHIN, site.sql.await_tentative_writes()).await else {
+        return refuse("tentative writes still wait for their commit: see meridian.copies");
+    };
+    committed?;
     // A node that has just started or paired needs seconds for its first drain.
     caught_up(site, gateways::drain(site).await?).await?;
     lease::renew(site, &record::cached(site)).await
