@@ -29,6 +29,7 @@ pub(super) struct Schema {
     pub(super) database_name: String,
     /// The keys that available transactions may use, by the starts of their spans.
     spans: BTreeMap<Key, (Span, Quorums)>,
+    successors: Vec<Span>,
 }
 
 fn span_of(table: &TableDesc) -> Span {
@@ -39,11 +40,19 @@ impl Schema {
     fn new(catalog: Arc<CatalogSnapshot>, database: DatabaseId) -> Option<Schema> {
         let conflicts = (SystemKey::conflicts_in(DescriptorId::new(database.0.into())), Quorums::default());
         let tables = catalog.available_tables(database).map(|table| (span_of(table), table.quorums()));
+        let successors = catalog.available_tables(database).filter_map(|table| table.successor.as_ref());
         Some(Schema {
+            successors: successors.map(|successor| span_of(&successor.table)).collect(),
             spans: tables.chain([conflicts]).map(|entry| (entry.0.start.clone(), entry)).collect(),
             database_name: catalog.database_by_id(database)?.name.to_string(),
             guard: CatalogGuard::unleased(catalog.clone()),
         })
+    }
+
+    /// True for the storage into which a schema change copies a table. A copy lacks it and no query reads it, so it
+    /// counts as empty here. The committer maintains it.
+    pub(super) fn is_of_successor(&self, key: &Key) -> bool {
+        self.successors.iter().any(|span| span.contains(key.as_bytes()))
     }
 
     /// The quorums of the key's table. Every read and write asks, so no trigger or policy reaches another table.

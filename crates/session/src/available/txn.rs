@@ -77,6 +77,10 @@ impl CopyTxn {
         std::mem::take(&mut *self.buffer.lock())
     }
 
+    fn is_of_successor(&self, key: &Key) -> bool {
+        self.snapshot.lock().0.base.schema.is_of_successor(key)
+    }
+
     fn check_connected(&self) -> Result<(), KvError> {
         match self.user {
             User::CutOff => Err(KvError::Unavailable { detail: "this node reaches no majority".to_owned() }),
@@ -123,6 +127,7 @@ impl KvTxn for CopyTxn {
         let own = self.buffer.lock().get(&key).cloned();
         match own {
             Some(value) => Ok(value),
+            None if self.is_of_successor(&key) => Ok(None),
             None => self.state_for(&key).await?.get(key).await,
         }
     }
@@ -141,16 +146,17 @@ impl KvTxn for CopyTxn {
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError> {
         let ScanRequest { span, reverse, limit, .. } = request;
-        if span.is_empty() {
+        if span.is_empty() || self.is_of_successor(&span.start) {
             return Ok(ScanPage::default());
         }
         let page = self.state_for(&span.start).await?.scan(&span, reverse, limit).await?;
         Ok(self.buffer.lock().overlay(page, &span, reverse, limit))
     }
 
-    async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
+    async fn write(&self, mut writes: Vec<KvWrite>) -> Result<(), KvError> {
         self.check_connected()?;
         let state = self.state();
+        writes.retain(|write| !state.base.schema.is_of_successor(&write.key));
         for write in &writes {
             state.base.schema.quorums_of(&write.key)?;
         }
