@@ -59,6 +59,7 @@ chaos: release
 	./deploy/differential fuzz 3600
 	./deploy/drills/memory
 	./deploy/drills/streams 1 100
+	./deploy/drills/joins 2 3000
 
 # On demand: the time without writes after SIGKILL of a leader.
 failover: release
@@ -74,6 +75,7 @@ drills: release
 	./deploy/drills/manual
 	./deploy/drills/postgres
 	./deploy/drills/psycopg2
+	./deploy/drills/polars
 	./deploy/drills/debezium
 	./deploy/drills/s3
 	./deploy/drills/gs
