@@ -341,6 +341,9 @@ impl<'a> Attempt<'a, '_> {
             ..Request::default()
         };
         let (task, spent) = (self.encode(stage, number, inputs, sink), self.spent.lock().clone());
+        // The task may carry rows, and its message is a second copy.
+        let room = stmt.memory.node().holding();
+        room.resize(2 * task.len())?;
         let mut report: Report = self
             .link
             .ask(stmt, node, Request { verb: Verb::Start.into(), task, spent, ..poll.clone() })

@@ -115,7 +115,9 @@ impl TaskHost {
                 return Ok(Bytes::new());
             }
             let mut outcome = outcome.ok_or_else(unknown)?;
-            let _in_time = timeout(POLL, outcome.wait_for(Option::is_some)).await.is_ok();
+            if timeout(POLL, outcome.wait_for(Option::is_some)).await.is_ok_and(|ended| ended.is_err()) {
+                return Err(unknown());
+            }
             let finished = outcome.borrow().clone();
             let answer = match (request.verb(), finished) {
                 (Verb::Fetch, Some(finished)) => {

@@ -99,6 +99,8 @@ pub(super) fn run(
     cancel: CancelHandle,
 ) -> BoxFuture<'static, Finished> {
     let work = crate::contained(async move {
+        let room = services.memory.holding();
+        room.resize(request.task.len())?;
         let task = wire::Task::decode(request.task).map_err(|_| malformed())?;
         catch_up(&*services.kv, Timestamp::from_nanos(task.at)).await?;
         let (files, node) = (services.files.clone(), services.memory.clone());
