@@ -57,6 +57,7 @@ chaos: release
 	./deploy/differential scripts 1 100
 	./deploy/differential dumps 1 40
 	./deploy/differential fuzz 3600
+	./deploy/drills/growth
 	./deploy/drills/memory
 	./deploy/drills/streams 1 100
 	./deploy/drills/joins 2 3000
