@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::Refused;
 use crate::bootstrap::first_shards;
-use crate::copies::{Copies, Pins};
+use crate::copies::Copies;
 use crate::versions::{Versions, seconds};
 
 /// A member that can't reach the system shard for this long at its start gives up waiting quietly and says so.
@@ -131,7 +131,6 @@ pub(crate) async fn heed_settings(
     node: Arc<Node>,
     copies: Arc<Copies>,
 ) {
-    let mut pins = Pins::default();
     loop {
         if let Err(error) = settings.refresh(&gateway).await {
             // They stay as they were.
@@ -139,7 +138,7 @@ pub(crate) async fn heed_settings(
         }
         let (all, dropped) = gateway.horizon_ceilings();
         horizons.set_ceilings(all, dropped);
-        pins.renew(&copies, &horizons);
+        copies.pin(&horizons);
         // Defaults could let versions go that the stored settings keep.
         if settings.is_complete() {
             horizons.set_retention(settings.gc_ttl());

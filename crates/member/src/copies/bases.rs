@@ -105,6 +105,11 @@ impl Copies {
         Ok(None)
     }
 
+    /// Keeps the versions that bases may need. To be called every second.
+    pub(crate) fn pin(&self, horizons: &Horizons) {
+        self.pins.lock().renew(self, horizons);
+    }
+
     /// The answer to a peer that wants to reach this copy's base.
     pub(super) async fn describe_base(&self, database: u64) -> Option<CopyMessage> {
         let base = self.set_of(database)?.base?;
@@ -115,15 +120,15 @@ impl Copies {
 
 /// The keys whose versions some copy may read, each with the last time that the catalog called it available.
 #[derive(Default)]
-pub(crate) struct Pins {
+pub(super) struct Pins {
     version: u64,
     present: Vec<Span>,
-    seen: BTreeMap<Span, Instant>,
+    pub(super) seen: BTreeMap<Span, Instant>,
 }
 
 impl Pins {
     /// Holds the horizons of these keys `available.max_age` back. An old base still has a table that was dropped.
-    pub(crate) fn renew(&mut self, copies: &Copies, horizons: &Horizons) {
+    fn renew(&mut self, copies: &Copies, horizons: &Horizons) {
         let (catalog, max_age) = (copies.catalog.latest(), copies.settings.available_max_age());
         if std::mem::replace(&mut self.version, catalog.version()) != catalog.version() {
             self.present =

@@ -32,12 +32,11 @@ use meridian_storage::{Family, StorageError, WriteBatch};
 use meridian_types::{Duration, NodeId, SeededRng, Timestamp};
 use parking_lot::Mutex;
 
-use self::bases::Layouts;
+use self::bases::{Layouts, Pins};
 use self::logs::Questions;
 use self::reads::BaseTxn;
 use self::record::Record;
 
-pub(crate) use bases::Pins;
 pub(crate) use choice::{choose, watch};
 
 /// The leaders count as out of reach once the news of the system shard is this old.
@@ -59,6 +58,7 @@ pub struct Copies {
     /// Held while the record changes.
     recording: tokio::sync::Mutex<()>,
     layouts: Mutex<Layouts>,
+    pins: Mutex<Pins>,
     questions: Questions,
     regions: Mutex<BTreeMap<NodeId, String>>,
     /// A time that had passed at a reading of the oscillator, and that reading.
@@ -97,6 +97,7 @@ impl Copies {
             record: Mutex::new(record),
             recording: Default::default(),
             layouts: Mutex::default(),
+            pins: Mutex::default(),
             questions: Questions::default(),
             regions: Mutex::default(),
             watched: Mutex::default(),

@@ -13,15 +13,21 @@ use meridian_types::{NodeId, Span, SpanSet};
 use super::Copies;
 use super::bases::available_spans;
 
-/// For each database, the keys that its copies need.
-pub(crate) struct Needs(Vec<(SpanSet, Vec<NodeId>)>);
+/// The keys that copies need.
+#[derive(Default)]
+pub(crate) struct Needs {
+    /// For each database, with its copies.
+    present: Vec<(SpanSet, Vec<NodeId>)>,
+    /// The storage of tables that were dropped or truncated. Bases read it until they have passed that change.
+    former: SpanSet,
+}
 
 impl Copies {
     /// Reads the lists anew, since a placer that has just started must not take a copy's replicas for surplus.
     pub(crate) async fn needs(&self, catalog: &CatalogSnapshot) -> Result<Needs, KvError> {
         let is_unused = self.record.lock().sets.is_empty();
         if is_unused && catalog.databases().all(|database| database.copies().is_none()) {
-            return Ok(Needs(Vec::new()));
+            return Ok(Needs::default());
         }
         let (mut lists, mut needs) = (self.lists().await?, Vec::new());
         for database in catalog.databases() {
@@ -31,7 +37,13 @@ impl Copies {
             available_spans(catalog, database).into_iter().for_each(|span| keys.insert(span));
             needs.push((keys, nodes));
         }
-        Ok(Needs(needs))
+        let mut former = SpanSet::default();
+        for span in self.pins.lock().seen.keys() {
+            if !needs.iter().any(|(keys, _)| keys.overlaps(span)) {
+                former.insert(span.clone());
+            }
+        }
+        Ok(Needs { present: needs, former })
     }
 }
 
@@ -44,7 +56,7 @@ impl Needs {
         shard: &Span,
         members: &[(NodeId, MemberKind)],
     ) -> Arc<Policy> {
-        let needing = self.0.iter().filter(|(keys, _)| keys.overlaps(shard));
+        let needing = self.present.iter().filter(|(keys, _)| keys.overlaps(shard));
         let mut copies: BTreeSet<NodeId> = needing.flat_map(|(_, nodes)| nodes).copied().collect();
         copies.retain(|node| {
             policy.available_in.is_some()
@@ -53,8 +65,11 @@ impl Needs {
         });
         let is_spare =
             |node: &NodeId| !copies.contains(node) && members.contains(&(*node, MemberKind::ReadOnly));
-        let spare: BTreeSet<NodeId> =
-            self.0.iter().flat_map(|(_, nodes)| nodes).copied().filter(is_spare).collect();
+        let mut spare: BTreeSet<NodeId> =
+            self.present.iter().flat_map(|(_, nodes)| nodes).copied().filter(is_spare).collect();
+        if self.former.overlaps(shard) {
+            copies.append(&mut spare);
+        }
         if copies.is_empty() && spare.is_empty() {
             policy
         } else {
