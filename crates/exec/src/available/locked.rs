@@ -43,7 +43,7 @@ impl TurnTxn {
 
     fn noted<T>(&self, result: Result<T, KvError>) -> Result<T, KvError> {
         if let Err(error) = &result
-            && !matches!(error, KvError::TooLarge { .. })
+            && !matches!(error, KvError::TooLarge { .. } | KvError::NeedsMajority { .. })
         {
             *self.failure.lock() = Some(error.clone());
         }

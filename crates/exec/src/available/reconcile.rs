@@ -76,6 +76,8 @@ impl Reconciler {
 
     /// The result of a write that is not applied.
     pub fn reject(&self, rows: &[u8], error: SqlError) -> Merged {
+        // The detail shows rows as their owner may see them, and the error may reach the writer.
+        let error = SqlError::new(error.state, error.message.clone());
         let conflicts = of_rejected(&self.stmt.catalog, &WriteRecord::of(rows).unwrap_or_default(), &error);
         Merged { rejection: Some(error), conflicts }
     }
@@ -154,7 +156,7 @@ impl Reconciler {
             stmt.session.restore_settings(&settings);
             let merged = match (txn.failure(), merged) {
                 (Some(failure), _) => Err(sql_error(failure)),
-                (None, Err(error)) if !turn.is_tentative && may_pass(&error) => Err(error),
+                (None, Err(error)) if may_pass(&error, turn) => Err(error),
                 (None, Err(error)) => Ok(self.reject(rows, error)),
                 (None, Ok(conflicts)) => Ok(Merged { rejection: None, conflicts }),
             };
@@ -223,7 +225,11 @@ impl Reconciler {
 
 /// A schema change under way, a lack of time or memory, or a sequence out of reach. An error with a context comes from
 /// a function, which can raise any SQLSTATE.
-fn may_pass(error: &SqlError) -> bool {
+fn may_pass(error: &SqlError, turn: Turn) -> bool {
+    // A copy shows no later write until this one is done, so it waits only for memory.
+    if turn.is_tentative {
+        return error.state == SqlState::OUT_OF_MEMORY && error.context.is_none();
+    }
     error.is_conflict
         || matches!(error.state, SqlState::QUERY_CANCELED | SqlState::OUT_OF_MEMORY)
         || error.context.is_none() && matches!(error.state.class(), "08" | "40" | "53" | "57")
