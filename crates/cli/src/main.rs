@@ -77,16 +77,7 @@ fn main() -> ExitCode {
         }
     };
     let serves_sql = matches!(command, Command::Demo(_) | Command::Start(_));
-    let loops = match meridian_loops::start(
-        if std::env::var_os("ONE_LOOP").is_some() {
-            1
-        } else if serves_sql {
-            cores()
-        } else {
-            0
-        },
-        SQL_STACK,
-    ) {
+    let loops = match meridian_loops::start(if serves_sql { cores() } else { 0 }, SQL_STACK) {
         Ok(loops) => loops,
         Err(error) => return fail(&format!("cannot start threads: {error}")),
     };

@@ -35,19 +35,31 @@ const LARGE_JOBS: usize = 64;
 /// How often the deputy looks for a write that is slow without warning. It sleeps while nothing is written.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-fn knob(at: usize, usual: u64) -> Duration {
-    static ALL: std::sync::OnceLock<Vec<u64>> = std::sync::OnceLock::new();
-    let all = ALL.get_or_init(|| {
-        std::env::var("KNOBS").unwrap_or_default().split(',').filter_map(|n| n.parse().ok()).collect()
-    });
-    Duration::from_micros(all.get(at).copied().unwrap_or(usual))
+/// A busy leader starts a batch no sooner than this after its last write. Commit wait runs meanwhile.
+const SPACING: Duration = Duration::from_micros(400);
+
+/// A leader is busy if its last batch and its next have so many proposals together. A lone client has fewer.
+const BUSY_PROPOSALS: usize = 3;
+
+/// A batch of so many proposals gains little by growing.
+const ENOUGH_PROPOSALS: usize = 16;
+
+/// The number of jobs, if they are small and no other leader waits for one of them; otherwise zero.
+fn proposals(jobs: &[LogJob]) -> usize {
+    let may_wait = |job: &LogJob| job.after.is_empty() && job.bytes < LARGE_BYTES / ENOUGH_PROPOSALS;
+    if jobs.iter().all(may_wait) { jobs.len() } else { 0 }
+}
+
+/// The time until a replica is due.
+fn until_tick(node: &Inner) -> Duration {
+    let until = |at| node.clock.instant_of(at).saturating_duration_since(Instant::now());
+    node.timer.next().map_or(Duration::MAX, until)
 }
 
 /// Buffers that are reused from turn to turn.
 #[derive(Default)]
 struct Turn {
     ready: Vec<u32>,
-    linger: Duration,
     due: Vec<(u64, GroupId)>,
 }
 
@@ -134,15 +146,12 @@ impl LogThread {
         become_log_thread();
         meridian_kernel::wake_on_time();
         let has_jobs = || node.log_writer.jobs.has_work();
-        let mut slow_writes = 0;
-        let (mut proposed, mut many) = (false, false);
+        let (mut slow_writes, mut proposed) = (0, 0);
         while !node.is_stopped() {
             let mut turn = self.turn.lock();
-            // The answers that waited for the last write go first.
-            if proposed {
-                turn.linger = knob(0, 0);
-            }
-            if !proposed || (knob(0, 0) + knob(1, 0)).is_zero() {
+            let spaced = Instant::now() + SPACING;
+            if proposed == 0 {
+                // The answers that waited for the last write go first.
                 self.flush();
             }
             self.report_durable(node);
@@ -153,19 +162,10 @@ impl LogThread {
                 if self.gathered.lock().1 || !has_jobs() {
                     self.apply(node);
                 }
-                if many && proposed && has_jobs() && !knob(1, 0).is_zero() {
-                    let until = Instant::now() + knob(1, 0);
-                    while Instant::now() < until {
-                        turn.linger = until.saturating_duration_since(Instant::now());
-                        self.wait_and_step(node, &mut turn, has_jobs);
-                        self.apply(node);
-                    }
+                if proposed > 0 {
+                    self.let_batch_grow(node, &mut turn, proposed, spaced);
                 }
                 let jobs = node.log_writer.jobs.take_now();
-                if let Some(jobs) = &jobs {
-                    proposed = jobs.iter().all(|job| job.after.is_empty());
-                    many = true;
-                }
                 self.flush();
                 if jobs.is_some() || node.is_stopped() {
                     break jobs;
@@ -173,9 +173,25 @@ impl LogThread {
             };
             drop(turn);
             self.is_writing.store(true, SeqCst);
+            proposed = jobs.as_deref().map_or(0, proposals);
             self.write(node, jobs, &mut slow_writes);
             self.is_writing.store(false, SeqCst);
             self.poller.ring();
+        }
+    }
+
+    /// Goes on with the batches under way while a busy leader's next one grows. The last had `before` proposals.
+    fn let_batch_grow(&self, node: &Arc<Inner>, turn: &mut Turn, before: usize, until: Instant) {
+        let may_grow = |count| (1..ENOUGH_PROPOSALS).contains(&count) && before + count >= BUSY_PROPOSALS;
+        while let Some(left) = until.checked_duration_since(Instant::now())
+            && may_grow(node.log_writer.jobs.peek(proposals))
+        {
+            if let Some(links) = &self.links {
+                links.flush_answers();
+            }
+            self.poller.wait_for_sockets(left.min(until_tick(node)), &mut turn.ready);
+            self.step(node, turn);
+            self.apply(node);
         }
     }
 
@@ -193,7 +209,7 @@ impl LogThread {
                 self.poller.ring();
                 let begun = Instant::now();
                 let Some(done) = node.log_writer.write_batch(&mut rest, &observer) else { return };
-                if begun.elapsed() > SLOW_WRITE + knob(2, 0) {
+                if begun.elapsed() > SLOW_WRITE {
                     *slow_writes = RECENT_WRITES.min(*slow_writes + 1);
                 } else if !done.is_empty() {
                     *slow_writes = slow_writes.saturating_sub(1);
@@ -252,17 +268,13 @@ impl LogThread {
             if has_work || is_wanted() || node.is_stopped() {
                 return Duration::ZERO;
             }
-            let until = |at| node.clock.instant_of(at).saturating_duration_since(Instant::now());
-            node.timer.next().map_or(Duration::MAX, until)
+            until_tick(node)
         };
-        let linger = std::mem::take(&mut turn.linger);
-        if linger.is_zero() {
-            self.poller.wait(patience, &mut turn.ready);
-        } else {
-            let until = |at| node.clock.instant_of(at).saturating_duration_since(Instant::now());
-            self.poller
-                .wait_for_sockets(node.timer.next().map_or(linger, until).min(linger), &mut turn.ready);
-        }
+        self.poller.wait(patience, &mut turn.ready);
+        self.step(node, turn);
+    }
+
+    fn step(&self, node: &Arc<Inner>, turn: &mut Turn) {
         if let Some(links) = &self.links {
             let handler = Handler(node.clone());
             turn.ready.drain(..).for_each(|token| links.serve(token, &handler));

@@ -110,6 +110,11 @@ impl<T> Inbox<T> {
         (has_work && !queue.stopped).then(|| std::mem::take(&mut queue.items))
     }
 
+    /// Looks at the queued items.
+    pub(crate) fn peek<R>(&self, look: impl FnOnce(&[T]) -> R) -> R {
+        look(&self.queue.lock().items)
+    }
+
     /// True if [`Inbox::take_now`] would return something.
     pub(crate) fn has_work(&self) -> bool {
         let queue = self.queue.lock();

@@ -372,6 +372,9 @@ pub trait Links: Send + Sync {
     /// Writes the messages for other log threads, and the answers that this one has given.
     fn flush(&self);
 
+    /// Writes only the answers.
+    fn flush_answers(&self);
+
     /// Reads and writes the link that the poller has reported as `token`.
     fn serve(&self, token: u32, handler: &dyn PeerHandler);
 }

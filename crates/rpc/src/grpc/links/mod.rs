@@ -127,6 +127,16 @@ impl TcpLinks {
         ControlFlow::Break(is_first.map(drop))
     }
 
+    fn flush_each(&self, links: Vec<(Role, Arc<Link>)>) {
+        for (role, link) in links {
+            if role == Role::Log {
+                self.flush_log(&link);
+            } else if !matches!(link.flush(), Ok(Flushed::All)) {
+                link.task.wake();
+            }
+        }
+    }
+
     fn flush_log(&self, link: &Arc<Link>) {
         let flushed = link.flush().and_then(|flushed| {
             let has_more = flushed != Flushed::All;
@@ -238,13 +248,12 @@ impl Links for Arc<TcpLinks> {
 
     fn flush(&self) {
         let unsent = std::mem::take(&mut *self.unsent.lock());
-        for (role, link) in unsent {
-            if role == Role::Log {
-                self.flush_log(&link);
-            } else if !matches!(link.flush(), Ok(Flushed::All)) {
-                link.task.wake();
-            }
-        }
+        self.flush_each(unsent);
+    }
+
+    fn flush_answers(&self) {
+        let unsent = self.unsent.lock().extract_if(.., |(role, _)| *role != Role::Log).collect();
+        self.flush_each(unsent);
     }
 
     fn serve(&self, token: u32, handler: &dyn PeerHandler) {
