@@ -10,6 +10,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod balance;
+mod usage;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -155,12 +156,12 @@ impl Loop {
     /// Measures the load and decides on moves, for as long as tasks run.
     async fn watch(&self, index: usize) {
         loop {
-            let begun = Instant::now();
+            let usage = usage::Usage::begin();
             self.sleep.lock().total = Duration::ZERO;
             tokio::time::sleep(WINDOW).await;
-            let slept = 100 * self.sleep.lock().total.as_micros() / begun.elapsed().as_micros().max(1);
+            let slept = self.sleep.lock().total;
             let active = self.active.swap(0, Relaxed);
-            self.load.store(if active == 0 { 0 } else { 100 - slept.min(100) as u32 }, Relaxed);
+            self.load.store(if active == 0 { 0 } else { usage.load(slept) }, Relaxed);
             let shift = balance::shift(&loads(), index, active);
             if let Some(shift) = shift {
                 self.target.store(shift.to, Relaxed);
@@ -188,12 +189,12 @@ mod tests {
         for seen in [seen.clone(), seen] {
             spawn(async move {
                 while seen.send(current()).is_ok() {
-                    std::thread::sleep(Duration::from_millis(1));
+                    std::thread::sleep(Duration::from_millis(50));
                     tokio::task::yield_now().await;
                 }
             });
         }
         assert_eq!(places.recv().unwrap(), Some(0));
-        assert!(places.iter().take(60_000).any(|place| place == Some(1)));
+        assert!(places.iter().take(1_200).any(|place| place == Some(1)));
     }
 }
