@@ -43,7 +43,7 @@ async fn faults(order: [NodeId; 2]) -> Vec<String> {
     }
     let network = MemoryCopies::new(&world.kv);
     network.place(world.factory.shared.catalog.latest().database("defaultdb").unwrap().id.0.into(), &COPIES);
-    let mut copies = Vec::new();
+    let (mut copies, mut catalogs) = (Vec::new(), Vec::new());
     for node in COPIES {
         let copy = World::node(network.kv(node)).await;
         copy.factory.start_background(Box::pin(std::future::pending()));
@@ -52,6 +52,7 @@ async fn faults(order: [NodeId; 2]) -> Vec<String> {
         let mut session = copy.session().await;
         faults.extend(fault(&mut session, "SET consistency = available").await);
         copies.push(session);
+        catalogs.push(copy.factory.shared.catalog.clone());
     }
     for (who, line) in lines() {
         let session = match who {
@@ -62,6 +63,10 @@ async fn faults(order: [NodeId; 2]) -> Vec<String> {
         };
         faults.extend(fault(session, line).await);
         tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    // The store in memory announces no schema change to other nodes.
+    for catalog in catalogs {
+        catalog.refresh().await.unwrap();
     }
     for node in order {
         network.set_side(node, 0);
