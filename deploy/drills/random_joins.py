@@ -72,8 +72,8 @@ class Node:
         return plan
 
 
-def relation(rng: random.Random) -> str:
-    table = rng.choice(TABLES)
+def relation(rng: random.Random, tables: list[str] = TABLES) -> str:
+    table = rng.choice(tables)
     return rng.choice([table] * 9 + [
         f"(SELECT * FROM {table} WHERE {rng.choice('kr')} BETWEEN {rng.randrange(1500)} AND {rng.randrange(1500, 4000)})",
         f"(SELECT k, count(*) n, max(r) r, min(g) g, max(t) t, 'sad'::mood m, sum(v) v FROM {table} GROUP BY k)",
@@ -90,10 +90,12 @@ def equality(rng: random.Random, left: str, right: str) -> str:
 
 def query(rng: random.Random) -> str:
     names = "abc"[: rng.choice([1, 2, 2, 2, 3, 3])]
-    source = f"{relation(rng)} a"
+    # Joins by range need keys that begin alike.
+    tables = rng.choice([TABLES, TABLES, TABLES, ["plain", "pairs", "child"], ["pairs"], ["falling"]])
+    source = f"{relation(rng, tables)} a"
     for at, name in enumerate(names[1:], 1):
         kind = rng.choice(["", "", "", "LEFT", "RIGHT", "FULL"])
-        source += f" {kind} JOIN {relation(rng)} {name} ON {equality(rng, rng.choice(names[:at]), name)}"
+        source += f" {kind} JOIN {relation(rng, tables)} {name} ON {equality(rng, rng.choice(names[:at]), name)}"
     x, y, z = (rng.choice(names) for _ in range(3))
     condition = rng.choice([
         "true",
@@ -133,8 +135,13 @@ def check_features(node: Node, other: Node) -> None:
     count = f"SELECT count(*), sum(a.v) {JOIN}"
     node.compare(f"SELECT a.late, max(md5(a.document)), count(a.document) {JOIN} GROUP BY 1")
     assert node.error(f"SELECT sum(1 / (b.n - 1)) {JOIN}") == "22012"
-    node.rows("SET statement_memory_limit = '4MB'")
-    node.compare(f"SELECT count(*) FROM (SELECT DISTINCT repeat(a.t, 600), e.k, b.n {JOIN}) q")
+
+    # A merge join cannot spill, so it may be refused while other operators hold the memory.
+    wide = f"SELECT count(*), sum(c) FROM (SELECT count(*) c {JOIN} JOIN small s ON s.g = a.g GROUP BY a.t || s.t, b.n) q"
+    expected = node.rows(wide)
+    node.disable(["enable_mergejoin"])
+    node.rows("SET statement_memory_limit = '1MB'")
+    assert node.rows(wide) == expected
     node.rows("RESET statement_memory_limit")
 
     # A transaction sees its own writes, and its commit validates the rows that other nodes have read for it.
