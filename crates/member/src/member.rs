@@ -328,12 +328,13 @@ impl Member {
         records::retry("load the catalog", || async { catalog.start().await }).await;
         // No session may begin under defaults: it would miss the audit log, and get another isolation level.
         records::retry("read the cluster's settings", || settings.load(&gateway)).await;
+        let pinning = self.copies.clone();
         let heed = records::heed_settings(
             settings.clone(),
             gateway.clone(),
             self.horizons.clone(),
             self.node.clone(),
-            self.copies.clone(),
+            move |horizons| pinning.pin(horizons),
         );
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(heed));
         let vacuum = crate::vacuum::run(gateway.clone(), self.node.clone());

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::Refused;
 use crate::bootstrap::first_shards;
-use crate::copies::Copies;
+
 use crate::versions::{Versions, seconds};
 
 /// A member that can't reach the system shard for this long at its start gives up waiting quietly and says so.
@@ -129,7 +129,7 @@ pub(crate) async fn heed_settings(
     gateway: Gateway,
     horizons: Arc<Horizons>,
     node: Arc<Node>,
-    copies: Arc<Copies>,
+    pin: impl Fn(&Horizons),
 ) {
     loop {
         if let Err(error) = settings.refresh(&gateway).await {
@@ -138,7 +138,7 @@ pub(crate) async fn heed_settings(
         }
         let (all, dropped) = gateway.horizon_ceilings();
         horizons.set_ceilings(all, dropped);
-        copies.pin(&horizons);
+        pin(&horizons);
         // Defaults could let versions go that the stored settings keep.
         if settings.is_complete() {
             horizons.set_retention(settings.gc_ttl());

@@ -80,6 +80,7 @@ impl Run {
             }
             if let Some((set, base)) = set.zip(base).filter(|_| base > before) {
                 self.bases.insert(*node, base);
+                tracing::debug!(%node, %base, now = self.world.now(), "a base has moved");
                 self.readings
                     .extend(applied_at(face, set.database, base).map(|rows| (set.database, base, rows)));
             }
@@ -269,6 +270,14 @@ pub fn copies(seed: u64, planted: Planted) -> Result<Shopped, Violation> {
         let world = World::with_placer(5, &mut rng, planted);
         let mut run =
             Run { world, rng, ledger: Arc::default(), bases: BTreeMap::new(), readings: Vec::new() };
-        run.go(seed).map_err(|what| format!("{what}\n{}", run.world.describe()))
+        run.go(seed).map_err(|what| {
+            let (replicas, place) = (run.world.describe(), run.place(NodeId::new(1)));
+            let asked = run.world.clients.spawn(shop::committed_side(place));
+            format!(
+                "{what}\ncommitted: {:?}\nbases: {:?}\n{replicas}",
+                run.world.until("a last look", asked),
+                run.bases
+            )
+        })
     })
 }

@@ -140,6 +140,15 @@ pub(super) async fn look_anew(place: &NodePlace, settings: &str) -> Option<View>
     look(&connect(place, settings).await.ok()?).await.ok()
 }
 
+/// The committed rows and the reasons of rejected writes, which tell a fault of a copy from one of the committer.
+pub(super) async fn committed_side(place: NodePlace) -> Option<(View, Vec<String>)> {
+    let client = place.connect().await.ok()?;
+    let rejected =
+        crate::moves::column(&client, "SELECT c::text FROM meridian.conflicts c WHERE kind = 'rejected'")
+            .await;
+    Some((look(&client).await.ok()?, rejected?))
+}
+
 /// One read, and one write that depends on it.
 async fn visit(
     client: &Client,
@@ -157,12 +166,13 @@ async fn visit(
     let id = {
         let mut ledger = ledger.lock();
         if let Err(what) = ledger.note(node, &view, &by_quorum) {
-            ledger.violation.get_or_insert(format!("node {node}: {what}"));
+            ledger.violation.get_or_insert(format!("node {node}: {what}; R = {quorum}, {view:?}"));
         }
         ledger.quorum_reads += usize::from(is_quorum);
         ledger.sent.push(Sent { after: view.events.last().copied(), removes });
         ledger.sent.len() - 1
     };
+    tracing::debug!(%node, id, quorum, ?view, "a client writes");
     // The update meets deletions at other copies, and must not bring their rows back.
     let write = format!(
         "UPDATE cart SET wishes = wishes + 1; DELETE FROM cart WHERE id = {}; INSERT INTO cart VALUES ({id}, 0); \
