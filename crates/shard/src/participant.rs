@@ -193,6 +193,15 @@ impl Replica {
                 return cx.reply(id, Ok(Response::Done));
             }
         }
+        // An outdated map may bring the outcome for another part here. Applying it would destroy a vote that the
+        // coordinator still needs, and acknowledging it would let the coordinator forget (I-9). Splits wait for prepared
+        // transactions, so an unresolved record is always at the shard that holds its key.
+        let is_active = self.leader_mut().txns.get(&txn).is_some_and(|t| t.phase == Phase::Active);
+        let only_unlocks = is_active && outcome == Outcome::Aborted;
+        if !only_unlocks && key.is_some_and(|key| !self.state.descriptor.span.contains(key.as_bytes())) {
+            let descriptor = self.state.descriptor.clone();
+            return cx.reply(id, Err(ShardError::WrongShard { descriptor }));
+        }
         let is_prepared = self.state.unresolved(&txn).is_some();
         let leader = self.leader_mut();
         if leader.resolving.contains_key(&txn) {
@@ -223,12 +232,6 @@ impl Replica {
                 }
                 self.drop_txn(txn, cx);
                 cx.reply(id, Ok(Response::Done));
-            }
-            // Only the shard that holds the key may acknowledge, because the coordinator then forgets the outcome
-            // (I-9). Splits wait for prepared transactions, so an unresolved record is always at that shard.
-            None if key.is_some_and(|key| !self.state.descriptor.span.contains(key.as_bytes())) => {
-                let descriptor = self.state.descriptor.clone();
-                cx.reply(id, Err(ShardError::WrongShard { descriptor }));
             }
             Some(Phase::Deciding | Phase::Prepared) | None => cx.reply(id, Ok(Response::Done)),
         }

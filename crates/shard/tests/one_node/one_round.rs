@@ -246,3 +246,14 @@ fn a_concluded_part_is_free_at_once_and_keeps_the_outcome_for_the_others() {
     shard.pass(Duration::from_secs(60));
     assert_eq!(shard.recovery, []);
 }
+
+#[test]
+fn a_participant_keeps_its_vote_if_it_gets_the_outcome_for_its_coordinator() {
+    let mut shard = Shard::new();
+    shard.call(Request::Split { at: key("b"), new_group: GroupId::new(8), generation: None }).unwrap();
+    let vote = voted(shard.call(stage(blind(10), vec![put("a", "1")], vec![])));
+    for outcome in [Outcome::Committed(vote.prepare_ts), Outcome::Aborted] {
+        assert!(matches!(shard.call(resolve(10, outcome)), Err(ShardError::WrongShard { .. })));
+        assert_eq!(voted(shard.call(ask(10, "a"))), vote);
+    }
+}
