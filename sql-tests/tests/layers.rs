@@ -196,8 +196,11 @@ fn only_the_retry_loop_restarts_a_transaction() {
     let files = |name| files_that_name("crates/session/src", name);
     assert_eq!(files("next_attempt"), ["txn/retry.rs"; 2], "one definition and one call");
     for (name, allowed) in [
-        // These write system rows in transactions of the node, which no client sees.
-        ("retry_of", "advisory/node.rs notify/node.rs sequences/node.rs system_rows.rs"),
+        // These write in transactions of the node, which no client sees.
+        (
+            "retry_of",
+            "advisory/node.rs available/committer.rs notify/node.rs sequences/node.rs system_rows.rs",
+        ),
         // These define or forward the method.
         ("run_again", "advisory/session.rs sequences/session.rs"),
         ("begin_again", "temporary/rows.rs"),

@@ -162,7 +162,9 @@ impl ShardClient for Node {
             let (sender, delayed) = oneshot::channel();
             tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_millis(5)).await;
-                let _ = answer.await.map(|answer| sender.send(answer));
+                if let Ok(answer) = answer.await {
+                    sender.send(answer).ok();
+                }
             });
             return Call::Pending { node: to, answer: delayed };
         }
