@@ -86,7 +86,7 @@ def pglogical() -> None:
             sql(url_of(port), f"""SELECT pglogical.create_subscription('s{port}', '{url_of(other + FAR)}',
                                       synchronize_data := false, forward_origins := '{{}}')""",
                 f"SELECT pglogical.wait_for_subscription_sync_complete('s{port}')")
-        measure("pglogical", list(map(url_of, POSTGRES)), lambda: postgres.kill("relay"), connect_regions)
+        measure("pglogical", list(map(url_of, POSTGRES)), lambda: postgres.end("relay"), connect_regions)
 
 
 def available_tables(backlog: int) -> None:

@@ -92,9 +92,10 @@ def measure(name: str, connect: Callable[[], Application], executions: Callable[
 
 def start_peers(postgres: Postgres) -> None:
     sql(postgres.start(POSTGRES, "shared_preload_libraries=pg_stat_statements"), *SETUP, "CREATE EXTENSION pg_stat_statements")
-    folders = ("socket_dir", "pcp_socket_dir", "wd_ipc_socket_dir", "logdir", "memqcache_oiddir")
+    folders = ("socket_dir", "pcp_socket_dir", "wd_ipc_socket_dir", "logdir")
     settings = dict.fromkeys(folders, postgres.folder) | {
-        "backend_clustering_mode": "raw", "listen_addresses": "127.0.0.1", "port": PGPOOL, "pcp_listen_addresses": "",
+        "backend_clustering_mode": "raw", "listen_addresses": "127.0.0.1", "port": PGPOOL, "pcp_listen_addresses": "127.0.0.1",
+        "pcp_port": PGPOOL + 1, "memqcache_oiddir": postgres.folder / "oids",
         "backend_hostname0": "127.0.0.1", "backend_port0": POSTGRES, "backend_weight0": 1, "memory_cache_enabled": "on",
         "num_init_children": HERD + 10, "connection_cache": "off", "pid_file_name": postgres.folder / "pid", "pool_passwd": "",
     }

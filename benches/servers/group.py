@@ -3,6 +3,7 @@
 import contextlib
 import re
 import shutil
+import signal
 import subprocess
 import tempfile
 from pathlib import Path
@@ -22,20 +23,20 @@ class Group:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for name in list(self.processes):
-            self.kill(name)
+        self.end(*self.processes)
         shutil.rmtree(self.folder)
 
     def spawn(self, name: str, *command: str, **options: Any) -> None:
         with open(self.folder / f"{name}.log", "ab") as log:
             self.processes[name] = psutil.Popen(command, stdout=log, stderr=log, cwd=self.folder, **options)
 
-    def kill(self, name: str) -> None:
-        parent = self.processes.pop(name)
-        for process in [parent, *parent.children(recursive=True)]:
-            with contextlib.suppress(psutil.NoSuchProcess):
-                process.kill()
-        parent.wait()
+    def end(self, *names: str) -> None:
+        """PostgreSQL and Pgpool-II get SIGQUIT, so that they end their children and free their shared memory."""
+        processes = [self.processes.pop(name) for name in names]
+        for process in processes:
+            process.send_signal(signal.SIGQUIT if process.name() in ("postgres", "pgpool") else signal.SIGKILL)
+        for process in processes:
+            process.wait()
 
     def processor_seconds(self) -> float:
         """Includes the children, living or ended."""
