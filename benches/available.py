@@ -76,6 +76,13 @@ def pglogical() -> None:
             routes = [f"{port + FAR}:{port}" for port in POSTGRES]
             postgres.spawn("relay", sys.executable, str(Path(__file__).resolve().parent / "pairs/relay.py"), str(ONE_WAY), *routes)
 
+        def heal() -> None:
+            connect_regions()
+            until("the relay serves", lambda: all(sql(url_of(port + FAR), "SELECT true") for port in POSTGRES))
+            # Left alone, pglogical may wait for minutes before it connects again.
+            for port in POSTGRES:
+                sql(url_of(port), *(f"SELECT pglogical.alter_subscription_{step}('s{port}', true)" for step in ("disable", "enable")))
+
         connect_regions()
         for port in POSTGRES:
             url = postgres.start(port, "wal_level=logical", "shared_preload_libraries=pglogical", "track_commit_timestamp=on",
@@ -86,7 +93,7 @@ def pglogical() -> None:
             sql(url_of(port), f"""SELECT pglogical.create_subscription('s{port}', '{url_of(other + FAR)}',
                                       synchronize_data := false, forward_origins := '{{}}')""",
                 f"SELECT pglogical.wait_for_subscription_sync_complete('s{port}')")
-        measure("pglogical", list(map(url_of, POSTGRES)), lambda: postgres.end("relay"), connect_regions)
+        measure("pglogical", list(map(url_of, POSTGRES)), lambda: postgres.end("relay"), heal)
 
 
 def available_tables(backlog: int) -> None:

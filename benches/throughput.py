@@ -109,13 +109,14 @@ def shards(options: argparse.Namespace) -> None:
         meridian.start(3)
         url = meridian.urls[0]
         load_pgbench(url)
-        sql(url, "CREATE TABLE idle (id int PRIMARY KEY)")
         meridian.lead_at_first_node()
-        for first, last in ((1, 9), (10, 9_999)):
-            sql(url, f"SELECT count(meridian.split_at('idle', n)) FROM generate_series({first}, {last}) n")
+        for count in (10, 10_000):
+            # The table under load is split, since idle shards cost next to nothing. A scattered order spreads the work.
+            keys = f"SELECT n * {ACCOUNTS // count} AS key FROM generate_series(1, {count - 1}) n ORDER BY md5(n::text)"
+            sql(url, f"SELECT meridian.split_at('pgbench_accounts', key) FROM ({keys}) keys")
             # New shards come to rest.
             time.sleep(5)
-            report_costs(options, f"{last + 1:,} shards", meridian, [url], 8)
+            report_costs(options, f"{count:,} shards", meridian, [url], 8)
 
 
 def main() -> None:
