@@ -1,4 +1,4 @@
-//! Messages between the copies of available tables. They need `Gate::Available`.
+//! Messages between the copies of available tables. No copy exists before `Gate::Catalog3` opens.
 
 use bytes::Bytes;
 use meridian_types::{GroupId, Slot, Timestamp};

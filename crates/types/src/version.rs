@@ -53,8 +53,6 @@ pub enum Gate {
     Catalog3,
     /// A second site: its keys and messages, and the log entries that ingest and rewind versions.
     Standby,
-    /// Available tables: their descriptors and keys, and the gossip of their copies.
-    Available,
     /// The additions of version 3 to reads: validation of cached results, tied requests, and fragments that join.
     Reads3,
     /// The additions of version 3 to links between nodes, to commits over several shards, and to beats.
@@ -66,13 +64,12 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 9] = [
+    pub const ALL: [Gate; 8] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
         Gate::Catalog3,
         Gate::Standby,
-        Gate::Available,
         Gate::Reads3,
         Gate::Replication3,
         Gate::Rehearsal,
@@ -86,7 +83,6 @@ impl Gate {
             | Gate::Transactions3
             | Gate::Catalog3
             | Gate::Standby
-            | Gate::Available
             | Gate::Reads3
             | Gate::Replication3 => 3,
             Gate::Rehearsal => 1_000_000,
@@ -212,7 +208,7 @@ mod tests {
 
     #[test]
     fn numbers_are_frozen() {
-        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 3, 3, 3, 3, 3, 3, 3, 1_000_000]);
+        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 3, 3, 3, 3, 3, 3, 1_000_000]);
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
     }
