@@ -166,7 +166,7 @@ impl Gossip {
     }
 
     /// True if `quorum` nodes, this one included, have a write of this node. A sloppy quorum counts hints, and is also
-    /// content with a commit, for which nobody keeps a hint.
+    /// content with a commit, for which no node keeps a hint.
     pub fn has_quorum(&self, log: &Log, dot: Dot, quorum: usize, is_sloppy: bool) -> bool {
         let holders = self.peers.values().filter(|peer| peer.has(dot) && (is_sloppy || peer.status.is_copy));
         1 + holders.count() >= quorum || (is_sloppy && log.committed().contains(dot))

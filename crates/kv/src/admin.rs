@@ -63,7 +63,7 @@ pub trait NodeAdmin: Send + Sync {
     /// The members of the cluster, as far as this node knows, with what they say of themselves.
     async fn nodes(&self) -> Result<Vec<NodeInfo>, KvError>;
 
-    /// Where the members stand, without their loads. On a real network this asks nobody.
+    /// Where the members stand, without their loads. On a real network this sends no message.
     async fn places(&self) -> Result<Vec<NodeReport>, KvError> {
         let place = |info: NodeInfo| NodeReport {
             node: info.node,

@@ -52,7 +52,7 @@ impl RoundTrip {
     }
 }
 
-/// What a leader has put off.
+/// The messages that a leader has put off.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     /// Entries that have their slots, and that no replica has accepted yet.

@@ -351,7 +351,7 @@ thread_local! {
     static IS_LOG_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Declares that the calling thread calls [`Links::flush`] before it sleeps, so its messages need wake nobody.
+/// Declares that the calling thread calls [`Links::flush`] before it sleeps, so its messages wake no thread.
 pub fn become_log_thread() {
     IS_LOG_THREAD.set(true);
 }
@@ -431,6 +431,6 @@ pub trait PeerHandler: Send + Sync {
     /// A link ended, and this node's calls in it get no answer.
     fn answers_lost(&self, _peer: NodeId, _lane: Lane) {}
 
-    /// A link ended, and nobody waits for the calls that came in it.
+    /// A link ended, and no gateway waits for the calls that came in it.
     fn callers_lost(&self, _peer: NodeId, _lane: Lane) {}
 }

@@ -1,7 +1,7 @@
 //! Checks that travel with `Commit` or `Prepare` instead of a request before it (docs/decisions/0096).
 //!
 //! Each takes the locks that the request before would have taken, but never waits for one: the transaction may be
-//! prepared at another shard already, where nobody can wound it.
+//! prepared at another shard already, where no transaction can wound it.
 
 use meridian_locks::{Acquired, Discipline, Mode, Need, Target, Ticket};
 use meridian_types::{Span, Timestamp};

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Conclude(s) --> floor raised to s, locks released, writes in the overlay; the entry is held
-//!               --> the entry leaves with the next proposal, when somebody waits for it, or after 20 ms
+//!               --> the entry leaves with the next proposal, when a request waits for it, or after 20 ms
 //!               --> applied: versions visible, and an outcome record that names all other parts --> Done
 //!   ForgetAll   --> once every part has answered, the records become ordinary outcomes
 //! ```

@@ -313,7 +313,7 @@ impl Replica {
     pub(crate) fn start_recovery_timer(&mut self, txn: TxnId, cx: &Step<'_>) {
         let mut pause = self.config.recovery_after;
         if self.leader_mut().txns.get(&txn).is_some_and(|state| state.is_concluded) {
-            // The record holds nobody up, and gateways gather what is to be forgotten.
+            // The record blocks no request, and gateways gather what is to be forgotten.
             pause = pause + pause + pause;
         }
         let timer = Timer { due: cx.now.mono + pause, pause };

@@ -4,7 +4,7 @@
 //!   holder of the lock   shut: sequence odd, take the readers' promises   ...steps...   open: publish, sequence even
 //!   reader               read the sequence, judge by what is published, note its promise, read the sequence again
 //! ```
-//! A reader that finds the same even sequence twice has judged a state that nobody was changing, and the next holder
+//! A reader that finds the same even sequence twice has judged a state that no thread was changing, and the next holder
 //! finds its promise. So it acts as if it had held the lock in between. Any other reader takes the lock.
 //!
 //! Invariant (I-7, I-8): a window admits a read only if `reads.rs` would, and at the same timestamp.

@@ -1,4 +1,4 @@
-//! Batches as bytes, for temporary files: only the process that wrote them reads them again.
+//! Batches as bytes, for temporary files. They also travel between nodes: a change needs a new version of fragments.
 //!
 //! ```text
 //! batch    := varint(rows) varint(columns) column*

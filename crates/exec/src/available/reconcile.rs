@@ -86,7 +86,7 @@ impl Reconciler {
     /// only this transaction.
     ///
     /// # Errors
-    /// Those of the store. Faults of a write show at its turn.
+    /// The store fails. Faults of a write show at its turn.
     pub fn lock_ahead<'a>(
         &'a mut self,
         txn: &'a dyn KvTxn,

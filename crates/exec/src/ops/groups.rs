@@ -49,7 +49,7 @@ pub(super) fn hash_row(columns: &[&Column], row: usize) -> u64 {
     hasher.finish()
 }
 
-/// Those of all rows, column after column. Nodes exchange rows by them, so a change needs a new version of fragments.
+/// Hashes of all rows, column after column. Nodes exchange rows by them, so a change needs a new version of fragments.
 pub(crate) fn hash_rows(columns: &[&Column], len: usize) -> Vec<u64> {
     let mut hashers = vec![RowHasher::default(); len];
     for c in columns {

@@ -220,7 +220,7 @@ impl Chooser {
                     Some(choose_copies(&present, &candidates, *count as usize, None))
                 }
                 Some(Some(Wish::Nodes(named))) => Some(among(named)),
-                // A copy that is cut off may still take writes, which somebody has to reject.
+                // A copy that is cut off may still take writes, which a committer has to reject.
                 Some(None) => {
                     let since = self.unwanted_since.entry(database).or_insert_with(Instant::now);
                     (since.elapsed() <= Duration::from(copies.settings.available_max_age()))

@@ -22,7 +22,7 @@ use crate::fragment::malformed;
 use crate::run::AbortOnDrop;
 use crate::{CancelHandle, MemoryAccount, NodeMemory, Supervisor, TemporaryFiles};
 
-/// A query that nobody has mentioned for so long has lost its gateway.
+/// A query that no request has named for so long has lost its gateway.
 const LEASE: Duration = Duration::from_secs(15);
 
 /// The interval at which a gateway renews the lease.

@@ -39,7 +39,7 @@ pub(super) struct Request {
     /// The first batch to fetch.
     #[prost(uint64, tag = "8")]
     pub(super) batch: u64,
-    /// Stages whose output nobody will read again.
+    /// Stages whose output no task will read again.
     #[prost(uint32, repeated, tag = "9")]
     pub(super) spent: Vec<u32>,
 }

@@ -171,7 +171,7 @@ impl Stream<'_> {
         self.below(node)
     }
 
-    /// Replaces the columns that nobody reads by NULL, which costs next to nothing to send.
+    /// Replaces the columns that no operator reads by NULL, which costs next to nothing to send.
     fn thinned(self, demand: &Demand) -> Self {
         if demand.needed.iter().all(|needed| *needed) {
             return self;
