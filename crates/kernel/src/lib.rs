@@ -2,6 +2,7 @@
 //!
 //! This crate is the named exception to the workspace's ban on unsafe code.
 
+mod alarm;
 pub mod clock;
 mod counters;
 mod heap;
@@ -10,6 +11,7 @@ mod poller;
 pub mod tcp;
 mod threads;
 
+pub use alarm::alarm;
 pub use counters::{Counter, DisruptionMarker};
 pub use heap::{CountingAllocator, release_freed_memory};
 pub use pipes::end_with_the_reader;

@@ -25,7 +25,7 @@ pub struct Poller {
     has_exact_wait: AtomicBool,
 }
 
-fn checked(code: i32) -> io::Result<i32> {
+pub(crate) fn checked(code: i32) -> io::Result<i32> {
     if code < 0 { Err(io::Error::last_os_error()) } else { Ok(code) }
 }
 

@@ -95,6 +95,10 @@ pub trait CopyHost: Send + Sync {
     /// Reads the clock.
     fn time(&self) -> CopyTime;
 
+    /// Waits until a stamp has certainly passed, so that a write that begins afterwards gets a greater one. Without a
+    /// sure clock it returns at once.
+    async fn wait_out(&self, stamp: Timestamp);
+
     /// Queues changes of a log. They become durable together, and in the order of the calls. A node is decommissioned
     /// only once its logs are empty.
     fn write_log(&self, database: u64, changes: Vec<LogChange>) -> LogWritten;

@@ -214,7 +214,7 @@ impl Core {
                 Some(now) => t.since(now.earliest()).into(),
                 None => crate::limits::PAUSE_MAX,
             };
-            tokio::time::sleep(pause + Duration::from_nanos(1)).await;
+            meridian_loops::sleep(pause + Duration::from_nanos(1)).await;
         }
     }
 }

@@ -10,6 +10,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod balance;
+mod exact;
 mod usage;
 
 use std::cell::Cell;
@@ -46,6 +47,7 @@ struct Sleep {
 #[repr(align(128))]
 struct Loop {
     runtime: Handle,
+    alarms: exact::Alarms,
     sleep: Arc<Mutex<Sleep>>,
     /// The busy share of the last window, in percent.
     load: AtomicU32,
@@ -86,6 +88,14 @@ pub fn runtime() -> Option<&'static Handle> {
     Some(&loops().get(current()?)?.runtime)
 }
 
+/// Sleeps for at least `time`. On a loop, a short sleep is exact to microseconds.
+pub async fn sleep(time: Duration) {
+    match current().and_then(|index| loops().get(index)) {
+        Some(this) if this.alarms.try_sleep(time).await => {}
+        _ => tokio::time::sleep(time).await,
+    }
+}
+
 fn loads() -> Vec<u32> {
     loops().iter().map(|this| this.load.load(Relaxed)).collect()
 }
@@ -118,6 +128,7 @@ impl Loop {
             .build()?;
         let this = Loop {
             runtime: runtime.handle().clone(),
+            alarms: exact::Alarms::new(),
             sleep,
             load: 0.into(),
             window: 0.into(),

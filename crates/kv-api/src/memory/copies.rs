@@ -136,6 +136,9 @@ impl CopyHost for MemoryHost {
         CopyTime { sure: Some(TtInterval::exact(now)), stamp: now, aging: now }
     }
 
+    /// The store's clock has no uncertainty.
+    async fn wait_out(&self, _stamp: Timestamp) {}
+
     fn write_log(&self, database: u64, changes: Vec<LogChange>) -> LogWritten {
         let mut world = self.all.world.lock();
         let log = &mut world.local(self.node).log;

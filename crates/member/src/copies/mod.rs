@@ -45,6 +45,8 @@ const SILENCE: Duration = Duration::from_secs(2);
 const NOTE_TIME_EVERY: Duration = Duration::from_secs(1);
 /// A restart forgets at most this much of the running time.
 const RECORD_TIME_EVERY: Duration = Duration::from_secs(10);
+/// Bounds commit wait under a clock that is about to become unsure.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The implementation of [`CopyHost`] over a node's replicas.
 pub struct Copies {
@@ -260,6 +262,12 @@ impl CopyHost for Copies {
         let stamp = sure.map_or_else(|| self.passed(), |tt| tt.latest());
         let aging = if sure.is_some() || self.is_simulated { stamp } else { stamp.max(machine_time()) };
         CopyTime { sure, stamp, aging }
+    }
+
+    async fn wait_out(&self, stamp: Timestamp) {
+        if let Some(now) = self.node.clock().now().tt.filter(|now| now.earliest() < stamp) {
+            meridian_loops::sleep(COMMIT_WAIT_MAX.min(stamp.next().since(now.earliest())).into()).await;
+        }
     }
 
     fn write_log(&self, database: u64, changes: Vec<LogChange>) -> LogWritten {

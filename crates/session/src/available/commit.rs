@@ -10,9 +10,9 @@ use meridian_exec::available::written_rows;
 use meridian_exec::sql_error;
 use meridian_kv_api::{KvError, KvTxn, RetryReason};
 use meridian_plan::PlannedStatement;
-use meridian_types::{Key, Timestamp};
+use meridian_types::Key;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::consistency::Mode;
 use super::own::{Proposal, Verdict};
@@ -23,9 +23,6 @@ use crate::session::Session;
 
 /// The longest wait for a turn. Its holder may be waiting for its client.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
-
-/// Bounds commit wait under a clock that is about to become unsure.
-const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl LocalCopy {
     /// One of the keys for which retried transactions queue. A new transaction must not overtake them.
@@ -38,13 +35,6 @@ impl LocalCopy {
         let mut turns = self.turns.lock();
         turns.retain(|_, queue| Arc::strong_count(queue) > 1);
         turns.entry(key).or_default().clone()
-    }
-
-    /// Waits until a stamp has certainly passed, so that a write that begins after the answer gets a greater one.
-    async fn wait_out(&self, stamp: Timestamp) {
-        if let Some(now) = self.host.time().sure.filter(|now| now.earliest() < stamp) {
-            sleep(COMMIT_WAIT_MAX.min(stamp.next().since(now.earliest()).into())).await;
-        }
     }
 }
 
@@ -62,7 +52,7 @@ impl Session {
         {
             self.info.lock().causes.trace_of(copy.database).note_own(&write);
             Box::pin(self.await_quorum(&copy, &write, of_tables)).await?;
-            copy.wait_out(write.stamp.at).await;
+            copy.host.wait_out(write.stamp.at).await;
         }
         txn.take_writes();
         kv.commit().await.map(drop).map_err(sql_error)
