@@ -35,9 +35,14 @@ impl Statement {
             }
             let mut traffic = traffic();
             traffic.iter_mut().for_each(|traffic| traffic.remote_bytes += stmt.distribution.received());
-            let outcome =
-                Outcome { rows, written, took: started.elapsed(), traffic, result_cache: verdict() };
-            Ok(explain_with_stats(&stmt.planned, form, &stmt.catalog, Some((&stmt.stats(), outcome))))
+            let outcome = Outcome { rows, written, took: started.elapsed(), traffic };
+            Ok(explain_with_stats(
+                &stmt.planned,
+                form,
+                &stmt.catalog,
+                Some((&stmt.stats(), outcome)),
+                verdict().as_deref(),
+            ))
         })
     }
 }

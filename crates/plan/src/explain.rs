@@ -38,18 +38,20 @@ pub struct Form {
 
 /// The lines of a statement's plan. The snapshot is the one that it was planned on.
 pub(crate) fn explain(statement: &PlannedStatement, form: Form, snapshot: &CatalogSnapshot) -> Vec<String> {
-    explain_with_stats(statement, form, snapshot, None)
+    explain_with_stats(statement, form, snapshot, None, None)
 }
 
-/// The lines of EXPLAIN. Under ANALYZE, `stats` adds the operators' statistics and the statement's outcome.
+/// The lines of EXPLAIN. Under ANALYZE, `stats` adds the operators' statistics and the statement's outcome. `cache` is
+/// the verdict of the result cache on a query.
 pub fn explain_with_stats(
     statement: &PlannedStatement,
     form: Form,
     snapshot: &CatalogSnapshot,
     stats: Option<(&PlanStats, Outcome)>,
+    cache: Option<&str>,
 ) -> Vec<String> {
     // Expressions of indexes name types and functions by marks.
-    let lines = marked_lines(statement, form, snapshot, stats);
+    let lines = marked_lines(statement, form, snapshot, stats, cache);
     lines.iter().map(|line| meridian_catalog::readable(line, snapshot)).collect()
 }
 
@@ -58,6 +60,7 @@ fn marked_lines(
     form: Form,
     snapshot: &CatalogSnapshot,
     stats: Option<(&PlanStats, Outcome)>,
+    cache: Option<&str>,
 ) -> Vec<String> {
     if let StatementPlan::Explain(inner) = &statement.plan {
         return inner.lines.clone();
@@ -66,8 +69,8 @@ fn marked_lines(
     lines.retain(|line| form.buffers || !matches!(line, Line::Buffers { .. }));
     let outcome = stats.as_ref().map(|(_, outcome)| outcome);
     match form.json {
-        true => vec![lines::json(&lines, form.costs, outcome)],
-        false => lines::text(&lines, form.costs, outcome),
+        true => vec![lines::json(&lines, form.costs, outcome, cache)],
+        false => lines::text(&lines, form.costs, outcome, cache),
     }
 }
 

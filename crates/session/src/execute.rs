@@ -443,7 +443,7 @@ impl Session {
         let lines = if explain.analyze {
             self.analyze(plan, explain, &statement).await?
         } else {
-            explain.lines.clone()
+            self.explain_without_running(plan, explain, &statement)
         };
         let rows = plan.rows.clone().unwrap_or_default();
         if describes {

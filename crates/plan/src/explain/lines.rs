@@ -38,8 +38,6 @@ pub struct Outcome {
     pub took: Duration,
     /// Where its reads have gone, if that was asked for.
     pub traffic: Option<Traffic>,
-    /// The verdict of the result cache on a query.
-    pub result_cache: Option<String>,
 }
 
 impl Outcome {
@@ -49,7 +47,12 @@ impl Outcome {
 }
 
 /// The text form.
-pub(super) fn text(lines: &[Line], costs: bool, outcome: Option<&Outcome>) -> Vec<String> {
+pub(super) fn text(
+    lines: &[Line],
+    costs: bool,
+    outcome: Option<&Outcome>,
+    cache: Option<&str>,
+) -> Vec<String> {
     let mut out: Vec<String> = lines.iter().map(|line| line.text(costs)).collect();
     if let Some(outcome) = outcome {
         out.push(format!("Actual rows: {}, written: {}", outcome.rows, outcome.written));
@@ -58,9 +61,9 @@ pub(super) fn text(lines: &[Line], costs: bool, outcome: Option<&Outcome>) -> Ve
             out.extend((tied > 0).then(|| format!("Tied Reads: {tied}")));
             out.push(format!("Lock Time: {:.3} ms", locks.as_secs_f64() * 1e3));
         }
-        out.extend(outcome.result_cache.iter().map(|verdict| format!("Result Cache: {verdict}")));
-        out.push(format!("Execution Time: {:.3} ms", outcome.milliseconds()));
     }
+    out.extend(cache.map(|verdict| format!("Result Cache: {verdict}")));
+    out.extend(outcome.map(|outcome| format!("Execution Time: {:.3} ms", outcome.milliseconds())));
     out
 }
 
@@ -94,7 +97,7 @@ impl Line {
 }
 
 /// The JSON form: one document of several lines.
-pub(super) fn json(lines: &[Line], costs: bool, outcome: Option<&Outcome>) -> String {
+pub(super) fn json(lines: &[Line], costs: bool, outcome: Option<&Outcome>, cache: Option<&str>) -> String {
     let mut rest = lines;
     let mut plan = if lines.is_empty() { Object::new() } else { operator(&mut rest, costs) };
     while let Some(next) = rest.first() {
@@ -120,11 +123,9 @@ pub(super) fn json(lines: &[Line], costs: bool, outcome: Option<&Outcome>) -> St
             document.extend((tied > 0).then(|| ("Tied Reads".to_owned(), tied.into())));
             document.push(("Lock Time".to_owned(), Json::milliseconds(locks.as_secs_f64() * 1e3)));
         }
-        document.extend(
-            outcome.result_cache.as_deref().map(|verdict| ("Result Cache".to_owned(), verdict.into())),
-        );
-        document.push(("Execution Time".to_owned(), Json::milliseconds(outcome.milliseconds())));
     }
+    document.extend(cache.map(|verdict| ("Result Cache".to_owned(), verdict.into())));
+    document.extend(outcome.map(|run| ("Execution Time".to_owned(), Json::milliseconds(run.milliseconds()))));
     let mut out = String::new();
     Json::List(vec![Json::Object(document)]).write(0, &mut out);
     out

@@ -1,14 +1,16 @@
-//! The cache's line in EXPLAIN ANALYZE. The query itself always runs, and its result is not kept.
+//! The cache's line in EXPLAIN. Under ANALYZE the query itself always runs, and its result is not kept.
 
 use std::sync::Arc;
 
-use meridian_datum::Result;
+use meridian_datum::SqlError;
 use meridian_exec::Statement;
+use meridian_plan::explain_with_stats;
 use meridian_plan::planned::{CommandTag, Explain};
 use tokio::time::Instant;
 
 use super::look::{Look, look};
 use super::notes::Inputs;
+use super::store::Entry;
 use super::{COSTLY, Mode, Reason};
 use crate::cache::CachedPlan;
 use crate::control::timestamp_text;
@@ -22,14 +24,46 @@ fn not_cached(reason: Reason) -> String {
     format!("not cached, because {}", reason.text())
 }
 
+fn validity(entry: &Entry) -> String {
+    let [from, through] = [entry.from, entry.through()].map(timestamp_text);
+    format!("valid from {from} through {through}")
+}
+
 impl Session {
+    /// The lines of a plain EXPLAIN. It asks no shard, so it cannot tell whether a kept result still holds. `COSTS OFF`
+    /// leaves the cache out, like all else that differs from run to run.
+    pub(crate) fn explain_without_running(
+        &self,
+        plan: &CachedPlan,
+        explain: &Explain,
+        outer: &Statement,
+    ) -> Vec<String> {
+        let query = &explain.statement;
+        if !explain.form.costs || query.tag != CommandTag::Select || query.uses.is_empty() {
+            return explain.lines.clone();
+        }
+        let verdict = match self.cache_mode(plan, query).and_then(|_| self.kept_result(plan, outer)) {
+            Ok(entry) => format!("kept, {}", validity(&entry)),
+            Err(reason) => not_cached(reason),
+        };
+        explain_with_stats(query, explain.form, &outer.catalog, None, Some(&verdict))
+    }
+
+    /// The result of the explained query, or why the last execution of its shape has left none.
+    fn kept_result(&self, plan: &CachedPlan, statement: &Statement) -> Result<Arc<Entry>, Reason> {
+        let (parsed, _) = plan.source.as_ref().ok_or(Reason::Parameters)?;
+        let habits = &self.shared.statistics.shape(parsed.identity()[0], Class::Select).results;
+        let (key, _) = self.result_key(plan, statement, None, habits).ok_or(Reason::Parameters)?;
+        self.shared.results.peek(&key).ok_or_else(|| habits.reason().unwrap_or(Reason::New))
+    }
+
     /// Prepares the execution of the statement that `outer` explains.
     pub(crate) async fn explained(
         &mut self,
         plan: &CachedPlan,
         explain: &Explain,
         outer: &Statement,
-    ) -> Result<(Statement, Verdict)> {
+    ) -> Result<(Statement, Verdict), SqlError> {
         let planned = Arc::new(explain.statement.clone());
         let statement = self.statement(&planned, outer.params.clone())?;
         let mode = match self.cache_mode(plan, &planned) {
@@ -53,19 +87,18 @@ impl Session {
         Ok((statement, Box::new(verdict)))
     }
 
-    async fn describe_entry(&mut self, plan: &CachedPlan, statement: &Statement) -> Result<Option<String>> {
-        let entry = plan.source.as_ref().and_then(|(parsed, _)| {
-            let shape = self.shared.statistics.shape(parsed.identity()[0], Class::Select);
-            self.shared.results.peek(&self.result_key(plan, statement, None, &shape.results)?.0)
-        });
-        let Some(entry) = entry else { return Ok(None) };
+    async fn describe_entry(
+        &mut self,
+        plan: &CachedPlan,
+        statement: &Statement,
+    ) -> Result<Option<String>, SqlError> {
+        let Ok(entry) = self.kept_result(plan, statement) else { return Ok(None) };
         let (freshness, _earlier) = (self.freshness()?, statement.txn.take_traffic());
         Ok(Some(match look(&entry, statement, freshness).await? {
             Look::Holds(_) => {
-                let [from, through] = [entry.from, entry.through()].map(timestamp_text);
                 let shards = statement.txn.take_traffic().shards;
                 let plural = if shards == 1 { "" } else { "s" };
-                format!("would hit, valid from {from} through {through}, {shards} shard{plural} to ask")
+                format!("would hit, {}, {shards} shard{plural} to ask", validity(&entry))
             }
             Look::Changed => "would miss, its rows may have changed".to_owned(),
             Look::Later => not_cached(Reason::OlderSnapshot),

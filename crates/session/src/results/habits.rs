@@ -17,7 +17,7 @@ macro_rules! reasons {
             $($name,)*
         }
 
-        const TEXTS: &[&str] = &[$($text,)*];
+        const REASONS: &[(Reason, &str)] = &[$((Reason::$name, $text),)*];
     };
 }
 
@@ -48,7 +48,7 @@ reasons! {
 
 impl Reason {
     pub(super) fn text(self) -> &'static str {
-        TEXTS[self as usize]
+        REASONS[self as usize].1
     }
 }
 
@@ -106,6 +106,10 @@ impl Habits {
         }
     }
 
+    pub(super) fn reason(&self) -> Option<Reason> {
+        self.reason.load(Relaxed).checked_sub(1).map(|code| REASONS[usize::from(code)].0)
+    }
+
     pub(crate) fn set_reason(&self, reason: Option<Reason>) {
         let code = reason.map_or(0, |reason| reason as u8 + 1);
         if self.reason.load(Relaxed) != code {
@@ -119,8 +123,7 @@ impl Habits {
 
     /// `hits`, `misses`, `shared` and `not_cached_because`.
     pub(crate) fn columns(&self) -> impl Iterator<Item = Datum> {
-        let reason =
-            self.reason.load(Relaxed).checked_sub(1).map(|code| Datum::from(TEXTS[usize::from(code)]));
+        let reason = self.reason().map(|reason| Datum::from(reason.text()));
         self.counts
             .iter()
             .map(|count| Datum::Int(count.load(Relaxed) as i64))

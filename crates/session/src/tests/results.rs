@@ -184,9 +184,15 @@ async fn other_inputs_are_noticed_whatever_a_function_declares() {
             format!("{} | {reason}", if reason == "NULL" { 2 } else { 0 }),
             "{body}"
         );
+        let plan = ok(session, "EXPLAIN SELECT f(k) FROM t WHERE k < 3").await;
+        assert!(plan.contains(if reason == "NULL" { "Result Cache: kept" } else { reason }), "{plan}");
     }
     let plan = ok(session, "EXPLAIN ANALYZE SELECT f(k) FROM t WHERE k < 3").await;
     assert!(plan.contains("Result Cache: would hit"), "{plan}");
+    for (options, is_shown) in [("FORMAT JSON", true), ("COSTS OFF", false)] {
+        let plan = ok(session, &format!("EXPLAIN ({options}) SELECT f(k) FROM t WHERE k < 3")).await;
+        assert_eq!(plan.contains("Result Cache"), is_shown, "{plan}");
+    }
 }
 
 #[tokio::test]
