@@ -53,6 +53,17 @@ mod tests {
 
     use super::*;
 
+    /// Builds that divide rows differently would lose matches during a rolling upgrade.
+    #[test]
+    fn partitions_change_only_with_the_version_of_tasks() {
+        let ints = Column::from_datums(&DataType::Int8, [Datum::Int(1), Datum::Int(-7), Datum::Null]);
+        let texts = Column::from_datums(&DataType::Text, ["tea", "", "x"].map(Datum::from));
+        assert_eq!(
+            (super::super::VERSION, partitions_by_hash(&[&ints, &texts], 3, 1_000)),
+            (2, vec![852, 135, 99])
+        );
+    }
+
     #[test]
     fn vectors_and_other_columns_keep_their_places() {
         let types = [DataType::Bytea, DataType::Int8, DataType::array(DataType::Date), DataType::Text];
