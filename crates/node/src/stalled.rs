@@ -17,15 +17,15 @@ const LOOK_EVERY: u64 = 10;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stall {
     /// The last chosen slot when it was looked at last, and the round in which it became that.
-    chosen: Slot,
+    chosen: Option<Slot>,
     since: u64,
 }
 
 impl Stall {
     /// Notes how far a log is; `waits` where more was proposed. For how many rounds nothing has been chosen.
     fn note(&mut self, chosen: Slot, waits: bool, round: u64) -> u64 {
-        if !waits || chosen != self.chosen {
-            *self = Stall { chosen, since: round };
+        if !waits || Some(chosen) != self.chosen {
+            *self = Stall { chosen: Some(chosen), since: round };
         }
         round - self.since
     }
@@ -43,7 +43,7 @@ impl Inner {
             if rounds < self.options.stalled_rounds {
                 continue;
             }
-            core.stall = Stall { chosen, since: round };
+            core.stall = Stall { chosen: Some(chosen), since: round };
             drop(core);
             tracing::warn!(
                 group = cell.group.get(),
@@ -63,6 +63,7 @@ mod tests {
     fn only_rounds_count_in_which_something_waits_in_vain() {
         let mut stall = Stall::default();
         let slot = Slot::new;
+        assert_eq!(stall.note(Slot::ZERO, true, 5), 0, "a new group has not waited since the node started");
         assert_eq!(stall.note(slot(5), true, 10), 0);
         assert_eq!(stall.note(slot(5), true, 20), 10);
         assert_eq!(stall.note(slot(6), true, 30), 0, "one was chosen");
