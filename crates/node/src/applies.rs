@@ -190,11 +190,12 @@ impl Inner {
             return;
         }
         // Create the children even if the parent was removed meanwhile: their groups may need them.
-        for child in job.create {
-            effects.campaign.extend(self.create_replica(&child));
+        for child in &job.create {
+            effects.campaign.extend(self.create_replica(child));
             self.coming.lock().remove(&child.descriptor.group);
         }
         self.confirm(&cell, &mut core, job.slot, &mut effects);
         self.unlock_and_finish(&cell, core, effects);
+        job.create.iter().for_each(|child| self.receive_early(child.descriptor.group));
     }
 }

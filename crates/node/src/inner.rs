@@ -22,6 +22,7 @@ use crate::cell::{Cell, Phase};
 use crate::clock::NodeClock;
 use crate::contacts::Contacts;
 use crate::counters::Counters;
+use crate::early::Early;
 use crate::garbage::Horizons;
 use crate::housekeeping::REPLICAS_A_LOOK;
 use crate::log_store;
@@ -75,6 +76,7 @@ pub(crate) struct Inner {
     /// Spans that were split off, until their new replicas are in `cells`. An entry is added under the parent's lock,
     /// so the span never appears to be free.
     pub(crate) coming: Mutex<BTreeMap<GroupId, Span>>,
+    pub(crate) early: Mutex<Early>,
     pub(crate) resting: Resting,
     pub(crate) contacts: Contacts,
     pub(crate) round_trips: RoundTrips,
@@ -142,6 +144,7 @@ impl Inner {
             snapshots: Snapshots::default(),
             erasing: Mutex::default(),
             coming: Mutex::default(),
+            early: Mutex::default(),
             resting: Resting::new(config.seed << 20),
             contacts: Contacts::default(),
             round_trips: RoundTrips::default(),

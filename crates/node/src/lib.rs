@@ -43,6 +43,7 @@ mod damage;
 mod demand;
 mod driven;
 mod driver;
+mod early;
 mod files;
 mod garbage;
 mod heat;

@@ -121,6 +121,14 @@ impl Inner {
         }
     }
 
+    /// Hands a new replica the candidacy that came before it.
+    pub(crate) fn receive_early(self: &Arc<Self>, group: GroupId) {
+        let early = self.early.lock().take(group, self.clock.mono());
+        if let Some(envelope) = early {
+            self.receive_one(envelope.from, PeerMessage::Paxos(envelope), &mut None);
+        }
+    }
+
     fn receive_one(self: &Arc<Self>, from: NodeId, message: PeerMessage, last: &mut Option<Arc<Cell>>) {
         self.traces.receives(from, &message);
         match message {
@@ -145,7 +153,13 @@ impl Inner {
                 match last {
                     Some(cell) if self.is_stranger(cell, from, &envelope.message) => {}
                     Some(cell) => self.step(cell, Input::Paxos { from, message: envelope.message }),
-                    None => self.report_unknown(from, envelope.group),
+                    None => {
+                        let group = envelope.group;
+                        let is_expected = self.early.lock().note(envelope, self.clock.mono());
+                        if !is_expected {
+                            self.report_unknown(from, group);
+                        }
+                    }
                 }
             }
             PeerMessage::TiedCall { id, request, tie } => {
