@@ -192,7 +192,8 @@ impl RocksEngine {
                     let end = span.end.as_ref().map_or(&INFINITY[..], |e| e.as_bytes());
                     rocks.delete_range_cf(self.handle(*family), span.start.as_bytes(), end);
                 }
-                Mutation::Settle { files } if !files.is_empty() => {
+                // Most settle nothing. RocksDB sorts all range deletions in memory anew after each new one.
+                Mutation::Settle { files } if self.cursor(Family::Files, files).first() != Ok(false) => {
                     let end = files.end.as_ref().map_or(&INFINITY[..], |e| e.as_bytes());
                     rocks.delete_range_cf(self.handle(Family::Files), files.start.as_bytes(), end);
                 }
