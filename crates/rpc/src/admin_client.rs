@@ -12,7 +12,7 @@ use crate::admin::{
     AdminError, BootstrapRequest, CatalogNews, Departure, InitReply, JoinReply, JoinRequest, NodeAddress,
     NodeStatus, SessionStatus, Signal, TransactionStatus,
 };
-use crate::grpc::{MESSAGE_BYTES_MAX, endpoint};
+use crate::grpc::{MESSAGE_BYTES_MAX, connector, endpoint};
 use crate::security::Security;
 use crate::wire::proto::admin_client::AdminClient as WireClient;
 use crate::wire::{WireError, proto};
@@ -62,8 +62,10 @@ impl AdminClient {
             address: address.to_owned(),
             detail: format!("{error:?}"),
         })?;
+        // Every node may have a client of every other, so an idle one sends no pings.
+        let channel = endpoint.keep_alive_while_idle(false).connect_with_connector_lazy(connector());
         // A node's status grows with its replicas, and locks with their keys.
-        let client = WireClient::new(endpoint.connect_lazy()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let client = WireClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         Ok(AdminClient { address: address.to_owned(), client, timeout })
     }
 

@@ -24,7 +24,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use meridian_kernel::Poller;
 use meridian_types::{ClusterId, ClusterVersion, NodeId, Spoken, Version};
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
@@ -53,8 +53,12 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// The longest pause between dials: a node that comes back is found within it.
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
-/// How often an idle connection is tried.
-pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
+/// How often a caller pings a silent connection.
+const KEEP_ALIVE: Duration = Duration::from_secs(2);
+
+/// In a large cluster a stream is pinged less often, so that a node's pings do not grow with its peers. They find only a
+/// frozen process: beats and [`UNACKNOWLEDGED`] find a lost machine.
+const KEEP_ALIVE_PER_PEER: Duration = Duration::from_millis(200);
 
 /// A connection on which nothing answers for this long is broken. The question waits behind the data that is under way:
 /// 16 MiB of snapshots take 13 s on a link of 10 Mbit/s. Whether the *node* lives is judged by what is heard of it
@@ -103,6 +107,8 @@ pub struct GrpcTransport {
     config: GrpcConfig,
     started: Instant,
     ways: RwLock<BTreeMap<NodeId, Arc<Way>>>,
+    /// Ends the stream from each peer.
+    incoming: Mutex<BTreeMap<NodeId, oneshot::Sender<()>>>,
     links: OnceLock<Arc<TcpLinks>>,
     handler: OnceLock<Weak<dyn PeerHandler>>,
     runtime: tokio::runtime::Handle,
@@ -120,6 +126,7 @@ impl GrpcTransport {
             config,
             started: Instant::now(),
             ways: RwLock::default(),
+            incoming: Mutex::default(),
             links: OnceLock::new(),
             handler: OnceLock::new(),
             runtime,
@@ -168,6 +175,21 @@ impl GrpcTransport {
         }
     }
 
+    fn ping_interval(&self) -> Duration {
+        KEEP_ALIVE.max(KEEP_ALIVE_PER_PEER * self.ways.read().len() as u32)
+    }
+
+    /// Makes a new stream the only one from its peer, which may have given up the last one unnoticed. Returns the
+    /// signal that the new one is replaced in turn.
+    fn replace_stream(&self, from: NodeId) -> oneshot::Receiver<()> {
+        let (replace, replaced) = oneshot::channel();
+        let former = self.incoming.lock().insert(from, replace);
+        if former.is_some_and(|former| former.send(()).is_ok()) {
+            self.disconnected(from);
+        }
+        replaced
+    }
+
     fn heard(&self, from: NodeId) {
         if let Some(way) = self.ways.read().get(&from) {
             let ms = self.started.elapsed().as_millis() as u64;
@@ -199,6 +221,7 @@ impl GrpcTransport {
         }
         let from = self.check_hello(first.hello.as_ref())?;
         tracing::debug!(peer = from.get(), "stream from peer");
+        let mut replaced = self.replace_stream(from);
         if let Some(handler) = self.handler() {
             handler.connected(from);
         }
@@ -219,12 +242,14 @@ impl GrpcTransport {
                 }
             }
             frame = tokio::select! {
+                biased;
+                _ = &mut replaced => return Err(Status::aborted("the node has opened another stream")),
+                _ = stop.changed() => break Err(Status::unavailable("node is stopping")),
                 next = frames.message() => match next {
                     Ok(Some(frame)) => frame,
                     Ok(None) => break Ok(()),
                     Err(status) => break Err(status),
                 },
-                _ = stop.changed() => break Err(Status::unavailable("node is stopping")),
             };
         };
         self.disconnected(from);
@@ -342,9 +367,12 @@ async fn keep_stream(
     let mut backoff = BACKOFF_MIN;
     let mut refused = false;
     loop {
-        let Some(hello) = transport.upgrade().map(|t| t.hello(peer)) else { return };
+        let Some((hello, ping_every)) = transport.upgrade().map(|t| (t.hello(peer), t.ping_interval()))
+        else {
+            return;
+        };
         let streamed = tokio::select! {
-            streamed = stream_to(&address, &security, hello, &queue) => streamed,
+            streamed = stream_to(&address, &security, hello, ping_every, &queue) => streamed,
             _ = stop.changed() => return,
         };
         queue.close();
@@ -375,9 +403,11 @@ async fn stream_to(
     address: &str,
     security: &Security,
     hello: proto::Hello,
+    ping_every: Duration,
     queue: &Arc<SendQueue>,
 ) -> Result<(), DialError> {
-    let channel = endpoint(address, security)?.connect_with_connector(connector()).await?;
+    let endpoint = endpoint(address, security)?.http2_keep_alive_interval(ping_every);
+    let channel = endpoint.connect_with_connector(connector()).await?;
     let mut client = PeerClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);

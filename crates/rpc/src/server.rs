@@ -13,9 +13,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::admin::{AdminError, AdminHandler, CatalogNews, Departure, Signal};
 use crate::admin_client::{ERROR_FIELD, name_of};
-use crate::grpc::{
-    KEEP_ALIVE, KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PeerEndpoint, PeerService, WINDOW_BYTES,
-};
+use crate::grpc::{KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PeerEndpoint, PeerService, WINDOW_BYTES};
 use crate::incoming;
 use crate::security::{NODE, OPERATOR, STANDBY, Security, SecurityError};
 use crate::site::SiteService;
@@ -29,6 +27,10 @@ use crate::wire::proto::time_master_server::{TimeMaster, TimeMasterServer};
 
 /// How long connections may take to end after a request to stop.
 const SHUTDOWN_GRACE: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// Callers watch their connections themselves. The server's pings only free those of callers that have vanished, and
+/// keep firewalls from forgetting idle ones.
+const PING_AFTER: std::time::Duration = std::time::Duration::from_secs(180);
 
 /// Why a server has ended.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +47,7 @@ fn builder() -> Server {
     Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
-        .http2_keepalive_interval(Some(KEEP_ALIVE))
+        .http2_keepalive_interval(Some(PING_AFTER))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
 }
 

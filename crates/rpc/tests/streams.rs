@@ -171,6 +171,19 @@ async fn receive(node: &mut Node, count: usize) -> Vec<PeerMessage> {
     all
 }
 
+/// The first life of node 1 stands for a machine that has vanished without closing its connection.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_stream_from_a_peer_ends_its_last_one() {
+    let (first_life, second_life, mut receiver) = (start(1, 7).await, start(1, 7).await, start(2, 7).await);
+    let book = [receiver.address.clone()];
+    first_life.transport.set_peers(&book);
+    send(&first_life, 2, message(1)).await;
+    assert_eq!(receive(&mut receiver, 1).await, [message(1)]);
+    second_life.transport.set_peers(&book);
+    send(&second_life, 2, message(2)).await;
+    assert_eq!(receiver.events.recv().await, Some(Event::Disconnected(NodeId::new(1))));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_arrive_in_order_in_both_directions() {
     let (mut a, mut b) = (start(1, 5).await, start(2, 5).await);
