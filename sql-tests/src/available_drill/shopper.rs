@@ -14,8 +14,6 @@ use tokio_postgres::{Client, Error};
 use super::REGIONS;
 use crate::connect;
 
-const PAUSE: Duration = Duration::from_millis(40);
-
 /// The end of a write, as its client saw it.
 pub(super) enum Answer {
     /// The receipt is missing if the node died right after its answer.
@@ -40,12 +38,18 @@ pub(super) async fn connect_available(url: &str) -> Result<Client, Error> {
 
 impl Shop {
     /// Writes at one node until the shop closes. Returns the answers by the ids of their rows in the ledger.
-    pub(super) async fn visit(self: Arc<Self>, region: usize, url: String, seed: u64) -> Vec<(i64, Answer)> {
+    pub(super) async fn visit(
+        self: Arc<Self>,
+        region: usize,
+        url: String,
+        pause: Duration,
+        seed: u64,
+    ) -> Vec<(i64, Answer)> {
         let mut shopper =
             Shopper { rng: SmallRng::seed_from_u64(seed), seen: Vec::new(), gone: BTreeSet::new() };
         let (mut answers, mut connection) = (Vec::new(), None);
         while !self.is_closed.load(Ordering::Relaxed) {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause).await;
             if connection.as_ref().is_none_or(Client::is_closed) {
                 connection = connect_available(&url).await.ok();
             }

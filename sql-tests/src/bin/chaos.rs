@@ -7,6 +7,7 @@
 //! chaos backup [BACKUPS] [SECONDS]  a chain of backups under load and kills, a dropped table, a restore to the second before
 //! chaos standby [CHANGES] [SEED] [NODES]  two sites change roles under load, by kills, cut links and switch-overs
 //! chaos available [ROUNDS] [SEED]  carts and counters in three regions that are cut apart, with kills
+//! chaos cut-off [SECONDS] [SEED]   the same with one region cut off for an hour, a restart, and no time masters
 //! chaos growth [MB] [SEED]  five nodes fill up while nodes come and go; status 1 where a writer waits beyond two lease lengths
 //! chaos failover [ROUNDS] time without writes after SIGKILL of the leader; status 1 beyond two lease lengths
 //! chaos drain [ROUNDS]    the longest gap between writes while their leader is drained
@@ -75,6 +76,17 @@ async fn main() -> ExitCode {
             }
             ExitCode::SUCCESS
         }
+        Some("cut-off") => {
+            if let Some(cluster) = Cluster::start_in_regions("cut-off").await {
+                let (time, seed) =
+                    (Duration::from_secs(number.unwrap_or(3_600)), numbers.get(1).copied().unwrap_or(1));
+                println!(
+                    "{:?}",
+                    available_drill::run_long_cut(&mut cluster.without_limit(), time, seed).await
+                );
+            }
+            ExitCode::SUCCESS
+        }
         Some("growth") => {
             let megabytes = number.unwrap_or(5_000).max(64) as i64;
             let grown = growth::run(megabytes, &growth::MISHAPS, numbers.get(1).copied().unwrap_or(1)).await;
@@ -111,7 +123,7 @@ async fn main() -> ExitCode {
             eprintln!(
                 "usage: chaos run [SEED] | chaos network [SEED] | chaos failover [ROUNDS] | chaos drain [ROUNDS] | \
                  chaos backup [BACKUPS] [SECONDS] | chaos growth [MB] [SEED] | chaos standby [CHANGES] [SEED] [NODES] | \
-                 chaos available [ROUNDS] [SEED] | \
+                 chaos available [ROUNDS] [SEED] | chaos cut-off [SECONDS] [SEED] | \
                  chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
             );
             ExitCode::from(2)

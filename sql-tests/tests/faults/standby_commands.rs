@@ -70,3 +70,53 @@ async fn an_operator_takes_a_pair_through_the_loss_of_two_sites() {
     sites.execute(WEST, "UPDATE t SET note = 'west'").await;
     await_note(&sites, EAST, Some("east")).await;
 }
+
+/// Connects to a site's first node, once that is a copy which shows the note.
+async fn copy_with(sites: &Sites, site: usize, note: &str) -> tokio_postgres::Client {
+    let client = connect(&sites.url(site, 0)).await.unwrap();
+    client.batch_execute("SET consistency = available").await.unwrap();
+    let shows = "SELECT FROM t, meridian.copies WHERE note = $1 AND is_local AND base IS NOT NULL";
+    eventually("the node is a copy", PATIENCE, || async { client.query_one(shows, &[&note]).await.is_ok() })
+        .await;
+    client
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_switch_commits_tentative_writes_and_a_failover_writes_them_out() {
+    let sites = Sites::start("standby-tentative", 1).await;
+    for sql in [
+        "ALTER DATABASE defaultdb SET AVAILABLE (copies_per_region = 1)",
+        "CREATE TABLE IF NOT EXISTS t (id int PRIMARY KEY, note text) LOCALITY AVAILABLE",
+        "INSERT INTO t VALUES (1, 'first') ON CONFLICT DO NOTHING",
+    ] {
+        sites.execute(EAST, sql).await;
+    }
+    sites.pair().await;
+    // A strict transaction's lock keeps a write tentative.
+    let write_behind_lock = async |site, before, note: &str| {
+        let (copy, holder) =
+            (copy_with(&sites, site, before).await, connect(&sites.url(site, 0)).await.unwrap());
+        holder.batch_execute("BEGIN; SELECT FROM t FOR UPDATE").await.unwrap();
+        copy.execute("UPDATE t SET note = $1", &[&note]).await.unwrap();
+        holder
+    };
+
+    let holder = write_behind_lock(EAST, "first", "switched").await;
+    let release = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        drop(holder);
+    };
+    tokio::join!(sites.insist(EAST, &["standby", "switch"]), release);
+    await_note(&sites, WEST, Some("switched")).await;
+
+    let _holder = write_behind_lock(WEST, "switched", "doomed").await;
+    sites.kill(WEST);
+    sites.insist(EAST, &["standby", "promote", "--yes"]).await;
+    sites.restart(WEST);
+    let lost = sites.data().join("lost");
+    std::fs::create_dir(&lost).unwrap();
+    sites.insist(WEST, &["standby", "rejoin", "--lost-into", &format!("file://{}", lost.display())]).await;
+    let mut files = std::fs::read_dir(&lost).unwrap();
+    assert!(files.any(|file| std::fs::read_to_string(file.unwrap().path()).unwrap().contains("doomed")));
+    await_note(&sites, WEST, Some("switched")).await;
+}
