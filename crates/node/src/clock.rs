@@ -110,6 +110,11 @@ impl TimeService for SimulatedMaster {
 /// poll; the next one mostly is not stretched, and the clock keeps the narrower sample.
 const POLLS_MAX: usize = 4;
 
+/// A master within this round trip is polled several times anyway. Most of the first trip is spent waking threads and
+/// filling caches, and every commit would wait that out.
+const NEARBY: Duration = Duration::from_millis(1);
+const POLLS_NEARBY: usize = 3;
+
 /// Whether a round trip is about as short as they have been lately. What "usual" means grows a little with each one, so
 /// that a longer way to the master is accepted in time.
 fn is_usual(usual: &mut Option<Duration>, round_trip: Duration) -> bool {
@@ -227,7 +232,7 @@ impl NodeClock {
         let mut usual: Option<Duration> = None;
         loop {
             ticks.tick().await;
-            for _ in 0..POLLS_MAX {
+            for polls in 1..=POLLS_MAX {
                 let polled = poll_once(&self.oscillator, &mut *master).await;
                 self.note_failure(id, polled.as_ref().err());
                 let input = match polled {
@@ -236,7 +241,8 @@ impl NodeClock {
                 };
                 self.feed(input);
                 let ClockInput::PollResult { sample, .. } = input else { break };
-                if is_usual(&mut usual, sample.round_trip()) {
+                let is_cold = polls < POLLS_NEARBY && sample.round_trip() < NEARBY;
+                if is_usual(&mut usual, sample.round_trip()) && !is_cold {
                     break;
                 }
             }
