@@ -9,20 +9,27 @@ use mimalloc::MiMalloc;
 #[derive(Debug)]
 pub struct CountingAllocator;
 
-// SAFETY: every call goes to mimalloc unchanged, and counting neither allocates nor unwinds.
+// SAFETY: every call goes to mimalloc, and counting neither allocates nor unwinds.
 unsafe impl GlobalAlloc for CountingAllocator {
+    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         note_allocated(layout.size());
+        // Every block is aligned to a word, and mimalloc's path for other alignments is longer.
+        if layout.align() <= align_of::<usize>() {
+            return mi_malloc(layout.size());
+        }
         // SAFETY: the caller keeps the contract of the same method.
         unsafe { MiMalloc.alloc(layout) }
     }
 
+    #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         note_allocated(layout.size());
         // SAFETY: the caller keeps the contract of the same method.
         unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
+    #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         note_freed(layout.size());
         note_allocated(size);
@@ -30,6 +37,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
         unsafe { MiMalloc.realloc(block, layout, size) }
     }
 
+    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         note_freed(layout.size());
         // SAFETY: the caller keeps the contract of the same method.
@@ -37,8 +45,9 @@ unsafe impl GlobalAlloc for CountingAllocator {
     }
 }
 
-// SAFETY: this is the signature in mimalloc.h, and any thread may call the function at any time.
+// SAFETY: these are the signatures in mimalloc.h, and any thread may call the functions at any time.
 unsafe extern "C" {
+    safe fn mi_malloc(size: usize) -> *mut u8;
     safe fn mi_collect(force: bool);
 }
 
