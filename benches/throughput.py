@@ -6,6 +6,7 @@ Needs Debian's postgresql-15, python3-psycopg and python3-psutil. MERIDIAN_BIN c
 
 import argparse
 import statistics
+import sys
 import time
 from collections.abc import Callable
 from functools import partial
@@ -73,10 +74,11 @@ def beside_postgres(options: argparse.Namespace) -> None:
             tpcc(meridian.urls[0], "serializable", 0)
 
 
-def report_costs(options: argparse.Namespace, name: str, meridian: Meridian, urls: list[str], clients: int) -> None:
-    scripts = ("select-only", "simple-update")
-    select, update = medians(options, *(turn(options, meridian, urls, script, clients) for script in scripts))
-    row(name, *(f"{value:,.0f}" for value in select[:2] + update[:2]), *(f"{value:.1f}" for value in update[2:]))
+def report_costs(options: argparse.Namespace, clients: int, clusters: dict[str, tuple[Meridian, list[str]]]) -> None:
+    selects, updates = (medians(options, *(turn(options, group, urls, script, clients) for group, urls in clusters.values()))
+                        for script in ("select-only", "simple-update"))
+    for name, select, update in zip(clusters, selects, updates):
+        row(name, *(f"{value:,.0f}" for value in select[:2] + update[:2]), *(f"{value:.1f}" for value in update[2:]))
 
 
 def spread(options: argparse.Namespace, nodes: int, clients: int) -> None:
@@ -86,11 +88,11 @@ def spread(options: argparse.Namespace, nodes: int, clients: int) -> None:
         load_pgbench(url)
         if nodes == 3:
             meridian.lead_at_first_node()
-            report_costs(options, "3 nodes, at the leader", meridian, [url], clients)
+            report_costs(options, clients, {"3 nodes, at the leader": (meridian, [url])})
         sql(url, "SET CLUSTER SETTING leaders.follow_clients = off", "SET CLUSTER SETTING placement.automatic = off",
             f"SELECT meridian.split_at('pgbench_accounts', n * {ACCOUNTS // 12}) FROM generate_series(1, 11) n")
         lead_everywhere(url, nodes)
-        report_costs(options, f"spread over {nodes} nodes", meridian, meridian.urls, clients)
+        report_costs(options, clients, {f"spread over {nodes} nodes": (meridian, meridian.urls)})
 
 
 def lead_everywhere(url: str, nodes: int) -> None:
@@ -105,18 +107,20 @@ def lead_everywhere(url: str, nodes: int) -> None:
 
 
 def shards(options: argparse.Namespace) -> None:
-    with Meridian(options.port) as meridian:
-        meridian.start(3)
-        url = meridian.urls[0]
-        load_pgbench(url)
-        meridian.lead_at_first_node()
-        for count in (10, 10_000):
+    with Meridian(options.port) as few, Meridian(options.port + 50) as many:
+        clusters = {10: few, 10_000: many}
+        for count, meridian in clusters.items():
+            meridian.start(3)
+            load_pgbench(meridian.urls[0])
+            meridian.lead_at_first_node()
             # The table under load is split, since idle shards cost next to nothing. A scattered order spreads the work.
             keys = f"SELECT n * {ACCOUNTS // count} AS key FROM generate_series(1, {count - 1}) n ORDER BY md5(n::text)"
-            sql(url, f"SELECT meridian.split_at('pgbench_accounts', key) FROM ({keys}) keys")
-            # New shards come to rest.
-            time.sleep(5)
-            report_costs(options, f"{count:,} shards", meridian, [url], 8)
+            began = time.monotonic()
+            sql(meridian.urls[0], f"SELECT meridian.split_at('pgbench_accounts', key) FROM ({keys}) keys")
+            print(f"{count - 1:,} splits took {time.monotonic() - began:.1f} s", file=sys.stderr)
+        # New shards come to rest.
+        time.sleep(5)
+        report_costs(options, 8, {f"{count:,} shards": (group, group.urls[:1]) for count, group in clusters.items()})
 
 
 def main() -> None:
@@ -126,7 +130,7 @@ def main() -> None:
     parser.add_argument("--clients", nargs="+", type=int, default=[1, 8, 32], help="of the part pgbench")
     parser.add_argument("--turns", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=10, help="of each turn")
-    parser.add_argument("--port", type=int, default=16200, help="the first of 50 ports")
+    parser.add_argument("--port", type=int, default=16200, help="the first of 100 ports")
     options = parser.parse_args()
     if {"pgbench", "tpcc"} & set(options.parts):
         beside_postgres(options)
