@@ -20,14 +20,14 @@ use futures::future::{join_all, try_join_all};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use meridian_kv_api::{KvError, RetryReason, WriteBuffer, write_bytes};
 use meridian_shard::{
-    AbortReason, LockMode, Outcome, ReadMode, ReadOp, ReadResult, ReadSet, Registration, Request, Response,
-    ShardError, TxnRef, WaitPolicy, Write,
+    LockMode, ReadMode, ReadOp, ReadResult, ReadSet, Registration, Request, Response, ShardError, TxnRef,
+    WaitPolicy, Write,
 };
 use meridian_types::{Gate, Key, Span, Timestamp, TxnId};
 
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Core;
-use crate::limits::{CHUNK_BYTES, OUTCOME_WITHIN, STAGES_IN_FLIGHT};
+use crate::limits::{CHUNK_BYTES, STAGES_IN_FLIGHT};
 use crate::router::Shard;
 use crate::two_phase::TwoPhase;
 use crate::txn::Touched;
@@ -330,7 +330,7 @@ impl Core {
             wait_limits.note_commit_wait(*waited);
         }
         let key = part.key.as_ref().expect("a shard that commits alone was written");
-        self.committed(id, key, answer).await
+        self.committed(id, &part.shard, key, answer).await
     }
 
     /// Locks and validates the read set after the leader answered `Unproven`.
@@ -361,55 +361,6 @@ impl Core {
             }
             Response::Read { .. } => Err(changed),
             other => Err(Failure::GaveUp(unexpected("Changed", &other))),
-        }
-    }
-
-    /// Extracts the commit timestamp from the reply to `Commit` or `Decide`. Queries the outcome if the reply is lost
-    /// or inconclusive.
-    pub(crate) async fn committed(
-        &self,
-        id: TxnId,
-        key: &Key,
-        answer: Result<Response, Failure>,
-    ) -> Result<Timestamp, Failure> {
-        match answer {
-            Ok(Response::Committed { commit_ts, .. }) => Ok(commit_ts),
-            Ok(other) => Err(Failure::GaveUp(unexpected("a commit", &other))),
-            Err(Failure::Refused(ShardError::AlreadyDecided { outcome: Outcome::Committed(commit_ts) })) => {
-                self.wait_past(commit_ts).await;
-                Ok(commit_ts)
-            }
-            Err(Failure::Unanswered | Failure::Refused(ShardError::OutcomeUnknown)) => {
-                let asked = tokio::time::timeout(OUTCOME_WITHIN, self.learn_outcome(id, key)).await;
-                asked.unwrap_or(Err(Failure::GaveUp(KvError::Ambiguous)))
-            }
-            Err(failure) => Err(failure),
-        }
-    }
-
-    /// Queries a transaction's outcome until it is known. A shard without a record logs an abort, so the answer is
-    /// final.
-    pub(crate) async fn learn_outcome(&self, id: TxnId, key: &Key) -> Result<Timestamp, Failure> {
-        let mut tries = Tries::within(OUTCOME_WITHIN);
-        let make = || Request::QueryOutcome { id, key: key.clone(), abort_unknown: true };
-        loop {
-            match self.ask_key(key, &mut tries, Resend::Always, &make).await {
-                Ok(Response::Outcome(Some(Outcome::Committed(commit_ts)))) => {
-                    // The leader that logged the commit may have died during commit wait.
-                    self.wait_past(commit_ts).await;
-                    return Ok(commit_ts);
-                }
-                Ok(Response::Outcome(Some(Outcome::Aborted))) => {
-                    return Err(Failure::Refused(ShardError::Aborted { reason: AbortReason::ByRecovery }));
-                }
-                Ok(Response::Outcome(None))
-                | Err(Failure::Refused(_) | Failure::Moved | Failure::Unanswered) => {}
-                Ok(other) => return Err(Failure::GaveUp(unexpected("QueryOutcome", &other))),
-                Err(Failure::GaveUp(_)) => return Err(Failure::GaveUp(KvError::Ambiguous)),
-            }
-            if tries.pause(self, "the outcome of a commit is not known").await.is_err() {
-                return Err(Failure::GaveUp(KvError::Ambiguous));
-            }
         }
     }
 

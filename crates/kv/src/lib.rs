@@ -59,6 +59,7 @@ mod meta;
 pub mod moves;
 pub mod nodes;
 mod one_round;
+mod outcome;
 mod plain;
 mod planted;
 mod read;

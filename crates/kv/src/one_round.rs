@@ -136,7 +136,7 @@ impl TwoPhase {
     async fn withdraw(&self) -> Result<Timestamp, Failure> {
         let outcome = async {
             if self.core.resolve(self.id, Outcome::Aborted, &self.coordinator).await {
-                self.core.learn_outcome(self.id, &self.outcome_key).await
+                self.core.learn_outcome(self.id, &self.coordinator.shard, &self.outcome_key).await
             } else {
                 Err(Failure::GaveUp(KvError::Ambiguous))
             }

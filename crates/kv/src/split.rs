@@ -12,7 +12,7 @@ use std::sync::Arc;
 use meridian_keys::meta_span;
 use meridian_kv_api::KvError;
 use meridian_shard::{Request, Response, ShardError};
-use meridian_types::{GroupId, Key};
+use meridian_types::{Gate, GroupId, Key};
 
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::Gateway;
@@ -45,7 +45,8 @@ impl Gateway {
                 return Ok(Some(shard.group()).filter(|group| *group != new_group));
             }
             let generation = Some(shard.descriptor.generation);
-            let make = || Request::Split { at: key.clone(), new_group, generation };
+            let is_lean = self.core.is_open(Gate::Replication3);
+            let make = || Request::Split { at: key.clone(), new_group, generation, is_lean };
             match self.core.ask_when_quiet(&shard, urgency, &mut tries, Resend::IfRefused, &make).await {
                 Ok(response @ Response::Split { .. }) => {
                     let halves = ShardUpdate::of_response(response);

@@ -159,7 +159,8 @@ impl TwoPhase {
         if let Ok(Response::Committed { waited, .. }) = &answer {
             self.wait_limits.note_commit_wait(*waited);
         }
-        let commit_ts = self.core.committed(self.id, &self.outcome_key, answer).await?;
+        let commit_ts =
+            self.core.committed(self.id, &self.coordinator.shard, &self.outcome_key, answer).await?;
         assert!(
             window.prepare_ts <= commit_ts && commit_ts <= window.max_ts,
             "the coordinator chose {commit_ts} outside of [{}, {}]",

@@ -14,11 +14,10 @@ use meridian_keys::local;
 use meridian_storage::{Family, Reader, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Slot, Timestamp};
 
+use crate::ShardDescriptor;
 use crate::codec::{CodecError, Decoder, Encoder};
-use crate::command::OutcomeRecord;
 use crate::replica::Replica;
-use crate::state::{self, State, outcome_key};
-use crate::{Outcome, ShardDescriptor};
+use crate::state::{self, State};
 
 /// The promise of a shard to change nothing until its left neighbour has decided.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -139,33 +138,6 @@ impl State {
         for family in [Family::State, Family::Staged, Family::Files] {
             batch.delete_span(family, local::group_span(right.group));
         }
-    }
-
-    /// Both shards may have a record of one transaction. A commit wins over an abort: a participant that has applied a
-    /// commit keeps no record, and logs an abort when a late question comes.
-    fn absorb_outcomes(&mut self, right: &State, reader: &dyn Reader, batch: &mut WriteBatch) {
-        let moved =
-            state::for_each(reader, Family::State, &local::all_outcomes(right.group), |key, value| {
-                let (_, place) =
-                    local::decode_outcome(key).expect("only outcomes are in the span of outcomes");
-                let record =
-                    OutcomeRecord::decode(value.clone()).expect("an outcome record is written whole");
-                match (self.known_outcome(reader, &record.txn), record.outcome) {
-                    (Some(Outcome::Committed(_)), Outcome::Aborted) => return Ok(()),
-                    (Some(Outcome::Aborted), Outcome::Committed(_)) => {
-                        for class in state::live_classes(self.decided) {
-                            batch.delete(Family::State, outcome_key(self.group, &record.txn, class));
-                        }
-                    }
-                    _ => {}
-                }
-                batch.put(Family::State, local::outcome(self.group, &place), value);
-                if !record.participants.is_empty() {
-                    self.awaiting.insert(record.txn, record);
-                }
-                Ok(())
-            });
-        moved.expect("the data engine can be read");
     }
 
     /// The new border of a split is younger than every group that was absorbed here. `self` is the left half already.

@@ -22,7 +22,8 @@ use meridian_storage::{Family, Reader, WriteBatch};
 use meridian_types::{Ballot, Duration, GroupId, Key, KeyValues, Slot, Span, Timestamp, TtInterval, TxnId};
 
 use crate::command::{Command, OutcomeRecord, StagedChunk};
-use crate::state::{self, State, class_of, outcome_key};
+use crate::outcomes::outcome_key;
+use crate::state::{self, State};
 use crate::{Apply, CreateReplica, Epoch, Outcome, ShardDescriptor, Write};
 
 /// A chosen entry that waits for its turn.
@@ -255,9 +256,7 @@ impl State {
                 }
                 Content::Command { command, .. } => self.apply_command(command, reader, &mut batch, out),
             };
-            if let Some(expired) = state::expired_outcomes(self.group, before, self.decided) {
-                batch.delete_span(Family::State, expired);
-            }
+            self.expire_outcomes(before, &mut batch);
             batch.put(Family::State, local::applied(self.group), self.position(slot).encode());
             self.emitted = slot;
             if let Effect::Resolved { txn, .. } = &effect
@@ -398,8 +397,9 @@ impl State {
                 }
                 Effect::RolledBack { txn }
             }
-            Command::Split { at, new_group, floor } => {
-                self.apply_split(at, new_group, floor, reader, batch, out)
+            Command::Split { at, new_group, floor, is_lean } => {
+                self.split_outcomes(new_group, is_lean, reader, batch);
+                self.apply_split(at, new_group, floor, batch, out)
             }
             Command::Collect { horizon } => {
                 self.gc_horizon = self.gc_horizon.max(self.marks.bound(horizon));
@@ -530,21 +530,11 @@ impl State {
         }
     }
 
-    fn record_outcome(&mut self, record: OutcomeRecord, decided: Timestamp, batch: &mut WriteBatch) {
-        self.decided = self.decided.max(decided);
-        let class = if record.participants.is_empty() { class_of(decided) } else { Timestamp::MAX };
-        batch.put(Family::State, outcome_key(self.group, &record.txn, class), record.encode());
-        if !record.participants.is_empty() {
-            self.awaiting.insert(record.txn, record);
-        }
-    }
-
     fn apply_split(
         &mut self,
         at: Key,
         new_group: GroupId,
         floor: Timestamp,
-        reader: &dyn Reader,
         batch: &mut WriteBatch,
         out: &mut Emitted,
     ) -> Effect {
@@ -572,13 +562,6 @@ impl State {
         self.split_holds(&right, batch);
         self.split_marks(&right, batch);
         self.split_border(&right, batch);
-        let outcomes =
-            state::for_each(reader, Family::State, &local::all_outcomes(self.group), |key, value| {
-                let (_, txn) = local::decode_outcome(key).expect("only outcomes are in the span of outcomes");
-                batch.put(Family::State, local::outcome(new_group, &txn), value);
-                Ok(())
-            });
-        outcomes.expect("the data engine can be read");
         out.create.push(CreateReplica { descriptor: right.clone(), floor: self.floor, campaign: false });
         Effect::Split { left, right }
     }

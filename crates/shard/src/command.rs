@@ -39,7 +39,7 @@ pub(crate) enum Command {
     /// Drops the staged chunks of a transaction that did not prepare.
     Rollback { txn: TxnId },
     /// Keys at or above `at` become `new_group`, whose timestamps start above `floor`.
-    Split { at: Key, new_group: GroupId, floor: Timestamp },
+    Split { at: Key, new_group: GroupId, floor: Timestamp, is_lean: bool },
     /// Entries of older origin are void from here on.
     Lead,
     /// Reads below the horizon are refused from here on, so that versions that only they could see may go.
@@ -106,6 +106,7 @@ const REWRITE: u8 = 26;
 /// A [`Command::Resolve`] that names other parts.
 const CONCLUDE: u8 = 32;
 const FORGET_ALL: u8 = 33;
+const LEAN_SPLIT: u8 = 34;
 const HOLD: u8 = 105;
 
 /// A chunk of staged writes with the span that its transaction has locked for it.
@@ -196,8 +197,11 @@ impl Command {
             Command::Rollback { txn } => {
                 e.u8(ROLLBACK).txn(txn);
             }
-            Command::Split { at, new_group, floor } => {
-                e.u8(SPLIT).key(at).varint(new_group.get()).timestamp(*floor);
+            Command::Split { at, new_group, floor, is_lean } => {
+                e.u8(if *is_lean { LEAN_SPLIT } else { SPLIT })
+                    .key(at)
+                    .varint(new_group.get())
+                    .timestamp(*floor);
             }
             Command::Lead => {
                 e.u8(LEAD);
@@ -287,9 +291,12 @@ impl Command {
             ABORT_RECORD => Command::AbortRecord { txn: d.txn()?, at: d.timestamp()? },
             FORGET => Command::Forget { txn: d.txn()? },
             ROLLBACK => Command::Rollback { txn: d.txn()? },
-            SPLIT => {
-                Command::Split { at: d.key()?, new_group: GroupId::new(d.varint()?), floor: d.timestamp()? }
-            }
+            tag @ (SPLIT | LEAN_SPLIT) => Command::Split {
+                at: d.key()?,
+                new_group: GroupId::new(d.varint()?),
+                floor: d.timestamp()?,
+                is_lean: tag == LEAN_SPLIT,
+            },
             LEAD => Command::Lead,
             COLLECT => Command::Collect { horizon: d.timestamp()? },
             FILL => Command::Fill { at: d.timestamp()?, writes: d.writes()? },

@@ -274,6 +274,8 @@ pub struct Recovered {
     pub prepared: Vec<(TxnId, bytes::Bytes)>,
     /// From the data engine: encoded outcome records of this group that wait for acknowledgements.
     pub outcomes: Vec<(TxnId, bytes::Bytes)>,
+    /// From the data engine: the places of the records of aborts.
+    pub aborts: Vec<TxnId>,
     /// From the data engine: the locked spans of staged chunks.
     pub staged: Vec<(TxnId, u32, Span)>,
     /// From the data engine: abandoned spans, each with the timestamp from which it is unreachable.

@@ -241,6 +241,7 @@ pub(crate) struct Splitting {
     pub(crate) id: RequestId,
     pub(crate) at: Key,
     pub(crate) new_group: meridian_types::GroupId,
+    pub(crate) is_lean: bool,
     pub(crate) deadline: Timestamp,
     pub(crate) proposed: bool,
 }

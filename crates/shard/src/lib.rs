@@ -67,6 +67,7 @@ mod marks;
 mod membership;
 mod merge;
 mod message;
+mod outcomes;
 mod overlay;
 mod participant;
 mod planted;

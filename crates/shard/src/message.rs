@@ -323,6 +323,8 @@ pub enum Request {
         /// The shard's generation in the shard map. The leader refuses the change if its own differs, so that the map
         /// is never more than one change behind. `None` skips the check.
         generation: Option<u64>,
+        /// The records of finished commits stay with the left half alone. Needs `Gate::Replication3`.
+        is_lean: bool,
     },
     /// Writes versions at a timestamp of the past, beneath whatever is newer, without locks: the backfill of an index
     /// that nobody reads yet (see `fill.rs`). Answered with [`Response::Closed`] once applied. Idempotent.

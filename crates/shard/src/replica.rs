@@ -535,7 +535,9 @@ impl Replica {
                 self.query_outcome(id, txn, &key, abort_unknown, cx);
             }
             Request::CloseTimestamp { at } => self.close_for_reader(id, at, cx),
-            Request::Split { at, new_group, generation } => self.split(id, (at, new_group), generation, cx),
+            Request::Split { at, new_group, generation, is_lean } => {
+                self.split(id, (at, new_group), generation, is_lean, cx)
+            }
             Request::Fill { at, until, writes } => self.fill(id, at, until, writes, cx),
             Request::FillFile { at, until, keys, file } => self.fill_file(id, (at, until), &keys, file, cx),
             Request::Hold { txn, keys } => self.hold(id, txn, &keys, cx),

@@ -14,8 +14,8 @@
 //! the left, and a transaction whose locks stand on the left is told that all it read there still holds.
 //!
 //! The right half's timestamps start above the frozen floor, which covers everything that the left leader assigned,
-//! closed or read at, so no read is overtaken. Outcomes go to both halves, since a transaction is asked for by a key of
-//! either. Data needs no move: it is addressed by user key.
+//! closed or read at, so no read is overtaken. `outcomes` says which outcome records the right half gets.
+//! Data needs no move: it is addressed by user key.
 
 use meridian_types::{GroupId, Key, Span, TxnId};
 
@@ -31,6 +31,7 @@ impl Replica {
         id: RequestId,
         (at, new_group): (Key, GroupId),
         generation: Option<u64>,
+        is_lean: bool,
         cx: &mut Step<'_>,
     ) {
         let span = &self.state.descriptor.span;
@@ -52,7 +53,7 @@ impl Replica {
         if leader.is_draining() || is_changing || leader.changing.is_some() {
             return cx.reply(id, Err(ShardError::Overloaded));
         }
-        leader.splitting = Some(Splitting { id, at, new_group, deadline, proposed: false });
+        leader.splitting = Some(Splitting { id, at, new_group, is_lean, deadline, proposed: false });
     }
 
     /// Carries a split on as far as it gets.
@@ -82,8 +83,8 @@ impl Replica {
         leader.frozen = Some(floor);
         let splitting = leader.splitting.as_mut().expect("nothing was cleared, so it is still there");
         splitting.proposed = true;
-        let (at, new_group) = (splitting.at.clone(), splitting.new_group);
-        self.propose_plain(Command::Split { at, new_group, floor }, cx);
+        let (at, new_group, is_lean) = (splitting.at.clone(), splitting.new_group, splitting.is_lean);
+        self.propose_plain(Command::Split { at, new_group, floor, is_lean }, cx);
     }
 
     /// True when a load that goes on has hidden versions or locks at or above a key.

@@ -7,7 +7,7 @@
 //!                  dataless(group)     there, for ever, where the replica has no data (see `membership`)
 //!                  prepared(group, t)  prepare record, until resolved
 //!                  outcome(group, t')  outcome record; t' is the transaction with a retention class in the place of
-//!                                      its first start, see [`outcome_key`]
+//!                                      its first start, see `outcomes`
 //!                  abandoned(group, t, span)  keys that nobody reaches at or above t, until they are gone
 //!                  mark(group, t)      what hides versions of a load, see `marks`
 //!                  hold(group, t)      durable locks, see `holds`
@@ -37,10 +37,6 @@ use crate::command::{OutcomeRecord, PrepareRecord, StagedChunk};
 use crate::holds::{Hold, Holds};
 use crate::marks::{Mark, MarkTable};
 use crate::{Epoch, Outcome, ReadOp, Recovered, ShardDescriptor};
-
-/// Outcomes are dropped a whole epoch at a time, by one span deletion: they live for one to two epochs. A gateway asks
-/// for a lost answer within seconds.
-const OUTCOME_EPOCH: Duration = Duration::from_secs(600);
 
 /// A prepared transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -80,6 +76,8 @@ pub(crate) struct State {
     pub(crate) prepared_spans: Vec<(Span, TxnId)>,
     /// Outcomes that wait for `Forget`.
     pub(crate) awaiting: BTreeMap<TxnId, OutcomeRecord>,
+    /// The places of all records of aborts, and perhaps of some that a merge has replaced.
+    pub(crate) aborts: BTreeSet<TxnId>,
     /// Spans of the staged chunks of transactions that are not decided.
     pub(crate) staged: BTreeMap<TxnId, BTreeMap<u32, Span>>,
     /// Abandoned spans, each with the timestamp from which it is unreachable. They are erased when the horizon passes
@@ -155,40 +153,6 @@ pub(crate) fn corrupt(what: &str, error: CodecError) -> StorageError {
     StorageError::Corruption { detail: format!("{what}: {error}") }
 }
 
-fn epoch_start(t: Timestamp) -> Timestamp {
-    let epoch = OUTCOME_EPOCH.as_nanos();
-    Timestamp::from_nanos(t.as_nanos() / epoch * epoch)
-}
-
-/// The key of an outcome record. Gateway and sequence number identify the transaction, so `first_start` is free to hold
-/// a *retention class*. The class is the epoch of the decision, which lets one span deletion drop old records. It is
-/// [`Timestamp::MAX`] while the record waits for acknowledgements.
-pub(crate) fn outcome_key(group: GroupId, txn: &TxnId, class: Timestamp) -> Bytes {
-    local::outcome(group, &TxnId { first_start: class, ..*txn })
-}
-
-/// The retention class of an outcome decided at `s`.
-pub(crate) fn class_of(s: Timestamp) -> Timestamp {
-    epoch_start(s)
-}
-
-/// The classes in which a settled outcome can still be, given the greatest decision.
-pub(crate) fn live_classes(decided: Timestamp) -> [Timestamp; 2] {
-    let current = epoch_start(decided);
-    [current, current.saturating_sub(OUTCOME_EPOCH)]
-}
-
-/// The outcomes that are dropped when the greatest decision moves from one epoch to another.
-pub(crate) fn expired_outcomes(group: GroupId, before: Timestamp, after: Timestamp) -> Option<Span> {
-    if epoch_start(before) == epoch_start(after) {
-        return None;
-    }
-    let nobody = |class| TxnId { first_start: class, node: NodeId::new(0), seq: 0 };
-    let cutoff = epoch_start(after).saturating_sub(OUTCOME_EPOCH);
-    let start = Key::new(local::outcome(group, &nobody(Timestamp::ZERO)));
-    Some(Span::new(start, Some(Key::new(local::outcome(group, &nobody(cutoff))))))
-}
-
 /// The batch that initializes a group in the data engine. For a split-off group, the split entry writes this state.
 pub fn initial_state(descriptor: &ShardDescriptor, floor: Timestamp, holds_data: bool) -> WriteBatch {
     let mut batch = WriteBatch::new();
@@ -255,6 +219,7 @@ pub fn recover(reader: &dyn Reader, group: GroupId) -> Result<Option<Recovered>,
         gc_horizon: Timestamp::from_nanos(gc_horizon),
         prepared: Vec::new(),
         outcomes: Vec::new(),
+        aborts: Vec::new(),
         staged: Vec::new(),
         abandoned: Vec::new(),
         marks: Vec::new(),
@@ -267,10 +232,12 @@ pub fn recover(reader: &dyn Reader, group: GroupId) -> Result<Option<Recovered>,
         recovered.prepared.push((txn, value));
         Ok(())
     })?;
-    for_each(reader, Family::State, &local::all_outcomes(group), |_, value| {
+    for_each(reader, Family::State, &local::all_outcomes(group), |key, value| {
         let record = OutcomeRecord::decode(value.clone()).map_err(|e| corrupt("outcome", e))?;
         if !record.participants.is_empty() {
             recovered.outcomes.push((record.txn, value));
+        } else if record.outcome == Outcome::Aborted {
+            recovered.aborts.push(local::decode_outcome(key).map_err(|e| bad_key(&e.to_string()))?.1);
         }
         Ok(())
     })?;
@@ -353,6 +320,7 @@ impl State {
             prepared_keys: BTreeMap::new(),
             prepared_spans: Vec::new(),
             awaiting: BTreeMap::new(),
+            aborts: recovered.aborts.into_iter().collect(),
             staged: BTreeMap::new(),
             abandoned: recovered.abandoned.into_iter().collect(),
             marks: MarkTable::new(marks, recovered.gc_horizon),
@@ -456,19 +424,6 @@ impl State {
                     || self.prepared_spans.iter().any(|(s, txn)| s.overlaps(span) && early(txn))
             }
         }
-    }
-
-    /// How a transaction ended, as far as the data engine knows.
-    pub(crate) fn known_outcome(&self, reader: &dyn Reader, txn: &TxnId) -> Option<Outcome> {
-        if let Some(record) = self.awaiting.get(txn) {
-            return Some(record.outcome);
-        }
-        live_classes(self.decided).into_iter().find_map(|class| {
-            let bytes = reader.get(Family::State, &outcome_key(self.group, txn, class));
-            let bytes = bytes.expect("the data engine can be read")?;
-            let record = OutcomeRecord::decode(bytes).expect("an outcome record is written whole");
-            (record.txn == *txn).then_some(record.outcome)
-        })
     }
 
     pub(crate) fn position(&self, slot: Slot) -> Position {

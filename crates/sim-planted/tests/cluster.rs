@@ -598,3 +598,9 @@ fn entries_that_are_counted_and_not_sent_are_found_within_40_seeds() {
     let found = thrifty(Planted::Paxos(Paxos::CountUnsent), &[Fault::Partition, Fault::Crash], 24, 40);
     assert!(breaks_replicas(&found) || is_anomaly(&found) || asserts(&found, "I-2"), "{found}");
 }
+
+#[test]
+fn a_gateway_that_believes_the_right_half_of_a_split_is_found_within_60_seeds() {
+    let found = thrifty(Planted::Driver(DriverBug::TrustRightHalf), &[Fault::Split, Fault::Loss], 24, 60);
+    assert!(matches!(found.broken, Broken::Undead { .. }), "{found}");
+}

@@ -457,3 +457,20 @@ async fn sizes_are_limited() {
     assert!(matches!(refused, Err(KvError::TooLarge { what: "value", .. })));
     assert!(gateway.now().is_ok());
 }
+
+#[tokio::test(start_paused = true)]
+async fn after_a_split_a_lost_answer_is_also_asked_for_where_the_commit_went() {
+    let at = meridian_types::Timestamp::from_nanos(5);
+    let committed = Some(meridian_shard::Outcome::Committed(at));
+    for (left_behind, expected) in [(committed, Ok(Some(at))), (None, Err(retry(RetryReason::Recovered)))] {
+        let (fake, gateway) = warm_cluster().await;
+        let txn = begin(&gateway);
+        txn.write(put("e", "1")).await.unwrap();
+        fake.lose_request("Commit");
+        fake.split(2, "d", 9);
+        fake.map(&super::fake::descriptor(2, 2, "a", Some("d")));
+        fake.map(&super::fake::descriptor(9, 2, "d", Some("h")));
+        fake.answer("g2 QueryOutcome t4 at a abort=false", Ok(Response::Outcome(left_behind)));
+        assert_eq!(txn.commit().await, expected, "{}", fake.trace());
+    }
+}

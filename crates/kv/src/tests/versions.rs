@@ -52,7 +52,7 @@ async fn digest(gateway: &Gateway, at: Timestamp) -> Digest {
 async fn a_copy_has_the_same_past_in_other_shards_and_rewinds_to_it() {
     let (primary, standby) = tokio::join!(site(Gate::Standby), site(Gate::Standby));
     // The gateway learns of this split only from a refusal.
-    let split = Request::Split { at: k("t"), new_group: group(9), generation: None };
+    let split = Request::Split { at: k("t"), new_group: group(9), generation: None, is_lean: true };
     assert!(matches!(standby.core.client.call(node(1), group(3), split).await, Ok(Response::Split { .. })));
     let (mut rng, mut commits) = (SeededRng::new(1), Vec::new());
     for _ in 0..8 {

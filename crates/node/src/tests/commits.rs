@@ -104,7 +104,7 @@ fn leadership_is_handed_over_on_request() {
 
 fn split(cluster: &mut Cluster) -> GroupId {
     let new_group = GroupId::new(7);
-    let request = Request::Split { at: key("m"), new_group, generation: None };
+    let request = Request::Split { at: key("m"), new_group, generation: None, is_lean: true };
     let answer = block_on(cluster.node(0).call(node_id(0), GROUP, request));
     let Ok(Response::Split { left, right }) = answer else { panic!("the split was answered by {answer:?}") };
     assert_eq!((left.span.end, right.span.start), (Some(key("m")), key("m")));

@@ -132,7 +132,7 @@ fn a_read_only_replica_that_was_away_while_it_was_removed_asks_and_cleans_up() {
 fn split(cluster: &Cluster, at: &str, new_group: GroupId) {
     eventually("the shard splits", || {
         let leader = cluster.leader(GROUP);
-        let request = Request::Split { at: key(at), new_group, generation: None };
+        let request = Request::Split { at: key(at), new_group, generation: None, is_lean: true };
         match block_on(cluster.node(leader).call(node_id(leader), GROUP, request)) {
             Ok(Response::Split { .. }) => Some(()),
             Err(CallError::Shard(ShardError::Overloaded | ShardError::NotLeader { .. })) => None,

@@ -203,8 +203,8 @@ impl From<Request> for proto::Request {
                 K::QueryOutcome(q::QueryOutcome { id: Some(id.into()), key: key.into_bytes(), abort_unknown })
             }
             Request::CloseTimestamp { at } => K::CloseTimestamp(q::CloseTimestamp { at: at.as_nanos() }),
-            Request::Split { at, new_group, generation } => {
-                K::Split(q::Split { at: at.into_bytes(), new_group: new_group.get(), generation })
+            Request::Split { at, new_group, generation, is_lean } => {
+                K::Split(q::Split { at: at.into_bytes(), new_group: new_group.get(), generation, is_lean })
             }
             Request::Fill { at, until, writes } => {
                 K::Fill(q::Fill { at: at.as_nanos(), until: until.as_nanos(), writes: each(writes) })
@@ -347,6 +347,7 @@ impl TryFrom<proto::Request> for Request {
                 at: Key::new(m.at),
                 new_group: GroupId::new(m.new_group),
                 generation: m.generation,
+                is_lean: m.is_lean,
             },
             K::ChangeReplica(m) => Request::ChangeReplica {
                 node: NodeId::new(m.node),

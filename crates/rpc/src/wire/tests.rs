@@ -191,7 +191,7 @@ fn requests() -> Vec<Request> {
         Request::Heartbeat { ids: vec![txn_id(), txn_id()] },
         Request::QueryOutcome { id: txn_id(), key: key("k"), abort_unknown: true },
         Request::CloseTimestamp { at: ts(6) },
-        Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None },
+        Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None, is_lean: true },
         Request::ChangeReplica { node: NodeId::new(3), kind: None, generation: None },
         Request::ChangeReplica { node: NodeId::new(3), kind: Some(MemberKind::ReadOnly), generation: None },
         Request::TransferLeader { to: NodeId::new(3) },

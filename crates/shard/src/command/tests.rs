@@ -135,7 +135,11 @@ fn commands() -> Vec<(Command, Vec<u8>)> {
         (Command::Forget { txn: txn() }, [b"\x01\x07\x02\x07", TXN].concat()),
         (Command::Rollback { txn: txn() }, [b"\x01\x07\x02\x08", TXN].concat()),
         (
-            Command::Split { at: key("m"), new_group: GroupId::new(5), floor: at(7) },
+            Command::Split { at: key("m"), new_group: GroupId::new(5), floor: at(7), is_lean: true },
+            [b"\x01\x07\x02\x22\x01m\x05", &t(7)[..]].concat(),
+        ),
+        (
+            Command::Split { at: key("m"), new_group: GroupId::new(5), floor: at(7), is_lean: false },
             [b"\x01\x07\x02\x09\x01m\x05", &t(7)[..]].concat(),
         ),
     ]

@@ -128,7 +128,7 @@ fn halves_of_a_split_each_remove_their_part() {
     let (first, _) = shard.abandon(span("a", "c"), false);
     let (second, _) = shard.abandon(span("b", "p"), false);
     let (third, _) = shard.abandon(span("x", "z"), false);
-    shard.call(Request::Split { at: key("m"), new_group: OTHER, generation: None }).unwrap();
+    shard.call(Request::Split { at: key("m"), new_group: OTHER, generation: None, is_lean: true }).unwrap();
     let waiting = |shard: &Shard, group| recover(&shard.engine, group).unwrap().unwrap().abandoned;
     assert_eq!(waiting(&shard, GROUP), [(first, span("a", "c")), (second, span("b", "m"))]);
     assert_eq!(waiting(&shard, OTHER), [(second, span("m", "p")), (third, span("x", "z"))]);

@@ -269,7 +269,8 @@ fn a_shard_splits_only_beyond_what_a_load_has() {
     let load = load(&mut shard, 10, vec![put("a", "1"), put("f", "1")]);
     let read = shard.lock(load, LockMode::Shared, get("k"));
     shard.locked(read);
-    let split = |at| Request::Split { at: key(at), new_group: GroupId::new(8), generation: None };
+    let split =
+        |at| Request::Split { at: key(at), new_group: GroupId::new(8), generation: None, is_lean: true };
     assert_eq!(shard.call(split("c")), Err(ShardError::WouldBlock), "it has written there");
     assert_eq!(shard.call(split("h")), Err(ShardError::WouldBlock), "it has read there");
     shard.call(split("m")).unwrap();

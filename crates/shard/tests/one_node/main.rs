@@ -659,7 +659,9 @@ fn reads_below_the_horizon_are_refused_and_the_horizon_outlives_splits_and_resta
     shard.step(Input::Collect(first));
     assert_eq!(shard.replica.gc_horizon(), horizon, "a horizon never falls");
 
-    shard.call(Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None }).unwrap();
+    shard
+        .call(Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None, is_lean: true })
+        .unwrap();
     for group in [GROUP, GroupId::new(8)] {
         assert_eq!(recover(&shard.engine, group).unwrap().unwrap().gc_horizon, horizon);
     }
@@ -716,7 +718,9 @@ fn a_fill_says_what_followers_may_believe_and_is_refused_beyond_its_shard() {
     let Ok(Response::Closed { through: later, .. }) = next else { panic!("{next:?}") };
     assert!(later >= through, "and above it only with the fill");
 
-    shard.call(Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None }).unwrap();
+    shard
+        .call(Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None, is_lean: true })
+        .unwrap();
     assert!(matches!(shard.call(fill("z")), Err(ShardError::WrongShard { .. })));
     assert!(shard.call(fill("b")).is_ok());
 }
@@ -756,7 +760,9 @@ fn files_wait_to_be_settled_and_a_split_settles_them() {
     assert!(shard.engine.is_empty(Family::Files));
 
     shard.call(fill(&["e", "z"])).unwrap();
-    shard.call(Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None }).unwrap();
+    shard
+        .call(Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None, is_lean: true })
+        .unwrap();
     assert!(shard.engine.is_empty(Family::Files), "whoever copies the right half finds all of it");
     assert!(["e", "z"].iter().all(|k| newest(&shard, k).as_deref() == Some(k.as_bytes())));
     assert!(matches!(shard.call(fill(&["e", "z"])), Err(ShardError::WrongShard { .. })));

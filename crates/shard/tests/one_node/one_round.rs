@@ -250,7 +250,9 @@ fn a_concluded_part_is_free_at_once_and_keeps_the_outcome_for_the_others() {
 #[test]
 fn a_participant_keeps_its_vote_if_it_gets_the_outcome_for_its_coordinator() {
     let mut shard = Shard::new();
-    shard.call(Request::Split { at: key("b"), new_group: GroupId::new(8), generation: None }).unwrap();
+    shard
+        .call(Request::Split { at: key("b"), new_group: GroupId::new(8), generation: None, is_lean: true })
+        .unwrap();
     let vote = voted(shard.call(stage(blind(10), vec![put("a", "1")], vec![])));
     for outcome in [Outcome::Committed(vote.prepare_ts), Outcome::Aborted] {
         assert!(matches!(shard.call(resolve(10, outcome)), Err(ShardError::WrongShard { .. })));

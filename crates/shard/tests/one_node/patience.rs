@@ -7,6 +7,7 @@ fn quiet_split() -> Request {
         at: key("m"),
         new_group: GroupId::new(9),
         generation: None,
+        is_lean: true,
     }))
 }
 

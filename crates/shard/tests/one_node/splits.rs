@@ -27,7 +27,12 @@ fn a_split_creates_the_right_half_and_redirects() {
     shard.locked(left);
     shard.locked(right);
     let waiting = shard.lock(blind(12), LockMode::Exclusive, get("x"));
-    let split = shard.call(Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None });
+    let split = shard.call(Request::Split {
+        at: key("m"),
+        new_group: GroupId::new(8),
+        generation: None,
+        is_lean: true,
+    });
     let Ok(Response::Split { left, right }) = split else { panic!("{split:?}") };
     assert_eq!(left.span, Span::new(Key::MIN, Some(key("m"))));
     assert_eq!(right.span, Span::new(key("m"), None));
@@ -62,7 +67,12 @@ fn nobody_locks_what_a_split_that_is_on_its_way_takes() {
     let mut shard = Shard::new();
     shard.commit(blind(1), vec![put("a", "1"), put("x", "2")]).unwrap();
     shard.hold_log();
-    let split = shard.ask(Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None });
+    let split = shard.ask(Request::Split {
+        at: key("m"),
+        new_group: GroupId::new(8),
+        generation: None,
+        is_lean: true,
+    });
     let left = shard.lock(blind(10), LockMode::Exclusive, get("a"));
     let right = shard.lock(blind(11), LockMode::Exclusive, get("x"));
     let both = shard.lock(blind(12), LockMode::Shared, vec![ReadOp::Get(key("b")), ReadOp::Get(key("x"))]);
@@ -86,7 +96,12 @@ fn who_waits_across_a_split_gets_no_lock_beyond_it() {
     let scan = shard.lock(blind(20), LockMode::Exclusive, vec![scan("a", "z")]);
     let behind = shard.lock(blind(30), LockMode::Exclusive, get("x"));
     assert!(shard.answers.is_empty(), "both wait");
-    let split = shard.ask(Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None });
+    let split = shard.ask(Request::Split {
+        at: key("m"),
+        new_group: GroupId::new(8),
+        generation: None,
+        is_lean: true,
+    });
     assert!(matches!(shard.answer(split), Ok(Response::Split { .. })));
     let reads = TxnRef { id: txn(10), registration: Some(registration) };
     assert_eq!(shard.call(Request::EndReads { txn: reads }), Ok(Response::Done));
@@ -95,4 +110,23 @@ fn who_waits_across_a_split_gets_no_lock_beyond_it() {
     // The end of the other's wait gave it the lock for a moment, which it has lost to the split.
     assert_eq!(shard.answer(behind), Err(aborted(AbortReason::LocksLost)));
     assert!(shard.replica.locks().is_empty());
+}
+
+#[test]
+fn a_lean_split_copies_aborts_and_no_finished_commits() {
+    for (is_lean, copied) in [(true, 1), (false, 51)] {
+        let (mut shard, right) = (Shard::new(), GroupId::new(8));
+        for age in 1..=50 {
+            shard.commit(blind(age), vec![put("x", "1")]).unwrap();
+        }
+        let ask = |age, at| Request::QueryOutcome { id: txn(age), key: key(at), abort_unknown: true };
+        assert_eq!(shard.call(ask(60, "x")), Ok(Response::Outcome(Some(Outcome::Aborted))));
+        shard.call(Request::Split { at: key("m"), new_group: right, generation: None, is_lean }).unwrap();
+        assert!(matches!(shard.call(ask(50, "a")), Ok(Response::Outcome(Some(Outcome::Committed(_))))));
+        assert_eq!(recover(&shard.engine, right).unwrap().unwrap().aborts.len(), 1);
+        let records = meridian_keys::local::all_outcomes(right);
+        let mut cursor = meridian_storage::Reader::cursor(&shard.engine, Family::State, &records);
+        assert!(cursor.first().unwrap());
+        assert_eq!((1..100).find(|_| !cursor.next().unwrap()), Some(copied));
+    }
 }

@@ -70,6 +70,7 @@ pub(super) struct World<'a> {
     /// For bugs that must be found.
     pub(super) tells_early: bool,
     pub(super) concludes_early: bool,
+    pub(super) trusts_right_half: bool,
     /// See [`Fault::Thrift`](super::Fault::Thrift).
     pub(super) is_thrifty: bool,
     /// When the gateway wants to be woken, at the latest.

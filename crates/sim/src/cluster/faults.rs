@@ -151,7 +151,8 @@ impl Cluster {
         let new_group = GroupId::new(self.next_group);
         self.next_group += 1;
         self.stats.splits += 1;
-        self.node_call(from, group, Request::Split { at, new_group, generation: None }, NodeCall::Ignore);
+        let request = Request::Split { at, new_group, generation: None, is_lean: self.has(Fault::Thrift) };
+        self.node_call(from, group, request, NodeCall::Ignore);
     }
 
     pub(super) fn crash(&mut self, id: NodeId) {

@@ -56,6 +56,8 @@ pub enum DriverBug {
     TellEarly,
     /// A gateway tells a participant of the commit before the last vote (breaks atomicity).
     ConcludeEarly,
+    /// A gateway believes the abort of a shard that was split off after the commit (a committed transaction is repeated).
+    TrustRightHalf,
     /// Recovery of a staged decision commits at the coordinator's prepare timestamp, below that of a participant (breaks I-8).
     CommitAtOwnTimestamp,
     /// A gateway goes on with the snapshot of the statement before (breaks READ COMMITTED).

@@ -576,6 +576,7 @@ impl Cluster {
         let schema_bug = self.setup.schema_bug();
         let tells_early = self.has_bug(DriverBug::TellEarly);
         let concludes_early = self.has_bug(DriverBug::ConcludeEarly);
+        let trusts_right_half = self.has_bug(DriverBug::TrustRightHalf);
         let keeps_snapshots = self.has_bug(DriverBug::KeepSnapshot);
         let overwrites = self.has_bug(DriverBug::OverwriteNewer);
         let mut world = World {
@@ -596,6 +597,7 @@ impl Cluster {
             schema_bug,
             tells_early,
             concludes_early,
+            trusts_right_half,
             is_thrifty: self.setup.weather.faults.has(Fault::Thrift),
             timer: &mut timer,
             keys: self.setup.weather.load.keys,

@@ -25,9 +25,15 @@ impl Call {
     /// The shard to send it to again.
     fn group_now(&self, w: &World<'_>) -> GroupId {
         // A merged shard must not get two parts of one transaction. The gateway of the product never sends a part elsewhere.
-        let is_part =
-            w.has_merged && matches!(self.request, Request::Prepare { .. } | Request::Decide { .. });
-        if self.is_bound() || is_part { self.group } else { w.group_of(&self.key) }
+        let stays = match self.request {
+            Request::Prepare { .. } | Request::Decide { .. } => w.has_merged || w.is_thrifty,
+            // After a lean split, only the first group would recognise a repeated commit.
+            Request::Commit { .. } => w.is_thrifty,
+            // A late answer to an earlier copy must not count as another group's.
+            Request::QueryOutcome { .. } => w.is_thrifty,
+            _ => false,
+        };
+        if self.is_bound() || stays { self.group } else { w.group_of(&self.key) }
     }
 }
 
@@ -145,7 +151,7 @@ impl Client {
                 Stage::Committing | Stage::Deciding => self.on_decided(answer, w),
                 Stage::Preparing | Stage::Staging => self.on_vote(&call, answer, w),
                 Stage::Settling | Stage::Withdrawing => self.on_settled(answer, w),
-                Stage::Asking => self.on_outcome(answer, w),
+                Stage::Asking => self.on_outcome(&call, answer, w),
                 Stage::Resolving => self.on_resolved(w),
                 Stage::Thinking(_) | Stage::Dawdling(_) | Stage::Passing { .. } => {}
             },

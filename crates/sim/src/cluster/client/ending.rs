@@ -301,9 +301,31 @@ impl Client {
         }
     }
 
-    pub(super) fn on_outcome(&mut self, answer: Result<Response, ShardError>, w: &mut World<'_>) {
-        match answer {
-            Ok(Response::Outcome(Some(outcome))) => self.ended(outcome, w),
+    pub(super) fn on_outcome(
+        &mut self,
+        call: &Call,
+        answer: Result<Response, ShardError>,
+        w: &mut World<'_>,
+    ) {
+        let (id, asked) = (self.txn().id, self.txn().coordinator.as_ref().expect("it was chosen before").0);
+        let is_first = matches!(call.request, Request::QueryOutcome { abort_unknown: true, .. });
+        let has_all_records = call.group == asked || !w.is_thrifty || w.trusts_right_half;
+        let first_key = w.shards.iter().find(|(_, group)| **group == asked).map(|(key, _)| key.clone());
+        match (answer, first_key) {
+            (Ok(Response::Outcome(Some(outcome))), _) if has_all_records || outcome != Outcome::Aborted => {
+                self.ended(outcome, w)
+            }
+            (Ok(Response::Outcome(None)), _) if has_all_records && !is_first => {
+                self.ended(Outcome::Aborted, w)
+            }
+            (Ok(Response::Outcome(Some(_))), Some(key)) if is_first => {
+                self.call(
+                    &key,
+                    Request::QueryOutcome { id, key: key.clone(), abort_unknown: false },
+                    Route::Leader,
+                    w,
+                );
+            }
             _ => {
                 self.record(Known::Unknown, w);
                 self.idle(w);
