@@ -36,6 +36,16 @@ impl SessionFactory {
             Some(_) => DATABASE.to_owned(),
             None => catalog.databases().next().map_or_else(String::new, |d| d.name.to_string()),
         };
+        self.ask_in(database, query).await
+    }
+
+    /// As [`SessionFactory::ask`], but without need of a majority. `None` on a node that is no copy of any database.
+    pub async fn ask_copy(&self, query: &str) -> Option<Result<String, SqlError>> {
+        let database = self.shared.any_copied_database()?;
+        Some(self.ask_in(database, &format!("SET consistency = available; {query}")).await)
+    }
+
+    async fn ask_in(&self, database: String, query: &str) -> Result<String, SqlError> {
         let params = SessionParams { user: ROOT.to_owned(), database, ..SessionParams::default() };
         let login = Login { is_unlisted: false, settings: Vec::new() };
         let mut session = self.open_as(params, login)?;

@@ -64,6 +64,9 @@ pub async fn run(cluster: &mut Cluster, rounds: u64, seed: u64) -> Counts {
         masters.clone().for_each(|master| cluster.kill(master));
         crash(cluster, if rng.random_bool(0.7) { lonely } else { rng.random_range(0..REGIONS) });
         all_regions_write(&shop, "after a restart in a partition").await;
+        let shows_copies =
+            || cluster.http(lonely, "/api/v1/copies").is_some_and(|page| page.contains("tentative_writes"));
+        eventually("the console shows the copies", PATIENCE, || async { shows_copies() }).await;
         masters.for_each(|master| cluster.restart(master));
         cluster.network().unwrap().heal();
         // This kill falls among the gossip and the commits that follow a partition.

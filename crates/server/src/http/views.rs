@@ -48,15 +48,26 @@ pub(super) async fn answer(pages: &Pages, name: &str) -> Response {
         let error = format!("there is no view {name}; there are {}", names.join(", "));
         return (StatusCode::NOT_FOUND, Json(json!({ "error": error }))).into_response();
     };
+    // Copies matter most in a partition, when the other views wait and hold all turns.
+    if name == "copies"
+        && let Some(sessions) = pages.sessions.get()
+        && let Ok(Some(Ok(json))) = tokio::time::timeout(ANSWER_WITHIN, sessions.ask_copy(query)).await
+    {
+        return rows(json);
+    }
     let Some(sessions) = pages.sessions.get().filter(|_| pages.ready.load(Ordering::Acquire)) else {
         return waits("SQL is not served yet", "this node has to become a member of a cluster with a quorum");
     };
     let _turn = pages.turns.acquire().await.expect("the semaphore is never closed");
     match tokio::time::timeout(ANSWER_WITHIN, sessions.ask(query)).await {
-        Ok(Ok(json)) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
+        Ok(Ok(json)) => rows(json),
         Ok(Err(error)) => waits(&error.message, &obstacle(pages).await),
         Err(_) => waits("the answer takes too long", &obstacle(pages).await),
     }
+}
+
+fn rows(json: String) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], json).into_response()
 }
 
 async fn obstacle(pages: &Pages) -> String {

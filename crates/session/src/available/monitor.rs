@@ -89,6 +89,12 @@ impl Shared {
             .collect()
     }
 
+    /// The name of a database whose available transactions this node serves.
+    pub(crate) fn any_copied_database(&self) -> Option<String> {
+        let database = self.copies.all().iter().find(|copy| copy.current().is_some())?.database;
+        Some(self.known_catalog().database_by_id(database)?.name.to_string())
+    }
+
     pub(crate) fn copies_counters(&self) -> [(String, u64); 4] {
         let Counters { written, repeated, committed, rejected } = &*self.copies.counters;
         [("written", written), ("repeated", repeated), ("committed", committed), ("rejected", rejected)]
