@@ -5,12 +5,14 @@ Needs Debian's postgresql-15, python3-psycopg and python3-psutil. MERIDIAN_BIN c
 """
 
 import argparse
+import random
 import statistics
 import sys
 import time
 from collections.abc import Callable
 from functools import partial
 
+import psycopg
 from pairs.pair import run, until
 from servers.group import Group, figure, load_pgbench, pgbench, row, sql
 from servers.meridian import BINARY, Meridian
@@ -123,8 +125,26 @@ def shards(options: argparse.Namespace) -> None:
         report_costs(options, 8, {f"{count:,} shards": (group, group.urls[:1]) for count, group in clusters.items()})
 
 
+def failover(options: argparse.Namespace) -> list[float]:
+    """The seconds from kill -9 of a busy leader until a client of another node has committed again."""
+    with Meridian(options.port) as meridian:
+        meridian.start(3)
+        sql(meridian.urls[0], "SET CLUSTER SETTING leaders.follow_clients = off",
+            "CREATE TABLE beat (id int PRIMARY KEY, n int)", "INSERT INTO beat VALUES (1, 0)")
+        meridian.lead_at_first_node()
+        with psycopg.connect(meridian.urls[1], autocommit=True) as db:
+            write = partial(db.execute, "UPDATE beat SET n = n + 1 WHERE id = 1")
+            # The kill falls at any point of the lease.
+            kill_at = time.monotonic() + 5 + random.random()
+            while time.monotonic() < kill_at:
+                write()
+            meridian.end("node0")
+            write()
+            return [time.monotonic() - kill_at]
+
+
 def main() -> None:
-    parts = ["pgbench", "tpcc", "spread", "shards"]
+    parts = ["pgbench", "tpcc", "spread", "shards", "failover"]
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--parts", nargs="+", choices=parts, default=parts)
     parser.add_argument("--clients", nargs="+", type=int, default=[1, 8, 32], help="of the part pgbench")
@@ -141,6 +161,8 @@ def main() -> None:
         spread(options, 9, 18)
     if "shards" in options.parts:
         shards(options)
+    if "failover" in options.parts:
+        row("no writes after a busy leader is killed", f"{medians(options, partial(failover, options))[0][0]:.1f} s")
 
 
 if __name__ == "__main__":
