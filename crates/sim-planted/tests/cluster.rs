@@ -600,7 +600,7 @@ fn entries_that_are_counted_and_not_sent_are_found_within_40_seeds() {
 }
 
 #[test]
-fn a_gateway_that_believes_the_right_half_of_a_split_is_found_within_60_seeds() {
-    let found = thrifty(Planted::Driver(DriverBug::TrustRightHalf), &[Fault::Split, Fault::Loss], 24, 60);
+fn a_gateway_that_believes_the_right_half_of_a_split_is_found_within_20_seeds() {
+    let found = thrifty(Planted::Driver(DriverBug::TrustRightHalf), &[Fault::Split], 24, 20);
     assert!(matches!(found.broken, Broken::Undead { .. }), "{found}");
 }

@@ -73,6 +73,7 @@ pub(super) struct World<'a> {
     pub(super) trusts_right_half: bool,
     /// See [`Fault::Thrift`](super::Fault::Thrift).
     pub(super) is_thrifty: bool,
+    pub(super) has_splits: bool,
     /// When the gateway wants to be woken, at the latest.
     pub(super) timer: &'a mut Option<Timestamp>,
     pub(super) keys: u64,

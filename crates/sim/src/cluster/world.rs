@@ -599,6 +599,7 @@ impl Cluster {
             concludes_early,
             trusts_right_half,
             is_thrifty: self.setup.weather.faults.has(Fault::Thrift),
+            has_splits: self.setup.weather.faults.has(Fault::Split),
             timer: &mut timer,
             keys: self.setup.weather.load.keys,
             pause: self.setup.weather.load.pause,

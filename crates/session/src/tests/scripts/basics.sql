@@ -148,7 +148,7 @@ explain select * from t where a = 1
 [QUERY PLAN]
 Point Select on t  (cost=0.00..0.16 rows=1 width=0)
   Key: (a = 1)
-Result Cache: not cached, because it reads one row by key
+Result Cache: not cached, because the cache is off
 EXPLAIN
 
 truncate t

@@ -3,6 +3,7 @@
 use super::*;
 
 const CALL_TIMEOUT: Duration = Duration::from_millis(250);
+const STALL: Duration = Duration::from_secs(1);
 const ATTEMPTS_MAX: u32 = 5;
 
 impl Call {
@@ -132,6 +133,15 @@ impl Client {
             }
         }
         let Some(call) = self.calls.get(&id).cloned() else { return };
+        // The gateway misses an answer and stalls, so that a split can come before its question.
+        if w.is_thrifty
+            && w.has_splits
+            && matches!(answer, Ok(Response::Committed { .. }))
+            && w.rng.chance(1, 20)
+        {
+            self.calls.insert(id, Call { due: w.now + STALL, ..call });
+            return w.sleep(STALL);
+        }
         if let Err(error) = &answer
             && self.tries_again(id, &call, error, w)
         {
