@@ -36,18 +36,23 @@ impl SessionFactory {
             Some(_) => DATABASE.to_owned(),
             None => catalog.databases().next().map_or_else(String::new, |d| d.name.to_string()),
         };
-        self.ask_in(database, query).await
+        self.ask_in(database, Vec::new(), query).await
     }
 
     /// As [`SessionFactory::ask`], but without need of a majority. `None` on a node that is no copy of any database.
     pub async fn ask_copy(&self, query: &str) -> Option<Result<String, SqlError>> {
         let database = self.shared.any_copied_database()?;
-        Some(self.ask_in(database, &format!("SET consistency = available; {query}")).await)
+        Some(self.ask_in(database, vec![("consistency".to_owned(), "available".to_owned())], query).await)
     }
 
-    async fn ask_in(&self, database: String, query: &str) -> Result<String, SqlError> {
+    async fn ask_in(
+        &self,
+        database: String,
+        settings: Vec<(String, String)>,
+        query: &str,
+    ) -> Result<String, SqlError> {
         let params = SessionParams { user: ROOT.to_owned(), database, ..SessionParams::default() };
-        let login = Login { is_unlisted: false, settings: Vec::new() };
+        let login = Login { is_unlisted: false, settings };
         let mut session = self.open_as(params, login)?;
         session.origin = Origin::Node;
         self.shared.sessions.lock().remove(&session.id());
