@@ -20,6 +20,9 @@ pub(crate) const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
 /// How many of these intervals lie between two looks for callers that are gone.
 const SWEEP_EVERY: u64 = 10;
 
+/// Rounds between two searches for idle links: a minute.
+const IDLE_LINKS_EVERY: u64 = 600;
+
 /// How many of these intervals may pass before the data engine is made durable and logs are truncated.
 const SYNC_EVERY: u64 = 100;
 
@@ -93,7 +96,13 @@ impl Inner {
         self.look_for_room(rounds.done, &mut rounds.stuck);
         self.give_up_stalled_leaders(rounds.done);
         self.broadcast_closed();
-        self.send_beats(rounds.done);
+        let awaited = self.calls.awaited();
+        self.send_beats(rounds.done, &awaited);
+        if rounds.done.is_multiple_of(IDLE_LINKS_EVERY)
+            && let Some(links) = self.log_thread.as_ref().and_then(|thread| thread.links.as_ref())
+        {
+            links.close_idle(&awaited);
+        }
         self.peers().into_iter().for_each(|peer| self.ask_for_agreement(peer));
         let stretch = 1 + (self.cell_count() / REPLICAS_A_LOOK) as u64;
         if rounds.done.is_multiple_of(SWEEP_EVERY) {

@@ -9,6 +9,7 @@
 //! after the cell, never before it. A cell is taken out of its list, and has taken over what the beats carried, before
 //! its replica is told anything that is not harmless.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -202,10 +203,10 @@ impl Inner {
     }
 
     /// Sends the beats that are [due](crate::contacts).
-    pub(crate) fn send_beats(self: &Arc<Self>, round: u64) {
+    pub(crate) fn send_beats(self: &Arc<Self>, round: u64, awaited: &BTreeSet<NodeId>) {
         self.counters.beat_rounds.add(1);
         let now = self.clock.now();
-        let peers = self.contacts.due(round, &self.calls.awaited());
+        let peers = self.contacts.due(round, awaited);
         let mut rouse = Vec::new();
         let mut beats = Vec::with_capacity(peers.len());
         {

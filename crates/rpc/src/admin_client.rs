@@ -1,8 +1,9 @@
 //! Client of the administrative service.
 
-use meridian_kv_api::{FragmentPage, FragmentRequest};
+use std::sync::Arc;
 use std::time::Duration;
 
+use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_shard::LockStatus;
 use meridian_types::{NodeId, Span, TxnId};
 use tonic::transport::Channel;
@@ -13,15 +14,16 @@ use crate::admin::{
     NodeStatus, SessionStatus, Signal, TransactionStatus,
 };
 use crate::grpc::{MESSAGE_BYTES_MAX, connector, endpoint};
+use crate::on_demand::OnDemand;
 use crate::security::Security;
 use crate::wire::proto::admin_client::AdminClient as WireClient;
 use crate::wire::{WireError, proto};
 
-/// Asks one node. Connects at the first request and again when the connection broke; cheap to clone.
+/// Asks one node. Connects at the first request and again when the connection broke or expired; cheap to clone.
 #[derive(Clone)]
 pub struct AdminClient {
     address: String,
-    client: WireClient<Channel>,
+    client: Arc<OnDemand<WireClient<Channel>>>,
     timeout: Duration,
 }
 
@@ -63,9 +65,12 @@ impl AdminClient {
             detail: format!("{error:?}"),
         })?;
         // Every node may have a client of every other, so an idle one sends no pings.
-        let channel = endpoint.keep_alive_while_idle(false).connect_with_connector_lazy(connector());
-        // A node's status grows with its replicas, and locks with their keys.
-        let client = WireClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let endpoint = endpoint.keep_alive_while_idle(false);
+        let client = OnDemand::new(move || {
+            let channel = endpoint.connect_with_connector_lazy(connector());
+            // A node's status grows with its replicas, and locks with their keys.
+            WireClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
+        });
         Ok(AdminClient { address: address.to_owned(), client, timeout })
     }
 
@@ -97,58 +102,58 @@ impl AdminClient {
 
     /// Makes a cluster of the nodes that gathered there.
     pub async fn init(&self) -> Result<InitReply, AdminError> {
-        let reply = self.ask(self.client.clone().init(proto::InitRequest {})).await?;
+        let reply = self.ask(self.client.get().init(proto::InitRequest {})).await?;
         reply.try_into().map_err(malformed)
     }
 
     /// Sets the cluster's default isolation level.
     pub async fn set_isolation(&self, level: &str) -> Result<(), AdminError> {
         let request = proto::SetIsolationRequest { level: level.to_owned() };
-        self.ask(self.client.clone().set_isolation(request)).await.map(drop)
+        self.ask(self.client.get().set_isolation(request)).await.map(drop)
     }
 
     /// Makes this node known there.
     pub async fn join(&self, request: JoinRequest) -> Result<JoinReply, AdminError> {
         let request = proto::JoinRequest::from(request);
-        Ok(self.ask(self.client.clone().join(request)).await?.into())
+        Ok(self.ask(self.client.get().join(request)).await?.into())
     }
 
     /// Tells the node who it is.
     pub async fn bootstrap(&self, request: BootstrapRequest) -> Result<(), AdminError> {
         let request = proto::BootstrapRequest::from(request);
-        self.ask(self.client.clone().bootstrap(request)).await.map(drop)
+        self.ask(self.client.get().bootstrap(request)).await.map(drop)
     }
 
     /// Tells the node the address book.
     pub async fn set_peers(&self, nodes: Vec<NodeAddress>) -> Result<(), AdminError> {
         let request = proto::SetPeersRequest { nodes: nodes.into_iter().map(Into::into).collect() };
-        self.ask(self.client.clone().set_peers(request)).await.map(drop)
+        self.ask(self.client.get().set_peers(request)).await.map(drop)
     }
 
     /// The state of the node, with its replicas that have keys in a span.
     pub async fn node_status(&self, within: Span) -> Result<NodeStatus, AdminError> {
         let request = proto::NodeStatusRequest { within: Some(within.into()), known_report: None };
-        let reply = self.ask(self.client.clone().node_status(request)).await?;
+        let reply = self.ask(self.client.get().node_status(request)).await?;
         reply.try_into().map_err(malformed)
     }
 
     /// See [`crate::admin::AdminHandler::node_report`].
     pub async fn node_report(&self, known: u64) -> Result<NodeStatus, AdminError> {
         let request = proto::NodeStatusRequest { within: None, known_report: Some(known) };
-        self.ask(self.client.clone().node_status(request)).await?.try_into().map_err(malformed)
+        self.ask(self.client.get().node_status(request)).await?.try_into().map_err(malformed)
     }
 
     /// Locks at the leaders on the node.
     pub async fn locks(&self, limit: usize) -> Result<Vec<LockStatus>, AdminError> {
         let request = proto::LocksRequest { limit: limit as u64 };
-        let reply = self.ask(self.client.clone().locks(request)).await?;
+        let reply = self.ask(self.client.get().locks(request)).await?;
         reply.locks.into_iter().map(TryInto::try_into).collect::<Result<_, _>>().map_err(malformed)
     }
 
     /// Open read-write transactions of the gateway there.
     pub async fn transactions(&self, limit: usize) -> Result<Vec<TransactionStatus>, AdminError> {
         let request = proto::TransactionsRequest { limit: limit as u64 };
-        let reply = self.ask(self.client.clone().transactions(request)).await?;
+        let reply = self.ask(self.client.get().transactions(request)).await?;
         reply.transactions.into_iter().map(TryInto::try_into).collect::<Result<_, _>>().map_err(malformed)
     }
 
@@ -158,35 +163,35 @@ impl AdminClient {
             CatalogNews::Version(version) => proto::PublishCatalogRequest { version, fence: 0 },
             CatalogNews::Fence(at) => proto::PublishCatalogRequest { version: 0, fence: at.as_nanos() },
         };
-        self.ask(self.client.clone().publish_catalog(request)).await.map(drop)
+        self.ask(self.client.get().publish_catalog(request)).await.map(drop)
     }
 
     /// Asks the node to give its leaderships away; answers how many are left.
     pub async fn drain(&self) -> Result<u64, AdminError> {
-        Ok(self.ask(self.client.clone().drain(proto::DrainRequest {})).await?.leaders_left)
+        Ok(self.ask(self.client.get().drain(proto::DrainRequest {})).await?.leaders_left)
     }
 
     /// Asks the node to cancel what one of its sessions runs.
     pub async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError> {
-        self.ask(self.client.clone().cancel(proto::CancelRequest { pid, secret })).await.map(drop)
+        self.ask(self.client.get().cancel(proto::CancelRequest { pid, secret })).await.map(drop)
     }
 
     /// The SQL sessions there.
     pub async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError> {
-        let reply = self.ask(self.client.clone().sessions(proto::SessionsRequest {})).await?;
+        let reply = self.ask(self.client.get().sessions(proto::SessionsRequest {})).await?;
         reply.sessions.into_iter().map(TryInto::try_into).collect::<Result<_, _>>().map_err(malformed)
     }
 
     /// The edges of the waits-for graph at the node's leaders.
     pub async fn waits_for(&self) -> Result<Vec<(TxnId, TxnId)>, AdminError> {
-        let reply = self.ask(self.client.clone().waits_for(proto::WaitsForRequest {})).await?;
+        let reply = self.ask(self.client.get().waits_for(proto::WaitsForRequest {})).await?;
         let edges = reply.edges.into_iter().filter_map(|edge| edge.waiter.zip(edge.blocker));
         Ok(edges.map(|(waiter, blocker)| (waiter.into(), blocker.into())).collect())
     }
 
     /// What the node has counted of tables.
     pub async fn usage(&self) -> Result<Vec<crate::admin::Usage>, AdminError> {
-        let reply = self.ask(self.client.clone().usage(proto::UsageRequest {})).await?;
+        let reply = self.ask(self.client.get().usage(proto::UsageRequest {})).await?;
         let usage = |entry: proto::usage_reply::Entry| {
             let counts = std::array::from_fn(|at| entry.counts.get(at).copied().unwrap_or_default());
             crate::admin::Usage { table: entry.table, index: entry.index, counts }
@@ -205,7 +210,7 @@ impl AdminClient {
             tie: tie.map(Into::into),
         };
         let proto::FragmentReply { output, rows_read, resume } =
-            self.ask(self.client.clone().run_fragment(request)).await?;
+            self.ask(self.client.get().run_fragment(request)).await?;
         Ok(FragmentPage { output, rows_read, resume: resume.map(Into::into) })
     }
 
@@ -214,20 +219,20 @@ impl AdminClient {
         let (terminate, resets_counts) = (signal == Signal::Terminate, signal == Signal::ResetCounts);
         let notified = signal == Signal::Notified || resets_counts;
         let request = proto::SignalSessionRequest { session, terminate, notified, resets_counts };
-        Ok(self.ask(self.client.clone().signal_session(request)).await?.found)
+        Ok(self.ask(self.client.get().signal_session(request)).await?.found)
     }
 
     /// What it costs to go on without the `lost` nodes; with `is_confirmed` the node also does so.
     pub async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError> {
         let request =
             proto::RecoverRequest { lost: lost.iter().map(|node| node.get()).collect(), is_confirmed };
-        Ok(self.ask(self.client.clone().recover(request)).await?.losses)
+        Ok(self.ask(self.client.get().recover(request)).await?.losses)
     }
 
     /// Asks the node to empty another one, or itself, for a while.
     pub async fn decommission(&self, node: Option<NodeId>) -> Result<Departure, AdminError> {
         let request = proto::DecommissionRequest { node: node.map_or(0, NodeId::get) };
-        let reply = self.ask(self.client.clone().decommission(request)).await?;
+        let reply = self.ask(self.client.get().decommission(request)).await?;
         let node = NodeId::new(reply.node);
         Ok(Departure { node, replicas_left: reply.replicas_left, is_out: reply.is_out })
     }

@@ -22,6 +22,7 @@ mod copy;
 mod grpc;
 mod incoming;
 mod latency;
+mod on_demand;
 pub mod peer;
 mod queue;
 pub mod security;

@@ -6,6 +6,7 @@
 //! calls, answers and snapshots are matched up by the node.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -377,6 +378,10 @@ pub trait Links: Send + Sync {
 
     /// Reads and writes the link that the poller has reported as `token`.
     fn serve(&self, token: u32, handler: &dyn PeerHandler);
+
+    /// Closes the links that this node has dialled, and has not used since the last call of this method. Links to the
+    /// `awaited` nodes stay, because a call may wait for a lock for any time.
+    fn close_idle(&self, awaited: &BTreeSet<NodeId>);
 }
 
 /// Carries messages to other nodes.

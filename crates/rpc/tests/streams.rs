@@ -10,9 +10,9 @@ use async_trait::async_trait;
 use meridian_kernel::Poller;
 use meridian_rpc::admin::CatalogNews;
 use meridian_rpc::admin::*;
-use meridian_rpc::peer::{Mark, PeerHandler, PeerMessage, SendError, Transport};
+use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, SendError, Transport};
 use meridian_rpc::*;
-use meridian_shard::LockStatus;
+use meridian_shard::{LockStatus, Request};
 use meridian_types::{ClusterId, ClusterVersion, Gate, GroupId, NodeId, Timestamp};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -22,6 +22,7 @@ enum Event {
     Received(NodeId, Vec<PeerMessage>),
     Disconnected(NodeId),
     RefusedMark,
+    CallersLost,
 }
 
 /// The flag says that the node has gone back in time.
@@ -42,6 +43,10 @@ impl PeerHandler for Recorder {
             self.0.send(Event::RefusedMark).ok();
         }
         !went_back
+    }
+
+    fn callers_lost(&self, _: NodeId, _: Lane) {
+        self.0.send(Event::CallersLost).ok();
     }
 
     fn disconnected(&self, peer: NodeId) {
@@ -165,7 +170,7 @@ async fn receive(node: &mut Node, count: usize) -> Vec<PeerMessage> {
     while all.len() < count {
         match node.events.recv().await.unwrap() {
             Event::Received(_, messages) => all.extend(messages),
-            Event::Disconnected(_) | Event::RefusedMark => {}
+            Event::Disconnected(_) | Event::RefusedMark | Event::CallersLost => {}
         }
     }
     all
@@ -249,7 +254,7 @@ async fn administration_and_time_are_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_link_needs_the_cluster_version_and_a_known_history() {
+async fn a_log_link_needs_the_cluster_version_a_known_history_and_use() {
     let (a, mut b) = (start(1, 5).await, start(2, 5).await);
     let peers = [a.address.clone(), b.address.clone()];
     let [(near, _), (far, poller)] = [&a, &b].map(|node| {
@@ -283,6 +288,45 @@ async fn a_log_link_needs_the_cluster_version_and_a_known_history() {
         ready.drain(..).for_each(|token| far.serve(token, &log_thread));
     }
     assert_eq!(events.try_recv(), Ok(Event::Received(NodeId::new(1), vec![closed()])));
+
+    for _ in 0..3 {
+        near.close_idle(&[].into());
+        assert!(takes_link().await);
+        near.flush();
+    }
+    (0..2).for_each(|_| near.close_idle(&[].into()));
+    assert!(!takes_link().await);
+    while !takes_link().await {}
+}
+
+#[test]
+fn an_idle_call_link_is_closed_unless_an_answer_is_awaited() {
+    let test = async {
+        let (a, mut b) = (start(1, 5).await, start(2, 5).await);
+        let [near, _far] = [&a, &b].map(|node| {
+            node.version.learn(Gate::Replication3.version()).unwrap();
+            node.transport.set_peers(&[a.address.clone(), b.address.clone()]);
+            node.transport.open_links(Arc::new(Poller::new().unwrap())).unwrap()
+        });
+        let (peer, request) = (b.address.node, Request::CloseTimestamp { at: Timestamp::ZERO });
+        let takes_link = || near.lane_to(peer, &request) != Lane::STREAM;
+        for _ in 0..2 {
+            while !takes_link() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            for _ in 0..3 {
+                near.close_idle(&[].into());
+                assert!(takes_link(), "it is in use");
+            }
+            (0..2).for_each(|_| near.close_idle(&[peer].into()));
+            assert!(takes_link(), "a call waits");
+            (0..2).for_each(|_| near.close_idle(&[].into()));
+            assert!(!takes_link());
+            while b.events.recv().await != Some(Event::CallersLost) {}
+        }
+    };
+    let loops = meridian_loops::start(1, 2 << 20).unwrap();
+    loops[0].block_on(loops[0].spawn(test)).unwrap();
 }
 
 #[tokio::test]

@@ -72,6 +72,8 @@ pub(super) struct Link {
     pub(super) task: AtomicWaker,
     /// The log thread waits for room in this socket.
     pub(super) awaits_room: AtomicBool,
+    /// Set by each use, and cleared by the search for idle links.
+    pub(super) was_used: AtomicBool,
 }
 
 impl AsRawFd for Link {
@@ -98,6 +100,7 @@ impl Link {
             input: Mutex::new(input),
             task: AtomicWaker::new(),
             awaits_room: false.into(),
+            was_used: true.into(),
         }
     }
 

@@ -7,7 +7,7 @@
 //! | all others | the gRPC stream | the threads of replication |
 //!
 //! A link is dialled when it is first wanted. Until it stands, and below [`Gate::Replication3`], its messages take the
-//! stream.
+//! stream. The dialler closes an idle link, so that links and their probes grow with the work and not with the nodes.
 //!
 //! Invariant: the handler hears of each call link's end before that link has a successor.
 
@@ -116,6 +116,7 @@ impl TcpLinks {
             }
             return ControlFlow::Continue(message);
         };
+        link.was_used.store(true, Ordering::Relaxed);
         let is_first = link.push(message);
         if is_first == Ok(true) {
             if role == Role::Log || is_log_thread() {
@@ -196,14 +197,19 @@ impl TcpLinks {
         Ok(())
     }
 
-    /// Closes a link and tells the handler. The caller holds `changing`.
+    /// Removes a link from its table and retires it. The caller holds `changing`.
     fn remove(&self, role: Role, peer: NodeId) {
         let Some(link) = self.table(role).write().remove(&peer) else { return };
+        self.retire(role, &link);
+    }
+
+    /// Closes a link that has left its table, and tells the handler. The caller holds `changing`.
+    fn retire(&self, role: Role, link: &Link) {
         link.close();
         match (role, self.handler()) {
             (Role::Log, _) => self.poller.remove(link.socket.as_fd()),
-            (Role::Calling(lane), Some(handler)) => handler.answers_lost(peer, lane),
-            (Role::Serving(lane), Some(handler)) => handler.callers_lost(peer, lane),
+            (Role::Calling(lane), Some(handler)) => handler.answers_lost(link.peer, lane),
+            (Role::Serving(lane), Some(handler)) => handler.callers_lost(link.peer, lane),
             (_, None) => {}
         }
     }
@@ -235,7 +241,9 @@ impl Links for Arc<TcpLinks> {
             return Lane::STREAM;
         };
         let lane = Lane(1 + (index % (Lane::COUNT - 1)) as u8);
-        if self.table(Role::Calling(lane)).read().contains_key(&peer) {
+        if let Some(link) = self.table(Role::Calling(lane)).read().get(&peer) {
+            // Under the table's lock, so that `close_idle` cannot take the link before the call is sent.
+            link.was_used.store(true, Ordering::Relaxed);
             return lane;
         }
         self.dial(peer, Role::Calling(lane));
@@ -262,6 +270,18 @@ impl Links for Arc<TcpLinks> {
             Ok(_) if link.awaits_room.load(Ordering::Relaxed) => self.flush_log(&link),
             Ok(_) => {}
             Err(error) => self.end(Role::Log, &link, &error),
+        }
+    }
+
+    fn close_idle(&self, awaited: &BTreeSet<NodeId>) {
+        let _changing = self.changing.lock();
+        for role in (1..Lane::COUNT).map(|lane| Role::Calling(Lane(lane as u8))).chain([Role::Log]) {
+            let is_idle = |peer: &NodeId, link: &mut Arc<Link>| {
+                let has_dialled = role != Role::Log || self.node < *peer;
+                has_dialled && !awaited.contains(peer) && !link.was_used.swap(false, Ordering::Relaxed)
+            };
+            let idle: Vec<_> = self.table(role).write().extract_if(.., is_idle).collect();
+            idle.iter().for_each(|(_, link)| self.retire(role, link));
         }
     }
 }
