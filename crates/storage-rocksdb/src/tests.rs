@@ -416,6 +416,20 @@ fn value(engine: &RocksEngine, row: u32) -> Option<bytes::Bytes> {
     mvcc::get(engine, &row.to_be_bytes(), Timestamp::MAX).unwrap().map(|(_, value)| value)
 }
 
+#[test]
+fn settling_nothing_leaves_no_range_deletion() {
+    let folder = Folder::new();
+    let engine = open(&folder.0);
+    let writes_of_settling = || {
+        let before = engine.db().latest_sequence_number();
+        settle(&engine);
+        engine.db().latest_sequence_number() - before
+    };
+    put_file(&engine, b"1", versions_file(&engine, 5, 0..10));
+    assert!(writes_of_settling() > 0);
+    assert_eq!(writes_of_settling(), 0);
+}
+
 /// The process ends between the ingestion of files and the batch that removes them: they are taken in once more.
 #[test]
 fn files_that_were_placed_before_a_crash_are_settled_after_it() {

@@ -474,3 +474,17 @@ async fn after_a_split_a_lost_answer_is_also_asked_for_where_the_commit_went() {
         assert_eq!(txn.commit().await, expected, "{}", fake.trace());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn after_a_merge_a_lost_answer_without_a_record_is_ambiguous() {
+    let (fake, gateway) = warm_cluster().await;
+    let txn = begin(&gateway);
+    txn.write(put("q", "1")).await.unwrap();
+    fake.lose_request("Commit");
+    let merged = super::fake::descriptor(3, 2, "h", None);
+    fake.map(&merged);
+    fake.state.lock().shards.splice(2.., [merged]);
+    assert_eq!(txn.commit().await, Err(KvError::Ambiguous));
+    let trace = fake.trace();
+    assert!(trace.contains("g3 QueryOutcome t4 at p abort=false"), "{trace}");
+}
