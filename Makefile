@@ -14,8 +14,11 @@ DEMO   := --profile demo $(CRATES)
 setup:
 	@./deploy/setup
 
+# LAYOUT=off saves the minutes of the second step (docs/decisions/0103).
 release: setup
 	@$(PHASE) "release build" $(CARGO) build --release $(CRATES) --bin meridian
+	@test "$(LAYOUT)" = off || $(PHASE) "code layout" ./deploy/layout/run $(TARGET)/release/meridian || \
+		echo 'The release is built without its code layout. It works, but short transactions are slower.' >&2
 
 # As root, after `make release`: the program with the user and the configuration of its systemd units.
 install:
