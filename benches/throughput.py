@@ -49,7 +49,9 @@ def compare(options: argparse.Namespace, name: str, clients: int, *contenders: T
 
 
 def tpcc(url: str, level: str, seconds: int, *flags: str) -> float:
-    report = run(BINARY, "workload", "run", "tpcc", f"--url={url}", f"--isolation={level}", f"--duration={seconds}s", *flags)
+    """Each turn has a new seed, or it would find the rows of the last one in the caches."""
+    report = run(BINARY, "workload", "run", "tpcc", f"--url={url}", f"--isolation={level}", f"--duration={seconds}s",
+                 f"--seed={random.getrandbits(32)}", *flags)
     return figure(r"([\d.]+)/s;", report)
 
 
