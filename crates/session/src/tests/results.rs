@@ -134,7 +134,11 @@ async fn a_crowd_causes_two_executions_even_while_the_rows_change() {
     }
     let mut reads: Vec<_> = crowd.iter_mut().map(|session| Box::pin(value(session, QUERIES[0]))).collect();
     let sums = tokio::task::unconstrained(async {
-        assert!(futures::poll!(&mut reads[0]).is_pending());
+        // On a busy machine a statement may use up its time slice, and yield before it reads.
+        let before = store::READS.get();
+        while store::READS.get() == before {
+            assert!(futures::poll!(&mut reads[0]).is_pending());
+        }
         ok(&mut writer, "UPDATE t SET v = 101 WHERE k = 1").await;
         for read in &mut reads[1..] {
             assert!(futures::poll!(read).is_pending());

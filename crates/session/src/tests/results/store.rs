@@ -1,5 +1,7 @@
 //! The store in memory, with snapshots whose answers take a few turns of the runtime.
 
+use std::cell::Cell;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
@@ -12,7 +14,13 @@ pub(crate) struct Slow(pub(crate) MemoryKv);
 
 struct Snapshot(Box<dyn KvTxn>);
 
+thread_local! {
+    /// The reads of this thread's test whose answers are fixed.
+    pub(super) static READS: Cell<usize> = const { Cell::new(0) };
+}
+
 async fn late<T>(answer: T) -> T {
+    READS.set(READS.get() + 1);
     for _ in 0..3 {
         tokio::task::yield_now().await;
     }
