@@ -32,6 +32,8 @@ mod timeouts;
 mod tpcc;
 #[path = "sql_files/wire_types.rs"]
 mod wire_types;
+#[path = "sql_files/workloads.rs"]
+mod workloads;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

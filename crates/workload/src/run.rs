@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::future::join_all;
 use meridian_history::Isolation;
 use parking_lot::Mutex;
 use rand::SeedableRng;
@@ -26,6 +27,10 @@ const MAX_VIOLATIONS: usize = 20;
 
 /// The final look at the tables is tried for so long, since the cluster may still be recovering.
 const CHECK_PATIENCE: Duration = Duration::from_secs(60);
+
+/// A run waits so long for the COMMITs that timed out. A server that still retries one could write its rows into the
+/// tables of the next run, whose history would not explain them.
+const LATE_COMMIT_PATIENCE: Duration = Duration::from_secs(60);
 
 /// How to run.
 #[derive(Clone, Debug)]
@@ -150,7 +155,7 @@ struct Shared {
 /// A workload that runs.
 pub struct Running {
     shared: Arc<Shared>,
-    clients: Vec<JoinHandle<()>>,
+    clients: Vec<JoinHandle<Session>>,
     began: Instant,
 }
 
@@ -167,7 +172,7 @@ pub fn start(workload: Box<dyn Workload>, options: Options, recorder: Option<Rec
     Running { clients: clients.collect(), shared, began: Instant::now() }
 }
 
-async fn client(shared: Arc<Shared>, number: u64) {
+async fn client(shared: Arc<Shared>, number: u64) -> Session {
     let options = &shared.options;
     let mut rng = SmallRng::seed_from_u64(options.seed.wrapping_mul(1_000_003).wrapping_add(number));
     let mut session = Session::new(options, number);
@@ -191,6 +196,7 @@ async fn client(shared: Arc<Shared>, number: u64) {
             stats.violations.push(wrong);
         }
     }
+    session
 }
 
 impl Running {
@@ -204,23 +210,26 @@ impl Running {
         self.shared.stats.lock().progress(self.began.elapsed(), before)
     }
 
-    /// Ends the clients, looks at the tables and sums up.
+    /// Ends the clients, waits for their late commits, looks at the tables and sums up.
     ///
     /// # Errors
     /// The final look was not possible, or the history could not be written.
     pub async fn finish(self) -> Result<Summary, WorkloadError> {
         self.shared.stop.store(true, Ordering::Relaxed);
+        let mut closing = Vec::new();
         for client in self.clients {
-            if let Err(error) = client.await
-                && error.is_panic()
-            {
-                std::panic::resume_unwind(error.into_panic());
+            match client.await {
+                Ok(session) => closing.push(session.close()),
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_) => {}
             }
         }
         let elapsed = self.began.elapsed();
         if let Some(recorder) = &self.shared.recorder {
             recorder.finish().map_err(|error| WorkloadError::History { error })?;
         }
+        // A node that stays silent is no error of this run, whose history leaves those outcomes open.
+        let _silent = tokio::time::timeout(LATE_COMMIT_PATIENCE, join_all(closing)).await;
         let last = final_check(&self.shared).await?;
         let mut stats = std::mem::take(&mut *self.shared.stats.lock());
         stats.violations.extend(last);

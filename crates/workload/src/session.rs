@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_history::{EventKind, Isolation, RecordedOp};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_postgres::Client;
 
@@ -34,6 +35,8 @@ pub(crate) struct Session {
     places: Vec<Arc<dyn Place>>,
     at: usize,
     client: Option<Client>,
+    /// One task for each COMMIT that timed out. It ends when the server answers or closes the connection.
+    late_commits: JoinSet<()>,
     /// A new one after each unknown outcome: such a transaction may take effect while others follow.
     process: u64,
     processes: u64,
@@ -50,6 +53,7 @@ impl Session {
             places: places.clone(),
             at,
             client: None,
+            late_commits: JoinSet::new(),
             process: number,
             processes: *clients,
             limit: *limit,
@@ -101,11 +105,19 @@ impl Session {
         if let Some(failure) = &ended.failure {
             // Also rolls back what a timeout left.
             if failure.is_broken || !self.rolled_back().await {
-                self.client = None;
+                if let Some(client) = self.client.take().filter(|_| ended.outcome == Outcome::Unknown) {
+                    // The server answers in order, so this empty query ends after the COMMIT.
+                    self.late_commits.spawn(async move { drop(client.batch_execute("").await) });
+                }
                 self.at = (self.at + 1) % self.places.len();
             }
         }
         ended
+    }
+
+    /// Waits until the server has ended the COMMITs that timed out.
+    pub(crate) async fn close(self) {
+        self.late_commits.join_all().await;
     }
 
     async fn rolled_back(&self) -> bool {

@@ -123,6 +123,16 @@ async fn a_commit_that_conflicts_runs_the_block_again() {
 }
 
 #[tokio::test]
+async fn a_replay_writes_to_the_table_that_has_the_name_by_then() {
+    let mut block = Block::new().await;
+    block.run("begin; insert into t values (11, 0)").await;
+    block.wound("drop table t; create table t (a int primary key, b int)").await;
+    block.run("commit").await;
+    assert_eq!(block.run("select a from t").await, "[a]\n11\nSELECT 1\n");
+    block.hidden();
+}
+
+#[tokio::test]
 async fn what_was_read_and_has_changed_is_a_conflict_for_the_client() {
     let mut block = Block::new().await;
     for (read, change) in [
