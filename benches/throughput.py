@@ -78,25 +78,30 @@ def beside_postgres(options: argparse.Namespace) -> None:
             tpcc(meridian.urls[0], "serializable", 0)
 
 
-def report_costs(options: argparse.Namespace, clients: int, clusters: dict[str, tuple[Meridian, list[str]]]) -> None:
-    selects, updates = (medians(options, *(turn(options, group, urls, script, clients) for group, urls in clusters.values()))
-                        for script in ("select-only", "simple-update"))
-    for name, select, update in zip(clusters, selects, updates):
+def report_costs(options: argparse.Namespace, clusters: dict[str, tuple[Meridian, list[str]]]) -> None:
+    """Each cluster gets two clients for each of the URLs beside it, and at least eight."""
+    def costs(script: str) -> list[list[float]]:
+        return medians(options, *(turn(options, group, urls, script, max(8, 2 * len(urls))) for group, urls in clusters.values()))
+
+    for name, select, update in zip(clusters, costs("select-only"), costs("simple-update")):
         row(name, *(f"{value:,.0f}" for value in select[:2] + update[:2]), *(f"{value:.1f}" for value in update[2:]))
 
 
-def spread(options: argparse.Namespace, nodes: int, clients: int) -> None:
-    with Meridian(options.port) as meridian:
-        meridian.start(nodes)
-        url = meridian.urls[0]
-        load_pgbench(url)
-        if nodes == 3:
-            meridian.lead_at_first_node()
-            report_costs(options, clients, {"3 nodes, at the leader": (meridian, [url])})
-        sql(url, "SET CLUSTER SETTING leaders.follow_clients = off", "SET CLUSTER SETTING placement.automatic = off",
-            f"SELECT meridian.split_at('pgbench_accounts', n * {ACCOUNTS // 12}) FROM generate_series(1, 11) n")
-        lead_everywhere(url, nodes)
-        report_costs(options, clients, {f"spread over {nodes} nodes": (meridian, meridian.urls)})
+def spread(options: argparse.Namespace) -> None:
+    with Meridian(options.port) as central, Meridian(options.port + 50) as three, Meridian(options.port + 100) as nine:
+        central.start(3)
+        load_pgbench(central.urls[0])
+        central.lead_at_first_node()
+        clusters = {"3 nodes, at the leader": (central, central.urls[:1])}
+        for nodes, meridian in ((3, three), (9, nine)):
+            meridian.start(nodes)
+            url = meridian.urls[0]
+            load_pgbench(url)
+            sql(url, "SET CLUSTER SETTING leaders.follow_clients = off", "SET CLUSTER SETTING placement.automatic = off",
+                f"SELECT meridian.split_at('pgbench_accounts', n * {ACCOUNTS // 12}) FROM generate_series(1, 11) n")
+            lead_everywhere(url, nodes)
+            clusters[f"spread over {nodes} nodes"] = (meridian, meridian.urls)
+        report_costs(options, clusters)
 
 
 def lead_everywhere(url: str, nodes: int) -> None:
@@ -124,7 +129,7 @@ def shards(options: argparse.Namespace) -> None:
             print(f"{count - 1:,} splits took {time.monotonic() - began:.1f} s", file=sys.stderr)
         # New shards come to rest.
         time.sleep(5)
-        report_costs(options, 8, {f"{count:,} shards": (group, group.urls[:1]) for count, group in clusters.items()})
+        report_costs(options, {f"{count:,} shards": (group, group.urls[:1]) for count, group in clusters.items()})
 
 
 def failover(options: argparse.Namespace) -> list[float]:
@@ -152,15 +157,14 @@ def main() -> None:
     parser.add_argument("--clients", nargs="+", type=int, default=[1, 8, 32], help="of the part pgbench")
     parser.add_argument("--turns", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=10, help="of each turn")
-    parser.add_argument("--port", type=int, default=16200, help="the first of 100 ports")
+    parser.add_argument("--port", type=int, default=16200, help="the first of 150 ports")
     options = parser.parse_args()
     if {"pgbench", "tpcc"} & set(options.parts):
         beside_postgres(options)
     if {"spread", "shards"} & set(options.parts):
         row("cluster", "selects/s", "CPU µs", "updates/s", "CPU µs", "syncs", "messages")
     if "spread" in options.parts:
-        spread(options, 3, 8)
-        spread(options, 9, 18)
+        spread(options)
     if "shards" in options.parts:
         shards(options)
     if "failover" in options.parts:
