@@ -9,7 +9,8 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::io::{Seek, SeekFrom, Write};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -62,7 +63,7 @@ pub enum Mishap {
     LoseFolder,
     /// SIGKILL for good. Another node is added, and the cluster finds out the rest.
     Replace,
-    /// Bytes of a file change while it runs.
+    /// Bytes of its files change while it runs.
     FlipBits,
 }
 
@@ -250,20 +251,27 @@ impl Soak {
                 let away = "SELECT count(*) FROM meridian.nodes WHERE NOT is_live";
                 self.until("the loss shows", async |soak| soak.numbers(away).await > Some(vec![0])).await;
             }
-            Mishap::FlipBits => {
-                let found = |soak: &Soak| soak.cluster.log(victim).matches("the data is damaged").count();
-                let before = found(self);
-                // A file may hold nothing but replicas that have left, and is then not read again.
-                let is_found = async |soak: &Soak| {
-                    flip_bits(&soak.cluster.folder(victim).join("data"));
-                    soak.numbers("SELECT meridian.scrub()::int::bigint").await;
-                    found(soak) > before
-                };
-                self.until("flipped bits are found", is_found).await;
-                self.until_scrubbed().await;
-            }
+            Mishap::FlipBits => self.damage(victim).await,
         }
         self.until_mended().await;
+    }
+
+    /// Damages a node's files, and scrubs until the node has noticed and is rebuilt.
+    async fn damage(&mut self, victim: usize) {
+        let found = |soak: &Soak| soak.cluster.log(victim).matches("the data is damaged").count();
+        let before = found(self);
+        let files = flip_bits(&self.cluster.folder(victim).join("data"));
+        assert!(files > 0, "process {victim} has no sorted file of rows yet");
+        self.until_scrubbed().await;
+        if found(self) == before {
+            // A scrub does not reread cached blocks, and the cache may hold all rows of the node.
+            println!("damage in {files} files went unnoticed; scrubbing again after a restart");
+            self.cluster.kill(victim);
+            flip_bits(&self.cluster.folder(victim).join("data"));
+            self.cluster.restart(victim);
+            self.until_scrubbed().await;
+        }
+        assert!(found(self) > before, "a scrub has passed the damaged files of process {victim}");
     }
 
     async fn until_scrubbed(&mut self) {
@@ -307,18 +315,17 @@ impl Soak {
     }
 }
 
-/// Changes a byte in the middle of the largest sorted file of a folder.
-fn flip_bits(folder: &std::path::Path) {
-    let files = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+/// Overwrites bytes in the middle of each sorted file of a folder, and returns the number of files. One file would not
+/// do: its middle may hold rows of a replica that has left, which are never read again.
+fn flip_bits(folder: &std::path::Path) -> usize {
+    let files = std::fs::read_dir(folder).unwrap().flatten().map(|entry| entry.path());
     let sorted = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
-    let largest = sorted.filter_map(|path| Some((path.metadata().ok()?.len(), path))).max();
     // Compactions remove files at any time.
-    if let Some((length, path)) = largest
-        && let Ok(mut file) = std::fs::OpenOptions::new().write(true).open(path)
-    {
-        file.seek(SeekFrom::Start(length / 2)).unwrap();
-        file.write_all(b"\x55\xaa\x55\xaa").unwrap();
+    let open: Vec<File> = sorted.filter_map(|path| File::options().write(true).open(path).ok()).collect();
+    for file in &open {
+        file.write_all_at(b"\x55\xaa\x55\xaa", file.metadata().unwrap().len() / 2).unwrap();
     }
+    open.len()
 }
 
 /// Lets a table grow to so many megabytes, with these mishaps on the way.
