@@ -79,6 +79,9 @@ pub struct Cluster {
 
 const NODES: usize = 3;
 
+/// The memory of a node that stands for a machine.
+const MACHINE_MEMORY_MB: u32 = 3072;
+
 impl Cluster {
     /// Starts a cluster and waits until every node serves SQL.
     pub async fn start(kind: ClusterKind, name: &str) -> Cluster {
@@ -112,11 +115,13 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster of processes that take each other, and those that are added, for machines of their own.
+    /// A cluster of processes that take each other, and those that are added, for machines of their own. Each gets
+    /// a share of the memory, or the caches of five nodes together would outgrow the real machine.
     pub async fn start_as_machines(name: &str) -> Cluster {
         let mut cluster = Self::processes(new_folder(name), None, None);
         for (command, number) in cluster.commands[..NODES].iter_mut().zip(1..) {
             command.extend(["--machine".to_owned(), format!("m{number}")]);
+            command.extend(["--memory-mb".to_owned(), MACHINE_MEMORY_MB.to_string()]);
         }
         cluster.begin(true).await;
         cluster

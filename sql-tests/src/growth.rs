@@ -336,8 +336,6 @@ pub async fn run(megabytes: i64, mishaps: &[Mishap], seed: u64) -> Grown {
         &format!("SET CLUSTER SETTING shards.bytes_max = '{}MB'", (2 * megabytes / SHARDS).max(8)),
         "SET CLUSTER SETTING placement.dead_after = '15s'",
         "SET CLUSTER SETTING scrubs.bytes_per_second = '256MB'",
-        // Each of five nodes takes the machine's memory for its own.
-        "SET CLUSTER SETTING scans.cache_percent = 2",
         "CREATE TABLE grown (id bigint PRIMARY KEY, body bytea, digest text, touched int)",
     ] {
         client.batch_execute(statement).await.unwrap();
