@@ -99,7 +99,7 @@ impl Inner {
         let awaited = self.calls.awaited();
         self.send_beats(rounds.done, &awaited);
         if rounds.done.is_multiple_of(IDLE_LINKS_EVERY)
-            && let Some(links) = self.log_thread.as_ref().and_then(|thread| thread.links.as_ref())
+            && let Some(links) = self.links()
         {
             links.close_idle(&awaited);
         }

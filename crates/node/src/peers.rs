@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_paxos::Message;
-use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, SendError, SnapshotPart};
+use meridian_rpc::peer::{Lane, Links, Mark, PeerHandler, PeerMessage, SendError, SnapshotPart};
 use meridian_rpc::{Call, CallError};
 use meridian_shard::{ClosedTimestamp, Input, Request, Response, ShardError};
 use meridian_types::{Ballot, GroupId, NodeId, Timestamp};
@@ -55,9 +55,14 @@ impl Inner {
         Call::Ready(Some(Err(error)))
     }
 
+    /// The log thread's direct connections to other nodes, if it has any.
+    pub(crate) fn links(&self) -> Option<&dyn Links> {
+        self.log_thread.as_ref()?.links.as_deref()
+    }
+
     /// Chooses the lane of a call, and returns its id.
     pub(crate) fn begin_call(&self, node: NodeId, request: &Request, then: OnReply) -> u64 {
-        let links = self.log_thread.as_ref().and_then(|thread| thread.links.as_ref());
+        let links = self.links();
         let id = self.calls.begin(
             node,
             links.map_or(Lane::STREAM, |links| links.lane_to(node, request)),
