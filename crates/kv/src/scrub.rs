@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use crate::admin::ClusterAdmin;
 use crate::annotations::{self, Annotation};
 use crate::call::{Tries, error_of, unexpected};
+use crate::meta::Wanted;
 
 /// Rows of so many bytes are one request: about a page of a scan, so that no replica's thread is held for long.
 const STEP_BYTES: usize = 256 << 10;
@@ -33,8 +34,11 @@ const FAN_OUT: usize = 16;
 const CONFIRMATIONS: usize = 3;
 const CONFIRM_AFTER: Duration = Duration::from_millis(200);
 
-/// How long a replica may take to be rebuilt. One that takes longer is found again by the next scrub.
+/// How long a replica may take to be rebuilt or copied. One that takes longer is found again by the next scrub.
 const REBUILT_WITHIN: Duration = Duration::from_secs(600);
+
+/// How often `meridian.scrub()` starts over at one key because the shard has changed. A move makes up to four changes.
+const RESTARTS_MAX: usize = 32;
 
 /// What each replica has answered.
 type Digests = Vec<(NodeId, Digest)>;
@@ -73,8 +77,10 @@ fn odd_ones(digests: &Digests) -> Vec<NodeId> {
 }
 
 impl Pass<'_> {
-    async fn digest(&self, node: NodeId, op: &ReadOp) -> Result<(NodeId, Digest), KvError> {
-        let (core, mut tries) = (&self.admin.gateway.core, Tries::within(self.wait_limits));
+    async fn digest(&self, node: NodeId, kind: MemberKind, op: &ReadOp) -> Result<(NodeId, Digest), KvError> {
+        // The target of a move is read-only while it receives its copy.
+        let within = if kind == MemberKind::ReadOnly { REBUILT_WITHIN } else { self.wait_limits };
+        let (core, mut tries) = (&self.admin.gateway.core, Tries::within(within));
         loop {
             let request = Request::Read { mode: ReadMode::at(self.at, self.safe), ops: vec![op.clone()] };
             match core.call_patiently(node, self.shard.group, request).await {
@@ -85,7 +91,17 @@ impl Pass<'_> {
                     };
                 }
                 Ok(other) => return Err(unexpected("Digest", &other)),
-                Err(CallError::Shard(ShardError::NotLeader { .. } | ShardError::Overloaded)) => {
+                Err(CallError::Shard(
+                    ShardError::NotLeader { .. }
+                    | ShardError::Overloaded
+                    | ShardError::UnknownGroup { .. }
+                    | ShardError::WrongShard { .. },
+                )) => {
+                    if self.admin.is_outdated(self.shard).await? {
+                        return Err(KvError::Unavailable {
+                            detail: "the shard has changed during its scrub".into(),
+                        });
+                    }
                     tries.pause(core, "a replica is behind, or takes in an index").await?;
                 }
                 Err(CallError::Shard(error @ ShardError::BelowHorizon { .. })) => {
@@ -100,7 +116,7 @@ impl Pass<'_> {
         let op = ReadOp::Digest { span: span.clone(), limit_bytes };
         loop {
             let nodes = self.shard.replicas.iter().filter(|(_, kind)| kind.holds_data());
-            match try_join_all(nodes.map(|(node, _)| self.digest(*node, &op))).await {
+            match try_join_all(nodes.map(|(node, kind)| self.digest(*node, *kind, &op))).await {
                 // The pass has taken longer than versions are kept.
                 Err(KvError::SnapshotTooOld { at, horizon }) => {
                     self.renew()?;
@@ -195,11 +211,21 @@ fn decode(group: GroupId, note: &Value) -> ScrubInfo {
 }
 
 impl ClusterAdmin {
-    /// Compares the replicas of a shard at so many bytes a second, and has odd ones rebuilt. True when all were equal.
+    /// Compares the replicas of a shard at so many bytes a second, and has odd ones rebuilt.
     ///
     /// # Errors
     /// [`KvError::Unavailable`] where a replica does not answer, or the shard changes meanwhile.
-    pub async fn scrub_shard(&self, shard: &ShardDescriptor, rate: u64) -> Result<bool, KvError> {
+    pub async fn scrub_shard(&self, shard: &ShardDescriptor, rate: u64) -> Result<(), KvError> {
+        self.compare_and_mend(shard, rate, &mut false).await
+    }
+
+    /// Sets `has_differed` at the first difference, so that the caller learns of it even if the scrub fails later.
+    async fn compare_and_mend(
+        &self,
+        shard: &ShardDescriptor,
+        rate: u64,
+        has_differed: &mut bool,
+    ) -> Result<(), KvError> {
         let (gateway, group) = (&self.gateway, shard.group);
         let mut info =
             decode(group, &annotations::get(gateway, Annotation::Scrub, group).await?.unwrap_or_default());
@@ -213,8 +239,9 @@ impl ClusterAdmin {
             let Some(Difference { keys, digests }) = pass.compare(rate).await? else {
                 (info.proved, info.rows, info.bytes) = (Some(begun), pass.rows, pass.bytes);
                 annotations::put(gateway, Annotation::Scrub, group, &encode(&info)).await?;
-                return Ok(rebuilt == 0);
+                return Ok(());
             };
+            *has_differed = true;
             let odd = odd_ones(&digests);
             let start = meridian_keys::Pretty(keys.start.as_bytes()).to_string();
             tracing::error!(group = group.get(), start, ?odd, "the replicas of a shard differ");
@@ -227,7 +254,7 @@ impl ClusterAdmin {
             }
             annotations::put(gateway, Annotation::Scrub, group, &encode(&info)).await?;
             if !is_mendable {
-                return Ok(false);
+                return Ok(());
             }
         }
     }
@@ -270,17 +297,40 @@ impl ClusterAdmin {
         Ok(self.whole_map().await?.into_iter().map(info).collect())
     }
 
-    /// Scrubs one shard, or all of them, at the rate of [`ClusterAdmin::set_scrub_rate`].
+    /// Scrubs the keys of one shard, or all keys, at the rate of [`ClusterAdmin::set_scrub_rate`]. True when no replica
+    /// has differed. The walk goes by key, because shards split, merge and move while it lasts.
     pub(crate) async fn scrub_now(&self, group: Option<u64>) -> Result<bool, KvError> {
-        let shards = match group {
-            Some(group) => vec![self.shard_of(group).await?.descriptor],
-            None => self.whole_map().await?,
+        let keys = match group {
+            Some(group) => self.shard_of(group).await?.descriptor.span,
+            None => Span::ALL,
         };
-        let mut are_equal = true;
-        for shard in &shards {
-            are_equal &= self.scrub_shard(shard, self.scrub_rate()).await?;
+        let (mut next, mut has_differed) = (Some(keys.start.clone()), false);
+        while let Some(key) = next.filter(|key| keys.contains(key.as_bytes())) {
+            next = self.scrub_shard_at(&key, &mut has_differed).await?.end;
         }
-        Ok(are_equal)
+        Ok(!has_differed)
+    }
+
+    /// Scrubs the shard that holds a key, and returns the span that was compared.
+    async fn scrub_shard_at(&self, key: &Key, has_differed: &mut bool) -> Result<Span, KvError> {
+        for _ in 0..RESTARTS_MAX {
+            let shard = &self.gateway.mapped_shard(key, &mut Tries::new()).await?.descriptor;
+            match self.compare_and_mend(shard, self.scrub_rate(), has_differed).await {
+                Ok(()) => return Ok(shard.span.clone()),
+                // The replicas are asked too: the author of a change may have died before it wrote the map.
+                Err(KvError::Unavailable { .. })
+                    if self.is_outdated(shard).await?
+                        || self.gateway.core.repair(Wanted::Key(key), shard).await => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Err(KvError::Unavailable { detail: "a shard changes faster than it can be scrubbed".into() })
+    }
+
+    /// True when the shard map has a later generation at the shard's first key.
+    async fn is_outdated(&self, shard: &ShardDescriptor) -> Result<bool, KvError> {
+        let mapped = self.gateway.core.mapped(&shard.span.start, &mut Tries::new()).await?;
+        Ok(mapped.is_some_and(|mapped| mapped.descriptor().generation > shard.generation))
     }
 }
 

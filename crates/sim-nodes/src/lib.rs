@@ -69,7 +69,7 @@ pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
 pub use results::results;
 pub use run::{Options, Report, Violation, run};
-pub use scrubs::scrubs;
+pub use scrubs::{scrubs, scrubs_beside_changes};
 pub use set_back::set_back;
 pub use sites::{Scenario, SitesReport, sites};
 pub use ties::ties;

@@ -5,7 +5,9 @@ mod sites;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use meridian_sim_nodes::{Moves, Options, Planted, moves, run, scrubs, set_back, upgrades, voters};
+use meridian_sim_nodes::{
+    Moves, Options, Planted, moves, run, scrubs, scrubs_beside_changes, set_back, upgrades, voters,
+};
 use meridian_types::{GroupId, NodeId};
 
 /// How long fresh seeds are run where more seeds are asked for.
@@ -129,6 +131,14 @@ fn a_replica_that_differs_is_named_and_rebuilt() {
     listen();
     for seed in 0..6 {
         scrubs(seed).unwrap_or_else(|violation| panic!("{violation}"));
+    }
+}
+
+#[test]
+fn a_scrub_follows_shards_that_split_merge_and_move() {
+    listen();
+    for seed in 0..if more_seeds() { 60 } else { 4 } {
+        scrubs_beside_changes(seed).unwrap_or_else(|violation| panic!("{violation}"));
     }
 }
 
