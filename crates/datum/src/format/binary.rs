@@ -26,6 +26,12 @@ const JSONB_VERSION: u8 = 1;
 /// When the value is not of the type's representation.
 pub fn write_binary<B: BufMut>(value: &Datum, data_type: &DataType, out: &mut B) {
     meridian_budget::tick(16);
+    // The fields of a composite value keep their domains.
+    if let DataType::User(ty) = data_type
+        && let Some(base) = ty.base()
+    {
+        return write_binary(value, base, out);
+    }
     match value {
         Datum::Null => {}
         Datum::Int(v) => match data_type {
