@@ -465,7 +465,8 @@ impl<'q> Writer<'_, 'q> {
         {
             let array = self.array(a, &to)?;
             // The elements alone do not tell a domain or a modifier.
-            if a.elem.is_empty() || !to.is_domain() && to.type_modifier() < 0 {
+            if a.elem.is_empty() || !to.is_domain() && to.type_modifier() < 0 && !self.keeps_own_type(a, &to)
+            {
                 return Ok(array);
             }
             return Ok(Node::Cast { input: Box::new(array), to, implicit: false, by: By::Text });
@@ -473,6 +474,16 @@ impl<'q> Writer<'_, 'q> {
         let from = self.ty(e);
         let node = self.expr(e)?;
         self.cast(node, &from, &to, false)
+    }
+
+    /// `true` if the printed elements would not give the array type `to`. They get no cast that only drops a modifier,
+    /// and none if they are arrays.
+    fn keeps_own_type(&self, a: &'q ast::Array, to: &DataType) -> bool {
+        a.elem.iter().all(|e| match (e, self.ty(e)) {
+            (ast::Expr::Array(inner), _) => !inner.elem.is_empty() && self.keeps_own_type(inner, to),
+            (_, ty) if ty.is_array() => ty != *to,
+            (_, ty) => ty.type_modifier() >= 0 && to.element().is_some_and(|element| ty.same_type(&element)),
+        })
     }
 
     pub(super) fn array(&mut self, a: &'q ast::Array, ty: &DataType) -> Result<Node<'q>> {
