@@ -273,6 +273,10 @@ impl Session {
         if rows.is_none() && matches!(direction, FetchDirection::Forward(0) | FetchDirection::Relative(0)) {
             return Ok(running.is_on_row().into());
         }
+        // Even a NO SCROLL cursor may be rewound while it has not moved.
+        if rows.is_none() && matches!(direction, FetchDirection::AllBackward) && running.is_at_start() {
+            return Ok(0);
+        }
         let reads = running.is_reading();
         let (is_forward, wanted) = self.serve(std::pin::pin!(running.aim(direction))).await?;
         let mut taken = 0;

@@ -121,6 +121,10 @@ impl Running {
         self.execution.is_some()
     }
 
+    pub(crate) fn is_at_start(&self) -> bool {
+        self.at == 0
+    }
+
     pub(crate) fn is_on_row(&self) -> bool {
         (1..=self.tape.count()).contains(&self.at)
     }
