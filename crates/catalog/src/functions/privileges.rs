@@ -119,8 +119,13 @@ fn any_column(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) ->
     let (who, oid) = (authority(role, scope)?, class(of, scope)?);
     Ok(match (whole, oid) {
         (Datum::Bool(false), Some(oid)) => {
-            let has =
-                |(one, grant): &Wanted| !grant && who.may_with_a_column(scope.snapshot, ObjectId(oid), *one);
+            let has = |(one, grant): &Wanted| {
+                if *grant {
+                    who.may_grant_a_column(scope.snapshot, ObjectId(oid), *one)
+                } else {
+                    who.may_with_a_column(scope.snapshot, ObjectId(oid), *one)
+                }
+            };
             Datum::Bool(wanted.iter().any(has))
         }
         (whole, _) => whole,

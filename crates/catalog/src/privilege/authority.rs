@@ -280,6 +280,18 @@ impl Authority {
         lists.any(|(_, list)| list.allows(&self.roles).has(wanted))
     }
 
+    /// Whether it has a grant option on some column.
+    pub(crate) fn may_grant_a_column(
+        &self,
+        snapshot: &CatalogSnapshot,
+        id: ObjectId,
+        wanted: Privileges,
+    ) -> bool {
+        let Some(secured) = snapshot.secured(id) else { return false };
+        let mut columns = secured.notes.grants.keys().filter(|part| matches!(part, Part::Column(_)));
+        columns.any(|column| self.may_grant(snapshot, id, *column).has(wanted))
+    }
+
     /// Whether it may do something with each of these columns, where it may not with the whole table.
     pub fn may_with_columns(
         &self,
