@@ -19,8 +19,8 @@ pub(crate) enum TypeSyntax {
     CreateComposite { name: TableName, fields: Vec<(String, DataType, Option<TableName>)> },
     /// `CREATE TYPE name AS RANGE (...)`
     CreateRange { name: TableName, options: super::RangeOptions },
-    /// `ALTER TYPE name ...`
-    Alter { name: TableName, change: TypeChange },
+    /// `ALTER TYPE name ...`, and the same forms of ALTER DOMAIN. `tag` is the command tag.
+    Alter { name: TableName, change: TypeChange, tag: &'static str },
 }
 
 /// What `ALTER TYPE` does.
@@ -57,7 +57,8 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
     let start = c.at;
     let statement = match verb {
         "CREATE" if c.word("TYPE") => create(c)?,
-        "ALTER" if c.word("TYPE") || c.word("DOMAIN") => alter(c)?,
+        "ALTER" if c.word("TYPE") => alter(c, "ALTER TYPE")?,
+        "ALTER" if c.word("DOMAIN") => alter(c, "ALTER DOMAIN")?,
         _ => None,
     };
     if statement.is_none() {
@@ -111,7 +112,7 @@ fn fields(c: &mut Cursor<'_>) -> Result<Vec<(String, DataType, Option<TableName>
     Ok(fields)
 }
 
-fn alter(c: &mut Cursor<'_>) -> Result<Option<TypeSyntax>> {
+fn alter(c: &mut Cursor<'_>, tag: &'static str) -> Result<Option<TypeSyntax>> {
     let name = table_name(c)?;
     let change = if c.words(&["ADD", "VALUE"]) {
         let if_not_exists = c.words(&["IF", "NOT", "EXISTS"]);
@@ -139,7 +140,7 @@ fn alter(c: &mut Cursor<'_>) -> Result<Option<TypeSyntax>> {
     } else {
         return Ok(None);
     };
-    Ok(Some(TypeSyntax::Alter { name, change }))
+    Ok(Some(TypeSyntax::Alter { name, change, tag }))
 }
 
 fn field_change(c: &mut Cursor<'_>, may_rename: bool) -> Result<FieldChange> {

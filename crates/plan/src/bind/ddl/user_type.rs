@@ -25,7 +25,7 @@ impl DdlBinder<'_> {
                 (self.create_composite(name, fields)?, "CREATE TYPE")
             }
             TypeSyntax::CreateRange { name, options } => (self.create_range(name, options)?, "CREATE TYPE"),
-            TypeSyntax::Alter { name, change } => (self.alter_type(name, change)?, "ALTER TYPE"),
+            TypeSyntax::Alter { name, change, tag } => (self.alter_type(name, change)?, *tag),
         })
     }
 
