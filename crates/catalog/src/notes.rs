@@ -71,6 +71,17 @@ pub struct Notes {
     pub revocations: u64,
 }
 
+/// Applies to `current` the removals and replacements that lead from `before` to `after`.
+fn repeat<T: Clone + PartialEq>(current: &mut Vec<T>, before: &[T], after: &[T], oid: fn(&T) -> u32) {
+    for old in before.iter().filter(|old| !after.contains(old)) {
+        let Some(at) = current.iter().position(|item| oid(item) == oid(old)) else { continue };
+        match after.iter().find(|new| oid(new) == oid(old)) {
+            Some(new) => current[at] = new.clone(),
+            None => drop(current.remove(at)),
+        }
+    }
+}
+
 impl Notes {
     /// Says something else of a part, or nothing any more.
     pub fn comment(&mut self, part: Part, text: Option<String>) {
@@ -78,6 +89,16 @@ impl Notes {
             Some(text) => drop(self.comments.insert(part, text)),
             None => drop(self.comments.remove(&part)),
         }
+    }
+
+    /// Repeats what an ALTER TABLE did to triggers and policies, which follow their columns when these are renamed or
+    /// dropped. The others may have changed while its job ran, and stay.
+    pub fn repeat_dependents(&mut self, before: &Notes, after: &Notes) {
+        repeat(&mut self.triggers, &before.triggers, &after.triggers, |trigger| trigger.oid);
+        repeat(&mut self.security.policies, &before.security.policies, &after.security.policies, |policy| {
+            policy.oid
+        });
+        self.revocations += after.revocations - before.revocations;
     }
 
     /// Forgets what is said of parts that there are not any more.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{
     CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexDesc, IndexId,
-    IndexState, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
+    IndexState, Part, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError, SqlState};
 use meridian_exec::{Ctx, Statement};
@@ -34,9 +34,9 @@ pub(crate) struct Alteration {
     pub(crate) dropped_indexes: Vec<IndexId>,
     /// Oids of the foreign keys to validate against existing rows.
     pub(crate) keys: Vec<u32>,
-    /// Foreign keys of other tables that are dropped with the column or key that they refer to.
-    foreign: Vec<(TableId, u32)>,
-    /// New versions of other tables: those that lose a foreign key, newly referenced ones, and partitioned parents.
+    /// Foreign keys and policies of other tables that are dropped with the column or key that they refer to.
+    foreign: Vec<(TableId, Part)>,
+    /// New versions of other tables: those that lose such a part, newly referenced ones, and partitioned parents.
     pub(crate) related: Vec<CatalogChange>,
     /// Views and other dependents that DROP COLUMN ... CASCADE removes.
     dropped: Dropped,
@@ -58,7 +58,7 @@ struct Slot {
     default: Option<Expr>,
     is_added: bool,
     /// The USING expression of ALTER TYPE, and its SQL text.
-    using: Option<(Expr, String)>,
+    using: Option<(Expr, Option<String>)>,
 }
 
 impl Slot {
@@ -66,7 +66,7 @@ impl Slot {
     fn source(&self) -> Source {
         let column = self.column.as_ref();
         match (&self.using, &self.default, column.and_then(|c| c.missing.as_ref())) {
-            (Some((_, text)), ..) => Source::Using(text.clone()),
+            (Some((_, text)), ..) => Source::Using(text.clone().expect("without a text, writers wait")),
             _ if !self.is_added => Source::Same,
             (_, Some(_), None) if column.is_some_and(|c| c.generated) => {
                 Source::Using(column.and_then(|c| c.default.clone()).unwrap_or_default())
@@ -316,11 +316,7 @@ impl Alteration {
     ) -> Result<()> {
         self.rewrites |= action.rewrites();
         match action {
-            AlterAction::DropUsers(dropped) => {
-                self.dropped.tables.extend(dropped.tables.iter().cloned());
-                self.dropped.objects.extend(dropped.objects.iter().cloned());
-                self.publications.extend(crate::without_members(&statement.catalog, &dropped.parts));
-            }
+            AlterAction::DropUsers(dropped) => self.drop_users(&statement.catalog, dropped),
             AlterAction::AddColumn { column, default } => {
                 let missing = match default {
                     Some(e) if !action.rewrites() => {
@@ -330,7 +326,7 @@ impl Alteration {
                     _ => None,
                 };
                 self.add_column(column, default.as_ref(), missing);
-                let (schema, table) = (self.table.schema, self.table.id);
+                let (schema, table, owner) = (self.table.schema, self.table.id, self.table.owner.clone());
                 let slot = self.slots.last_mut().expect("a column has just been added");
                 let desc = slot.column.as_mut().expect("it is not dropped yet");
                 if let Some(shared) = sequence::of_ancestor(&statement.catalog, &self.table, column) {
@@ -338,7 +334,8 @@ impl Alteration {
                     slot.default = slot.default.take().map(|e| sequence::with_sequence(e, shared));
                     return Ok(());
                 }
-                let sequence = services.sequence_of(column.sequence.as_deref(), schema, table, desc).await?;
+                let sequence =
+                    services.sequence_of(column.sequence.as_deref(), schema, table, &owner, desc).await?;
                 if let Some(sequence) = sequence {
                     let planned = slot.default.take();
                     slot.default = planned.map(|e| sequence::with_sequence(e, sequence.head.id));
@@ -346,10 +343,10 @@ impl Alteration {
                 }
             }
             AlterAction::SetIdentity { column, identity, sequence } => {
-                let (schema, table) = (self.table.schema, self.table.id);
+                let (schema, table, owner) = (self.table.schema, self.table.id, self.table.owner.clone());
                 let desc = self.column_mut(*column)?;
                 desc.identity = *identity;
-                let new = services.sequence_of(sequence.as_deref(), schema, table, desc).await?;
+                let new = services.sequence_of(sequence.as_deref(), schema, table, &owner, desc).await?;
                 if identity.is_none() {
                     desc.default = None;
                     let id = [desc.id];
@@ -465,7 +462,7 @@ impl Alteration {
             AlterAction::DropForeignKey { table, oid } if *table == self.table.id => {
                 self.table.foreign_keys.retain(|k| k.oid != *oid);
             }
-            AlterAction::DropForeignKey { table, oid } => self.foreign.push((*table, *oid)),
+            AlterAction::DropForeignKey { table, oid } => self.foreign.push((*table, Part::Constraint(*oid))),
             AlterAction::DropUnique { index } => {
                 self.table.indexes.retain(|i| i.id != *index);
                 self.dropped_indexes.push(*index);
@@ -500,6 +497,18 @@ impl Alteration {
             _ => self.rename(action)?,
         }
         Ok(())
+    }
+
+    fn drop_users(&mut self, catalog: &CatalogSnapshot, dropped: &Dropped) {
+        self.dropped.tables.extend(dropped.tables.iter().cloned());
+        self.dropped.objects.extend(dropped.objects.iter().cloned());
+        self.publications.extend(crate::without_members(catalog, &dropped.parts));
+        for (id, policy) in dropped.parts.iter().filter(|(_, part)| matches!(part, Part::Policy(_))) {
+            match TableId(id.0) {
+                own if own == self.table.id => self.table.remove(*policy),
+                other => self.foreign.push((other, *policy)),
+            }
+        }
     }
 
     /// Adds and drops the internal indexes that foreign keys need, and fills `related`.

@@ -214,12 +214,12 @@ pub(crate) fn parents<'a>(
     ids.into_iter().map(next).collect()
 }
 
-/// The same, together with tables that lose foreign keys to the one that changes.
+/// The same, together with tables that lose foreign keys or policies which need the one that changes.
 pub(crate) async fn related<'a>(
     services: &DdlServices,
     catalog: &CatalogSnapshot,
     keys: impl IntoIterator<Item = &'a ForeignKeyDesc>,
-    dropped: &[(TableId, u32)],
+    dropped: &[(TableId, Part)],
     changed: TableId,
 ) -> Result<Vec<CatalogChange>> {
     let mut changes = parents(catalog, keys, changed)?;
@@ -229,7 +229,7 @@ pub(crate) async fn related<'a>(
         changes.retain(|change| !matches!(change, CatalogChange::ReplaceTable(t) if t.id == id));
         let mut next = table.next();
         let own = dropped.iter().filter(|(table, _)| *table == id);
-        own.for_each(|(_, oid)| next.remove(Part::Constraint(*oid)));
+        own.for_each(|(_, part)| next.remove(*part));
         for index in table.indexes.iter().filter(|i| next.index(i.id).is_none()) {
             changes.push(services.clean_table_later(table, Some(index.id)).await?);
         }

@@ -94,10 +94,7 @@ async fn run(
         let next = if is_undone { TableDesc::clone(old) } else { alteration.table.clone() };
         let (version, next_index) = (current.version + 1, lock.next_index);
         let mut notes = current.notes.clone();
-        if next.notes.security != old.notes.security {
-            // A column's new name is in its policies.
-            notes.security.clone_from(&next.notes.security);
-        }
+        notes.repeat_dependents(&old.notes, &next.notes);
         let owner = current.owner.clone();
         let mut next = TableDesc { version, quiet_changes: 0, next_index, notes, owner, ..next };
         if !is_undone {

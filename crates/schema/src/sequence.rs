@@ -38,13 +38,14 @@ impl DdlServices {
         new: Option<&SequenceDesc>,
         schema: SchemaId,
         table: TableId,
+        owner: &str,
         column: &mut ColumnDesc,
     ) -> Result<Option<Arc<SequenceDesc>>> {
         let Some(new) = new else { return Ok(None) };
         let mut sequence = new.clone();
         sequence.head.id = self.allocate_table(schema).await?.into();
         sequence.head.schema = schema;
-        sequence.head.owner = self.owner.to_string();
+        sequence.head.owner = owner.to_owned();
         sequence.owned_by = sequence.owned_by.map(|(.., bond)| (table, column.id, bond));
         column.default = Some(default_of(sequence.head.id));
         Ok(Some(Arc::new(sequence)))
@@ -60,7 +61,8 @@ impl DdlServices {
     ) -> Result<Vec<CatalogChange>> {
         let mut changes = Vec::new();
         for (new, column) in new.iter().zip(columns) {
-            let sequence = self.sequence_of(new.sequence.as_deref(), schema, table, column).await?;
+            let sequence =
+                self.sequence_of(new.sequence.as_deref(), schema, table, &self.owner, column).await?;
             changes.extend(sequence.map(create));
         }
         Ok(changes)

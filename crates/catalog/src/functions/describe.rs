@@ -140,7 +140,8 @@ pub const SEQUENCE_PARAMETERS: [(&str, DataType); 7] = [
 pub(super) fn sequence_parameters(oid: &Datum, scope: Scope<'_>) -> Result<Datum> {
     let oid = oid.as_int().unwrap_or_default() as u32;
     let Some(s) = scope.snapshot.sequence(crate::ids::ObjectId(oid)) else {
-        return Err(meridian_datum::SqlError::internal(format!("cache lookup failed for sequence {oid}")));
+        let message = format!("sequence with OID {oid} does not exist");
+        return Err(meridian_datum::SqlError::new(meridian_datum::SqlState::UNDEFINED_TABLE, message));
     };
     let numbers = [s.start, s.min, s.max, s.increment].map(Datum::Int);
     let others = [Datum::Bool(s.cycle), Datum::Int(s.cache), Datum::Int(s.ty.oid().into())];

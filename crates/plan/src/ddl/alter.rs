@@ -169,8 +169,8 @@ pub enum AlterAction {
         ty: DataType,
         /// The value over all columns of the table as they were before the statement.
         using: Expr,
-        /// The same as SQL text.
-        text: String,
+        /// The same as SQL text, for the table's writers. `None` if only the session can bind it, so that they must wait.
+        text: Option<String>,
     },
     /// A part of an index follows its column to another collation.
     SetKeyCollation {
@@ -310,7 +310,7 @@ impl AlterAction {
     fn is_of_session(&self) -> bool {
         match self {
             AlterAction::AddColumn { default: Some(e), .. } => e.is_volatile() && is_of_session(e),
-            AlterAction::SetType { using, .. } => is_of_session(using),
+            AlterAction::SetType { using, text, .. } => text.is_none() || is_of_session(using),
             AlterAction::AddCheck(NewCheck { condition, not_valid: false, .. })
             | AlterAction::LookAtRows { condition, .. }
             | AlterAction::ValidateCheck { condition, .. } => is_of_session(condition),

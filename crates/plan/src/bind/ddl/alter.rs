@@ -5,6 +5,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::DdlBinder;
+use super::alter_order::{fold_validations, in_binding_order};
 use super::alter_rename::{generated_over, renamed_checks, renamed_generated, renamed_texts};
 use super::column::refuse_system_name;
 use super::parameters::check_parameter;
@@ -30,7 +31,7 @@ impl DdlBinder<'_> {
             return Ok(Ddl::Nothing);
         };
         a.actions.iter().try_for_each(|op| super::typed_table::refuse_own_columns(&table, op))?;
-        self.alter_with_tables_below(table, &a.actions, a.table.only)
+        self.alter_with_tables_below(table, &fold_validations(&a.actions), a.table.only)
     }
 
     /// Binds the actions for a table, and for its partitions or descendants.
@@ -61,11 +62,10 @@ impl DdlBinder<'_> {
             operations.iter().try_for_each(|op| super::materialized::check_action(table, op))?;
         }
         let mut actions = Vec::with_capacity(operations.len());
-        let mut operations: Vec<&TableAction> = operations.iter().collect();
-        operations.sort_by_key(|op| rank(op, table));
-        for op in operations {
+        for op in in_binding_order(operations, table) {
             self.alter_action(table, op, &mut d, &mut actions)?;
         }
+        super::users::drop_users_once(actions.iter_mut());
         self.read_again(table, &d, &mut actions)?;
         self.check_row_type(table, &actions)?;
         Ok(actions)
@@ -342,8 +342,9 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         let name = name_of(ident);
         let mut readers = generated_over(self.ctx.snapshot, table, &name)?;
-        // An earlier action of the statement may have dropped the generated column.
-        readers.retain(|(ordinal, reader)| d.columns[*ordinal].name == *reader);
+        // An earlier action of the statement may have dropped the generated column, or its expression.
+        readers
+            .retain(|(ordinal, reader)| d.columns[*ordinal].name == *reader && d.columns[*ordinal].generated);
         if !readers.is_empty() && !cascade {
             let whole = format!("table {}", quote_ident(&table.name));
             let message = format!("cannot drop column {name} of {whole} because other objects depend on it");
@@ -355,6 +356,7 @@ impl DdlBinder<'_> {
                 .with_hint(super::drop::CASCADE_HINT));
         }
         for (_, reader) in readers {
+            self.drop_users(table, &plain_ident(&reader), true, out)?;
             self.drop_column(table, &plain_ident(&reader), false, true, d, out)?;
         }
         Ok(())
@@ -594,28 +596,6 @@ fn flush_constraints(table: &TableRef, d: &mut Definition, out: &mut Vec<AlterAc
     out.extend(d.hints.drain(..).map(|(part, hint, value)| AlterAction::SetHint(part, hint, Some(value))));
     out.extend(d.foreign_keys.drain(..).map(AlterAction::AddForeignKey));
     Ok(())
-}
-
-/// The order in which actions are bound. As in PostgreSQL, type changes and drops come first, so that other actions see
-/// the new types and may reuse the freed names.
-fn rank(op: &TableAction, table: &TableRef) -> u8 {
-    match op {
-        // The old default is dropped before a type change would try to cast it.
-        TableAction::AlterColumn { change: ColumnChange::DropDefault, column }
-            if table.column_by_name(&name_of(column)).is_some() =>
-        {
-            0
-        }
-        TableAction::AlterColumn { change: ColumnChange::SetType { .. }, .. } => 1,
-        TableAction::DropConstraint { .. } => 2,
-        TableAction::DropColumn { .. } => 3,
-        TableAction::AddConstraint { constraint, .. }
-            if matches!(constraint.kind, ConstraintKind::ForeignKey(_)) =>
-        {
-            5
-        }
-        _ => 4,
-    }
 }
 
 /// `true` if the column is in the primary key after these actions.

@@ -2,16 +2,21 @@
 
 use meridian_catalog::TableRef;
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::DdlBinder;
 use super::access_method::check_retyped;
 use super::alter_rename::generated_over;
 use super::stored::{plain_ident, reads_column, unqualified};
+use crate::PlanContext;
+use crate::bind::Binder;
 use crate::bind::definition::{Definition, definition_of};
 use crate::bind::expr::{Clause, Cx};
 use crate::bind::scope::Scope;
 use crate::ddl::{AlterAction, NewColumn};
+use crate::expr::Expr;
+use crate::same::same_form;
 
 impl DdlBinder<'_> {
     pub(super) fn set_type(
@@ -54,8 +59,27 @@ impl DdlBinder<'_> {
         })?;
         self.check_default_as(&d.columns[column], &ty)?;
         (d.columns[column].ty, d.columns[column].collation) = (ty.clone(), None);
-        let text = unqualified(value).to_string();
+        let text = self.text_for_writers(table, &unqualified(value), &bound, &ty);
         Ok(AlterAction::SetType { column, ty, using: bound, text })
+    }
+
+    /// A text of USING that means `bound` without the session's search path, if there is one.
+    fn text_for_writers(
+        &mut self,
+        table: &TableRef,
+        value: &ast::Expr,
+        bound: &Expr,
+        ty: &DataType,
+    ) -> Option<String> {
+        // A function is not pinned, because its body could be replaced while the job runs.
+        let may_pin = self.ctx.snapshot.has(Gate::Catalog3) && !self.effects.calls_routine;
+        let pinned = self.with_binder(|b| b.pinned_text(value)).ok().filter(|_| may_pin);
+        let ctx = PlanContext::fixed(self.ctx.snapshot, self.ctx.eval);
+        std::iter::once(value.to_string()).chain(pinned).find(|text| {
+            let again = crate::parse::parse_expression(text)
+                .and_then(|ast| Binder::new(&ctx, text).transformed(table, &ast, ty));
+            again.is_ok_and(|again| same_form(&again, bound))
+        })
     }
 
     /// Rebinds the stored expressions that read a column whose type changes. Checks must hold for the new values,

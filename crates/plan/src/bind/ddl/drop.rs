@@ -351,6 +351,9 @@ impl DdlBinder<'_> {
         let (indexes, checks) = self.users_of_column(table, table.ordinal(column))?;
         parts.extend(indexes.into_iter().map(|index| (id, Part::Index(index))));
         parts.extend(checks.into_iter().map(|check| (id, Part::Constraint(check.oid))));
+        let desc = &table.columns[table.ordinal(column)];
+        parts.extend(Self::parts_using(table, desc)?.into_iter().map(|part| (id, part)));
+        parts.extend(self.foreign_parts_using(table, desc));
         Ok(parts)
     }
 

@@ -100,7 +100,7 @@ impl DdlBinder<'_> {
                 let using = self.with_binder(|b| {
                     b.bind_stored(&crate::parse::parse_expression(&text)?, &d, Clause::IndexExpression)
                 })?;
-                actions.push(AlterAction::SetType { column, ty: desc.ty.clone(), using, text });
+                actions.push(AlterAction::SetType { column, ty: desc.ty.clone(), using, text: Some(text) });
             }
             rewrites.push(Ddl::AlterTable { table: table.clone(), actions });
         }

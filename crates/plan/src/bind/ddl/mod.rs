@@ -12,6 +12,7 @@
 mod access_method;
 mod aggregate;
 mod alter;
+mod alter_order;
 mod alter_other;
 mod alter_rename;
 mod alter_type;

@@ -1,5 +1,7 @@
 //! What needs the columns of a table: views, triggers and policies, as far as they name them.
 
+use std::collections::BTreeSet;
+
 use meridian_catalog::{Bond, ColumnDesc, ObjectId, Part, Reference, Sql, TableRef, TriggerDesc};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
@@ -17,7 +19,7 @@ impl DdlBinder<'_> {
     }
 
     /// The table's own triggers and policies that need a column.
-    fn parts_using(table: &TableRef, column: &ColumnDesc) -> Result<Vec<Part>> {
+    pub(super) fn parts_using(table: &TableRef, column: &ColumnDesc) -> Result<Vec<Part>> {
         let reading = super::alter_rename::renamed_conditions(table, &column.name, &column.name)?;
         let needs =
             |t: &&TriggerDesc| t.columns.contains(&column.id) || reading.iter().any(|(oid, _)| *oid == t.oid);
@@ -29,6 +31,14 @@ impl DdlBinder<'_> {
         parts.extend(policies.map(|r| r.from.1));
         parts.dedup();
         Ok(parts)
+    }
+
+    /// The policies of other tables that read a column, and the table's entries in publications that name it.
+    pub(super) fn foreign_parts_using(&self, table: &TableRef, column: &ColumnDesc) -> Vec<(ObjectId, Part)> {
+        let users = self.users_of(table, column).into_iter().map(|r| r.from);
+        let parts: BTreeSet<_> =
+            users.filter(|(_, part)| matches!(part, Part::Member(_) | Part::Policy(_))).collect();
+        parts.into_iter().collect()
     }
 
     /// Takes along what needs a column that is dropped.
@@ -44,6 +54,7 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         let Some((_, column)) = table.column_by_name(&name_of(ident)) else { return Ok(()) };
         let (users, mut own) = (self.users_of(table, column), Self::parts_using(table, column)?);
+        let foreign = self.foreign_parts_using(table, column);
         own.retain(|part| {
             !out.iter().any(|action| matches!(action, AlterAction::DropParts(gone) if gone.contains(part)))
         });
@@ -81,20 +92,15 @@ impl DdlBinder<'_> {
             self.effects.notices.extend(notices);
             out.push(AlterAction::DropParts(own));
         }
-        // A publication loses the table.
-        let members = users.iter().filter(|r| matches!(r.from.1, Part::Member(_))).map(|r| r.from);
-        let mut members: Vec<(ObjectId, Part)> = members.collect();
-        members.sort_unstable();
-        members.dedup();
-        if !roots.is_empty() || !members.is_empty() {
+        if !roots.is_empty() || !foreign.is_empty() {
             let mut dropped = self.with_users(&roots, true)?;
-            let notice = match members.as_slice() {
+            let notice = match foreign.as_slice() {
                 [] => None,
                 [one] => Some(format!("drop cascades to {}", self.describe(*one))),
                 several => Some(format!("drop cascades to {} other objects", several.len())),
             };
             self.effects.notices.extend(notice);
-            dropped.parts.extend(members);
+            dropped.parts.extend(foreign);
             out.push(AlterAction::DropUsers(dropped));
         }
         Ok(())
@@ -146,5 +152,16 @@ impl DdlBinder<'_> {
             format!("rule _RETURN on {} depends on column \"{}\"", self.describe(view.from), column.name);
         let message = "cannot alter type of a column used by a view or rule";
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
+    }
+}
+
+/// A view may depend on several dropped columns, of one table or of several, and goes with the first.
+pub(super) fn drop_users_once<'a>(actions: impl Iterator<Item = &'a mut AlterAction>) {
+    let mut seen = BTreeSet::new();
+    for action in actions {
+        if let AlterAction::DropUsers(dropped) = action {
+            dropped.objects.retain(|object| seen.insert(object.id()));
+            dropped.tables.retain(|table| seen.insert(table.id.into()));
+        }
     }
 }

@@ -70,7 +70,7 @@ impl DdlBinder<'_> {
         }
         changes.insert(0, (table, actions));
         changes.retain(|(_, actions)| !actions.is_empty());
-        drop_users_once(changes.iter_mut().flat_map(|(_, actions)| actions));
+        crate::bind::ddl::users::drop_users_once(changes.iter_mut().flat_map(|(_, actions)| actions));
         let mut changes: Vec<Ddl> =
             changes.into_iter().map(|(table, actions)| Ddl::AlterTable { table, actions }).collect();
         Ok(if changes.len() > 1 { Ddl::Several(changes) } else { changes.pop().unwrap_or(Ddl::Nothing) })
@@ -279,17 +279,6 @@ fn parents_first(snapshot: &CatalogSnapshot, root: TableId) -> Vec<&TableRef> {
         );
         if left.len() == waiting.len() {
             return sorted;
-        }
-    }
-}
-
-/// A view may depend on the dropped column in several tables, and goes with the first.
-fn drop_users_once<'a>(actions: impl Iterator<Item = &'a mut AlterAction>) {
-    let mut seen = BTreeSet::new();
-    for action in actions {
-        if let AlterAction::DropUsers(dropped) = action {
-            dropped.objects.retain(|object| seen.insert(object.id()));
-            dropped.tables.retain(|table| seen.insert(table.id.into()));
         }
     }
 }

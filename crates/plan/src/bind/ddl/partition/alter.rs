@@ -59,6 +59,11 @@ impl DdlBinder<'_> {
         if !actions.is_empty() {
             changes.push(Ddl::AlterTable { table, actions });
         }
+        let actions = changes.iter_mut().filter_map(|change| match change {
+            Ddl::AlterTable { actions, .. } => Some(actions),
+            _ => None,
+        });
+        crate::bind::ddl::users::drop_users_once(actions.flatten());
         Ok(if changes.is_empty() { Ddl::Nothing } else { Ddl::Several(changes) })
     }
 
