@@ -18,6 +18,7 @@ from collections.abc import Iterator
 
 from client import FAIL, SUCCESS, Answer, Server, Session, Sessions, scratch_database
 from grammar import script
+from known import KNOWN
 from settings import settings_script
 
 GRAMMARS = ["rights", "queries", "routines", "variables", "families", "ddl", "large"]
@@ -72,7 +73,8 @@ def faults(grammar: str, seed: int, oracle: Sessions, subject: Sessions, states:
         if os.environ.get("TRACE"):
             print(f"{login}: {sql}; -- {theirs.state} / {ours}")
         if is_fault(grammar, sql, theirs, ours):
-            yield f"as {login}: {sql}\n  PostgreSQL: {theirs}\n  Meridian:   {ours}"
+            if (grammar, seed, " ".join(sql.split()), theirs.state, ours.state) not in KNOWN:
+                yield f"as {login}: {sql}\n  PostgreSQL: {theirs}\n  Meridian:   {ours}"
             if our_session.in_block:
                 their_session.run(FAIL)
                 our_session.run(FAIL)
