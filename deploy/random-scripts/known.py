@@ -7,6 +7,11 @@ order to hide no other case. A change of a grammar moves these differences to ot
 KNOWN = {
     # PostgreSQL gives two rebuilt indexes of a partition the same name.
     ("ddl", 12, "ALTER TABLE p ALTER b TYPE float4, ADD CHECK (b < 900)", "42P07", "00000"),
+    # In a partitioned table, PostgreSQL looks for the column of SET NOT NULL before it adds columns.
+    ("ddl", 27, "ALTER TABLE p ALTER d SET NOT NULL, ADD d date DEFAULT timestamp '2020-01-01 10:00'",
+     "42703", "00000"),
+    ("ddl", 28, "ALTER TABLE p ALTER b TYPE text USING b::text::text, ALTER d SET NOT NULL , "
+     "ADD d date DEFAULT timestamp '2020-01-01 10:00'", "42703", "00000"),
     # PostgreSQL refuses a deferrable arbiter only if no earlier index has a conflict.
     ("ddl", 46, "INSERT INTO u (id, a) VALUES (400 + 26, '4') ON CONFLICT DO NOTHING RETURNING *", "00000", "55000"),
     # Meridian lets the condition of a BEFORE trigger name a generated column of NEW.
