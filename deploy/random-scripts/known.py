@@ -1,7 +1,7 @@
 """Harmless differences that the seeds of `make chaos` meet, and that a grammar cannot avoid without losing coverage.
 
-An entry is the grammar, the seed, the statement, and the SQLSTATEs of PostgreSQL and of Meridian. It is so narrow in
-order to hide no other case. A change of a grammar moves these differences to other seeds.
+An entry is the grammar, the seed, the statement, and the SQLSTATEs of PostgreSQL and of Meridian. The rows and
+messages of such a statement go unchecked. A change of a grammar moves these differences to other seeds.
 """
 
 KNOWN = {
