@@ -71,7 +71,7 @@ impl Replica {
                 .is_concluded = true;
             self.release_at_proposal(txn, slot);
         } else {
-            self.propose_plain(command, cx);
+            self.leader_mut().last_resolve = Some(self.propose_plain(command, cx));
         }
     }
 

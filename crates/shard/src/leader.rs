@@ -309,6 +309,8 @@ pub(crate) struct Leader {
     pub(crate) aborting: BTreeMap<TxnId, Slot>,
     /// Outcomes to apply. The flag is `true` once the outcome is proposed.
     pub(crate) resolving: BTreeMap<TxnId, (Outcome, bool)>,
+    /// The slot of the last outcome whose transaction keeps its locks until the entry is applied.
+    pub(crate) last_resolve: Option<Slot>,
     /// Transactions whose `Forget` is in flight.
     pub(crate) forgetting: BTreeMap<TxnId, Slot>,
     /// Staged chunks to be dropped as soon as something can be proposed.
@@ -361,6 +363,7 @@ impl Leader {
             awaits: BTreeMap::new(),
             aborting: BTreeMap::new(),
             resolving: BTreeMap::new(),
+            last_resolve: None,
             forgetting: BTreeMap::new(),
             orphans: Vec::new(),
             recovery: BTreeMap::new(),

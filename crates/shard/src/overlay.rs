@@ -23,7 +23,7 @@ use meridian_types::{Key, Slot, Span, Timestamp, TxnId};
 use crate::leader::Work;
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
-use crate::{AbortReason, ReadMode, ReadOp, Request, RequestId, ShardError, Write};
+use crate::{AbortReason, ReadMode, ReadOp, Request, RequestId, ShardError, WaitPolicy, Write};
 
 /// A commit with more writes keeps its locks until it is applied. Hot rows are written by small transactions, and a
 /// load should not fill the overlay.
@@ -173,17 +173,26 @@ impl Replica {
         keys
     }
 
+    /// The slot that a NOWAIT or SKIP LOCKED read must wait for, if any. A client hears the outcome of a commit over
+    /// several shards before they apply it, and must not find its rows still locked.
+    ///
+    /// A read waits only once, so later commits cannot starve it.
+    pub(crate) fn awaited_release(&self, request: &Request) -> Option<Slot> {
+        let Request::Read { mode: ReadMode::Locking { wait, .. }, ops } = request else { return None };
+        let concluded = match wait {
+            WaitPolicy::Wait | WaitPolicy::Patient => return None,
+            WaitPolicy::NoWait => None,
+            WaitPolicy::SkipLocked { .. } => self.last_concluded(ops),
+        };
+        // Keys are not compared: a load's locks are its hidden versions, which no table lists.
+        let leader = self.leader.as_ref()?;
+        concluded.max(leader.last_resolve.filter(|slot| leader.in_flight.contains_key(slot)))
+    }
+
     /// The slot that a request must wait for, if any. That applies if its transaction read from the overlay, and now
     /// ends or votes without a log entry of its own.
     pub(crate) fn depends_on(&self, request: &Request) -> Option<Slot> {
         let txn = match request {
-            // SKIP LOCKED would pass over rows whose commit is acknowledged.
-            Request::Read {
-                mode: ReadMode::Locking { wait: crate::WaitPolicy::SkipLocked { .. }, .. },
-                ops,
-            } => {
-                return self.last_concluded(ops);
-            }
             Request::EndReads { txn } => txn,
             Request::Commit { txn, writes, staged_chunks: 0, .. }
             | Request::Prepare { txn, writes, staged_chunks: 0, .. }
@@ -223,7 +232,7 @@ impl Replica {
         let (ripe, rest): (Vec<_>, Vec<_>) = dependants.into_iter().partition(|d| d.after <= confirmed);
         leader.dependants = rest;
         for Dependant { id, request, .. } in ripe {
-            self.request(id, request, cx);
+            self.check_and_dispatch(id, request, true, cx);
         }
         true
     }

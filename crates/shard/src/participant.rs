@@ -255,7 +255,8 @@ impl Replica {
             let spans = self.staged_spans(&txn);
             self.note_written(s, &writes, &spans);
         }
-        self.propose_plain(Command::Resolve { txn, outcome, others: Vec::new() }, cx);
+        let slot = self.propose_plain(Command::Resolve { txn, outcome, others: Vec::new() }, cx);
+        self.leader_mut().last_resolve = Some(slot);
     }
 
     pub(crate) fn on_resolved(&mut self, txn: TxnId, outcome: Outcome, cx: &mut Step<'_>) {

@@ -402,8 +402,19 @@ impl Replica {
         }
     }
 
-    /// Checks that this replica can serve a request (disk, clock, leadership, readiness), then dispatches it.
+    /// Handles a request that has not waited for a slot.
     pub(crate) fn request(&mut self, id: RequestId, request: Request, cx: &mut Step<'_>) {
+        self.check_and_dispatch(id, request, false, cx);
+    }
+
+    /// Checks that this replica can serve a request (disk, clock, leadership, readiness), then dispatches it.
+    pub(crate) fn check_and_dispatch(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        has_waited: bool,
+        cx: &mut Step<'_>,
+    ) {
         if self.failed {
             return cx.reply(id, Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
@@ -446,6 +457,9 @@ impl Replica {
             let deadline = cx.now.mono + self.config.stall_patience;
             leader.stalled.push((id, request, deadline));
             return;
+        }
+        if !has_waited && let Some(after) = self.awaited_release(&request) {
+            return self.wait_for_slot(after, id, request, cx);
         }
         self.dispatch(id, request, cx);
     }

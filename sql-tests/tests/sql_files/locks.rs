@@ -318,3 +318,15 @@ async fn loops_with_late_locks_lose_no_write() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_finds_its_rows_free_after_a_commit_over_two_shards() {
+    let (_cluster, client) = cluster("freed-rows").await;
+    client.batch_execute("INSERT INTO t SELECT generate_series(3, 200), 0").await.unwrap();
+    client.batch_execute("SELECT meridian.split_at('t', 100)").await.unwrap();
+    for wait in ["NOWAIT", "SKIP LOCKED"].repeat(5) {
+        let claim = client.prepare(&format!("SELECT FROM t WHERE id = 1 FOR UPDATE {wait}")).await.unwrap();
+        client.batch_execute("UPDATE t SET n = n + 1").await.unwrap();
+        assert_eq!(client.execute(&claim, &[]).await.unwrap(), 1, "{wait}");
+    }
+}

@@ -1,4 +1,4 @@
-//! SKIP LOCKED for a transaction that chose its rows from a snapshot.
+//! Which rows SKIP LOCKED and NOWAIT find free.
 
 use super::*;
 
@@ -34,4 +34,54 @@ fn a_snapshot_below_the_horizon_skips_a_row_that_it_did_not_see() {
     assert!(!gets_row(&mut shard, 22, "a", snapshot), "the row changed after the snapshot");
     assert!(gets_row(&mut shard, 23, "a", horizon));
     assert!(gets_row(&mut shard, 24, "a", Timestamp::MAX));
+}
+
+fn try_lock(shard: &mut Shard, row: &str, wait: WaitPolicy) -> RequestId {
+    let mode = ReadMode::Locking { txn: blind(30), mode: LockMode::Exclusive, wait };
+    shard.ask(Request::Read { mode, ops: get(row) })
+}
+
+#[test]
+fn rows_are_free_once_their_transaction_has_an_outcome() {
+    let endings: [(fn(Timestamp) -> Request, _); 3] = [
+        (|at| Request::Resolve { id: txn(10), outcome: Outcome::Committed(at), key: Some(key("a0")) }, "new"),
+        (|_| Request::Resolve { id: txn(10), outcome: Outcome::Aborted, key: Some(key("a0")) }, "old"),
+        (|at| Request::Conclude { id: txn(10), at, key: key("a0"), others: vec![key("z")] }, "new"),
+    ];
+    for (ending, value) in endings {
+        for wait in [WaitPolicy::NoWait, WaitPolicy::SKIP_LOCKED] {
+            for rows in [1, 100] {
+                let mut shard = Shard::new();
+                shard.commit(blind(1), vec![put("a0", "old")]).unwrap();
+                let mut writes: Vec<Write> = (0..rows).map(|row| put(&format!("a{row}"), "new")).collect();
+                writes.sort_by(|a, b| a.key.cmp(&b.key));
+                let vote = shard.prepare(blind(10), writes).unwrap();
+                shard.held = Some(Slot::ZERO);
+                shard.ask(ending(vote.prepare_ts));
+                let read = try_lock(&mut shard, "a0", wait);
+                shard.pass(Duration::from_millis(50));
+                let applied = shard.held.take().unwrap();
+                shard.step(Input::Applied(applied));
+                assert_eq!(shard.locked(read).0, [ReadResult::Value(Some(value.into()))], "{wait:?}, {rows}");
+            }
+        }
+    }
+}
+
+#[test]
+fn nowait_waits_neither_for_an_undecided_transaction_nor_for_a_later_outcome() {
+    let mut shard = Shard::new();
+    shard.prepare(blind(10), vec![put("a", "1")]).unwrap();
+    shard.prepare(blind(11), vec![put("b", "1")]).unwrap();
+    let early = try_lock(&mut shard, "b", WaitPolicy::NoWait);
+    assert_eq!(shard.answer(early), Err(ShardError::WouldBlock));
+
+    let abort = |age, row| Request::Resolve { id: txn(age), outcome: Outcome::Aborted, key: Some(key(row)) };
+    shard.held = Some(Slot::ZERO);
+    shard.ask(abort(10, "a"));
+    let first = shard.held.unwrap();
+    let read = try_lock(&mut shard, "b", WaitPolicy::NoWait);
+    shard.ask(abort(11, "b"));
+    shard.step(Input::Applied(first));
+    assert_eq!(shard.answer(read), Err(ShardError::WouldBlock));
 }
