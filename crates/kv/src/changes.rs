@@ -26,9 +26,7 @@ impl Core {
         safe: Timestamp,
     ) -> Result<ChangesPage, KvError> {
         let ChangesRequest { span, after, until, max_bytes } = request;
-        if until > self.now()?.latest() {
-            return Err(KvError::InFuture { at: until });
-        }
+        self.catch_up(until).await?;
         let mut page = FirstChanges::new(after.clone(), ChangePosition::end_of(until), max_bytes);
         let (mut rest, mut tries) = (vec![span], Tries::new());
         while !rest.is_empty() {

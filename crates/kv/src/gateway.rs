@@ -206,6 +206,20 @@ impl Core {
         }
     }
 
+    /// Precedes a read at a given timestamp, and waits for this node's `latest` to reach it. The present may lie above
+    /// `latest`: other nodes have other intervals, and this node's shrinks at each poll of the time masters. Reading
+    /// without the wait would be correct too, but would let a reader delay the shard's commits.
+    pub(crate) async fn catch_up(&self, at: Timestamp) -> Result<(), KvError> {
+        let lead: Duration = at.since(self.now()?.latest()).into();
+        if lead > crate::limits::CLOCK_LEAD_MAX {
+            return Err(KvError::InFuture { at });
+        }
+        if !lead.is_zero() {
+            Box::pin(meridian_loops::sleep(lead)).await;
+        }
+        Ok(())
+    }
+
     /// Waits until absolute time is past `t` for certain.
     pub(crate) async fn wait_past(&self, t: Timestamp) {
         loop {

@@ -8,6 +8,9 @@ use meridian_types::limits;
 /// election, so that the loss of a node shows as a pause and not as an error.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 
+/// The widest TrueTime interval. A `latest` that any node has read lies at most this far above this node's.
+pub(crate) const CLOCK_LEAD_MAX: Duration = Duration::from_nanos(2 * limits::EPSILON_MAX.as_nanos());
+
 /// How long the outcome of a commit is asked for before the client hears that it is unknown.
 pub(crate) const OUTCOME_WITHIN: Duration = Duration::from_secs(10);
 

@@ -183,9 +183,6 @@ impl Snapshot {
             ReadBound::At(at) => at,
             ReadBound::AtLeast(at) => at.max(frontier.unwrap_or(closed)),
         };
-        if at > now.latest() {
-            return Err(KvError::InFuture { at });
-        }
         *chosen = Some(Chosen { at, is_closed: at <= closed, by_leader: false });
         Ok(())
     }

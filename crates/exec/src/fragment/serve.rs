@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_kv_api::{FragmentPage, FragmentRequest, Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
-use meridian_types::{Timestamp, limits};
+use meridian_types::limits;
 use prost::Message;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -58,7 +58,6 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
     let FragmentRequest { at, span, reverse, fragment, .. } = request;
     let fragment = Fragment::decode(&fragment).ok_or_else(malformed)?;
     let began = Instant::now();
-    catch_up(kv, at).await?;
     let txn = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false });
     let mut groups = fragment.partial.as_ref().map(Groups::new);
     let (mut rows, mut resume) = (fragment.reader.batch(0), Some(span));
@@ -86,15 +85,6 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
     }
     let rows = groups.map_or(Ok(rows), Groups::finish)?;
     Ok(FragmentPage { output: output(&rows, passed).encode_to_vec().into(), rows_read, resume })
-}
-
-/// Waits for this node's clock to reach `at`. The gateway's clock may be ahead, within the uncertainty.
-pub(super) async fn catch_up(kv: &dyn Kv, at: Timestamp) -> Result<()> {
-    let latest = kv.now().map_err(sql_error)?.latest();
-    if at > latest {
-        tokio::time::sleep(TIME_SLICE.min(at.since(latest).into())).await;
-    }
-    Ok(())
 }
 
 fn output(rows: &Batch, passed: u64) -> wire::Output {

@@ -84,9 +84,10 @@ impl Core {
         request: ChangesRequest,
     ) -> Result<ChangesPage, KvError> {
         let (tenure, until) = (self.site.tenure(), request.until);
-        if self.site.is_plain() || !Keys::Span(&request.span).has_shared() || until > self.latest() {
+        if self.site.is_plain() || !Keys::Span(&request.span).has_shared() {
             return self.changes(request, Timestamp::ZERO).await;
         }
+        self.catch_up(until).await?;
         // A first copy has no earlier versions, so the changes before it would be incomplete.
         let after = request.after.at.min(until);
         let safe = self.check_read(tenure, until).await?;

@@ -20,6 +20,11 @@ impl Snapshot {
 
     /// Precedes each read. Returns the timestamp that [`Snapshot::leave`] must check again.
     pub(super) async fn enter(&self, keys: Keys<'_>) -> Result<Option<Timestamp>, KvError> {
+        if let ReadBound::At(at) | ReadBound::AtLeast(at) = self.options.bound
+            && self.chosen().is_none()
+        {
+            self.core.catch_up(at).await?;
+        }
         match self.tenure {
             Some(tenure) if (!self.core.site.is_plain() || keys.are_records()) && keys.has_shared() => {
                 Box::pin(self.admit(tenure, keys)).await

@@ -1,7 +1,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use meridian_kv_api::{Kv, KvError, KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{
+    ChangePosition, ChangesRequest, Kv, KvError, KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest,
+};
 use meridian_shard::ShardError;
 use meridian_types::{NodeId, Span, Timestamp};
 use tokio::time::Instant;
@@ -136,6 +138,24 @@ async fn bounds_are_checked() {
     let txn = read_only(&gateway, ReadBound::At(at), false);
     assert_eq!(txn.get(k("i"), Locking::SHARED).await, Err(KvError::SnapshotTooOld { at, horizon }));
     assert_eq!(txn.write(put("b", "1")).await, Err(KvError::ReadOnly));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_present_stays_readable_when_the_uncertainty_shrinks() {
+    let (fake, gateway) = warm_cluster().await;
+    fake.clock.epsilon.store(9_000_000, Ordering::SeqCst);
+    let present = gateway.now().unwrap().latest();
+    fake.clock.epsilon.store(1_000_000, Ordering::SeqCst);
+    for bound in [ReadBound::At(present), ReadBound::AtLeast(present)] {
+        let (txn, began) = (read_only(&gateway, bound, false), Instant::now());
+        txn.get(k("b"), Locking::SHARED).await.unwrap();
+        txn.scan(scan(Span::point(&k("i")))).await.unwrap();
+        assert_eq!(txn.read_timestamp(), Some(present));
+        assert_eq!(began.elapsed(), Duration::from_millis(8), "only the first read waits");
+    }
+    let (span, after) = (Span::point(&k("b")), ChangePosition::end_of(Timestamp::ZERO));
+    let page = gateway.changes(ChangesRequest { span, after, until: present, max_bytes: 200 }).await.unwrap();
+    assert_eq!(page.seen, ChangePosition::end_of(present));
 }
 
 /// A read of a shard led by node 2, at a timestamp that every replica has closed, in a transaction of its own.

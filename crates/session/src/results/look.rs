@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_datum::Result;
 use meridian_exec::{Statement, sql_error};
-use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions};
+use meridian_kv_api::{KvTxn, ReadBound, ReadOnlyOptions};
 use meridian_types::{Duration, Timestamp};
 
 use super::planted::Bug;
@@ -74,11 +74,7 @@ pub(super) async fn look(entry: &Entry, statement: &Statement, freshness: Option
     } else {
         statement.txn.clone()
     };
-    let holds = match statement.cancel.guard(snapshot.are_unchanged(&read)).await? {
-        // The upper end of the clock's interval moves back after a poll of the time masters.
-        Err(KvError::InFuture { .. }) => return Ok(Look::Later),
-        answer => answer.map_err(sql_error)? == [true],
-    };
+    let holds = statement.cancel.guard(snapshot.are_unchanged(&read)).await?.map_err(sql_error)? == [true];
     Ok(match snapshot.read_timestamp() {
         _ if !holds || entry.epoch != statement.kv.site_epoch() => Look::Changed,
         Some(at) if at >= entry.from => {

@@ -21,7 +21,6 @@ use super::wire::{self, Node, Page, Report, Request, State};
 use super::{blocks, inputs_of};
 use crate::context::{Environment, Statement};
 use crate::fragment::malformed;
-use crate::fragment::serve::catch_up;
 use crate::large::address;
 use crate::ops::partial::Groups;
 use crate::ops::{self, BoxOperator, Pieces, index_of};
@@ -102,7 +101,6 @@ pub(super) fn run(
         let room = services.memory.holding();
         room.resize(request.task.len())?;
         let task = wire::Task::decode(request.task).map_err(|_| malformed())?;
-        catch_up(&*services.kv, Timestamp::from_nanos(task.at)).await?;
         let (files, node) = (services.files.clone(), services.memory.clone());
         let limits = MemoryLimits { memory: task.memory_limit as usize, files, disk: task.disk_limit, node };
         let memory = memory.get_or_init(|| MemoryAccount::new(limits)).clone();
