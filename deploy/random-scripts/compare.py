@@ -75,11 +75,14 @@ def faults(grammar: str, seed: int, oracle: Sessions, subject: Sessions, states:
         if is_fault(grammar, sql, theirs, ours):
             if (grammar, seed, " ".join(sql.split()), theirs.state, ours.state) not in KNOWN:
                 yield f"as {login}: {sql}\n  PostgreSQL: {theirs}\n  Meridian:   {ours}"
+            else:
+                print(f"{grammar}, seed {seed}: known difference in {sql}", flush=True)
             if our_session.in_block:
                 their_session.run(FAIL)
                 our_session.run(FAIL)
             elif ours.state == SUCCESS and not sql.startswith(("SELECT", "DO")):
                 # The two databases may differ from here on.
+                print(f"{grammar}, seed {seed}: the rest of the script is skipped", flush=True)
                 return
 
 
