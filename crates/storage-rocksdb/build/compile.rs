@@ -8,8 +8,8 @@ use std::{env, fs, thread};
 use crate::Result;
 use crate::units::Unit;
 
-/// The definitions with which `librocksdb-sys` compiles RocksDB for Linux, and one that it lacks.
-const DEFINITIONS: [&str; 8] = [
+/// The definitions with which `librocksdb-sys` compiles RocksDB for Linux, and two that it lacks.
+const DEFINITIONS: [&str; 9] = [
     "LZ4",
     "NDEBUG",
     "OS_LINUX",
@@ -19,6 +19,8 @@ const DEFINITIONS: [&str; 8] = [
     "ROCKSDB_SUPPORT_THREAD_LOCAL",
     // Without sync_file_range(2) a finished file goes to the disk all at once, and commits wait for it (decision 34).
     "ROCKSDB_RANGESYNC_PRESENT",
+    // Caches charge what the allocator has given, and filters are sized to fill it (`optimize_filters_for_memory`).
+    "ROCKSDB_MALLOC_USABLE_SIZE",
 ];
 
 pub(crate) struct Compiler {
@@ -85,7 +87,7 @@ impl Compiler {
     }
 }
 
-/// Cargo hides the output of build scripts, so `deploy/cargo` names a pipe to the user in `MERIDIAN_BUILD_PROGRESS`.
+/// Cargo hides the output of build scripts, so `deploy/phase` names a pipe to the user in `MERIDIAN_BUILD_PROGRESS`.
 fn show_progress(units: &[Unit], folder: &Path) {
     let Some(path) = env::var_os("MERIDIAN_BUILD_PROGRESS") else { return };
     let done = units.iter().filter(|unit| unit.object(folder).exists()).count();

@@ -157,7 +157,7 @@ impl Options {
         // A family that is rarely written would otherwise keep the logs of all others alive, and unfit to be recycled.
         db.set_max_total_wal_size(self.wal_bytes_max);
         // Files reach the disk as they are written. All at once at their end, they would hold up the commits' syncs by a tenth of a
-        // second. It works because `.cargo/config.toml` says so to RocksDB's build.
+        // second. It needs `ROCKSDB_RANGESYNC_PRESENT` among the definitions in `build/compile.rs`.
         db.set_bytes_per_sync(MIB as u64);
         db.set_paranoid_checks(true);
         db.set_max_open_files(self.open_files.map_or(-1, |files| i32::try_from(files).unwrap_or(i32::MAX)));
