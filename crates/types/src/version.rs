@@ -57,6 +57,14 @@ pub enum Gate {
     Reads3,
     /// The additions of version 3 to links between nodes, to commits over several shards, and to beats.
     Replication3,
+    /// The additions of version 4 to the catalog: fields of descriptors, and the stored form of definitions.
+    Catalog4,
+    /// The runs of a cluster's history, and what standbys, backups, slots and subscriptions record of them.
+    History,
+    /// The additions of version 4 to jobs and backups: files and rows that belong to one claim.
+    Jobs4,
+    /// The additions of version 4 to tentative writes: their intent, their author and their types.
+    Available4,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -64,7 +72,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 8] = [
+    pub const ALL: [Gate; 12] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
@@ -72,6 +80,10 @@ impl Gate {
         Gate::Standby,
         Gate::Reads3,
         Gate::Replication3,
+        Gate::Catalog4,
+        Gate::History,
+        Gate::Jobs4,
+        Gate::Available4,
         Gate::Rehearsal,
     ];
 
@@ -85,6 +97,7 @@ impl Gate {
             | Gate::Standby
             | Gate::Reads3
             | Gate::Replication3 => 3,
+            Gate::Catalog4 | Gate::History | Gate::Jobs4 | Gate::Available4 => 4,
             Gate::Rehearsal => 1_000_000,
         })
     }
@@ -106,8 +119,8 @@ pub struct Spoken {
 }
 
 impl Spoken {
-    /// What this build speaks: everything from the release before it on.
-    pub const BUILD: Spoken = Spoken { oldest: Gate::Versions.version(), newest: Gate::ChangeLog.version() };
+    /// What this build speaks. Version 2 stays, because the folders of every release must open.
+    pub const BUILD: Spoken = Spoken { oldest: Gate::Versions.version(), newest: Gate::Catalog4.version() };
 
     /// What simulated nodes of a build after this one speak.
     pub const REHEARSAL: Spoken = Spoken { newest: Gate::Rehearsal.version(), ..Spoken::BUILD };
@@ -208,7 +221,7 @@ mod tests {
 
     #[test]
     fn numbers_are_frozen() {
-        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 3, 3, 3, 3, 3, 3, 1_000_000]);
+        assert_eq!(Gate::ALL.map(|gate| gate.version().get()), [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 1_000_000]);
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
     }
