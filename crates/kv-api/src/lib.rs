@@ -448,6 +448,21 @@ pub trait KvTxn: Send + Sync {
         Ok(false)
     }
 
+    /// Moves the snapshot to the present at any level, also within a statement. Returns `false` if rows that were read
+    /// have changed since, which is never checked under [`Reads::Statement`].
+    async fn catch_up(&self) -> Result<bool, KvError> {
+        Ok(false)
+    }
+
+    /// `false` if the transaction has certainly read no key of the span without a lock.
+    fn may_have_read(&self, _span: &Span) -> bool {
+        true
+    }
+
+    /// Makes a transaction that has locked nothing yet older than all ordinary ones, so that none wounds it. It then
+    /// wounds only in a deadlock (docs/decisions/0104).
+    fn take_precedence(&self) {}
+
     /// Reads one key.
     async fn get(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError>;
 

@@ -41,6 +41,8 @@ pub struct View {
     /// The current statement also reads the rows that it will write without locks.
     leaves_locks: bool,
     read_set: SpanSet,
+    /// The plain reads of the weaker levels. No commit validates them; only a schema change asks for them.
+    unproved: SpanSet,
     /// The newest version that was read under a lock.
     newest: Timestamp,
     /// Snapshot of the current statement's SKIP LOCKED reads; never older than the statement.
@@ -131,13 +133,31 @@ impl View {
         if self.at != Some(at) {
             return false;
         }
-        if self.mode == Reads::Proved {
-            self.read_set.insert(span);
-            if self.read_set.len() > READ_SET_SPANS_MAX {
-                self.read_set.coarsen();
-            }
+        let reads = if self.mode == Reads::Proved { &mut self.read_set } else { &mut self.unproved };
+        reads.insert(span);
+        if reads.len() > READ_SET_SPANS_MAX {
+            reads.coarsen();
         }
         true
+    }
+
+    /// See [`KvTxn::may_have_read`](crate::KvTxn::may_have_read).
+    pub fn may_have_read(&self, span: &Span) -> bool {
+        self.read_set.overlaps(span) || self.unproved.overlaps(span)
+    }
+
+    /// The reads that must be unchanged for the snapshot to move.
+    fn binding_reads(&self) -> &SpanSet {
+        if self.mode == Reads::Snapshot { &self.unproved } else { &self.read_set }
+    }
+
+    /// Makes the next read take a snapshot of the present. Returns `false` if earlier reads must be compared first.
+    pub fn drop_snapshot(&mut self) -> bool {
+        let is_free = self.binding_reads().is_empty();
+        if is_free {
+            (self.at, self.start) = (None, None);
+        }
+        is_free
     }
 
     /// Checks a locking read against the snapshot. `newest` bounds the timestamps of the rows that it returned.
@@ -174,6 +194,9 @@ impl View {
         }
         self.at = None;
         self.read_set = SpanSet::default();
+        if self.mode == Reads::Snapshot {
+            self.unproved = SpanSet::default();
+        }
         self.begin_statement();
         true
     }
@@ -185,15 +208,15 @@ impl View {
 
     /// The inputs for advancing the snapshot: its timestamp, the read set, and the target timestamp.
     pub fn to_compare(&self, latest: Timestamp) -> Option<(Timestamp, SpanSet, Timestamp)> {
-        let at = self.at.filter(|_| !self.read_set.is_empty())?;
-        Some((at, self.read_set.clone(), latest.max(self.newest).max(at)))
+        let at = self.at.filter(|_| !self.binding_reads().is_empty())?;
+        Some((at, self.binding_reads().clone(), latest.max(self.newest).max(at)))
     }
 
     /// Advances the snapshot after `compared` was found unchanged between `from` and `to`. Returns `false` if the
     /// snapshot or the read set changed during the comparison.
     #[must_use]
     pub fn advance_snapshot(&mut self, from: Timestamp, to: Timestamp, compared: &SpanSet) -> bool {
-        let is_all = self.at == Some(from) && self.read_set.iter().eq(compared.iter());
+        let is_all = self.at == Some(from) && self.binding_reads().iter().eq(compared.iter());
         if is_all {
             self.at = Some(to);
             self.is_old = false;

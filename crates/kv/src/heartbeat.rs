@@ -90,7 +90,13 @@ impl Live {
             .iter()
             .flat_map(|stripe| {
                 let stripe = stripe.lock();
-                let info = stripe.values().map(|(id, txn)| (txn.id(*id), txn.state.lock().buffered_bytes()));
+                // The age of a transaction with precedence is no time to show.
+                let shown = |begun: TxnId, id: TxnId| {
+                    if id.first_start == crate::ids::PRECEDENCE { begun } else { id }
+                };
+                let info = stripe
+                    .values()
+                    .map(|(id, txn)| (shown(*id, txn.id(*id)), txn.state.lock().buffered_bytes()));
                 info.collect::<Vec<_>>()
             })
             .collect();

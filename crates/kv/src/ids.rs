@@ -9,6 +9,9 @@ use meridian_types::{NodeId, Timestamp, TxnId};
 /// transactions per millisecond.
 const COUNTER_BITS: u32 = 22;
 
+/// The age of a transaction that has taken precedence. Only a [finisher](TxnId::finisher) is older.
+pub(crate) const PRECEDENCE: Timestamp = Timestamp::from_nanos(1);
+
 /// Gives out ids. Unique over restarts of the node (the clock never goes back by more than it takes to restart, and
 /// `first_start` differs in any case). Of two transactions of a node, the one that began first is the older one.
 #[derive(Debug)]

@@ -129,6 +129,8 @@ pub(crate) struct Txn {
     /// [`Phase::Dead`].
     id: Option<TxnId>,
     live: Arc<LiveTxn>,
+    /// Its age is that of `id`, and not the time of its first lock request.
+    keeps_age: bool,
     /// Below SERIALIZABLE a transaction waits for younger lock holders, because clients there seldom retry.
     is_patient: bool,
     /// The current statement has met a deadlock, and wounds after all.
@@ -160,14 +162,13 @@ impl Txn {
             is_listed: false,
         };
         let live = LiveTxn::new(state);
-        if let Some(id) = id.filter(|_| options.retry_of.is_some() || options.reads == Reads::Locked) {
-            live.aged.get_or_init(|| id);
-        }
+        let keeps_age = options.retry_of.is_some() || options.reads == Reads::Locked;
         let is_patient = matches!(options.reads, Reads::Snapshot | Reads::Statement);
         Txn {
             core,
             id,
             live,
+            keeps_age,
             is_patient,
             is_deadlocked: AtomicBool::new(false),
             series: Series::default(),
@@ -194,7 +195,7 @@ impl Txn {
     pub(crate) fn open_id(&self) -> TxnId {
         *self.live.aged.get_or_init(|| {
             let begun = self.begun_id();
-            let now = self.core.next_id(None).unwrap_or(begun);
+            let now = if self.keeps_age { begun } else { self.core.next_id(None).unwrap_or(begun) };
             TxnId { first_start: now.first_start, ..begun }
         })
     }

@@ -317,6 +317,16 @@ impl KvTxn for MemoryTxn {
         Ok(view.is_movable() || (view.mode() == Reads::Proved && state.advance_snapshot(view)))
     }
 
+    async fn catch_up(&self) -> Result<bool, KvError> {
+        let mut state = self.inner.lock();
+        let view = &mut self.local.lock().view;
+        Ok(view.drop_snapshot() || state.advance_snapshot(view))
+    }
+
+    fn may_have_read(&self, span: &Span) -> bool {
+        self.local.lock().view.may_have_read(span)
+    }
+
     async fn get(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
         let written = self.local.lock().buffer.get(&key).cloned();
         match written {

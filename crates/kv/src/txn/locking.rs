@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::Txn;
 use crate::call::{Failure, Resend, Tries, error_of, is_final, unexpected};
 use crate::gateway::Core;
+use crate::ids::PRECEDENCE;
 use crate::read::{self, Reader, value_of};
 use crate::router::Shard;
 use crate::wait_limits::WaitLimits;
@@ -28,15 +29,17 @@ impl Txn {
             ReadLock::None | ReadLock::KeyShare | ReadLock::Shared => LockMode::Shared,
             ReadLock::NoKeyExclusive | ReadLock::Exclusive => LockMode::Exclusive,
         };
+        let id = self.open_id();
+        let is_patient = self.is_patient || id.first_start == PRECEDENCE;
         let wait = match locking.wait {
-            LockWait::Wait if self.is_patient && !self.is_deadlocked.load(Ordering::Relaxed) => {
+            LockWait::Wait if is_patient && !self.is_deadlocked.load(Ordering::Relaxed) => {
                 WaitPolicy::Patient
             }
             LockWait::Wait => WaitPolicy::Wait,
             LockWait::NoWait => WaitPolicy::NoWait,
             LockWait::SkipLocked => WaitPolicy::SKIP_LOCKED,
         };
-        ReadMode::Locking { txn: TxnRef { id: self.open_id(), registration }, mode, wait }
+        ReadMode::Locking { txn: TxnRef { id, registration }, mode, wait }
     }
 
     /// Resolves if a read in `mode` is part of a deadlock. The caller then sends it again, and it wounds.

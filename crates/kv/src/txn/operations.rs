@@ -15,6 +15,7 @@ use meridian_types::{Key, Span, Timestamp, TxnId};
 
 use super::{LockingReader, Phase, Txn};
 use crate::commit::Bounds;
+use crate::ids::PRECEDENCE;
 use crate::limits::{CHUNK_BYTES, HELD_BYTES_MAX};
 use crate::plain::CHANGED;
 use crate::site::Keys;
@@ -132,6 +133,21 @@ impl KvTxn for Txn {
             state.view.mode()
         };
         Ok(mode == Reads::Proved && self.advance_snapshot().await?)
+    }
+
+    async fn catch_up(&self) -> Result<bool, KvError> {
+        let is_free = self.live.state.lock().view.drop_snapshot();
+        Ok(is_free || self.advance_snapshot().await?)
+    }
+
+    fn may_have_read(&self, span: &Span) -> bool {
+        self.live.state.lock().view.may_have_read(span)
+    }
+
+    fn take_precedence(&self) {
+        if let Some(begun) = self.id {
+            self.live.aged.get_or_init(|| TxnId { first_start: PRECEDENCE, ..begun });
+        }
     }
 
     async fn get(&self, key: Key, mut locking: Locking) -> Result<Option<Bytes>, KvError> {

@@ -183,6 +183,18 @@ impl KvTxn for Beside {
         self.kv.refresh().await
     }
 
+    async fn catch_up(&self) -> Result<bool, KvError> {
+        self.kv.catch_up().await
+    }
+
+    fn may_have_read(&self, span: &Span) -> bool {
+        self.kv.may_have_read(span)
+    }
+
+    fn take_precedence(&self) {
+        self.kv.take_precedence();
+    }
+
     async fn lock_free(
         &self,
         keys: Vec<Key>,
