@@ -15,6 +15,10 @@ use crate::notes::Part;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CodecError;
 
+/// The storage parameter that marks a foreign key with actions while its ALTER TABLE may still fail. Its value is the
+/// key's oid. Nodes of every release keep such a parameter, and their backups leave it out.
+const UNFINISHED_KEY: &str = "meridian_unfinished_key";
+
 /// What becomes of the rows that refer to a row which goes, or gets another key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum KeyAction {
@@ -32,6 +36,11 @@ pub enum KeyAction {
 }
 
 impl KeyAction {
+    /// `true` if the action changes or deletes rows.
+    pub fn writes(self) -> bool {
+        !matches!(self, KeyAction::NoAction | KeyAction::Restrict)
+    }
+
     /// `NO ACTION`, as it is written.
     pub fn words(self) -> &'static str {
         match self {
@@ -117,6 +126,19 @@ fn begins_with(index: &IndexDesc, columns: &[ColumnId]) -> bool {
 }
 
 impl TableDesc {
+    /// Adds a foreign key that writers enforce while its ALTER TABLE runs.
+    pub(crate) fn add_unfinished(&mut self, key: ForeignKeyDesc) {
+        if key.on_update.writes() || key.on_delete.writes() {
+            self.storage_parameters.push((UNFINISHED_KEY.to_owned(), key.oid.to_string()));
+        }
+        self.foreign_keys.push(ForeignKeyDesc { validated: false, ..key });
+    }
+
+    /// `true` if the key's actions must not run, because the change that adds it may still fail.
+    pub fn is_unfinished(&self, key: &ForeignKeyDesc) -> bool {
+        self.storage_parameters.iter().any(|(name, oid)| name == UNFINISHED_KEY && oid.parse() == Ok(key.oid))
+    }
+
     /// The index by which rows are found that have given values in a foreign key's columns; the smallest.
     ///
     /// Rows from before a column that is about to be added have NULL there, and refer to nothing: an index of such a column has all
@@ -183,6 +205,28 @@ impl CatalogSnapshot {
         let mut keys: Vec<_> = self.users(parent.into()).iter().filter_map(|r| of(r.from)).collect();
         keys.sort_by_key(|(_, key)| key.oid);
         keys
+    }
+
+    /// The secondary indexes of a table that foreign keys refer to. A new child locks its parent's entry in such an
+    /// index, and not the parent's row.
+    pub fn referenced_indexes<'t>(&self, table: &'t TableDesc) -> Vec<&'t IndexDesc> {
+        let mut found: Vec<&IndexDesc> = Vec::new();
+        if table.indexes.iter().all(|index| !index.unique) {
+            return found;
+        }
+        for (_, key) in self.keys_to_rows(table) {
+            let Some(whole) = self.table(key.parent) else { continue };
+            let own =
+                |id: &ColumnId| Some(table.column_by_name(&whole.columns[whole.ordinal(*id)].name)?.1.id);
+            let columns: Vec<ColumnId> = key.referenced.iter().filter_map(own).collect();
+            if let Some(index) = table.unique_on(&columns)
+                && index.id != IndexId::PRIMARY
+                && found.iter().all(|known| known.id != index.id)
+            {
+                found.push(index);
+            }
+        }
+        found
     }
 }
 

@@ -84,7 +84,7 @@ pub use ddl_event::Firing;
 pub use foreign_keys::{Deferred, DeferredMark};
 pub use fragment::{TaskHost, TaskServices, serve_fragment};
 pub use kv_error::{is_ambiguous, is_retry, sql_error};
-pub use locking::lock_table;
+pub use locking::{lock_span, lock_table};
 pub use majority::needs_majority;
 pub use memory::{MemoryAccount, MemoryLimits, Reservation};
 pub use node_memory::{Holding, NodeMemory, ProcessMemory};

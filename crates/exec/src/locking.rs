@@ -1,8 +1,8 @@
-//! LOCK TABLE.
+//! Locks of whole tables, for LOCK TABLE and for schema changes.
 
 use meridian_catalog::TableDesc;
 use meridian_datum::Result;
-use meridian_kv_api::{Locking, ScanRequest};
+use meridian_kv_api::{KvError, KvTxn, Locking, ReadLock, ScanRequest};
 use meridian_types::{Span, limits};
 
 use crate::context::Statement;
@@ -15,11 +15,29 @@ pub async fn lock_table(statement: &Statement, table: &TableDesc, locking: Locki
         // A snapshot takes no locks. One read fixes its timestamp, which keeps the table as it is for `pg_dump`.
         return statement.wait(statement.txn.get(prefix.start().finish(), locking)).await.map(drop);
     }
-    let mut rest = Some(Span::prefix(&prefix.start().finish()));
-    while let Some(span) = rest {
-        statement.checkpoint().await?;
-        let request = ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking };
-        rest = statement.wait(statement.txn.scan(request)).await?.resume;
+    statement.wait(lock_span(&*statement.txn, Span::prefix(&prefix.start().finish()), locking)).await?;
+    if locking.lock == ReadLock::Exclusive {
+        // New children lock these entries instead of the rows.
+        for index in statement.catalog.referenced_indexes(table) {
+            let entries = Span::prefix(&Prefix::of(&statement.catalog, table, index)?.start().finish());
+            statement.wait(lock_span(&*statement.txn, entries, locking)).await?;
+        }
     }
     Ok(())
+}
+
+/// Locks all keys of a span and the gaps between them. Returns the number of keys.
+pub async fn lock_span(txn: &dyn KvTxn, span: Span, locking: Locking) -> Result<usize, KvError> {
+    // Under `read_staleness`, a write's locking reads would otherwise take no locks.
+    txn.leave_locks(false);
+    let (mut rest, mut keys) = (Some(span), 0);
+    while let Some(span) = rest {
+        let page =
+            txn.scan(ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking }).await?;
+        (rest, keys) = (page.resume, keys + page.rows.len());
+        if rest.is_some() {
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(keys)
 }

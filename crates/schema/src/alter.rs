@@ -649,14 +649,6 @@ pub(crate) async fn online(
         let changes = alteration.changes(services, table).await?;
         return services.change(changes).await.map(drop);
     }
-    if !alteration.related.is_empty() && (alteration.rewrites || writers_wait(table, actions)) {
-        // Drop the foreign keys of other tables first, because the rewrite commits only this table's descriptor.
-        services.change(alteration.related).await?;
-        let is_done =
-            |a: &AlterAction| matches!(a, AlterAction::DropForeignKey { table: t, .. } if *t != table.id);
-        let rest: Vec<AlterAction> = actions.iter().filter(|a| !is_done(a)).cloned().collect();
-        return Box::pin(online(services, table, &rest, planned)).await;
-    }
     if let Some(table) = foreign_key::make_finders(services, table, &alteration).await? {
         return Box::pin(online(services, &table, actions, planned)).await;
     }

@@ -80,7 +80,7 @@ impl Transition {
         table.checks.extend(new.map(|check| CheckDesc { validated: false, ..check }));
         let is_new = |k: &&ForeignKeyDesc| before.foreign_keys.iter().all(|b| b.oid != k.oid);
         let new = after.foreign_keys.iter().filter(is_new).cloned();
-        table.foreign_keys.extend(new.map(|key| ForeignKeyDesc { validated: false, ..key }));
+        new.for_each(|key| table.add_unfinished(key));
         table
     }
 

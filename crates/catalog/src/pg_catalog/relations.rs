@@ -57,7 +57,10 @@ fn persistence(table: &TableDesc) -> Datum {
 
 /// `reloptions`. Those that begin with `toast.` belong to another relation, which PostgreSQL does not list here either.
 fn options(parameters: &[(String, String)]) -> Datum {
-    let own = parameters.iter().filter(|(name, _)| !name.starts_with("toast."));
+    // A dump with the marks of a running change could not be restored.
+    let is_hidden =
+        |name: &str| name.starts_with("toast.") || name.starts_with(crate::transfer::OWN_PARAMETERS);
+    let own = parameters.iter().filter(|(name, _)| !is_hidden(name));
     let own: Vec<String> = own.map(|(name, value)| format!("{name}={value}")).collect();
     if own.is_empty() { Datum::Null } else { texts(own) }
 }

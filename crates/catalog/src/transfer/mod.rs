@@ -31,7 +31,7 @@ use crate::snapshot::CatalogSnapshot;
 use crate::store::Descriptor;
 
 /// Marks of changes that are under way, among a table's storage parameters.
-const OWN_PARAMETERS: &str = "meridian_";
+pub(crate) const OWN_PARAMETERS: &str = "meridian_";
 
 /// The catalog of a backup.
 #[derive(Debug)]
@@ -92,6 +92,7 @@ impl CatalogSnapshot {
 /// A table as it is while no schema change is made to it.
 fn unchanging(mut table: TableDesc) -> TableDesc {
     table.successor = None;
+    table.foreign_keys = table.foreign_keys.iter().filter(|key| !table.is_unfinished(key)).cloned().collect();
     table.storage_parameters.retain(|(name, _)| !name.starts_with(OWN_PARAMETERS));
     let in_key: BTreeSet<_> = table.primary.columns.iter().map(|c| c.column).collect();
     // A column that is hidden and in no primary key is about to be added, with constraints that nothing meets yet.

@@ -89,6 +89,9 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
     target.check_unchanged("deleted", rows)?;
     for chunk in rows.chunks(WRITE_ROWS) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));
+        if let Some(watch) = &target.watch {
+            Box::pin(watch.before_removal(stmt, chunk)).await?;
+        }
         if !target.plan.children.is_empty() {
             Box::pin(remove_children(target, chunk, &mut writes)).await?;
         }

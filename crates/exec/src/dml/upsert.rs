@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::mem::take;
 
 use bytes::Bytes;
-use meridian_catalog::{IndexId, Object, TriggerEvent};
+use meridian_catalog::{IndexId, IndexState, Object, TriggerEvent};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::{Check, ConflictAction, OnConflict, POLICY_CHECK};
@@ -16,7 +16,7 @@ use super::insert::insert_new;
 use super::{Constraints, TableRow, Target, update};
 use crate::eval::Row;
 use crate::large;
-use crate::table::{IndexReader, IndexWriter};
+use crate::table::{IndexReader, IndexWriter, unfinished_change};
 
 /// Unique keys of rows that this statement has added or changed.
 #[derive(Default)]
@@ -111,6 +111,7 @@ async fn resolve(
     touched: &mut Touched,
     unwritten: &mut Unwritten,
 ) -> Result<Vec<TableRow>> {
+    check_arbiters(target, on_conflict)?;
     let found = existing(target, on_conflict, &rows).await?;
     let mut stored = StoredRows::default();
     if unwritten.keeps_changes && matches!(on_conflict.action, ConflictAction::Update { .. }) {
@@ -118,16 +119,21 @@ async fn resolve(
     }
     let tells_met = on_conflict.tells_met();
     let mut written = Vec::new();
-    for (row, conflicts) in rows.into_iter().zip(found) {
-        let mut own_conflict = false;
-        for c in &conflicts {
-            own_conflict |= touched.keys.contains(&c.key);
-        }
+    // The keys that rows of this batch have given up since `found` was read.
+    let mut vacated: HashSet<Key> = HashSet::new();
+    for (row, mut conflicts) in rows.into_iter().zip(found) {
         if !is_admitted(target, on_conflict, unwritten, &row).await? {
             continue;
         }
-        let conflict = conflicts.iter().find(|c| c.value.is_some());
-        if own_conflict || conflict.is_some() {
+        conflicts
+            .retain(|c| touched.keys.contains(&c.key) || (c.value.is_some() && !vacated.contains(&c.key)));
+        if !conflicts.is_empty() && conflicts.iter().all(|c| !is_finished(c.index)) {
+            return Err(unfinished_change(&target.plan.table));
+        }
+        conflicts.retain(|c| is_finished(c.index));
+        let own_conflict = conflicts.iter().any(|c| touched.keys.contains(&c.key));
+        let conflict = conflicts.first();
+        if conflict.is_some() {
             match &on_conflict.action {
                 ConflictAction::Nothing => {}
                 ConflictAction::Update { .. } if own_conflict => return Err(second_time()),
@@ -144,6 +150,10 @@ async fn resolve(
                     let changed =
                         change(target, on_conflict, &old, &row, assignments, filter.as_ref()).await?;
                     if let Some((mut new, changed)) = changed {
+                        if !keys_stay(target, &changed) {
+                            let indexes = target.writer.unique_indexes();
+                            vacated.extend(indexes.filter_map(|index| index.existing_constrained_key(&old)));
+                        }
                         unwritten.change(target, old, new.clone(), changed).await?;
                         remember(target, &new, touched)?;
                         new.extend(tells_met.then_some(Datum::Int(1)));
@@ -173,7 +183,11 @@ async fn is_admitted(
     for exclusion in target.writer.exclusions.iter().filter(|e| is_arbiter(on_conflict, e.index())) {
         unwritten.flush(target).await?;
         if !Box::pin(exclusion.admits(target.ctx.stmt, row)).await? {
-            return Ok(false);
+            return if is_finished(exclusion.index()) {
+                Ok(false)
+            } else {
+                Err(unfinished_change(&target.plan.table))
+            };
         }
     }
     Ok(true)
@@ -189,6 +203,23 @@ fn remember(target: &Target<'_>, row: &TableRow, touched: &mut Touched) -> Resul
 /// Nobody can name an index of the table's successor, whose numbers are its own.
 fn is_arbiter(on_conflict: &OnConflict, index: &IndexWriter) -> bool {
     on_conflict.arbiters.as_ref().is_none_or(|a| !index.is_of_successor() && a.contains(&index.id))
+}
+
+/// `false` while the index is being built. It lacks entries and may never come to exist, so a conflict in it must
+/// neither skip nor change a row. The statement waits for the outcome instead.
+fn is_finished(index: &IndexWriter) -> bool {
+    index.state == IndexState::Public && !index.is_of_successor()
+}
+
+/// Makes the statement wait if its conflict target matches only indexes that are being built.
+fn check_arbiters(target: &Target<'_>, on_conflict: &OnConflict) -> Result<()> {
+    let table = &target.plan.table;
+    let is_unfinished =
+        |id: &IndexId| table.index(*id).is_some_and(|index| index.state != IndexState::Public);
+    match &on_conflict.arbiters {
+        Some(ids) if !ids.is_empty() && ids.iter().all(is_unfinished) => Err(unfinished_change(table)),
+        _ => Ok(()),
+    }
 }
 
 /// For every row what lies at its keys in the arbiter indexes.

@@ -13,6 +13,7 @@ use super::link::{Finder, Link, Side};
 use super::moving;
 use crate::context::Statement;
 use crate::dml::{self, TableRow, Target, Triggers};
+use crate::table::unfinished_change;
 
 /// Keys of a foreign key that a write has touched.
 #[derive(Debug)]
@@ -56,7 +57,7 @@ impl KeyChange {
 impl KeyEvent {
     /// Whether rows of the child follow their parent, which they do as the child's owner.
     pub(crate) fn writes(&self) -> bool {
-        !matches!(self.action(), KeyAction::NoAction | KeyAction::Restrict)
+        self.action().writes()
     }
 
     fn action(&self) -> KeyAction {
@@ -76,6 +77,12 @@ impl KeyEvent {
             let mut gone = Box::pin(self.link.without_parent(stmt, Side::Parent, keys)).await?;
             gone.sort_unstable();
             self.keys.retain(|change| gone.binary_search(&change.key).is_ok());
+        }
+        if self.writes() && self.link.child().is_unfinished(self.link.key()) {
+            // The key may never come to exist, so the statement waits for the outcome if any row would follow.
+            let finder = self.link.finder(stmt)?;
+            let referred = referred_to(stmt, &finder, Locking::SHARED, self.keys).await?;
+            return if referred.is_empty() { Ok(()) } else { Err(unfinished_change(self.link.child())) };
         }
         let deletes = (action, self.cause) == (KeyAction::Cascade, Cause::Removed);
         if self.writes()

@@ -16,19 +16,22 @@ mod follow;
 mod link;
 mod moving;
 mod parents;
+mod referenced;
 
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, Matching, TableRef};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
-use meridian_kv_api::Locking;
+use meridian_kv_api::{LockWait, Locking};
 use meridian_plan::modify::Modify;
+use meridian_plan::same_value;
 use meridian_types::Key;
 
 pub use deferred::{Deferred, DeferredMark};
 pub(crate) use follow::{Cause, KeyChange, KeyEvent, nested, with_context};
 pub use link::Link;
 pub(crate) use link::Side;
+pub(crate) use referenced::ReferencedEntries;
 
 use crate::context::Statement;
 use crate::dml::TableRow;
@@ -41,6 +44,8 @@ pub(crate) struct Watch {
     own: Vec<Arc<Link>>,
     /// Those that refer to it.
     pointing: Vec<Arc<Link>>,
+    /// The secondary entries that those refer to.
+    entries: Option<ReferencedEntries>,
 }
 
 impl Watch {
@@ -54,7 +59,7 @@ impl Watch {
     pub(crate) fn new(catalog: &CatalogSnapshot, table: &TableRef) -> Result<Watch> {
         let above = if table.partition.is_some() { catalog.partition_ancestors(table) } else { Vec::new() };
         if table.notes.skips_keys || above.iter().any(|above| above.notes.skips_keys) {
-            return Ok(Watch { own: Vec::new(), pointing: Vec::new() });
+            return Ok(Watch { own: Vec::new(), pointing: Vec::new(), entries: None });
         }
         let link = |child: &TableRef, key| Link::new(catalog, child, key).map(Arc::new);
         let own = table.foreign_keys.iter().map(|key| link(table, key));
@@ -63,7 +68,11 @@ impl Watch {
             catalog.keys_to_rows(table).into_iter().filter(|(child, _)| child.partitioning.is_none());
         let pointing =
             pointing.map(|(child, key)| Link::to_rows_of(catalog, child, key, table).map(Arc::new));
-        Ok(Watch { own: own.collect::<Result<_>>()?, pointing: pointing.collect::<Result<_>>()? })
+        Ok(Watch {
+            own: own.collect::<Result<_>>()?,
+            pointing: pointing.collect::<Result<_>>()?,
+            entries: ReferencedEntries::of(catalog, table)?,
+        })
     }
 
     /// Rows were added.
@@ -96,11 +105,18 @@ impl Watch {
     ) -> Result<()> {
         for link in self.pointing.iter().filter(|l| l.to().iter().any(|o| may_differ(*o))) {
             let keys = old.iter().zip(new).map(|(old, new)| (pick(old, link.to()), pick(new, link.to())));
-            let changes = keys.filter(|(old, new)| old != new);
+            // Children follow a key that is only spelled differently, such as 1.0 and 1.00.
+            let changes = keys.filter(|(old, new)| !old.iter().zip(new).all(|(a, b)| same_value(a, b)));
             let changes = changes.map(|(key, next)| KeyChange { key, next: Some(next) }).collect();
             gone(stmt, link, Cause::Changed, changes).await?;
         }
         Ok(())
+    }
+
+    /// Makes new children of rows wait. Call it before the rows are removed: a read of an own write takes no lock.
+    pub(crate) async fn before_removal(&self, stmt: &Statement, rows: &[TableRow]) -> Result<()> {
+        let Some(entries) = &self.entries else { return Ok(()) };
+        entries.lock_of_rows(stmt, rows, LockWait::Wait).await.map(drop)
     }
 
     /// Rows were removed.
@@ -178,12 +194,12 @@ fn pick(row: &[Datum], ordinals: &[usize]) -> Vec<Datum> {
 /// to which a row refers: a later write that refers to another one looks for its parent.
 async fn gone(stmt: &Statement, link: &Arc<Link>, cause: Cause, mut changes: Vec<KeyChange>) -> Result<()> {
     changes.retain(|change| !change.key.iter().any(Datum::is_null));
-    // The child's statement triggers fire only if an action finds rows.
-    let has_triggers = stmt.catalog.triggers(link.child()).iter().any(|trigger| !trigger.is_of_rows);
-    let looks_now = has_triggers || stmt.memory.used() > stmt.memory.least_share();
-    // What the statement keeps back is not to be found yet.
-    if !changes.is_empty() && !stmt.writes_apart() && looks_now {
+    // Rows that the statement keeps back cannot be found yet.
+    if changes.len() > 1 && !stmt.writes_apart() && stmt.memory.used() > stmt.memory.least_share() {
+        // One key stays, because an action fires the child's statement triggers even if it finds no row.
+        let last = changes.pop();
         changes = follow::referred_to(stmt, &link.finder(stmt)?, link.locking(cause), changes).await?;
+        changes.extend(last);
     }
     push(stmt, link, cause, changes)
 }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use meridian_datum::{Batch, Result};
-use meridian_kv_api::{LockWait, Locking};
+use meridian_kv_api::{LockWait, Locking, ReadLock};
 use meridian_plan::physical::{LockRows, RowMark};
 use meridian_types::Key;
 
@@ -13,6 +13,7 @@ use super::locks::lock_found;
 use super::scan::only;
 use super::{BoxOperator, Next, Operator, build};
 use crate::context::Ctx;
+use crate::foreign_keys::ReferencedEntries;
 use crate::table::IndexWriter;
 
 /// Further candidates in a SKIP LOCKED request, so that rows of other workers cost no round trip each.
@@ -24,6 +25,8 @@ pub(super) struct LockRowsOp<'a> {
     input: BoxOperator<'a>,
     /// Encode the primary keys of the plan's tables.
     writers: Vec<IndexWriter>,
+    /// For each of those tables, the entries that its children lock.
+    entries: Vec<Option<ReferencedEntries>>,
     /// The input's last batch, and its first row that was not tried.
     candidates: Batch,
     next: usize,
@@ -36,7 +39,9 @@ impl<'a> LockRowsOp<'a> {
         let writers =
             plan.tables.iter().map(|table| IndexWriter::new(&ctx.stmt.catalog, table, &table.primary));
         let (writers, input) = (writers.collect::<Result<_>>()?, build(ctx, &plan.input)?);
+        let entries = plan.tables.iter().map(|table| ReferencedEntries::of(&ctx.stmt.catalog, table));
         Ok(LockRowsOp {
+            entries: entries.collect::<Result<_>>()?,
             ctx,
             plan,
             input,
@@ -95,7 +100,31 @@ impl<'a> LockRowsOp<'a> {
                 rows = only(rows, &have);
             }
         }
+        if self.entries.iter().any(Option::is_some) {
+            for mark in self.plan.marks.iter().filter(|mark| mark.locking.lock == ReadLock::Exclusive) {
+                rows = self.lock_entries(mark, rows).await?;
+            }
+        }
         Ok(rows)
+    }
+
+    /// Keeps new children of locked rows away. SKIP LOCKED drops a row that is getting one.
+    async fn lock_entries(&self, mark: &RowMark, rows: Batch) -> Result<Batch> {
+        if rows.is_empty() {
+            return Ok(rows);
+        }
+        let tables = project(self.ctx, &mark.row[..1], &rows).await?;
+        let keys = self.keys(mark, &rows).await?;
+        let mut have = vec![true; rows.len()];
+        for (at, entries) in self.entries.iter().enumerate() {
+            let Some(entries) = entries else { continue };
+            let is_own = |row: &usize| tables.get(0, *row).as_int() == Some(at as i64);
+            let own = (0..rows.len()).filter(is_own).filter_map(|row| Some((row, keys[row].clone()?)));
+            let (places, own): (Vec<usize>, Vec<Key>) = own.unzip();
+            let locked = entries.lock_of_keys(self.ctx.stmt, &own, mark.locking.wait).await?;
+            places.into_iter().zip(locked).for_each(|(row, is_locked)| have[row] = is_locked);
+        }
+        Ok(only(rows, &have))
     }
 }
 

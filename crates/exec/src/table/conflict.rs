@@ -1,4 +1,4 @@
-//! Conflicts between a statement and a concurrent schema change. The session retries both kinds.
+//! Conflicts between a statement and a concurrent schema change. The session retries all of them.
 
 use meridian_catalog::TableDesc;
 use meridian_datum::{Result, SqlError};
@@ -7,6 +7,7 @@ use meridian_datum::{Result, SqlError};
 pub const REWRITE_LOCK: &str = "meridian_rewriting";
 
 const IS_REWRITTEN: &str = "is being rewritten by a schema change";
+const IS_UNFINISHED: &str = "has a constraint that a schema change is still validating";
 
 /// Fails with 40001 if this version of the descriptor carries [`REWRITE_LOCK`].
 pub fn check_writable(table: &TableDesc) -> Result<()> {
@@ -17,9 +18,16 @@ pub fn check_writable(table: &TableDesc) -> Result<()> {
     Ok(())
 }
 
-/// Whether a conflict comes from [`check_writable`].
-pub fn is_rewrite_lock(conflict: &SqlError) -> bool {
-    conflict.message.ends_with(IS_REWRITTEN)
+/// The conflict of a write whose effect depends on a constraint that may still fail its validation.
+#[cold]
+pub(crate) fn unfinished_change(table: &TableDesc) -> SqlError {
+    SqlError::conflict(format!("relation \"{}\" {IS_UNFINISHED}", table.name))
+        .with_hint("The statement might succeed if retried.")
+}
+
+/// `true` if a conflict lasts until a running schema change ends.
+pub fn awaits_schema_change(conflict: &SqlError) -> bool {
+    conflict.message.ends_with(IS_REWRITTEN) || conflict.message.ends_with(IS_UNFINISHED)
 }
 
 /// The error of a transaction that was planned on a catalog version that is no longer in force.

@@ -360,7 +360,12 @@ pub fn writers_wait(table: &TableDesc, actions: &[AlterAction]) -> bool {
     let counts = |action: &AlterAction| {
         matches!(action, AlterAction::SetIdentity { .. } | AlterAction::AlterSequence { .. })
     };
-    let waits = |action| renames(action) || takes_name(action) || counts(action);
+    // Writers compute each new column from the old row alone.
+    let reads_new_column = |action: &AlterAction| {
+        matches!(action, AlterAction::AddColumn { default: Some(value), .. }
+            if value.any(&mut |e| matches!(e, Expr::Column { index, .. } if *index >= table.columns.len())))
+    };
+    let waits = |action| renames(action) || takes_name(action) || counts(action) || reads_new_column(action);
     actions.iter().any(|action| waits(action) || rewrites && action.is_of_session())
 }
 
@@ -373,11 +378,13 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
             && actions.iter().any(|a| matches!(a, AlterAction::AddUnique { index } if is_its_key(index)))
     };
     let moves_rows = || actions.iter().any(AlterAction::rewrites) || writers_wait(table, actions);
+    let is_job = || moves_rows() || actions.iter().any(AlterAction::reads_rows);
     actions.iter().any(|action| match action {
         AlterAction::AddForeignKey(key) => makes_index_of(key) || moves_rows(),
         AlterAction::ValidateForeignKey { .. } => moves_rows(),
         // A job commits only its table, and could not bring the dependents back if it failed.
-        AlterAction::DropUsers(_) => moves_rows() || actions.iter().any(AlterAction::reads_rows),
+        AlterAction::DropUsers(_) => is_job(),
+        AlterAction::DropForeignKey { table: child, .. } => *child != table.id && is_job(),
         // Jobs commit only the table itself, and a rewrite keeps the hints that it finds.
         AlterAction::SetLineage(_) => true,
         AlterAction::SetHint(..) => moves_rows(),

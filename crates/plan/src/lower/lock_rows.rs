@@ -5,8 +5,11 @@
 //! ```
 //! Two kinds of scan keep their locks. One is the scan whose rows are all returned. The other reads one row by a unique
 //! key: it waits for the newest version, where a later lock would have to restart the statement.
+//!
+//! FOR UPDATE must also lock the index entries that foreign keys refer to. Only the operator does that, so such a table
+//! always gets one.
 
-use meridian_catalog::TableRef;
+use meridian_catalog::{CatalogSnapshot, TableRef};
 use meridian_datum::{DataType, Datum, Result};
 use meridian_kv_api::{LockWait, ReadLock};
 
@@ -22,18 +25,24 @@ const SKIPPED_ROWS: f64 = 16.0;
 impl Lowerer<'_> {
     pub(super) fn lock_rows(&mut self, input: &Rel, is_limited: bool, demand: Demand) -> Result<Lowered> {
         self.has_locks |= input.locks();
-        if !is_limited && returns_all_it_locks(input) {
+        let has_entries = input.any(&|rel| matches!(rel, Rel::Get(get) if locks_entries(self.snapshot, get)));
+        if !is_limited && !has_entries && returns_all_it_locks(input) {
             return self.rel(input, demand);
         }
-        match self.lock_above(input.clone(), &demand)? {
+        match self.lock_marked(input.clone(), &demand, has_entries)? {
             Some(lowered) => Ok(lowered),
             None => self.rel(input, demand),
         }
     }
 
     /// Lowers `input` below a [`LockRows`]; `None` if it has no lock that can move.
-    pub(super) fn lock_above(&mut self, mut input: Rel, demand: &Demand) -> Result<Option<Lowered>> {
-        let mut marker = Marker { tables: Vec::new(), next_col: unused_col(&input, &demand.needed) };
+    pub(super) fn lock_above(&mut self, input: Rel, demand: &Demand) -> Result<Option<Lowered>> {
+        self.lock_marked(input, demand, false)
+    }
+
+    fn lock_marked(&mut self, mut input: Rel, demand: &Demand, marks_all: bool) -> Result<Option<Lowered>> {
+        let mut marker =
+            Marker { marks_all, tables: Vec::new(), next_col: unused_col(&input, &demand.needed) };
         let first_own = marker.next_col;
         let mut marks = marker.marks(&mut input, &[]);
         if marks.is_empty() {
@@ -102,6 +111,13 @@ fn locks_values(get: &Get) -> bool {
     get.locking.lock != ReadLock::KeyShare
 }
 
+/// `true` if the lock must keep new children away, and they refer to a secondary index.
+fn locks_entries(snapshot: &CatalogSnapshot, get: &Get) -> bool {
+    get.for_update
+        && get.locking.lock == ReadLock::Exclusive
+        && !snapshot.referenced_indexes(&get.table).is_empty()
+}
+
 /// An id above all that the tree and its consumer know.
 pub(super) fn unused_col(rel: &Rel, needed: &ColSet) -> ColId {
     fn add_virtuals(rel: &Rel, known: &mut ColSet) {
@@ -125,6 +141,8 @@ fn cols_of(marks: &[RowMark]) -> ColSet {
 
 /// Rewrites a tree so that it outputs row marks instead of taking locks.
 struct Marker {
+    /// A scan that keeps its lock gets a mark too, for the entries of its row.
+    marks_all: bool,
     tables: Vec<TableRef>,
     next_col: ColId,
 }
@@ -167,7 +185,8 @@ impl Marker {
             let spans = spans::spans(get, index, conds, &UNGUIDED);
             spans.points && spans.fixed == index.columns.len()
         });
-        if locks_values(get) && is_one_row && !filters_unique_row(get, conds) {
+        let keeps_lock = locks_values(get) && is_one_row && !filters_unique_row(get, conds);
+        if keeps_lock && !self.marks_all {
             return None;
         }
         let mut row = vec![Expr::Const(Datum::Int(self.tables.len() as i64), DataType::Int8)];
@@ -175,7 +194,9 @@ impl Marker {
         row.extend(get.table.key_ordinals().into_iter().map(column));
         self.tables.push(get.table.clone());
         let locking = get.locking;
-        (get.locking, get.for_update) = (locking.to_find(), false);
+        if !keeps_lock {
+            (get.locking, get.for_update) = (locking.to_find(), false);
+        }
         Some(RowMark { row, locking })
     }
 

@@ -123,3 +123,39 @@ async fn random_writes_leave_no_row_without_parent() {
     }
     assert!(done > 100 && refused > 100, "{done} done, {refused} refused");
 }
+
+#[tokio::test]
+async fn a_parent_that_is_locked_or_deleted_gets_no_child_by_any_of_its_keys() {
+    for parent in [
+        "create table p (id int primary key, code int unique)",
+        "create table p (id int, code int unique) partition by hash (code);
+         create table p0 partition of p for values with (modulus 1, remainder 0)",
+    ] {
+        let world = World::new().await;
+        let (mut a, mut b) = (world.session().await, world.session().await);
+        run(&mut a, parent).await;
+        run(&mut a, "create table c (code int references p (code)); insert into p values (1, 10), (2, 20)")
+            .await;
+        run(&mut b, "set lock_timeout = '1ms'").await;
+        for (holder, waits) in [
+            ("select from p where id = 1 for update", true),
+            ("select from p where code = 10 for update", true),
+            ("select from p where id + 0 = 1 for update", true),
+            ("select from p order by id limit 1 for update skip locked", true),
+            ("select from p join (values (1)) v (id) using (id) for update of p", true),
+            ("delete from p where id = 1", true),
+            ("lock p in exclusive mode", true),
+            ("select from p where id = 1 for no key update", false),
+            ("select from p where id = 2 for update", false),
+        ] {
+            run(&mut a, &format!("begin isolation level read committed; {holder}")).await;
+            let told = run_block(&mut b, "insert into c values (10)").await;
+            assert_eq!(told.contains("55P03"), waits, "{holder}: {told}");
+            run(&mut a, "rollback; delete from c").await;
+        }
+        run(&mut a, "begin; insert into c values (10)").await;
+        let free = run(&mut b, "select id from p order by id for update skip locked").await;
+        assert_eq!(free, "[id]\n2\nSELECT 1\n");
+        assert!(run_block(&mut b, "select from p where id = 1 for update nowait").await.contains("55P03"));
+    }
+}

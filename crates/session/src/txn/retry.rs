@@ -100,7 +100,7 @@ pub(crate) async fn retry(
     loop {
         let Some((txn, context)) = driver.txn() else { return Err(conflict) };
         // These retries are a wait for a table's lock, so `lock_timeout` limits them and their number does not.
-        if meridian_exec::table::is_rewrite_lock(&conflict) {
+        if meridian_exec::table::awaits_schema_change(&conflict) {
             if txn.lock_timeout.is_some_and(|timeout| begun.elapsed() >= timeout) {
                 txn.abandon(Lost::Interrupted).await;
                 return Err(meridian_exec::sql_error(meridian_kv_api::KvError::LockTimeout));
@@ -258,6 +258,7 @@ impl Txn {
 
     /// Drops the state that the failed attempt has built up.
     fn reset(&mut self) {
+        self.reset_guards();
         self.kv_read_only = false;
         self.kv_is_spent = false;
         self.is_failed = false;
@@ -303,10 +304,12 @@ impl Txn {
 
     /// `true` if a replayed step need not repeat its answer. At READ COMMITTED a plain read promises nothing about
     /// later times. After a write it does: it may show the transaction's own rows, which the replay has computed again.
+    /// So it does under a table's lock, where the client may rely on the rows that it has seen.
     fn may_differ(&self, step: &Step, weakest: Isolation) -> bool {
         let Action::Run(call) = &step.action else { return false };
         let has_written = self.kv.as_ref().is_some_and(|kv| kv.written_bytes() > 0) || self.has_draft();
-        self.modes.reads(weakest) == Reads::Statement && call.plan.planned.is_read_only && !has_written
+        let is_binding = has_written || self.guards.has_table_locks;
+        self.modes.reads(weakest) == Reads::Statement && call.plan.planned.is_read_only && !is_binding
     }
 
     /// Prepares to run only the failed statement again, on a newer snapshot and with the locks that it has taken.

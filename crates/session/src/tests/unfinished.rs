@@ -1,0 +1,137 @@
+//! A schema change that has not finished neither changes nor skips a row.
+
+use meridian_catalog::{CatalogChange, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, TableDesc, Transition};
+
+use super::jobs::{commit_change, table};
+use super::{World, run_block};
+use crate::session::Session;
+
+async fn run(session: &mut Session, sql: &str) -> String {
+    let out = run_block(session, sql).await;
+    assert!(!out.contains("ERROR"), "{sql}: {out}");
+    out
+}
+
+/// Parents 1 and 2, a child of the first, and a session that gives up every wait.
+async fn world() -> (World, Session) {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run(&mut s, "create table p (id int primary key); insert into p values (1), (2)").await;
+    run(&mut s, "create table c (id int primary key, p int); insert into c values (1, 1)").await;
+    run(&mut s, "create index on c (p)").await;
+    run(&mut s, "set lock_timeout = '1ms'").await;
+    (world, s)
+}
+
+/// Puts the table `c` into the state in which its rows are validated.
+async fn begin_change(world: &World, change: impl FnOnce(&mut TableDesc)) -> Transition {
+    let before = table(world, "c").await;
+    let mut after = before.clone();
+    change(&mut after);
+    let transition = Transition { before, after };
+    replace(world, transition.enforced()).await;
+    transition
+}
+
+/// Stores a version of `c`, and a new one of `p` with it.
+async fn replace(world: &World, child: TableDesc) {
+    let changed = [child, table(world, "p").await.next()];
+    commit_change(world, changed.map(|table| CatalogChange::ReplaceTable(Box::new(table)))).await;
+}
+
+async fn end_change(world: &World, transition: &Transition, is_made: bool) {
+    let end = transition.end(&table(world, "c").await, is_made);
+    replace(world, end).await;
+}
+
+#[tokio::test]
+async fn a_foreign_key_acts_only_once_it_is_valid() {
+    let actions = [KeyAction::Cascade, KeyAction::SetNull, KeyAction::SetDefault];
+    for (action, is_made) in actions.into_iter().flat_map(|action| [(action, false), (action, true)]) {
+        let (world, mut s) = world().await;
+        let parent = table(&world, "p").await;
+        let transition = begin_change(&world, |c| {
+            c.foreign_keys.push(ForeignKeyDesc {
+                oid: 900_001,
+                name: "k".into(),
+                columns: vec![c.columns[1].id],
+                parent: parent.id,
+                referenced: vec![parent.columns[0].id],
+                matching: Default::default(),
+                on_update: action,
+                on_delete: action,
+                set_columns: Vec::new(),
+                timing: Default::default(),
+                validated: true,
+                equalities: Vec::new(),
+            });
+        })
+        .await;
+        for write in ["delete from p where id = 1", "update p set id = 3 where id = 1"] {
+            let told = run_block(&mut s, write).await;
+            assert!(told.contains("55P03"), "{action:?}, {write}: {told}");
+        }
+        run(&mut s, "delete from p where id = 2").await;
+        assert!(run(&mut s, "select reloptions from pg_class where relname = 'c'").await.contains("NULL"));
+        end_change(&world, &transition, is_made).await;
+        run(&mut s, "delete from p").await;
+        let left = run(&mut s, "select from c where p = 1").await;
+        assert!(left.ends_with(if is_made { "SELECT 0\n" } else { "SELECT 1\n" }), "{action:?}: {left}");
+    }
+}
+
+#[tokio::test]
+async fn on_conflict_waits_for_a_unique_index_that_is_being_built() {
+    let (world, mut s) = world().await;
+    let transition = begin_change(&world, |c| {
+        let (id, name) = (IndexId(c.next_index), "c_p_key".into());
+        c.indexes.push(IndexDesc { id, oid: 900_002, name, unique: true, ..c.indexes[0].clone() });
+        c.next_index += 1;
+    })
+    .await;
+    run(&mut s, "insert into c values (2, 2) on conflict do nothing").await;
+    assert_eq!(run(&mut s, "insert into c values (2, 2) on conflict do nothing").await, "INSERT 0 0\n");
+    for write in [
+        "insert into c values (3, 2) on conflict do nothing",
+        "insert into c values (3, 5), (4, 5) on conflict do nothing",
+        "insert into c values (3, 2) on conflict (p) do update set id = 9",
+        "insert into c values (3, 1) on conflict (p) do nothing",
+    ] {
+        let told = run_block(&mut s, write).await;
+        assert!(told.contains("55P03"), "{write}: {told}");
+    }
+    end_change(&world, &transition, false).await;
+    assert_eq!(run(&mut s, "insert into c values (3, 2) on conflict do nothing").await, "INSERT 0 1\n");
+}
+
+#[tokio::test]
+async fn a_change_that_fails_drops_no_foreign_key_of_another_table() {
+    let (_world, mut s) = world().await;
+    run(&mut s, "reset lock_timeout").await;
+    run(&mut s, "alter table c add foreign key (p) references p").await;
+    run(&mut s, "alter table p add n int default 0").await;
+    let told = run_block(&mut s, "alter table p drop constraint p_pkey cascade, add primary key (n)").await;
+    assert!(told.contains("23505"), "{told}");
+    assert!(run_block(&mut s, "delete from p").await.contains("23503"));
+}
+
+#[tokio::test]
+async fn an_index_stays_if_an_event_trigger_refuses_its_concurrent_drop() {
+    let (_world, mut s) = world().await;
+    run(&mut s, "reset lock_timeout").await;
+    run(
+        &mut s,
+        "create function refuse() returns event_trigger language plpgsql as 'begin raise ''no''; end'",
+    )
+    .await;
+    for event in ["sql_drop", "ddl_command_end"] {
+        run(&mut s, &format!("create event trigger e on {event} execute function refuse()")).await;
+        assert!(run_block(&mut s, "drop index concurrently c_p_idx").await.contains("P0001"));
+        run(&mut s, "select 'c_p_idx'::regclass").await;
+        run(&mut s, "drop event trigger e").await;
+    }
+    run(&mut s, "create function allow() returns event_trigger language plpgsql as 'begin end'").await;
+    run(&mut s, "create event trigger e on sql_drop execute function allow()").await;
+    run(&mut s, "drop index concurrently c_p_idx").await;
+    assert!(run_block(&mut s, "select 'c_p_idx'::regclass").await.contains("42P01"));
+}
