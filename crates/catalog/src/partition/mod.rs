@@ -172,10 +172,10 @@ impl Partitioning {
         keys
     }
 
-    /// The types of the key's parts.
+    /// The types of the key's parts; for a column of a domain, the base type.
     pub fn types(&self, table: &TableDesc) -> Vec<DataType> {
         let ty = |part: &PartitionKey| match part {
-            PartitionKey::Column(id) => table.part_type(table.ordinal(*id)).clone(),
+            PartitionKey::Column(id) => table.part_type(table.ordinal(*id)).base(),
             PartitionKey::Expression { ty, .. } => ty.clone(),
         };
         self.keys.iter().map(ty).collect()

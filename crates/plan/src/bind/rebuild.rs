@@ -49,7 +49,13 @@ impl Binder<'_> {
                 let message = "can only reindex the currently open database";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            Rebuilt::Database(_) => {}
+            Rebuilt::Database(Some(_)) => {
+                let database = self.ctx.snapshot.database(self.ctx.database);
+                if database.is_some_and(|database| !self.resolver.authority().is(&database.owner)) {
+                    return Err(must_be_owner("database", self.ctx.database));
+                }
+            }
+            Rebuilt::Database(None) => {}
             Rebuilt::Order { table: name, index } => {
                 let table = self.rebuilt_table(name)?;
                 self.may_rebuild(&table, "table", name)?;

@@ -105,3 +105,14 @@ async fn a_session_does_not_get_the_rights_of_a_new_role_with_its_name() {
     refused(&mut eve, "select * from secret").await;
     refused(&mut eve, "create role another").await;
 }
+
+#[tokio::test]
+async fn only_its_owner_reindexes_a_database() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run_block(&mut s, "create role clerk; set role clerk").await;
+    let told = run_block(&mut s, "reindex database defaultdb").await;
+    assert_eq!(told, "ERROR 42501: must be owner of database defaultdb\n");
+    run_block(&mut s, "reset role; alter database defaultdb owner to clerk; set role clerk").await;
+    assert_eq!(run_block(&mut s, "reindex database defaultdb").await, "REINDEX\n");
+}

@@ -312,13 +312,6 @@ impl DdlBinder<'_> {
             Some(text) if column.generated => {
                 let value = self
                     .with_binder(|b| b.generated_value(&crate::parse::parse_expression(text)?, &column, d))?;
-                let is_new =
-                    |e: &Expr| matches!(e, Expr::Column { index, .. } if *index >= table.columns.len());
-                if value.any(&mut |e| is_new(e)) {
-                    return Err(SqlError::unsupported(
-                        "a generated column over one that the same statement adds",
-                    ));
-                }
                 Some(value)
             }
             Some(text) => {

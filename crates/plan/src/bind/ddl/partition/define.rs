@@ -146,13 +146,15 @@ impl DdlBinder<'_> {
             let ty = expression.ty.clone();
             (NewPartitionKey::Expression(expression), ty)
         };
+        // Bounds are values of a domain's base type. Older nodes would read them as values of the domain.
+        let is_column = matches!(part, NewPartitionKey::Column(_));
+        let ty = if is_column && self.ctx.snapshot.has(Gate::Catalog4) { ty.base() } else { ty };
         key_type(&ty)?;
         if !meridian_datum::is_key_type(&ty) {
             return Err(SqlError::unsupported(format!("type {ty} in a partition key")));
         }
         // The last release would look the type of an enum's bounds up by its name.
         let is_enum = matches!(&ty, DataType::User(t) if matches!(t.kind, meridian_datum::UserKind::Enum(_)));
-        let is_column = matches!(part, NewPartitionKey::Column(_));
         if ty.user_type().is_some() && !(is_enum && is_column && self.ctx.snapshot.has(Gate::Catalog3)) {
             return Err(SqlError::unsupported("a partition key of a user's type").at(position(e)));
         }
