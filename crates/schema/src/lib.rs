@@ -122,6 +122,8 @@ pub struct DdlServices {
     pub job_session: JobSession,
     /// Sends progress notices to the waiting client.
     pub notices: Option<UnboundedSender<String>>,
+    /// Names each transaction that asks for claims, so that its waits show as those of the client's session.
+    pub claimants: Option<UnboundedSender<meridian_types::TxnId>>,
     /// The job that runs this statement, if it was deferred. Emptied once the first change is in force.
     pub statement_job: Option<Arc<Mutex<Option<Job>>>>,
     /// The time at which the user wants the first change to take effect.

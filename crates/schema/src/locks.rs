@@ -30,6 +30,10 @@ impl DdlServices {
     /// Locks the objects and names of a change until `txn` ends.
     pub(crate) async fn lock_claims(&self, txn: &dyn KvTxn, claims: &Claims) -> Result<()> {
         let begun = Instant::now();
+        if let (Some(claimants), Some(id)) = (&self.claimants, txn.id()) {
+            // A job outlives its client.
+            let _ = claimants.send(id);
+        }
         txn.leave_locks(false);
         self.cancel.guard(claims.lock(txn)).await?.map_err(catalog_error)?;
         self.check_client_since(begun)

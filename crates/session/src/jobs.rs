@@ -242,6 +242,7 @@ impl SessionFactory {
             block: None,
             is_last: false,
             lock_timeout: None,
+            claimants: None,
             temporary: None,
         })
     }

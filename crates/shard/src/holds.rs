@@ -172,27 +172,31 @@ impl State {
 
     /// The transaction whose hold the work must wait for.
     pub(crate) fn hold_in_the_way(&self, work: &Work) -> Option<TxnId> {
+        self.meets_hold(work).map(|(holder, ..)| holder)
+    }
+
+    /// The same, with the first lock of the work that the hold conflicts with.
+    pub(crate) fn meets_hold(&self, work: &Work) -> Option<(TxnId, Span, Mode)> {
         let txn = work.txn().id;
         if self.holds.is_empty() || txn.is_finisher() {
             return None;
         }
+        let meets = |span: &Span, mode: Mode| Some((self.holder(&txn, span, mode)?, span.clone(), mode));
         match work {
             Work::Read { wait: WaitPolicy::SkipLocked { .. }, .. } => None,
             Work::Read { ops, mode, .. } => ops.iter().find_map(|op| match op {
                 // A validated read comes before the held writes, which have no timestamp yet.
                 ReadOp::Changed { .. } => None,
-                ReadOp::Get(key) => self.holder(&txn, &Span::point(key), (*mode).into()),
-                _ => self.holder(&txn, op.span()?, (*mode).into()),
+                ReadOp::Get(key) => meets(&Span::point(key), (*mode).into()),
+                _ => meets(op.span()?, (*mode).into()),
             }),
-            Work::Stage { lock: keys, .. } | Work::File { keys, .. } => {
-                self.holder(&txn, keys, Mode::Certify)
-            }
+            Work::Stage { lock: keys, .. } | Work::File { keys, .. } => meets(keys, Mode::Certify),
             Work::Hide { writes, .. }
             | Work::Commit { writes, .. }
             | Work::Prepare { writes, .. }
             | Work::Decide { writes, .. } => writes.iter().find_map(|write| {
                 let mode = if write.value.is_some() { Mode::NoKeyCertify } else { Mode::Certify };
-                self.holder(&txn, &Span::point(&write.key), mode)
+                meets(&Span::point(&write.key), mode)
             }),
         }
     }

@@ -60,7 +60,12 @@ impl Replica {
                 granted: true,
             })
         });
-        views.chain(holds).map(status).collect()
+        // Work waits for a hold outside the lock table.
+        let behind = self.leader.iter().flat_map(|leader| &leader.behind_loads).filter_map(|(_, _, work)| {
+            let (_, span, mode) = self.state.meets_hold(work)?;
+            Some(meridian_locks::LockView { span, txn: work.txn().id, mode, granted: false })
+        });
+        views.chain(holds).chain(behind).map(status).collect()
     }
 
     /// Edges from the transactions that wait here to those that they wait for.

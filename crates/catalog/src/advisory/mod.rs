@@ -129,6 +129,14 @@ impl AdvisoryLock {
         self.requests.iter().any(|r| r.is_same(wanted) && r.is_granted)
     }
 
+    /// Passes a granted request to a holder without sessions. Returns `false` if the request is not granted.
+    pub fn hand_over(&mut self, request: &LockRequest, holder: Holder) -> bool {
+        let granted = self.requests.iter_mut().find(|r| r.is_same(request) && r.is_granted);
+        let Some(granted) = granted else { return false };
+        (granted.owner, granted.pid) = (LockOwner { holder, session: 0 }, 0);
+        true
+    }
+
     /// Gives the lock up, or stops waiting for it.
     pub fn withdraw(&mut self, request: &LockRequest) {
         self.requests.retain(|r| !r.is_same(request));

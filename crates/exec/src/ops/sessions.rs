@@ -24,11 +24,18 @@ type Rows = Vec<Vec<Datum>>;
 struct Locks {
     rows: Vec<LockInfo>,
     advisory: Vec<Advisory>,
+    /// The transactions that clients have prepared. Read only if a transaction waits.
+    prepared: Vec<String>,
 }
 
 impl Locks {
     async fn read(stmt: &Statement) -> Result<Self> {
-        Ok(Locks { rows: stmt.wait(stmt.cluster.locks()).await?, advisory: advisory::requests(stmt).await? })
+        let rows = stmt.wait(stmt.cluster.locks()).await?;
+        let mut prepared = Vec::new();
+        if rows.iter().any(|lock| !lock.granted) {
+            prepared = stmt.cancel.guard(crate::two_phase::txn_names(&*stmt.kv)).await??;
+        }
+        Ok(Locks { rows, advisory: advisory::requests(stmt).await?, prepared })
     }
 
     /// The transactions whose locks are in the way of one that waits. Where there are none, it waits in a queue behind
@@ -65,7 +72,9 @@ impl Locks {
             };
             self.advisory.iter().filter(in_the_way).map(|held| held.pid)
         });
-        of_rows.map(|s| s.pid).chain(of_advisory).collect()
+        // As in PostgreSQL, 0 stands for a prepared transaction.
+        let of_prepared = self.prepared.iter().any(|txn| holders.contains(txn.as_str())).then_some(0);
+        of_rows.map(|s| s.pid).chain(of_advisory).chain(of_prepared).collect()
     }
 
     /// What a session waits for, as `pg_stat_activity` names it.

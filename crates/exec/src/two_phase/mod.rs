@@ -6,6 +6,7 @@
 //! ```
 //! A record exists for as long as a shard may hold a lock, so any node can [`sweep`] up after one that died.
 
+mod advisory;
 mod record;
 
 use bytes::Bytes;
@@ -13,11 +14,13 @@ use futures::future::BoxFuture;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_keys::SystemKey;
 use meridian_kv_api::{
-    Held, Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest, lock_writes,
+    Held, Kv, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
+    lock_writes, txn_name,
 };
 use meridian_types::{Duration, Timestamp, TxnId};
 use prost::Message;
 
+pub use self::advisory::AdvisoryLocks;
 use self::record::{Bucket, Phase, Record, Writes, decode};
 use crate::changes::PendingLog;
 use crate::context::Statement;
@@ -42,18 +45,37 @@ pub struct Named {
     pub gid: String,
     /// The current role.
     pub role: String,
+    /// Its oid; 0 for a user without a role.
+    pub role_id: u32,
     /// A superuser may finish the transactions of others.
     pub is_superuser: bool,
     /// The oid of the session's database.
     pub database: u32,
 }
 
+impl Named {
+    /// A role can be renamed, and its name be given to another. So the name counts only where no oid is recorded.
+    fn may_finish(&self, record: &Record) -> bool {
+        self.is_superuser
+            || if record.owner_id == 0 { record.owner == self.role } else { record.owner_id == self.role_id }
+    }
+}
+
+/// The prepared transactions of the cluster, for metrics.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Backlog {
+    /// How many wait for their clients.
+    pub count: usize,
+    /// How long the oldest has waited.
+    pub oldest: std::time::Duration,
+}
+
 /// A change of a record.
-enum Step {
+enum Step<'a> {
     /// Stores it with its encoded [`Writes`] and its [reach](Held::reach).
     Create(Bytes, Bytes),
-    /// Stores the locks that the shards hold.
-    Confirm(Bytes),
+    /// Stores the locks that the shards hold, and takes the session's advisory locks over.
+    Confirm(Bytes, &'a AdvisoryLocks),
     Commit,
     /// Ends it without effect, if it is in this phase.
     Abort(Phase),
@@ -66,6 +88,7 @@ pub fn prepare<'a>(
     (txn, held): (&'a dyn KvTxn, Held),
     named: &'a Named,
     log: Option<&'a PendingLog>,
+    advisory: &'a AdvisoryLocks,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let others = list(kv, ReadBound::Strong).await?;
@@ -82,6 +105,8 @@ pub fn prepare<'a>(
         let record = Record {
             gid: named.gid.clone(),
             owner: named.role.clone(),
+            owner_id: named.role_id,
+            has_advisory_locks: !advisory.is_empty(),
             database: named.database,
             first_start: first_start.as_nanos(),
             node: node.get(),
@@ -99,7 +124,11 @@ pub fn prepare<'a>(
             take(kv, &record, Step::Abort(Phase::Preparing)).await?;
             forget(kv, &record).await?;
         }
-        if !take(kv, &record, Step::Confirm(locks.map_err(sql_error)?)).await? {
+        if !take(kv, &record, Step::Confirm(locks.map_err(sql_error)?, advisory)).await? {
+            // A sweep has ended it, or an advisory lock was lost.
+            if take(kv, &record, Step::Abort(Phase::Preparing)).await? {
+                forget(kv, &record).await?;
+            }
             let reason = meridian_kv_api::RetryReason::Recovered;
             return Err(sql_error(meridian_kv_api::KvError::Retry { reason }));
         }
@@ -118,7 +147,7 @@ pub fn finish<'a>(kv: &'a dyn Kv, named: &'a Named, commits: bool) -> BoxFuture<
             kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
         let record = read(&*snapshot, &named.gid).await?.remove(&named.gid);
         let record = record.filter(|record| record.phase() == Phase::Prepared).ok_or_else(unknown)?;
-        if record.owner != named.role && !named.is_superuser {
+        if !named.may_finish(&record) {
             return Err(SqlError::new(
                 SqlState::INSUFFICIENT_PRIVILEGE,
                 "permission denied to finish prepared transaction",
@@ -141,23 +170,33 @@ pub fn finish<'a>(kv: &'a dyn Kv, named: &'a Named, commits: bool) -> BoxFuture<
     })
 }
 
-/// Completes what a dead node or a cancelled statement has left in a passing phase.
-pub fn sweep(kv: &dyn Kv) -> BoxFuture<'_, Result<()>> {
+/// Completes what a dead node or a cancelled statement has left in a passing phase. Returns what remains.
+pub fn sweep(kv: &dyn Kv) -> BoxFuture<'_, Result<Backlog>> {
     Box::pin(async move {
         let now = kv.now().map_err(sql_error)?.earliest();
+        let mut backlog = Backlog::default();
         for record in list(kv, ReadBound::AtLeast(now.saturating_sub(SWEEP_STALENESS))).await? {
             let is_old = Timestamp::from_nanos(record.since) + ABANDONED_AFTER < now;
             let has_ended = match record.phase() {
                 Phase::Preparing => is_old && take(kv, &record, Step::Abort(Phase::Preparing)).await?,
-                Phase::Prepared => false,
+                Phase::Prepared => {
+                    let age = std::time::Duration::from_nanos(now.as_nanos().saturating_sub(record.since));
+                    backlog = Backlog { count: backlog.count + 1, oldest: backlog.oldest.max(age) };
+                    false
+                }
                 Phase::Ended => true,
             };
             if has_ended {
                 forget(kv, &record).await?;
             }
         }
-        Ok(())
+        Ok(backlog)
     })
+}
+
+/// The names under which prepared transactions hold their locks.
+pub(crate) async fn txn_names(kv: &dyn Kv) -> Result<Vec<String>> {
+    Ok(list(kv, ReadBound::Strong).await?.iter().map(|record| txn_name(record.id())).collect())
 }
 
 /// The number of prepared transactions in a database.
@@ -171,11 +210,15 @@ pub(crate) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     let all = stmt.cancel.guard(list(&*stmt.kv, ReadBound::Strong)).await??;
     let row = |record: &Record| {
         let database = stmt.catalog.databases().find(|database| database.id.0 == record.database);
+        let owner = match record.owner_id {
+            0 => Some(&record.owner),
+            id => stmt.catalog.roles().get(meridian_catalog::RoleId(id)).map(|role| &role.name),
+        };
         vec![
             Datum::Int(i64::from(record.seq as u32)),
             Datum::from(record.gid.as_str()),
             crate::ops::timestamptz(Timestamp::from_nanos(record.since)),
-            Datum::from(record.owner.as_str()),
+            owner.map_or(Datum::Null, |name| Datum::from(name.as_str())),
             database.map_or(Datum::Null, |database| Datum::from(database.name.as_str())),
         ]
     };
@@ -208,7 +251,7 @@ async fn forget(kv: &dyn Kv, record: &Record) -> Result<()> {
 }
 
 /// Takes a step in a transaction of its own. Returns `false` if the stored record does not allow it.
-async fn take(kv: &dyn Kv, record: &Record, step: Step) -> Result<bool> {
+async fn take(kv: &dyn Kv, record: &Record, step: Step<'_>) -> Result<bool> {
     let mut attempt = 1;
     loop {
         let txn = kv.begin(ReadWriteOptions { retry_of: Some(record.id().finisher()), ..Default::default() });
@@ -221,10 +264,10 @@ async fn take(kv: &dyn Kv, record: &Record, step: Step) -> Result<bool> {
     }
 }
 
-async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step) -> Result<bool> {
+async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step<'_>) -> Result<bool> {
     let (from, to) = match step {
         Step::Create(..) => (None, Some(Phase::Preparing)),
-        Step::Confirm(_) => (Some(Phase::Preparing), Some(Phase::Prepared)),
+        Step::Confirm(..) => (Some(Phase::Preparing), Some(Phase::Prepared)),
         Step::Commit => (Some(Phase::Prepared), Some(Phase::Ended)),
         Step::Abort(from) => (Some(*from), Some(Phase::Ended)),
         Step::Delete => (Some(Phase::Ended), None),
@@ -237,7 +280,11 @@ async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step) ->
     let key = SystemKey::PreparedWrites(record.gid.clone()).encode();
     let mut writes = match step {
         Step::Create(writes, _) => vec![KvWrite { key, value: Some(writes.clone()) }],
-        Step::Confirm(_) | Step::Delete => Vec::new(),
+        Step::Confirm(_, locks) => match advisory::hand_over(txn, locks, record.advisory_holder()).await? {
+            Some(writes) => writes,
+            None => return Ok(false),
+        },
+        Step::Delete => Vec::new(),
         Step::Abort(_) => vec![KvWrite { key, value: None }],
         Step::Commit => {
             let stored = txn.get(key.clone(), Locking::EXCLUSIVE).await.map_err(sql_error)?;
@@ -252,11 +299,14 @@ async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step) ->
             rows
         }
     };
+    if record.has_advisory_locks && to == Some(Phase::Ended) {
+        writes.push(advisory::release(record.advisory_holder()));
+    }
     // After a change of roles, the store takes and releases locks by these records.
     let gid = record.gid.clone();
     let (key, value) = match step {
         Step::Create(_, reach) => (SystemKey::Hold(gid), Some(reach.clone())),
-        Step::Confirm(locks) => (SystemKey::PreparedLocks(gid), Some(locks.clone())),
+        Step::Confirm(locks, _) => (SystemKey::PreparedLocks(gid), Some(locks.clone())),
         Step::Commit | Step::Abort(_) => (SystemKey::PreparedLocks(gid), None),
         Step::Delete => (SystemKey::Hold(gid), None),
     };

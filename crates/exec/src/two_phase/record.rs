@@ -1,6 +1,7 @@
 //! The stored forms of a prepared transaction. Tags never change.
 
 use bytes::Bytes;
+use meridian_catalog::advisory::Holder;
 use meridian_datum::{Result, SqlError};
 use meridian_keys::change_log::Lane;
 use meridian_kv_api::KvWrite;
@@ -44,7 +45,7 @@ pub(super) struct Record {
     pub(super) gid: String,
     #[prost(enumeration = "Phase", tag = "2")]
     pub(super) phase: i32,
-    /// The name of the role.
+    /// The role's name when it prepared the transaction.
     #[prost(string, tag = "3")]
     pub(super) owner: String,
     #[prost(uint32, tag = "4")]
@@ -62,6 +63,12 @@ pub(super) struct Record {
     /// The starts and ends of spans that cover the locks.
     #[prost(message, repeated, tag = "9")]
     pub(super) spans: Vec<Pair>,
+    /// The role's oid; 0 for a user without a role, and before version 4 of the cluster.
+    #[prost(uint32, tag = "100")]
+    pub(super) owner_id: u32,
+    /// [`Record::advisory_holder`] has a lease.
+    #[prost(bool, tag = "101")]
+    pub(super) has_advisory_locks: bool,
 }
 
 impl Record {
@@ -71,6 +78,11 @@ impl Record {
             node: NodeId::new(self.node),
             seq: self.seq,
         }
+    }
+
+    /// The holder of the transaction's advisory locks. A node never repeats a `seq`.
+    pub(super) fn advisory_holder(&self) -> Holder {
+        Holder { node: NodeId::new(self.node), start: Timestamp::from_nanos(self.seq) }
     }
 
     pub(super) fn locked(&self) -> Vec<Span> {

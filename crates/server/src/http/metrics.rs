@@ -20,6 +20,19 @@ pub(super) fn write_gauge(out: &mut String, name: &str, help: &str, value: f64) 
         .expect("a string takes any text");
 }
 
+/// The transactions between PREPARE TRANSACTION and their end. Every node reports those of the whole cluster.
+pub(crate) fn prepared((count, oldest): (usize, std::time::Duration)) -> String {
+    let mut out = String::new();
+    write_gauge(&mut out, "prepared_xacts", "Transactions that wait for COMMIT PREPARED.", count as f64);
+    write_gauge(
+        &mut out,
+        "prepared_xacts_oldest_seconds",
+        "How long the oldest has waited.",
+        oldest.as_secs_f64(),
+    );
+    out
+}
+
 pub(crate) fn result_cache(bytes: usize) -> String {
     let mut out = String::new();
     write_gauge(

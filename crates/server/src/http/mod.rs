@@ -157,6 +157,9 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let tasks = pages.sessions.get().map_or(0, |sessions| sessions.query_tasks());
             let resources = metrics::resources(engines.as_slice().as_flattened(), accounted, tasks);
             let resources = resources
+                + &metrics::prepared(
+                    pages.sessions.get().map(SessionFactory::prepared_transactions).unwrap_or_default(),
+                )
                 + &metrics::result_cache(pages.sessions.get().map_or(0, SessionFactory::result_cache_bytes));
             let site = SiteSeen::of(&pages.site).map(|site| site.metrics()).unwrap_or_default();
             let copies =

@@ -150,9 +150,20 @@ fn is_passing(error: &KvError) -> bool {
 }
 
 impl SessionLocks {
-    /// `true` if the open transaction has a lock that ends with it.
-    pub(crate) fn has_transaction_locks(&self) -> bool {
-        self.state.lock().held.values().any(|held| held.by_transaction > 0)
+    /// The locks that end with the open transaction, in the order of their keys.
+    ///
+    /// # Errors
+    /// 0A000 if the session has one of them for itself too, so that it cannot pass to a prepared transaction.
+    pub(crate) fn of_transaction(&self) -> Result<Vec<Left>, SqlError> {
+        let state = self.state.lock();
+        let own = state.held.iter().filter(|(_, held)| held.by_transaction > 0);
+        let own: Vec<Left> = own.map(|((key, _), held)| (*key, held.request)).collect();
+        let is_of_session = |place: Place| state.held.get(&place).is_some_and(|held| held.by_session > 0);
+        if own.iter().any(|(key, _)| is_of_session((*key, true)) || is_of_session((*key, false))) {
+            let message = "cannot PREPARE while holding both session-level and transaction-level locks on the same object";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(own)
     }
 
     pub(crate) fn new(node: Arc<NodeLocks>, session: u64, pid: i32, warnings_memory: Holding) -> Arc<Self> {

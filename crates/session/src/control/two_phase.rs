@@ -41,7 +41,13 @@ impl Session {
 
     /// Makes one attempt to prepare. On success the session's transaction has nothing left to commit.
     pub(crate) async fn prepare_store(&mut self, gid: &str) -> Result<()> {
-        let (named, catalog) = (self.named(gid), self.snapshot());
+        let (mut named, catalog) = (self.named(gid), self.snapshot());
+        let advisory = self.locks.of_transaction()?;
+        // Older nodes would drop the owner's oid from the record, and never release its advisory locks.
+        let is_upgraded = self.shared.server.cluster.has(Gate::Catalog4);
+        if !is_upgraded {
+            named.role_id = 0;
+        }
         let t = self.transaction.as_ref().expect("the transaction is open");
         let mut used = t.lease.as_ref().map(|lease| lease.used_objects().to_vec()).unwrap_or_default();
         used.extend(t.deferred.take_used());
@@ -58,7 +64,7 @@ impl Session {
             (t.has_draft(), "changed the schema"),
             (t.deferred.notifications().is_some(), "executed LISTEN, UNLISTEN, or NOTIFY"),
             (self.portals.any(|p| p.is_holdable() && !p.is_held_over()), "created a cursor WITH HOLD"),
-            (self.locks.has_transaction_locks(), "taken a transaction-level advisory lock"),
+            (!advisory.is_empty() && !is_upgraded, "taken a transaction-level advisory lock"),
         ];
         if let Some((_, what)) = obstacles.iter().find(|(has, _)| *has) {
             let message = format!("cannot PREPARE a transaction that has {what}");
@@ -76,7 +82,7 @@ impl Session {
         }
         let held = self.cancel.guard(txn.lock_for_hold()).await?.map_err(sql_error)?;
         // No wait for a lock follows. A cancel from here on would leave the outcome unknown.
-        two_phase::prepare(store, (&*txn, held), &named, log.as_deref()).await?;
+        two_phase::prepare(store, (&*txn, held), &named, log.as_deref(), &advisory).await?;
         let t = self.transaction.as_mut().expect("the transaction is open");
         (t.kv, t.deferred) = (None, Deferred::default());
         Ok(())
@@ -104,6 +110,7 @@ impl Session {
         Named {
             gid: gid.to_owned(),
             role: self.role().to_string(),
+            role_id: self.snapshot().roles().named(&self.role()).map_or(0, |role| role.id.0),
             is_superuser: self.is_superuser(),
             database,
         }
@@ -115,9 +122,16 @@ impl SessionFactory {
     pub(crate) async fn sweep_prepared(&self) {
         loop {
             tokio::time::sleep(SWEEP_PAUSE).await;
-            if let Err(error) = two_phase::sweep(&*self.shared.kv).await {
-                tracing::debug!(%error, "prepared transactions could not be swept");
+            match two_phase::sweep(&*self.shared.kv).await {
+                Ok(backlog) => *self.shared.prepared.lock() = backlog,
+                Err(error) => tracing::debug!(%error, "prepared transactions could not be swept"),
             }
         }
+    }
+
+    /// The cluster's prepared transactions at the last sweep: their number, and the age of the oldest.
+    pub fn prepared_transactions(&self) -> (usize, Duration) {
+        let backlog = *self.shared.prepared.lock();
+        (backlog.count, backlog.oldest)
     }
 }
