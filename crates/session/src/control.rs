@@ -230,6 +230,7 @@ impl Session {
                     self.transaction.as_ref().and_then(|t| t.kv.as_ref()).and_then(|kv| kv.read_timestamp());
                 open.or(self.last_timestamps.read).map_or_else(String::new, timestamp_text)
             }
+            "guarded_tables" => self.transaction.as_ref().map(|t| t.guards.names()).unwrap_or_default(),
             _ => self.settings.lock().show(name)?.1.to_string(),
         })
     }
@@ -470,6 +471,7 @@ impl Session {
         for table in tables {
             meridian_exec::lock_table(&statement, table, locking).await?;
         }
+        self.transaction.iter_mut().for_each(|t| t.guards.has_table_locks = true);
         Ok("LOCK TABLE")
     }
 }

@@ -43,6 +43,13 @@ impl Txn {
     }
 }
 
+impl CachedPlan {
+    /// `true` for a statement that is refused in a transaction block, such as one with CONCURRENTLY.
+    pub(crate) fn stands_alone(&self) -> bool {
+        self.source.as_ref().is_some_and(|(parsed, _)| parsed.stands_alone().is_some())
+    }
+}
+
 impl Session {
     /// Collects the node's services and the session's settings for a schema change.
     pub(crate) fn ddl_services(&self) -> DdlServices {
@@ -75,6 +82,7 @@ impl Session {
                 date_style: self.show_setting("datestyle"),
             },
             notices: None,
+            claimants: None,
             statement_job,
             activate_at,
             planned_on: None,
@@ -212,6 +220,7 @@ impl Session {
             self.release_lease().await;
             self.run_ddl_online(ddl, plan, sink).await?
         };
+        self.send_warnings(sink);
         for notice in &outcome.notices {
             let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, notice.clone());
             self.notice(sink, Severity::Notice, &notice);
@@ -274,15 +283,17 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<DdlOutcome, SqlError> {
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
+        let (claimants, mut claiming) = tokio::sync::mpsc::unbounded_channel();
         let (statement_text, planned_on) = (plan.text(), Some(plan.catalog_version()));
-        let services =
-            DdlServices { statement_text, planned_on, notices: Some(notices), ..self.ddl_services() };
+        let (notices, claimants) = (Some(notices), Some(claimants));
+        let services = DdlServices { statement_text, planned_on, notices, claimants, ..self.ddl_services() };
         let change = services.run(ddl, &plan.planned);
         tokio::pin!(change);
         loop {
             tokio::select! {
                 biased;
                 outcome = &mut change => return outcome,
+                Some(txn) = claiming.recv() => self.info.lock().txn = Some(txn),
                 Some(text) = progress.recv() => {
                     let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text);
                     self.notice(sink, Severity::Notice, &notice);
@@ -308,8 +319,19 @@ impl Session {
             self.begin_temporary();
         }
         let params = self.transaction.as_mut().map(|t| std::mem::take(&mut t.calls.params));
-        let statement = self.statement(planned, params.unwrap_or_default())?;
+        let mut statement = self.statement(planned, params.unwrap_or_default())?;
         let t = self.transaction.as_mut().expect("a transaction is open");
+        if !ddl.is_temporary() {
+            statement.txn.take_precedence();
+        }
+        // The guards come first, because triggers and functions of the change itself may read rows.
+        let tables =
+            if plan.stands_alone() { BTreeSet::new() } else { ddl.guarded_tables(&statement.catalog) };
+        if let Some(txn) = t.guard(tables, (&self.shared.kv, &self.locks)) {
+            let observer = statement.eval.observer.clone();
+            statement = statement.observed(txn, observer);
+        }
+        let guarded = t.guards.current();
         if let (true, Some(lease)) = (ddl.is_temporary(), &mut t.lease) {
             // PREPARE TRANSACTION refuses a transaction that has used a temporary object.
             lease.note_used(&[meridian_catalog::SchemaId::TEMPORARY.into()]);
@@ -325,6 +347,9 @@ impl Session {
         let change = std::pin::pin!(services.run_in_transaction(ddl, &statement, &committed));
         let begun = tokio::time::Instant::now();
         let outcome = self.serve(change).await?;
+        if let Some(guarded) = guarded {
+            statement.wait(guarded.lock_tables_read()).await?;
+        }
         // It may have waited for rows.
         services.check_client_since(begun)?;
         if let (true, Some(temporary)) = (ddl.is_temporary(), &mut self.temporary) {

@@ -1,7 +1,7 @@
 //! Calls event triggers around a schema change.
 //!
 //! A trigger may refuse a change that has been made, so the change and its triggers are one transaction. Changes that
-//! have to run online (CONCURRENTLY, jobs) commit between the triggers before them and those after them.
+//! have to run online (CREATE INDEX CONCURRENTLY, jobs) commit between the triggers before them and those after them.
 
 use std::sync::Arc;
 
@@ -74,7 +74,8 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         let is_online = matches!(self.origin, Origin::Job { .. })
-            || plan.source.as_ref().is_some_and(|(parsed, _)| parsed.stands_alone().is_some());
+            // Dropping an index reads no row, so it can wait in the transaction for the triggers' consent.
+            || (plan.stands_alone() && !matches!(change_of(plan)?, Ddl::DropIndex { .. }));
         let is_online = is_online && !self.open_txn().has_run;
         self.open_txn().has_more = !is_online;
         let depth = self.open_txn().deferred.firing().map_or(0, |outer| outer.depth + 1);

@@ -67,6 +67,7 @@ impl Session {
             Some(temporary) => temporary.beside(kv),
             None => kv,
         });
+        t.begin_guards((&self.shared.kv, &self.locks));
         self.note_tentative_reads();
         Ok(())
     }

@@ -49,6 +49,37 @@ async fn read_committed_wounds_only_in_a_deadlock() {
     assert_eq!(number(&old, "SELECT n FROM b").await, 3);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_migration_and_a_writer_wait_for_each_other_without_a_wound() {
+    let cluster = Cluster::start(ClusterKind::Demo, "precedence").await;
+    let tool = connect(&cluster.url(0)).await.unwrap();
+    let app = connect(&cluster.url(1)).await.unwrap();
+    let observer = connect(&cluster.url(2)).await.unwrap();
+    tool.batch_execute(TABLES).await.unwrap();
+    // A wound would reach this client as 40001.
+    tool.batch_execute("SET transparent_retries = off").await.unwrap();
+
+    // The writer has the first lock, so it would be the older one.
+    app.batch_execute("BEGIN; UPDATE b SET n = 1 WHERE id = 1").await.unwrap();
+    tool.batch_execute("BEGIN; ALTER TABLE a ADD m bigint; UPDATE a SET m = n").await.unwrap();
+    let (written, migrated) = tokio::join!(app.batch_execute("INSERT INTO a VALUES (2, 7); COMMIT"), async {
+        until_somebody_waits(&observer).await;
+        tool.batch_execute("COMMIT").await
+    });
+    written.and(migrated).unwrap();
+
+    // The migration does not wound a writer that locks after its claim.
+    tool.batch_execute("BEGIN; ALTER TABLE a ADD wide bigint").await.unwrap();
+    app.batch_execute("SET transparent_retries = off").await.unwrap();
+    app.batch_execute("BEGIN; INSERT INTO a VALUES (3, 7)").await.unwrap();
+    let (migrated, written) = tokio::join!(tool.batch_execute("UPDATE a SET wide = n; COMMIT"), async {
+        until_somebody_waits(&observer).await;
+        app.batch_execute("COMMIT").await
+    });
+    written.and(migrated).unwrap();
+    assert_eq!(number(&tool, "SELECT sum(wide)::bigint FROM a").await, 14);
+}
+
 /// Loses an update to `rival`, and returns the hint of the error.
 async fn lose(client: &Client, rival: &Client, begin: &str) -> String {
     client.batch_execute(begin).await.unwrap();

@@ -80,7 +80,8 @@ impl Claims {
         self.0.is_empty()
     }
 
-    pub(super) fn add(&mut self, more: &Claims) {
+    /// Adds the claims of other changes.
+    pub fn add(&mut self, more: &Claims) {
         more.0.iter().for_each(|claim| self.0.insert_mut(claim.clone()));
     }
 

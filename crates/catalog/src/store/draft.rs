@@ -59,6 +59,11 @@ impl Draft {
         &self.catalog
     }
 
+    /// The claims of all steps.
+    pub fn claims(&self) -> &Claims {
+        &self.claims
+    }
+
     /// Adds a step with its claims.
     ///
     /// # Errors

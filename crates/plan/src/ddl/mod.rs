@@ -6,6 +6,7 @@
 mod alter;
 mod copy;
 pub mod events;
+mod guards;
 mod table;
 
 pub use alter::{AlterAction, RenamedText, needs_transaction, only_unique, writers_wait};

@@ -24,13 +24,14 @@ impl Session {
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
         let kv = t.kv.as_ref().filter(|_| !t.kv_read_only).map(|kv| kv.savepoint());
         let draft = t.draft();
-        let deferred = t.deferred.mark();
+        let (guards, deferred) = (t.guards.mark(), t.deferred.mark());
         t.savepoints.push(Mark {
             name: name.to_owned(),
             kv,
             settings,
             portals,
             draft,
+            guards,
             temporary,
             deferred,
             read_only: t.modes.read_only,
@@ -88,6 +89,7 @@ impl Session {
         outcome.map_err(meridian_exec::sql_error)?;
         let mark = &t.savepoints[at];
         t.restore_draft(mark.draft.clone());
+        t.guards.restore(mark.guards);
         t.deferred.restore(&mark.deferred);
         if let Some(temporary) = &mut self.temporary {
             temporary.restore(mark.temporary.clone());

@@ -16,6 +16,7 @@
 
 pub(crate) mod copied;
 pub(crate) mod digest;
+pub(crate) mod guards;
 pub(crate) mod journal;
 pub(crate) mod modes;
 pub(crate) mod retry;
@@ -37,6 +38,7 @@ use crate::api::TransactionStatus;
 use crate::catalog_access::Lease;
 use crate::settings::SettingsMark;
 use crate::transaction_timeout::Timer;
+use crate::txn::guards::Guards;
 use crate::txn::journal::{Journal, Lost};
 use crate::txn::modes::Modes;
 use crate::txn::store::Outlook;
@@ -82,6 +84,7 @@ pub(crate) struct Txn {
     pub(crate) calls: crate::routines::Calls,
     /// The schema changes that the commit must store. `None` until the first one begins; it may stay empty.
     pub(crate) changed_catalog: Option<BlockChange>,
+    pub(crate) guards: Guards,
     /// The temporary objects that a rollback restores.
     pub(crate) temporary: Option<Temporary>,
     /// The identifier of a PREPARE TRANSACTION, which takes the place of the commit.
@@ -122,6 +125,8 @@ pub(crate) struct Mark {
     pub(crate) portals: u64,
     /// The uncommitted schema changes at the savepoint.
     pub(crate) draft: Option<Draft>,
+    /// The number of guarded tables.
+    pub(crate) guards: usize,
     /// The session's temporary objects.
     pub(crate) temporary: Option<Temporary>,
     pub(crate) deferred: DeferredMark,
@@ -160,6 +165,7 @@ impl Txn {
             has_run: false,
             calls: Default::default(),
             changed_catalog: None,
+            guards: Guards::default(),
             temporary,
             new_tables: Vec::new(),
             deferred: Deferred::default(),

@@ -1,0 +1,332 @@
+//! The table locks of a transaction that changes the schema (docs/decisions/0104).
+//!
+//! ```text
+//!   schema change -> guards its tables, which stops no writer
+//!   next plain read of any table -> shared locks on all guarded tables -> the snapshot moves to the present -> the read
+//! ```
+//! Invariant: while a guarded table is not locked, the transaction reads only rows that it has locked. So no write that
+//! PostgreSQL would have kept waiting can commit between one of the block's reads and its commit.
+//!
+//! [`Guarded`] wraps the store's transaction, so it sees every read: of views, functions, triggers and policies too.
+
+mod store;
+
+use std::sync::Arc;
+
+use meridian_catalog::{CatalogError, CatalogSnapshot, Claims, TableDesc, TableId, TableRef};
+use meridian_datum::{SqlError, SqlState};
+use meridian_exec::lock_span;
+use meridian_keys as keys;
+use meridian_kv_api::{
+    Kv, KvError, KvTxn, LockWait, Locking, Newer, ReadBound, ReadLock, ReadOnlyOptions, RetryReason,
+    ScanRequest,
+};
+use meridian_types::{Key, Span};
+use parking_lot::Mutex;
+
+use super::Txn;
+use crate::advisory::SessionLocks;
+use crate::api::Severity;
+
+/// An UPDATE or DELETE of a table with fewer rows locks that table instead of the guarded ones.
+const SMALL_ROWS: usize = 1_000;
+/// The client is told about the lock of a table with so many rows, because its writers may wait for long.
+const NOTICE_ROWS: usize = 50_000;
+
+/// A transaction's guards, and the locks that its earlier attempts needed.
+#[derive(Default)]
+pub(crate) struct Guards {
+    /// Wraps the store's current transaction, once that has a guard or something to retake.
+    current: Option<Arc<Guarded>>,
+    earlier: Option<Box<Earlier>>,
+    /// The client relies on a table's lock, so a replay must repeat every answer.
+    pub(crate) has_table_locks: bool,
+}
+
+/// The claims and table locks of failed attempts. A retry takes them before anything else.
+#[derive(Clone, Default)]
+struct Earlier {
+    claims: Claims,
+    locks: Vec<(Span, Locking)>,
+}
+
+/// A transaction of the store that locks its guarded tables before it reads.
+pub(crate) struct Guarded {
+    kv: Arc<dyn KvTxn>,
+    /// Counts the rows of a table outside the transaction.
+    store: Arc<dyn Kv>,
+    notices: Arc<SessionLocks>,
+    state: Mutex<State>,
+    /// Held while locks are taken, so that concurrent operators of a statement wait for them.
+    turn: tokio::sync::Mutex<()>,
+}
+
+struct State {
+    /// The committed catalog. Other sessions write the storages that it names.
+    catalog: Arc<CatalogSnapshot>,
+    /// In the order of the statements, for savepoints.
+    guards: Vec<Guard>,
+    /// The storages of small tables that are locked for a write.
+    small: Vec<Span>,
+    /// All table locks that were asked for, granted or not.
+    asked: Vec<(Span, Locking)>,
+    to_retake: Option<Earlier>,
+}
+
+#[derive(Clone)]
+struct Guard {
+    table: TableRef,
+    /// `None` once the rows are locked and the snapshot has moved, or if the table has none of its own.
+    unlocked: Option<Span>,
+}
+
+/// The node's and the session's services for a [`Guarded`].
+pub(crate) type Services<'a> = (&'a Arc<dyn Kv>, &'a Arc<SessionLocks>);
+
+impl Txn {
+    /// Guards tables. Those that the transaction has created have no other writers, and are passed over. Returns the
+    /// transaction that the statement must use from now on.
+    pub(crate) fn guard(
+        &mut self,
+        tables: impl IntoIterator<Item = TableId>,
+        services: Services<'_>,
+    ) -> Option<Arc<dyn KvTxn>> {
+        let lease = self.lease.as_mut()?;
+        let catalog = lease.committed().clone();
+        let tables = tables.into_iter().filter_map(|id| catalog.table(id));
+        // A materialized view has no writers.
+        let tables: Vec<&TableRef> = tables.filter(|table| table.materialized.is_none()).collect();
+        if tables.is_empty() {
+            return None;
+        }
+        // A guard names a storage, so the transaction must not outlive a change of the table.
+        tables.iter().for_each(|table| lease.note_used(&[table.id.into()]));
+        let guarded = self.guards.current.clone().or_else(|| self.wrap_kv(services))?;
+        self.guards.has_table_locks = true;
+        let mut state = guarded.state.lock();
+        for table in tables {
+            if state.guards.iter().all(|guard| guard.table.id != table.id) {
+                let unlocked = table.partitioning.is_none().then(|| row_span(&catalog, table));
+                state.guards.push(Guard { table: table.clone(), unlocked });
+            }
+        }
+        state.catalog = catalog;
+        self.kv.clone()
+    }
+
+    /// Called when the store's transaction has begun.
+    pub(crate) fn begin_guards(&mut self, services: Services<'_>) {
+        self.guards.current = None;
+        if self.guards.earlier.is_some() {
+            self.wrap_kv(services);
+        }
+    }
+
+    fn wrap_kv(&mut self, (store, notices): Services<'_>) -> Option<Arc<Guarded>> {
+        let kv = self.kv.clone().filter(|_| !self.kv_read_only && !self.available.is_at_base())?;
+        let state = State {
+            catalog: self.lease.as_ref()?.committed().clone(),
+            guards: Vec::new(),
+            small: Vec::new(),
+            asked: Vec::new(),
+            to_retake: self.guards.earlier.as_deref().cloned(),
+        };
+        let (store, notices, state) = (store.clone(), notices.clone(), Mutex::new(state));
+        let guarded = Arc::new(Guarded { kv, store, notices, state, turn: Default::default() });
+        self.kv = Some(guarded.clone());
+        self.guards.current = Some(guarded.clone());
+        Some(guarded)
+    }
+
+    /// Ends an attempt, and remembers its claims and table locks for the next.
+    pub(super) fn reset_guards(&mut self) {
+        self.guards.has_table_locks = false;
+        let Some(guarded) = self.guards.current.take() else { return };
+        let claims = self.draft().map(|draft| draft.claims().clone());
+        let earlier = self.guards.earlier.get_or_insert_default();
+        claims.iter().for_each(|claims| earlier.claims.add(claims));
+        for lock in std::mem::take(&mut guarded.state.lock().asked) {
+            if !earlier.locks.contains(&lock) {
+                earlier.locks.push(lock);
+            }
+        }
+    }
+}
+
+impl Guards {
+    pub(crate) fn current(&self) -> Option<Arc<Guarded>> {
+        self.current.clone()
+    }
+
+    /// The number of guards, for [`Guards::restore`].
+    pub(crate) fn mark(&self) -> usize {
+        self.current.as_ref().map_or(0, |guarded| guarded.state.lock().guards.len())
+    }
+
+    /// Drops the guards after a savepoint. Their locks stay, like those of rows.
+    pub(crate) fn restore(&self, mark: usize) {
+        self.current.iter().for_each(|guarded| guarded.state.lock().guards.truncate(mark));
+    }
+
+    /// The names of the guarded tables in alphabetical order, for SHOW.
+    pub(crate) fn names(&self) -> String {
+        let Some(guarded) = &self.current else { return String::new() };
+        let mut names: Vec<String> =
+            guarded.state.lock().guards.iter().map(|g| g.table.name.clone()).collect();
+        names.sort();
+        names.join(", ")
+    }
+}
+
+impl Guarded {
+    /// Locks the guarded tables that the transaction has read already, as in "copy, then drop".
+    pub(crate) async fn lock_tables_read(&self) -> Result<(), KvError> {
+        let _turn = self.turn.lock().await;
+        let was_read = |guard: &Guard, rows: &Span| {
+            self.kv.may_have_read(rows) || self.kv.may_have_read(&storage_span(&guard.table))
+        };
+        self.lock_guards(was_read).await
+    }
+
+    /// Takes the locks that must precede a read at `key`.
+    async fn before_read(&self, key: Option<&Key>, locking: Locking) -> Result<(), KvError> {
+        self.retake().await?;
+        let Some(key) = key.filter(|key| !keeps_rows(locking) && self.is_unprotected(key)) else {
+            return Ok(());
+        };
+        let _turn = self.turn.lock().await;
+        let finds_rows_to_write =
+            locking.lock == ReadLock::None && locking.newer != Newer::Fits && locking.wait == LockWait::Wait;
+        if !self.is_unprotected(key) || (finds_rows_to_write && self.lock_if_small(key).await?) {
+            return Ok(());
+        }
+        self.lock_guards(|_, _| true).await
+    }
+
+    /// `true` if a plain read at `key` must wait for locks. Catalogs lie outside the span of tables.
+    fn is_unprotected(&self, key: &Key) -> bool {
+        let state = self.state.lock();
+        state.guards.iter().any(|guard| guard.unlocked.is_some())
+            && keys::user_span().contains(key.as_bytes())
+            && !state.small.iter().any(|storage| storage.contains(key.as_bytes()))
+    }
+
+    /// Locks some of the guarded tables, and moves the snapshot past the commits of their last writers.
+    async fn lock_guards(&self, is_due: impl Fn(&Guard, &Span) -> bool) -> Result<(), KvError> {
+        let guards = self.state.lock().guards.clone();
+        let mut due = Vec::new();
+        for guard in &guards {
+            due.extend(
+                guard.unlocked.clone().filter(|rows| is_due(guard, rows)).map(|rows| (&guard.table, rows)),
+            );
+        }
+        if due.is_empty() {
+            return Ok(());
+        }
+        for (table, rows) in &due {
+            if self.lock(rows, Locking::SHARED).await? >= NOTICE_ROWS {
+                self.notices.tell(Severity::Notice, writers_wait(table));
+            }
+        }
+        if !self.kv.catch_up().await? {
+            return Err(KvError::Retry { reason: RetryReason::Changed });
+        }
+        for guard in &mut self.state.lock().guards {
+            if due.iter().any(|(table, _)| table.id == guard.table.id) {
+                guard.unlocked = None;
+            }
+        }
+        Ok(())
+    }
+
+    /// Locks the table of `key` for a write if it is small, as a tool's table of versions is.
+    async fn lock_if_small(&self, key: &Key) -> Result<bool, KvError> {
+        let catalog = self.state.lock().catalog.clone();
+        let table = catalog.tables().find(|table| storage_span(table).contains(key.as_bytes())).cloned();
+        // Interleaved tables share their span.
+        let Some(table) = table.filter(|t| t.interleave.is_none() && catalog.children(t.id).next().is_none())
+        else {
+            return Ok(false);
+        };
+        let rows = row_span(&catalog, &table);
+        if !self.is_small(&rows).await? {
+            return Ok(false);
+        }
+        self.lock(&rows, Locking { newer: Newer::Fits, ..Locking::UPDATE }).await?;
+        if !self.kv.catch_up().await? {
+            // The old snapshot will do if it shows this table as it is. Otherwise this read is a conflict.
+            lock_span(&*self.kv, rows, Locking::UPDATE).await?;
+        }
+        self.state.lock().small.push(storage_span(&table));
+        Ok(true)
+    }
+
+    async fn is_small(&self, rows: &Span) -> Result<bool, KvError> {
+        let snapshot =
+            self.store.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+        let (mut rest, mut left) = (Some(rows.clone()), SMALL_ROWS);
+        while let Some(span) = rest.filter(|_| left > 0) {
+            let page = snapshot
+                .scan(ScanRequest { span, reverse: false, limit: left, locking: Locking::PLAIN })
+                .await?;
+            (rest, left) = (page.resume, left.saturating_sub(page.rows.len()));
+        }
+        Ok(left > 0)
+    }
+
+    /// Locks a span, and returns the number of its rows.
+    async fn lock(&self, rows: &Span, locking: Locking) -> Result<usize, KvError> {
+        self.state.lock().asked.push((rows.clone(), locking));
+        lock_span(&*self.kv, rows.clone(), locking).await
+    }
+
+    /// Takes the claims and table locks of earlier attempts, so that this one reads everything under them.
+    async fn retake(&self) -> Result<(), KvError> {
+        if self.state.lock().to_retake.is_none() {
+            return Ok(());
+        }
+        let _turn = self.turn.lock().await;
+        let earlier = self.state.lock().to_retake.clone();
+        let Some(Earlier { claims, locks }) = earlier else { return Ok(()) };
+        self.kv.take_precedence();
+        claims.lock(&*self.kv).await.map_err(|error| match error {
+            CatalogError::Kv(error) => error,
+            other => KvError::Internal { detail: other.to_string() },
+        })?;
+        for (rows, locking) in locks {
+            lock_span(&*self.kv, rows, locking).await?;
+        }
+        self.state.lock().to_retake = None;
+        Ok(())
+    }
+}
+
+/// `true` if a read's own locks keep what it returns from changing. A constraint's key-share lock does, because the
+/// constraint relies on the key alone.
+fn keeps_rows(locking: Locking) -> bool {
+    match locking.lock {
+        ReadLock::None => false,
+        ReadLock::KeyShare => locking.newer == Newer::Fits,
+        ReadLock::Shared | ReadLock::NoKeyExclusive | ReadLock::Exclusive => true,
+    }
+}
+
+fn storage_span(table: &TableDesc) -> Span {
+    keys::table_span(keys::TableId::new(u64::from(table.storage.0)))
+}
+
+/// The span in which every writer of the table locks or writes a key.
+fn row_span(catalog: &CatalogSnapshot, table: &TableRef) -> Span {
+    let root = std::iter::successors(Some(table), |table| catalog.table(table.interleave?.parent)).last();
+    let root = root.unwrap_or(table);
+    keys::index_span(keys::TableId::new(u64::from(root.storage.0)), keys::IndexId::PRIMARY)
+}
+
+fn writers_wait(table: &TableDesc) -> SqlError {
+    let message = format!("writers of table \"{}\" wait until this transaction ends", table.name);
+    SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
+        .with_detail("The transaction has changed the table's schema, and reads rows.")
+        .with_hint(
+            "To keep writers going, commit the schema change first, and then update the rows in batches.",
+        )
+}
