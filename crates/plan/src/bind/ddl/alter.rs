@@ -17,7 +17,6 @@ use crate::bind::resolver::undefined_schema;
 use crate::bind::target::no_column;
 use crate::bind::{At, name_of, undefined_table};
 use crate::ddl::{AlterAction, Ddl, RenamedText};
-use crate::expr::Expr;
 use crate::parse::ddl::{AlterTable, ColumnChange, ColumnDef, Constraint, ConstraintKind, TableAction};
 use crate::parse::{AlterSyntax, Category, TableName};
 
