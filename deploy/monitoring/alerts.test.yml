@@ -24,6 +24,7 @@ tests:
       - {series: 'meridian_available_rejected_total{instance="well"}', values: 0x60}
       - {series: 'meridian_standby_lag_seconds{instance="well"}', values: 0.2 9 0.2x60}
       - {series: 'meridian_standby_bypassed{instance="well"}', values: 0 1 0x60}
+      - {series: 'meridian_forked{instance="well", follower="slot"}', values: 0x60}
       - {series: 'meridian_site_lease_seconds{instance="well"}', values: 11x60}
       - {series: 'meridian_site_closed{instance="well"}', values: 1 0x60}
       - {series: 'meridian_standby_clock_contradictions_total{instance="well"}', values: 0x60}
@@ -47,10 +48,11 @@ tests:
       - {series: 'meridian_available_rejected_total{instance="ill"}', values: 0+1x60}
       - {series: 'meridian_standby_lag_seconds{instance="ill"}', values: 90x60}
       - {series: 'meridian_standby_bypassed{instance="ill"}', values: 1x60}
+      - {series: 'meridian_forked{instance="ill", follower="slot"}', values: 1x60}
       - {series: 'meridian_site_lease_seconds{instance="ill"}', values: 0x60}
       - {series: 'meridian_site_closed{instance="ill"}', values: 1x60}
       - {series: 'meridian_standby_clock_contradictions_total{instance="ill"}', values: 0+1x60}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
-        exp_samples: [{labels: '{instance="ill"}', value: 21}]
+        exp_samples: [{labels: '{instance="ill"}', value: 22}]

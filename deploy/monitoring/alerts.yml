@@ -126,6 +126,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: synchronous commits are answered without the standby"
           action: Bring the standby back. Until then, the loss of this site loses commits.
+      - alert: MeridianHistoryForked
+        expr: meridian_forked > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: a {{ $labels.follower }} has met another history"
+          action: "`meridian status` says where to look, and docs/forks.md what to do."
       - alert: MeridianViewLeaseEnds
         expr: meridian_site_lease_seconds < 4
         labels: {severity: critical}

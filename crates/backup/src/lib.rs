@@ -21,6 +21,7 @@ mod folder;
 mod layers;
 mod manifest;
 mod plan;
+mod provenance;
 mod rows;
 
 pub use chain::{
@@ -34,6 +35,7 @@ pub use manifest::{
     Counter, Epoch, FORMAT, File, History, Manifest, Omission, Omissions, Record, Scope, Table, backup_name,
 };
 pub use plan::{BackupPlan, PlanError, RestorePlan, SchedulePlan};
+pub use provenance::Provenance;
 pub use rows::{FileIndex, Position, RowsWriter};
 
 /// Results of this crate.

@@ -5,7 +5,7 @@ use chrono::DateTime;
 use meridian_types::Timestamp;
 use prost::Message;
 
-use crate::{BackupError, Result};
+use crate::{BackupError, Provenance, Result};
 
 /// The format that is written. Readers know it and all before it.
 pub const FORMAT: u32 = 1;
@@ -183,6 +183,9 @@ pub struct Manifest {
     /// A random number of the cluster that it is of.
     #[prost(string, tag = "6")]
     pub origin: String,
+    /// Absent below cluster version 4. Copies of a cluster share its origin, and differ in this.
+    #[prost(message, optional, tag = "120")]
+    pub provenance: Option<Provenance>,
     /// What it is of.
     #[prost(message, optional, tag = "7")]
     pub scope: Option<Scope>,

@@ -2,6 +2,7 @@
 
 use prost::Message;
 
+use crate::Provenance;
 use crate::manifest::Scope;
 
 /// A backup that is to be written.
@@ -31,6 +32,9 @@ pub struct BackupPlan {
     /// The random number of the cluster.
     #[prost(string, tag = "8")]
     pub origin: String,
+    /// The history of the rows; absent below cluster version 4.
+    #[prost(message, optional, tag = "120")]
+    pub provenance: Option<Provenance>,
     /// What it is of.
     #[prost(message, optional, tag = "9")]
     pub scope: Option<Scope>,
@@ -92,6 +96,9 @@ pub struct SchedulePlan {
     /// Nanoseconds for which one can go back; 0 for ever.
     #[prost(uint64, tag = "3")]
     pub keep: u64,
+    /// The lineage under which the schedule may run; empty if it was made below cluster version 4.
+    #[prost(bytes = "vec", tag = "120")]
+    pub lineage: Vec<u8>,
     /// A time at which a backup was due, so that one that is made up for does not shift the later ones; 0 before the first.
     #[prost(fixed64, tag = "4")]
     pub due: u64,

@@ -8,12 +8,14 @@
 //!    ^                |
 //!    +--release, or its lease is over
 //! ```
-//! Invariants: one session at most holds a slot; what a subscriber has confirmed never falls.
+//! Invariants: one session at most holds a slot; what a subscriber has confirmed never falls; from cluster
+//! version 4 on, a subscriber is told no place above `sent`.
 //!
 //! The module knows records and rules, and has the time from its callers.
 
 use bytes::Bytes;
 use meridian_datum::{SqlError, SqlState};
+use meridian_kv_api::Runs;
 use meridian_types::{Duration, NodeId, Timestamp, TtInterval};
 use prost::Message;
 
@@ -66,6 +68,10 @@ pub struct Slot {
     pub confirmed: Timestamp,
     /// The session that reads for it.
     pub hold: Option<SlotHold>,
+    /// No subscriber was told of a later moment. Zero until the slot is read at cluster version 4.
+    pub sent: Timestamp,
+    /// A subscriber has come back with changes that this history lacks.
+    pub is_forked: bool,
 }
 
 /// Refuses a role that may not read changes.
@@ -130,6 +136,18 @@ impl Slot {
         // Reading takes a while, and so does hearing of a setting.
         let margin = Duration::from_nanos((kept.as_nanos() / 10).min(Duration::from_secs(60).as_nanos()));
         now.latest().since(self.confirmed) > kept.saturating_sub(margin)
+    }
+
+    /// True if the subscriber may have changes that this history has lost.
+    pub fn has_forked(&self, runs: Option<&Runs>) -> bool {
+        let told = if self.sent == Timestamp::ZERO { self.confirmed } else { self.sent };
+        self.is_forked || runs.is_some_and(|runs| runs.is_cut_off(told))
+    }
+
+    /// True if a subscriber that has everything up to `from` got that from another history. Above `sent` it may also
+    /// have skipped ahead, but only to a moment for which the cluster vouches.
+    pub fn is_of_another_history(&self, from: Timestamp, runs: &Runs) -> bool {
+        from > self.sent.max(self.confirmed) && runs.is_in_gap(from)
     }
 
     /// Refuses a session while another one holds the slot.
@@ -211,6 +229,8 @@ impl Slot {
             created: Timestamp::from_nanos(record.created),
             confirmed: Timestamp::from_nanos(record.confirmed),
             hold: record.hold.map(hold),
+            sent: Timestamp::from_nanos(record.sent),
+            is_forked: record.is_forked,
         })
     }
 
@@ -229,6 +249,8 @@ impl Slot {
             created: self.created.as_nanos(),
             confirmed: self.confirmed.as_nanos(),
             hold: self.hold.map(hold),
+            sent: self.sent.as_nanos(),
+            is_forked: self.is_forked,
         };
         record.encode_to_vec().into()
     }
@@ -248,6 +270,10 @@ struct SlotRecord {
     confirmed: u64,
     #[prost(message, optional, tag = "6")]
     hold: Option<HoldRecord>,
+    #[prost(fixed64, tag = "120")]
+    sent: u64,
+    #[prost(bool, tag = "121")]
+    is_forked: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -282,6 +308,8 @@ mod tests {
             created: at(5).earliest(),
             confirmed: at(5).earliest(),
             hold: None,
+            sent: Timestamp::ZERO,
+            is_forked: false,
         }
     }
 

@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use meridian_datum::SqlError;
+use meridian_kv_api::SiteStatus;
 use meridian_types::{Duration, NodeId, Timestamp, TtInterval};
 use prost::Message;
 
@@ -16,6 +17,12 @@ use crate::snapshot::{CatalogSnapshot, Relation};
 
 /// For how long a node follows a subscription without saying so again.
 pub const FOLLOW_LEASE: Duration = Duration::from_secs(8);
+
+/// Part of the error of a subscription whose tables no longer follow from its publisher's changes.
+pub const FORKED: &str = "the publisher's history has forked";
+
+/// Part of the error of a subscription or a job that a detached copy holds back.
+pub const INHERITED: &str = "belongs to the cluster from which this one was copied";
 
 /// Who follows a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,6 +64,8 @@ pub struct Subscription {
     pub follower: Option<Follower>,
     /// Why it was not followed the last time.
     pub error: Option<String>,
+    /// The lineage of the cluster that may use the slot; see [`SiteStatus::stamp`].
+    pub lineage: Option<u128>,
 }
 
 /// A table of a subscription.
@@ -83,9 +92,37 @@ pub struct Followed {
     pub tables: Vec<FollowedTable>,
     /// The publisher's lineage, as receipts name it; zero if it has none, and `None` until it was asked.
     pub lineage: Option<u128>,
+    /// The publisher's system identifier; `None` until it was asked at cluster version 4.
+    pub system: Option<u64>,
 }
 
 impl Subscription {
+    /// The subscription as it counts at `site`. An inherited one is disabled, since it would consume the original's slot.
+    #[must_use]
+    pub fn at(self, site: &SiteStatus) -> Self {
+        if !self.is_enabled || site.owns(self.lineage) {
+            return self;
+        }
+        let error =
+            format!("the subscription {INHERITED}: ALTER SUBSCRIPTION ... ENABLE takes its slot over");
+        Subscription { is_enabled: false, follower: None, error: Some(error), ..self }
+    }
+
+    /// `ENABLE` or `DISABLE`. Either ends the alert about an inherited subscription.
+    pub fn enable(&mut self, is_enabled: bool, site: &SiteStatus) {
+        self.is_enabled = is_enabled;
+        self.error.take_if(|error| error.contains(INHERITED));
+        if is_enabled {
+            self.lineage = site.stamp();
+        }
+    }
+
+    /// True while it stands still because a history has forked, here or at the publisher.
+    pub fn has_forked(&self) -> bool {
+        let cause = if self.is_enabled { FORKED } else { INHERITED };
+        self.error.as_ref().is_some_and(|error| error.contains(cause))
+    }
+
     /// Who follows it. The lease is over where it surely is, whatever a clock's error.
     pub fn follower(&self, now: TtInterval) -> Option<Follower> {
         self.follower.filter(|follower| !now.after(follower.until))
@@ -117,6 +154,7 @@ impl Subscription {
             version: record.version,
             follower: record.follower.map(follower),
             error: record.error,
+            lineage: record.lineage.try_into().ok().map(u128::from_be_bytes),
         })
     }
 
@@ -136,6 +174,7 @@ impl Subscription {
             version: self.version,
             follower: self.follower.map(follower),
             error: self.error.clone(),
+            lineage: self.lineage.map(|id| id.to_be_bytes().to_vec()).unwrap_or_default(),
         };
         record.encode_to_vec().into()
     }
@@ -164,6 +203,12 @@ impl FollowedTable {
 }
 
 impl Followed {
+    /// The place from which the tables need every change; `None` while they have nothing of the publisher.
+    pub fn needs_from(&self) -> Option<u64> {
+        let oldest_copy = self.tables.iter().filter_map(|table| table.copied).min()?;
+        Some(self.place.max(oldest_copy)).filter(|place| *place > 0)
+    }
+
     /// Brings ids and names of the tables up to date. A table that was dropped keeps what it had.
     pub fn look_up(&mut self, catalog: &CatalogSnapshot, database: DatabaseId) {
         for table in &mut self.tables {
@@ -192,6 +237,7 @@ impl Followed {
             place: record.place,
             token: record.token,
             lineage: record.lineage.try_into().ok().map(u128::from_be_bytes),
+            system: record.system,
             tables: record.tables.into_iter().map(table).collect(),
         })
     }
@@ -206,7 +252,9 @@ impl Followed {
         };
         let tables = self.tables.iter().map(table).collect();
         let lineage = self.lineage.map(|id| id.to_be_bytes().to_vec()).unwrap_or_default();
-        FollowedRecord { place: self.place, token: self.token, tables, lineage }.encode_to_vec().into()
+        FollowedRecord { place: self.place, token: self.token, tables, lineage, system: self.system }
+            .encode_to_vec()
+            .into()
     }
 }
 
@@ -234,6 +282,8 @@ struct SubscriptionRecord {
     follower: Option<FollowerRecord>,
     #[prost(string, optional, tag = "11")]
     error: Option<String>,
+    #[prost(bytes = "vec", tag = "120")]
+    lineage: Vec<u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -266,6 +316,8 @@ struct FollowedRecord {
     token: u64,
     #[prost(message, repeated, tag = "3")]
     tables: Vec<TableRecord>,
+    #[prost(fixed64, optional, tag = "120")]
+    system: Option<u64>,
     #[prost(bytes = "vec", tag = "200")]
     lineage: Vec<u8>,
 }
@@ -291,6 +343,7 @@ mod tests {
             version: 3,
             follower: Some(Follower { node: NodeId::new(1), token: 5, until }),
             error: Some("e".into()),
+            lineage: None,
         };
         let hex = |bytes: &Bytes| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
         let bytes = subscription.encode();
@@ -299,7 +352,7 @@ mod tests {
         assert_eq!(hex(&bytes), golden);
         assert_eq!(Subscription::decode(DatabaseId(2), "s", &bytes).unwrap(), subscription);
         let table = FollowedTable { id: None, schema: "s".into(), name: "t".into(), copied: Some(4) };
-        let mut followed = Followed { place: 6, token: 5, tables: vec![table], lineage: None };
+        let mut followed = Followed { place: 6, token: 5, tables: vec![table], lineage: None, system: None };
         let bytes = followed.encode();
         assert_eq!(
             hex(&bytes),

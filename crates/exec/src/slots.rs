@@ -32,6 +32,16 @@ fn undefined(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("replication slot \"{name}\" does not exist"))
 }
 
+fn forked(name: &str) -> SqlError {
+    let message = format!("cannot read from logical replication slot \"{name}\"");
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_detail(
+            "The subscriber may have changes that this cluster has lost, in a failover, a recovery or a return to older \
+             data directories.",
+        )
+        .with_hint("Drop the slot, make it anew and copy the tables again.")
+}
+
 fn key(name: &str) -> SystemKey {
     SystemKey::Slot(name.to_owned())
 }
@@ -48,7 +58,7 @@ impl Slots {
     /// # Errors
     /// The clock can't be read.
     pub async fn is_lost(&self, slot: &Slot, catalog: &CatalogSnapshot) -> Result<bool> {
-        if slot.is_lost(self.now()?, self.kept) {
+        if slot.is_lost(self.now()?, self.kept) || slot.has_forked(self.kv.site().runs.as_ref()) {
             return Ok(true);
         }
         let is_here = |schema| catalog.schema_by_id(schema).is_some_and(|s| s.database == slot.database);
@@ -179,6 +189,51 @@ impl Slots {
         Ok(slots)
     }
 
+    /// Checks that a subscriber that has everything up to `from` has it from this history (H-1). If not, the slot is lost.
+    ///
+    /// # Errors
+    /// 42704 where there is no such slot, 55000 where it is lost.
+    pub async fn check_history(&self, name: &str, from: Timestamp) -> Result<()> {
+        let site = self.kv.site();
+        // A node that has just woken may not have begun its run yet.
+        let runs = match site.runs {
+            Some(_) => self.kv.vouch(Timestamp::ZERO).await.map_err(sql_error)?,
+            None => None,
+        };
+        let is_between_views = site.history.iter().any(|change| change.cut < from && from < change.beginning);
+        let is_foreign = |slot: &Slot| {
+            is_between_views || runs.as_ref().is_some_and(|runs| slot.is_of_another_history(from, runs))
+        };
+        let mark = |slot: &mut Slot, now| {
+            // A slot in use serves another client, whose changes are in order.
+            slot.is_forked |= runs.is_some() && is_foreign(slot) && slot.reader(now).is_none();
+            Ok(())
+        };
+        let slot = self.held(name, mark).await?;
+        if is_foreign(&slot) || slot.has_forked(runs.as_ref()) { Err(forked(name)) } else { Ok(()) }
+    }
+
+    /// True once slots store how far they were read.
+    pub fn stores_sent(&self) -> bool {
+        self.kv.site().runs.is_some()
+    }
+
+    /// Stores that the subscriber may be told of all commits up to `at` and the present, and returns that bound.
+    ///
+    /// # Errors
+    /// 42704 where the slot was dropped, 55006 where another session has it, 55000 where it is lost.
+    pub async fn store_sent(&self, name: &str, reader: SlotReader, at: Timestamp) -> Result<Timestamp> {
+        let store = |slot: &mut Slot, now: TtInterval| {
+            slot.check_free(Some(reader), now)?;
+            if slot.has_forked(self.kv.site().runs.as_ref()) {
+                return Err(forked(name));
+            }
+            slot.sent = slot.sent.max(at).max(now.earliest());
+            Ok(())
+        };
+        Ok(self.held(name, store).await?.sent)
+    }
+
     /// A session begins to read for a slot, and has it for [`SLOT_LEASE`](meridian_catalog::SLOT_LEASE).
     ///
     /// # Errors
@@ -300,6 +355,8 @@ mod tests {
             created: confirmed,
             confirmed,
             hold: None,
+            sent: Timestamp::ZERO,
+            is_forked: false,
         }
     }
 

@@ -46,6 +46,10 @@ impl Subscriptions {
         self.kv.now().map_err(sql_error)
     }
 
+    fn decode(&self, database: DatabaseId, name: &str, row: &[u8]) -> Result<Subscription> {
+        Ok(Subscription::decode(database, name, row)?.at(&self.kv.site()))
+    }
+
     /// Makes one.
     ///
     /// # Errors
@@ -70,7 +74,7 @@ impl Subscriptions {
     /// The store's.
     pub async fn find(&self, database: DatabaseId, name: &str) -> Result<Option<Subscription>> {
         let row = records::read(&*self.kv, key(database, name)).await?;
-        row.map(|row| Subscription::decode(database, name, &row)).transpose()
+        row.map(|row| self.decode(database, name, &row)).transpose()
     }
 
     /// All of them.
@@ -82,7 +86,7 @@ impl Subscriptions {
         let subscription = |(key, row): (Key, Bytes)| match SystemKey::decode(key.as_bytes()) {
             Ok(SystemKey::Subscription { database, name }) => {
                 let database = DatabaseId(u32::try_from(database.get()).unwrap_or_default());
-                Some(Subscription::decode(database, &name, &row))
+                Some(self.decode(database, &name, &row))
             }
             _ => None,
         };
@@ -110,7 +114,7 @@ impl Subscriptions {
     ) -> Result<T> {
         records::change(&*self.kv, [key(database, name)], |[row], _| {
             let found = row.as_ref().ok_or_else(|| undefined(name))?;
-            let mut subscription = Subscription::decode(database, name, found)?;
+            let mut subscription = self.decode(database, name, found)?;
             let result = change(&mut subscription)?;
             subscription.version += 1;
             *row = Some(subscription.encode());
@@ -150,7 +154,7 @@ impl Subscriptions {
                     Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message))
                 }
                 (Some(row), None) => {
-                    let mut subscription = Subscription::decode(database, to, &row)?;
+                    let mut subscription = self.decode(database, to, &row)?;
                     subscription.version += 1;
                     *new = Some(subscription.encode());
                     Ok(())
@@ -185,7 +189,7 @@ impl Subscriptions {
         let keys = [key(of.database, &of.name), followed_key(of.oid)];
         records::change(&*self.kv, keys, |[row, places], _| {
             let found = row.as_ref().ok_or_else(|| undefined(&of.name))?;
-            let mut subscription = Subscription::decode(of.database, &of.name, found)?;
+            let mut subscription = self.decode(of.database, &of.name, found)?;
             let is_free = subscription.follower(now).is_none_or(|follower| follower.token == token);
             if !subscription.is_enabled || !is_free {
                 return Ok(None);
@@ -242,7 +246,7 @@ impl Subscriptions {
     ) -> Result<()> {
         records::change(&*self.kv, [key(of.database, &of.name)], |[row], _| {
             let found = row.as_ref().ok_or_else(|| superseded(&of.name))?;
-            let mut subscription = Subscription::decode(of.database, &of.name, found)?;
+            let mut subscription = self.decode(of.database, &of.name, found)?;
             if subscription.oid != of.oid || subscription.follower.is_none_or(|f| f.token != token) {
                 return Err(superseded(&of.name));
             }

@@ -22,6 +22,7 @@ mod error;
 mod fragment;
 mod hold;
 mod memory;
+mod runs;
 mod session;
 mod site;
 mod tie;
@@ -39,6 +40,7 @@ pub use error::{KvError, RetryReason, Wound};
 pub use fragment::{FragmentPage, FragmentRequest, Holders, Stretch};
 pub use hold::{Held, lock_writes};
 pub use memory::{MemoryClock, MemoryCopies, MemoryKv};
+pub use runs::{Run, Runs, VOUCH_EVERY};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use site::{SiteRole, SiteStatus, ViewChange};
 pub use tie::Tie;
@@ -143,6 +145,15 @@ pub trait Kv: Send + Sync {
     /// [`KvError::Unavailable`] if neither comes about.
     async fn await_answerable(&self, _at: Timestamp) -> Result<(), KvError> {
         Ok(())
+    }
+
+    /// Makes the last run of the history reach the present and `at`, durably, and returns the runs. Call it before a
+    /// follower learns of the commits up to `at`. `None` below cluster version 4.
+    ///
+    /// # Errors
+    /// [`KvError::Unavailable`] if the site is not the primary, or the system shard cannot write.
+    async fn vouch(&self, _at: Timestamp) -> Result<Option<Runs>, KvError> {
+        Ok(None)
     }
 }
 

@@ -42,7 +42,8 @@ use crate::memory::locks::LockSet;
 use crate::memory::snapshot::MemorySnapshot;
 use crate::memory::txn::MemoryTxn;
 use crate::{
-    ChangesPage, ChangesRequest, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions, RetryReason, ScanPage,
+    ChangesPage, ChangesRequest, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions, RetryReason, Runs,
+    ScanPage, SiteStatus,
 };
 
 /// The only node.
@@ -71,6 +72,7 @@ struct Inner {
     released: Notify,
     /// Publications of the catalog pass it. A test holds it to keep them back.
     publications: tokio::sync::Mutex<()>,
+    site: Mutex<Arc<SiteStatus>>,
 }
 
 /// A transaction that has begun and has not ended.
@@ -137,9 +139,18 @@ impl MemoryKv {
             page_rows: limits::SCAN_PAGE_ROWS,
             is_lagging: false,
         };
-        let inner =
-            Inner { state: Mutex::new(state), released: Notify::new(), publications: Default::default() };
+        let inner = Inner {
+            state: Mutex::new(state),
+            released: Notify::new(),
+            publications: Default::default(),
+            site: Mutex::new(SiteStatus::alone()),
+        };
         MemoryKv { inner: Arc::new(inner), host: None }
+    }
+
+    /// Changes the answer of [`Kv::site`], so that a test can play a promotion or a loss of commits.
+    pub fn change_site(&self, change: impl FnOnce(&mut SiteStatus)) {
+        change(Arc::make_mut(&mut self.inner.site.lock()));
     }
 
     /// Moves time forward.
@@ -302,6 +313,20 @@ fn page<'a>(
 impl Kv for MemoryKv {
     fn now(&self) -> Result<TtInterval, KvError> {
         Ok(TtInterval::exact(self.inner.lock().now()))
+    }
+
+    fn site(&self) -> Arc<SiteStatus> {
+        Arc::clone(&self.inner.site.lock())
+    }
+
+    async fn vouch(&self, at: Timestamp) -> Result<Option<Runs>, KvError> {
+        let end = at.max(self.now()?.latest());
+        self.change_site(|site| {
+            // The only node never sleeps, so only a test begins further runs.
+            let extended = site.runs.as_ref().map(|runs| runs.vouched(Timestamp::ZERO, end, 1));
+            site.runs = extended.or_else(|| Some(Runs::first(1, end)));
+        });
+        Ok(self.site().runs.clone())
     }
 
     fn copy_host(&self) -> Option<Arc<dyn crate::CopyHost>> {

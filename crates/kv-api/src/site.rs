@@ -4,6 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use meridian_types::{Duration, Timestamp};
 
+use crate::Runs;
+
 /// The use that a cluster may make of shared keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SiteRole {
@@ -56,6 +58,10 @@ pub struct SiteStatus {
     pub name: String,
     /// The id of the first primary.
     pub lineage: u128,
+    /// The lineage began as a copy of another one, whose schedules and subscriptions it has inherited.
+    pub is_offshoot: bool,
+    /// The runs of the history, up to a second old. `None` until the primary has vouched, at cluster version 4.
+    pub runs: Option<Runs>,
     /// The number of the view.
     pub view: u64,
     /// A word for operators, such as `copying` or `following`.
@@ -90,6 +96,21 @@ impl SiteStatus {
     /// True if the site commits at `now`.
     pub fn is_open(&self, now: Timestamp) -> bool {
         self.role.writes() && !self.is_paused && self.lease_end.is_none_or(|end| now <= end)
+    }
+
+    /// The lineage to store with a record that acts outside of the cluster; `None` while older nodes would drop it.
+    pub fn stamp(&self) -> Option<u128> {
+        (self.runs.is_some() || self.is_offshoot).then_some(self.lineage)
+    }
+
+    /// True if a record with this [stamp](SiteStatus::stamp) belongs to this cluster. An offshoot stamps all of its own.
+    pub fn owns(&self, stamp: Option<u128>) -> bool {
+        stamp.map_or(!self.is_offshoot, |lineage| lineage == self.lineage)
+    }
+
+    /// True if the standby of this pair has commits that its primary lacks, or other rows.
+    pub fn has_forked(&self) -> bool {
+        matches!(self.state, "forked" | "diverged")
     }
 
     /// The age of the frontier.

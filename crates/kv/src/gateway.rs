@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use meridian_kv_api::{
-    ChangesPage, ChangesRequest, CopyHost, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions, SiteRole,
-    SiteStatus,
+    ChangesPage, ChangesRequest, CopyHost, Kv, KvError, KvTxn, ReadOnlyOptions, ReadWriteOptions, Runs,
+    SiteRole, SiteStatus,
 };
 use meridian_rpc::ShardClient;
 use meridian_types::{
@@ -178,6 +178,10 @@ impl Core {
         Duration::from_nanos(half + self.rng.lock().below(ns - half))
     }
 
+    pub(crate) fn random(&self) -> u64 {
+        self.rng.lock().next_u64()
+    }
+
     /// A session's tasks stay on its loop, so that they wake no other thread and use the loop's links.
     fn runtime(&self) -> &Handle {
         meridian_loops::runtime().unwrap_or(&self.runtime)
@@ -307,5 +311,9 @@ impl Kv for Gateway {
 
     async fn await_answerable(&self, at: Timestamp) -> Result<(), KvError> {
         self.core.await_answerable(at).await
+    }
+
+    async fn vouch(&self, at: Timestamp) -> Result<Option<Runs>, KvError> {
+        self.vouch_until(at).await
     }
 }

@@ -93,6 +93,6 @@ pub use meta::{ROOT_GROUP, decode_descriptor, encode_descriptor};
 pub use planted::Planted;
 pub use recovery::Recoverer;
 pub use rescue::VOTERS;
-pub use site::{FrontierNews, SITE_LEASE, SpanRecord};
+pub use site::{FrontierNews, SITE_LEASE, SpanRecord, StoredRuns};
 pub use urgency::Urgency;
 pub use versions::{LeaseEnd, Rewind};

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
-use meridian_keys::{Counter, Pretty, SystemKey};
+use futures::future::{try_join, try_join_all};
+use meridian_keys::{Counter, Pretty, SystemKey, system_span};
 use meridian_kv_api::{KvError, KvWrite, ReplicaChange};
 use meridian_paxos::{MemberKind, Membership};
 use meridian_shard::{ReplicaStatus, Request, ShardDescriptor};
@@ -32,6 +32,9 @@ const LEAP: u64 = 10_000;
 
 /// How long a survivor may take to learn what the others have, and to be elected.
 const ELECTED_WITHIN: Duration = Duration::from_secs(60);
+
+/// How long the other shards wait for the system shard to record the cut. A sealed one needs its neighbour first.
+const CUT_WITHIN: Duration = Duration::from_secs(20);
 
 /// What a recovered shard is brought back to.
 pub const VOTERS: usize = 3;
@@ -194,14 +197,33 @@ impl ClusterAdmin {
     }
 
     async fn carry_out(&self, plan: &Plan, lost: &[NodeId]) -> Result<(), KvError> {
-        // All at once: a sealed shard needs the shard map and its neighbour before it goes on.
-        try_join_all(plan.rescues.iter().map(|rescue| self.revive(rescue, lost))).await?;
+        let cut = plan.rescues.iter().map(|rescue| rescue.complete).min();
+        let record_cut = || async {
+            match cut {
+                Some(cut) => self.gateway.cut_history(cut).await,
+                None => Ok(()),
+            }
+        };
+        let (system, others): (Vec<&Rescue>, Vec<&Rescue>) =
+            plan.rescues.iter().partition(|rescue| rescue.shard.span.overlaps(&system_span()));
+        // Followers must find the cut before they can read a shard that has lost commits.
+        let cut_and_revive = async {
+            let is_recorded = matches!(tokio::time::timeout(CUT_WITHIN, record_cut()).await, Ok(Ok(())));
+            // All at once: a sealed shard needs the shard map and its neighbour before it goes on.
+            try_join_all(others.into_iter().map(|rescue| self.revive(rescue, lost))).await?;
+            Ok::<bool, KvError>(is_recorded)
+        };
+        let revive_system = try_join_all(system.into_iter().map(|rescue| self.revive(rescue, lost)));
+        let (_, is_recorded) = try_join(revive_system, cut_and_revive).await?;
         let replicas = self.survivors(lost).await?;
         let shards = newest(&replicas);
         for shard in &shards {
             let (_, status) =
                 replicas.iter().find(|(_, status)| status.descriptor == **shard).expect("it came from there");
             self.gateway.publish(&[ShardUpdate::of_replica(status.clone())]).await?;
+        }
+        if !is_recorded {
+            record_cut().await?;
         }
         annotations::put(&self.gateway, Annotation::Recovered, ROOT_GROUP, &true.into()).await?;
         if plan.rescues.iter().any(|rescue| rescue.shard.group == ROOT_GROUP) {

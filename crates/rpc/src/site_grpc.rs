@@ -28,7 +28,12 @@ fn senders(request: &SiteRequest) -> &'static [&'static str] {
         Some(site_request::Kind::Follow(follow)) => match follow.kind {
             Some(Follow::Check(_)) => OPERATORS,
             Some(
-                Follow::Round(_) | Follow::Read(_) | Follow::Tell(_) | Follow::Digest(_) | Follow::Bounds(_),
+                Follow::Round(_)
+                | Follow::Read(_)
+                | Follow::Tell(_)
+                | Follow::Digest(_)
+                | Follow::Bounds(_)
+                | Follow::Verdict(_),
             ) => OTHER_SITES,
             _ => OWN_NODES,
         },

@@ -295,6 +295,7 @@ impl Running for RunningMember {
         }
         if let Some(sessions) = self.sessions.get() {
             status.counters.extend(sessions.counters());
+            status.forked = sessions.forked();
         }
     }
 

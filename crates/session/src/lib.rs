@@ -54,6 +54,7 @@ mod event_triggers;
 mod execute;
 mod extended;
 mod factory;
+mod forks;
 mod fragment;
 mod held;
 mod jobs;

@@ -24,6 +24,10 @@ pub enum Bug {
     PromoteBeforeLeaseEnd,
     /// A promotion keeps the versions above the cut.
     NoRewind,
+    /// A round is answered before the primary has vouched for it.
+    RoundNotVouched,
+    /// A node extends the last run across its own start.
+    RunExtendedAcrossStart,
 }
 
 #[cfg(any(test, feature = "planted-bugs"))]

@@ -129,7 +129,7 @@ impl SiteState {
     /// Becomes the standby of `primary`, after pairing or a rewind.
     pub fn follow(&mut self, primary: &SiteState) {
         self.step = Step::Standby;
-        self.lineage = primary.lineage;
+        (self.lineage, self.is_offshoot) = (primary.lineage, primary.is_offshoot);
         self.other_name.clone_from(&primary.name);
         self.lease_end = Timestamp::MAX;
         self.mirror(primary);
@@ -202,6 +202,7 @@ impl SiteState {
     /// Ends the following and fixes the cut. The site has no lease yet, and no standby to wait for.
     pub fn promote(&mut self, view: u64, cut: Timestamp, previous_end: Timestamp) {
         self.step = Step::Promoting;
+        self.clear_flaw();
         self.view = view;
         self.cut = cut;
         self.previous_end = previous_end;

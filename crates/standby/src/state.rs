@@ -119,6 +119,12 @@ pub struct SiteState {
     pub beginning: Timestamp,
     /// Bounds the work of the present step; see [`Step`].
     pub deadline: Timestamp,
+    /// The lineage began as a copy of another one.
+    pub is_offshoot: bool,
+    /// Set at a standby whose primary has lost commits that it has. Their histories agree up to this timestamp.
+    pub forked_at: Option<Timestamp>,
+    /// The rows of this standby differ from the primary's, or may.
+    pub has_diverged: bool,
 }
 
 impl SiteState {
@@ -167,7 +173,17 @@ impl SiteState {
 
     /// True if a standby at `frontier` has every answered commit, and would be promoted by itself.
     pub fn is_lossless(&self, frontier: Timestamp) -> bool {
-        self.answering == Answering::WithStandby && frontier >= self.alone_until
+        self.answering == Answering::WithStandby && frontier >= self.alone_until && self.flaw().is_none()
+    }
+
+    /// The word for a standby that is no copy of its primary, and so may take over only on command.
+    pub fn flaw(&self) -> Option<&'static str> {
+        self.forked_at.map(|_| "forked").or(self.has_diverged.then_some("diverged"))
+    }
+
+    /// Forgets the flaw, when the site's rows are erased or become the primary's.
+    pub fn clear_flaw(&mut self) {
+        (self.forked_at, self.has_diverged) = (None, false);
     }
 }
 
@@ -215,6 +231,12 @@ struct Stored {
     beginning: u64,
     #[prost(fixed64, tag = "21")]
     deadline: u64,
+    #[prost(bool, tag = "22")]
+    is_offshoot: bool,
+    #[prost(fixed64, optional, tag = "23")]
+    forked_at: Option<u64>,
+    #[prost(bool, tag = "24")]
+    has_diverged: bool,
 }
 
 impl SiteState {
@@ -242,6 +264,9 @@ impl SiteState {
             previous_end: self.previous_end.as_nanos(),
             beginning: self.beginning.as_nanos(),
             deadline: self.deadline.as_nanos(),
+            is_offshoot: self.is_offshoot,
+            forked_at: self.forked_at.map(Timestamp::as_nanos),
+            has_diverged: self.has_diverged,
         };
         stored.encode_to_vec().into()
     }
@@ -271,6 +296,9 @@ impl SiteState {
             previous_end: Timestamp::from_nanos(stored.previous_end),
             beginning: Timestamp::from_nanos(stored.beginning),
             deadline: Timestamp::from_nanos(stored.deadline),
+            is_offshoot: stored.is_offshoot,
+            forked_at: stored.forked_at.map(Timestamp::from_nanos),
+            has_diverged: stored.has_diverged,
         })
     }
 }

@@ -98,6 +98,8 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
                 created: now,
                 confirmed: now.prev(),
                 hold: None,
+                sent: Timestamp::ZERO,
+                is_forked: false,
             };
             stmt.cancel.guard(slots.create(&slot)).await??;
             Ok(record([Datum::from(name), confirmed(stmt, &slot)?]))

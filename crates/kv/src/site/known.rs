@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use meridian_kv_api::{KvError, SiteRole, SiteStatus, ViewChange};
+use meridian_kv_api::{KvError, Runs, SiteRole, SiteStatus, ViewChange};
 use meridian_standby::planted::{Bug, is_planted};
 use meridian_standby::{FrontierRecord, Role, SiteState, Step};
 use meridian_types::{Timestamp, TtInterval};
+
+use super::SITE_LEASE;
 
 /// The standby's progress, as the nodes of both sites are told it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -22,12 +24,17 @@ pub struct FrontierNews {
     pub held_by: Option<String>,
     /// The standby has fallen below the primary's horizon, and needs a new copy.
     pub is_lost: bool,
+    /// The primary has lost commits that the standby has.
+    pub has_forked: bool,
+    /// The standby's rows differ from the primary's.
+    pub has_diverged: bool,
 }
 
 /// The site's records at one timestamp.
 pub(super) struct Reading {
     pub(super) state: Option<SiteState>,
     pub(super) copy: Option<FrontierRecord>,
+    pub(super) runs: Option<Runs>,
     /// `None` if it cannot have changed.
     pub(super) history: Option<Arc<[ViewChange]>>,
     pub(super) at: Timestamp,
@@ -45,6 +52,10 @@ pub(super) struct Known {
     /// The last news came from a standby without a whole copy.
     is_copying: bool,
     pub(super) history: Arc<[ViewChange]>,
+    pub(super) runs: Option<Runs>,
+    /// Since when this node has held its lease on `state` without a break. A start, a pause, a jump of the clock and
+    /// an outage of the system shard all break it, and the data may have been set back in any of them.
+    pub(super) woke: Timestamp,
     read_at: Timestamp,
     /// The end of this node's lease on `state`. Zero until the first reading.
     pub(super) until: Timestamp,
@@ -77,6 +88,8 @@ impl Known {
             news: FrontierNews::default(),
             is_copying: false,
             history: Arc::default(),
+            runs: None,
+            woke: Timestamp::ZERO,
             read_at: Timestamp::ZERO,
             until: Timestamp::MAX,
             unlisted_until: Timestamp::ZERO,
@@ -122,23 +135,32 @@ impl Known {
             SiteRole::Primary => Some(self.news.frontier).filter(|at| *at > Timestamp::ZERO),
             SiteRole::Alone | SiteRole::Closed => None,
         };
+        let flaw = match state.step {
+            Step::Standby => state.flaw(),
+            Step::Primary if self.news.has_forked => Some("forked"),
+            Step::Primary if self.news.has_diverged => Some("diverged"),
+            _ => None,
+        };
         SiteStatus {
             role,
             name: state.name.clone(),
             lineage: if self.has_record { state.lineage } else { self.cluster },
+            is_offshoot: state.is_offshoot,
+            runs: self.runs.clone(),
             view: state.view,
-            state: match state.step {
+            state: flaw.filter(|_| self.is_read()).unwrap_or_else(|| match state.step {
                 _ if !self.is_read() => "starting",
                 Step::Standby | Step::Primary if self.news.is_lost => "lost",
                 Step::Standby if frontier.is_none() => "copying",
                 Step::Standby => "following",
                 step => step.name(),
-            },
+            }),
             is_paused: self.is_paused(),
             frontier,
             first_copy: self.first_copy().unwrap_or_default(),
             lossless: frontier.is_some_and(|frontier| state.is_lossless(frontier))
                 && !self.news.is_lost
+                && flaw.is_none()
                 && !self.is_copying,
             lease_end: Some(state.lease_end).filter(|end| *end < Timestamp::MAX && role != SiteRole::Standby),
             held_by: self.news.held_by.clone().filter(|_| role != SiteRole::Alone),
@@ -150,6 +172,11 @@ impl Known {
     /// Adopts a reading, which must be newer than the one before.
     pub(super) fn adopt(&mut self, reading: Reading) {
         let (was_read, role, first_copy) = (self.is_read(), self.role(), self.first_copy());
+        let (began, end) = (reading.until.saturating_sub(SITE_LEASE), |runs: &Runs| runs.last().end);
+        if began > self.until || reading.runs.as_ref().map(end) < self.runs.as_ref().map(end) {
+            self.woke = began;
+        }
+        self.runs = reading.runs;
         self.has_record = reading.state.is_some();
         let old = std::mem::replace(&mut self.state, reading.state.unwrap_or_else(|| SiteState::alone(0)));
         (self.read_at, self.until) = (reading.at, reading.until);
@@ -183,6 +210,7 @@ impl Known {
         if news.frontier >= self.news.frontier || news.frontier == Timestamp::ZERO {
             self.news.frontier = self.news.frontier.max(news.frontier);
             self.news.is_lost = news.is_lost;
+            (self.news.has_forked, self.news.has_diverged) = (news.has_forked, news.has_diverged);
             self.is_copying = news.frontier == Timestamp::ZERO;
             self.news.held_by.clone_from(&news.held_by);
         }

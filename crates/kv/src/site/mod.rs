@@ -13,6 +13,7 @@ mod holds;
 mod known;
 mod reads;
 mod refresh;
+mod runs;
 mod spans;
 mod writes;
 
@@ -30,6 +31,7 @@ use crate::gateway::{Core, Gateway};
 
 pub use known::FrontierNews;
 pub(crate) use reads::{Keys, is_shared};
+pub use runs::StoredRuns;
 pub use spans::SpanRecord;
 
 /// How long a node acts on a site record without reading it again. It outlasts the schema lease, which comes from the

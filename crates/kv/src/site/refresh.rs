@@ -13,8 +13,8 @@ use meridian_kv_api::{
 use meridian_standby::{FrontierRecord, History, SiteState};
 use meridian_types::{Key, Span, Timestamp};
 
-use super::SITE_LEASE;
 use super::known::Reading;
+use super::{SITE_LEASE, StoredRuns};
 use crate::gateway::{Core, Gateway};
 use crate::limits::GIVE_UP_AFTER;
 use crate::snapshot::Snapshot;
@@ -33,7 +33,7 @@ pub(super) fn malformed(what: &str) -> KvError {
     KvError::Internal { detail: format!("the record of {what} is malformed") }
 }
 
-fn state_of(stored: Option<Bytes>) -> Result<Option<SiteState>, KvError> {
+pub(super) fn state_of(stored: Option<Bytes>) -> Result<Option<SiteState>, KvError> {
     stored.map(|bytes| SiteState::decode(&bytes).ok_or_else(|| malformed("the site's role"))).transpose()
 }
 
@@ -90,8 +90,9 @@ impl Core {
     async fn read_site(self: &Arc<Self>) -> Result<Reading, KvError> {
         let until = self.now()?.earliest() + SITE_LEASE;
         let snapshot = self.present();
-        let keys = vec![SystemKey::Site.encode(), SystemKey::Frontier.encode()];
+        let keys = [[SystemKey::Site.encode(), SystemKey::Frontier.encode()], StoredRuns::keys()].concat();
         let mut values = snapshot.multi_get(keys, Locking::PLAIN).await?;
+        let runs = StoredRuns::decode(&values.split_off(2))?;
         let decode = |bytes: Bytes| FrontierRecord::decode(&bytes).ok_or_else(|| malformed("the frontier"));
         let copy = values.pop().flatten().map(decode).transpose()?;
         let state = state_of(values.pop().flatten())?;
@@ -103,7 +104,7 @@ impl Core {
         });
         let history = if has_new_history { Some(read_history(&snapshot).await?) } else { None };
         let at = snapshot.read_timestamp().expect("a snapshot that was read has a timestamp");
-        Ok(Reading { state, copy, history, at, until })
+        Ok(Reading { state, copy, runs, history, at, until })
     }
 }
 
@@ -133,7 +134,8 @@ impl Gateway {
     pub async fn recall_site(&self, snapshot: &dyn KvTxn) -> Result<(), KvError> {
         let state = state_of(snapshot.get(SystemKey::Site.encode(), Locking::PLAIN).await?)?;
         let history = Some(read_history(snapshot).await?);
-        let reading = Reading { state, copy: None, history, at: Timestamp::ZERO, until: Timestamp::ZERO };
+        let reading =
+            Reading { state, copy: None, runs: None, history, at: Timestamp::ZERO, until: Timestamp::ZERO };
         self.core.site.change(|known| {
             if !known.is_read() {
                 known.adopt(reading);

@@ -23,14 +23,18 @@
 //! | `rows.rs` | rows of a backup on their way into storages |
 //! | `template.rs` | `CREATE DATABASE ... TEMPLATE` |
 //! | `schedule.rs` | `CREATE SCHEDULE`: backups that are made again and again |
+//! | `ownership.rs` | which backups belong to this cluster's history |
+//! | `inherited.rs` | schedules and backup jobs in a detached copy |
 //! | `look.rs` | `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP` |
 
 mod history;
+mod inherited;
 mod large_objects;
 mod load;
 mod look;
 mod names;
 mod omissions;
+mod ownership;
 mod patience;
 mod pick;
 mod rows;
@@ -141,6 +145,7 @@ impl DdlServices {
             let origin = self.origin().await?;
             let found = backups(&*folder).await.map_err(file_error)?;
             let next = next_step(&found, &origin, &scope, until);
+            let (next, provenance) = self.own_step(next, until).await?;
             let queued = self.queued(JobWork::Backup, None, "", &self.statement_text).await?;
             let name = backup_name(until, queued.id.get());
             let mut plan = BackupPlan {
@@ -152,6 +157,7 @@ impl DdlServices {
                 since: 0,
                 base: until.as_nanos(),
                 origin,
+                provenance,
                 scope: Some(scope),
                 databases,
                 tables,
@@ -223,6 +229,7 @@ impl DdlServices {
                     let is_of = |scope: &Scope| names::may_have(scope, things, &database);
                     let plan = |m: &Manifest| names.of_backup(things, name, m, &database, &now);
                     let picked = self.pick(&folder, &found, at, is_of, plan).await?;
+                    self.note_histories(&found, picked.chain.last().unwrap_or(&picked.then)).await?;
                     let is_unsaid = matches!(things, Things::Tables(all) if all.iter().any(|t| t.len() < 3));
                     if is_unsaid && database != names.database {
                         self.note(format!(

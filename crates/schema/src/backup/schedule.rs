@@ -41,7 +41,9 @@ impl DdlServices {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
         let (every, keep) = (every.as_nanos(), keep.unwrap_or_default().as_nanos());
-        let plan = SchedulePlan { place: place.to_owned(), every, keep, due: 0 }.to_bytes();
+        let plan =
+            SchedulePlan { place: place.to_owned(), every, keep, lineage: self.lineage_stamp(), due: 0 }
+                .to_bytes();
         let queued = self.queued(JobWork::Schedule, None, name, statement).await?;
         self.put_job(&Job { start_at: Some(self.timestamp()?), plan, ..queued }).await.map(drop)
     }
@@ -70,7 +72,8 @@ impl DdlServices {
                 error,
             ]
         };
-        Ok(self.schedules().await?.iter().map(row).collect())
+        let schedules = self.schedules().await?;
+        Ok(schedules.iter().map(|job| row(self.held_back(job).as_ref().unwrap_or(job))).collect())
     }
 
     pub(super) async fn schedules(&self) -> Result<Vec<Job>> {
@@ -132,6 +135,7 @@ impl DdlServices {
         let Some(last) = last.and_then(|job| BackupPlan::from_bytes(&job.plan).ok()) else { return Ok(()) };
         let folder = open(&plan.place).await.map_err(file_error)?;
         let found: Vec<Found> = backups(&*folder).await.map_err(file_error)?;
+        let found = self.history_owner(Timestamp::ZERO).await?.own_chains(found);
         let scope = last.scope.unwrap_or_default();
         for chain in
             expired(&found, &last.origin, &scope, now.saturating_sub(Duration::from_nanos(plan.keep)))

@@ -371,6 +371,7 @@ pub(super) async fn describe(
         until: plan.until,
         base: plan.base,
         origin: plan.origin.clone(),
+        provenance: plan.provenance.clone(),
         scope: Some(scope),
         release: env!("CARGO_PKG_VERSION").to_owned(),
         descriptors: catalog.records_of(&databases).into_iter().map(record).collect(),

@@ -263,6 +263,9 @@ impl DdlServices {
     /// # Errors
     /// 42704 for a job that does not exist, 55000 for one that is over or can't be stopped.
     pub async fn wish(&self, id: JobId, wish: JobWish) -> Result<()> {
+        if self.wish_inherited(id, wish).await? {
+            return Ok(());
+        }
         let refusal = |job: &Job| {
             let what = match wish {
                 _ if job.state.is_over() => return Some(format!("job {id} has {}", past(job.state))),
@@ -346,7 +349,7 @@ impl DdlServices {
     /// node calls this periodically and runs the returned jobs.
     pub async fn adopt_jobs(&self, room: usize) -> Result<Vec<Job>> {
         let now = self.kv.now().map_err(sql_error)?;
-        let jobs = self.jobs().await?;
+        let jobs = self.without_inherited(self.jobs().await?).await?;
         let mut over: Vec<&Job> = jobs.iter().filter(|j| j.state.is_over()).collect();
         over.sort_by_key(|job| std::cmp::Reverse(job.finished));
         // The limit is per kind, so that backups and TRUNCATE do not push out the records that UNDROP TABLE needs.

@@ -175,6 +175,7 @@ fn alerts(nodes: &[Seen], shards: &BTreeMap<u64, &ReplicaStatus>) -> Vec<String>
             }
         }
     }
+    alerts.extend(super::forks::alerts(nodes.iter().filter_map(|seen| seen.status.as_ref())));
     for (group, replica) in shards {
         if replica.leader.is_none() {
             alerts.push(format!("shard {group} has no leader"));

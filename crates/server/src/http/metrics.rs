@@ -166,6 +166,12 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         writeln!(out, "meridian_clock_master_accepted{{master=\"{master}\"}} {accepted}")
             .expect("a string takes any text");
     }
+    out.push_str(
+        "# HELP meridian_forked Followers that have met another history.\n# TYPE meridian_forked gauge\n",
+    );
+    for (kind, count) in &status.forked {
+        writeln!(out, "meridian_forked{{follower=\"{kind}\"}} {count}").expect("a string takes any text");
+    }
     for (name, value) in &status.counters {
         writeln!(out, "# TYPE meridian_{name}_total counter\nmeridian_{name}_total {value}")
             .expect("a string takes any text");

@@ -13,6 +13,7 @@ mod assets;
 mod cluster;
 mod connections;
 mod copies;
+mod forks;
 mod login;
 mod metrics;
 mod ready;

@@ -12,7 +12,7 @@ pub(crate) enum Outcome {
     Pending,
     /// A write to available tables awaits its commit.
     Tentative,
-    /// The commits belong to another cluster, or to the successor of this primary.
+    /// The commits belong to another cluster, to the successor of this primary, or to a time that may be lost.
     Unknown,
     /// Such a write has failed at its turn.
     Rejected,
@@ -47,6 +47,9 @@ impl Outcome {
         }
         if site.history.iter().any(|change| change.number > stamp.view && change.cut < stamp.at) {
             return Outcome::Lost;
+        }
+        if site.runs.as_ref().is_some_and(|runs| runs.doubts(stamp.at)) {
+            return Outcome::Unknown;
         }
         // A standby's frontier passes the lost commits before it reaches the record of their cut.
         let knows_cuts =
@@ -83,6 +86,16 @@ mod tests {
         let found = [(1, 100), (1, 101), (2, 300), (3, 300)].map(|stamp| outcome(&primary, &[stamp]));
         assert_eq!(found, [Committed, Lost, Committed, Unknown]);
         assert_eq!(outcome(&primary, &[(1, 101), (2, 300)]), Lost, "a later commit hides no loss");
+    }
+
+    #[test]
+    fn a_commit_deep_in_a_gap_is_unknown() {
+        let second = |n: u64| n * 1_000_000_000;
+        let [end, woke] = [100, 200].map(|n| Timestamp::from_nanos(second(n)));
+        let runs = Some(meridian_kv_api::Runs::first(1, end).vouched(woke, woke, 2));
+        let restarted = SiteStatus { runs, ..site(SiteRole::Primary, 0) };
+        let found = [100, 110, 150, 200].map(|at| outcome(&restarted, &[(2, second(at))]));
+        assert_eq!(found, [Committed, Committed, Unknown, Committed]);
     }
 
     #[test]

@@ -58,6 +58,15 @@ async fn at_site(kv: &dyn Kv, receipt: &Receipt, newest: Timestamp) -> Result<()
                 return Err(refusal("a commit of the receipt was lost in a failover")
                     .with_hint("RESET after_receipt, and repeat the work that is missing."));
             }
+            Some(Outcome::Unknown)
+                if receipt.stamps().all(|s| s.lineage != site.lineage || s.view <= site.view) =>
+            {
+                return Err(refusal(
+                    "the receipt comes from a time whose commits this cluster may have lost",
+                )
+                .with_detail("Its data directories were set back, or it has gone on without a majority.")
+                .with_hint("RESET after_receipt, and repeat the work that is missing."));
+            }
             Some(Outcome::Unknown) => {
                 return Err(refusal(
                     "the receipt comes from a later view, so this primary has been replaced",

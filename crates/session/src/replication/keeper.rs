@@ -13,6 +13,9 @@ use tokio::task::JoinHandle;
 /// Renewals within one lease.
 const RENEWALS: u32 = 5;
 
+/// A stream without changes stores its progress this often. Each time costs a commit.
+const IDLE_STORE_EVERY: meridian_types::Duration = meridian_types::Duration::from_millis(500);
+
 #[derive(Default)]
 struct State {
     /// What the subscriber has by its own words.
@@ -27,6 +30,8 @@ pub(crate) struct SlotKeeper {
     pub(crate) name: String,
     pub(crate) is_temporary: bool,
     reader: SlotReader,
+    /// The stored [`Slot::sent`].
+    sent: Timestamp,
     state: Arc<Mutex<State>>,
     task: JoinHandle<()>,
 }
@@ -54,7 +59,32 @@ impl SlotKeeper {
                 }
             }
         });
-        SlotKeeper { slots, name: slot.name.clone(), is_temporary: slot.is_temporary, reader, state, task }
+        SlotKeeper {
+            slots,
+            name: slot.name.clone(),
+            is_temporary: slot.is_temporary,
+            reader,
+            sent: slot.sent,
+            state,
+            task,
+        }
+    }
+
+    /// Precedes messages with places up to `at`. The slot must know of them first, or a subscriber that comes back with
+    /// such a place could not be told from one of another history.
+    pub(crate) async fn cover(&mut self, at: Timestamp) -> Result<()> {
+        if at > self.sent && self.slots.stores_sent() {
+            self.sent = self.slots.store_sent(&self.name, self.reader, at).await?;
+        }
+        Ok(())
+    }
+
+    /// The moment that a keepalive may name, once the stream has reached `seen`.
+    pub(crate) async fn tellable(&mut self, seen: Timestamp, is_asked: bool) -> Result<Timestamp> {
+        if !is_asked && seen <= self.sent + IDLE_STORE_EVERY && self.slots.stores_sent() {
+            return Ok(seen.min(self.sent));
+        }
+        self.cover(seen).await.map(|()| seen)
     }
 
     /// The subscriber has everything up to here.

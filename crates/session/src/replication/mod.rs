@@ -226,7 +226,7 @@ impl Session {
             ("xlogpos", text.clone()),
             ("dbname", text),
         ]);
-        // Clients of logical replication show the number, and compare it with nothing.
+        // A subscriber tells clusters apart by their lineage, and their databases by this number.
         let row = [
             Datum::from(database.to_string()),
             Datum::Int(1),
@@ -276,6 +276,8 @@ impl Session {
             created: at,
             confirmed: at,
             hold: None,
+            sent: Timestamp::ZERO,
+            is_forked: false,
         };
         let slots = self.slots();
         if is_temporary {
@@ -361,15 +363,7 @@ impl Session {
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
         let database = self.snapshot().database(&self.database).map(|d| d.id).unwrap_or_default();
-        if let Some(cut) = cut_below(&*self.shared.kv, from.seen()) {
-            let message = format!("cannot read from logical replication slot \"{name}\"");
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_detail(format!(
-                    "The subscriber has read up to {from}, but changes after {} were lost with the former primary.",
-                    Lsn::after(cut)
-                ))
-                .with_hint("Drop the slot, make it anew and copy the tables again."));
-        }
+        self.cancel.guard(self.slots().check_history(name, from.seen())).await??;
         let (slots, reader) = (self.slots(), self.slot_reader());
         let replication = self.replication.get_or_insert_default();
         let own = replication.temporary.iter().position(|slot| slot.name == name);
@@ -442,6 +436,8 @@ impl Session {
                 Some(messages) => reading.unsent = messages.into(),
                 None => is_idle = true,
             }
+            let newest = reading.unsent.iter().map(|message| message.place.0).max().unwrap_or(0);
+            self.cancel.guard(reading.slot.cover(Timestamp::from_nanos(newest))).await??;
         }
         let (mut frame, mut bytes) = (Vec::new(), 0);
         while bytes < STEP_BYTES
@@ -454,7 +450,8 @@ impl Session {
             bytes += frame.len();
         }
         if reading.unsent.is_empty() {
-            let seen = reading.changes.seen();
+            let seen = reading.slot.tellable(reading.changes.seen(), reading.owes_reply);
+            let seen = self.cancel.guard(seen).await??.max(reading.sent);
             // A place between two views would look like one that was read from the former primary.
             reading.sent = cut_below(&*self.shared.kv, seen).unwrap_or(seen);
         }

@@ -10,7 +10,9 @@ use meridian_catalog::{
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_publisher::{Change, Remote, Row, Value};
+use meridian_stream::Lsn;
 
+use super::identity::{Publisher, forked};
 use crate::api::{BindParams, Flow};
 use crate::jobs::NoSink;
 use crate::session::Session;
@@ -125,8 +127,12 @@ impl Applier {
     /// Commits what was applied, with its place.
     async fn commit(&mut self, followed: Followed) -> Result<()> {
         let kv = self.session.transaction.as_ref().and_then(|t| t.kv.clone());
-        if let Some(kv) = kv {
-            Subscriptions::note(&*kv, &self.subscription, &followed).await?;
+        match kv {
+            Some(kv) => Subscriptions::note(&*kv, &self.subscription, &followed).await?,
+            // A place is stored before it is confirmed, also if its changes have touched nothing.
+            None => {
+                Subscriptions::new(self.session.shared.kv.clone()).pass(&self.subscription, &followed).await?
+            }
         }
         self.say("COMMIT").await?;
         (self.kept, self.followed, self.waiting) = (followed.place, followed, 0);
@@ -155,12 +161,39 @@ impl Applier {
         self.commit(followed).await
     }
 
-    /// Writes down the publisher's lineage, by which receipts find the subscription.
-    pub(super) async fn note_lineage(&mut self, lineage: u128, store: &Subscriptions) -> Result<()> {
-        if self.followed.lineage.replace(lineage) != Some(lineage) {
+    /// Refuses another publisher than the one whose rows the tables have. Stores it, also for receipts to find.
+    pub(super) async fn check_publisher(
+        &mut self,
+        publisher: Publisher,
+        store: &Subscriptions,
+    ) -> Result<()> {
+        let Followed { lineage, system, .. } = self.followed;
+        // A publisher of an older release gets its lineage by an upgrade.
+        let is_other = lineage.is_some_and(|known| known != 0 && known != publisher.lineage)
+            || system.is_some_and(|known| Some(known) != publisher.system);
+        if is_other && self.followed.needs_from().is_some() {
+            return Err(forked("it has another lineage or system identifier than before"));
+        }
+        self.followed.lineage = Some(publisher.lineage);
+        self.followed.system = publisher.system.filter(|_| self.session.shared.kv.site().stamp().is_some());
+        if (self.followed.lineage, self.followed.system) != (lineage, system) {
             store.pass(&self.subscription, &self.followed).await?;
         }
         Ok(())
+    }
+
+    /// Refuses a slot that has moved past changes which the tables lack: another client has consumed them, or this
+    /// cluster has lost them.
+    pub(super) async fn check_slot(&mut self, confirmed: u64, store: &Subscriptions) -> Result<()> {
+        if let Some(needed) = self.followed.needs_from().filter(|needed| *needed < confirmed) {
+            let (confirmed, needed) = (Lsn(confirmed), Lsn(needed));
+            return Err(forked(format!(
+                "the slot is confirmed up to {confirmed}, but the tables stand at {needed}"
+            )));
+        }
+        // PostgreSQL's first keepalives can name places before the confirmed one, which the next check would refuse.
+        self.pass(confirmed);
+        self.keep(store).await
     }
 
     /// Nothing that is followed was committed before this place.

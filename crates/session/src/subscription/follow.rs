@@ -12,6 +12,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::apply::{Applier, OpenCopy};
 use super::confirm::Confirmed;
+use super::identity::{confirmed_place, identify, start_error};
 use super::{publisher_error, quoted_list};
 use crate::api::SessionParams;
 use crate::factory::SessionFactory;
@@ -133,16 +134,15 @@ async fn run(
     subscription: &Subscription,
     (target, is_of_changes): (&Target, &mut bool),
 ) -> Result<()> {
-    applier.note_lineage(lineage_of(target).await?, store).await?;
     for (at, table) in applier.uncopied() {
-        let mut publisher = Connection::open(target, true).await.map_err(publisher_error)?;
+        let mut publisher = connect(target, applier, store).await?;
         let copy = open_copy(&mut publisher, subscription, (&table.schema, &table.name), at).await?;
         *is_of_changes = true;
         applier.copy(at, copy, &mut publisher).await?;
         *is_of_changes = false;
     }
     let Some(slot) = &subscription.slot else { return Ok(()) };
-    let publisher = Connection::open(target, true).await.map_err(publisher_error)?;
+    let publisher = connect(target, applier, store).await?;
     let place = applier.place();
     let command = format!(
         "START_REPLICATION SLOT \"{slot}\" LOGICAL {:X}/{:X} (proto_version '1', publication_names '{}')",
@@ -150,7 +150,8 @@ async fn run(
         place & 0xffff_ffff,
         quoted_list(&subscription.publications, '"').replace('\'', "''")
     );
-    let mut stream = publisher.stream(&command).await.map_err(publisher_error)?;
+    let mut stream = publisher.stream(&command).await.map_err(start_error)?;
+    applier.check_slot(confirmed_place(target, subscription).await?, store).await?;
     let mut confirmed = Confirmed::default();
     let mut report = tokio::time::interval(REPORT);
     // The time that a change has taken here is no silence of the publisher.
@@ -183,14 +184,11 @@ async fn run(
     }
 }
 
-/// Zero for a publisher without receipts, such as PostgreSQL.
-async fn lineage_of(target: &Target) -> Result<u128> {
+/// Opens a replication connection. Each may reach another server, so each is checked.
+async fn connect(target: &Target, applier: &mut Applier, store: &Subscriptions) -> Result<Connection> {
     let mut publisher = Connection::open(target, true).await.map_err(publisher_error)?;
-    let rows = publisher
-        .query("SELECT pg_catalog.current_setting('lineage', true)")
-        .await
-        .map_err(publisher_error)?;
-    Ok(rows.first().and_then(|row| u128::from_str_radix(row.first()?.as_deref()?, 16).ok()).unwrap_or(0))
+    applier.check_publisher(identify(&mut publisher).await?, store).await?;
+    Ok(publisher)
 }
 
 /// Begins to copy a table.

@@ -3,6 +3,7 @@
 //! ```text
 //!   statements   CREATE, ALTER and DROP SUBSCRIPTION
 //!   follow       one node follows each subscription: copies tables, then takes in changes
+//!   identity     whether the publisher still has the history that was followed
 //!   apply        changes as statements of a session, with the place that they end at
 //! ```
 //! The rows of a transaction and its place are committed together (see [`Subscription`](meridian_catalog::Subscription)).
@@ -10,6 +11,7 @@
 mod apply;
 mod confirm;
 mod follow;
+mod identity;
 mod statements;
 #[cfg(test)]
 mod tests;

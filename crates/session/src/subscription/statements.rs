@@ -1,6 +1,6 @@
 //! `CREATE`, `ALTER` and `DROP SUBSCRIPTION`.
 
-use meridian_catalog::{DatabaseId, Followed, FollowedTable, Subscription, check_slot_name};
+use meridian_catalog::{DatabaseId, Followed, FollowedTable, INHERITED, Subscription, check_slot_name};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_plan::subscription::{
@@ -270,9 +270,10 @@ impl Session {
                 if *is_enabled && known.slot.is_none() {
                     return Err(state("cannot enable subscription that does not have a slot name"));
                 }
+                let site = self.shared.kv.site();
                 store
                     .alter(database, name, |s| {
-                        s.is_enabled = *is_enabled;
+                        s.enable(*is_enabled, &site);
                         Ok(())
                     })
                     .await
@@ -356,6 +357,7 @@ impl Session {
             version: 1,
             follower: None,
             error: None,
+            lineage: self.shared.kv.site().stamp(),
         };
         if options.connects == Some(false) {
             let message = "tables were not subscribed, you will have to run ALTER SUBSCRIPTION ... REFRESH PUBLICATION to subscribe the tables";
@@ -409,7 +411,10 @@ impl Session {
         known: &Subscription,
         sink: &mut dyn ResultSink,
     ) -> Result<()> {
-        if let Some(slot) = &known.slot {
+        if let Some(slot) = known.slot.as_ref().filter(|_| !self.shared.kv.site().owns(known.lineage)) {
+            let message = format!("replication slot \"{slot}\" is not dropped: it {INHERITED}");
+            self.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message));
+        } else if let Some(slot) = &known.slot {
             self.refuse_in_block("DROP SUBSCRIPTION")?;
             // Nobody reads for the slot then.
             store

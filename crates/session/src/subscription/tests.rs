@@ -7,6 +7,7 @@ use meridian_publisher::{Change, Column, Remote, Value};
 
 use super::apply::Applier;
 use super::follow::{copy_command, table_query};
+use super::identity::Publisher;
 use crate::Session;
 use crate::tests::{TextSink, World};
 
@@ -72,7 +73,7 @@ async fn a_receipt_of_the_publisher_waits_for_its_commit() {
     use crate::receipts::token::{Receipt, Stamp};
     let mut f = Following::new().await;
     let store = Subscriptions::new(f.world.factory.shared.kv.clone());
-    f.applier.note_lineage(7, &store).await.unwrap();
+    f.applier.check_publisher(Publisher { lineage: 7, system: None }, &store).await.unwrap();
     let stamp = Stamp { lineage: 7, view: 1, at: meridian_types::Timestamp::from_nanos(1) };
     let receipt = Receipt::default().with([stamp]);
     run(&mut f.client, &format!("SET receipt_timeout = 50; SET after_receipt = '{receipt}'")).await;
@@ -159,4 +160,34 @@ async fn a_row_that_comes_with_all_old_values_is_found_by_its_key() {
         f.applier.apply(change, false).await.unwrap();
     }
     assert_eq!(run(&mut f.client, "SELECT * FROM t").await, "[id | v]\n3 | there\nSELECT 1\n");
+}
+
+#[tokio::test]
+async fn a_subscriber_with_rows_stays_with_its_publisher() {
+    let mut f = Following::new().await;
+    let store = Subscriptions::new(f.world.factory.shared.kv.clone());
+    f.world.factory.shared.kv.vouch(meridian_types::Timestamp::ZERO).await.unwrap();
+    let publisher = |lineage, system| Publisher { lineage, system: Some(system) };
+    f.applier.check_publisher(publisher(5, 5), &store).await.unwrap();
+    f.applier.check_publisher(publisher(7, 1), &store).await.expect("nothing has come yet");
+    f.receive("t", insert("1")).await.unwrap();
+    f.restart().await;
+    for other in [publisher(8, 1), publisher(7, 2), publisher(0, 1)] {
+        let refused = f.applier.check_publisher(other, &store).await.unwrap_err();
+        assert!(refused.message.starts_with(meridian_catalog::FORKED), "{refused}");
+    }
+    f.applier.check_publisher(publisher(7, 1), &store).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_slot_that_another_client_has_moved_is_refused() {
+    let mut f = Following::new().await;
+    let store = Subscriptions::new(f.world.factory.shared.kv.clone());
+    f.applier.check_slot(100, &store).await.expect("tables that were not copied begin at the slot");
+    f.receive("t", insert("1")).await.unwrap();
+    f.restart().await;
+    assert_eq!(f.applier.place(), 102);
+    f.applier.check_slot(102, &store).await.unwrap();
+    let refused = f.applier.check_slot(103, &store).await.unwrap_err();
+    assert_eq!(refused.state, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
 }

@@ -7,11 +7,12 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_keys::system_span;
 use meridian_kv_api::{Kv, KvError};
 use meridian_rpc::site::proto::follow_request::Kind;
-use meridian_rpc::site::proto::{FollowDigest, FollowReply, FollowRequest};
+use meridian_rpc::site::proto::{FollowDigest, FollowReply, FollowRequest, FollowVerdict};
 use meridian_standby::SiteState;
-use meridian_types::{Span, Timestamp};
+use meridian_types::{Gate, Span, Timestamp};
 use tokio::time::Instant;
 
+use super::records::Records;
 use super::serve::await_present;
 use super::wire::{ask_other, header, malformed, words};
 use crate::{NamedSpan, Site, SiteError};
@@ -40,7 +41,8 @@ pub(super) async fn check(site: &Arc<Site>) -> Result<FollowReply, SiteError> {
     let state = site.gateway.refresh_site().await?.filter(|state| state.follows() || state.is_followed());
     let state = state.ok_or_else(|| refused("this cluster neither has a standby nor follows a primary"))?;
     let (start, deadline) = (site.gateway.now()?.latest(), Instant::now() + CATCH_UP_WITHIN);
-    while site.gateway.site().frontier < Some(start) && Instant::now() < deadline {
+    let has_forked = || site.gateway.site().state == "forked";
+    while site.gateway.site().frontier < Some(start) && Instant::now() < deadline && !has_forked() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let at = site.gateway.site().frontier;
@@ -53,6 +55,20 @@ pub(super) async fn check(site: &Arc<Site>) -> Result<FollowReply, SiteError> {
         false => format!("sites {sites} differ at {at}:"),
     }];
     lines.extend(differences);
+    let (header, verdict) = (header(site, &state), FollowVerdict { at: at.as_nanos(), is_equal });
+    let recorded = match state.follows() {
+        _ if !site.version.has(Gate::History) => Ok(false),
+        true => heed_verdict(site, &header, verdict).await.map(|()| true),
+        false => ask_other(site, &header, Kind::Verdict(verdict)).await.map(|_| true),
+    };
+    match recorded {
+        Ok(true) if !is_equal || has_forked() => lines.push(
+            "The standby takes over only by `standby promote` now. `standby rejoin` there copies the primary anew."
+                .into(),
+        ),
+        Ok(_) => {}
+        Err(error) => lines.push(format!("The standby has not recorded this result ({error}): repeat the command.")),
+    }
     if at < start {
         lines.push(format!(
             "the standby is {:.1?} behind, and later commits were not compared",
@@ -60,6 +76,23 @@ pub(super) async fn check(site: &Arc<Site>) -> Result<FollowReply, SiteError> {
         ));
     }
     Ok(FollowReply { lines, is_equal, ..FollowReply::default() })
+}
+
+/// Stores the outcome of a check at the standby, unless that has begun another copy since.
+pub(super) async fn heed_verdict(
+    site: &Site,
+    header: &FollowRequest,
+    verdict: FollowVerdict,
+) -> Result<(), SiteError> {
+    let heed = |records: &mut Records| {
+        let is_this_copy = records.frontier.is_some_and(|copy| copy.first_copy.as_nanos() <= verdict.at);
+        if records.follows(header) && is_this_copy {
+            records.state.has_diverged = !verdict.is_equal;
+        }
+    };
+    Records::update(site, heed).await?;
+    site.gateway.refresh_site().await?;
+    Ok(())
 }
 
 /// True if both sites can still read `at`, and show the same there.

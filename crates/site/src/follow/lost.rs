@@ -1,4 +1,4 @@
-//! Writes out the versions above a cut as lines of JSON, before a former primary gives them up.
+//! Writes out the versions above a cut as lines of JSON, before a former primary or a forked standby gives them up.
 
 use std::fmt::Write;
 use std::sync::Arc;

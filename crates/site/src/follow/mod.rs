@@ -10,6 +10,7 @@
 
 mod check;
 mod copies;
+mod history;
 mod lost;
 mod news;
 mod pull;
@@ -103,8 +104,13 @@ async fn answer(site: &Arc<Site>, mut request: FollowRequest) -> Result<FollowRe
     }
     let mut reply = FollowReply::default();
     match kind.clone() {
-        Kind::Round(round) => reply = serve::round(site, round).await?,
-        Kind::Read(read) => reply = serve::read(site, read).await?,
+        // Such a round asks only for the time.
+        Kind::Round(round) if round.after == 0 => reply = serve::round(site, round).await?,
+        Kind::Round(round) => {
+            reply = history::attest(site, &request, serve::round(site, round).await?).await?
+        }
+        Kind::Read(read) => reply = history::attest(site, &request, serve::read(site, read).await?).await?,
+        Kind::Verdict(verdict) => check::heed_verdict(site, &request, verdict).await?,
         Kind::Bounds(span) => reply.bounds = serve::bounds(site, span.into()).await?,
         Kind::Digest(digest) => reply.is_equal = check::has_digest(site, digest).await?,
         Kind::Pull(pull) => reply = pull::pull(site, &request, pull).await?,
@@ -131,7 +137,8 @@ fn admit(site: &Site, request: &FollowRequest, kind: &Kind) -> Result<(), SiteEr
     };
     let (name, version) = (&state.name, site.version.get());
     let refusal = match kind {
-        Kind::Check(_) | Kind::Digest(_) | Kind::Note(_) | Kind::Nudge(_) | Kind::Pull(_) => return Ok(()),
+        Kind::Check(_) | Kind::Digest(_) | Kind::Verdict(_) => return Ok(()),
+        Kind::Note(_) | Kind::Nudge(_) | Kind::Pull(_) => return Ok(()),
         _ if !state.is_followed() || state.view != request.view => {
             format!("site {name} is not the primary of view {}", request.view)
         }

@@ -63,6 +63,8 @@ pub(super) fn note(site: &Site, view: u64, news: FollowNews) {
         copied: Timestamp::from_nanos(news.copied),
         held_by: Some(news.held_by).filter(|words| !words.is_empty()),
         is_lost: news.is_lost,
+        has_forked: news.has_forked,
+        has_diverged: news.has_diverged,
     });
 }
 

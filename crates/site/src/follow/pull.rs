@@ -123,7 +123,11 @@ impl Tenure {
     async fn deal(&self, lane: usize, read: FollowRead) -> Result<Option<Pulled>, SiteError> {
         let nodes = self.site.sound_nodes(SHUNNED_FOR);
         let pull = Kind::Pull(FollowPull { read: Some(read), tenure: self.number });
-        let mut reply = ask_node(&self.site, nodes[lane % nodes.len()], &self.header, pull).await?;
+        let mut reply =
+            ask_node(&self.site, nodes[lane % nodes.len()], &self.header_with_run(), pull).await?;
+        if reply.has_forked {
+            return Err(self.forked(&reply));
+        }
         if reply.is_too_old {
             return Ok(None);
         }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_keys::SystemKey;
-use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions};
+use meridian_kv::StoredRuns;
+use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, Runs};
 use meridian_rpc::site::proto::FollowRequest;
 use meridian_standby::frontier::{IngestLease, Progress};
 use meridian_standby::{FrontierRecord, SiteState};
@@ -28,17 +29,15 @@ pub(super) struct Records {
     pub(super) lease: IngestLease,
     pub(super) frontier: Option<FrontierRecord>,
     pub(super) progress: Option<Progress>,
-    /// Only read here.
+    /// The primary's, while the site follows.
+    pub(super) runs: Option<Runs>,
+    /// Only its flaws change here.
     pub(super) state: SiteState,
 }
 
 fn keys() -> Vec<Key> {
-    vec![
-        SystemKey::Site.encode(),
-        SystemKey::Frontier.encode(),
-        SystemKey::IngestLease.encode(),
-        progress_key(),
-    ]
+    let own = [SystemKey::Site, SystemKey::Frontier, SystemKey::IngestLease].map(|key| key.encode());
+    own.into_iter().chain([progress_key()]).chain(StoredRuns::keys()).collect()
 }
 
 fn decoded<T>(stored: Option<&Bytes>, decode: fn(&[u8]) -> Option<T>) -> Result<Option<T>, KvError> {
@@ -53,6 +52,7 @@ impl Records {
             frontier: decoded(stored[1].as_ref(), FrontierRecord::decode)?,
             lease: decoded(stored[2].as_ref(), IngestLease::decode)?.unwrap_or_default(),
             progress: decoded(stored[3].as_ref(), Progress::decode)?,
+            runs: StoredRuns::decode(&stored[4..])?,
         })
     }
 
@@ -71,9 +71,12 @@ impl Records {
         let outcome = Mutex::new(Records::default());
         let write = |stored: Vec<Option<Bytes>>| {
             let mut records = Records::decode(&stored)?;
+            let before = records.state.clone();
             change(&mut records);
+            records.state = before.changed(|state| state.clone_from(&records.state));
+            let runs = StoredRuns::writes(&stored[4..], records.runs.as_ref());
             let values = [
-                stored[0].clone(),
+                if records.state == before { stored[0].clone() } else { Some(records.state.encode()) },
                 records.frontier.as_ref().map(FrontierRecord::encode),
                 Some(records.lease.encode()),
                 records.progress.as_ref().map(Progress::encode),
@@ -84,6 +87,7 @@ impl Records {
                 .zip(stored)
                 .filter(|(write, old)| write.value != *old)
                 .map(|(write, _)| write)
+                .chain(runs)
                 .collect())
         };
         site.gateway.update(keys(), write).await?;
@@ -104,7 +108,8 @@ impl Records {
 
     /// Forgets all progress and revokes the lease. The next holder clears the site.
     pub(super) fn give_up(&mut self) {
-        (self.frontier, self.progress) = (None, None);
+        (self.frontier, self.progress, self.runs) = (None, None, None);
+        self.state.clear_flaw();
         self.lease.tenure += 1;
     }
 }
@@ -112,7 +117,7 @@ impl Records {
 /// Makes a standby give up its rows and copy the primary again.
 pub(crate) async fn copy_anew(site: &Arc<Site>) -> Result<(), SiteError> {
     let give_up = |records: &mut Records| {
-        if records.state.follows() && records.frontier.is_some() {
+        if records.state.follows() && (records.frontier.is_some() || records.state.flaw().is_some()) {
             records.give_up();
         }
     };

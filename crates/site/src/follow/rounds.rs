@@ -70,12 +70,13 @@ impl Tenure {
     /// `None` if the primary no longer has the versions.
     async fn fetch(&self, after: Timestamp, pause: Duration) -> Result<Option<Round>, SiteError> {
         let round = FollowRound { after: after.as_nanos(), pause_nanos: pause.as_nanos() as u64 };
-        let reply = ask_other(&self.site, &self.header, Kind::Round(round)).await?;
+        let reply = ask_other(&self.site, &self.header_with_run(), Kind::Round(round)).await?;
         self.heard.note(&self.site);
         let until = Timestamp::from_nanos(reply.until);
         if reply.is_too_old {
             return Ok(None);
         }
+        self.adopt_runs(&reply, after).await?;
         if until <= after {
             return Err(malformed());
         }

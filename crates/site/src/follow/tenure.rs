@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::history::{FORKED, Followed};
 use super::pull::PAGE_BYTES;
 use super::records::Records;
 use super::wire::{PROMPTLY, header, other_site, request, words};
@@ -65,6 +66,7 @@ pub(super) struct Tenure {
     /// Has reached zero while the site is being cleared.
     pub(super) progress: Mutex<Progress>,
     pub(super) committed: watch::Sender<Progress>,
+    pub(super) followed: Mutex<Followed>,
     pub(super) heard: Heard,
     pub(super) page_bytes: Mutex<usize>,
     lease_end: Mutex<Timestamp>,
@@ -78,7 +80,9 @@ pub(super) async fn compete(site: &Arc<Site>, state: &SiteState) {
     let (header, began) = (header(site, state), Instant::now());
     loop {
         match take_lease(site, &header).await {
-            Ok(Some((records, previous_end))) => Tenure::new(site, &header, records).hold(previous_end).await,
+            Ok(Some((records, previous))) => {
+                Tenure::new(site, &header, records, previous).hold(previous.end).await
+            }
             Ok(None) => {}
             Err(error) => tracing::debug!(%error, "the ingest lease was not taken"),
         }
@@ -87,19 +91,23 @@ pub(super) async fn compete(site: &Arc<Site>, state: &SiteState) {
     }
 }
 
-/// Returns the records with the new lease, and the end of the one before.
+/// Returns the records with the new lease, and the one before.
 async fn take_lease(
     site: &Arc<Site>,
     header: &FollowRequest,
-) -> Result<Option<(Records, Timestamp)>, SiteError> {
-    let Records { lease: seen, frontier, .. } = Records::read(site).await?;
+) -> Result<Option<(Records, IngestLease)>, SiteError> {
+    let Records { lease: seen, frontier, state, .. } = Records::read(site).await?;
     // The holder of an earlier view can commit nothing, and its ingests only repeat versions.
     if seen.view == header.view && !site.gateway.now()?.after(seen.end) {
         site.wait_past(seen.end).await;
         return Ok(None);
     }
-    let told =
-        FollowNews { frontier: frontier.unwrap_or_default().frontier.as_nanos(), ..FollowNews::default() };
+    let told = FollowNews {
+        frontier: frontier.unwrap_or_default().frontier.as_nanos(),
+        has_forked: state.forked_at.is_some(),
+        has_diverged: state.has_diverged,
+        ..FollowNews::default()
+    };
     let tell = request(site, header, Kind::Tell(told.clone()));
     if let Err(error) = site.call_any(&other_site(site), tell, PROMPTLY).await {
         news::note(site, header.view, FollowNews { held_by: error.to_string(), ..told });
@@ -113,12 +121,18 @@ async fn take_lease(
         }
     };
     let records = Records::update(site, take).await?;
-    Ok((records.lease == mine).then_some((records, seen.end)))
+    Ok((records.lease == mine).then_some((records, seen)))
 }
 
 impl Tenure {
-    fn new(site: &Arc<Site>, header: &FollowRequest, records: Records) -> Tenure {
+    fn new(site: &Arc<Site>, header: &FollowRequest, records: Records, previous: IngestLease) -> Tenure {
         let progress = Progress::resume(records.frontier, records.progress);
+        let followed = Followed {
+            // Before its first copy, a site has only the runs of the empty cluster that it was.
+            runs: records.runs.filter(|_| progress.is_some()),
+            forked_at: records.state.forked_at,
+            unrecorded_until: Some(previous.end).filter(|_| previous.view == header.view),
+        };
         let progress = progress.unwrap_or_else(|| Progress::empty(Timestamp::ZERO));
         Tenure {
             site: Arc::clone(site),
@@ -126,6 +140,7 @@ impl Tenure {
             number: records.lease.tenure,
             progress: Mutex::new(progress.clone()),
             committed: watch::Sender::new(progress),
+            followed: Mutex::new(followed),
             heard: Heard::default(),
             page_bytes: Mutex::new(PAGE_BYTES),
             lease_end: Mutex::new(records.lease.end),
@@ -165,6 +180,8 @@ impl Tenure {
     /// Stores progress, frontier and lease, and only then tells anyone (S-3). False if the tenure is over.
     async fn commit(&self) -> Result<bool, SiteError> {
         let progress = self.progress.lock().clone();
+        // Read after the progress, so that the runs cover it.
+        let followed = self.followed.lock().clone();
         // Shards of GLOBAL tables close timestamps ahead of the clock, and no read may have to wait for those.
         if progress.safe > self.site.gateway.now()?.latest() {
             self.site.wait_past(progress.safe).await;
@@ -175,11 +192,14 @@ impl Tenure {
             if !records.is_held(&self.header, self.number) {
                 return;
             }
-            if is_lost && records.frontier.is_none() {
+            let is_spoilt = is_lost || followed.forked_at.is_some() || records.state.has_diverged;
+            if is_spoilt && records.frontier.is_none() {
                 // An unfinished copy is worth nothing, so it needs no operator's consent to go.
                 return records.give_up();
             }
             records.lease.end = records.lease.end.max(lease_end);
+            records.runs.clone_from(&followed.runs);
+            records.state.forked_at = followed.forked_at;
             records.frontier = progress.record(records.frontier);
             records.progress = (!progress.is_plain()).then(|| progress.clone());
         };
@@ -195,6 +215,8 @@ impl Tenure {
             copied: progress.copied().as_nanos(),
             held_by: self.held_by(&progress).unwrap_or_default(),
             is_lost,
+            has_forked: records.state.forked_at.is_some(),
+            has_diverged: records.state.has_diverged,
             sender: 0,
         };
         news::spread(&self.site, &self.header, told.clone());
@@ -258,8 +280,14 @@ impl Tenure {
             *self.warned.lock() = Some(Instant::now());
             tracing::warn!(%reason, "the standby is held up");
         }
+        // A fork ends only if the right data directories are put back.
+        let pause = match is_stalled {
+            _ if reason.ends_with(FORKED) => WARN_AFTER,
+            true => BEAT,
+            false => AGAIN,
+        };
         self.waits.lock().insert(stage, reason);
-        tokio::time::sleep(if is_stalled { BEAT } else { AGAIN }).await;
+        tokio::time::sleep(pause).await;
     }
 
     /// Reports that the primary's horizon has passed the standby. Its rows stay: they are the only copy at this site.

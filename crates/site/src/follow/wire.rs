@@ -29,7 +29,7 @@ pub(super) fn malformed() -> SiteError {
 /// A request without its kind, which names the sender's pair and view.
 pub(super) fn header(site: &Site, state: &SiteState) -> FollowRequest {
     let pair = Bytes::copy_from_slice(&state.pair.to_be_bytes());
-    FollowRequest { pair, view: state.view, version: site.version.get().get(), kind: None }
+    FollowRequest { pair, view: state.view, version: site.version.get().get(), ..FollowRequest::default() }
 }
 
 pub(super) fn request(site: &Site, header: &FollowRequest, kind: Kind) -> FollowRequest {

@@ -13,6 +13,7 @@ mod promote;
 mod record;
 mod rejoin;
 mod switch;
+mod vouch;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -65,6 +66,7 @@ impl Site {
     /// service can learn only from the other site that it was replaced while it was down.
     pub fn drive_roles(self: &Arc<Self>, host: Arc<dyn RoleHost>) -> BoxFuture<'_, ()> {
         if self.roles.host.set(Arc::clone(&host)).is_ok() {
+            self.spawn(vouch::run(Arc::clone(self), Arc::clone(&host)));
             self.spawn(driver::run(Arc::clone(self), host));
             self.spawn(lease::relieve_commits(Arc::clone(self)));
         }
@@ -72,6 +74,7 @@ impl Site {
             if record::fresh(self).await.is_ok_and(|state| state.leads() && state.arbiter.is_empty()) {
                 let _unanswered = hello::exchange(self).await;
             }
+            vouch::at_start(self).await;
         })
     }
 }

@@ -25,6 +25,21 @@ pub(super) fn new_id(site: &Site, now: Timestamp) -> u128 {
     site.config.cluster.get() ^ (u128::from(now.as_nanos()) * ((1 << 64) | 1))
 }
 
+/// Makes a site a cluster of its own, which inherits the records of its former lineage.
+pub(super) fn branch_off(site: &Site, state: &mut SiteState, lineage: u128) {
+    (state.lineage, state.is_offshoot) = (lineage, site.version.has(Gate::History));
+}
+
+/// Tells the operator what [`branch_off`] does to the inherited records.
+pub(super) fn inheritance(site: &Site) -> &'static str {
+    match site.version.has(Gate::History) {
+        true => "Its schedules, backup jobs and subscriptions are paused: they belong to the other site.",
+        false => {
+            "Its schedules and subscriptions run at both sites, which harms the other one: drop them here."
+        }
+    }
+}
+
 fn check_name(name: &str) -> Done {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     if name.is_empty() || name.len() > NAME_BYTES_MAX || !is_plain {
@@ -199,7 +214,7 @@ pub(super) async fn detach(site: &Arc<Site>, force: bool) -> Done<RoleReply> {
         present.detach();
         if state.step == Step::Deposed {
             // Receipts of the views that this site has missed must not pass here.
-            present.lineage = lineage;
+            branch_off(site, present, lineage);
             if present.beginning < present.cut {
                 present.promote(state.view, state.cut, state.previous_end);
             }
@@ -210,6 +225,9 @@ pub(super) async fn detach(site: &Arc<Site>, force: bool) -> Done<RoleReply> {
         return misplaced(&next, "the pair has changed meanwhile");
     }
     let mut reply = say(format!("{} and {} are no longer a pair.", state.name, state.other_name));
+    if state.step == Step::Deposed {
+        reply.lines.push(inheritance(site).into());
+    }
     let farewell = RoleRequest { kind: Some(Kind::Hello(hello::own(site))) };
     let answer = hello::first_answer(site, &state.other, farewell).await.and_then(hello::opened);
     let other = answer.and_then(|hello| hello::decode(&hello.state)).ok();

@@ -40,9 +40,8 @@ pub(super) async fn watch(site: &Arc<Site>) {
 /// Asks the service once, and sleeps until that is worth doing again. `ended` is since when it has shown an ended lease.
 async fn look(site: &Arc<Site>, ended: &mut Option<Instant>) -> Done {
     let (state, since) = (record::cached(site), ended.take());
-    let Some(frontier) =
-        site.gateway.site().frontier.filter(|_| state.follows() && !state.arbiter.is_empty())
-    else {
+    let may_take_over = state.follows() && !state.arbiter.is_empty() && state.flaw().is_none();
+    let Some(frontier) = site.gateway.site().frontier.filter(|_| may_take_over) else {
         sleep(TICK).await;
         return Ok(());
     };
@@ -93,10 +92,12 @@ pub(super) async fn command(site: &Arc<Site>, dry_run: bool) -> Done<RoleReply> 
         return Ok(forecast);
     }
     if state.arbiter.is_empty() {
-        let lineage = if state.follows() { state.lineage } else { pair::new_id(site, now(site)?) };
+        let lineage = pair::new_id(site, now(site)?);
         let next = record::advance(site, &state, |state, beside| {
             if let Some(cut) = beside.frontier() {
-                state.lineage = lineage;
+                if !state.follows() {
+                    pair::branch_off(site, state, lineage);
+                }
                 state.promote(state.view + 1, cut, Timestamp::ZERO);
             }
         });
@@ -122,7 +123,8 @@ async fn forecast(
     let loss = if state.step == Step::Detached {
         reply.may_lose = true;
         format!(
-            "It becomes a cluster of its own, without later commits. Clients must not name both it and {old}."
+            "It becomes a cluster of its own, without later commits. Clients must not name both it and {old}.\n{}",
+            pair::inheritance(site)
         )
     } else if state.arbiter.is_empty() {
         if is_running {
@@ -158,7 +160,15 @@ async fn forecast(
             "No commit that was answered so far will be lost.".to_owned()
         }
     };
-    reply.lines.push(loss);
+    reply.may_lose |= state.flaw().is_some();
+    reply.lines.push(match state.flaw() {
+        Some(flaw) if state.follows() => {
+            format!(
+                "But {name} is {flaw}. It keeps its own rows, and all in which {old} differs will be lost."
+            )
+        }
+        _ => loss,
+    });
     Ok(reply)
 }
 
@@ -226,6 +236,8 @@ async fn begin(site: &Arc<Site>, state: &SiteState) -> Done {
     let next = record::change(site, |present, beside| {
         if (present.step, present.view) == (Step::Beginning, state.view) && present.lease_end > beginning {
             present.begin(beginning);
+            let run = site.gateway.new_run_id();
+            beside.runs = beside.runs.take().map(|runs| runs.cut(present.cut, beginning, run));
             beside.writes.extend((first..=state.view).map(|view| KvWrite {
                 key: SystemKey::History(view).encode(),
                 value: Some(History { view, ..present.history() }.encode()),

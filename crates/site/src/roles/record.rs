@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_keys::SystemKey;
-use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions};
+use meridian_kv::StoredRuns;
+use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, Runs};
 use meridian_standby::{FrontierRecord, SiteState};
 use meridian_types::Timestamp;
 
@@ -15,6 +16,7 @@ use crate::{Site, follow};
 /// The rest of the transaction that changes the record.
 pub(super) struct Beside {
     pub(super) copy: Option<FrontierRecord>,
+    pub(super) runs: Option<Runs>,
     pub(super) writes: Vec<KvWrite>,
 }
 
@@ -25,6 +27,7 @@ impl Beside {
 
     /// Makes a former primary follow from `frontier`, or copy everything if there is none.
     pub(super) fn follow_from(&mut self, frontier: Option<Timestamp>, safe: Timestamp) {
+        self.runs = self.runs.take().zip(frontier).and_then(|(runs, frontier)| runs.until(frontier));
         let first_copy = self.copy.unwrap_or_default().first_copy;
         let value = frontier.map(|frontier| FrontierRecord { frontier, safe, first_copy }.encode());
         self.writes.push(KvWrite { key: SystemKey::Frontier.encode(), value });
@@ -91,21 +94,26 @@ async fn transact(site: &Arc<Site>, rule: &(dyn Fn(&mut SiteState, &mut Beside) 
     let before = cached(site);
     let write = |mut stored: Vec<Option<Bytes>>| -> Result<Vec<KvWrite>, KvError> {
         let malformed = || KvError::Internal { detail: "the record of the site's role is malformed".into() };
+        let stored_runs = stored.split_off(2);
         let copy = stored.pop().flatten().and_then(|bytes| FrontierRecord::decode(&bytes));
         let state = match stored.pop().flatten() {
             Some(bytes) => SiteState::decode(&bytes).ok_or_else(malformed)?,
             None => unpaired(site),
         };
-        let mut beside = Beside { copy, writes: Vec::new() };
+        let mut beside = Beside { copy, runs: StoredRuns::decode(&stored_runs)?, writes: Vec::new() };
         let next = state.changed(|state| rule(state, &mut beside));
         if next != state {
             beside.writes.push(KvWrite { key: SystemKey::Site.encode(), value: Some(next.encode()) });
         }
+        beside.writes.extend(StoredRuns::writes(&stored_runs, beside.runs.as_ref()));
         Ok(beside.writes)
     };
     site.gateway
         .ungated()
-        .update(vec![SystemKey::Site.encode(), SystemKey::Frontier.encode()], write)
+        .update(
+            [[SystemKey::Site.encode(), SystemKey::Frontier.encode()], StoredRuns::keys()].concat(),
+            write,
+        )
         .await?;
     let after = fresh(site).await?;
     if after.step.name() != before.step.name() {

@@ -31,6 +31,7 @@ pub(super) async fn command(site: &Arc<Site>, lost_into: String) -> Done<RoleRep
     let mut reply = match state.step {
         Step::Deposed => give_up_changes(site, &state, &lost_into).await?,
         Step::Rejoining => say("An earlier command has written the lost changes out."),
+        Step::Standby if state.flaw().is_some() => return give_up_copy(site, &state, &lost_into).await,
         Step::Standby if site.gateway.site().state == "lost" => {
             follow::copy_anew(site).await?;
             return Ok(say(format!("{name} copies {other_name} anew.")));
@@ -53,6 +54,37 @@ pub(super) async fn command(site: &Arc<Site>, lost_into: String) -> Done<RoleRep
             "{name} is the standby of {other_name}. It could not return to the cut, so it copies anew."
         ),
     });
+    Ok(reply)
+}
+
+/// A standby that is no copy of its primary writes out the commits that only it may have, and copies anew.
+async fn give_up_copy(site: &Arc<Site>, state: &SiteState, url: &str) -> Done<RoleReply> {
+    let SiteState { name, other_name, .. } = state;
+    let other = hello::exchange(site).await?;
+    if other.pair != state.pair || !other.is_followed() {
+        return refuse(format!("{other_name} is not the primary of {name}, so there is nothing to copy"));
+    }
+    let mut reply = RoleReply::default();
+    if let Some(fork) = state.forked_at {
+        if url.is_empty() {
+            return refuse(format!(
+                "{name} has commits that {other_name} has lost: it needs --lost-into for them"
+            ));
+        }
+        let since = fork.max(site.gateway.site().first_copy);
+        let lost = follow::write_lost(site, state, since, url).await?;
+        let (changes, date) = (lost.changes, date(since));
+        reply =
+            say(format!("Changes after {date}, which {other_name} may lack: {changes}. They are in {url}:"));
+        reply.lines.extend(lost.files.iter().map(|file| format!("  {file}")));
+        if !lost.is_complete || since > fork {
+            reply
+                .lines
+                .push(format!("Some may be missing, because the past of {name} does not reach the fork."));
+        }
+    }
+    follow::copy_anew(site).await?;
+    reply.lines.push(format!("{name} copies {other_name} anew."));
     Ok(reply)
 }
 
@@ -119,6 +151,8 @@ pub(super) async fn finish(site: &Arc<Site>, state: SiteState) -> Done {
         if is_same_rejoin(present, &state) && present.deadline < past {
             present.follow(&primary);
             beside.follow_from(is_equal.then_some(state.cut), past);
+            // The digests have shown that the histories agree, so this site adopts the runs that it meets.
+            beside.runs = None;
         }
     });
     next.await.map(|_| ())

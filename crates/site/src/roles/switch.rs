@@ -77,6 +77,12 @@ async fn prepare(site: &Arc<Site>, state: &SiteState) -> Done {
     if !other.follows() {
         return misplaced(&other, "it must follow before it can take over");
     }
+    if let Some(flaw) = other.flaw() {
+        return refuse(format!(
+            "{} is {flaw}, so it is no copy of {}: run `standby rejoin` there first",
+            other.name, state.name
+        ));
+    }
     // The standby gets committed rows only.
     let Ok(committed) = timeout(CATCH_UP_WITHIN, site.sql.await_tentative_writes()).await else {
         return refuse("tentative writes still wait for their commit: see meridian.copies");

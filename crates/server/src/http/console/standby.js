@@ -6,6 +6,8 @@ import { moment, seconds, since } from './format.js';
 const ADVICE = {
   deposed: 'The other site has taken over. “meridian standby rejoin” makes this one its standby.',
   lost: 'The standby fell more than gc.ttl behind. At the standby, “meridian standby rejoin” copies everything anew.',
+  forked: 'The primary has lost commits that the standby has. At the standby, run “meridian standby rejoin” or “promote”.',
+  diverged: 'The sites differ. At the standby, “meridian standby rejoin” copies everything anew.',
   detached: 'The pair has ended. “meridian standby promote” makes this cluster writable.',
 };
 
