@@ -188,6 +188,7 @@ impl Lowerer<'_> {
         });
         let conds = substituted.as_deref().unwrap_or(written);
         let mut spans = spans::spans(get, index, &collated::for_spans(get, index, conds), self.est.guide);
+        spans.wider.iter_mut().for_each(|wider| collated::restore_keys(get, index, wider));
         let total = if predicate.is_empty() { total } else { total * self.est.keeps_of(predicate, get) };
         let is_implied = |i: &usize| !predicate.is_empty() && implied(Row::of(get), predicate, &written[*i]);
         let by_predicate: Vec<usize> = (0..conds.len()).filter(is_implied).collect();

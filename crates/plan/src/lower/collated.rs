@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use meridian_catalog::IndexDesc;
-use meridian_datum::collation::Collator;
+use meridian_datum::collation::{Collator, is_key};
 
-use crate::collated::{as_key, searched};
+use crate::collated::{as_key, key, searched};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get};
 use crate::optimize::strip_relabel;
@@ -51,6 +51,21 @@ fn adapt(cond: &mut Expr, col: ColId, collator: Collator) {
     });
     if compares_bytes && !(is_equality && collator.is_deterministic()) {
         *cond = Expr::bool(true);
+    }
+}
+
+/// The inverse of [`for_spans`] for a part of its conditions. Statistics hold texts, and no sort keys.
+pub(super) fn restore_keys(get: &Get, index: &IndexDesc, cond: &mut Expr) {
+    let Expr::Column { index: col, ty } = cond else {
+        return cond.for_each_child_mut(&mut |child| restore_keys(get, index, child));
+    };
+    let mut parts =
+        index.columns.iter().filter_map(|part| Some((get.table.ordinal(part.column), part.collator()?)));
+    let own = parts.find(|(ordinal, _)| get.col(*ordinal) == *col);
+    if is_key(ty.element().as_ref().unwrap_or(ty))
+        && let Some((ordinal, collator)) = own
+    {
+        *cond = key(&Expr::column(get.col(ordinal), get.table.part_type(ordinal).of_values()), collator);
     }
 }
 
