@@ -74,15 +74,35 @@ pub(super) fn start_before_length(tokens: &mut [TokenWithSpan], at: usize) {
     }
 }
 
-/// Removes FROM in `trim([LEADING] FROM x)`: sqlparser accepts it only after the characters to trim.
+/// Removes FROM in `trim([LEADING] FROM x)`: sqlparser accepts it only after the characters to trim. It also loses the
+/// side in `trim(LEADING x, characters)`, which becomes `trim(LEADING characters FROM x)`.
 pub(super) fn shorten_trim(tokens: &mut Vec<TokenWithSpan>, at: usize) {
     if tokens.get(at + 1).is_none_or(|t| t.token != Token::LParen) {
         return;
     }
     let is_side = |t: &TokenWithSpan| ["LEADING", "TRAILING", "BOTH"].iter().any(|w| is_word(&t.token, w));
-    let from = if tokens.get(at + 2).is_some_and(is_side) { at + 3 } else { at + 2 };
-    if words(tokens, from, &["FROM"]) {
-        tokens.remove(from);
+    let has_side = tokens.get(at + 2).is_some_and(is_side);
+    let first = at + 2 + usize::from(has_side);
+    if words(tokens, first, &["FROM"]) {
+        tokens.remove(first);
+    }
+    if !has_side {
+        return;
+    }
+    let (mut depth, mut comma) = (0, None);
+    for end in first..tokens.len() {
+        match (&tokens[end].token, comma) {
+            (Token::LParen | Token::LBracket, _) => depth += 1,
+            (Token::Comma, None) if depth == 0 => comma = Some(end),
+            (Token::RParen, Some(comma)) if depth == 0 => {
+                tokens[comma].token = Token::make_keyword("FROM");
+                tokens[first..=comma].rotate_right(1);
+                return tokens[first..end].rotate_left(comma + 1 - first);
+            }
+            (Token::RParen, None) if depth == 0 => return,
+            (Token::RParen | Token::RBracket, _) => depth -= 1,
+            _ => {}
+        }
     }
 }
 
