@@ -164,6 +164,15 @@ struct DistinctArgs<'a> {
     keys: Vec<SortKey>,
 }
 
+/// The columns that DISTINCT compares, among the arguments and the order arguments behind them. A volatile order
+/// argument has another value than the argument that it repeats.
+fn compared(call: &AggregateCall) -> std::ops::Range<usize> {
+    let args = call.args.len();
+    let is_by_args =
+        call.order_args.is_empty() || call.order_args.iter().any(meridian_plan::Expr::is_volatile);
+    if is_by_args { 0..args } else { args..args + call.order_args.len() }
+}
+
 /// Columns with a last one for the groups.
 fn with_groups(columns: impl IntoIterator<Item = Column>, groups: &[u32]) -> Batch {
     let groups_column =
@@ -185,7 +194,7 @@ impl<'a> CallState<'a> {
     pub(super) fn new(ctx: Ctx<'a>, call: &'a AggregateCall) -> Self {
         let key = |column| SortKey { column, descending: false, nulls_first: false };
         let group = call.args.len() + call.order_args.len();
-        let keys = || [group].into_iter().chain(0..call.args.len()).map(key).collect();
+        let keys = || [group].into_iter().chain(compared(call)).map(key).collect();
         let new = || DistinctArgs { seen: HashSet::new(), late: None, is_closed: false, keys: keys() };
         let collects = matches!(&call.function, Aggregation::BuiltIn(function) if function.collects());
         CallState {
@@ -234,9 +243,10 @@ impl<'a> CallState<'a> {
         let Some(distinct) = &mut self.distinct else {
             return self.take(ctx, &input.args, &input.order_args, groups).await;
         };
+        let values = if compared(self.call).start == 0 { &input.args } else { &input.order_args };
         let (mut rows, mut late, mut grown) = (Vec::new(), Vec::new(), 0);
         for (row, &group) in groups.iter().enumerate() {
-            let key = (group, input.args.iter().map(|c| c.get(row)).collect::<Vec<Datum>>());
+            let key = (group, values.iter().map(|c| c.get(row)).collect::<Vec<Datum>>());
             if distinct.is_closed {
                 if !distinct.seen.contains(&key) {
                     late.push(row as u32);
@@ -324,7 +334,7 @@ impl<'a> CallState<'a> {
         let mut last: Option<Batch> = None;
         let group = self.call.args.len() + self.call.order_args.len();
         while let Some(batch) = rows.next(ctx.stmt).await? {
-            let mut keys: Vec<usize> = (0..self.call.args.len()).collect();
+            let mut keys: Vec<usize> = compared(self.call).collect();
             keys.push(group);
             let same = |a: &Batch, row_a: usize, b: usize| {
                 keys.iter().all(|&c| a.column(c).cmp_rows(row_a, batch.column(c), b).is_eq())

@@ -135,6 +135,12 @@ impl Binder<'_> {
         // ORDER BY names arguments as they were written, before they got the aggregate's types.
         let written: Vec<Expr> = args.iter().filter(|_| call.distinct).map(|(a, _)| a.clone()).collect();
         let (function, cast) = self.aggregation(call, args)?;
+        // JSON has no order and no equality, so the values are compared before they are converted.
+        let compared: Vec<Expr> = if makes_json(&call.name) {
+            written.iter().map(|a| self.settle(a.clone())).collect::<Result<_>>()?
+        } else {
+            cast.iter().filter(|_| call.distinct).cloned().collect()
+        };
         let mut order_args: Vec<Expr> = Vec::new();
         let mut order_by = Vec::new();
         for key in call.order_by {
@@ -143,17 +149,17 @@ impl Binder<'_> {
             let e = self.sorted_by(key, e)?;
             let (descending, nulls_first) = super::order::direction(&key.options);
             let column = order_args.len();
-            let argument = written.iter().position(|a| same_expr(a, &e)).and_then(|at| cast.get(at));
+            let argument = written.iter().position(|a| same_expr(a, &e)).and_then(|at| compared.get(at));
             order_args.push(argument.cloned().unwrap_or(e));
             order_by.push(SortKey { column, descending, nulls_first });
         }
-        if call.distinct && !order_args.iter().all(|o| cast.iter().any(|a| same_expr(a, o))) {
+        if call.distinct && !order_args.iter().all(|o| compared.iter().any(|a| same_expr(a, o))) {
             let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(at));
         }
-        if call.distinct && (heeds_order(&call.name) || matches!(function, Aggregation::Defined(_))) {
+        if heeds_order(&call.name) || matches!(function, Aggregation::Defined(_)) || !order_args.is_empty() {
             // PostgreSQL finds duplicates by sorting, and applications count on the order.
-            for a in &cast {
+            for a in &compared {
                 if !order_args.iter().any(|o| same_expr(a, o)) {
                     let column = order_args.len();
                     order_args.push(a.clone());

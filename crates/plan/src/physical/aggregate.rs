@@ -90,7 +90,7 @@ pub struct AggregateCall {
     pub name: Arc<str>,
     /// Arguments over the input row, of `function.arg_types`.
     pub args: Vec<Expr>,
-    /// Every distinct argument once.
+    /// Rows with equal `order_args` count once. If there are none, `args` are compared.
     pub distinct: bool,
     /// `FILTER (WHERE ...)` over the input row.
     pub filter: Option<Expr>,
