@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use meridian_datum::{DataType, Field, UserKind, UserType};
 
-use crate::ids::{ObjectId, SchemaId, TableId};
+use crate::ids::{ColumnId, ObjectId, SchemaId, TableId};
+use crate::notes::{Notes, Part};
 use crate::object::Object;
 use crate::quote_ident;
 use crate::snapshot::CatalogSnapshot;
@@ -17,13 +18,19 @@ pub(crate) const ARRAY: u32 = 0x8000_0000;
 
 /// The schema, the name and the visible columns of a table or a view.
 fn relation(snapshot: &CatalogSnapshot, id: ObjectId) -> Option<(SchemaId, &str, Vec<Field>)> {
-    let field = |name: &String, ty: &DataType| Field { name: name.clone(), ty: ty.clone() };
+    let field = |name: &String, ty: &DataType, notes: &Notes, id| Field {
+        name: name.clone(),
+        ty: ty.clone(),
+        collation: notes.collation(Part::Column(id)),
+    };
     if let Some(Object::View(view)) = snapshot.object(id) {
-        let fields = view.columns.iter().map(|c| field(&c.name, &c.ty));
+        let numbered = view.columns.iter().zip(1..);
+        let fields = numbered.map(|(c, number)| field(&c.name, &c.ty, &view.head.notes, ColumnId(number)));
         return Some((view.head.schema, &view.head.name, fields.collect()));
     }
     let table = snapshot.table(TableId(id.0))?;
-    let fields = table.columns.iter().filter(|c| !c.hidden).map(|c| field(&c.name, &c.ty));
+    let fields =
+        table.columns.iter().filter(|c| !c.hidden).map(|c| field(&c.name, &c.ty, &table.notes, c.id));
     Some((table.schema, &table.name, fields.collect()))
 }
 

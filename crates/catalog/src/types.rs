@@ -16,7 +16,8 @@ use meridian_datum::{
 use crate::descriptor::TableDesc;
 use crate::extensions::{EXTENSION_MARK, with_schemas};
 use crate::functions::quote_ident;
-use crate::ids::ObjectId;
+use crate::ids::{ColumnId, ObjectId};
+use crate::notes::Part;
 use crate::object::{Object, TypeDesc, TypeKind};
 use crate::snapshot::CatalogSnapshot;
 use crate::successor::Source;
@@ -173,8 +174,12 @@ impl Making<'_> {
             }
             TypeKind::Domain(domain) => UserKind::Domain(self.resolved(&domain.base)),
             TypeKind::Composite(composite) => {
-                let field = |f: &Field| Field { name: f.name.clone(), ty: self.resolved(&f.ty) };
-                UserKind::Composite(composite.fields.iter().map(field).collect())
+                let field = |(f, number): (&Field, u32)| Field {
+                    name: f.name.clone(),
+                    ty: self.resolved(&f.ty),
+                    collation: desc.head.notes.collation(Part::Column(ColumnId(number))),
+                };
+                UserKind::Composite(composite.fields.iter().zip(1..).map(field).collect())
             }
         };
         let made = DataType::User(Arc::new(user_type(self.snapshot, desc, kind)));

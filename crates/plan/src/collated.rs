@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use meridian_datum::collation::{Collator, KEY, LABEL, TEXT, VERSION, key_type};
-use meridian_datum::{DataType, Datum, FunctionDef, ResolvedFunction};
+use meridian_datum::collation::{
+    Collator, KEY, LABEL, PARTS_KEY, PARTS_VALUE, TEXT, VERSION, has_keys, key_of_parts, key_type,
+};
+use meridian_datum::{DataType, Datum, FunctionDef, ResolvedFunction, Result};
 
 use crate::expr::Expr;
 use crate::optimize::strip_relabel;
@@ -27,8 +29,45 @@ pub(crate) fn key(text: &Expr, collator: Collator) -> Expr {
     }
 }
 
-/// The inverse of [`key`], for a value of type `ty`.
+/// How values become the keys that are compared in their place.
+pub(crate) enum Keying {
+    /// Texts, or arrays of texts.
+    Text(Collator),
+    /// Values that hold texts, with the layout that [`PARTS_KEY`] takes.
+    Parts(Datum),
+}
+
+impl Keying {
+    /// The key of an expression, without its labels.
+    pub(crate) fn of(&self, value: &Expr) -> Expr {
+        let mut value = value.clone();
+        unlabel(&mut value);
+        match self {
+            Keying::Text(collator) => key(&value, *collator),
+            Keying::Parts(layout) => {
+                let own = value.ty().base();
+                let is_text = own.element().as_ref().unwrap_or(&own).is_collatable();
+                let one = if is_text { key_type() } else { DataType::Record };
+                let ty = if own.is_array() { DataType::array(one) } else { one };
+                let layout_type = meridian_datum::natural_type(layout);
+                call(&PARTS_KEY, vec![value, Expr::Const(layout.clone(), layout_type)], ty)
+            }
+        }
+    }
+
+    pub(crate) fn of_constant(&self, value: &Datum) -> Result<Datum> {
+        match self {
+            Keying::Text(collator) => Ok(collator.key(value)),
+            Keying::Parts(layout) => key_of_parts(value, layout),
+        }
+    }
+}
+
+/// The inverse of [`Keying::of`], for a value of type `ty`.
 pub(crate) fn text(key: Expr, ty: DataType) -> Expr {
+    if !has_keys(&ty) {
+        return call(&PARTS_VALUE, vec![key], ty);
+    }
     let element = ty.element().unwrap_or_else(|| ty.clone()).base();
     call(&TEXT, vec![key, oid(element.oid())], ty)
 }
@@ -44,6 +83,11 @@ fn arguments<'e>(e: &'e Expr, def: &'static FunctionDef) -> Option<&'e [Expr]> {
 pub(crate) fn as_key(e: &Expr) -> Option<(&Expr, Collator)> {
     let [text, name] = arguments(e, &KEY)? else { return None };
     Some((text, Collator::stored(name.as_const()?.as_str()?, VERSION).ok()?))
+}
+
+/// `true` for an expression that [`Keying::of`] has made.
+pub(crate) fn is_keyed(e: &Expr) -> bool {
+    arguments(e, &KEY).or(arguments(e, &PARTS_KEY)).is_some()
 }
 
 /// The operand that a key part with this collator can be searched for: a text, or the text within its sort key.

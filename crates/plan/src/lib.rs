@@ -53,7 +53,7 @@ pub use bind::available::plan_merge;
 pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
 };
-pub use bind::{VariableType, plan_type, trigger_rows};
+pub use bind::{VariableType, plan_type, plan_type_collation, trigger_rows};
 pub use bounds::text_after;
 pub use explain::{Form, OperatorStats, Outcome, PlanStats, explain_with_stats};
 pub use expr::{DomainRules, Expr};

@@ -105,6 +105,15 @@ pub struct OutputColumn {
     pub ty: DataType,
     /// The table's oid and the column's number, where it is a plain column; zeroes otherwise.
     pub origin: (u32, i16),
+    /// Its collation, unless that is its type's.
+    pub collation: Option<u32>,
+}
+
+impl OutputColumn {
+    /// A column that comes from no table.
+    pub fn new(name: impl Into<String>, ty: DataType) -> Self {
+        OutputColumn { name: name.into(), ty, origin: (0, 0), collation: None }
+    }
 }
 
 /// The command tag of CommandComplete, without counts.

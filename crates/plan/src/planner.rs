@@ -257,6 +257,7 @@ fn query_statement(
                     let (relation, id) = c.origin;
                     let number = |id| ctx.snapshot.attnum(relation, meridian_catalog::ColumnId(id)) as i16;
                     OutputColumn {
+                        collation: binder.result_collation(&c),
                         name: c.name,
                         ty: c.ty,
                         origin: (relation, u32::try_from(id).map_or(id, number)),
@@ -375,7 +376,7 @@ fn ddl_statement(
 
 fn session_statement(s: SessionStatement) -> PlannedStatement {
     let tag = session_tag(&s);
-    let text = |name: &str| OutputColumn { name: name.to_owned(), ty: DataType::Text, origin: (0, 0) };
+    let text = |name: &str| OutputColumn::new(name, DataType::Text);
     let columns: Option<Arc<[OutputColumn]>> = match &s {
         SessionStatement::Show(name) => Some(Arc::from([text(show_name(name))])),
         SessionStatement::ShowCluster(name) => Some(Arc::from([text(name)])),
@@ -387,11 +388,7 @@ fn session_statement(s: SessionStatement) -> PlannedStatement {
         }
         // Those of its parameters that come back.
         SessionStatement::Call { routine, .. } if !routine.columns.is_empty() => {
-            let column = |(name, ty): &(Arc<str>, DataType)| OutputColumn {
-                name: name.to_string(),
-                ty: ty.clone(),
-                origin: (0, 0),
-            };
+            let column = |(name, ty): &(Arc<str>, DataType)| OutputColumn::new(&**name, ty.clone());
             Some(routine.columns.iter().map(column).collect())
         }
         _ => None,
@@ -512,7 +509,7 @@ fn explain(
     }
     let lines = crate::explain::explain(&inner, form, ctx.snapshot);
     let ty = if form.json { DataType::Json } else { DataType::Text };
-    let column = OutputColumn { name: "QUERY PLAN".to_owned(), ty, origin: (0, 0) };
+    let column = OutputColumn::new("QUERY PLAN", ty);
     let planned = PlannedStatement {
         param_types: inner.param_types.clone(),
         columns: Some(Arc::from([column])),

@@ -119,7 +119,7 @@ impl Session {
             (None, _) => None,
         };
         if defer.is_some() {
-            let id = OutputColumn { name: "job_id".to_owned(), ty: DataType::Int8, origin: (0, 0) };
+            let id = OutputColumn::new("job_id", DataType::Int8);
             planned.columns = Some([id].into());
         }
         Ok(defer)

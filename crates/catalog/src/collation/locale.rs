@@ -24,6 +24,9 @@ pub struct Locale {
     /// The version of the order at CREATE or at the last REFRESH; `None` for the order of bytes.
     #[prost(string, optional, tag = "5")]
     pub version: Option<String>,
+    /// The tag whose rules apply in place of `icu`. Locales of earlier releases have none, and so keep their order.
+    #[prost(string, optional, tag = "115")]
+    pub canonical: Option<String>,
 }
 
 /// The collator of one of libc's locales, as `de_DE.UTF-8`.
@@ -48,7 +51,10 @@ impl Locale {
     /// The locale's rules as a collation.
     pub fn rules(&self) -> Result<Collation> {
         if let Some(icu) = &self.icu {
-            let collator = Collator::new(icu, !self.is_nondeterministic)?;
+            let collator = match &self.canonical {
+                Some(tag) => Collator::of_tag(tag, !self.is_nondeterministic)?,
+                None => Collator::new(icu, !self.is_nondeterministic)?,
+            };
             return Ok(Collation { collator: Some(collator), cases: Some(collator.name()) });
         }
         let collator = of_libc(&self.collate)?;
@@ -78,7 +84,7 @@ impl Locale {
 
     pub(super) fn to_hint(&self) -> String {
         let mut parts = vec![&*self.collate, &*self.ctype, self.version.as_deref().unwrap_or_default()];
-        parts.extend(self.icu.as_deref());
+        parts.extend(self.icu.iter().chain(&self.canonical).map(String::as_str));
         parts.join("\0")
     }
 
@@ -89,6 +95,7 @@ impl Locale {
             ctype: parts.next().unwrap_or_default(),
             version: parts.next().filter(|version| !version.is_empty()),
             icu: parts.next(),
+            canonical: parts.next(),
             is_nondeterministic: false,
         }
     }

@@ -72,7 +72,7 @@ fn positive() -> TypeDesc {
 }
 
 fn pair() -> TypeDesc {
-    let field = |name: &str, ty| Field { name: name.into(), ty };
+    let field = |name: &str, ty| Field::new(name, ty);
     let fields = vec![field("a", DataType::Int4), field("m", DataType::unresolved(17_011))];
     user_type(17_014, "pair", TypeKind::Composite(CompositeDesc { relation: 17_016, fields }))
 }

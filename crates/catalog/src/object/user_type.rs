@@ -284,9 +284,8 @@ impl CompositeRecord {
     }
 
     fn desc(self) -> Result<CompositeDesc, CodecError> {
-        let field = |f: FieldRecord| {
-            Ok::<_, CodecError>(Field { ty: data_type(f.type_oid, f.type_modifier)?, name: f.name })
-        };
+        let field =
+            |f: FieldRecord| Ok::<_, CodecError>(Field::new(f.name, data_type(f.type_oid, f.type_modifier)?));
         let fields = self.fields.into_iter().map(field).collect::<Result<_, _>>()?;
         Ok(CompositeDesc { relation: self.relation, fields })
     }

@@ -118,12 +118,18 @@ impl CatalogSnapshot {
         reader: Reader,
     ) -> Result<Vec<String>> {
         let Some(partitioning) = &parent.partitioning else { return Ok(Vec::new()) };
+        let types = partitioning.types(parent);
+        let is_citext = |at: usize| matches!(types[at], DataType::Plain(_)) && types[at].is_collatable();
         let collated = |(at, text): (usize, String)| match KeyCollation::clause(partitioning.collation(at)) {
+            // Rows are routed by the bytes of a `citext`.
+            _ if reader != Reader::Client && partitioning.strategy == Strategy::Range && is_citext(at) => {
+                format!("({text} COLLATE \"C\")")
+            }
             clause if clause.is_empty() => text,
             clause => format!("({text}{clause})"),
         };
         let texts = partitioning.texts(parent).into_iter().enumerate().map(collated).collect();
-        let keys = Keys { texts, types: partitioning.types(parent) };
+        let keys = Keys { texts, types };
         Ok(match bound {
             Bound::Hash { modulus, remainder } => {
                 let key = keys.texts.join(", ");

@@ -384,7 +384,7 @@ impl Renumber<'_> {
 
     fn user_type(&self, ty: TypeDesc) -> TypeDesc {
         let TypeDesc { head, array_oid, kind } = ty;
-        let field = |Field { name, ty }: Field| Field { name, ty: self.ty(ty) };
+        let field = |f: Field| Field::new(f.name, self.ty(f.ty));
         let kind = match kind {
             TypeKind::Enum(labels) => TypeKind::Enum(labels),
             TypeKind::Range(range) => {

@@ -36,11 +36,15 @@ pub static UPPER: FunctionDef =
 pub static INITCAP: FunctionDef =
     def("initcap", &[Text, Text], Text, |_, a| Ok(capitalized(text(a), language(a)?).into()));
 
+/// `(pattern)`: the regular expression in which only ASCII has cases and classes.
+pub static ASCII_PATTERN: FunctionDef =
+    def("ascii_pattern", &[Text], Text, |_, a| Ok([crate::regex::ASCII_MARK, text(a)].concat().into()));
+
 fn text(args: &[Datum]) -> &str {
     args[0].as_str().unwrap_or_default()
 }
 
-fn collator(name: &Datum) -> Result<Collator> {
+pub(super) fn collator(name: &Datum) -> Result<Collator> {
     thread_local! {
         /// Each row asks, and nearly always for the collator of the row before.
         static LAST: Cell<Option<Collator>> = const { Cell::new(None) };

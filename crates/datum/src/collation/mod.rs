@@ -4,6 +4,8 @@
 //! by ICU's sort key and still holds the text. So sorts, joins and groups run as they do for any other type.
 
 mod functions;
+mod parts;
+mod samples;
 mod tag;
 #[cfg(test)]
 mod tests;
@@ -15,7 +17,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use icu_collator::CollatorBorrowed;
 use icu_locale_core::LanguageIdentifier;
 
-pub use self::functions::{ASCII, INITCAP, KEY, LABEL, LOWER, TEXT, UPPER};
+pub use self::functions::{ASCII, ASCII_PATTERN, INITCAP, KEY, LABEL, LOWER, TEXT, UPPER};
+pub use self::parts::{PARTS_KEY, PARTS_VALUE, is_document_without_texts, key_of_parts};
+pub use self::samples::check_sort_keys;
+pub use self::tag::canonical;
 use crate::compare::trim_blanks;
 use crate::plain::collated;
 pub use crate::plain::collated::{is_key, key_type};
@@ -35,6 +40,7 @@ struct Rules {
     name: String,
     version: String,
     is_deterministic: bool,
+    is_for_search: bool,
     language: LanguageIdentifier,
     icu: CollatorBorrowed<'static>,
 }
@@ -43,8 +49,13 @@ impl Collator {
     /// The collator of a locale, written as a language tag (`de-u-co-phonebk`) or in ICU's older form
     /// (`de@collation=phonebook`). A deterministic one orders texts that the locale finds equal by their bytes.
     pub fn new(locale: &str, is_deterministic: bool) -> Result<Collator> {
+        Collator::of_tag(&tag::normalized(locale)?, is_deterministic)
+    }
+
+    /// The collator of a tag that [`canonical`] has made.
+    pub fn of_tag(tag: &str, is_deterministic: bool) -> Result<Collator> {
         let suffix = if is_deterministic { "" } else { NONDETERMINISTIC };
-        Collator::stored(&(tag::normalized(locale)? + suffix), VERSION)
+        Collator::stored(&[tag, suffix].concat(), VERSION)
     }
 
     /// The collator that had this name and version.
@@ -58,10 +69,16 @@ impl Collator {
                 return Ok(*found);
             }
         }
-        let (language, icu) = tag::open(name.trim_end_matches(NONDETERMINISTIC))?;
-        let is_deterministic = !name.ends_with(NONDETERMINISTIC);
-        let rules =
-            Rules { name: name.to_owned(), version: version.to_owned(), is_deterministic, language, icu };
+        let tag = name.trim_end_matches(NONDETERMINISTIC);
+        let (language, icu) = tag::open(tag.trim_end_matches(tag::SEARCH))?;
+        let rules = Rules {
+            name: name.to_owned(),
+            version: version.to_owned(),
+            is_deterministic: !name.ends_with(NONDETERMINISTIC),
+            is_for_search: tag.ends_with(tag::SEARCH),
+            language,
+            icu,
+        };
         let new = Collator(Box::leak(Box::new(rules)));
         let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
         Ok(*known.entry((new.name(), new.version())).or_insert(new))
@@ -100,15 +117,40 @@ impl Collator {
             Datum::Array(array) => return Datum::Array(Arc::new(array.mapped(key_type(), |e| self.key(e)))),
             other => return other.clone(),
         };
+        collated::value(self.key_bytes(compared, self.0.is_deterministic), text)
+    }
+
+    fn key_bytes(self, text: &str, breaks_ties: bool) -> Vec<u8> {
+        if self.0.is_for_search {
+            check_searchable(text);
+        }
         meridian_budget::reserve(8 * text.len());
         let mut key: Vec<u8> = Vec::with_capacity(4 * text.len() + 12);
-        let Ok(()) = self.0.icu.write_sort_key_to(compared, &mut key);
-        if self.0.is_deterministic {
+        let Ok(()) = self.0.icu.write_sort_key_to(text, &mut key);
+        if breaks_ties {
             // A sort key has no zero byte, so the text only breaks ties.
             key.push(0);
-            key.extend_from_slice(compared.as_bytes());
+            key.extend_from_slice(text.as_bytes());
         }
-        collated::value(key, text)
+        key
+    }
+}
+
+/// Refuses the characters for which ICU's variant `search` has rules that the crate lacks. Making a key has no errors,
+/// so this one unwinds, without the panic hook, to where the statement's panics are caught.
+fn check_searchable(text: &str) {
+    let has_own_rules = |c: &char| {
+        matches!(u32::from(*c),
+            0x338 | 0x2260 | 0x5F3 | 0x5F4 // not equal; Hebrew geresh
+            | 0x600..=0x6FF | 0xFB50..=0xFDFF | 0xFE70..=0xFEFC // Arabic
+            | 0xE00..=0xEFF | 0x1980..=0x19DF | 0xAA80..=0xAADF // Thai, Lao, Tai
+            | 0x1100..=0x11FF | 0x3130..=0x318F | 0xAC00..=0xD7FF) // Hangul
+    };
+    if let Some(c) = text.chars().find(has_own_rules) {
+        let what =
+            format!("the character U+{:04X} under a collation of the variant \"search\"", u32::from(c));
+        let error = SqlError::unsupported(what).with_hint("Use the language's standard collation.");
+        std::panic::resume_unwind(Box::new(error));
     }
 }
 

@@ -21,6 +21,20 @@ const SETTINGS: [(&str, &str, &[&str]); 9] = [
     ("kv", "maxvariable", &["space", "punct", "symbol", "currency"]),
 ];
 
+type Settings = BTreeMap<&'static str, String>;
+
+/// Ends the tag of a collator that stands for ICU's variant `search`.
+pub(super) const SEARCH: &str = " search";
+
+/// Other codes of the languages that have an order of their own: those of ISO 639-2, and withdrawn ones.
+const ALIASES: &str = "afr=af amh=am ara=ar asm=as aze=az bel=be ben=bn bod=bo bos=bs bre=br bul=bg ces=cs cym=cy \
+    dan=da deu=de dzo=dz ell=el eng=en epo=eo est=et ewe=ee fao=fo fas=fa fin=fi fra=fr fry=fy ful=ff glg=gl guj=gu \
+    hau=ha heb=he hin=hi hrv=hr hun=hu hye=hy ibo=ig isl=is jpn=ja kal=kl kan=kn kat=ka kaz=kk khm=km kir=ky kor=ko \
+    kur=ku lao=lo lav=lv lin=ln lit=lt mal=ml mar=mr mkd=mk mlt=mt mon=mn mya=my nep=ne nno=nn nob=nb nor=no ori=or \
+    orm=om pan=pa pol=pl pus=ps ron=ro rus=ru sin=si slk=sk slv=sl sme=se spa=es sqi=sq srp=sr swe=sv tam=ta tel=te \
+    tgl=fil tha=th ton=to tuk=tk tur=tr uig=ug ukr=uk urd=ur uzb=uz vie=vi wol=wo yid=yi yor=yo zho=zh \
+    ita=it nld=nl por=pt iw=he mo=ro sh=sr-Latn";
+
 /// A setting's value as a language tag spells it.
 fn short(value: &str) -> &str {
     match value {
@@ -45,10 +59,9 @@ fn invalid(locale: &str) -> SqlError {
     ))
 }
 
-/// The language and the settings of a locale. As in ICU, a language that is not known has the root order.
-fn parts(locale: &str) -> Result<(LanguageIdentifier, BTreeMap<&'static str, String>)> {
-    let lower = locale.to_ascii_lowercase().replace('_', "-");
-    let (tag, keywords) = lower.split_once('@').unwrap_or((&lower, ""));
+/// The language of a locale in lower case, and all keys and values behind it.
+fn split(lower: &str) -> (&str, Vec<(&str, &str)>) {
+    let (tag, keywords) = lower.split_once('@').unwrap_or((lower, ""));
     let tag = tag.split_once('.').or_else(|| tag.split_once("-x-")).map_or(tag, |(tag, _)| tag);
     let (language, extension) = tag.split_once("-u-").unwrap_or((tag, ""));
     let mut written: Vec<(&str, &str)> =
@@ -57,6 +70,17 @@ fn parts(locale: &str) -> Result<(LanguageIdentifier, BTreeMap<&'static str, Str
     while let Some(key) = words.next() {
         written.push((key, words.next_if(|word| word.len() > 2).unwrap_or("true")));
     }
+    (language, written)
+}
+
+fn in_lower_case(locale: &str) -> String {
+    locale.to_ascii_lowercase().replace('_', "-")
+}
+
+/// The language and the settings of a locale. As in ICU, a language that is not known has the root order.
+fn parts(locale: &str) -> Result<(LanguageIdentifier, Settings)> {
+    let lower = in_lower_case(locale);
+    let (language, written) = split(&lower);
     let mut settings = BTreeMap::new();
     for (name, value) in written {
         let Some((key, _, values)) = SETTINGS.iter().find(|(key, old, _)| name == *key || name == *old)
@@ -78,11 +102,43 @@ pub(super) fn normalized(locale: &str) -> Result<String> {
         return Err(invalid(locale));
     }
     let (language, settings) = parts(locale)?;
+    Ok(joined(&language, settings))
+}
+
+fn joined(language: &LanguageIdentifier, settings: Settings) -> String {
     let mut tag = language.to_string();
     for (at, (key, value)) in settings.into_iter().enumerate() {
         tag.extend([if at == 0 { "-u-" } else { "-" }, key, "-", &value]);
     }
-    Ok(tag)
+    tag
+}
+
+/// The tag whose rules give ICU's order for a locale, if the crate would read the locale as another one. Fails with
+/// 0A000 if the crate lacks these rules.
+pub fn canonical(locale: &str) -> Result<Option<String>> {
+    let own = normalized(locale)?;
+    let (mut language, mut settings) = parts(locale)?;
+    let lower = in_lower_case(locale);
+    let mut aliases = ALIASES.split_whitespace().filter_map(|pair| pair.split_once('='));
+    if let Some((_, usual)) = aliases.find(|(alias, _)| *alias == language.language.as_str()) {
+        let usual: LanguageIdentifier = usual.parse().map_err(|_| invalid(locale))?;
+        (language.language, language.script) = (usual.language, language.script.or(usual.script));
+    }
+    if split(&lower).1.contains(&("va", "posix")) && language.to_string() == "en-US" {
+        language = "en-US-posix".parse().map_err(|_| invalid(locale))?;
+    }
+    let variant = settings.get("co").cloned().unwrap_or_default();
+    match (variant.as_str(), language.language.as_str()) {
+        // For most scripts, `search` has the order of another variant. Making a key refuses the other scripts.
+        ("search", "de") => settings.insert("co", "phonebk".to_owned()),
+        ("search", "und" | "en" | "fr" | "it" | "nl" | "pt") => settings.remove("co"),
+        ("search", _) | ("searchjl", "ko") | ("big5han" | "gb2312" | "gb2312han", "zh") => {
+            return Err(SqlError::unsupported(format!("the variant \"{variant}\" of locale \"{locale}\"")));
+        }
+        _ => None,
+    };
+    let suffix = if variant == "search" { SEARCH } else { "" };
+    Ok(Some(joined(&language, settings) + suffix).filter(|tag| *tag != own))
 }
 
 /// The language and ICU's collator of a [`normalized`] tag.

@@ -26,3 +26,44 @@ fn equal_keys_keep_their_own_texts() {
     assert_eq!(a, b);
     assert_eq!(text_of(&a, &DataType::Text), Datum::text("Côte"));
 }
+
+#[test]
+fn the_keys_are_those_that_indexes_hold() {
+    let hex = |locale, text| -> String {
+        let key = Collator::new(locale, false).unwrap().key_bytes(text, false);
+        key.iter().map(|byte| format!("{byte:02x}")).collect()
+    };
+    let keys = [hex("und", "Côte"), hex("und-u-ks-level2", "Ab"), hex("sv", "å"), hex("und-u-kn", "a10")];
+    assert_eq!(keys, ["", "", "", ""]);
+    check_sort_keys().unwrap();
+    let refused = samples::check_against("0123456789abcdef").unwrap_err();
+    assert!(refused.message.contains("other sort keys"), "{refused:?}");
+}
+
+#[test]
+fn the_crates_that_make_the_keys_are_pinned() {
+    let manifest = include_str!("../../../../Cargo.toml");
+    let crates: Vec<&str> = manifest.lines().filter(|line| line.starts_with("icu_")).collect();
+    assert!(crates.len() >= 7 && crates.iter().all(|line| line.contains("\"=")), "{crates:?}");
+}
+
+#[test]
+fn only_new_collations_read_other_names_of_a_locale() {
+    let tag = |locale| canonical(locale).map_err(|error| error.state);
+    assert_eq!(tag("swe-SE@colNumeric=yes"), Ok(Some("sv-SE-u-kn-true".to_owned())));
+    assert_eq!(tag("sv"), Ok(None));
+    assert_eq!(tag("sv-u-co-search"), Err(SqlState::FEATURE_NOT_SUPPORTED));
+    // Earlier releases stored keys of the root order under this name.
+    let is_swedish = |of: Collator| of.key(&Datum::text("z")) < of.key(&Datum::text("å"));
+    assert!(is_swedish(Collator::of_tag("sv", true).unwrap()));
+    assert!(!is_swedish(Collator::new("swe", true).unwrap()));
+}
+
+#[test]
+fn a_search_collator_refuses_the_scripts_that_it_has_no_rules_for() {
+    let collator = Collator::of_tag(&canonical("de-u-co-search-ks-level1").unwrap().unwrap(), false).unwrap();
+    assert_eq!(collator.key(&Datum::text("Bär")), collator.key(&Datum::text("baer")));
+    let refused =
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| collator.key(&Datum::text("한글"))));
+    assert_eq!(refused.unwrap_err().downcast::<SqlError>().unwrap().state, SqlState::FEATURE_NOT_SUPPORTED);
+}

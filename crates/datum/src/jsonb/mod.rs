@@ -23,6 +23,7 @@ mod tests;
 use std::sync::Arc;
 
 pub(crate) use build::Value;
+pub(crate) use order::rank;
 
 use crate::decimal::{Decimal, MAX_SCALE};
 

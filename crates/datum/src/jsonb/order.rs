@@ -11,7 +11,7 @@ use meridian_keys::{Direction, KeyBuilder};
 
 use super::{Jsonb, Kind, Node};
 
-fn rank(kind: Kind) -> u8 {
+pub(crate) fn rank(kind: Kind) -> u8 {
     match kind {
         Kind::Null => 0,
         Kind::String => 1,

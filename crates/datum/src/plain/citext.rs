@@ -64,7 +64,18 @@ fn text(datum: &Datum) -> &str {
 }
 
 fn value(datum: &Datum) -> Datum {
-    CITEXT.value(bytes(text(datum)))
+    of_text(text(datum))
+}
+
+pub(crate) fn of_text(text: &str) -> Datum {
+    CITEXT.value(bytes(text))
+}
+
+/// The lower case of a `citext`, and its text as it was written. `None` for other values.
+pub(crate) fn cases(datum: &Datum) -> Option<(&str, &str)> {
+    let Datum::Plain(value) = datum else { return None };
+    let bytes = value.is_of(&CITEXT).then(|| value.bytes())?;
+    Some((std::str::from_utf8(split_hidden(bytes).0).ok()?, written(bytes)))
 }
 
 pub(super) const CASTS: &[Cast] = &[
@@ -102,6 +113,10 @@ comparisons!(&[C, C]);
 
 /// All of them ignore case, with and without the star.
 pub(super) const OPERATORS: &[FunctionDef] = &[
+    own("~<~", &[C, C], Ty::Bool, |_, a| Ok(Datum::Bool(a[0] < a[1]))),
+    own("~<=~", &[C, C], Ty::Bool, |_, a| Ok(Datum::Bool(a[0] <= a[1]))),
+    own("~>~", &[C, C], Ty::Bool, |_, a| Ok(Datum::Bool(a[0] > a[1]))),
+    own("~>=~", &[C, C], Ty::Bool, |_, a| Ok(Datum::Bool(a[0] >= a[1]))),
     own("~~", &[C, C], Ty::Bool, LIKE),
     own("~~*", &[C, C], Ty::Bool, LIKE),
     own("!~~", &[C, C], Ty::Bool, NOT_LIKE),

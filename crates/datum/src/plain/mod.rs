@@ -4,7 +4,7 @@
 //! nothing of it (some end with what only their text shows, [`split_hidden`]): what a type brings is its row of `pg_type`, how values are read and written, and its functions.
 
 mod bits;
-mod citext;
+pub(crate) mod citext;
 pub(crate) mod collated;
 pub(crate) mod formula;
 pub(crate) mod geometry;

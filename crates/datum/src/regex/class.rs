@@ -86,19 +86,26 @@ pub(super) struct Items {
     pub(super) without_newline: bool,
     /// Upper and lower case are alike.
     pub(super) folds: bool,
+    /// Characters beyond ASCII have no cases, and are in no named class.
+    pub(super) is_ascii: bool,
 }
 
 impl Items {
+    fn knows(&self, c: char) -> bool {
+        !self.is_ascii || c.is_ascii()
+    }
+
     fn lists(&self, c: char) -> bool {
         self.ranges.iter().any(|(a, b)| (*a..=*b).contains(&c))
-            || self.names.iter().any(|(name, negated)| name.contains(c) != *negated)
+            || self.names.iter().any(|(name, negated)| (self.knows(c) && name.contains(c)) != *negated)
     }
 
     fn contains(&self, c: char) -> bool {
         if self.without_newline && c == '\n' {
             return false;
         }
-        let listed = self.lists(c) || self.folds && (self.lists(lower(c)) || self.lists(upper(c)));
+        let listed =
+            self.lists(c) || self.folds && self.knows(c) && (self.lists(lower(c)) || self.lists(upper(c)));
         listed != self.negated
     }
 }
@@ -122,6 +129,11 @@ impl Class {
         let cases = [c, c.to_ascii_lowercase(), c.to_ascii_uppercase()];
         let own = cases.into_iter().filter(|c| c.is_ascii() && items.contains(*c));
         Class { ascii: own.fold(0, |set, c| set | 1 << u32::from(c)), items }
+    }
+
+    /// Sets [`Items::is_ascii`], which changes nothing in the table.
+    pub(super) fn limit_to_ascii(&mut self) {
+        self.items.is_ascii = true;
     }
 
     pub(super) fn contains(&self, c: char) -> bool {

@@ -31,6 +31,9 @@ const QUICK_STATES: usize = 32;
 /// Nor can its compiler be interrupted.
 const QUICK_PATTERN_BYTES: usize = 8 << 10;
 
+/// Begins a pattern in which only ASCII has cases and classes. No client can send it.
+pub(crate) const ASCII_MARK: &str = "\0ascii ";
+
 /// What the characters of a pattern mean.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) enum Flavour {
@@ -112,13 +115,18 @@ impl Regex {
     /// # Errors
     /// 2201B for a pattern that PostgreSQL refuses, and for one that would need too much memory.
     pub(crate) fn new(pattern: &str, syntax: Syntax) -> Result<Regex> {
-        let (alternatives, groups) = parse::parse(pattern, syntax)?;
+        let of_ascii = pattern.strip_prefix(ASCII_MARK);
+        let (alternatives, groups) = parse::parse(of_ascii.unwrap_or(pattern), syntax)?;
         let translated = (pattern.len() <= QUICK_PATTERN_BYTES).then(|| tree::for_regex_crate(&alternatives));
         let quick = translated.flatten().and_then(|(text, exact)| {
             let regex = regex::RegexBuilder::new(&text).size_limit(1 << 20).build().ok()?;
-            Some(Quick { regex, ascii_only: !exact })
+            Some(Quick { regex, ascii_only: !exact || of_ascii.is_some() })
         });
-        Ok(Regex { program: Program::new(&alternatives, groups)?, quick })
+        let mut program = Program::new(&alternatives, groups)?;
+        if of_ascii.is_some() {
+            program.limit_to_ascii();
+        }
+        Ok(Regex { program, quick })
     }
 
     /// How many groups capture.

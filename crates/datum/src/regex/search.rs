@@ -90,7 +90,8 @@ impl<'a> Search<'a> {
     }
 
     fn holds(&self, assertion: Assertion, at: usize) -> bool {
-        let word = |c: Option<char>| c.is_some_and(is_word);
+        let word =
+            |c: Option<char>| c.is_some_and(|c| is_word(c) && (c.is_ascii() || !self.program.is_ascii));
         let (before, after) = (|| word(self.char_before(at)), || word(self.char_at(at)));
         match assertion {
             Assertion::TextStart => at == 0,
@@ -375,7 +376,8 @@ impl<'a> Search<'a> {
         if one.is_empty() {
             return false;
         }
-        let fold = |c: char| if folds { crate::characters::lower(c) } else { c };
+        let has_cases = |c: char| c.is_ascii() || !self.program.is_ascii;
+        let fold = |c: char| if folds && has_cases(c) { crate::characters::lower(c) } else { c };
         let mut expected = one.chars().cycle();
         let alike = text.chars().all(|c| expected.next().is_some_and(|e| fold(e) == fold(c)));
         let (len, each) = (text.chars().count(), one.chars().count());

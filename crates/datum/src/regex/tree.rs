@@ -149,6 +149,8 @@ pub(super) struct Program {
     pub(super) root: Node,
     /// How many groups capture.
     pub(super) groups: usize,
+    /// Only the letters of ASCII have cases and make words.
+    pub(super) is_ascii: bool,
 }
 
 impl Program {
@@ -163,7 +165,12 @@ impl Program {
             Builder { steps: Vec::new(), classes: Vec::new(), looks: Vec::new(), contents, depth: 0 };
         let root = builder.alternatives(alternatives)?;
         let Builder { steps, classes, looks, .. } = builder;
-        Ok(Program { steps, classes, looks, root, groups })
+        Ok(Program { steps, classes, looks, root, groups, is_ascii: false })
+    }
+
+    pub(super) fn limit_to_ascii(&mut self) {
+        self.is_ascii = true;
+        self.classes.iter_mut().for_each(Class::limit_to_ascii);
     }
 }
 

@@ -49,6 +49,15 @@ pub struct Field {
     pub name: String,
     /// Its type.
     pub ty: DataType,
+    /// The oid of its collation, unless that is its type's. Descriptors keep it in their notes instead.
+    pub collation: Option<u32>,
+}
+
+impl Field {
+    /// A field that has the collation of its type.
+    pub fn new(name: impl Into<String>, ty: DataType) -> Field {
+        Field { name: name.into(), ty, collation: None }
+    }
 }
 
 /// A label of an enum.

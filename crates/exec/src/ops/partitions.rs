@@ -28,7 +28,9 @@ fn border(table: &TableDesc, prefix: &Prefix, key: &Key) -> Vec<Datum> {
     let (parts, mut values) = (&table.primary.columns, Vec::new());
     for (position, part) in parts.iter().enumerate() {
         let ty = table.part_type(table.ordinal(part.column));
-        let is_plain = prefix.buckets() == 0 && part.collator().is_none() && !ty.base().is_array();
+        // No COLLATE can give the order of bytes to the texts within a row or a document.
+        let has_parts = ty.base().is_array() || ty.base().is_composite() || ty.base() == DataType::Jsonb;
+        let is_plain = prefix.buckets() == 0 && part.collator().is_none() && !has_parts;
         if !is_plain
             || part.direction != parts[0].direction
             || !prefix.enter(&mut reader, position).unwrap_or(false)
@@ -54,6 +56,8 @@ fn literal(value: &Datum, ty: &DataType) -> String {
     // The key is in the order of bytes, whatever the column's collation is.
     if matches!(ty, DataType::Text | DataType::Varchar(_) | DataType::Char(_)) {
         quoted + " COLLATE \"C\""
+    } else if matches!(ty, DataType::Plain(_)) && ty.is_collatable() {
+        format!("{quoted}::{} COLLATE \"C\"", ty.stored_name())
     } else {
         quoted
     }

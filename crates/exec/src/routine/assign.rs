@@ -231,7 +231,8 @@ impl Run<'_, '_> {
                     Some(f) => (Arc::from(f.name.as_str()), f.ty.clone()),
                     None => (Arc::from(format!("f{}", at + 1)), meridian_datum::natural_type(value)),
                 };
-                let fields = values.iter().enumerate().map(field).collect();
+                let fields: super::variables::Fields = values.iter().enumerate().map(field).collect();
+                let fields = fields.with_collations(known.iter().map(|f| f.collation));
                 RowValue { fields, values: values.to_vec() }
             }
             Assigned::Value(..) => {

@@ -111,7 +111,7 @@ impl<'h, 'b> Run<'h, 'b> {
             let given = arguments.iter().find(|(name, _)| name.as_ref() == Some(parameter));
             let (_, sql) = given.unwrap_or(&arguments[at]);
             let (value, from) = self.value(sql).await?;
-            let VariableType::Value(ty) = self.declared(ty, &declaration.kept)? else {
+            let (VariableType::Value(ty), _) = self.declared(ty, &declaration.kept)? else {
                 return Err(SqlError::unsupported("a row as the argument of a cursor"));
             };
             values.push((parameter, self.convert(value, &from, &ty).await?, ty));

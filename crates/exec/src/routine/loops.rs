@@ -99,8 +99,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 let rows = slices(array, *slice as usize)?;
                 let takes_fields = targets.len() > 1 || self.frame.is_row(self.frame.place(&targets[0])?);
                 if *slice == 0 && takes_fields && element.is_composite() {
-                    let fields: Arc<[_]> =
-                        element.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
+                    let fields = Fields::of(element.fields());
                     let row = |element: &Datum| match element {
                         Datum::Record(values) => values.to_vec(),
                         _ => vec![Datum::Null; fields.len()],
@@ -118,7 +117,7 @@ impl<'h, 'b> Run<'h, 'b> {
                     return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
                 }
                 let ty = if *slice == 0 { element.clone() } else { DataType::array(element) };
-                let fields: Arc<[_]> = Arc::from([(Arc::from("element"), ty)]);
+                let fields = Fields::from_iter([(Arc::from("element"), ty)]);
                 let feed = Feed::new(rows.into_iter().map(|value| vec![value]).collect(), None);
                 self.rows(label, targets, (fields, feed), None, steps).await
             }

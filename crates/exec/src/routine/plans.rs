@@ -184,7 +184,8 @@ pub(super) struct PlannedCast {
 struct PlannedType {
     basis: Basis,
     name: TypeName,
-    ty: VariableType,
+    /// With the collation that `%TYPE` brings.
+    ty: (VariableType, Option<u32>),
 }
 
 impl<'b> Run<'_, 'b> {
@@ -403,7 +404,7 @@ impl<'b> Run<'_, 'b> {
     }
 
     /// A type that is declared.
-    pub(super) fn declared(&mut self, name: &TypeName, kept: &Kept) -> Result<VariableType> {
+    pub(super) fn declared(&mut self, name: &TypeName, kept: &Kept) -> Result<(VariableType, Option<u32>)> {
         // The type of another variable.
         if let TypeName::TypeOf(path) = name
             && let [first, ..] = path.as_slice()
@@ -412,10 +413,11 @@ impl<'b> Run<'_, 'b> {
             let target =
                 meridian_plan::routine::syntax::Target { path: path.clone(), subscripts: Vec::new() };
             let place = self.frame.place(&target)?;
-            if place.field.is_none() {
-                return Ok(self.frame.slot(place.slot).ty.clone());
-            }
-            return Ok(VariableType::Value(self.frame.type_at(place).unwrap_or(DataType::Text)));
+            let ty = match place.field {
+                None => self.frame.slot(place.slot).ty.clone(),
+                Some(_) => VariableType::Value(self.frame.type_at(place).unwrap_or(DataType::Text)),
+            };
+            return Ok((ty, self.frame.collation_at(place)));
         }
         self.refresh();
         if let Some(known) =
@@ -423,7 +425,9 @@ impl<'b> Run<'_, 'b> {
         {
             return Ok(known.ty.clone());
         }
-        let ty = self.with_context(&NO_VARIABLES, &[], &[], |ctx| plan_type(ctx, name));
+        let ty = self.with_context(&NO_VARIABLES, &[], &[], |ctx| {
+            plan_type(ctx, name).map(|ty| (ty, meridian_plan::plan_type_collation(ctx, name)))
+        });
         let ty = ty.map_err(SqlError::without_position)?;
         kept.put(PlannedType { basis: self.basis(), name: name.clone(), ty: ty.clone() }, |known| {
             known.basis.is_outdated()
@@ -434,7 +438,8 @@ impl<'b> Run<'_, 'b> {
 
 pub(super) fn fields_of(planned: &PlannedStatement) -> Fields {
     let columns = planned.columns.as_deref().unwrap_or_default();
-    columns.iter().map(|c| (Arc::from(c.name.as_str()), c.ty.clone())).collect()
+    let fields: Fields = columns.iter().map(|c| (Arc::from(c.name.as_str()), c.ty.clone())).collect();
+    fields.with_collations(columns.iter().map(|c| c.collation))
 }
 
 /// Says in which statement an error came up.

@@ -133,7 +133,7 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         Ok(last.unwrap_or_else(|| Rows {
             query: (command, self.host.statement().planned.clone()),
-            fields: Vec::new().into(),
+            fields: Fields::default(),
             rows: Vec::new(),
             affected: 0,
             has_rows: false,
@@ -400,6 +400,6 @@ pub(super) fn apart(mut all: Rows) -> (Rows, Option<Keys>) {
     let (fields, key) = all.fields.split_at(own);
     let (fields, key): (Fields, Fields) = (fields.into(), key.into());
     let rows = all.rows.iter_mut().map(|row| row.split_off(own)).collect();
-    all.fields = fields;
+    all.fields = fields.with_collations(all.fields.collations().take(own));
     (all, Some(Keys { fields: key, rows }))
 }

@@ -110,8 +110,7 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         // Their fields can be named, too.
         for (name, ty, value) in rows {
-            let fields: Arc<[_]> =
-                ty.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
+            let fields = meridian_plan::routine::Fields::of(ty.fields());
             self.frame.declare(Slot::new(name, VariableType::Row(fields.clone())));
             let slot = self.frame.find(name).expect("just declared");
             if let Datum::Record(values) = value {
@@ -322,7 +321,7 @@ impl<'h, 'b> Run<'h, 'b> {
     async fn declare(&mut self, d: &'b meridian_plan::routine::syntax::Declaration) -> Result<()> {
         match &d.what {
             Declared::Variable { ty, collation, is_constant, not_null, value } => {
-                let ty = self.declared(ty, &d.kept)?;
+                let (ty, of_type) = self.declared(ty, &d.kept)?;
                 let first = match value {
                     Some(value) => Some(self.assigned(value).await?),
                     None => None,
@@ -330,9 +329,8 @@ impl<'h, 'b> Run<'h, 'b> {
                 if ty == VariableType::Cursor {
                     self.frame.declare(Slot::new(cursor_row(&d.name), VariableType::Record));
                 }
-                let collations =
-                    collation.iter().map(|name| self.collation(name).map(Some)).collect::<Result<_>>()?;
-                self.frame.declare(Slot { collations, ..Slot::new(&d.name, ty) });
+                let collation = collation.as_ref().map(|name| self.collation(name)).transpose()?.or(of_type);
+                self.frame.declare(Slot { collation, ..Slot::new(&d.name, ty) });
                 if let Some(first) = first {
                     let slot = self.frame.find(&d.name).expect("just declared");
                     self.put(Place { slot, field: None }, first).await?;

@@ -30,8 +30,8 @@ pub(crate) struct TriggerCall<'c> {
 /// The variables that all calls of one trigger by one statement share.
 #[derive(Debug, Default)]
 pub(crate) struct TriggerVariables {
-    /// The fields of NEW and OLD, and their collations.
-    row: OnceLock<(Fields, Vec<Option<u32>>)>,
+    /// The fields of NEW and OLD.
+    row: OnceLock<Fields>,
     /// `TG_NAME` and the others, except for `TG_OP`.
     special: OnceLock<Vec<(&'static str, DataType, Datum)>>,
 }
@@ -82,15 +82,14 @@ fn visible(table: &TableRef) -> impl Iterator<Item = (usize, &meridian_catalog::
     table.columns.iter().enumerate().filter(|(_, c)| !c.hidden)
 }
 
-fn row_type(stmt: &Statement, table: &TableRef) -> (Fields, Vec<Option<u32>>) {
-    let fields = visible(table).map(|(_, c)| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
-    let collations = visible(table).map(|(_, c)| stmt.catalog.column_collation(&table.notes, c.id, &c.ty));
-    let mut collations: Vec<_> =
-        collations.map(|oid| (oid > meridian_catalog::collation::DEFAULT).then_some(oid)).collect();
-    if collations.iter().all(Option::is_none) {
-        collations.clear();
-    }
-    (fields, collations)
+fn row_type(stmt: &Statement, table: &TableRef) -> Fields {
+    let fields: Fields =
+        visible(table).map(|(_, c)| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
+    let collations: Vec<u32> =
+        visible(table).map(|(_, c)| stmt.catalog.column_collation(&table.notes, c.id, &c.ty)).collect();
+    fields.with_collations(
+        collations.iter().map(|oid| (*oid > meridian_catalog::collation::DEFAULT).then_some(*oid)),
+    )
 }
 
 fn special_variables(stmt: &Statement, call: &TriggerCall<'_>) -> Vec<(&'static str, DataType, Datum)> {
@@ -120,7 +119,7 @@ impl<'b> Run<'_, 'b> {
         names_trigger: bool,
     ) -> Result<Option<Vec<Datum>>> {
         let (table, shared) = (call.table, &call.trigger.variables);
-        let (fields, collations) = shared.row.get_or_init(|| row_type(self.host.statement(), table));
+        let fields = shared.row.get_or_init(|| row_type(self.host.statement(), table));
         self.heed_conflicts(block);
         for (name, row) in [("new", call.new), ("old", call.old)] {
             // Columns of a row that there is none of are NULL.
@@ -132,7 +131,6 @@ impl<'b> Run<'_, 'b> {
             self.frame.declare(Slot {
                 held: Held::Row(Some(RowValue { fields: fields.clone(), values })),
                 is_absent: row.is_none(),
-                collations: collations.clone(),
                 ..Slot::new(name, VariableType::Record)
             });
         }
@@ -198,6 +196,7 @@ impl<'b> Run<'_, 'b> {
             let all: Fields = std::iter::once((Arc::from(""), DataType::array(DataType::Record)))
                 .chain(fields.iter().cloned())
                 .collect();
+            let all = all.with_collations(std::iter::once(None).chain(fields.collations()));
             let name = given_table(name);
             self.frame.declare(Slot::new(name.clone(), VariableType::Record));
             let slot = self.frame.find(&name).expect("just declared");

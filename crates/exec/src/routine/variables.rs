@@ -5,17 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
+pub(super) use meridian_plan::routine::Fields;
 use meridian_plan::routine::syntax::{Declaration, Target};
 use meridian_plan::routine::{Variable, VariableRow, Variables, labelled_row};
 
 use crate::eval::Columns;
-
-/// The fields of a row.
-pub(super) type Fields = Arc<[(Arc<str>, DataType)]>;
-
-fn same_fields(a: &Fields, b: &Fields) -> bool {
-    Arc::ptr_eq(a, b) || a == b
-}
 
 /// A row that a variable holds.
 #[derive(Clone, Debug)]
@@ -55,8 +49,8 @@ pub(super) struct Slot<'b> {
     pub(super) is_absent: bool,
     /// The cursor that it stands for.
     pub(super) cursor: Option<&'b Declaration>,
-    /// The collation of its value, or of each of its fields, as far as they are known.
-    pub(super) collations: Vec<Option<u32>>,
+    /// The collation that its declaration gives a value.
+    pub(super) collation: Option<u32>,
 }
 
 /// Variables that were declared together.
@@ -97,7 +91,7 @@ struct SlotLayout {
     /// Has no values.
     held: Held,
     is_absent: bool,
-    collations: Vec<Option<u32>>,
+    collation: Option<u32>,
 }
 
 impl SlotLayout {
@@ -114,14 +108,14 @@ impl SlotLayout {
             ty: slot.ty.clone(),
             held,
             is_absent: slot.is_absent,
-            collations: slot.collations.clone(),
+            collation: slot.collation,
         }
     }
 
     fn describes(&self, slot: &Slot<'_>) -> bool {
         let is_alike = match (&self.held, &slot.held) {
             (Held::Value(_), Held::Value(_)) => self.ty == slot.ty,
-            (Held::Row(Some(a)), Held::Row(Some(b))) => same_fields(&a.fields, &b.fields),
+            (Held::Row(Some(a)), Held::Row(Some(b))) => a.fields == b.fields,
             (Held::Row(None), Held::Row(None)) => true,
             (Held::Alias(a), Held::Alias(b)) => a == b,
             _ => false,
@@ -129,7 +123,7 @@ impl SlotLayout {
         is_alike
             && self.is_absent == slot.is_absent
             && self.name == slot.name
-            && self.collations == slot.collations
+            && self.collation == slot.collation
     }
 }
 
@@ -152,7 +146,7 @@ impl<'b> Slot<'b> {
             not_null: false,
             is_absent: false,
             cursor: None,
-            collations: Vec::new(),
+            collation: None,
         }
     }
 
@@ -175,7 +169,7 @@ impl<'b> Slot<'b> {
             is_constant: false,
             not_null: false,
             cursor: None,
-            collations: Vec::new(),
+            collation: None,
         }
     }
 
@@ -306,6 +300,14 @@ impl<'b> Frame<'b> {
         }
     }
 
+    /// The collation of the value at a place, if a declaration or a row has given it one.
+    pub(super) fn collation_at(&self, place: Place) -> Option<u32> {
+        match place.field {
+            Some(field) => self.row_at(place.slot)?.fields.collation(field),
+            None => self.slots[place.slot].collation,
+        }
+    }
+
     pub(super) fn value_at(&self, place: Place) -> Datum {
         match (self.row_at(place.slot), place.field) {
             (Some(row), None) if !self.slots[place.slot].is_absent => {
@@ -404,8 +406,7 @@ impl<'b> Frame<'b> {
     /// Gives a record another row.
     pub(super) fn set_row(&mut self, slot: usize, row: RowValue) {
         let slot = &mut self.slots[slot];
-        let has_same_fields =
-            matches!(&slot.held, Held::Row(Some(old)) if same_fields(&old.fields, &row.fields));
+        let has_same_fields = matches!(&slot.held, Held::Row(Some(old)) if old.fields == row.fields);
         if std::mem::take(&mut slot.is_absent) || !has_same_fields {
             self.layout = None;
         }
@@ -473,10 +474,9 @@ impl<'b> Frame<'b> {
                 let slot = &self.slots[at];
                 let is_bare = self.innermost(&slot.name) == Some(at);
                 let held = &self.slots[self.behind_alias(at)];
-                let collation = |at: usize| held.collations.get(at).copied().flatten();
                 match &held.held {
                     Held::Value(_) => {
-                        let collation = collation(0).or(self.collation);
+                        let collation = held.collation.or(self.collation);
                         places.push(Place { slot: self.behind_alias(at), field: None });
                         values.push(Variable {
                             name: Arc::from(&*slot.name),
@@ -490,7 +490,7 @@ impl<'b> Frame<'b> {
                             name: name.clone(),
                             ty: ty.clone(),
                             is_bare: false,
-                            collation: collation(at),
+                            collation: row.fields.collation(at),
                         };
                         let values = row.fields.iter().enumerate().map(field).collect();
                         records.push((

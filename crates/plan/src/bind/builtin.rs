@@ -95,3 +95,22 @@ pub(super) fn has_signature_of(routine: &meridian_catalog::RoutineDesc) -> bool 
             && types.len() >= 2
             && types.iter().all(|ty| ty.is_number() && *ty == types[0]))
 }
+
+/// How well a built-in function fits a call: the numbers of arguments of its very types, of those that are cast to a
+/// preferred type, and of literals that become strings.
+pub(super) fn score(def: &meridian_datum::FunctionDef, given: &[DataType]) -> (usize, usize, usize) {
+    let (mut exact, mut preferred, mut texts) = (0, 0, 0);
+    for (at, ty) in given.iter().enumerate() {
+        let Some(wanted) = def.args.get(at).or(def.args.last()).and_then(|formal| formal.data_type()) else {
+            continue;
+        };
+        if *ty == DataType::Unknown {
+            texts += usize::from(wanted.is_collatable());
+        } else if ty.same_type(&wanted) {
+            exact += 1;
+        } else {
+            preferred += usize::from(wanted.is_preferred() && wanted.category() == ty.category());
+        }
+    }
+    (exact, preferred, texts)
+}

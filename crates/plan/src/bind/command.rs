@@ -61,7 +61,7 @@ impl Binder<'_> {
             Command::Prepare { name, types, statement } => {
                 let types = types
                     .iter()
-                    .map(|t| Ok(self.resolver.data_type(t)?.without_modifier().base()))
+                    .map(|t| Ok(self.resolver.data_type(t)?.without_modifier()))
                     .collect::<Result<Vec<DataType>>>()?;
                 SessionStatement::Prepare { name: name.clone(), types, statement: statement.clone() }
             }

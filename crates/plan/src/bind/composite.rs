@@ -60,7 +60,7 @@ impl Binder<'_> {
     /// `(value).name`
     pub(super) fn field(&mut self, value: Expr, name: &str, at: u32) -> Result<Expr> {
         let ty = value.ty();
-        if let Some(fields) = self.draft.record_fields(&value) {
+        if let Some(fields) = self.record_fields(&value)? {
             let (input, to) = (Box::new(value), row::anonymous(fields));
             return self.field(
                 Expr::Cast { input, from: DataType::Record, to, context: CastContext::Implicit },
@@ -109,6 +109,7 @@ impl Binder<'_> {
 
     fn field_at(&mut self, value: Expr, number: usize, at: u32) -> Result<Expr> {
         let ty = value.ty();
+        self.declare_result(&ty.fields()[number].ty);
         if let Some(items) = row::unpacked(&value).filter(|_| !self.verbatim) {
             return self.collated_field(items[number].clone(), &ty, number);
         }
@@ -118,6 +119,16 @@ impl Binder<'_> {
         let field =
             self.call(function, vec![value, Expr::Const(Datum::Int(number as i64), DataType::Int4)], at)?;
         self.collated_field(field, &ty, number)
+    }
+}
+
+/// The row and the position of an expression that takes a field out of a row.
+pub(super) fn as_field(e: &Expr) -> Option<(&Expr, usize)> {
+    match e {
+        Expr::Call { function, args } if std::ptr::eq(function.def, &FIELD) => {
+            Some((&args[0], args[1].as_const()?.as_int()? as usize))
+        }
+        _ => None,
     }
 }
 

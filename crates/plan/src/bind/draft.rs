@@ -20,6 +20,7 @@ pub(crate) struct PlanDraft {
     /// The fields of the columns that `ROW(...)` fills. Their type `record` does not tell them.
     records: std::collections::BTreeMap<ColId, Vec<Field>>,
     pub(super) collations: super::collation::Collations,
+    pub(super) domains: super::declared::Domains,
 }
 
 impl PlanDraft {
@@ -33,13 +34,9 @@ impl PlanDraft {
     /// The fields of an anonymous row, which are called `f1`, `f2` and so on.
     pub(super) fn record_fields(&self, value: &Expr) -> Option<Vec<Field>> {
         match value {
-            Expr::Row(items) => Some(
-                items
-                    .iter()
-                    .zip(1..)
-                    .map(|(item, n)| Field { name: format!("f{n}"), ty: item.ty() })
-                    .collect(),
-            ),
+            Expr::Row(items) => {
+                Some(items.iter().zip(1..).map(|(item, n)| Field::new(format!("f{n}"), item.ty())).collect())
+            }
             Expr::Column { index, .. } => self.records.get(index).cloned(),
             _ => None,
         }

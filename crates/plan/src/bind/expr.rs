@@ -41,6 +41,11 @@ pub(crate) enum Clause {
 }
 
 impl Clause {
+    /// `true` for the expressions on which stored rows and index entries depend.
+    fn is_definition(self) -> bool {
+        matches!(self, Clause::Check | Clause::IndexPredicate | Clause::IndexExpression | Clause::Generated)
+    }
+
     /// PostgreSQL's name of the clause in messages.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -97,7 +102,12 @@ impl Binder<'_> {
     /// Binds an expression. Its type may be unknown: the caller coerces.
     pub(crate) fn expr(&mut self, e: &ast::Expr, cx: &mut Cx<'_, '_>) -> Result<Expr> {
         meridian_datum::tick(64);
-        let bound = self.bind_expr(e, cx)?;
+        self.take_declared();
+        let outer = std::mem::replace(&mut self.draft.collations.in_definition, cx.clause.is_definition());
+        let bound = self.bind_expr(e, cx);
+        self.draft.collations.in_definition = outer;
+        let bound = bound?;
+        self.note_domain(e, &bound);
         let bound = self.with_collation(bound).map_err(|error| error.at(position(e)))?;
         if let Some(findings) = &mut self.findings {
             findings.note_expr(e, crate::collated::as_label(&bound).map_or(&bound, |(text, ..)| text));
@@ -390,7 +400,9 @@ impl Binder<'_> {
         }
         let to = self.resolver.data_type(data_type).at(position(e))?;
         if let (ast::Expr::Array(a), DataType::Array(element)) = (strip_nested(e), &to) {
-            return self.typed_array(a, element, cx);
+            let array = self.typed_array(a, element, cx)?;
+            self.declare_result(&to);
+            return self.collated_as(array, &to);
         }
         // Only a constructor can become an `oidvector` or an `int2vector`; other arrays have no such cast.
         if let (ast::Expr::Array(a), Some(element)) =
@@ -402,6 +414,7 @@ impl Binder<'_> {
         let inner = self.expr(e, cx)?;
         self.params.note_cast(&inner, &to);
         let value = self.coerce(inner, &to, CastContext::Explicit, position(e))?;
+        self.declare_result(&to);
         self.collated_as(value, &to)
     }
 

@@ -322,6 +322,10 @@ impl Binder<'_> {
         let index = variables.0[..at].iter().map(|row| row.values.len()).sum();
         let Some((rows, own)) = variables.0[at].values.split_first() else { return Ok(None) };
         let cols = self.draft.new_cols(own.len());
+        for (column, col) in own.iter().zip(&cols) {
+            let field = meridian_datum::Field::new(&*column.name, column.ty.clone());
+            self.note_field(*col, &meridian_datum::Field { collation: column.collation, ..field });
+        }
         let types = own.iter().map(|column| column.ty.clone()).collect();
         let rel = Rel::Function {
             function: SetFunction::Given(types),

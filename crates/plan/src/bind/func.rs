@@ -187,6 +187,11 @@ impl Binder<'_> {
                 .conditional(&call.name, args, at)?
                 .ok_or_else(|| SqlError::internal("a conditional"));
         }
+        if let ("pg_typeof", [value]) = (call.name.as_str(), call.args.as_slice())
+            && let Some(domain) = self.domain_of(value)
+        {
+            return Ok(Expr::Const(Datum::Int(i64::from(domain.oid())), DataType::RegType));
+        }
         if let Some(e) = self.stamps_call(&call, &args, cx.scope)? {
             return Ok(e);
         }
@@ -330,7 +335,9 @@ impl Binder<'_> {
                 let to = to.or_else(of_user);
                 if let ([_], Some(to)) = (args.as_slice(), to) {
                     let arg = args.into_iter().next().expect("one");
-                    return self.coerce(arg, &to.without_modifier(), CastContext::Explicit, at);
+                    let value = self.coerce(arg, &to.without_modifier(), CastContext::Explicit, at)?;
+                    self.declare_result(&to);
+                    return self.collated_as(value, &to);
                 }
                 Err(e.at(at))
             }

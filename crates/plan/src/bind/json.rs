@@ -146,7 +146,7 @@ impl Binder<'_> {
         let fields: Vec<Field> = if rows.has_definitions {
             let columns = alias.map_or(&[][..], |a| &a.columns);
             let field = |c: &ast::TableAliasColumnDef| match &c.data_type {
-                Some(ty) => Ok(Field { name: name_of(&c.name), ty: self.resolver.data_type(ty)? }),
+                Some(ty) => Ok(Field::new(name_of(&c.name), self.resolver.data_type(ty)?)),
                 None => Err(needs_definitions(at)),
             };
             columns.iter().map(field).collect::<Result<_>>()?
@@ -158,17 +158,13 @@ impl Binder<'_> {
                 {
                     let ty =
                         |item: &Expr| if item.ty() == DataType::Unknown { DataType::Text } else { item.ty() };
-                    items
-                        .iter()
-                        .zip(1..)
-                        .map(|(item, n)| Field { name: format!("f{n}"), ty: ty(item) })
-                        .collect()
+                    items.iter().zip(1..).map(|(item, n)| Field::new(format!("f{n}"), ty(item))).collect()
                 }
                 Some(Expr::Row(_) | Expr::Const(Datum::Null, DataType::Record)) => {
                     let defined = alias.iter().flat_map(|a| &a.columns);
                     let typed = defined.filter_map(|c| Some((name_of(&c.name), c.data_type.as_ref()?)));
                     typed
-                        .map(|(name, ty)| Ok(Field { name, ty: self.resolver.data_type(ty)? }))
+                        .map(|(name, ty)| Ok(Field::new(name, self.resolver.data_type(ty)?)))
                         .collect::<Result<_>>()?
                 }
                 other => other.map(|row| row.ty().base().fields().to_vec()).unwrap_or_default(),

@@ -64,7 +64,9 @@ impl Binder<'_> {
     pub(super) fn typed_string(&mut self, t: &ast::TypedString) -> Result<Expr> {
         let ty = self.resolver.data_type(&t.data_type)?;
         let value = self.literal(&t.value)?;
-        self.coerce(value, &ty, CastContext::Explicit, pos(t.value.span))
+        let value = self.coerce(value, &ty, CastContext::Explicit, pos(t.value.span))?;
+        self.declare_result(&ty);
+        self.collated_as(value, &ty)
     }
 }
 

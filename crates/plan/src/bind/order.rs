@@ -30,7 +30,7 @@ pub(super) fn check_key(key: &ast::OrderByExpr, ty: &DataType) -> Result<()> {
     if let Some(ast::OrderBySort::Using(op)) = &key.options.sort {
         match op.to_string().as_str() {
             "<" | ">" => {}
-            "~<~" | "~>~" if ty.is_string() => {}
+            "~<~" | "~>~" if ty.is_string() || ty.is_collatable() => {}
             "~<~" | "~>~" => {
                 let message = format!("operator does not exist: {ty} {op} {ty}");
                 return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at));

@@ -221,6 +221,9 @@ impl Compiler<'_> {
                 let Declared::Variable { ty, not_null: false, value, collation: None, .. } = &d.what else {
                     return None;
                 };
+                if super::plan_type_collation(&c.ctx, ty).is_some() {
+                    return None;
+                }
                 let VariableType::Value(ty) = plan_type(&c.ctx, ty).ok()? else { return None };
                 let first = match value {
                     Some(sql) => c.value(&sql.text, &ty)?,

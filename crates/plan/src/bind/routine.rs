@@ -23,7 +23,7 @@ use crate::needs::Need;
 use crate::parse::dotted;
 use crate::physical::SetFunction;
 use crate::routine::syntax::TypeName;
-use crate::routine::{Routine, Variable, VariableRow, Variables};
+use crate::routine::{Fields, Routine, Variable, VariableRow, Variables};
 use crate::session::SessionStatement;
 
 /// The names of a routine's variables, as if they were columns around the statement.
@@ -209,10 +209,12 @@ impl Binder<'_> {
         refuse_aggregate(&routine, at)?;
         let args = self.routine_arguments(&routine, given, is_variadic, at)?;
         let routine = Routine { collation: self.collation_of_call(&args)?, ..routine };
-        Ok(Some(match self.inlined(&routine, &args) {
-            Some(body) => body,
-            None => Expr::Routine { routine: Arc::new(routine), args },
-        }))
+        let result = routine.result.clone();
+        self.declare_result(&result);
+        match self.inlined(&routine, &args) {
+            Some(body) => self.collated_result(body, &result, &args).map(Some),
+            None => self.collated_as(Expr::Routine { routine: Arc::new(routine), args }, &result).map(Some),
+        }
     }
 
     /// A user's function in FROM: its arguments, and its columns, which the alias tells where the function does not.
@@ -240,6 +242,7 @@ impl Binder<'_> {
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), a.clone()));
         let args = self.routine_arguments(&routine, given.collect(), false, at)?;
+        routine.collation = self.collation_of_call(&args)?;
         let short = &*dotted::split(name).1;
         let outputs = match routine.columns.as_slice() {
             [] => vec![(Arc::from(routine.output_name().unwrap_or(short)), routine.result.clone())],
@@ -278,6 +281,7 @@ impl Binder<'_> {
                 .at(call.position));
         };
         let args = self.routine_arguments(&routine, args, call.variadic, call.position)?;
+        let routine = Routine { collation: self.collation_of_call(&args)?, ..routine };
         let lowerer = crate::lower::Lowerer::new;
         let args = args.iter().map(|a| lowerer(self.ctx.snapshot).expr_alone(a)).collect::<Result<_>>()?;
         let target = |(place, parameter): (usize, &Parameter)| {
@@ -383,7 +387,11 @@ impl Resolver<'_> {
                 .is_ok_and(|f| f.def.variadic && f.def.args.last() == Some(&meridian_datum::Ty::Any));
             // A variadic function must not stand in for a built-in one that takes the same arguments.
             let is_fixed = |f: &Fit| f.desc.inputs().all(|p| p.mode != Mode::Variadic);
-            fits.retain(|f| f.is_exact && is_fixed(f) || takes_any && f.is_uncast);
+            // Stored SQL names users' functions by id, so a plain name there has always meant the built-in one.
+            let built_in = lookup_function(name, &types).ok().filter(|_| self.stored.is_none());
+            let bar = built_in.map(|f| super::builtin::score(f.def, &types));
+            let is_better = |f: &Fit| bar.is_some_and(|bar| (f.score.0, f.score.1, f.score.2) > bar);
+            fits.retain(|f| (f.is_exact || is_better(f)) && is_fixed(f) || takes_any && f.is_uncast);
         }
         if fits.len() > 1 {
             let message = format!("function {} is not unique", shown_call(name, given));
@@ -395,13 +403,13 @@ impl Resolver<'_> {
     }
 
     /// The columns of a table's or a view's rows.
-    fn row_of(&self, id: ObjectId) -> Result<Vec<(Arc<str>, DataType)>> {
+    fn row_of(&self, id: ObjectId) -> Result<Fields> {
         let row = self
             .ctx
             .snapshot
             .user_type(id.0)
             .ok_or_else(|| SqlError::internal("a relation has a row type"))?;
-        Ok(row.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect())
+        Ok(Fields::of(row.fields()))
     }
 
     /// The table or view that a type's name means.
@@ -432,7 +440,7 @@ pub enum VariableType {
     /// A value.
     Value(DataType),
     /// A row with these fields.
-    Row(Arc<[(Arc<str>, DataType)]>),
+    Row(Fields),
     /// A row of which nothing is known yet.
     Record,
     /// The name of a cursor.
@@ -452,12 +460,11 @@ pub fn plan_type(ctx: &PlanContext<'_>, name: &TypeName) -> Result<VariableType>
             let ast = crate::parse::parse_type(text)?;
             match resolver.data_type(&ast) {
                 Ok(ty) if ty.is_composite() && !ty.is_array() => {
-                    let fields = ty.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone()));
-                    Ok(VariableType::Row(fields.collect()))
+                    Ok(VariableType::Row(Fields::of(ty.fields())))
                 }
                 Ok(ty) => Ok(VariableType::Value(ty)),
                 Err(e) => match resolver.relation_type(&ast)? {
-                    Some(id) => Ok(VariableType::Row(resolver.row_of(id)?.into())),
+                    Some(id) => Ok(VariableType::Row(resolver.row_of(id)?)),
                     None => Err(e),
                 },
             }
@@ -476,16 +483,24 @@ pub fn plan_type(ctx: &PlanContext<'_>, name: &TypeName) -> Result<VariableType>
             let id = resolver.relation_type(&ast)?;
             let id = id.ok_or_else(|| super::undefined_table(table))?;
             let row = resolver.row_of(id)?;
-            let Some(column) = column else { return Ok(VariableType::Row(row.into())) };
-            let found = row.into_iter().find(|(name, _)| **name == **column);
+            let Some(column) = column else { return Ok(VariableType::Row(row)) };
+            let found = row.iter().find(|(name, _)| **name == **column);
             let (_, ty) = found.ok_or_else(|| {
                 let message =
                     format!("column \"{column}\" of relation \"{}\" does not exist", table.join("."));
                 SqlError::new(SqlState::UNDEFINED_COLUMN, message)
             })?;
-            Ok(VariableType::Value(ty))
+            Ok(VariableType::Value(ty.clone()))
         }
     }
+}
+
+/// The collation that `table.column%TYPE` gives a variable. `None` for other declarations.
+pub fn plan_type_collation(ctx: &PlanContext<'_>, name: &TypeName) -> Option<u32> {
+    let TypeName::TypeOf(path) = name else { return None };
+    let (column, table) = path.split_last()?;
+    let VariableType::Row(row) = plan_type(ctx, &TypeName::RowOf(table.to_vec())).ok()? else { return None };
+    row.collation(row.iter().position(|(own, _)| **own == **column)?)
 }
 
 /// How a routine fits what is given; `None` where it does not.

@@ -28,7 +28,7 @@ pub(super) fn anonymous(fields: Vec<Field>) -> DataType {
 
 /// The same from the columns of a function.
 pub(crate) fn of_columns(columns: &[(Arc<str>, DataType)]) -> DataType {
-    anonymous(columns.iter().map(|(name, ty)| Field { name: name.to_string(), ty: ty.of_values() }).collect())
+    anonymous(columns.iter().map(|(name, ty)| Field::new(&**name, ty.of_values())).collect())
 }
 
 /// Whether it is `record`, with or without names for its fields, or an array over that.
@@ -86,11 +86,9 @@ impl Binder<'_> {
         let table_oid = table.columns.iter().find(|c| c.hidden && &*c.name == "tableoid");
         let own =
             table_oid.and(visible().next()).and_then(|first| self.ctx.snapshot.user_type(first.origin.0));
-        let ty = own.filter(|ty| ty.fields().len() == items.len()).unwrap_or_else(|| {
-            anonymous(
-                visible().map(|c| Field { name: c.name.to_string(), ty: c.expr.ty().of_values() }).collect(),
-            )
-        });
+        let ty = own
+            .filter(|ty| ty.fields().len() == items.len())
+            .unwrap_or_else(|| anonymous(visible().map(|c| self.field_of(&c.name, &c.expr)).collect()));
         if !table.is_optional {
             return packed(items, ty);
         }

@@ -32,11 +32,13 @@ pub(super) struct Item {
     origin: (u32, i16),
     /// See [`OutCol::untyped`].
     untyped: Option<(Expr, u32)>,
+    /// The type as it is declared, where a column with the same value may have another domain.
+    declared: Option<DataType>,
 }
 
 impl Item {
     pub(super) fn new(expr: Expr, name: String, origin: (u32, i16)) -> Self {
-        Item { named: NamedExpr { expr, name }, origin, untyped: None }
+        Item { named: NamedExpr { expr, name }, origin, untyped: None, declared: None }
     }
 }
 
@@ -193,8 +195,11 @@ impl Binder<'_> {
             match item {
                 SelectItem::UnnamedExpr(e) if super::row::is_expanded(e) => {
                     let row = self.select_item(e, String::new(), None, scope, parts)?.named.expr;
-                    let fields = self.fields(&row, position(e))?.into_iter();
-                    items.extend(fields.map(|named| Item { named, origin: (0, 0), untyped: None }));
+                    let ty = row.ty();
+                    for (named, field) in self.fields(&row, position(e))?.into_iter().zip(ty.fields()) {
+                        let declared = Some(field.ty.clone());
+                        items.push(Item { declared, ..Item::new(named.expr, named.name, (0, 0)) });
+                    }
                 }
                 SelectItem::UnnamedExpr(e) => {
                     let name = column_name(e).unwrap_or("?column?".into());
@@ -219,8 +224,7 @@ impl Binder<'_> {
                     }
                     for (c, t) in scope.from.columns.iter().filter(|(c, _)| !c.hidden) {
                         self.note_star(c, &scope.from.tables[*t].alias, pos(options.wildcard_token.0.span));
-                        let named = NamedExpr { expr: c.expr.clone(), name: c.name.to_string() };
-                        items.push(Item { named, origin: c.origin, untyped: None });
+                        items.push(Item::new(c.expr.clone(), c.name.to_string(), c.origin));
                     }
                 }
                 SelectItem::QualifiedWildcard(kind, options) => {
@@ -239,8 +243,7 @@ impl Binder<'_> {
                         find_table(scope, schema, table).ok_or_else(|| missing_table(scope, table).at(at))?;
                     for c in t.columns.iter().filter(|c| !c.hidden) {
                         self.note_star(c, &t.alias, at);
-                        let named = NamedExpr { expr: c.expr.clone(), name: c.name.to_string() };
-                        items.push(Item { named, origin: c.origin, untyped: None });
+                        items.push(Item::new(c.expr.clone(), c.name.to_string(), c.origin));
                     }
                 }
                 SelectItem::ExprWithAliases { .. } => {
@@ -294,7 +297,8 @@ impl Binder<'_> {
             _ => self.settle(expr)?,
         };
         let origin = origin_of(&expr, scope);
-        Ok(Item { named: NamedExpr { expr, name }, origin, untyped })
+        let declared = Some(self.domain_of(e).unwrap_or_else(|| expr.ty()));
+        Ok(Item { named: NamedExpr { expr, name }, origin, untyped, declared })
     }
 
     /// The expressions of RETURNING.
@@ -406,11 +410,10 @@ impl Binder<'_> {
         functions: SetFunctions,
     ) -> Result<BoundQuery> {
         // Keep all input columns: the select list and the functions are evaluated above this operator.
-        let everything = rel.typed_cols().into_iter().map(|(col, ty)| Item {
-            named: NamedExpr { expr: Expr::column(col, ty), name: String::new() },
-            origin: (0, 0),
-            untyped: None,
-        });
+        let everything = rel
+            .typed_cols()
+            .into_iter()
+            .map(|(col, ty)| Item::new(Expr::column(col, ty), String::new(), (0, 0)));
         let own = |key: OutputKey| match key {
             OutputKey::Item(i, _) => OutputKey::Own(items[i].named.expr.clone()),
             key => key,
@@ -471,7 +474,7 @@ impl Binder<'_> {
         let mut columns = Vec::with_capacity(items.len());
         for item in items {
             let ty = item.named.expr.ty();
-            let col = self.project_expr(&mut exprs, item.named.expr, &made);
+            let col = self.project_item(&mut exprs, item.named.expr, item.declared, &made);
             columns.push(OutCol {
                 name: item.named.name,
                 col,
@@ -537,6 +540,33 @@ impl Binder<'_> {
             rel = self.collated_sort(rel, keys)?;
         }
         Ok(BoundQuery { rel, columns })
+    }
+
+    /// Adds an item of the select list to a projection. Equal values of different domains get different ids.
+    fn project_item(
+        &mut self,
+        exprs: &mut Vec<(ColId, Expr)>,
+        e: Expr,
+        declared: Option<DataType>,
+        made: &ColSet,
+    ) -> ColId {
+        let domain = match (declared, &e) {
+            (None, Expr::Column { index, .. }) => self.domain_of_column(*index),
+            (declared, _) => declared.filter(DataType::is_domain),
+        };
+        let before = exprs.len();
+        let mut col = self.project_expr(exprs, e, made);
+        if self.domain_of_column(col) == domain {
+            return col;
+        }
+        if (exprs.len() == before || made.contains(col))
+            && let Some((_, e)) = exprs.iter().find(|(own, _)| *own == col).cloned()
+        {
+            col = self.draft.new_col();
+            exprs.push((col, e));
+        }
+        domain.iter().for_each(|domain| self.note_declared(col, domain));
+        col
     }
 
     /// Adds an expression to a projection and returns its column id. Input columns and duplicates reuse their ids. A

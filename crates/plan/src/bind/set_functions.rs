@@ -109,9 +109,7 @@ impl Binder<'_> {
         let (function, args, outputs) =
             self.function_rows(&call.written, args, &call.names, None, call.position)?;
         let cols = self.draft.new_cols(outputs.len());
-        if let [(_, ty)] = outputs.as_slice() {
-            self.note_made_of(cols[0], ty, &args)?;
-        }
+        self.note_function(&function, &args, &cols)?;
         let mut values: Vec<Expr> =
             cols.iter().zip(&outputs).map(|(col, (_, ty))| Expr::column(*col, ty.clone())).collect();
         // Several columns are one row here, which is missing where the function has ended before others of the list.

@@ -130,6 +130,9 @@ impl Binder<'_> {
             }
             None => self.typed_expr(root, cx)?,
         };
+        if rest.len() == chain.len() {
+            self.declare_result(&self.domain_of(root).unwrap_or(DataType::Unknown));
+        }
         while let Some(access) = rest.first() {
             if let ast::AccessExpr::Dot(name) = access {
                 let ast::Expr::Identifier(name) = name else {
@@ -140,7 +143,9 @@ impl Binder<'_> {
                 continue;
             }
             let count = rest.iter().take_while(|a| matches!(a, ast::AccessExpr::Subscript(_))).count();
+            let array = self.take_declared();
             value = self.element(value, &rest[..count], root, cx)?;
+            self.declare_element(array, &value);
             rest = &rest[count..];
         }
         Ok(value)

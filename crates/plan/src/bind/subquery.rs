@@ -134,12 +134,15 @@ impl Binder<'_> {
             let to = function.arg_types[0].clone();
             let mut l = self.coerce(l, &to, CastContext::Implicit, at)?;
             is_equality &= function.arg_types[1].same_type(&c.ty) && to.same_type(&c.ty);
+            if !meridian_catalog::collation::is_collatable(&l.ty()) {
+                self.note_made_of(*id, &l.ty(), [&l])?;
+            }
             let own = self.labelled(Expr::column(*id, l.ty()), self.derive(&l)?)?;
             if is_ordered {
                 ties.push(self.operator("=", own.clone(), Expr::column(c.col, c.ty.clone()), at)?);
             }
             let part = self.call(function, vec![own, Expr::column(c.col, c.ty.clone())], at)?;
-            is_equality &= !part.any(&mut |e| crate::collated::as_key(e).is_some());
+            is_equality &= !part.any(&mut |e| crate::collated::is_keyed(e));
             crate::collated::unlabel(&mut l);
             typed_left.push(l);
             parts.push(part);

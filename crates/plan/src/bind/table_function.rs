@@ -151,9 +151,7 @@ impl Binder<'_> {
             outputs.push(("ordinality".into(), DataType::Int8));
         }
         let cols = self.draft.new_cols(outputs.len());
-        if outputs.len() == 1 + usize::from(ordinality) {
-            self.note_made_of(cols[0], &outputs[0].1, &args)?;
-        }
+        self.note_function(&function, &args, &cols)?;
         // A function's only column takes the alias of the table.
         let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name)
             || matches!(&function, SetFunction::Routine(r) if r.output_name().is_some());
@@ -254,7 +252,14 @@ impl Binder<'_> {
         }
         match self.routine_rows(written, (&args, &names), alias, at)? {
             Some(found) => Ok(found),
-            None => self.set_function(name, args, at),
+            None => {
+                let (function, mut args, outputs) = self.set_function(name, args, at)?;
+                if name.starts_with("regexp_") {
+                    let derived = self.common_collation(&args)?;
+                    self.collate_pattern(name, &mut args, derived);
+                }
+                Ok((function, args, outputs))
+            }
         }
     }
 

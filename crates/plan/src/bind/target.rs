@@ -174,6 +174,9 @@ impl Binder<'_> {
         let mut columns = Vec::with_capacity(list.len());
         for (named, origin) in self.returning_list(list, &scope)? {
             let col = self.draft.new_col();
+            if let Expr::Column { index, .. } = named.expr {
+                self.copy_collations(&[index], &[col]);
+            }
             columns.push(OutCol::typed(named.name, col, named.expr.ty(), origin));
             exprs.push((col, named.expr));
         }

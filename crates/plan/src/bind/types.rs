@@ -275,7 +275,18 @@ impl Binder<'_> {
                     .at(position)
             })?;
         let index = number - 1;
-        Ok(Expr::Param { index, ty: self.params.mention(index, position) })
+        let ty = self.params.mention(index, position);
+        if !ty.is_domain() {
+            return Ok(Expr::Param { index, ty });
+        }
+        let mut value = Expr::Param { index, ty: ty.of_values() };
+        // A routine's variables were checked when they were assigned.
+        if self.variables().nth(index).is_none() {
+            value = self.make_domain(value, &ty, CastContext::Assignment, position)?;
+            value = self.collated_as(value, &ty)?;
+        }
+        self.declare_result(&ty);
+        Ok(value)
     }
 }
 

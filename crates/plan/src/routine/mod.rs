@@ -4,11 +4,13 @@
 //! matter, which has SQL of the body planned with the routine's variables among the names ([`Variables`]).
 
 mod check;
+mod fields;
 mod kept;
 pub mod program;
 pub mod syntax;
 
 pub(crate) use check::check_body;
+pub use fields::Fields;
 
 use std::sync::Arc;
 
@@ -132,7 +134,8 @@ impl Routine {
             Returns::Value(ty) => ty.clone(),
             Returns::Trigger | Returns::EventTrigger => DataType::Void,
         };
-        let columns = result.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
+        let columns =
+            result.base().fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
         Routine { desc, result, columns, program: None, collation: None }
     }
 

@@ -2,32 +2,43 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::collation::{DEFAULT, is_collatable};
-use meridian_datum::collation::{ASCII, INITCAP, LOWER, UPPER, has_keys};
+use meridian_catalog::collation::{DEFAULT, Locale, is_collatable};
+use meridian_datum::collation::{
+    ASCII, ASCII_PATTERN, INITCAP, LOWER, UPPER, has_keys, is_document_without_texts,
+};
 use meridian_datum::{
     AggregateFn, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError, SqlState,
-    lookup_aggregate, lookup_function, lookup_operator,
+    lookup_aggregate, lookup_function, lookup_operator, lookup_ordered_set,
 };
 
+use super::shape::{Shape, has_rows};
 use super::{Derived, Need, indeterminate};
 use crate::bind::{Binder, conjunction};
-use crate::collated::{self, as_label, key, unlabel};
+use crate::collated::{self, Keying, as_label, unlabel};
 use crate::expr::Expr;
 use crate::physical::{AggregateCall, Aggregation, WindowCall, WindowFunction};
 
 /// How the value of an aggregate or a window function becomes that of its expression.
 pub(in crate::bind) struct Outcome {
     collation: Derived,
+    /// The shape of the rows among the arguments.
+    rows: Shape,
     /// The function gives sort keys of values of this type.
     keys_of: Option<DataType>,
 }
 
 fn need_of(name: &str) -> Option<Need> {
     match name {
-        "<" | "<=" | ">" | ">=" => Some(Need::Order),
-        "=" | "<>" | "@>" | "<@" | "&&" | "array_position" | "array_positions" => Some(Need::Equality),
+        "<" | "<=" | ">" | ">=" | "width_bucket" => Some(Need::Order),
+        "=" | "<>" | "@>" | "<@" | "&&" => Some(Need::Equality),
+        "array_position" | "array_positions" | "array_remove" | "array_replace" => Some(Need::Equality),
         _ => None,
     }
+}
+
+/// The number of a call's first arguments that it compares, or puts in their place.
+fn compared_arguments(name: &str) -> usize {
+    if name == "array_replace" { 3 } else { 2 }
 }
 
 /// The kind of search that a function makes, if it matches parts of texts.
@@ -47,35 +58,31 @@ impl Binder<'_> {
     /// Finishes an expression whose operands are bound: lowers the comparisons that are no calls, and moves labels up.
     pub(in crate::bind) fn with_collation(&mut self, mut e: Expr) -> Result<Expr> {
         // The fields of a row keep their own collations.
-        if self.verbatim || !self.has_collations() || matches!(e, Expr::Row(_)) || as_label(&e).is_some() {
+        if self.verbatim || matches!(e, Expr::Row(_)) || as_label(&e).is_some() {
             return Ok(e);
         }
         match &mut e {
-            Expr::InSet { input, set, .. } => {
-                if let Some(collator) = self.collator(self.derive(input)?, &input.ty(), Need::Equality)? {
-                    let mut keys: Vec<Datum> = set.iter().map(|value| collator.key(value)).collect();
+            Expr::InSet { input, set, .. } if self.may_collate(&input.ty()) => {
+                if let Some(keying) = self.keying(&self.shape(input)?, Need::Equality)? {
+                    let mut keys: Vec<Datum> =
+                        set.iter().map(|value| keying.of_constant(value)).collect::<Result<_>>()?;
                     keys.sort();
                     keys.dedup();
-                    unlabel(input);
-                    (**input, *set) = (key(input, collator), keys.into());
+                    (**input, *set) = (keying.of(input), keys.into());
                 }
             }
-            Expr::AnyAll { function, left, array, .. } => {
-                let (name, derived) = (function.def.name, self.common_collation([&**left, &**array])?);
-                self.check_search(name, derived)?;
-                if let Some(need) = need_of(name)
-                    && let Some(collator) = self.collator(derived, &left.ty(), need)?
-                {
-                    unlabel(left);
-                    unlabel(array);
-                    (**left, **array) = (key(left, collator), key(array, collator));
+            Expr::AnyAll { function, left, array, .. } if self.may_collate(&left.ty()) => {
+                let name = function.def.name;
+                self.check_search(name, self.common_collation([&**left, &**array])?)?;
+                if let Some(keying) = self.keying_of_call(name, [&**left, &**array])? {
+                    (**left, **array) = (keying.of(left), keying.of(array));
                     *function = Arc::new(lookup_operator(name, Some(&left.ty()), &left.ty())?);
                 }
             }
-            Expr::Extremum { args, ty, .. } => {
+            Expr::Extremum { args, ty, .. } if self.may_collate(ty) => {
                 let derived = self.common_collation(args.iter())?;
-                if let Some(collator) = self.collator(derived, ty, Need::Order)? {
-                    args.iter_mut().for_each(|a| *a = key(a, collator));
+                if let Some(keying) = self.keying(&self.common_shape(args.iter())?, Need::Order)? {
+                    args.iter_mut().for_each(|a| *a = keying.of(a));
                     let of_texts = std::mem::replace(ty, args[0].ty());
                     return self.labelled(collated::text(e, of_texts), derived);
                 }
@@ -95,16 +102,26 @@ impl Binder<'_> {
         function: ResolvedFunction,
         mut args: Vec<Expr>,
     ) -> Result<Expr> {
-        if self.verbatim || !function.arg_types.iter().any(is_collatable) || !self.has_collations() {
+        let name = function.def.name;
+        if self.verbatim || !(function.arg_types.iter().any(has_rows) || self.has_collations()) {
             return Ok(self.folded(function, args));
         }
-        let name = function.def.name;
+        if let [first, second, ..] = args.as_slice()
+            && let Some(keying) = self.keying_of_call(name, [first, second])?
+        {
+            let derived = self.common_collation(&args)?;
+            let call = self.over_key_arguments(&function, args, &keying)?;
+            return self.labelled(call, derived);
+        }
+        if !function.arg_types.iter().any(is_collatable) {
+            return Ok(self.folded(function, args));
+        }
         if name == "meridian_hash_partition" {
             args.iter_mut().try_for_each(|part| self.collate_key(part, Need::Equality))?;
             return Ok(collated::call(function.def, args, function.result_type));
         }
         let derived = self.common_collation(&args)?;
-        for a in &mut args {
+        for a in args.iter_mut().filter(|a| !has_rows(&a.ty())) {
             unlabel(a);
         }
         let call = match (name, args.as_slice()) {
@@ -115,35 +132,69 @@ impl Binder<'_> {
             ("~~*" | "!~~*", [_, _]) => self.ilike(function, args, derived)?,
             // Without a delimiter, nothing is searched for.
             ("string_to_array", [_, Expr::Const(Datum::Null, _)]) => self.folded(function, args),
-            _ => self.compared(function, args, derived)?,
+            _ => {
+                self.check_search(name, derived)?;
+                self.collate_pattern(name, &mut args, derived);
+                self.folded(function, args)
+            }
         };
         self.labelled(call, derived)
     }
 
-    fn compared(
+    /// How a function or an operator makes keys of its operands, if it compares them and a collation changes that.
+    fn keying_of_call(&self, name: &str, operands: [&Expr; 2]) -> Result<Option<Keying>> {
+        let Some(need) = need_of(name) else { return Ok(None) };
+        let shapes = [self.shape(operands[0])?, self.shape(operands[1])?];
+        // Without a key, an index can serve the comparison of a document with a number.
+        if shapes.contains(&Shape::Fixed)
+            || operands.iter().any(|e| e.as_const().is_some_and(is_document_without_texts))
+        {
+            return Ok(None);
+        }
+        let [first, second] = shapes;
+        self.keying(&self.merged(first, second)?, need)
+    }
+
+    fn over_key_arguments(
         &mut self,
-        mut function: ResolvedFunction,
+        function: &ResolvedFunction,
         mut args: Vec<Expr>,
-        derived: Derived,
+        keying: &Keying,
     ) -> Result<Expr> {
         let name = function.def.name;
-        self.check_search(name, derived)?;
-        if let (Some(need), Some(second)) = (need_of(name), args.get(1))
-            && let Some(collator) = self.collator(derived, &second.ty(), need)?
-        {
-            args.iter_mut().take(2).for_each(|a| *a = key(a, collator));
-            let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
-            function = match name.starts_with("array_") {
-                true => lookup_function(name, &types)?,
-                false => lookup_operator(name, types.first(), &types[1])?,
-            };
+        args.iter_mut().take(compared_arguments(name)).for_each(|a| *a = keying.of(a));
+        let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
+        let of_keys = match name.starts_with(char::is_alphabetic) {
+            true => lookup_function(name, &types)?,
+            false => lookup_operator(name, types.first(), &types[1])?,
+        };
+        let call = self.folded(of_keys, args);
+        let gives_keys = matches!(name, "array_remove" | "array_replace");
+        Ok(if gives_keys { collated::text(call, function.result_type.clone()) } else { call })
+    }
+
+    /// `true` if COLLATE has named a collation in which only ASCII has cases and classes. Definitions and implicit
+    /// collations have Unicode's, because stored indexes on `lower(x)` hold those.
+    fn names_ascii(&self, derived: Derived) -> bool {
+        let Derived::Explicit(oid) = derived else { return false };
+        let is_c = |(_, locale): (&str, &Locale)| matches!(locale.ctype.as_str(), "C" | "POSIX");
+        !self.draft.collations.in_definition && self.ctx.snapshot.collation(oid).is_some_and(is_c)
+    }
+
+    /// Gives the regular expression among a call's arguments the cases and classes of a collation.
+    pub(in crate::bind) fn collate_pattern(&self, name: &str, args: &mut [Expr], derived: Derived) {
+        let is_regular = search_of(name) == Some("regular expressions") || name == "substring";
+        let Some(pattern) = args.get_mut(1).filter(|p| is_regular && p.ty().is_string()) else { return };
+        // A constant without classes stays one, so that indexes can serve it.
+        let is_plain = |text: &str| text.is_ascii() && !text.contains('\\') && !text.contains("[:");
+        if self.names_ascii(derived) && !pattern.as_const().and_then(Datum::as_str).is_some_and(is_plain) {
+            *pattern = collated::call(&ASCII_PATTERN, vec![pattern.clone()], DataType::Text);
         }
-        Ok(self.folded(function, args))
     }
 
     fn check_search(&self, name: &str, derived: Derived) -> Result<()> {
         match search_of(name) {
-            Some(what) if self.collator(derived, &DataType::Text, Need::Equality)?.is_some() => {
+            Some(what) if self.collator(derived, Need::Equality)?.is_some() => {
                 let message = format!("nondeterministic collations are not supported for {what}");
                 Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
             }
@@ -159,7 +210,8 @@ impl Binder<'_> {
         derived: Derived,
     ) -> Result<Expr> {
         let conflict = |_, _| indeterminate(&format!("{}() function", def.name));
-        if let Some(cases) = self.agreed(derived, |rules| rules.cases, conflict)? {
+        let cases = self.agreed(derived, |rules| rules.cases, conflict)?;
+        if let Some(cases) = cases.or(self.names_ascii(derived).then_some(ASCII)) {
             args.push(Expr::Const(Datum::text(cases), DataType::Text));
             function =
                 ResolvedFunction { def, arg_types: vec![DataType::Text; 2], result_type: DataType::Text };
@@ -171,7 +223,7 @@ impl Binder<'_> {
     fn ilike(&mut self, function: ResolvedFunction, args: Vec<Expr>, derived: Derived) -> Result<Expr> {
         self.check_search(function.def.name, derived)?;
         let rules = derived.oid().map(|oid| self.collation_rules(oid)).transpose()?.unwrap_or_default();
-        let is_ascii = rules.cases == Some(ASCII);
+        let is_ascii = rules.cases == Some(ASCII) || self.names_ascii(derived);
         if !is_ascii && !rules.collator.is_some_and(|c| c.has_own_cases()) {
             return Ok(self.folded(function, args));
         }
@@ -189,11 +241,11 @@ impl Binder<'_> {
 
     /// Turns an expression that rows are sorted or grouped by into its sort key, if it needs one.
     pub(in crate::bind) fn collate_key(&self, e: &mut Expr, need: Need) -> Result<()> {
-        if self.has_collations() {
-            let collator = self.clause_collator(self.derive(e)?, &e.ty(), need)?;
+        if self.may_collate(&e.ty()) {
+            let keying = self.clause_keying(&self.shape(e)?, need)?;
             unlabel(e);
-            if let Some(collator) = collator {
-                *e = key(e, collator);
+            if let Some(keying) = keying {
+                *e = keying.of(e);
             }
         }
         Ok(())
@@ -208,7 +260,7 @@ impl Binder<'_> {
     }
 
     pub(in crate::bind) fn collate_aggregate(&self, call: &mut AggregateCall) -> Result<Option<Outcome>> {
-        if !self.has_collations() {
+        if !call.args.iter().chain(&call.order_args).any(|a| self.may_collate(&a.ty())) {
             return Ok(None);
         }
         call.order_args.iter_mut().try_for_each(|e| self.collate_key(e, Need::Order))?;
@@ -217,9 +269,9 @@ impl Binder<'_> {
             // A hypothetical rank compares each direct argument with its column.
             let (values, columns) = call.args.split_at_mut(direct);
             for (value, column) in values.iter_mut().zip(columns) {
-                let derived = self.common_collation([&*value, &*column])?;
-                if let Some(collator) = self.clause_collator(derived, &column.ty(), Need::Order)? {
-                    (*value, *column) = (key(value, collator), key(column, collator));
+                let shape = self.common_shape([&*value, &*column])?;
+                if let Some(keying) = self.clause_keying(&shape, Need::Order)? {
+                    (*value, *column) = (keying.of(value), keying.of(column));
                 }
             }
             return Ok(None);
@@ -230,7 +282,7 @@ impl Binder<'_> {
     }
 
     pub(in crate::bind) fn collate_window_call(&self, call: &mut WindowCall) -> Result<Option<Outcome>> {
-        if !self.has_collations() {
+        if !call.args.iter().any(|a| self.may_collate(&a.ty())) {
             return Ok(None);
         }
         let function =
@@ -249,27 +301,34 @@ impl Binder<'_> {
         args: &mut [Expr],
         is_distinct: bool,
     ) -> Result<Outcome> {
-        let mut outcome = Outcome { collation: self.common_collation(args.iter())?, keys_of: None };
+        let mut outcome = Outcome {
+            collation: self.common_collation(args.iter())?,
+            rows: self.shape_of_result(&DataType::Record, args.iter())?,
+            keys_of: None,
+        };
+        let need = match function.as_ref().map(|function| function.name) {
+            Some("min" | "max") => Some(Need::Order),
+            Some("mode") => Some(Need::Equality),
+            // The other aggregates of texts heed order, so DISTINCT compares their order arguments.
+            Some("count") if is_distinct => Some(Need::Equality),
+            _ => None,
+        };
+        let keying = match (need, args.first()) {
+            (Some(need), Some(value)) => self.keying(&self.shape(value)?, need)?,
+            _ => None,
+        };
         for a in args.iter_mut() {
             unlabel(a);
         }
-        let need = match function.as_ref().map(|function| function.name) {
-            Some("min" | "max") => Need::Order,
-            _ if is_distinct => Need::Equality,
-            _ => return Ok(outcome),
+        let (Some(function), Some(keying), [value, ..]) = (function, keying, args) else {
+            return Ok(outcome);
         };
-        let Some(value) = args.first_mut() else { return Ok(outcome) };
-        let Some(collator) = self.collator(outcome.collation, &value.ty(), need)? else { return Ok(outcome) };
-        let Some(function) = function.filter(|f| matches!(f.name, "min" | "max" | "count" | "array_agg"))
-        else {
-            return Err(SqlError::unsupported(
-                "DISTINCT in this aggregate under a nondeterministic collation",
-            )
-            .with_hint("Use array_agg(DISTINCT ...), and convert its result."));
-        };
-        *value = key(value, collator);
-        outcome.keys_of = Some(function.result_type.clone()).filter(has_keys);
-        *function = Arc::new(lookup_aggregate(function.name, &[value.ty()])?);
+        *value = keying.of(value);
+        outcome.keys_of = (function.name != "count").then(|| function.result_type.clone());
+        *function = Arc::new(match function.name {
+            "mode" => lookup_ordered_set("mode", &[], &[value.ty()], vec![(false, false)])?,
+            name => lookup_aggregate(name, &[value.ty()])?,
+        });
         Ok(outcome)
     }
 
@@ -279,12 +338,14 @@ impl Binder<'_> {
         column: Expr,
         outcome: Option<Outcome>,
     ) -> Result<Expr> {
-        match outcome {
-            None => Ok(column),
-            Some(Outcome { collation, keys_of: None }) => self.labelled(column, collation),
-            Some(Outcome { collation, keys_of: Some(ty) }) => {
-                self.labelled(collated::text(column, ty), collation)
-            }
+        let Some(Outcome { collation, rows, keys_of }) = outcome else { return Ok(column) };
+        if let Expr::Column { index, ty } = &column {
+            self.note_shape(*index, ty, rows);
         }
+        let value = match keys_of {
+            Some(ty) => collated::text(column, ty),
+            None => column,
+        };
+        self.labelled(value, collation)
     }
 }

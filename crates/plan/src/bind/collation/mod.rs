@@ -2,10 +2,12 @@
 //!
 //! The collation of a column is kept by its id. COLLATE puts a *label* around its operand. A label moves to the root of
 //! each enclosing expression of a text type, and vanishes in one of another type, so plans have none. [`calls`] and
-//! [`rels`] turn the operations that a collation changes into operations on sort keys.
+//! [`rels`] turn the operations that a collation changes into operations on sort keys. [`shape`] has the collations within
+//! rows.
 
 mod calls;
 mod rels;
+mod shape;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -13,11 +15,12 @@ use std::collections::BTreeMap;
 use meridian_catalog::collation::{
     self as named, Collation, DEFAULT, is_collatable, stored_name, stored_oid,
 };
-use meridian_catalog::{ObjectId, Part, TableDesc, TableId};
-use meridian_datum::collation::{Collator, LABEL, has_keys};
+use meridian_catalog::{ObjectId, TableDesc};
+use meridian_datum::collation::{Collator, LABEL};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
+use self::shape::{Shape, has_rows};
 use super::definition::{Definition, row_scope};
 use super::expr::{Cx, position};
 use super::query::OutCol;
@@ -69,11 +72,15 @@ pub(super) enum Need {
 pub(super) struct Collations {
     /// The columns whose collation is not that of their type.
     columns: RefCell<BTreeMap<ColId, Derived>>,
+    /// The columns of anonymous rows.
+    rows: RefCell<BTreeMap<ColId, Shape>>,
     /// For each recursive query, the columns of its non-recursive term.
     bases: BTreeMap<usize, Vec<ColId>>,
     /// The database's, once it is known.
     default: Cell<Option<Collation>>,
     has_labels: bool,
+    /// The expression that is being bound is part of a table's or a domain's definition.
+    pub(super) in_definition: bool,
     /// COLLATE has named the order of a language.
     pub(super) names_language: bool,
 }
@@ -153,7 +160,7 @@ impl Binder<'_> {
             || self.variables().any(|v| v.collation.is_some() || v.ty.is_domain())
     }
 
-    fn variables(&self) -> impl Iterator<Item = &crate::routine::Variable> {
+    pub(super) fn variables(&self) -> impl Iterator<Item = &crate::routine::Variable> {
         self.ctx.variables.0.iter().flat_map(|row| &row.values)
     }
 
@@ -177,13 +184,14 @@ impl Binder<'_> {
         }
     }
 
-    /// Records the collations of a table's columns.
+    /// Records the collations and the domains of a table's columns.
     pub(super) fn note_collations(&self, table: &TableDesc, cols: &[ColId]) {
         let snapshot = self.ctx.snapshot;
         // Stored expressions are bound without a session's database.
         if self.ctx.database.is_empty() {
             self.draft.collations.default.set(snapshot.default_collation(table.schema));
         }
+        table.columns.iter().zip(cols).for_each(|(c, col)| self.note_declared(*col, &c.ty));
         for (c, col) in table.columns.iter().zip(cols).filter(|(c, _)| is_collatable(&c.ty)) {
             self.note_collation(
                 *col,
@@ -202,13 +210,30 @@ impl Binder<'_> {
         row_scope(d, cols)
     }
 
+    /// Gives columns the collations and the domains of others.
     pub(super) fn copy_collations(&self, from: &[ColId], to: &[ColId]) {
-        let mut columns = self.draft.collations.columns.borrow_mut();
-        for (from, to) in from.iter().zip(to) {
-            if let Some(derived) = columns.get(from).copied() {
-                columns.insert(*to, derived);
+        fn copy<T: Clone>(known: &RefCell<BTreeMap<ColId, T>>, from: &[ColId], to: &[ColId]) {
+            let mut known = known.borrow_mut();
+            for (from, to) in from.iter().zip(to) {
+                if let Some(value) = known.get(from).cloned() {
+                    known.insert(*to, value);
+                }
             }
         }
+        copy(&self.draft.collations.columns, from, to);
+        copy(&self.draft.collations.rows, from, to);
+        copy(&self.draft.domains.columns, from, to);
+    }
+
+    /// The collation of a query's column, unless that is its type's.
+    pub(crate) fn result_collation(&self, column: &OutCol) -> Option<u32> {
+        self.draft.collations.columns.borrow().get(&column.col)?.oid()
+    }
+
+    /// Records the collation and the domain of a column that stands for a field.
+    pub(super) fn note_field(&self, col: ColId, field: &meridian_datum::Field) {
+        self.note_shape(col, &field.ty, self.shape_of_field(field));
+        self.note_declared(col, &field.ty);
     }
 
     fn collation_of_column(&self, col: ColId, ty: &DataType) -> Derived {
@@ -309,9 +334,9 @@ impl Binder<'_> {
         }
     }
 
-    /// The collator of an operator or a function over values of type `ty`; `None` if their bytes decide.
-    fn collator(&self, derived: Derived, ty: &DataType, need: Need) -> Result<Option<Collator>> {
-        let matters = |c: &Collator| has_keys(ty) && (need == Need::Order || !c.is_deterministic());
+    /// The collator of an operator or a function over texts; `None` if their bytes decide.
+    fn collator(&self, derived: Derived, need: Need) -> Result<Option<Collator>> {
+        let matters = |c: &Collator| need == Need::Order || !c.is_deterministic();
         self.agreed(
             derived,
             |rules| rules.collator.filter(matters),
@@ -319,21 +344,10 @@ impl Binder<'_> {
         )
     }
 
-    /// The same of a clause that sorts or groups.
-    fn clause_collator(&self, derived: Derived, ty: &DataType, need: Need) -> Result<Option<Collator>> {
-        match derived {
-            Derived::Conflict(a, b) if self.resolver.stored.is_none() => {
-                Err(self.collation_mismatch("implicit", a, b).with_hint(
-                    "You can choose the collation by applying the COLLATE clause to one or both expressions.",
-                ))
-            }
-            _ => self.collator(derived, ty, need),
-        }
-    }
-
     /// Gives an expression a collation, in place of those of its operands.
     pub(super) fn labelled(&mut self, mut e: Expr, derived: Derived) -> Result<Expr> {
-        if self.draft.collations.has_labels && !self.verbatim {
+        // The fields of rows keep their labels, from which the shape is derived.
+        if self.draft.collations.has_labels && !self.verbatim && !has_rows(&e.ty()) {
             unlabel(&mut e);
         }
         let (ty, is_explicit) = (e.ty(), matches!(derived, Derived::Explicit(_)));
@@ -368,20 +382,23 @@ impl Binder<'_> {
         }
     }
 
+    /// Gives an inlined function's body the collation that a call has: that of its result type or of its arguments.
+    pub(super) fn collated_result(&mut self, body: Expr, ty: &DataType, args: &[Expr]) -> Result<Expr> {
+        if !is_collatable(ty) || !self.has_collations() || self.ctx.snapshot.type_collation(ty) != DEFAULT {
+            return self.collated_as(body, ty);
+        }
+        self.labelled(body, self.common_collation(args)?)
+    }
+
     /// Gives a field of a composite value the collation of its attribute or column.
     pub(super) fn collated_field(&mut self, value: Expr, row: &DataType, number: usize) -> Result<Expr> {
-        let (snapshot, field) = (self.ctx.snapshot, &row.fields()[number]);
-        let named = || match snapshot.table(TableId(row.oid())) {
-            Some(table) => table.notes.collation(Part::Column(table.column_by_name(&field.name)?.1.id)),
-            None => {
-                let object = snapshot.object(ObjectId(row.oid()))?;
-                object.head().notes.collation(Part::Column(object.column(&field.name)?))
-            }
-        };
-        match named() {
-            Some(oid) => self.labelled(value, Derived::Implicit(oid)),
-            None => self.collated_as(value, &field.ty),
+        let field = &row.fields()[number];
+        // The value may be an operand of `ROW(...)`, whose own collation does not count.
+        let is_relabelled = is_collatable(&field.ty) && !self.verbatim && self.has_collations();
+        if field.collation.is_some() || is_relabelled {
+            return self.labelled(value, Derived::Implicit(self.field_collation(field)));
         }
+        self.collated_as(value, &field.ty)
     }
 
     /// `COLLATION FOR (value)`

@@ -1,16 +1,16 @@
 //! Sorts, groups and set operations under a collation.
 
-use meridian_datum::collation::Collator;
-use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Field, Result, SqlError, SqlState};
 
-use super::Need;
+use super::shape::has_rows;
+use super::{Derived, Need, USUAL};
 use crate::bind::Binder;
 use crate::bind::query::OutCol;
 use crate::bind::scope::CteSource;
-use crate::collated::{key, text, unlabel};
+use crate::collated::{Keying, text, unlabel};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalAggregate, LogicalSetOp, Order, Rel};
-use crate::physical::SetOpKind;
+use crate::physical::{SetFunction, SetOpKind};
 
 /// A column of sort keys, and the id and the type of the column of texts that it stands for.
 type Replaced = (ColId, ColId, DataType);
@@ -34,8 +34,8 @@ fn with_texts(rel: Rel, replaced: &[Replaced]) -> Rel {
 impl Binder<'_> {
     /// Records the collations of computed columns, and removes their labels.
     pub(in crate::bind) fn note_projection(&self, exprs: &mut [(ColId, Expr)]) -> Result<()> {
-        for (col, e) in exprs.iter_mut().filter(|_| self.has_collations()) {
-            self.note_collation(*col, &e.ty(), self.derive(e)?);
+        for (col, e) in exprs.iter_mut().filter(|(_, e)| self.may_collate(&e.ty())) {
+            self.note_shape(*col, &e.ty(), self.shape(e)?);
             unlabel(e);
         }
         Ok(())
@@ -48,14 +48,61 @@ impl Binder<'_> {
         ty: &DataType,
         of: impl IntoIterator<Item = &'e Expr>,
     ) -> Result<()> {
-        if self.has_collations() {
-            self.note_collation(col, ty, self.common_collation(of)?);
+        if has_rows(ty) {
+            self.note_shape(col, ty, self.shape_of_result(ty, of)?);
+        } else if self.has_collations() {
+            let derived = self.common_collation(of)?;
+            let of_type = Derived::Implicit(self.ctx.snapshot.type_collation(ty));
+            self.note_collation(col, ty, if derived == USUAL { of_type } else { derived });
+        }
+        Ok(())
+    }
+
+    /// Records the collations and the domains of the columns of a function that yields rows.
+    pub(in crate::bind) fn note_function(
+        &self,
+        function: &SetFunction,
+        args: &[Expr],
+        cols: &[ColId],
+    ) -> Result<()> {
+        let (mut calls, mut rest) = (Vec::new(), cols);
+        function.each(args, &mut |function, args| calls.push((function, args)));
+        for (function, args) in calls {
+            let types = function.output_types(args);
+            let Some((own, others)) = rest.split_at_checked(types.len()) else { break };
+            rest = others;
+            own.iter().zip(&types).for_each(|(col, ty)| self.note_field(*col, &Field::new("", ty.clone())));
+            let row = match (function, args) {
+                (SetFunction::Routine(routine), _) => routine.result.base(),
+                (SetFunction::Given(_) | SetFunction::JsonRecords { .. }, [rows, ..]) => {
+                    rows.ty().element().unwrap_or_else(|| rows.ty()).base()
+                }
+                _ => DataType::Unknown,
+            };
+            match (function, own) {
+                _ if row.is_composite() => {
+                    let has_own = |(_, f): &(&ColId, &Field)| f.collation.is_some() || f.ty.is_domain();
+                    own.iter()
+                        .zip(row.fields())
+                        .filter(has_own)
+                        .for_each(|(col, f)| self.note_field(*col, f));
+                }
+                (SetFunction::Unnest, _) => {
+                    for ((col, ty), array) in own.iter().zip(&types).zip(args) {
+                        self.note_made_of(*col, ty, [array])?;
+                        self.note_element(*col, array);
+                    }
+                }
+                (SetFunction::Scalar(value), [col]) => self.note_made_of(*col, &types[0], [value])?,
+                (_, [col]) => self.note_made_of(*col, &types[0], args)?,
+                _ => {}
+            }
         }
         Ok(())
     }
 
     /// Adds the sort key of a column to a relation.
-    fn add_key(&mut self, rel: &mut Rel, col: ColId, ty: &DataType, collator: Collator) -> ColId {
+    fn add_key(&mut self, rel: &mut Rel, col: ColId, ty: &DataType, keying: &Keying) -> ColId {
         let id = self.draft.new_col();
         // Beside its text in one projection, the key can be matched with an index.
         if let Rel::Project { exprs, .. } = rel
@@ -63,21 +110,21 @@ impl Binder<'_> {
             && !e.is_volatile()
             && !e.any(&mut |e| matches!(e, Expr::Routine { .. } | Expr::Unplanned(_)))
         {
-            exprs.push((id, key(e, collator)));
+            exprs.push((id, keying.of(e)));
             return id;
         }
         let mut exprs = same_columns(rel);
-        exprs.push((id, key(&Expr::column(col, ty.clone()), collator)));
+        exprs.push((id, keying.of(&Expr::column(col, ty.clone()))));
         *rel = Rel::Project { input: Box::new(std::mem::replace(rel, Rel::single_row())), exprs };
         id
     }
 
     /// The column by which a relation is sorted or grouped in place of `col`.
     fn key_column(&mut self, rel: &mut Rel, col: ColId, need: Need) -> Result<ColId> {
-        let typed = self.has_collations().then(|| rel.typed_cols().into_iter().find(|(own, _)| *own == col));
-        let Some((_, ty)) = typed.flatten() else { return Ok(col) };
-        let collator = self.clause_collator(self.collation_of_column(col, &ty), &ty, need)?;
-        Ok(collator.map_or(col, |collator| self.add_key(rel, col, &ty, collator)))
+        let typed = rel.typed_cols().into_iter().find(|(own, ty)| *own == col && self.may_collate(ty));
+        let Some((_, ty)) = typed else { return Ok(col) };
+        let keying = self.clause_keying(&self.shape_of_column(col, &ty), need)?;
+        Ok(keying.map_or(col, |keying| self.add_key(rel, col, &ty, &keying)))
     }
 
     /// ORDER BY
@@ -106,17 +153,14 @@ impl Binder<'_> {
     /// Puts sort keys in the places of the expressions that have a nondeterministic collation.
     fn replace_by_keys(&mut self, exprs: &mut [(ColId, Expr)]) -> Result<Vec<Replaced>> {
         let mut replaced = Vec::new();
-        if !self.has_collations() {
-            return Ok(replaced);
-        }
         for (col, e) in exprs {
             let ty = e.ty();
-            if let Some(collator) =
-                self.clause_collator(self.collation_of_column(*col, &ty), &ty, Need::Equality)?
+            if self.may_collate(&ty)
+                && let Some(keying) = self.clause_keying(&self.shape_of_column(*col, &ty), Need::Equality)?
             {
                 let keys = self.draft.new_col();
                 replaced.push((keys, *col, ty));
-                (*col, *e) = (keys, key(e, collator));
+                (*col, *e) = (keys, keying.of(e));
             }
         }
         Ok(replaced)
@@ -143,16 +187,23 @@ impl Binder<'_> {
         types: &[DataType],
     ) -> Result<Rel> {
         let mut replaced = Vec::new();
-        let types = if self.has_collations() { types } else { &[] };
         for (at, ty) in types.iter().enumerate() {
-            let [l, r] = [&left[at], &right[at]].map(|c| self.collation_of_column(c.col, &c.ty));
-            let derived = self.combined(l, r)?.implicit();
-            self.note_collation(op.cols[at], ty, derived);
+            self.note_common_domain(op.cols[at], [&left[at], &right[at]]);
+            if !self.may_collate(ty) {
+                continue;
+            }
+            // An untyped literal was bound as a text, and has the shape of the other side.
+            let shape = |c: &OutCol| {
+                self.shape_of_column(c.col, if has_rows(ty) && !has_rows(&c.ty) { ty } else { &c.ty })
+            };
+            let (l, r) = (shape(&left[at]), shape(&right[at]));
+            let shape = self.merged(l, r)?.for_type(ty);
+            self.note_shape(op.cols[at], ty, shape.clone());
             if !(op.all && op.kind == SetOpKind::Union)
-                && let Some(collator) = self.clause_collator(derived, ty, Need::Equality)?
+                && let Some(keying) = self.clause_keying(&shape, Need::Equality)?
             {
-                op.left_cols[at] = self.add_key(&mut op.left, op.left_cols[at], ty, collator);
-                op.right_cols[at] = self.add_key(&mut op.right, op.right_cols[at], ty, collator);
+                op.left_cols[at] = self.add_key(&mut op.left, op.left_cols[at], ty, &keying);
+                op.right_cols[at] = self.add_key(&mut op.right, op.right_cols[at], ty, &keying);
                 let keys = self.draft.new_col();
                 replaced.push((keys, std::mem::replace(&mut op.cols[at], keys), ty.clone()));
             }
@@ -182,7 +233,11 @@ impl Binder<'_> {
         cols: &[ColId],
         all: bool,
     ) -> Result<()> {
-        for (at, (b, s)) in base.iter().zip(step).enumerate().filter(|_| self.has_collations()) {
+        for (at, (b, s)) in base.iter().zip(step).enumerate() {
+            self.note_common_domain(cols[at], [b, s]);
+            if !self.may_collate(&b.ty) {
+                continue;
+            }
             let own = self.collation_of_column(b.col, &b.ty);
             let overall = self.combined(own, self.collation_of_column(s.col, &s.ty))?;
             if let (Some(a), Some(b), None) = (own.oid(), overall.oid(), &self.resolver.stored)
@@ -196,10 +251,11 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::COLLATION_MISMATCH, message)
                     .with_hint("Use the COLLATE clause to set the collation of the non-recursive term."));
             }
-            if !all && self.clause_collator(own, &b.ty, Need::Equality)?.is_some() {
+            let shape = self.shape_of_column(b.col, &b.ty);
+            if !all && self.clause_keying(&shape, Need::Equality)?.is_some() {
                 return Err(SqlError::unsupported("a recursive UNION under a nondeterministic collation"));
             }
-            self.note_collation(cols[at], &b.ty, own);
+            self.note_shape(cols[at], &b.ty, shape);
         }
         Ok(())
     }

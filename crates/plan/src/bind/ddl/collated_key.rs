@@ -131,9 +131,22 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
+    /// Refuses a part of a unique key whose rows can be equal with different bytes, which the index compares.
+    pub(super) fn check_unique_part(&mut self, ty: &DataType) -> Result<()> {
+        if self.with_binder(|b| b.has_nondeterministic_field(ty))? {
+            return Err(SqlError::unsupported(format!(
+                "a unique key on type {ty}, which has a field with a nondeterministic collation,"
+            ))
+            .with_hint("Create the unique index on the fields."));
+        }
+        Ok(())
+    }
+
     /// Refuses a nondeterministic collation in an EXCLUDE constraint, whose index compares bytes.
     pub(super) fn check_excluded(&mut self, elements: &[IndexElement], d: &Definition) -> Result<()> {
         for element in elements {
+            let (ty, _) = self.own_collation(&element.expr, d)?;
+            self.check_unique_part(&ty)?;
             if self
                 .written_collation(&element.expr, None, d)?
                 .and_then(|c| c.collator)
@@ -153,6 +166,7 @@ impl DdlBinder<'_> {
     ) -> Result<Vec<KeyPart>> {
         let mut parts = Vec::with_capacity(columns.len());
         for column in columns.iter().map(|(ordinal, _)| &d.columns[*ordinal]) {
+            self.check_unique_part(&column.ty)?;
             let own = self.key_collation(&column.ty, Some(self.resolver.column_collation(column)), None)?;
             parts.push(KeyPart {
                 collation: for_index(own, AccessMethod::Btree, None)?,
@@ -198,6 +212,9 @@ impl DdlBinder<'_> {
                         (column.ty.clone(), Some(self.resolver.column_collation(column)))
                     }
                 };
+                if index.unique && !table.part_type(table.ordinal(key.column)).same_type(&ty) {
+                    self.check_unique_part(&ty)?;
+                }
                 let named = key.collation.filter(|c| c.is_named).map(|c| c.oid);
                 let collation = for_index(self.key_collation(&ty, own, named)?, index.method, key.class)?;
                 let equality = collation.and_then(|c| c.collator).filter(|c| !c.is_deterministic());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meridian_catalog::collation::{CollationDesc, DEFAULT, Locale};
 use meridian_catalog::{Object, ObjectId, Relation, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
+use meridian_types::Gate;
 
 use super::DdlBinder;
 use crate::bind::At;
@@ -91,7 +92,10 @@ impl DdlBinder<'_> {
         };
         let mut locale = Locale { is_nondeterministic, version: value("version"), ..Locale::default() };
         match value("provider").map(|name| name.to_ascii_lowercase()).as_deref() {
-            Some("icu") => locale.icu = Some(needed("locale")?),
+            Some("icu") => {
+                let name = needed("locale")?;
+                (locale.canonical, locale.icu) = (self.canonical_locale(&name)?, Some(name));
+            }
             None | Some("libc" | "builtin") => {
                 (locale.collate, locale.ctype) = (needed("lc_collate")?, needed("lc_ctype")?)
             }
@@ -102,6 +106,17 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         Ok(locale)
+    }
+
+    /// [`Locale::canonical`] of a new locale of the provider ICU.
+    pub(super) fn canonical_locale(&self, name: &str) -> Result<Option<String>> {
+        let tag = meridian_datum::collation::canonical(name)?;
+        // Older nodes would drop the tag, and make other keys.
+        if tag.is_some() && !self.ctx.snapshot.has(Gate::Catalog4) {
+            return Err(SqlError::unsupported(format!("locale \"{name}\" during an upgrade"))
+                .with_hint("Upgrade all nodes, then run SET CLUSTER SETTING version = 4."));
+        }
+        Ok(tag)
     }
 
     /// The user's collation that a name means.

@@ -35,7 +35,8 @@ impl DdlBinder<'_> {
         let option = |name: &str| options.iter().find(|(own, _)| own == name).map(|(_, value)| value.clone());
         hints.extend(template_hint(name, option("is_template").as_deref())?);
         let template = self.template(option("template").as_deref().unwrap_or(TEMPLATE))?;
-        let locale = new_locale(template.map_or_else(Locale::of_cluster, DatabaseDesc::locale), &option)?;
+        let inherited = template.map_or_else(Locale::of_cluster, DatabaseDesc::locale);
+        let locale = new_locale(inherited, &option, &|name| self.canonical_locale(name))?;
         let (template, regions) = (template.filter(|d| self.has_contents(d)), new_regions(regions)?);
         if let Some(template) = template {
             if template.collation() != locale.as_default()? {
@@ -153,10 +154,14 @@ fn template_hint(name: &str, value: Option<&str>) -> Result<Option<((Part, Hint)
 }
 
 /// The template's locale, as the options of CREATE DATABASE change it.
-fn new_locale(mut locale: Locale, option: &dyn Fn(&str) -> Option<String>) -> Result<Locale> {
+fn new_locale(
+    mut locale: Locale,
+    option: &dyn Fn(&str) -> Option<String>,
+    canonical: &dyn Fn(&str) -> Result<Option<String>>,
+) -> Result<Locale> {
     let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     let part = |name: &str| option(name).or_else(|| option("locale"));
-    let inherited = locale.icu.take();
+    let (inherited, inherited_tag) = (locale.icu.take(), locale.canonical.take());
     locale.collate = part("lc_collate").unwrap_or(locale.collate);
     locale.ctype = part("lc_ctype").unwrap_or(locale.ctype);
     match option("locale_provider")
@@ -166,6 +171,7 @@ fn new_locale(mut locale: Locale, option: &dyn Fn(&str) -> Option<String>) -> Re
     {
         Some("icu") => {
             let missing = || SqlError::invalid_parameter("ICU locale must be specified");
+            locale.canonical = part("icu_locale").map_or(Ok(inherited_tag), |name| canonical(&name))?;
             locale.icu = Some(part("icu_locale").or(inherited).ok_or_else(missing)?);
         }
         _ if option("icu_locale").is_some() => {

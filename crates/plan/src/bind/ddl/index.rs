@@ -42,6 +42,9 @@ impl DdlBinder<'_> {
         let mut parts = key_parts(method, &c.columns, &types)?;
         self.collate_parts(&mut parts, &c.columns, method, &d)?;
         for (part, ty) in parts.iter().zip(&types) {
+            if c.unique {
+                self.check_unique_part(ty)?;
+            }
             self.check_class(method, part.class, ty)?;
             check_key_type(method, part.class, ty)?;
         }

@@ -78,16 +78,16 @@ impl DdlBinder<'_> {
         }
         let written =
             |name: &[String]| name.iter().map(|part| quote_ident(part)).collect::<Vec<_>>().join(".");
-        if let Some(collation) = &options.collation {
-            if !subtype.is_collatable() {
-                let message = "range collation specified but subtype does not support collation";
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-            // All that there are order by bytes.
-            let oid = self.resolver.collation(collation)?;
-            if self.with_binder(|b| b.collation_rules(oid))?.collator.is_some() {
-                return Err(SqlError::unsupported("a range type in the order of a language"));
-            }
+        if options.collation.is_some() && !subtype.is_collatable() {
+            let message = "range collation specified but subtype does not support collation";
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        let named = options.collation.as_ref().map(|name| self.resolver.collation(name)).transpose()?;
+        let oid = named.unwrap_or_else(|| self.ctx.snapshot.type_collation(&subtype));
+        // Bounds are compared by their bytes.
+        if subtype.is_collatable() && self.with_binder(|b| b.collation_rules(oid))?.collator.is_some() {
+            return Err(SqlError::unsupported("a range type in the order of a language")
+                .with_hint("Add the option collation = \"C\"."));
         }
         // This function only tells PostgreSQL's indexes where to put a range. No answer depends on it.
         if let Some(function) = &options.difference

@@ -227,9 +227,10 @@ impl DdlBinder<'_> {
                 return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
             }
             room_for_column(i)?;
-            self.check_storable(&name, &col.ty)?;
-            let collation = self.with_binder(|b| b.output_collation(col, &col.ty))?;
-            d.columns.push(NewColumn { collation, ..NewColumn::plain(name, col.ty.clone()) });
+            let ty = self.with_binder(|b| b.declared_type(col));
+            self.check_storable(&name, &ty)?;
+            let collation = self.with_binder(|b| b.output_collation(col, &ty))?;
+            d.columns.push(NewColumn { collation, ..NewColumn::plain(name, ty) });
         }
         let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
         if self.draft.ctes.iter().any(Rel::has_modify) {

@@ -72,7 +72,7 @@ impl DdlBinder<'_> {
         }
         let ty = self.resolver.data_type(ty)?;
         self.check_storable(name, &ty)?;
-        Ok(Field { name: name.to_owned(), ty })
+        Ok(Field::new(name, ty))
     }
 
     /// The schema in which a new type goes, and its name, which is free.

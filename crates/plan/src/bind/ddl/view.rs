@@ -105,9 +105,10 @@ impl DdlBinder<'_> {
         if again.columns.len() != names.len() || !bound.columns.iter().zip(&again.columns).all(same) {
             return Err(SqlError::internal("the text of this view does not read back as its query"));
         }
+        let types: Vec<_> = self.with_binder(|b| bound.columns.iter().map(|c| b.declared_type(c)).collect());
         let column = |(at, (c, name)): (usize, (crate::bind::query::OutCol, String))| ViewColumn {
             name,
-            ty: self.domain_of_output(query, at, &c).unwrap_or(c.ty),
+            ty: types[at].clone(),
             source: (c.origin.1 > 0).then(|| ColumnId(u32::from(c.origin.1.unsigned_abs()))),
             default: None,
         };
@@ -117,37 +118,6 @@ impl DdlBinder<'_> {
         let collations: Result<_> =
             self.with_binder(|b| both.map(|(out, c)| b.output_collation(out, &c.ty)).collect());
         Ok((columns, sql, collations?))
-    }
-
-    /// The domain of a query's column that is a stored column or a cast; expressions have only the type beneath. A dump
-    /// may declare a view's types before its query, and PostgreSQL then compares them.
-    fn domain_of_output(
-        &self,
-        query: &ast::Query,
-        at: usize,
-        column: &crate::bind::query::OutCol,
-    ) -> Option<DataType> {
-        let stored = || {
-            let (snapshot, (relation, number)) = (self.ctx.snapshot, column.origin);
-            let name = snapshot
-                .column_name(meridian_catalog::ObjectId(relation), ColumnId(number.try_into().ok()?))?;
-            Some(snapshot.user_type(relation)?.fields().iter().find(|f| f.name == name)?.ty.clone())
-        };
-        let cast = || {
-            // Behind a star, the places of items and of columns differ.
-            let mut items = query.body.as_select()?.projection.iter().map_while(|item| match item {
-                ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
-                    Some(expr).filter(|e| !crate::bind::row::is_expanded(e))
-                }
-                _ => None,
-            });
-            let ast::Expr::Cast { data_type, .. } = crate::bind::expr::strip_nested(items.nth(at)?) else {
-                return None;
-            };
-            self.resolver.data_type(data_type).ok()
-        };
-        let declared = cast().or_else(|| (column.origin.1 > 0).then(stored)?);
-        declared.filter(|ty| ty.is_domain() && ty.of_values() == column.ty)
     }
 
     /// The view that a statement is about. `None`: there is none, and IF EXISTS was said.

@@ -1,0 +1,191 @@
+//! Derives the domains of expressions.
+//!
+//! A bound expression has the type beneath its domain, so that operators, indexes and statistics need not know domains.
+//! The *declared* type is kept beside it, for `pg_typeof` and for the columns of new tables and views.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use meridian_datum::DataType;
+use sqlparser::ast;
+
+use super::Binder;
+use super::func::call_syntax;
+use super::query::OutCol;
+use crate::collated::as_label;
+use crate::expr::Expr;
+use crate::logical::{ColId, UnplannedKind};
+
+/// The columns and expressions of a statement whose type is a domain, or an array over one.
+#[derive(Debug, Default)]
+pub(super) struct Domains {
+    pub(super) columns: RefCell<BTreeMap<ColId, DataType>>,
+    /// By the address of their syntax. Binding an expression replaces the entry of an earlier one at its address.
+    exprs: BTreeMap<usize, DataType>,
+    /// The domain that the cast, the field or the call that is being bound gives its result.
+    result: Option<DataType>,
+}
+
+fn address(e: &ast::Expr) -> usize {
+    std::ptr::from_ref(e).addr()
+}
+
+/// The domain of the elements of an array, or of a domain over an array.
+fn element_of(ty: &DataType) -> Option<DataType> {
+    match ty {
+        DataType::User(user) => element_of(user.base()?),
+        _ => ty.element().filter(DataType::is_domain),
+    }
+}
+
+fn array_over(ty: DataType) -> DataType {
+    if ty.is_array() { ty } else { DataType::array(ty) }
+}
+
+/// The domain that all have, if there is one.
+fn common(mut domains: impl Iterator<Item = Option<DataType>>) -> Option<DataType> {
+    let first = domains.next()??;
+    domains.all(|other| other.as_ref() == Some(&first)).then_some(first)
+}
+
+impl Binder<'_> {
+    /// Records the declared type of a column.
+    pub(super) fn note_declared(&self, col: ColId, ty: &DataType) {
+        if ty.is_domain() {
+            self.draft.domains.columns.borrow_mut().insert(col, ty.clone());
+        }
+    }
+
+    /// Records the domain of a column that has the elements of an array.
+    pub(super) fn note_element(&self, col: ColId, array: &Expr) {
+        if let Some(domain) = self.domain_of_value(array).as_ref().and_then(element_of) {
+            self.note_declared(col, &domain);
+        }
+    }
+
+    /// Gives the column of a set operation the domain that both operands have.
+    pub(super) fn note_common_domain(&self, col: ColId, operands: [&OutCol; 2]) {
+        if let Some(domain) = common(operands.iter().map(|c| self.domain_of_column(c.col))) {
+            self.note_declared(col, &domain);
+        }
+    }
+
+    pub(super) fn domain_of_column(&self, col: ColId) -> Option<DataType> {
+        self.draft.domains.columns.borrow().get(&col).cloned()
+    }
+
+    /// The type that a view or a table gives a query's column.
+    pub(super) fn declared_type(&self, column: &OutCol) -> DataType {
+        let domain = self.domain_of_column(column.col).filter(|domain| domain.same_type(&column.ty));
+        domain.unwrap_or_else(|| column.ty.clone())
+    }
+
+    /// The domain of an expression that has just been bound.
+    pub(super) fn domain_of(&self, e: &ast::Expr) -> Option<DataType> {
+        self.draft.domains.exprs.get(&address(e)).cloned()
+    }
+
+    /// The domain that all these expressions have.
+    pub(super) fn common_domain<'e>(
+        &self,
+        exprs: impl IntoIterator<Item = &'e ast::Expr>,
+    ) -> Option<DataType> {
+        common(exprs.into_iter().map(|e| self.domain_of(e)))
+    }
+
+    /// Notes the type that the cast, the field or the call that is being bound declares for its result.
+    pub(super) fn declare_result(&mut self, ty: &DataType) {
+        self.draft.domains.result = ty.is_domain().then(|| ty.clone());
+    }
+
+    /// Takes back what [`Self::declare_result`] has noted.
+    pub(super) fn take_declared(&mut self) -> Option<DataType> {
+        self.draft.domains.result.take()
+    }
+
+    /// Notes the result of subscripts behind a value that had this domain.
+    pub(super) fn declare_element(&mut self, array: Option<DataType>, result: &Expr) {
+        let element = array.as_ref().and_then(element_of);
+        self.draft.domains.result = element.map(|e| if result.ty().is_array() { array_over(e) } else { e });
+    }
+
+    /// Derives the domain of an expression from those of its operands.
+    pub(super) fn note_domain(&mut self, e: &ast::Expr, bound: &Expr) {
+        use ast::Expr as A;
+        let result = self.take_declared();
+        let Domains { columns, exprs, .. } = &self.draft.domains;
+        let is_first = result.is_some() || matches!(bound, Expr::Param { .. });
+        if !is_first && exprs.is_empty() && columns.borrow().is_empty() {
+            return;
+        }
+        let domain = match e {
+            A::Nested(inner) | A::Collate { expr: inner, .. } => self.domain_of(inner),
+            A::Cast { .. } | A::TypedString(_) | A::CompoundFieldAccess { .. } => result,
+            A::Identifier(_) | A::CompoundIdentifier(_) | A::Value(_) | A::Subquery(_) => {
+                result.or_else(|| self.domain_of_value(bound))
+            }
+            A::Case { conditions, else_result: Some(otherwise), .. } => {
+                self.common_domain(conditions.iter().map(|c| &c.result).chain([&**otherwise]))
+            }
+            A::Array(array) => self.common_domain(&array.elem).map(array_over),
+            A::BinaryOp { left, op: ast::BinaryOperator::StringConcat, right } if bound.ty().is_array() => {
+                self.common_array(&[&**left, &**right])
+            }
+            A::BinaryOp { .. } | A::UnaryOp { .. } => result,
+            A::Function(f) => result.or_else(|| self.domain_of_call(f, bound)),
+            _ => None,
+        };
+        match domain.filter(|domain| domain.same_type(&bound.ty())) {
+            Some(domain) => self.draft.domains.exprs.insert(address(e), domain),
+            None => self.draft.domains.exprs.remove(&address(e)),
+        };
+    }
+
+    /// The domain of a column, a variable or a subquery.
+    fn domain_of_value(&self, value: &Expr) -> Option<DataType> {
+        match as_label(value).map_or(value, |(text, ..)| text) {
+            Expr::Column { index, .. } => self.domain_of_column(*index),
+            Expr::Param { index, .. } => {
+                self.variables().nth(*index).map(|v| v.ty.clone()).filter(DataType::is_domain)
+            }
+            Expr::Unplanned(query) if query.kind == UnplannedKind::Scalar => {
+                self.domain_of_column(query.cols[0])
+            }
+            Expr::Unplanned(query) if query.kind == UnplannedKind::Array => {
+                self.domain_of_column(query.cols[0]).map(array_over)
+            }
+            other => Some(other.ty()).filter(DataType::is_domain),
+        }
+    }
+
+    /// The domain of a built-in function whose result has the type of its arguments.
+    fn domain_of_call(&self, f: &ast::Function, bound: &Expr) -> Option<DataType> {
+        if matches!(f.args, ast::FunctionArguments::Subquery(_)) {
+            return self.domain_of_value(bound);
+        }
+        let call = call_syntax(f).ok()?;
+        let first = || self.domain_of(call.args.first()?);
+        match call.name.as_str() {
+            "coalesce" | "greatest" | "least" => self.common_domain(call.args.iter().copied()),
+            "lag" | "lead" => self.common_domain(call.args.iter().copied().step_by(2)),
+            "first_value" | "last_value" | "nth_value" => first(),
+            "mode" | "percentile_disc" => self.domain_of(&call.within_group.first()?.expr),
+            "array_agg" | "array_fill" => first().map(array_over),
+            "unnest" => element_of(&first()?),
+            "array_append" | "array_prepend" | "array_cat" | "array_remove" | "array_replace" => {
+                self.common_array(&call.args)
+            }
+            // A user's function that yields rows is a column here.
+            name if self.yields_rows(name) => self.domain_of_value(bound),
+            _ => None,
+        }
+    }
+
+    /// The array over the domain that all operands have, as values or as elements.
+    fn common_array(&self, operands: &[&ast::Expr]) -> Option<DataType> {
+        let element = |e: &&ast::Expr| {
+            self.domain_of(e).and_then(|ty| if ty.base().is_array() { element_of(&ty) } else { Some(ty) })
+        };
+        common(operands.iter().map(element)).map(DataType::array)
+    }
+}

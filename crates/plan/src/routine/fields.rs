@@ -1,0 +1,67 @@
+//! The fields of a row that a variable holds.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use meridian_datum::{DataType, Field};
+
+/// The names and types of a row's fields, with their collations. A clone shares them.
+#[derive(Clone, Debug, Default)]
+pub struct Fields {
+    list: Arc<[(Arc<str>, DataType)]>,
+    /// `None` if all fields have the collations of their types.
+    collations: Option<Arc<[Option<u32>]>>,
+}
+
+impl Fields {
+    /// The fields of a composite type.
+    pub fn of(fields: &[Field]) -> Fields {
+        let list: Fields = fields.iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
+        list.with_collations(fields.iter().map(|f| f.collation))
+    }
+
+    /// The same fields with these collations.
+    pub fn with_collations(self, collations: impl Iterator<Item = Option<u32>> + Clone) -> Fields {
+        let has_any = collations.clone().any(|collation| collation.is_some());
+        Fields { collations: has_any.then(|| collations.collect()), ..self }
+    }
+
+    /// The collation of a field, unless that is its type's.
+    pub fn collation(&self, at: usize) -> Option<u32> {
+        *self.collations.as_ref()?.get(at)?
+    }
+
+    /// The collations of all fields.
+    pub fn collations(&self) -> impl Iterator<Item = Option<u32>> + Clone + '_ {
+        (0..self.len()).map(|at| self.collation(at))
+    }
+}
+
+impl PartialEq for Fields {
+    fn eq(&self, other: &Fields) -> bool {
+        (Arc::ptr_eq(&self.list, &other.list) || self.list == other.list)
+            && self.collations == other.collations
+    }
+}
+
+impl Eq for Fields {}
+
+impl Deref for Fields {
+    type Target = [(Arc<str>, DataType)];
+
+    fn deref(&self) -> &Self::Target {
+        &self.list
+    }
+}
+
+impl FromIterator<(Arc<str>, DataType)> for Fields {
+    fn from_iter<I: IntoIterator<Item = (Arc<str>, DataType)>>(fields: I) -> Fields {
+        Fields { list: fields.into_iter().collect(), collations: None }
+    }
+}
+
+impl From<&[(Arc<str>, DataType)]> for Fields {
+    fn from(fields: &[(Arc<str>, DataType)]) -> Fields {
+        Fields { list: fields.into(), collations: None }
+    }
+}
