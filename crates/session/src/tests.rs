@@ -14,6 +14,7 @@ mod copies;
 mod cursors;
 mod differential;
 mod foreign_keys;
+mod forks;
 mod gates;
 mod guards;
 mod jobs;

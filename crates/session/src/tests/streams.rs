@@ -1,5 +1,6 @@
 //! Streams of changes, as a subscriber sees them.
 
+mod forks;
 mod log;
 mod upkeep;
 mod versions;
