@@ -63,12 +63,24 @@ async fn an_operator_takes_a_pair_through_the_loss_of_two_sites() {
     await_note(&sites, EAST, Some("first")).await;
     sites.insist(EAST, &["standby", "check"]).await;
 
-    // After the pair has ended, a promotion does not depose the primary.
+    // After the pair has ended, a promotion does not depose the primary, nor run its subscriptions.
+    let subscribe = format!(
+        "CREATE SUBSCRIPTION s CONNECTION '{}' PUBLICATION p WITH (connect = false)",
+        sites.url(WEST, 0)
+    );
+    sites.execute(WEST, &subscribe).await;
+    sites.execute(WEST, "ALTER SUBSCRIPTION s ENABLE").await;
+    sites.insist(EAST, &["standby", "check"]).await;
     sites.insist(EAST, &["standby", "detach"]).await;
     sites.insist(EAST, &["standby", "promote", "--yes"]).await;
     sites.execute(EAST, "UPDATE t SET note = 'east'").await;
     sites.execute(WEST, "UPDATE t SET note = 'west'").await;
     await_note(&sites, EAST, Some("east")).await;
+    for (site, is_enabled) in [(EAST, false), (WEST, true)] {
+        let client = connect(&sites.url(site, 0)).await.unwrap();
+        let row = client.query_one("SELECT enabled FROM meridian.subscriptions", &[]).await.unwrap();
+        assert_eq!(row.get::<_, bool>(0), is_enabled);
+    }
 }
 
 /// Connects to a site's first node, once that is a copy which shows the note.

@@ -5,6 +5,7 @@
 
 mod checks;
 mod episodes;
+mod forks;
 mod pair;
 mod scenarios;
 mod wan;
@@ -45,6 +46,8 @@ pub enum Scenario {
     LongOutage,
     /// A primary that is cut off commits a load and drops a table, and later rejoins.
     LostWork,
+    /// The primary returns to an earlier copy of its disks, after the standby has got later commits.
+    SetBack,
 }
 
 impl Scenario {
@@ -68,7 +71,13 @@ impl Scenario {
             Scenario::Backfill => scenarios::backfill(pair),
             Scenario::LongOutage => scenarios::long_outage(pair),
             Scenario::LostWork => scenarios::lost_work(pair),
+            Scenario::SetBack => Ok(()),
         }
+    }
+
+    /// The part that would break the clients' rules, and so follows their end.
+    fn play_without_clients(self, pair: &mut Pair) -> Result<(), String> {
+        if self == Scenario::SetBack { forks::set_back(pair) } else { Ok(()) }
     }
 }
 
@@ -91,6 +100,7 @@ pub fn sites(seed: u64, scenario: Scenario, planted: Planted) -> Result<SitesRep
     on_a_thread(seed, move || {
         let mut pair = Pair::new(seed, scenario.nodes(), planted);
         let done = pair.begin().and_then(|()| scenario.play(&mut pair)).and_then(|()| pair.finish());
+        let done = done.and_then(|report| scenario.play_without_clients(&mut pair).map(|()| report));
         done.map_err(|what| format!("{what}\n{scenario:?} {}", pair.describe()))
     })
 }

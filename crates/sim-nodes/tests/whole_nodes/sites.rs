@@ -69,3 +69,8 @@ fn a_standby_outlasts_a_long_outage() {
 fn a_rejoin_undoes_a_load_and_a_drop() {
     play(Scenario::LostWork, |run| run.view == 2);
 }
+
+#[test]
+fn a_standby_stops_when_its_primary_is_set_back() {
+    play(Scenario::SetBack, |run| run.view == 1);
+}

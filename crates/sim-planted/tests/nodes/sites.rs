@@ -94,3 +94,13 @@ fn an_ingest_that_leaves_the_last_commit_is_found() {
 fn a_sequence_beyond_the_lease_is_found() {
     hunt(in_site(Bug::SequenceBeyondLease), Scenario::CutOff { is_synchronous: false }, "S-2");
 }
+
+#[test]
+fn a_round_that_is_not_vouched_for_is_found() {
+    hunt(in_site(Bug::RoundNotVouched), Scenario::SetBack, "H-1");
+}
+
+#[test]
+fn a_run_that_is_extended_across_a_start_is_found() {
+    hunt(in_site(Bug::RunExtendedAcrossStart), Scenario::SetBack, "H-1");
+}
