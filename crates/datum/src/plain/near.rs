@@ -170,9 +170,9 @@ impl Lists {
         self.is_learnt
     }
 
-    /// How many lists a search reads before it gives rows, unless it says so itself.
+    /// How many lists a search reads at least, unless it says so itself. Lists drawn at random tell nothing of the rows.
     pub fn searched(&self, said: Option<usize>) -> usize {
-        let usual = if self.is_learnt { self.count().isqrt().max(8) } else { self.count() / 2 };
+        let usual = if self.is_learnt { self.count().isqrt().max(8) } else { self.count() };
         said.unwrap_or(usual).clamp(1, self.count())
     }
 
@@ -264,41 +264,87 @@ fn in_steps(values: &[f32]) -> (f32, Vec<i8>) {
     (step, values.iter().map(|x| (x / step).round() as i8).collect())
 }
 
+/// How far the vector of a sketch is from a query, on a scale that has the order of the distance.
+#[derive(Clone, Copy, Debug)]
+pub struct Estimate {
+    /// The distance of the rounded vector.
+    pub distance: f32,
+    /// Invariant: the true distance differs by no more. Far from the origin, this may exceed all distances.
+    pub error: f32,
+    /// The vector's length, squared.
+    pub squares: f32,
+}
+
+impl Estimate {
+    /// The least that the distance can be.
+    pub fn least(self) -> f32 {
+        self.distance - self.error
+    }
+
+    /// The most that it can be.
+    pub fn most(self) -> f32 {
+        self.distance + self.error
+    }
+}
+
 /// A vector that others are compared with by their sketches.
 #[derive(Debug)]
 pub struct Query {
     distance: Distance,
-    step: f32,
-    steps: Vec<i8>,
-    squares: f32,
+    /// Of length 1 for the cosine, which then has the order of the Euclidean distance.
+    values: Vec<f32>,
+    /// The most that rounding to steps of size 1 changes a distance.
+    rounding: f32,
 }
 
 impl Query {
     /// What is searched for.
     pub fn new(distance: Distance, vector: &Datum) -> Query {
-        let values = values(vector);
-        let (step, steps) = in_steps(&values);
-        Query { distance, step, steps, squares: values.iter().map(|x| x * x).sum() }
+        let mut values = values(vector);
+        let length = values.iter().map(|x| f64::from(*x).powi(2)).sum::<f64>().sqrt();
+        if distance == Distance::Cosine && length > 0.0 {
+            values.iter_mut().for_each(|x| *x = (f64::from(*x) / length) as f32);
+        }
+        let reach = match distance {
+            Distance::Euclidean | Distance::Cosine => (values.len() as f32).sqrt(),
+            Distance::InnerProduct => values.iter().map(|x| x.abs()).sum(),
+        };
+        // Each number is off by half a step at most. The excess covers the rounding of the sums.
+        Query { distance, values, rounding: 0.51 * reach }
     }
 
-    /// About how far the vector of a sketch is, in an order that is that of the distance. Infinite where the sketch is of a
-    /// vector of another size.
-    pub fn estimate(&self, sketch: &[u8]) -> f32 {
-        let Some((head, steps)) = sketch.split_first_chunk::<8>() else { return f32::INFINITY };
-        if steps.len() != self.steps.len() {
-            return f32::INFINITY;
-        }
+    /// Compares the query with a sketch. One that tells nothing, as after an overflow, gets an infinite error.
+    pub fn estimate(&self, sketch: &[u8]) -> Estimate {
+        let unknown = Estimate { distance: 0.0, error: f32::INFINITY, squares: 0.0 };
+        let sketch = sketch.split_first_chunk::<8>().filter(|(_, steps)| steps.len() == self.values.len());
+        let Some((head, steps)) = sketch else { return unknown };
         let float = |at: usize| f32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let (step, squares) = (float(0), float(4));
-        // Whole numbers may be added in any order, so that processors add many at once.
-        let product: i32 =
-            self.steps.iter().zip(steps).map(|(a, b)| i32::from(*a) * i32::from(*b as i8)).sum();
-        let product = product as f32 * self.step * step;
-        match self.distance {
-            Distance::Euclidean => self.squares + squares - 2.0 * product,
-            Distance::Cosine => -product / squares.sqrt().max(f32::MIN_POSITIVE),
-            Distance::InnerProduct => -product,
+        let step = if self.distance == Distance::Cosine { step / squares.sqrt() } else { step };
+        let distance = match self.distance {
+            Distance::InnerProduct => -step * self.sum(steps, |own, other| own * other),
+            _ => self.sum(steps, |own, other| (own - step * other) * (own - step * other)).sqrt(),
+        };
+        if !distance.is_finite() {
+            return unknown;
         }
+        Estimate { distance, error: step * self.rounding + 1e-5 * distance.abs(), squares }
+    }
+
+    /// Adds up a term for each number. Separate sums let the processor compute many terms at once.
+    fn sum(&self, steps: &[u8], term: impl Fn(f32, f32) -> f32) -> f32 {
+        const LANES: usize = 16;
+        let term = |own: &f32, other: &u8| term(*own, f32::from(*other as i8));
+        let ((own, own_rest), (others, others_rest)) =
+            (self.values.as_chunks::<LANES>(), steps.as_chunks::<LANES>());
+        let mut sums = [0.0_f32; LANES];
+        for (own, others) in own.iter().zip(others) {
+            for ((sum, own), other) in sums.iter_mut().zip(own).zip(others) {
+                *sum += term(own, other);
+            }
+        }
+        let rest = own_rest.iter().zip(others_rest).map(|(own, other)| term(own, other));
+        sums.into_iter().chain(rest).sum()
     }
 }
 
@@ -367,9 +413,8 @@ mod tests {
             let query = Query::new(distance, &vector(&all[3]));
             let mut order: Vec<usize> = (0..all.len()).collect();
             order.sort_by(|a, b| {
-                query
-                    .estimate(&sketch(&vector(&all[*a])))
-                    .total_cmp(&query.estimate(&sketch(&vector(&all[*b]))))
+                let estimate = |at: usize| query.estimate(&sketch(&vector(&all[at]))).distance;
+                estimate(*a).total_cmp(&estimate(*b))
             });
             let mut nearest: Vec<usize> = (0..all.len()).collect();
             nearest.sort_by(|a, b| {
@@ -379,7 +424,7 @@ mod tests {
             assert_eq!(met, 10, "{distance:?}");
         }
         assert_eq!(
-            Query::new(Distance::Cosine, &vector(&[1.0])).estimate(&sketch(&vector(&[1.0, 2.0]))),
+            Query::new(Distance::Cosine, &vector(&[1.0])).estimate(&sketch(&vector(&[1.0, 2.0]))).error,
             f32::INFINITY
         );
     }

@@ -83,8 +83,11 @@ impl IndexJoinOp<'_> {
     /// The next rows that match, with their keys.
     async fn find(&mut self) -> Result<Option<(Batch, Vec<Key>)>> {
         let locking = if self.finds { self.plan.locking.to_find() } else { self.plan.locking };
-        while let Some(batch) =
-            next_piece(&mut self.input, &mut self.entries, (&self.points, &self.reader), usize::MAX).await?
+        // The entries of one batch are not in order, so its last one may be the best.
+        while !(self.left == Some(0) && self.entries.batch.len() == self.entries.next)
+            && let Some(batch) =
+                next_piece(&mut self.input, &mut self.entries, (&self.points, &self.reader), usize::MAX)
+                    .await?
         {
             self.ctx.stmt.checkpoint().await?;
             let columns: Vec<&Column> = self.plan.key.iter().map(|&c| batch.column(c)).collect();
@@ -124,9 +127,6 @@ impl Operator for IndexJoinOp<'_> {
                     Datum::Int(rows) => u64::try_from(rows).unwrap_or_default(),
                     _ => u64::MAX,
                 });
-            }
-            if self.left == Some(0) {
-                return Ok(None);
             }
             while let Some((batch, keys)) = self.find().await? {
                 if !self.finds {

@@ -1,16 +1,16 @@
 //! Finds vectors that are near.
 //!
 //! ```text
-//!   the nearest lists  -->  a sketch of each vector in them  -->  primary keys, those first whose sketches are nearest
-//!   still not enough?  -->  the next lists, twice as many
+//!   the nearest lists  -->  a sketch of each vector in them  -->  the keys of all rows that may be among the nearest
+//!   the last lists still had near vectors?  -->  as many lists again
 //! ```
-//! An operator above reads the rows, looks at their conditions, and stops when it has enough. So a search with a condition
-//! that few rows meet reads on, through all lists if need be.
+//! An operator above reads the rows of a whole batch, looks at their conditions, and stops when it has enough. So a search with
+//! a condition that few rows meet reads on, through all lists if need be.
 
 use std::collections::VecDeque;
 
 use futures::future::try_join_all;
-use meridian_datum::plain::near::{Lists, Query};
+use meridian_datum::plain::near::{Distance, Estimate, Lists, Query};
 use meridian_datum::{Batch, Datum, Result};
 use meridian_kv_api::{ScanPage, ScanRequest};
 use meridian_plan::Expr;
@@ -21,28 +21,42 @@ use crate::context::Ctx;
 use crate::memory::Reservation;
 use crate::table::{Decoded, IndexReader, Prefix, list_token, push_token, sketch_of};
 
-/// Rows whose distances are computed for each that is wanted, and some more: sketches are not exact.
+/// Rows whose distances are computed for each that is wanted, and some more: conditions may drop some.
 const FACTOR: usize = 2;
 const MORE: usize = 32;
 
+/// A search ends when its last round has found no more than one in so many of the nearest vectors.
+const STRAGGLERS: usize = 32;
+
+/// Lists ignore lengths. If squared lengths differ by more than this factor, any list may have the greatest product.
+const LENGTHS_ALIKE: f32 = 1.2;
+
 /// An entry that may be near.
 struct Candidate {
-    estimate: f32,
-    key: Key,
-    value: Vec<u8>,
+    estimate: Estimate,
+    /// The key and the value; `None` once the row has been given.
+    entry: Option<(Key, Vec<u8>)>,
 }
 
 /// The entries of an index of vectors, from the nearest on.
 pub(super) struct Nearest {
     query: Query,
+    distance: Distance,
     /// The lists that were not read yet.
     lists: VecDeque<u16>,
-    /// How many are read next.
-    next_lists: usize,
-    /// What was found in those that were, from the last to the nearest.
+    lists_read: usize,
+    /// How many lists the first round reads.
+    first_lists: usize,
+    /// `false` if `ivfflat.probes` says how many lists are enough.
+    adapts: bool,
+    /// The entries of the lists that were read, in that order.
     found: Vec<Candidate>,
-    /// How many rows are given next.
-    next_rows: usize,
+    /// The place in `found` at which the last round begins.
+    last_round: usize,
+    /// After the next batch, so many of the nearest entries found have certainly been given.
+    wanted: usize,
+    /// It also has so many by their estimates. Invariant: no fewer than `wanted`.
+    depth: usize,
     memory: Reservation,
 }
 
@@ -58,17 +72,28 @@ impl Nearest {
             return Ok(None);
         }
         let wanted = match ctx.constant(wanted).await? {
-            Datum::Int(n) => usize::try_from(n).unwrap_or_default(),
-            _ => usize::MAX / FACTOR - MORE,
+            Datum::Int(n) => usize::try_from(n).unwrap_or_default().max(1),
+            _ => usize::MAX,
         };
         let settings = &ctx.stmt.eval.formats;
-        let next_rows = (FACTOR * wanted + MORE).max(settings.near_rows);
+        let adapts = settings.near_lists.is_none() || !lists.is_learnt();
+        // An adapting search has two rounds at least. `ivfflat.probes` is meant for lists that come from rows.
+        let first_lists = match (adapts, lists.is_learnt()) {
+            (true, true) => lists.searched(None).div_ceil(2),
+            (true, false) => lists.count(),
+            (false, _) => lists.searched(settings.near_lists),
+        };
         Ok(Some(Nearest {
-            lists: lists.from_nearest(&query).into(),
-            next_lists: lists.searched(settings.near_lists),
             query: Query::new(lists.distance(), &query),
+            distance: lists.distance(),
+            lists: lists.from_nearest(&query).into(),
+            lists_read: 0,
+            first_lists,
+            adapts,
             found: Vec::new(),
-            next_rows,
+            last_round: 0,
+            wanted,
+            depth: wanted.saturating_mul(FACTOR).saturating_add(MORE).max(settings.near_rows),
             memory: ctx.stmt.memory.reservation(),
         }))
     }
@@ -80,26 +105,78 @@ impl Nearest {
         prefix: &Prefix,
         reader: &IndexReader,
     ) -> Result<Option<Batch>> {
-        while self.found.is_empty() {
-            if self.lists.is_empty() {
+        loop {
+            while !self.lists.is_empty() && !self.has_read_enough() {
+                // Empty or short lists prove nothing, so such a round goes on.
+                if self.is_round_whole() {
+                    self.last_round = self.found.len();
+                }
+                self.read(ctx, prefix, reader).await?;
+            }
+            if self.found.iter().all(|candidate| candidate.entry.is_none()) {
                 return Ok(None);
             }
-            self.read(ctx, prefix, reader).await?;
+            let (certain, likely) = self.limits();
+            let mut batch = reader.batch(self.depth.min(self.found.len()));
+            for candidate in &mut self.found {
+                let is_near = candidate.estimate.least() <= certain || candidate.estimate.distance <= likely;
+                if let Some((key, value)) = candidate.entry.take_if(|_| is_near) {
+                    let _: Decoded = reader.read(key.as_bytes(), &value, &mut batch)?;
+                }
+            }
+            (self.wanted, self.depth) = (self.depth, self.depth.saturating_mul(2));
+            if !batch.is_empty() {
+                return Ok(Some(batch));
+            }
         }
-        let mut batch = reader.batch(self.next_rows.min(self.found.len()));
-        for _ in 0..self.next_rows {
-            let Some(candidate) = self.found.pop() else { break };
-            let _: Decoded = reader.read(candidate.key.as_bytes(), &candidate.value, &mut batch)?;
-        }
-        self.next_rows = self.next_rows.saturating_mul(2).min(limits::SCAN_PAGE_ROWS);
-        Ok(Some(batch))
     }
 
+    /// A distance that the `wanted` nearest entries certainly do not exceed, and the estimate of the one at `depth`.
+    fn limits(&self) -> (f32, f32) {
+        let nth = |rank: usize, measure: fn(Estimate) -> f32| {
+            if rank > self.found.len() {
+                return f32::INFINITY;
+            }
+            let mut all: Vec<f32> = self.found.iter().map(|candidate| measure(candidate.estimate)).collect();
+            *all.select_nth_unstable_by(rank - 1, f32::total_cmp).1
+        };
+        (nth(self.wanted, Estimate::most), nth(self.depth, |estimate| estimate.distance))
+    }
+
+    /// `true` if the last round has read at least a third of the entries.
+    fn is_round_whole(&self) -> bool {
+        2 * (self.found.len() - self.last_round) >= self.last_round
+    }
+
+    /// `true` if further lists are unlikely to have one of the nearest rows.
+    fn has_read_enough(&self) -> bool {
+        if self.found.iter().all(|candidate| candidate.entry.is_none()) {
+            return false;
+        }
+        if !self.adapts {
+            return true;
+        }
+        if !self.is_round_whole() || self.distance == Distance::InnerProduct && !self.are_lengths_alike() {
+            return false;
+        }
+        let (certain, likely) = self.limits();
+        let fresh = || self.found[self.last_round..].iter().map(|candidate| candidate.estimate);
+        self.last_round > 0
+            && fresh().filter(|estimate| estimate.least() <= certain).count() <= self.wanted / STRAGGLERS
+            && fresh().filter(|estimate| estimate.distance <= likely).count() <= self.depth / STRAGGLERS
+    }
+
+    fn are_lengths_alike(&self) -> bool {
+        let squares = || self.found.iter().map(|candidate| candidate.estimate.squares).filter(|s| *s > 0.0);
+        squares().fold(0.0, f32::max) <= LENGTHS_ALIKE * squares().fold(f32::INFINITY, f32::min)
+    }
+
+    /// Reads as many lists as were read before.
     async fn read(&mut self, ctx: Ctx<'_>, prefix: &Prefix, reader: &IndexReader) -> Result<()> {
         let stmt = ctx.stmt;
-        let lists: Vec<u16> = self.lists.drain(..self.next_lists.min(self.lists.len())).collect();
-        self.next_lists = self.next_lists.saturating_mul(2);
-        self.memory = ctx.stmt.memory.reservation();
+        let count = self.lists_read.max(self.first_lists).min(self.lists.len());
+        let lists: Vec<u16> = self.lists.drain(..count).collect();
+        self.lists_read += count;
         let mut spans: VecDeque<Span> = lists
             .into_iter()
             .map(|list| {
@@ -123,13 +200,12 @@ impl Nearest {
                     // The key says it all, unless it has numbers that may be written in several ways.
                     let value = if reader.needs_values() { value.to_vec() } else { Vec::new() };
                     bytes += size_of::<Candidate>() + key.len() + value.len() + 32;
-                    self.found.push(Candidate { estimate, key: Key::copy_from(key), value });
+                    self.found.push(Candidate { estimate, entry: Some((Key::copy_from(key), value)) });
                 }
                 self.memory.grow(bytes)?;
                 spans.extend(page.resume);
             }
         }
-        self.found.sort_by(|a, b| b.estimate.total_cmp(&a.estimate));
         Ok(())
     }
 }
