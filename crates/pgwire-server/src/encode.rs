@@ -1,6 +1,7 @@
 //! Rows on the wire.
 
 use bytes::{BufMut, BytesMut};
+use meridian_datum::plain::check_binary_tids;
 use meridian_datum::{
     Batch, CodePage, Column, DataType, EvalContext, IntKind, SqlError, SqlState, write_binary, write_text,
 };
@@ -52,7 +53,11 @@ pub fn data_rows(
                 }
                 (Format::Text, Column::Text(values)) => out.put_slice(values.bytes_at(row)),
                 (Format::Text, column) => write_text(context, &column.get(row), &field.data_type, out),
-                (Format::Binary, column) => write_binary(&column.get(row), &field.data_type, out),
+                (Format::Binary, column) => {
+                    let value = column.get(row);
+                    check_binary_tids(&value).inspect_err(|_| out.truncate(start - 1))?;
+                    write_binary(&value, &field.data_type, out);
+                }
             }
             if let Some(page) = context.formats.page {
                 let own = out[length_at + 4..].to_vec();

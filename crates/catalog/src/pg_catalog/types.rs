@@ -176,6 +176,7 @@ pub fn operator_class(method: AccessMethod, name: &str, ty: &DataType) -> Result
     }
     if matches!(method, AccessMethod::Hnsw | AccessMethod::Ivfflat) {
         let Some(distance) = Distance::ALL.into_iter().find(|distance| distance.class() == name) else {
+            meridian_datum::plain::refuse_absent_of_pgvector("operator class", name)?;
             let message =
                 format!("operator class \"{name}\" does not exist for access method \"{}\"", method.name());
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));

@@ -4,6 +4,7 @@ use super::registry::Ty::{self, *};
 use super::registry::{FunctionDef, def};
 use crate::datum::Datum;
 use crate::format::{natural_type, write_binary};
+use crate::plain::check_binary_tids;
 use crate::plain::signature::{
     BITS, CIDR, INET, LSN, MACADDR, MACADDR8, MONEY, TID, TIMETZ, TSQUERY, TSVECTOR, VARBITS, XID, XID8,
 };
@@ -16,7 +17,7 @@ fn sent(value: &Datum, ty: Ty) -> Datum {
 
 macro_rules! senders {
     ($($name:literal $ty:expr),+ $(,)?) => {
-        &[$(def($name, &[$ty], Bytea, |_, a| Ok(sent(&a[0], $ty))),)+]
+        &[$(def($name, &[$ty], Bytea, |_, a| check_binary_tids(&a[0]).map(|()| sent(&a[0], $ty))),)+]
     };
 }
 

@@ -41,6 +41,8 @@ pub use range::{
 pub(crate) use search::{DICTIONARY, check_unaccent};
 pub use search::{config_oid, dictionary_oid};
 pub(crate) use search::{document as text_document, query as text_query};
+pub use tid::check_binary_tids;
+pub use vector::refuse_absent as refuse_absent_of_pgvector;
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -2,12 +2,15 @@
 //!
 //! PostgreSQL has 32 bits for the block and 16 for the offset. A `ctid` is made of the primary key here, and two rows
 //! must never share one. A key that 48 bits can't hold therefore gets a *wide* value: two numbers of 64 bits, of which
-//! the first has its highest bit set.
+//! the first has its highest bit set. Wide values have no binary form for clients, and count as rows of the first page
+//! when they meet a range of pages.
+
+use std::cmp::Ordering;
 
 use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain};
 use crate::cast::CastContext::Implicit;
 use crate::datum::Datum;
-use crate::error::SqlError;
+use crate::error::{Result, SqlError};
 use crate::func::{FunctionDef, ScalarFn, Ty, def};
 use crate::types::{TypeCategory, TypeInfo};
 
@@ -87,6 +90,40 @@ pub(crate) fn of_key(key: &[Datum], digest: fn(&[Datum]) -> u128) -> Datum {
     TID.value(stored(block, offset))
 }
 
+/// Refuses to send a wide `tid` to a client in the binary format, also within an array or a row. Drivers read six bytes
+/// of it, and would then name another row or none.
+///
+/// # Errors
+/// 0A000.
+#[inline]
+pub fn check_binary_tids(value: &Datum) -> Result<()> {
+    match value {
+        Datum::Plain(tid) if tid.is_of(&TID) && parts(tid.bytes()).0 >= WIDE => {
+            Err(SqlError::unsupported("the binary format of a ctid that does not fit six bytes")
+                .with_hint("Select ctid::text, or give the table a primary key of one integer."))
+        }
+        Datum::Array(array) => array.elements().iter().try_for_each(check_binary_tids),
+        Datum::Record(fields) => fields.iter().try_for_each(check_binary_tids),
+        _ => Ok(()),
+    }
+}
+
+/// The order of `<` and `>`. Programs cut a table into ranges of pages, and exactly one range must have each row.
+fn order(left: (u64, u64), right: (u64, u64)) -> Result<Ordering> {
+    match (left.0 >= WIDE, right.0 >= WIDE) {
+        (true, false) if right <= (0, 1) => Ok(Ordering::Greater),
+        // No row has such a value, so it is the bound of a range.
+        (true, false) if right.1 == 0 || right.0 == u64::from(u32::MAX) => Ok(Ordering::Less),
+        // It may also be the last row of a batch in the order of ORDER BY, where wide values come last.
+        (true, false) => {
+            Err(SqlError::unsupported("comparing a ctid that does not fit six bytes with one that does")
+                .with_hint("Bound ranges by the first offset of a page, as in ctid < '(100,0)'."))
+        }
+        (false, true) => order(right, left).map(Ordering::reverse),
+        _ => Ok(left.cmp(&right)),
+    }
+}
+
 /// The first block of keys below 1.
 const NEGATIVE: i64 = 1 << 31;
 
@@ -124,6 +161,9 @@ const JOIN: ScalarFn = |_, parts| {
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0])))),
+    def("meridian_tid_order", &[T, T], Ty::Int4, |_, a| {
+        order(parts(plain(&a[0]).bytes()), parts(plain(&a[1]).bytes())).map(|order| Datum::Int(order as i64))
+    }),
     // The newest version of a row has the `ctid` of the older ones.
     def("currtid2", &[Ty::Text, T], T, |_, a| Ok(a[1].clone())),
 ];

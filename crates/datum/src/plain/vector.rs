@@ -261,6 +261,23 @@ const PLUS: ScalarFn = |_, a| each(a, |x, y| x + y);
 const MINUS: ScalarFn = |_, a| each(a, |x, y| x - y);
 const TIMES: ScalarFn = |_, a| each(a, |x, y| x * y);
 
+/// The types, functions, operators, operator classes and settings of pgvector 0.8 that are missing here.
+const ABSENT: &str = "halfvec sparsevec binary_quantize hamming_distance jaccard_distance l2_norm <~> <%> \
+    vector_l1_ops bit_hamming_ops bit_jaccard_ops halfvec_l2_ops halfvec_ip_ops halfvec_cosine_ops halfvec_l1_ops \
+    sparsevec_l2_ops sparsevec_ip_ops sparsevec_cosine_ops sparsevec_l1_ops hnsw.iterative_scan hnsw.max_scan_tuples \
+    hnsw.scan_mem_multiplier ivfflat.iterative_scan ivfflat.max_probes";
+
+/// Refuses a name that was not found, if pgvector has it. `kind` says what it names, as in "type".
+///
+/// # Errors
+/// 0A000 with the name.
+pub fn refuse_absent(kind: &str, name: &str) -> Result<()> {
+    if ABSENT.split(' ').any(|absent| absent == name) {
+        return Err(SqlError::unsupported(format!("{kind} {name} of pgvector")));
+    }
+    Ok(())
+}
+
 comparisons!(&[V, V]);
 
 use Ty::{Float8, Int4};

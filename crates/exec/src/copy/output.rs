@@ -1,5 +1,6 @@
 //! COPY ... TO STDOUT.
 
+use meridian_datum::plain::check_binary_tids;
 use meridian_datum::{
     Batch, CodePage, Column, DataType, Datum, EvalContext, Result, write_binary, write_text,
 };
@@ -108,6 +109,7 @@ impl<'a> CopyOut<'a> {
                 out.extend_from_slice(&(-1i32).to_be_bytes());
                 continue;
             }
+            check_binary_tids(&value)?;
             self.field.clear();
             write_binary(&value, ty, &mut self.field);
             if let Some(page) = page {

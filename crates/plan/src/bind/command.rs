@@ -23,6 +23,12 @@ impl Binder<'_> {
                 if matches!(s, SessionStatement::SetCluster { .. } | SessionStatement::Job { .. }) {
                     self.effects.needs.push(Need::Superuser("the cluster"));
                 }
+                // Vector searches always iterate, so that much can be asked for. Limits would be ignored.
+                if let SessionStatement::Set { name, value: Some(_), .. } = s
+                    && !name.ends_with(".iterative_scan")
+                {
+                    meridian_datum::plain::refuse_absent_of_pgvector("setting", name)?;
+                }
                 with_snapshot(s.clone(), as_of)
             }
             Command::Maintenance { command, analyze, tables } => {

@@ -51,6 +51,22 @@ impl Binder<'_> {
         Ok(condition)
     }
 
+    /// Makes `<`, `<=`, `>` and `>=` on `tid` find a wide `ctid` in a range of pages. The `ctid`s of two rows keep the
+    /// order of ORDER BY.
+    pub(super) fn by_pages(&mut self, comparison: Expr, at: u32) -> Result<Expr> {
+        let is_ctid = |e: &Expr| matches!(e, Expr::Call { function, .. } if function.def.name == CTID);
+        if let Expr::Call { function, args } = &comparison
+            && matches!(function.def.name, "<" | "<=" | ">" | ">=")
+            && matches!(&function.arg_types[0], ty @ DataType::Plain(_) if ty.info().name == "tid")
+            && !args.iter().all(is_ctid)
+            && !self.verbatim
+        {
+            let order = self.call_named("meridian_tid_order", args.clone(), at)?;
+            return self.operator(function.def.name, order, Expr::Const(Datum::Int(0), DataType::Int4), at);
+        }
+        Ok(comparison)
+    }
+
     /// A system column of a table in FROM; `None` where the name is none, or the relation stores no rows of its own.
     pub(super) fn system_column(&self, table: &ScopeTable, name: &str) -> Result<Option<Expr>> {
         let is_stored = |table: &ScopeTable| table.columns.iter().any(|c| c.hidden && &*c.name == "tableoid");

@@ -390,7 +390,10 @@ impl Resolver<'_> {
         let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());
         let missing = || {
             let message = format!("type \"{}\" does not exist", parts.join("."));
-            SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(super::position_of(name))
+            let absent = meridian_datum::plain::refuse_absent_of_pgvector("type", last).err();
+            absent
+                .unwrap_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+                .at(super::position_of(name))
         };
         let of_extension = || {
             let [.., schema, last] = parts.as_slice() else { return None };

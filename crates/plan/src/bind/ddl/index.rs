@@ -83,7 +83,7 @@ impl DdlBinder<'_> {
             buckets: c.buckets,
             excluded: None,
             parameters: if near.is_some() {
-                Vec::new()
+                super::near::graph_parameters(&c.parameters)
             } else {
                 index_parameters(method, &c.parameters, &c.columns)?
             },

@@ -57,6 +57,11 @@ impl DdlBinder<'_> {
                     );
                 }
             };
+            if with.iter().filter(|other| other.name == name).count() > 1 {
+                return Err(SqlError::invalid_parameter(format!(
+                    "parameter \"{name}\" specified more than once"
+                )));
+            }
             let value = integer_value(parameter)?;
             if !(least..=most).contains(&value) {
                 let message = format!("value {value} out of bounds for option \"{name}\"");
@@ -73,6 +78,11 @@ impl DdlBinder<'_> {
         }
         Ok(Some(NewNear { distance, dimensions: ty.type_modifier() as usize, lists }))
     }
+}
+
+/// The parameters of `hnsw`. They have no effect, and are stored so that definitions and dumps show them.
+pub(super) fn graph_parameters(with: &[Parameter]) -> Vec<(String, String)> {
+    with.iter().filter(|p| p.name != "lists").map(|p| (p.name.clone(), p.value.clone())).collect()
 }
 
 fn integer_value(Parameter { name, value, position }: &Parameter) -> Result<u32> {
