@@ -91,6 +91,8 @@ pub struct CatalogSnapshot {
     pub(crate) directory: Directory,
     statistics: HashTrieMapSync<TableId, Arc<TableStatistics>>,
     roles: Arc<Roles>,
+    /// `Some` in the catalog of a read of the past.
+    present: Option<Arc<CatalogSnapshot>>,
     /// Who needs whom, once that was asked.
     users: OnceLock<Users>,
     /// The changes of the last versions, in a snapshot that was read from the store.
@@ -350,6 +352,18 @@ impl CatalogSnapshot {
     /// The same snapshot with other roles.
     pub(crate) fn with_roles(self, roles: Roles) -> Self {
         CatalogSnapshot { roles: Arc::new(roles), plans_version: self.version, ..self }
+    }
+
+    /// This catalog for a read of the past. Rights that lie in rows are looked up in `present`.
+    #[must_use]
+    pub fn seen_from(&self, present: Arc<CatalogSnapshot>) -> Self {
+        assert!(present.present.is_none(), "the present has no later present");
+        CatalogSnapshot { present: Some(present), ..self.clone() }
+    }
+
+    /// The newest catalog, if this one serves a read of the past.
+    pub fn present(&self) -> Option<&Arc<CatalogSnapshot>> {
+        self.present.as_ref()
     }
 
     /// The roles.

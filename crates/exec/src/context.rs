@@ -70,6 +70,8 @@ pub struct Statement {
     pub(crate) distribution: crate::fragment::Distribution,
     pub(crate) large: crate::large::LargeValues,
     pub(crate) catalog_rows: crate::ops::CatalogRows,
+    /// In a read of the past, the snapshot in which rights are looked up.
+    pub(crate) present_rows: OnceLock<Arc<dyn KvTxn>>,
     /// Rows written by the statement's own operator (not by those in its WITH list).
     affected: AtomicU64,
     /// The number of rows known to follow the current one; see `expect_rows`.
@@ -127,6 +129,7 @@ impl Statement {
             distribution: crate::fragment::Distribution::default(),
             large: crate::large::LargeValues::default(),
             catalog_rows: crate::ops::CatalogRows::default(),
+            present_rows: OnceLock::new(),
             affected: AtomicU64::new(0),
             rows_to_come: AtomicU64::new(0),
             new_sequences: Mutex::default(),

@@ -59,6 +59,7 @@ pub mod large_object;
 mod locking;
 mod majority;
 mod memory;
+mod moment;
 mod monitors;
 mod node_memory;
 mod notifications;

@@ -651,6 +651,8 @@ fn function_name(f: &SetFunction) -> String {
         SetFunction::JsonRecords { name, .. } => name.to_string(),
         SetFunction::Scalar(_) => "function".into(),
         SetFunction::Routine(routine) => routine.desc.head.name.clone(),
+        SetFunction::Moment(query) if query.moment.timestamp().is_some() => "past".into(),
+        SetFunction::Moment(_) => "present".into(),
         SetFunction::DdlReport(report) => report.name().into(),
         SetFunction::Counter(_) => "sequence".into(),
         SetFunction::Given(_) => "given rows".into(),

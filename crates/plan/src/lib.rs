@@ -28,6 +28,7 @@ mod foreign_keys;
 mod logical;
 mod lower;
 pub mod modify;
+pub mod moment;
 pub mod needs;
 mod optimize;
 mod parse;

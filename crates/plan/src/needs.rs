@@ -6,9 +6,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_catalog::{
-    Authority, CatalogSnapshot, ColumnId, ObjectId, Part, Privileges, Securable, permission_denied,
+    Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Part, Privileges, Securable, permission_denied,
 };
 use meridian_datum::{Result, SqlError, SqlState};
+
+use crate::moment::Moment;
 
 /// Rows of a table or a view that a statement touches.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,6 +44,8 @@ pub enum Need {
     Virtual(std::sync::Arc<meridian_catalog::VirtualTable>),
     /// What another role has to be allowed: the owner of a materialized view, whose query runs as that role.
     Of(String, Box<Need>),
+    /// The needs of a query that reads another time. They name objects of that time's catalog.
+    At(Moment, Vec<Need>),
 }
 
 /// All that a statement has to be allowed.
@@ -77,7 +81,7 @@ impl Needs {
 
     /// Whether a superuser has to be asked, too: the owner of a view may not be one.
     fn is_for_others(&self) -> bool {
-        self.list.iter().any(|need| matches!(need, Need::Of(..) | Need::Rows(Access { owner: Some(_), .. })))
+        self.list.iter().any(Need::is_for_others)
     }
 
     /// Refuses a role that lacks something. `number` is another one for each authority that was worked out.
@@ -95,16 +99,50 @@ impl Needs {
             return Ok(());
         }
         if !who.is_superuser() || self.is_for_others() {
-            for need in &self.list {
-                need.check(who, snapshot, database)?;
-            }
+            check_all(&self.list, who, snapshot, database)?;
         }
         self.met_by.store(number, Ordering::Relaxed);
         Ok(())
     }
 }
 
+fn check_all(needs: &[Need], who: &Authority, snapshot: &CatalogSnapshot, database: &str) -> Result<()> {
+    for need in needs {
+        need.check(who, snapshot, database)?;
+        if snapshot.present().is_some() {
+            need.check_definer(who, snapshot)?;
+        }
+    }
+    Ok(())
+}
+
 impl Need {
+    fn is_for_others(&self) -> bool {
+        matches!(self, Need::Of(..) | Need::At(..) | Need::Rows(Access { owner: Some(_), .. }))
+    }
+
+    /// Refuses a SECURITY DEFINER routine in a read of the past. It may look its caller up in rows, and would then lend
+    /// its owner's rights to a role that has since lost them.
+    fn check_definer(&self, who: &Authority, snapshot: &CatalogSnapshot) -> Result<()> {
+        let id = match self {
+            Need::On(id, _) => *id,
+            Need::Of(_, need) => return need.check_definer(who, snapshot),
+            _ => return Ok(()),
+        };
+        match snapshot.object(id) {
+            Some(Object::Routine(routine)) if routine.is_definer && !who.is(&routine.head.owner) => {
+                Err(permission_denied("function", &routine.head.name)
+                    .with_detail(
+                        "In a read of the past, only its owner may call a SECURITY DEFINER function.",
+                    )
+                    .with_hint(
+                        "Call it without AS OF SYSTEM TIME, an imported snapshot or an exact read_staleness.",
+                    ))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn check(&self, who: &Authority, snapshot: &CatalogSnapshot, database: &str) -> Result<()> {
         match self {
             Need::Rows(access) => match &access.owner {
@@ -121,6 +159,7 @@ impl Need {
             Need::Of(role, need) => {
                 need.check(&Authority::of(snapshot, role, database, true), snapshot, database)
             }
+            Need::At(moment, needs) => check_all(needs, who, moment.catalog(), database),
             Need::Virtual(table) if table.readers.include(who, snapshot) => Ok(()),
             Need::Virtual(table) => Err(permission_denied(
                 if table.is_view && table.schema != "meridian" { "view" } else { "table" },

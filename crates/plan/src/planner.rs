@@ -14,7 +14,7 @@ use crate::needs::Needs;
 use crate::optimize::{Estimator, Guide};
 use crate::parse::{Command, ExplainOption, ParsedStatement, Syntax};
 use crate::physical::{ClusterFunction, Operator, Plan, SetFunction};
-use crate::planned::{CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
+use crate::planned::{AsOf, CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
 use crate::session::SessionStatement;
 use crate::{Expr, PlanContext, WireTypes, failing_constants};
 
@@ -58,28 +58,57 @@ fn plan(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<PlannedSta
         Some(a) => Some(a.resolve(ctx.eval)?),
         None => None,
     };
-    match &*statement.syntax {
-        Syntax::Command(Command::Declare { name, options, query }) => declare(ctx, name, *options, query),
-        Syntax::Command(c) => {
-            let mut binder = DdlBinder::new(ctx, statement);
-            if let Some(bound) = binder.command(c, as_of)? {
-                return ddl_statement(ctx, binder, bound);
-            }
+    let planned = match &*statement.syntax {
+        Syntax::Command(Command::Declare { name, options, query }) => {
+            declare(ctx, name, *options, query, as_of)?
+        }
+        Syntax::Command(c) => plan_command(ctx, statement, c, as_of)?,
+        // Relative times are resolved when the statement runs, literal times never change.
+        other => reading(plan_explainable(ctx, statement, other)?, as_of)?,
+    };
+    crate::bind::check_past_queries(statement, &planned.needs)?;
+    Ok(planned)
+}
+
+fn plan_command(
+    ctx: &PlanContext<'_>,
+    statement: &ParsedStatement,
+    c: &Command,
+    as_of: Option<AsOf>,
+) -> Result<PlannedStatement> {
+    let takes_time = matches!(
+        c,
+        Command::Session(SessionStatement::Begin(_) | SessionStatement::SetTransaction(_))
+            | Command::Backup(_)
+            | Command::Copy(_)
+    );
+    let mut binder = DdlBinder::new(ctx, statement);
+    let planned = match binder.command(c, as_of)? {
+        Some(bound) => ddl_statement(ctx, binder, bound)?,
+        None => {
             let mut binder = Binder::for_statement(ctx, statement);
             let planned = session_statement(binder.command(c, as_of)?);
-            finish(ctx, planned, binder.finish())
+            finish(ctx, planned, binder.finish())?
         }
-        other => {
-            let mut planned = plan_explainable(ctx, statement, other)?;
-            if as_of.is_some() && !planned.is_read_only {
-                let message = "AS OF SYSTEM TIME is only allowed in read-only statements";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-            planned.as_of = as_of;
-            // Relative times are resolved when the statement runs, literal times never change.
-            Ok(planned)
+    };
+    match c {
+        Command::Copy(_) => reading(planned, as_of),
+        _ if as_of.is_some() && !takes_time => {
+            Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement"))
         }
+        _ => Ok(planned),
     }
+}
+
+/// Makes a whole statement read the time of its `AS OF SYSTEM TIME`.
+fn reading(planned: PlannedStatement, as_of: Option<AsOf>) -> Result<PlannedStatement> {
+    if as_of.is_some() && !planned.is_read_only {
+        let message = "AS OF SYSTEM TIME is only allowed in read-only statements";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
+            "A write can read the past in a subquery: (SELECT ... FROM t AS OF SYSTEM TIME '...').",
+        ));
+    }
+    Ok(PlannedStatement { as_of, ..planned })
 }
 
 /// Binds the text of a check over the columns of its table, by their ordinals.
@@ -539,11 +568,9 @@ fn declare(
     name: &str,
     options: crate::session::CursorOptions,
     query: &ParsedStatement,
+    as_of: Option<AsOf>,
 ) -> Result<PlannedStatement> {
-    let inner = plan(ctx, query)?;
-    if inner.as_of.is_some() {
-        return Err(SqlError::unsupported("AS OF SYSTEM TIME in the query of a cursor"));
-    }
+    let inner = reading(plan(ctx, query)?, as_of)?;
     if inner.tag != CommandTag::Select || has_writes(&query.syntax) {
         let message = "DECLARE CURSOR must not contain data-modifying statements in WITH";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));

@@ -87,7 +87,7 @@ impl Template {
     /// The statement, which was parsed from the template's text, with parameters for literals.
     pub fn parametrise(&self, statement: &ParsedStatement) -> Option<ParsedStatement> {
         let Syntax::Ast(syntax) = &*statement.syntax else { return None };
-        if statement.clauses.as_of.is_some() {
+        if statement.has_as_of() || statement.has_past_queries() {
             return None;
         }
         let replace = || {

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasher;
 use std::sync::{Arc, Weak};
 
-use meridian_catalog::CatalogSnapshot;
+use meridian_catalog::{CatalogSnapshot, Object, TableId};
 use meridian_datum::DataType;
 use meridian_exec::CompiledPoint;
 use meridian_plan::ddl::{Ddl, NewIndex};
@@ -64,6 +64,10 @@ pub(crate) struct CachedPlan {
     /// The private catalog that was planned on, if any. It is compared by address, because after ROLLBACK another
     /// catalog may have the same version.
     private: Option<Weak<CatalogSnapshot>>,
+    /// `true` if it has policies or views. They are planned differently for a read of the past.
+    depends_on_present: bool,
+    /// The version of the present catalog, if the plan was made for a read of the past.
+    present_version: Option<u64>,
     /// The result columns, all in text format.
     pub(crate) rows: Option<Arc<RowDescription>>,
     /// The result columns in the formats last requested.
@@ -90,7 +94,13 @@ impl CachedPlan {
             });
             Arc::new(RowDescription { fields: fields.collect() })
         });
+        let depends_on_present = planned.uses.iter().any(|id| {
+            catalog.table(TableId(id.0)).is_some_and(|table| table.notes.security.enabled)
+                || matches!(catalog.object(*id), Some(Object::View(_)))
+        });
         CachedPlan {
+            depends_on_present,
+            present_version: catalog.present().map(|present| present.version()),
             planned: Arc::new(planned),
             source,
             following: Vec::new(),
@@ -206,6 +216,7 @@ impl CachedPlan {
         // Schema changes and commands depend on the exact catalog version.
         let is_exact = matches!(self.planned.plan, StatementPlan::Ddl(_) | StatementPlan::Session(_));
         is_same
+            && (!self.depends_on_present || self.present_version == catalog.present().map(|p| p.version()))
             && self.plans_version == catalog.plans_version()
             && (!is_exact || self.catalog_version == catalog.version())
     }

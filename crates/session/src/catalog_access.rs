@@ -21,10 +21,12 @@ use meridian_exec::outdated_plan;
 use meridian_exec::{is_ambiguous, sql_error};
 use meridian_kv_api::{KvTxn, ReadBound};
 use meridian_plan::ParsedStatement;
+use meridian_plan::moment::Moment;
 use meridian_plan::planned::{AsOf, CommandTag};
 use meridian_types::{Duration, Timestamp};
 use smallvec::SmallVec;
 
+use crate::cache::CachedPlan;
 use crate::control::timestamp_text;
 use crate::routines::is_routine;
 use crate::session::Session;
@@ -46,6 +48,27 @@ pub(crate) struct Past {
     pub(crate) at: Timestamp,
     catalog: Arc<CatalogSnapshot>,
     guarded: Guarded,
+    /// The guarded catalog, which also knows the present one.
+    seen: Arc<CatalogSnapshot>,
+}
+
+impl Past {
+    /// Reuses the catalogs of `known` if it has the same versions, so that its plans stay valid.
+    fn new(
+        at: Timestamp,
+        catalog: Arc<CatalogSnapshot>,
+        latest: Arc<CatalogSnapshot>,
+        known: Option<Past>,
+    ) -> Self {
+        // A timestamp of just now may have a version that this node has not adopted yet.
+        let present = if latest.version() < catalog.version() { catalog.clone() } else { latest };
+        if let Some(known) = known.filter(|k| k.guarded.versions == (catalog.version(), present.version())) {
+            return Past { at, catalog, ..known };
+        }
+        let guarded = Guarded::new(&catalog, &present, Outdated::Past, None);
+        let seen = Arc::new(guarded.catalog.as_ref().unwrap_or(&catalog).seen_from(present));
+        Past { at, catalog, guarded, seen }
+    }
 }
 
 /// An older catalog under the privileges and policies of the present.
@@ -78,15 +101,30 @@ impl Guarded {
 pub(crate) struct PastCatalog {
     /// `Some` while the current statement reads the past.
     pub(crate) current: Option<Past>,
-    /// The catalog of the last such read. Reusing it keeps cached plans valid.
-    last_guarded: Option<Guarded>,
+    /// The last such read, whose catalogs the next one may reuse.
+    last: Option<Past>,
+    /// The last statement with `AS OF SYSTEM TIME` in subqueries, with the moments of its current execution.
+    pub(crate) dated: Option<Arc<ParsedStatement>>,
 }
 
 impl PastCatalog {
-    fn enter(&mut self, at: Timestamp, catalog: Arc<CatalogSnapshot>, present: &CatalogSnapshot) {
-        let guarded = Guarded::new(&catalog, present, Outdated::Past, self.last_guarded.take());
-        self.last_guarded = Some(guarded.clone());
-        self.current = Some(Past { at, catalog, guarded });
+    fn enter(&mut self, at: Timestamp, catalog: Arc<CatalogSnapshot>, latest: Arc<CatalogSnapshot>) {
+        self.current = Some(Past::new(at, catalog, latest, self.last.take()));
+        self.last.clone_from(&self.current);
+    }
+
+    /// The statement with the moments that were loaded for it. A statement that is replayed keeps its own.
+    pub(crate) fn with_moments(&self, parsed: &Arc<ParsedStatement>) -> Arc<ParsedStatement> {
+        match self.dated.as_ref().filter(|dated| dated.has_same_origin(parsed)) {
+            Some(dated) => Arc::new(parsed.with_moments(dated.moments())),
+            None => parsed.clone(),
+        }
+    }
+
+    /// `false` if the plan reads the moments of an earlier execution.
+    pub(crate) fn has_moments_of(&self, plan: &CachedPlan) -> bool {
+        let (Some(dated), Some((parsed, _))) = (&self.dated, &plan.source) else { return true };
+        !dated.has_same_origin(parsed) || dated.moments().eq(parsed.moments())
     }
 
     /// Adds to an error about an unknown name that the statement uses a past schema.
@@ -263,9 +301,8 @@ impl Session {
         if self.shared.copies.is_used() {
             Box::pin(self.heed_consistency(parsed)).await?;
         }
-        if parsed.is_about_backups() {
-            self.past.current = None;
-            return Ok(());
+        if parsed.has_past_queries() {
+            Box::pin(self.load_moments(parsed)).await?;
         }
         let begun = self.transaction.as_ref().filter(|t| t.kv.is_some() && !t.kv_is_spent);
         if let (Some(t), Some(past)) = (begun, &self.past.current) {
@@ -273,19 +310,18 @@ impl Session {
             if t.kv_read_only
                 && t.kv.as_ref().is_some_and(|kv| kv.read_timestamp().is_none_or(|r| r == past.at))
             {
-                self.past.enter(past.at, past.catalog.clone(), &self.shared.catalog.latest());
+                self.past.enter(past.at, past.catalog.clone(), self.shared.catalog.latest());
                 return Ok(());
             }
         }
         self.past.current = None;
+        if parsed.is_about_backups() {
+            return Ok(());
+        }
         let of_block = self.transaction.as_ref().and_then(|t| t.modes.as_of);
         let requested = if parsed.has_as_of() { parsed.as_of(&self.eval_context())? } else { None };
         let moment = match requested.or(of_block) {
-            Some(AsOf::At(at)) => at,
-            Some(AsOf::Ago(nanos)) => {
-                let now = self.shared.kv.now().map_err(sql_error)?;
-                now.earliest().saturating_sub(Duration::from_nanos(nanos))
-            }
+            Some(time) => self.timestamp_of(time)?,
             None => match self.stale_timestamp(parsed)? {
                 Some(at) => at,
                 None if self.transaction.as_ref().is_some_and(Txn::follows_frontier) && parsed.is_query() => {
@@ -294,10 +330,46 @@ impl Session {
                 None => return Ok(()),
             },
         };
-        let catalog = Box::pin(self.cancel.guard(self.shared.catalog.at(moment))).await?;
-        let catalog = catalog.map_err(|e| e.into_sql(sql_error))?;
-        self.past.enter(moment, catalog, &self.shared.catalog.latest());
+        let catalog = Box::pin(self.catalog_at(moment)).await?;
+        self.past.enter(moment, catalog, self.shared.catalog.latest());
         Ok(())
+    }
+
+    /// Loads the catalogs of the statement's subqueries that read the past.
+    async fn load_moments(&mut self, parsed: &ParsedStatement) -> Result<(), SqlError> {
+        let mut loaded: Vec<(AsOf, Past)> = Vec::new();
+        for time in parsed.past_times(&self.eval_context())? {
+            // Equal intervals name one timestamp within a statement.
+            let past = match loaded.iter().find(|(known, _)| *known == time) {
+                Some((_, past)) => past.clone(),
+                None => {
+                    let at = self.timestamp_of(time)?;
+                    let catalog = self.catalog_at(at).await?;
+                    Past::new(at, catalog, self.shared.catalog.latest(), self.past.last.clone())
+                }
+            };
+            loaded.push((time, past));
+        }
+        let moments = loaded.into_iter().map(|(_, past)| Moment::past(past.at, past.seen));
+        self.past.dated = Some(Arc::new(parsed.with_moments(moments)));
+        Ok(())
+    }
+
+    fn timestamp_of(&self, time: AsOf) -> Result<Timestamp, SqlError> {
+        Ok(match time {
+            AsOf::At(at) => at,
+            AsOf::Ago(nanos) => self
+                .shared
+                .kv
+                .now()
+                .map_err(sql_error)?
+                .earliest()
+                .saturating_sub(Duration::from_nanos(nanos)),
+        })
+    }
+
+    async fn catalog_at(&mut self, at: Timestamp) -> Result<Arc<CatalogSnapshot>, SqlError> {
+        self.cancel.guard(self.shared.catalog.at(at)).await?.map_err(|e| e.into_sql(sql_error))
     }
 
     /// `true` if planning uses an older catalog with newer privileges. Such a catalog is private to the session.
@@ -315,7 +387,7 @@ impl Session {
     fn stale_timestamp(&self, parsed: &ParsedStatement) -> Result<Option<Timestamp>, SqlError> {
         let staleness = self.settings.lock().effective().staleness;
         let may_write = self.transaction.as_ref().is_some_and(|t| t.may_write() && !t.modes.read_only);
-        if staleness == Default::default() || may_write || !parsed.is_query() || self.is_available() {
+        if staleness == Default::default() || may_write || !parsed.reads_stale() || self.is_available() {
             return Ok(None);
         }
         let now = self.shared.kv.now().map_err(sql_error)?;
@@ -329,7 +401,10 @@ impl Session {
     /// its lease.
     pub(crate) fn snapshot(&self) -> Arc<CatalogSnapshot> {
         if let Some(past) = &self.past.current {
-            return past.guarded.catalog.as_ref().unwrap_or(&past.catalog).clone();
+            // Under an exact staleness, a query that turns out to write or lock reads the rows of the present.
+            let writes = self.transaction.as_ref().is_some_and(|t| t.kv.is_some() && !t.kv_read_only);
+            return if writes { past.guarded.catalog.as_ref().unwrap_or(&past.catalog) } else { &past.seen }
+                .clone();
         }
         self.with_temporary(match &self.transaction {
             Some(Txn { changed_catalog: Some(draft), .. }) => draft.lock().catalog().clone(),

@@ -178,7 +178,7 @@ impl Driver for Rerun<'_> {
 
     async fn replay_step(&mut self, step: &Step, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         let session = &mut *self.session;
-        session.past.current = None;
+        (session.past.current, session.past.dated) = (None, None);
         session.sequences.begin(step.drawn.clone());
         match &step.action {
             Action::Run(call) => session.replay_call(call, step.seed, sink).await,

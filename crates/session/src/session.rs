@@ -360,6 +360,7 @@ impl Session {
         if let Some(t) = &self.transaction {
             t.check_alone(parsed)?;
         }
+        let parsed = &self.past.with_moments(parsed);
         let begun = Instant::now();
         let snapshot = self.snapshot();
         let effective = self.settings.lock().effective().clone();
@@ -419,6 +420,9 @@ impl Session {
 
     /// `true` if the plan is valid for the current catalog, search path and role.
     pub(crate) fn is_current(&self, plan: &CachedPlan) -> bool {
+        if !self.past.has_moments_of(plan) {
+            return false;
+        }
         plan.is_current(&self.snapshot(), self.private_catalog().as_ref())
             && plan.is_on_path(self.settings.lock().effective())
     }

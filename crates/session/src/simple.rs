@@ -125,7 +125,7 @@ impl Session {
         self.lease().await?;
         self.load_past_catalog(&statement.parsed).await?;
         let is_current = statement.plan.is_current(&self.snapshot(), self.private_catalog().as_ref());
-        if is_current || self.is_failed() {
+        if is_current && self.past.has_moments_of(&statement.plan) || self.is_failed() {
             return Ok(());
         }
         if let Some(text) = statement.text.take() {

@@ -106,11 +106,27 @@ impl<'a> Objects<'a> {
         let missing =
             || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("large object {oid} does not exist"));
         let head = Head::decode(&self.get(Section::Heads, oid, 0, locking).await?.ok_or_else(missing)?)?;
-        if wanted.is_empty() || head.allows(&self.stmt.authority()).has(wanted) {
+        if wanted.is_empty() || self.allowed(oid, &head).await?.has(wanted) {
             Ok(head)
         } else {
             Err(denied(oid))
         }
+    }
+
+    /// The current role's privileges on an object. A read of the past takes them from the head of today.
+    async fn allowed(self, oid: u32, head: &Head) -> Result<Privileges> {
+        let who = self.stmt.authority();
+        if who.is_superuser() || self.stmt.catalog.present().is_none() {
+            return Ok(head.allows(&who));
+        }
+        let key = self.space.key(Section::Heads, oid, 0);
+        let Some(today) = self.stmt.wait(self.stmt.present_snapshot().get(key, Locking::PLAIN)).await? else {
+            return Ok(Privileges::NONE);
+        };
+        // Any role can create an object under a free oid, so the grants of another owner prove nothing.
+        let today = Head::decode(&today)?;
+        let is_same = today.owner == head.owner || who.is_member(head.owner);
+        Ok(if is_same { today.allows(&who) } else { Privileges::NONE })
     }
 
     /// Locks the head of an object that the current role owns.

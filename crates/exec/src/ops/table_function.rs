@@ -11,6 +11,7 @@ use super::cluster::cluster_function;
 use super::{BATCH_ROWS, Next, Operator, sequences, virtual_rows};
 use crate::context::Ctx;
 use crate::eval::Row;
+use crate::moment::MomentRows;
 
 /// Yields the rows of a set-returning function.
 pub(super) struct TableFunctionOp<'a> {
@@ -26,6 +27,7 @@ pub(super) struct TableFunctionOp<'a> {
 
 enum Rows {
     Series(Series),
+    Moment(Box<MomentRows>),
     List(std::vec::IntoIter<Vec<Datum>>),
     /// Arrays side by side, padded with NULL, and the places that are left.
     Elements(Vec<Datum>, std::ops::Range<usize>),
@@ -35,6 +37,7 @@ impl Rows {
     fn next(&mut self, ctx: Ctx<'_>) -> Result<Option<Vec<Datum>>> {
         match self {
             Rows::Series(series) => Ok(series.take(ctx)?.map(|d| vec![d])),
+            Rows::Moment(rows) => Ok(rows.take()),
             Rows::List(rows) => Ok(rows.next()),
             Rows::Elements(arrays, places) => Ok(places
                 .next()
@@ -181,6 +184,9 @@ impl<'a> TableFunctionOp<'a> {
             SetFunction::Routine(routine) => {
                 crate::routine::rows(self.ctx.stmt, routine, args.to_vec()).await?
             }
+            SetFunction::Moment(query) => {
+                return Ok(Rows::Moment(Box::new(MomentRows::start(self.ctx.stmt, query, args)?)));
+            }
             SetFunction::DdlReport(report) => crate::ddl_event::rows(self.ctx.stmt, *report)?,
             SetFunction::Counter(id) => vec![sequences::row(self.ctx.stmt, *id).await?],
             SetFunction::Given(columns) => {
@@ -249,6 +255,11 @@ impl<'a> TableFunctionOp<'a> {
         }
         let (end, mut bytes) = (out.len() + most, 0);
         while out.len() < end && bytes < super::BATCH_BYTES {
+            if let Some([Rows::Moment(rows)]) = self.rows.as_deref_mut()
+                && rows.is_spent()
+            {
+                rows.refill().await?;
+            }
             let Some(mut row) = self.take()? else { return Ok((bytes, true)) };
             bytes += row.iter().map(Datum::heap_size).sum::<usize>();
             if self.plan.ordinality {

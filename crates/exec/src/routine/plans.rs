@@ -449,6 +449,9 @@ pub(super) fn in_statement(error: SqlError, text: &str) -> SqlError {
 
 /// Refuses a statement that needs a transaction of its own.
 fn check_not_alone(statement: &ParsedStatement) -> Result<()> {
+    if statement.has_as_of() && !statement.is_about_backups() {
+        return Err(SqlError::unsupported("AS OF SYSTEM TIME in a function"));
+    }
     let Some(what) = statement.stands_alone() else { return Ok(()) };
     Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, format!("{what} cannot be executed from a function")))
 }

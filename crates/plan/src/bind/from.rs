@@ -307,7 +307,7 @@ impl Binder<'_> {
                     .with_detail("This operation is not supported for indexes.")
                     .at(at))
             }
-            Relation::Object(Object::View(view)) => self.view_item(&view, alias, at),
+            Relation::Object(Object::View(view)) => self.checked_view_item(&view, alias, at),
             Relation::Object(Object::Sequence(sequence)) => self.sequence_item(&sequence, alias),
             Relation::Object(object) => {
                 Err(SqlError::unsupported(format!("a query of a {}", object.kind())).at(at))

@@ -21,6 +21,7 @@
 //! | [`routine`], [`inline`] | calls of user-defined routines |
 //! | [`defined`], [`fold`], [`operator`], [`cast`] | uses of user-defined aggregates, operators and casts |
 //! | [`permission`], [`policy`] | privileges and row-level security |
+//! | [`moment`], [`past_rights`] | parts of a statement that read another time; rights in reads of the past |
 //! | [`ddl`] | schema changes |
 
 mod agg;
@@ -60,6 +61,7 @@ mod large_object;
 mod literal;
 mod locking;
 mod merge;
+mod moment;
 mod nesting;
 mod operator;
 mod ops;
@@ -68,6 +70,7 @@ mod ordered_set;
 mod params;
 mod part;
 mod partition;
+mod past_rights;
 mod permission;
 mod pinned;
 mod policy;
@@ -122,6 +125,7 @@ use view_write::WrittenView;
 
 pub(crate) use ddl::{BoundDdl, DdlBinder};
 pub(crate) use expr::{conjunction, disjunction};
+pub(crate) use moment::check_past_queries;
 pub(crate) use policy::is_leakproof;
 pub(crate) use query::{BoundQuery, Consumer};
 pub(crate) use routine::variables_scope;

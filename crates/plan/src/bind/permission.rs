@@ -220,6 +220,17 @@ impl Accesses {
         self.read.union(&inner.read);
     }
 
+    /// Adds the columns that a subquery with accesses of its own has read. Some may belong to the enclosing query.
+    pub(super) fn absorb_reads(&mut self, inner: &Accesses) {
+        self.read.union(&inner.read);
+        self.read_origins.extend(&inner.read_origins);
+    }
+
+    /// The tables and views that have been reached so far, in that order.
+    pub(super) fn reached(&self) -> impl ExactSizeIterator<Item = &Access> {
+        self.reached.iter().map(|reached| &reached.access)
+    }
+
     /// What was reached last is the target of a write, which is noted by itself.
     pub(super) fn reached_as_target(&mut self) {
         self.reached.pop();

@@ -33,6 +33,24 @@ impl Binder<'_> {
         self.within_expression(sql, |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Policy)))
     }
 
+    /// The condition of a policy. Its table's descriptor may be older than the policy.
+    fn policy_condition(&mut self, name: &str, sql: &Sql, table: &TableRef, cols: &[ColId]) -> Result<Expr> {
+        let snapshot = self.ctx.snapshot;
+        let is_missing = |(id, part): &(meridian_catalog::ObjectId, Part)| match part {
+            Part::Column(column) => snapshot.column_name(*id, *column).is_none(),
+            _ => id.0 > table.id.0 && snapshot.owned(*id).is_none(),
+        };
+        let condition = match snapshot.present() {
+            Some(present) => self.condition_of_today(present, sql, table, cols)?,
+            None if sql.refs.iter().any(is_missing) => None,
+            None => Some(self.kept_condition(sql, table, cols)?),
+        };
+        condition.ok_or_else(|| {
+            let what = "names what did not exist at the moment that is read";
+            policy_error(SqlState::INSUFFICIENT_PRIVILEGE, name, &table.name, what)
+        })
+    }
+
     /// The role whose policies count: the owner's within a view.
     fn policed(&self, table: &TableRef) -> Result<Option<Authority>> {
         if !table.notes.security.enabled {
@@ -76,22 +94,9 @@ impl Binder<'_> {
             let condition = match condition {
                 None => continue,
                 Some(sql) => {
-                    let snapshot = self.ctx.snapshot;
-                    let is_missing = |(id, part): &(meridian_catalog::ObjectId, Part)| match part {
-                        Part::Column(column) => snapshot.column_name(*id, *column).is_none(),
-                        _ => id.0 > table.id.0 && snapshot.owned(*id).is_none(),
-                    };
-                    if sql.refs.iter().any(is_missing) {
-                        let what = "names what did not exist at the moment that is read";
-                        return Err(policy_error(
-                            SqlState::INSUFFICIENT_PRIVILEGE,
-                            &policy.name,
-                            &table.name,
-                            what,
-                        ));
-                    }
                     self.nesting.enter_policy(table)?;
-                    let bound = self.without_column_privileges(|b| b.kept_condition(sql, table, cols));
+                    let bound = self
+                        .without_column_privileges(|b| b.policy_condition(&policy.name, sql, table, cols));
                     self.nesting.leave_policy();
                     bound?
                 }

@@ -77,6 +77,9 @@ impl Binder<'_> {
         {
             return Err(SqlError::unsupported("this query clause"));
         }
+        if let Some(bound) = self.past_query(consumer, q, parent)? {
+            return Ok(bound);
+        }
         if matches!(consumer, Consumer::Cursor) && !matches!(&*q.body, SetExpr::Select(_)) {
             consumer = Consumer::Plain;
         }
@@ -132,6 +135,9 @@ impl Binder<'_> {
         consumer: Consumer<'_>,
     ) -> Result<BoundQuery> {
         meridian_datum::tick(64);
+        if let Some(bound) = self.past_operand(consumer, body, scope)? {
+            return Ok(bound);
+        }
         match body {
             SetExpr::Select(s) => self.select(s, &[], &[], scope, consumer),
             SetExpr::Query(q) => self.query_for(consumer, q, scope),
@@ -420,7 +426,7 @@ impl Binder<'_> {
     }
 }
 
-fn has_clauses(q: &ast::Query) -> bool {
+pub(super) fn has_clauses(q: &ast::Query) -> bool {
     q.with.is_some()
         || q.order_by.is_some()
         || q.limit_clause.is_some()

@@ -218,7 +218,12 @@ impl Binder<'_> {
     }
 }
 
-fn unplanned(kind: UnplannedKind, bound: BoundQuery, ty: DataType, written: Option<Box<str>>) -> Expr {
+pub(super) fn unplanned(
+    kind: UnplannedKind,
+    bound: BoundQuery,
+    ty: DataType,
+    written: Option<Box<str>>,
+) -> Expr {
     Expr::Unplanned(Box::new(Unplanned {
         kind,
         cols: bound.columns.iter().map(|c| c.col).collect(),

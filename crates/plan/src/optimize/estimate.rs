@@ -44,6 +44,7 @@ impl Estimator<'_> {
             Rel::Function { function: crate::physical::SetFunction::GenerateSeries(_), args, .. } => {
                 self.series_rows(args).unwrap_or(100.0)
             }
+            Rel::Function { function: crate::physical::SetFunction::Moment(query), .. } => query.plan().rows,
             // `pg_dump` joins the catalog with `unnest` of the oids of all tables.
             Rel::Function { args, .. } => match args.first() {
                 Some(Expr::Const(Datum::Array(array), _)) => array.elements().len().max(100) as f64,

@@ -1,7 +1,12 @@
 //! The times that `AS OF SYSTEM TIME` and `AT TIMESTAMP` name.
 
-use meridian_datum::{Result, SqlError};
+use std::sync::Arc;
 
+use meridian_datum::{Result, SqlError};
+use sqlparser::ast::Statement;
+
+use super::{Command, ExtraClauses, Opaque, ParsedStatement, Syntax};
+use crate::moment::Moment;
 use crate::planned::AsOf;
 
 /// `AT TIMESTAMP 'value'` at the end of a schema change.
@@ -27,6 +32,62 @@ impl AsOfClause {
     /// timestamp.
     pub(crate) fn resolve(&self, eval: &meridian_datum::EvalContext) -> Result<AsOf> {
         as_of_value(&self.value, eval).map_err(|e| e.or_position(self.position))
+    }
+}
+
+/// A query that reads another time than its statement.
+#[derive(Clone, Debug)]
+pub(crate) struct PastQuery {
+    /// The position of its word SELECT.
+    pub(crate) select: u32,
+    pub(crate) clause: AsOfClause,
+    /// `None` until the session has loaded the catalog of that time.
+    pub(crate) moment: Option<Moment>,
+}
+
+impl ParsedStatement {
+    /// `true` if queries within the statement have an `AS OF SYSTEM TIME` of their own.
+    pub fn has_past_queries(&self) -> bool {
+        self.has_past_queries
+    }
+
+    /// The times of those queries.
+    ///
+    /// # Errors
+    /// 22023 for a literal that is no time.
+    pub fn past_times(&self, eval: &meridian_datum::EvalContext) -> Result<Vec<AsOf>> {
+        self.clauses.past_queries.iter().map(|query| query.clause.resolve(eval)).collect()
+    }
+
+    /// The statement with a moment for each of [`Self::past_times`]. Planning needs them.
+    #[must_use]
+    pub fn with_moments(&self, moments: impl IntoIterator<Item = Moment>) -> ParsedStatement {
+        let mut clauses = ExtraClauses::clone(&self.clauses);
+        clauses.past_queries.iter_mut().zip(moments).for_each(|(query, moment)| query.moment = Some(moment));
+        ParsedStatement { clauses: Opaque::new(clauses), ..self.clone() }
+    }
+
+    /// The moments that [`Self::with_moments`] has given.
+    pub fn moments(&self) -> impl Iterator<Item = Moment> + '_ {
+        self.clauses.past_queries.iter().filter_map(|query| query.moment.clone())
+    }
+
+    /// `true` if both are the same statement of one parsed query string.
+    pub fn has_same_origin(&self, other: &ParsedStatement) -> bool {
+        Arc::ptr_eq(&self.source, &other.source) && self.position == other.position
+    }
+
+    /// `true` if it reads at an exact `read_staleness`: a query, also within EXPLAIN, DECLARE or COPY TO.
+    pub fn reads_stale(&self) -> bool {
+        match &*self.syntax {
+            Syntax::Explain { statement, .. } => matches!(&**statement, Syntax::Ast(Statement::Query(_))),
+            Syntax::Command(Command::Declare { .. }) => true,
+            Syntax::Command(Command::Copy(copy)) => match &copy.source {
+                super::copy::CopySource::Query(query) => matches!(&**query, Statement::Query(_)),
+                super::copy::CopySource::Table { .. } => !copy.from,
+            },
+            _ => self.is_query(),
+        }
     }
 }
 

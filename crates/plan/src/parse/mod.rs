@@ -140,6 +140,7 @@ pub struct ParsedStatement {
     pub(crate) is_about_backups: bool,
     /// Derived from `clauses`, for the same reason.
     pub(crate) has_as_of: bool,
+    pub(crate) has_past_queries: bool,
 }
 
 #[derive(Debug)]
@@ -165,7 +166,7 @@ impl ParsedStatement {
         self.source.clone()
     }
 
-    /// `true` if the statement has `AS OF SYSTEM TIME`.
+    /// `true` if the whole statement reads the time of an `AS OF SYSTEM TIME`.
     pub fn has_as_of(&self) -> bool {
         self.has_as_of
     }
@@ -226,7 +227,7 @@ impl ParsedStatement {
         self.is_about_backups
     }
 
-    /// `true` for a query. Only queries read at the session's staleness setting.
+    /// `true` for a query.
     pub fn is_query(&self) -> bool {
         matches!(&*self.syntax, Syntax::Ast(Statement::Query(_)))
     }
@@ -335,6 +336,7 @@ fn parse_statement(
 ) -> Result<ParsedStatement> {
     let position = tokens.first().map_or(1, |t| t.span.start.column as u32);
     let mut clauses = rewrite::statement(&mut tokens, source)?;
+    let times = rewrite::TimeClauses::take(&mut tokens)?;
     let mut c = Cursor::new(&tokens, source);
     let explain = explain::options(&mut c)?;
     if ["CREATE", "ALTER", "COPY", "LOCK"].iter().any(|word| c.is_word(word)) {
@@ -349,6 +351,7 @@ fn parse_statement(
     }
     let explained_from = tokens.first().filter(|_| explain.is_some()).map(|t| t.span.start.column);
     let syntax = read_syntax(tokens, source, range, &mut clauses)?;
+    times.settle(&syntax, &mut clauses)?;
     let whole = range == (0, source.len());
     let text: Arc<str> = if whole { source.clone() } else { Arc::from(source[range.0..range.1].trim()) };
     let change = match &clauses.at_timestamp {
@@ -361,6 +364,7 @@ fn parse_statement(
     let parsed = |syntax| ParsedStatement {
         is_about_backups: matches!(syntax, Syntax::Command(Command::Backup(_))),
         has_as_of: clauses.as_of.is_some(),
+        has_past_queries: !clauses.past_queries.is_empty(),
         change: change.clone(),
         identity: identity.clone(),
         syntax: Opaque::new(syntax),

@@ -6,6 +6,7 @@ use meridian_catalog::{ObjectId, SEQUENCE_COLUMNS, VirtualTable};
 use meridian_datum::{DataType, Field, ResolvedFunction, SetDef};
 
 use crate::expr::Expr;
+use crate::moment::MomentQuery;
 use crate::routine::Routine;
 
 /// A set-returning function.
@@ -46,6 +47,8 @@ pub enum SetFunction {
     Scalar(Expr),
     /// A user's function.
     Routine(Arc<Routine>),
+    /// A query that reads another time.
+    Moment(Box<MomentQuery>),
     /// An event trigger's report of its schema change.
     DdlReport(crate::ddl::events::Report),
     /// What a query of a sequence yields.
@@ -117,6 +120,7 @@ impl SetFunction {
             SetFunction::JsonRecords { fields, .. } => fields.iter().map(|f| f.ty.clone()).collect(),
             SetFunction::Scalar(e) => vec![e.ty()],
             SetFunction::Routine(routine) => routine.output_types(),
+            SetFunction::Moment(query) => query.plan().types.to_vec(),
             SetFunction::DdlReport(report) => report.columns().into_iter().map(|(_, ty)| ty).collect(),
             SetFunction::Counter(_) => SEQUENCE_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Given(types) => types.to_vec(),

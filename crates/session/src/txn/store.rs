@@ -123,7 +123,8 @@ impl Txn {
             // The floor stands for commits that have ended, but may itself lie ahead of the clock's next reading.
             ReadBound::AtLeast(at) if floor > at.max(now.earliest()) => ReadBound::Strong,
             ReadBound::AtLeast(at) => ReadBound::AtLeast(at.max(floor)),
-            bound => bound,
+            // An exact staleness comes as `past`, with its catalog. Without that, today's rights would not be checked.
+            ReadBound::At(_) | ReadBound::Strong => ReadBound::Strong,
         }
     }
 

@@ -5,12 +5,15 @@ use sqlparser::ast::{Expr, Ident};
 use super::markers::{COLUMN_PART, CONFLICT_TARGET};
 use super::{ConflictElements, Overriding};
 use crate::parse::RegionName;
-use crate::parse::as_of::{AsOfClause, AtClause};
+use crate::parse::as_of::{AsOfClause, AtClause, PastQuery};
 
 /// The clauses that rewrites removed from one statement.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExtraClauses {
+    /// The time that the whole statement reads.
     pub(crate) as_of: Option<AsOfClause>,
+    /// The queries within it that read another time.
+    pub(crate) past_queries: Vec<PastQuery>,
     pub(crate) at_timestamp: Option<AtClause>,
     /// The database in `SHOW REGIONS FROM DATABASE name`. The binder checks that it exists.
     pub(crate) shown_database: Option<RegionName>,

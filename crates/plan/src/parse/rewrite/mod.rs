@@ -5,8 +5,8 @@
 //!
 //! | module | written | after the rewrite |
 //! |---|---|---|
-//! | [`time`] | `FROM t AS OF SYSTEM TIME '-1s'` | `FROM t` + |
-//! | | `DROP TABLE t AT TIMESTAMP '...'` | `DROP TABLE t` + |
+//! | [`as_of`] | `FROM t AS OF SYSTEM TIME '-1s'` | `FROM t` + |
+//! | [`time`] | `DROP TABLE t AT TIMESTAMP '...'` | `DROP TABLE t` + |
 //! | [`show_regions`] | `SHOW REGIONS` | `SELECT ... FROM meridian.regions` |
 //! | [`select`] | `SELECT a INTO u FROM t` | `CREATE TABLE u AS SELECT a FROM t` |
 //! | | `TABLE t` | `SELECT * FROM t` |
@@ -46,6 +46,7 @@
 //! A rewrite infers its context from nearby tokens, which is fragile. For new syntax, prefer a hook in
 //! [`super::dialect`]. A new rewrite needs a row above and a case in `sql-tests/sql/token_rewrites.slt`.
 
+mod as_of;
 mod clauses;
 mod conflict;
 mod current_of;
@@ -68,6 +69,7 @@ use meridian_datum::Result;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+pub(super) use as_of::TimeClauses;
 pub(crate) use clauses::ExtraClauses;
 use conflict::ConflictElements;
 pub(crate) use exclusion::{exclusion, without_name};
@@ -80,24 +82,11 @@ use super::{dialect, key_word};
 
 /// Applies the rewrites that concern a whole statement, whichever grammar reads it.
 pub(super) fn statement(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<ExtraClauses> {
-    let mut clauses = ExtraClauses {
+    Ok(ExtraClauses {
         shown_database: show_regions::expand(tokens, source)?,
         at_timestamp: time::take_at_timestamp(tokens),
         ..ExtraClauses::default()
-    };
-    // The clause belongs to the prepared statement, which is parsed by itself.
-    if is_at(tokens, 0, "PREPARE") {
-        return Ok(clauses);
-    }
-    let mut at = 0;
-    while at < tokens.len() {
-        if words(tokens, at, &["AS", "OF", "SYSTEM", "TIME"]) {
-            clauses.as_of = Some(time::take_as_of(tokens, at)?);
-        } else {
-            at += 1;
-        }
-    }
-    Ok(clauses)
+    })
 }
 
 /// Applies the rewrites of queries, writes, expressions and types.

@@ -1,0 +1,154 @@
+//! Rights that lie in rows, in a read of the past.
+//!
+//! A policy decides on rights alone, so its subqueries and functions read the present. A view mixes rights with data:
+//! it is refused where it might let a role in by rows of the past. `Need::check_definer` does that for functions.
+
+use std::sync::Arc;
+
+use meridian_catalog::{
+    CatalogFunction, CatalogSnapshot, Part, Privileges, RoutineVolatility, Sql, TableId, TableRef, ViewDesc,
+    permission_denied,
+};
+use meridian_datum::Result;
+use sqlparser::ast;
+
+use super::from::FromItem;
+use super::moment::still_fits;
+use super::query::OutCol;
+use super::subquery::unplanned;
+use super::{At, Binder, BoundQuery};
+use crate::expr::Expr;
+use crate::logical::{ColId, ColSet, Rel, UnplannedKind};
+use crate::moment::Moment;
+use crate::physical::SetFunction;
+use crate::routine::Routine;
+
+impl Binder<'_> {
+    /// Binds a policy of today over a row of the past. `None` if it needs a column that the row lacks.
+    pub(super) fn condition_of_today(
+        &mut self,
+        present: &Arc<CatalogSnapshot>,
+        sql: &Sql,
+        table: &TableRef,
+        cols: &[ColId],
+    ) -> Result<Option<Expr>> {
+        let Some(today) = present.table(table.id) else { return Ok(None) };
+        let (mut own, mut missing) = (Vec::with_capacity(today.columns.len()), ColSet::new());
+        for column in &today.columns {
+            let then = table.columns.iter().position(|then| {
+                then.id == column.id && then.ty.same_type(&column.ty) && still_fits(&then.ty, present)
+            });
+            own.push(then.map_or_else(|| self.draft.new_col(), |ordinal| cols[ordinal]));
+            missing.extend(own.last().copied().filter(|_| then.is_none()));
+        }
+        // The rows of partitions have one more column, their `tableoid`.
+        own.extend(cols.get(table.columns.len()));
+        let moment = Moment::present(present.clone());
+        self.at_moment(&moment, self.clauses, |b| {
+            let mut condition = b.kept_condition(sql, today, &own)?;
+            if condition.cols().intersects(&missing) {
+                return Ok(None);
+            }
+            b.detach_reads(&mut condition, &moment)?;
+            Ok(Some(condition))
+        })
+    }
+
+    /// Makes each part of an expression that may read rows a query at `moment`. The rest can still choose an index.
+    fn detach_reads(&mut self, e: &mut Expr, moment: &Moment) -> Result<()> {
+        let reads = match &*e {
+            Expr::Unplanned(_) | Expr::Routine { .. } | Expr::Domain { .. } => true,
+            Expr::Session { function, .. } => function.is_about_large_objects(),
+            _ => false,
+        };
+        if !reads {
+            let mut result = Ok(());
+            e.for_each_child_mut(&mut |child| {
+                if result.is_ok() {
+                    result = self.detach_reads(child, moment);
+                }
+            });
+            return result;
+        }
+        let (ty, inner, col) = (e.ty(), self.draft.new_col(), self.draft.new_col());
+        let value = Rel::Project { input: Box::new(Rel::single_row()), exprs: vec![(inner, e.clone())] };
+        let rel = self.detached(moment, value, (&[inner], vec![col]), 0)?;
+        let columns = vec![OutCol::typed(String::new(), col, ty.clone(), (0, 0))];
+        *e = unplanned(UnplannedKind::Scalar, BoundQuery { rel, columns }, ty, None);
+        Ok(())
+    }
+
+    /// Binds a view in FROM. In a read of the past, refuses one that shows tables which are closed to the reader, and
+    /// may look the reader up in rows.
+    pub(super) fn checked_view_item(
+        &mut self,
+        view: &Arc<ViewDesc>,
+        alias: Option<&ast::TableAlias>,
+        at: u32,
+    ) -> Result<FromItem> {
+        let (reached, ctes) = (self.effects.accesses.reached().len(), self.draft.ctes.len());
+        let item = self.view_item(view, alias, at)?;
+        let snapshot = self.ctx.snapshot;
+        if snapshot.present().is_none() {
+            return Ok(item);
+        }
+        let who = self.resolver.authority();
+        let (mut tables, mut lends) = (0, false);
+        for access in self.effects.accesses.reached().skip(reached) {
+            let Some(table) = snapshot.table(TableId(access.object.0)) else { continue };
+            let is_open = who.may(snapshot, access.object, Part::Whole).has(Privileges::SELECT)
+                && !who.is_policed_in(table);
+            lends |= !is_open && access.owner.as_ref().is_some_and(|owner| !who.is(owner));
+            tables += 1;
+        }
+        let mut calls = Calls::default();
+        calls.add_rel(&item.rel);
+        self.draft.ctes[ctes..].iter().for_each(|cte| calls.add_rel(cte));
+        if lends && (calls.may_read || calls.asks_who && tables > 1) {
+            return Err(permission_denied("view", &view.head.name)
+                .with_detail("The view may look its reader up in rows, which are those of the past here.")
+                .with_hint("Read it in the present, or use row-level security in its place.")
+                .at(at));
+        }
+        Ok(item)
+    }
+}
+
+/// The kinds of functions in a view's query.
+#[derive(Default)]
+struct Calls {
+    /// A function tells who reads the view.
+    asks_who: bool,
+    /// A user's function may do that, and read tables too.
+    may_read: bool,
+}
+
+impl Calls {
+    fn add_rel(&mut self, rel: &Rel) {
+        self.may_read |= rel.any(&|rel| {
+            matches!(rel, Rel::Function { function, .. }
+                if function.any(&|f| matches!(f, SetFunction::Routine(routine) if may_read(routine))))
+        });
+        rel.for_each_expr(&mut |e| self.add(e));
+    }
+
+    fn add(&mut self, e: &Expr) {
+        use CatalogFunction as F;
+        match e {
+            Expr::Session {
+                function: F::CurrentUser | F::SessionUser | F::CurrentSetting | F::HasRole,
+                ..
+            } => {
+                self.asks_who = true;
+            }
+            Expr::Routine { routine, .. } => self.may_read |= may_read(routine),
+            Expr::Unplanned(u) => self.add_rel(&u.rel),
+            _ => {}
+        }
+        e.for_each_child(&mut |child| self.add(child));
+    }
+}
+
+fn may_read(routine: &Routine) -> bool {
+    routine.desc.volatility != RoutineVolatility::Immutable
+}
