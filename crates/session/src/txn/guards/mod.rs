@@ -73,6 +73,12 @@ struct State {
     to_retake: Option<Earlier>,
 }
 
+impl State {
+    fn has_unlocked(&self) -> bool {
+        self.guards.iter().any(|guard| guard.unlocked.is_some())
+    }
+}
+
 #[derive(Clone)]
 struct Guard {
     table: TableRef,
@@ -206,7 +212,7 @@ impl Guarded {
     /// `true` if a plain read at `key` must wait for locks. Catalogs lie outside the span of tables.
     fn is_unprotected(&self, key: &Key) -> bool {
         let state = self.state.lock();
-        state.guards.iter().any(|guard| guard.unlocked.is_some())
+        state.has_unlocked()
             && keys::user_span().contains(key.as_bytes())
             && !state.small.iter().any(|storage| storage.contains(key.as_bytes()))
     }

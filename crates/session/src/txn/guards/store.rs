@@ -89,8 +89,9 @@ impl KvTxn for Guarded {
         self.kv.read_timestamp()
     }
 
+    /// A plain read would lock the guarded tables, so callers should not add one to spare a wait.
     fn reads(&self) -> Reads {
-        self.kv.reads()
+        if self.state.lock().has_unlocked() { Reads::Locked } else { self.kv.reads() }
     }
 
     fn begin_statement(&self) {
