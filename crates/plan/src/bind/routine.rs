@@ -12,7 +12,7 @@ use meridian_datum::{
 };
 use sqlparser::ast;
 
-use super::expr::{Clause, Cx, position};
+use super::expr::{Clause, Cx};
 use super::func::CallSyntax;
 use super::polymorphic::{is_polymorphic, made_for};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
@@ -58,6 +58,16 @@ fn shown_call(name: &str, given: &[(Option<String>, DataType)]) -> String {
     format!("{name}({})", types.join(", "))
 }
 
+/// A procedure as CALL sees it: its OUT parameters take arguments, which are matched but not evaluated.
+fn with_placeholders(desc: &Arc<RoutineDesc>) -> Arc<RoutineDesc> {
+    if !desc.is_procedure || desc.parameters.iter().all(|p| p.mode != Mode::Out) {
+        return desc.clone();
+    }
+    let mut called = RoutineDesc::clone(desc);
+    called.parameters.iter_mut().filter(|p| p.mode == Mode::Out).for_each(|p| p.mode = Mode::InOut);
+    Arc::new(called)
+}
+
 /// How well a routine fits a call.
 struct Fit {
     desc: Arc<RoutineDesc>,
@@ -93,9 +103,11 @@ impl Binder<'_> {
         is_call: bool,
         at: u32,
     ) -> Result<Option<Routine>> {
-        let Some(desc) = self.resolver.chosen_routine(name, given, is_variadic).at(at)? else {
-            return Ok(None);
+        let chosen = match is_call {
+            true => self.resolver.chosen_procedure(name, given, is_variadic),
+            false => self.resolver.chosen_routine(name, given, is_variadic),
         };
+        let Some(desc) = chosen.at(at)? else { return Ok(None) };
         let shown = || shown_call(name, given);
         if desc.is_procedure != is_call {
             let (message, hint) = if is_call {
@@ -256,19 +268,9 @@ impl Binder<'_> {
         let scope = Scope { from: variables_scope(self.ctx.variables), ..Scope::default() };
         let mut cx = Cx::new(&scope, Clause::Execute);
         let mut args = Vec::with_capacity(call.args.len());
-        for a in &call.args {
-            args.push((self.expr(a, &mut cx)?, position(a)));
+        for (at, a) in call.args.iter().enumerate() {
+            args.push((call.name_of_argument(at), self.expr(a, &mut cx)?));
         }
-        // CALL has an argument for each OUT parameter, too, whose value does not count.
-        let is_out = |r: &RoutineDesc, at: usize| {
-            let named =
-                call.name_of_argument(at).and_then(|name| r.parameters.iter().find(|p| p.name == name));
-            named.or(r.parameters.get(at)).is_some_and(|p| p.mode == Mode::Out)
-        };
-        let named = self.resolver.routines_named(&call.name);
-        let with_outs = named.iter().find(|r| r.is_procedure && r.parameters.len() == args.len());
-        let args = args.into_iter().enumerate().filter(|(at, _)| !with_outs.is_some_and(|r| is_out(r, *at)));
-        let args: Vec<_> = args.map(|(at, (a, _))| (call.name_of_argument(at), a)).collect();
         let given: Vec<_> = args.iter().map(|(name, a)| (name.clone(), a.ty())).collect();
         let found = self.find_routine(&call.name, &given, call.variadic, true, call.position)?;
         let Some(routine) = found else {
@@ -280,10 +282,12 @@ impl Binder<'_> {
                 )
                 .at(call.position));
         };
-        let args = self.routine_arguments(&routine, args, call.variadic, call.position)?;
+        let called = Routine { desc: with_placeholders(&routine.desc), ..routine.clone() };
+        let args = self.routine_arguments(&called, args, call.variadic, call.position)?;
         let routine = Routine { collation: self.collation_of_call(&args)?, ..routine };
+        let args = args.iter().zip(&routine.desc.parameters).filter(|(_, p)| p.mode != Mode::Out);
         let lowerer = crate::lower::Lowerer::new;
-        let args = args.iter().map(|a| lowerer(self.ctx.snapshot).expr_alone(a)).collect::<Result<_>>()?;
+        let args = args.map(|(a, _)| lowerer(self.ctx.snapshot).expr_alone(a)).collect::<Result<_>>()?;
         let target = |(place, parameter): (usize, &Parameter)| {
             let is_its =
                 |at: &usize| call.name_of_argument(*at).map_or(*at == place, |name| name == parameter.name);
@@ -359,7 +363,35 @@ impl Resolver<'_> {
         given: &[(Option<String>, DataType)],
         is_variadic: bool,
     ) -> Result<Option<Arc<RoutineDesc>>> {
+        self.best_routine(self.routines_named(name), name, given, is_variadic)
+    }
+
+    /// Like [`Self::chosen_routine`] for CALL, which has an argument for each OUT parameter too.
+    fn chosen_procedure(
+        &self,
+        name: &str,
+        given: &[(Option<String>, DataType)],
+        is_variadic: bool,
+    ) -> Result<Option<Arc<RoutineDesc>>> {
         let named = self.routines_named(name);
+        let called = named.iter().map(with_placeholders).collect();
+        let Some(chosen) = self.best_routine(called, name, given, is_variadic)? else { return Ok(None) };
+        let declared = named.into_iter().find(|r| r.head.id == chosen.head.id).expect("it is one of them");
+        if !is_polymorphic(&declared) {
+            return Ok(Some(declared));
+        }
+        let mut made = RoutineDesc::clone(&chosen);
+        made.parameters.iter_mut().zip(&declared.parameters).for_each(|(own, p)| own.mode = p.mode);
+        Ok(Some(Arc::new(made)))
+    }
+
+    fn best_routine(
+        &self,
+        named: Vec<Arc<RoutineDesc>>,
+        name: &str,
+        given: &[(Option<String>, DataType)],
+        is_variadic: bool,
+    ) -> Result<Option<Arc<RoutineDesc>>> {
         if named.is_empty() {
             return Ok(None);
         }
