@@ -28,9 +28,12 @@ impl WireTypes {
         listed(&self.params, at).unwrap_or(planned).clone()
     }
 
-    /// The type by which a result column of the type `planned` is encoded.
+    /// The type by which a result column of the type `planned` is encoded. As in PostgreSQL, a domain has its base's.
     pub fn column(&self, at: usize, planned: &DataType) -> DataType {
-        listed(&self.columns, at).unwrap_or(planned).clone()
+        match listed(&self.columns, at).unwrap_or(planned) {
+            ty @ DataType::User(_) => ty.base(),
+            ty => ty.clone(),
+        }
     }
 }
 
