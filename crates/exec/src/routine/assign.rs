@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use meridian_datum::func::parts;
-use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
-use meridian_plan::routine::syntax::{Sql, Subscript, Target};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_plan::routine::syntax::{Sql, Target};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{StatementPlan, VariableType};
-use smallvec::SmallVec;
 
 use super::sql::Rows;
 use super::steps::Run;
@@ -17,7 +15,7 @@ impl Run<'_, '_> {
     /// Gives a row to the variables of INTO: to one record, or field by field.
     pub(super) async fn put_row(&mut self, targets: &[Target], mut row: RowValue) -> Result<()> {
         if let [one] = targets {
-            let place = self.frame.place(one)?;
+            let (place, _) = self.frame.place_and_fields(one)?;
             if self.frame.is_row(place) {
                 if let VariableType::Row(fields) = &self.frame.slot(place.slot).ty {
                     self.check_width(fields.len(), &row)?;
@@ -87,124 +85,11 @@ impl Run<'_, '_> {
     }
 
     pub(super) async fn give(&mut self, target: &Target, value: Assigned) -> Result<()> {
-        let place = self.frame.place(target)?;
-        if target.subscripts.is_empty() {
+        let (place, fields) = self.frame.place_and_fields(target)?;
+        if fields.is_empty() && target.subscripts.is_empty() {
             return self.put(place, value).await;
         }
-        Box::pin(self.give_part(place, target, value)).await
-    }
-
-    async fn give_part(&mut self, place: Place, target: &Target, value: Assigned) -> Result<()> {
-        let Some(ty) = self.frame.type_at(place) else {
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "a record has no elements"));
-        };
-        let (declared, ty) = (ty.clone(), ty.base());
-        if ty == DataType::Jsonb {
-            return self.give_member(place, target, value).await;
-        }
-        let Some(element) = ty.element() else {
-            let message = format!("cannot subscript type {ty} because it does not support subscripting");
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-        };
-        let (value, from) = value.value();
-        let bounds = self.bounds(&target.subscripts).await?;
-        let changed = if target.subscripts.iter().any(|s| matches!(s, Subscript::Slice(_))) {
-            let list = |ty, elements| Datum::Array(Arc::new(ArrayValue::new(ty, elements)));
-            let bounds = list(DataType::Int8, bounds.concat().into_iter().map(Datum::Int).collect());
-            let array = self.frame.value_at(place);
-            let args = [array, self.convert(value, &from, &ty).await?, bounds, list(element, Vec::new())];
-            let eval = &self.host.statement().eval;
-            eval.interruptible(|| (parts::WITH_SLICE.eval)(eval, &args))?
-        } else {
-            let subscripts: SmallVec<[i64; 2]> = bounds.iter().map(|[_, last]| *last).collect();
-            let value = match target.subscripts.last() {
-                Some(Subscript::Field(name)) => {
-                    let at =
-                        element.fields().iter().position(|field| field.name == *name).ok_or_else(|| {
-                            SqlError::new(
-                                SqlState::UNDEFINED_COLUMN,
-                                format!("column \"{name}\" not found in data type {element}"),
-                            )
-                        })?;
-                    let mut fields = match self
-                        .frame
-                        .value_at(place)
-                        .as_array()
-                        .and_then(|array| array.get(&subscripts))
-                    {
-                        Some(Datum::Record(fields)) => fields.to_vec(),
-                        _ => Vec::new(),
-                    };
-                    fields.resize(element.fields().len(), Datum::Null);
-                    fields[at] = self.convert(value, &from, &element.fields()[at].ty).await?;
-                    Datum::Record(fields.into())
-                }
-                _ => self.convert(value, &from, &element).await?,
-            };
-            let eval = &self.host.statement().eval;
-            // A domain has to accept the changed array before the variable gets it.
-            if !declared.is_domain()
-                && let Some(array) = self.frame.array_mut(place)
-                && eval.interruptible(|| Ok(array.try_set(&subscripts, &value)))?
-            {
-                self.meter.note_shared(value.heap_size());
-                return Ok(());
-            }
-            let array = self.frame.value_at(place);
-            Datum::Array(Arc::new(
-                eval.interruptible(|| parts::with_element(array.as_array(), &element, &subscripts, value))?,
-            ))
-        };
-        let changed = self.convert(changed, &ty, &declared).await?;
-        self.frame.set(place, changed)
-    }
-
-    /// The first and the last index of each subscript. Beside a slice, `[n]` means `[1:n]`.
-    async fn bounds(&mut self, subscripts: &[Subscript]) -> Result<SmallVec<[[i64; 2]; 2]>> {
-        let mut all = SmallVec::new();
-        for subscript in subscripts {
-            let (written, mut pair) = match subscript {
-                Subscript::Element(text) => ([None, Some(text)], [1, 1]),
-                Subscript::Slice([first, last]) => {
-                    ([first.as_ref(), last.as_ref()], [parts::FROM_START, parts::TO_END])
-                }
-                Subscript::Field(_) => continue,
-            };
-            for (bound, text) in pair.iter_mut().zip(written) {
-                let Some(text) = text else { continue };
-                *bound = self.integer(text).await?.ok_or_else(|| {
-                    SqlError::new(
-                        SqlState::NULL_VALUE_NOT_ALLOWED,
-                        "array subscript in assignment must not be null",
-                    )
-                })?;
-            }
-            all.push(pair);
-        }
-        Ok(all)
-    }
-
-    /// `document['key'][0] := value`
-    async fn give_member(&mut self, place: Place, target: &Target, value: Assigned) -> Result<()> {
-        let (value, from) = value.value();
-        let value = self.convert(value, &from, &DataType::Jsonb).await?;
-        let (mut path, mut begins_with_number) = (Vec::with_capacity(target.subscripts.len()), false);
-        for subscript in &target.subscripts {
-            let Subscript::Element(text) = subscript else {
-                return Err(SqlError::new(
-                    SqlState::DATATYPE_MISMATCH,
-                    "jsonb subscript does not support slices",
-                ));
-            };
-            let (step, ty) = self.value(text).await?;
-            begins_with_number |= path.is_empty() && ty.is_integer();
-            path.push(self.convert(step, &ty, &DataType::Text).await?);
-        }
-        let path = Datum::Array(Arc::new(ArrayValue::new(DataType::Text, path)));
-        let args = [self.frame.value_at(place), value, path, Datum::Bool(begins_with_number)];
-        let eval = &self.host.statement().eval;
-        let changed = eval.interruptible(|| (parts::WITH_MEMBER.eval)(eval, &args))?;
-        self.frame.set(place, changed)
+        Box::pin(self.give_part(place, fields, &target.subscripts, value.value())).await
     }
 
     pub(super) async fn put(&mut self, place: Place, value: Assigned) -> Result<()> {

@@ -255,12 +255,17 @@ impl<'b> Frame<'b> {
         self.declare(slot);
     }
 
-    /// What an assignment is to.
+    /// The variable or the field of a row that a target names. It must name nothing deeper.
     pub(super) fn place(&self, target: &Target) -> Result<Place> {
-        let unknown = || {
-            let message = format!("\"{}\" is not a known variable", target.path.join("."));
-            SqlError::new(SqlState::SYNTAX_ERROR, message)
-        };
+        match self.place_and_fields(target)? {
+            (place, []) => Ok(place),
+            _ => Err(unknown_variable(target)),
+        }
+    }
+
+    /// The place that holds a target, and the names of the fields that lead from its value to the target.
+    pub(super) fn place_and_fields<'t>(&self, target: &'t Target) -> Result<(Place, &'t [String])> {
+        let unknown = || unknown_variable(target);
         let mut path = target.path.as_slice();
         let first = path.first().ok_or_else(unknown)?;
         let mut slot = match first.strip_prefix('$').and_then(|n| n.parse::<usize>().ok()) {
@@ -276,7 +281,7 @@ impl<'b> Frame<'b> {
             path = &path[1..];
         }
         let slot = self.behind_alias(slot.ok_or_else(unknown)?);
-        let Some(field) = path.get(1) else { return Ok(Place { slot, field: None }) };
+        let Some(field) = path.get(1) else { return Ok((Place { slot, field: None }, &[])) };
         match &self.slots[slot].held {
             Held::Row(Some(row)) => {
                 let at = row.fields.iter().position(|(name, _)| **name == **field);
@@ -284,9 +289,12 @@ impl<'b> Frame<'b> {
                     let message = format!("record \"{}\" has no field \"{field}\"", self.slots[slot].name);
                     SqlError::new(SqlState::UNDEFINED_COLUMN, message)
                 })?;
-                Ok(Place { slot, field: Some(at) })
+                Ok((Place { slot, field: Some(at) }, &path[2..]))
             }
             Held::Row(None) => Err(unassigned(&self.slots[slot].name)),
+            Held::Value(_) if self.slots[slot].data_type().base().is_composite() => {
+                Ok((Place { slot, field: None }, &path[1..]))
+            }
             Held::Value(_) | Held::Alias(_) => Err(unknown()),
         }
     }
@@ -539,6 +547,10 @@ impl Columns for Frame<'_> {
         let layout = self.layout.as_ref().expect("finding an expression's plan has settled the layout");
         self.single(layout.places[index])
     }
+}
+
+fn unknown_variable(target: &Target) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, format!("\"{}\" is not a known variable", target.path.join(".")))
 }
 
 pub(super) fn unassigned(name: &str) -> SqlError {

@@ -355,16 +355,20 @@ impl<'a> Parser<'a> {
             true => Ok(None),
             false => p.text_until(ends).map(|(_, sql)| Some(sql)),
         };
-        while self.c.token(&Token::LBracket) {
+        loop {
+            if self.c.token(&Token::Period) {
+                subscripts.push(Subscript::Field(self.ident()?));
+                continue;
+            }
+            if !self.c.token(&Token::LBracket) {
+                break;
+            }
             let first = bound(self)?;
             subscripts.push(match self.c.token(&Token::Colon) {
                 true => Subscript::Slice([first, bound(self)?]),
                 false => Subscript::Element(first.ok_or_else(|| self.error())?),
             });
             self.expect(&Token::RBracket)?;
-        }
-        if self.c.token(&Token::Period) {
-            subscripts.push(Subscript::Field(self.ident()?));
         }
         Ok(Target { path, subscripts })
     }
