@@ -67,6 +67,11 @@ impl Datum {
         Datum::Text(s.into())
     }
 
+    /// The one value of the type `void`. It is not NULL, and prints as an empty string.
+    pub fn void() -> Datum {
+        Datum::text("")
+    }
+
     /// A bytea value.
     pub fn bytea(b: impl Into<Arc<[u8]>>) -> Datum {
         Datum::Bytea(b.into())

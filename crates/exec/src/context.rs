@@ -19,7 +19,8 @@ use crate::events::Events;
 use crate::foreign_keys::Deferred;
 use crate::kv_error::sql_error;
 use crate::memory::MemoryAccount;
-use crate::routine::{Enclosing, take_settings};
+use crate::routine::{AsOwner, Enclosing};
+use crate::run_context::{Owner, RunClock, RunContext};
 use crate::session_view::SessionView;
 use crate::spill::StoredRows;
 
@@ -182,11 +183,19 @@ impl Statement {
         }
     }
 
-    /// A copy of this statement that runs as another role: a cascade runs as the table's owner, and a refresh as the
-    /// view's. The events that it queues go to this statement, and run as this statement's role.
+    /// The session's present profile with this statement's clock.
+    pub fn context(&self) -> RunContext {
+        RunContext { profile: self.session.profile(), clock: RunClock::of(&self.eval) }
+    }
+
+    /// A copy of this statement that runs as a table's owner, for a cascade or a merge. The events that it queues go to
+    /// this statement, and run as this statement's role.
     pub fn as_role(&self, role: &str) -> Statement {
-        let session =
-            Arc::new(crate::routine::AsOwner { session: self.session.clone(), owner: role.to_owned() });
+        self.as_owner(Owner { role: role.into(), is_restricted: self.session.profile().is_restricted })
+    }
+
+    pub(crate) fn as_owner(&self, owner: Owner) -> Statement {
+        let session = Arc::new(AsOwner { session: self.session.clone(), owner });
         let env = Environment { session, ..self.within(self.params.clone()) };
         Statement {
             events: self.events.clone(),
@@ -205,10 +214,9 @@ impl Statement {
         self.shared.get()?.upgrade()
     }
 
-    /// Derives the evaluation context, and with it the random numbers, from the enclosing statement.
+    /// Takes the clock and the random numbers from the enclosing statement.
     pub fn drawing_from(mut self, outer: &Statement) -> Self {
-        let own = std::mem::replace(&mut self.env.eval, outer.env.eval.within());
-        take_settings(&mut self.env.eval, &own);
+        self.env.eval = self.session.profile().govern(outer.eval.within());
         self
     }
 

@@ -19,6 +19,7 @@
 //! - `ops`: operators. `eval`: expressions. `dml`: writes, constraints and RETURNING. [`copy`]: COPY.
 //! - [`table`]: the encoding of rows as keys and values. `check`: compares tables with their indexes.
 //! - [`routine`]: user-defined functions and procedures.
+//! - [`RunContext`]: the role, the settings and the clock of running code. `restricted`: limits on an owner's code.
 //! - `fragment`: filters, joins and aggregates that run on the nodes that have the rows.
 //! - [`ChangeStream`]: the changes of published tables, for subscribers.
 //! - [`available`]: stamps and merges the rows of available tables.
@@ -67,8 +68,10 @@ mod ops;
 mod panics;
 mod point;
 mod records;
+mod restricted;
 pub mod routine;
 mod run;
+mod run_context;
 mod session_view;
 mod slots;
 mod spill;
@@ -95,6 +98,7 @@ pub use ops::standby::refuse_on_standby;
 pub use panics::contained;
 pub use point::CompiledPoint;
 pub use run::Execution;
+pub use run_context::{NO_LOGIN, Owner, RunClock, RunContext, RunProfile};
 pub use session_view::{Rows, SequenceCall, SessionView};
 pub use slots::{Slots, lsn_text};
 pub use spill::{Tape, TemporaryFiles};

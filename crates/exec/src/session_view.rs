@@ -16,6 +16,7 @@ use meridian_types::Duration;
 use tokio::runtime::Handle;
 
 use crate::cancel::CancelHandle;
+use crate::run_context::{Owner, RunProfile};
 
 /// Rows of a virtual table.
 pub type Rows = Vec<Vec<Datum>>;
@@ -68,13 +69,13 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// Whether its transaction is read-only.
     fn is_read_only(&self) -> bool;
 
-    /// [`SessionInfo::set_setting`] with the rights of `definer`, the owner of the SECURITY DEFINER function that runs.
+    /// [`SessionInfo::set_setting`] with the privileges of `owner`, whose code is running.
     ///
     /// # Errors
     /// Those of `SET`.
     fn set_setting_as(
         &self,
-        definer: Option<&str>,
+        owner: Option<&Owner>,
         name: &str,
         value: Option<&str>,
         local: bool,
@@ -86,8 +87,8 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// The setting does not take the value.
     fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<()>;
 
-    /// The role and the settings that routines depend on.
-    fn routine_settings(&self) -> Arc<crate::routine::RoutineSettings>;
+    /// The present login, role and settings.
+    fn profile(&self) -> Arc<RunProfile>;
 
     /// The settings as they are, for an exception handler.
     fn mark_settings(&self) -> crate::routine::SessionMark;
@@ -96,7 +97,7 @@ pub trait SessionView: SessionInfo + Send + Sync {
     fn restore_settings(&self, mark: &crate::routine::SessionMark);
 
     /// The owner in whose place the statement runs, if that is not the session's role.
-    fn definer(&self) -> Option<&str> {
+    fn owner(&self) -> Option<&Owner> {
         None
     }
 

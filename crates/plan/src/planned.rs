@@ -6,12 +6,12 @@ use meridian_catalog::ObjectId;
 use meridian_datum::DataType;
 use meridian_types::Timestamp;
 
-use crate::ddl::Ddl;
+use crate::ddl::{CopyDirection, Ddl};
 use crate::explain::Form;
 use crate::modify::{Modify, PointDelete, PointSelect, PointUpdate};
 use crate::needs::Needs;
 use crate::physical::Plan;
-use crate::planner::changes_cluster;
+use crate::planner::{changes_cluster, writes_only_temporary};
 use crate::session::SessionStatement;
 
 /// A statement that can be executed any number of times, with different parameters, while the catalog stays as it is.
@@ -184,6 +184,27 @@ impl PlannedStatement {
             notices: Vec::new(),
             probes: Vec::new(),
         }
+    }
+
+    /// `true` if it writes and locks only rows of temporary tables, which a read-only transaction allows.
+    pub fn writes_only_temporary(&self) -> bool {
+        // Row locks in subqueries are not among the operators of the tree.
+        let locks_others = self.locks_rows && !self.uses.iter().all(|id| id.is_temporary());
+        let is_temporary = match &self.plan {
+            StatementPlan::Query(plan) => writes_only_temporary(plan),
+            StatementPlan::PointSelect(point) => point.table.id.is_temporary(),
+            StatementPlan::PointUpdate(point) => point.table.id.is_temporary(),
+            StatementPlan::PointDelete(point) => point.table.id.is_temporary(),
+            StatementPlan::PointInsert(insert) => insert.table.id.is_temporary(),
+            StatementPlan::Explain(explain) => explain.statement.writes_only_temporary(),
+            StatementPlan::Session(statement) => matches!(&**statement, SessionStatement::Copy(copy)
+                if matches!(&copy.direction, CopyDirection::From { table, .. } if table.id.is_temporary())),
+            StatementPlan::Ddl(_) => false,
+        };
+        is_temporary
+            && !locks_others
+            && self.uses.iter().any(|id| id.is_temporary())
+            && self.ctes.iter().all(writes_only_temporary)
     }
 
     /// Whether running it changes the cluster (`meridian.split_at` and the like), which no rollback undoes.

@@ -352,7 +352,7 @@ fn finish(
     planned.writes_by_calls = (planned.is_read_only || is_refresh) && effects.calls_volatile;
     planned.is_read_only &= !effects.calls_volatile;
     planned.is_costly = effects.is_costly;
-    planned.cacheable &= !effects.time_dependent;
+    planned.cacheable &= !ctx.eval.has_told_time();
     planned.has_effects = effects.has_effects;
     planned.locks_for_session = effects.locks_for_session;
     planned.locks_rows = effects.locks_rows;
@@ -619,6 +619,20 @@ fn reads_while_writing(p: &Plan) -> bool {
         exprs.into_iter().any(Expr::has_subquery)
     };
     !all(p, &|op| !matches!(op, Operator::Modify(m) if of_modify(m)))
+}
+
+/// `true` if all tables that a tree writes or locks are temporary.
+pub(crate) fn writes_only_temporary(p: &Plan) -> bool {
+    all(p, &|op| match op {
+        Operator::Scan(s) => !s.for_update || s.table.id.is_temporary(),
+        Operator::InvertedScan(s) => !s.whole.for_update || s.whole.table.id.is_temporary(),
+        Operator::IndexJoin(j) => !j.for_update || j.table.id.is_temporary(),
+        Operator::LookupJoin(j) => !j.for_update || j.table.id.is_temporary(),
+        Operator::TableFunction(f) => !changes(&f.function),
+        Operator::LockRows(lock) => lock.tables.iter().all(|table| table.id.is_temporary()),
+        Operator::Modify(modify) => modify.table.id.is_temporary(),
+        _ => true,
+    })
 }
 
 /// Whether a plan only reads, without locks.

@@ -88,6 +88,11 @@ impl Alteration {
             && self.keys.is_empty()
     }
 
+    /// The expressions that compute new values of existing rows.
+    fn conversions(&self) -> impl Iterator<Item = &Expr> {
+        self.slots.iter().flat_map(|slot| slot.using.iter().map(|(e, _)| e).chain(&slot.default))
+    }
+
     /// All catalog changes of the statement, with the jobs that delete the old storage or the dropped indexes.
     pub(crate) async fn changes(
         &self,
@@ -183,7 +188,7 @@ impl Alteration {
             checks: self.checks.iter().map(|(name, _)| name.clone()).collect(),
             time_zone: services.job_session.time_zone.clone(),
             date_style: services.job_session.date_style.clone(),
-            now: services.now,
+            now: services.context.clock.transaction,
             seed: services.random,
             memo: Default::default(),
         }
@@ -657,7 +662,9 @@ pub(crate) async fn online(
         let what = "DROP COLUMN ... CASCADE together with an action that looks at rows";
         return Err(SqlError::unsupported(what).with_hint("Make the changes one by one."));
     }
-    if writers_wait(table, actions) {
+    if writers_wait(table, actions)
+        || alteration.rewrites && replace::needs_formats(services, alteration.conversions())
+    {
         return rewrite::online(services, table, alteration, planned).await;
     }
     if alteration.rewrites {

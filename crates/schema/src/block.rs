@@ -159,9 +159,8 @@ impl DdlServices {
                     self.apply(statement, committed, changes, &mut outcome).await?;
                     if *with_data {
                         let snapshot = outcome.catalog();
-                        let owner = statement.as_role(&table.owner);
                         outcome.rows =
-                            meridian_exec::for_schema::refill_table(&owner, snapshot, table.id, query)
+                            meridian_exec::for_schema::refill_table(statement, snapshot, table.id, query)
                                 .await?;
                     }
                 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{Result, SqlError};
 use meridian_exec::Statement;
-use meridian_plan::{NO_VARIABLES, ParsedStatement, PlanContext, StatementPlan, plan_statement};
+use meridian_plan::{ParsedStatement, PlanContext, StatementPlan, plan_statement};
 
 use crate::{DdlOutcome, DdlServices};
 
@@ -37,23 +37,10 @@ impl DdlServices {
         let mut catalog = outcome.catalog();
         for element in elements {
             self.cancel.check()?;
-            let planned = {
-                let ctx = PlanContext {
-                    snapshot: &catalog,
-                    database: &self.job_session.database,
-                    user: &self.owner,
-                    session_user: &self.job_session.user,
-                    row_security: true,
-                    search_path: &search_path,
-                    param_types: &[],
-                    eval: &statement.eval,
-                    variables: &NO_VARIABLES,
-                    random_serials: false,
-                    checks_bodies: false,
-                    steering: Default::default(),
-                };
-                Arc::new(plan_statement(&ctx, element)?)
-            };
+            let planned = self.context.plan(&catalog, &self.job_session.database, |ctx| {
+                plan_statement(&PlanContext { user: &self.owner, search_path: &search_path, ..ctx }, element)
+            });
+            let planned = Arc::new(planned?);
             let StatementPlan::Ddl(ddl) = &planned.plan else {
                 return Err(SqlError::internal("a statement in CREATE SCHEMA is a schema change"));
             };

@@ -71,10 +71,10 @@ use meridian_catalog::{
     CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, IndexId, Job, JobSession,
     Object, ObjectId, Part, SchemaId, TableDesc, TableId, TableRef, Temporary,
 };
-use meridian_datum::{DateStyle, EvalContext, Result, SqlError, SqlState, TimeZone};
+use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{
-    CancelHandle, Deferred, Environment, MemoryAccount, MemoryLimits, SessionView, Slots, Statement,
-    sql_error,
+    CancelHandle, Deferred, Environment, MemoryAccount, MemoryLimits, RunContext, SessionView, Slots,
+    Statement, sql_error,
 };
 use meridian_kv_api::{Cluster, Kv, KvTxn, ReadBound, ReadOnlyOptions};
 use meridian_plan::ddl::{AlterAction, Ddl, NewIndex};
@@ -104,12 +104,8 @@ pub struct DdlServices {
     pub shards_per_table: usize,
     /// The session that the change's expressions are evaluated in.
     pub session: Arc<dyn SessionView>,
-    /// The session's time zone, for casts.
-    pub time_zone: TimeZone,
-    /// The session's `DateStyle`, for casts.
-    pub date_style: DateStyle,
-    /// The statement's time, in microseconds of the PostgreSQL epoch.
-    pub now: i64,
+    /// The role, the settings and the clock of the change's expressions.
+    pub context: RunContext,
     /// The seed of volatile functions in the change's expressions.
     pub random: u64,
     /// The statement's memory limits.
@@ -270,8 +266,6 @@ impl DdlServices {
         catalog: Arc<CatalogSnapshot>,
         planned: &Arc<PlannedStatement>,
     ) -> Statement {
-        let mut eval = EvalContext::new(self.time_zone.clone(), self.now, self.random);
-        eval.date_style = self.date_style;
         let environment = Environment {
             txn,
             kv: self.kv.clone(),
@@ -280,7 +274,7 @@ impl DdlServices {
             session: self.session.clone(),
             cancel: self.cancel.clone(),
             memory: MemoryAccount::new(self.memory.clone()),
-            eval,
+            eval: self.context.eval(self.random),
             params: Vec::new(),
             deferred: Deferred::default(),
         };

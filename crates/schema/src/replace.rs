@@ -15,16 +15,46 @@ use std::sync::Arc;
 use meridian_catalog::{
     CatalogChange, IndexDesc, Job, JobPhase, JobWork, Source, TableDesc, TableRef, Transition,
 };
-use meridian_datum::Result;
+use meridian_datum::{DataType, Formats, Result};
 use meridian_exec::Statement;
 use meridian_exec::table::{Entries, Occasion, all_entries};
 use meridian_kv_api::Locking;
-use meridian_plan::PlannedStatement;
+use meridian_plan::{Expr, PlannedStatement};
 
 use crate::alter::Alteration;
 use crate::jobs::{Directive, Running};
 use crate::rows::RowPages;
 use crate::{DdlServices, backfill, rewrite};
+
+/// `true` if a conversion may depend on a format that the session has changed. A successor has only the session's time
+/// zone and date style, so its writers would compute other values.
+pub(crate) fn needs_formats<'e>(
+    services: &DdlServices,
+    mut conversions: impl Iterator<Item = &'e Expr>,
+) -> bool {
+    let own = &services.context.profile.formats;
+    conversions.any(|conversion| {
+        let is_text =
+            |e: &Expr| matches!(e, Expr::Cast { to, .. } if to.element().as_ref().unwrap_or(to).is_string());
+        let prints =
+            conversion.any(&mut |e| is_text(e) || matches!(e, Expr::Call { .. } | Expr::Routine { .. }));
+        prints && conversion.any(&mut |e| has_other_format(&e.ty(), own))
+    })
+}
+
+fn has_other_format(ty: &DataType, own: &Formats) -> bool {
+    let (ty, default) = (ty.element().as_ref().unwrap_or(ty).of_values(), Formats::default());
+    match &ty {
+        DataType::Interval => own.interval_style != default.interval_style,
+        DataType::Bytea => own.escapes_bytea,
+        DataType::Float4 | DataType::Float8 => own.extra_float_digits < 1,
+        _ if ty.is_composite() => ty.fields().iter().any(|field| has_other_format(&field.ty, own)),
+        _ => {
+            own.text_search != default.text_search
+                && ["tsvector", "tsquery"].iter().any(|name| DataType::from_name(name).as_ref() == Some(&ty))
+        }
+    }
+}
 
 /// Begins the change, and waits for its job.
 pub(crate) async fn online(

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use meridian_catalog::{CatalogSnapshot, Object, TableId};
 use meridian_datum::DataType;
-use meridian_exec::CompiledPoint;
+use meridian_exec::{CompiledPoint, RunProfile};
 use meridian_plan::ddl::{Ddl, NewIndex};
 use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::KEY_COLUMN;
@@ -16,7 +16,6 @@ use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::api::{Field, Format, RowDescription};
-use crate::settings::Effective;
 use crate::statistics::{Class, Shape, Statistics};
 
 /// Plans that one session keeps.
@@ -54,8 +53,8 @@ pub(crate) struct CachedPlan {
     pub(crate) defer: Option<Defer>,
     /// Codecs of a point statement.
     pub(crate) point: Option<CompiledPoint>,
-    /// The settings whose search path and role resolved the names.
-    pub(crate) path: Option<Arc<Effective>>,
+    /// The role and the settings that it was planned under.
+    pub(crate) profile: Option<Arc<RunProfile>>,
     /// Custom plans for particular parameter values.
     pub(crate) custom: Mutex<crate::custom::CustomPlans>,
     catalog_version: u64,
@@ -108,7 +107,7 @@ impl CachedPlan {
             has_read_clock: false,
             shape: None,
             defer: None,
-            path: None,
+            profile: None,
             custom: Mutex::default(),
             point,
             catalog_version: catalog.version(),
@@ -123,12 +122,21 @@ impl CachedPlan {
         CachedPlan { defer, ..self }
     }
 
-    /// `true` if the search path and role are the same as at planning.
-    pub(crate) fn is_on_path(&self, now: &Arc<Effective>) -> bool {
-        let is_same = |then: &Arc<Effective>| {
-            Arc::ptr_eq(then, now) || then.search_path == now.search_path && then.role == now.role
+    /// `true` if names and policies mean the same as at planning. A prepared statement needs no more: as in PostgreSQL,
+    /// it keeps its literals as they were first read.
+    pub(crate) fn is_on_path(&self, now: &Arc<RunProfile>) -> bool {
+        let is_same = |then: &Arc<RunProfile>| {
+            Arc::ptr_eq(then, now)
+                || then.search_path == now.search_path
+                    && then.role == now.role
+                    && then.row_security == now.row_security
         };
-        self.path.as_ref().is_none_or(is_same)
+        self.profile.as_ref().is_none_or(is_same)
+    }
+
+    /// `true` if planning the text under `now` would give this plan.
+    pub(crate) fn is_planned_under(&self, now: &Arc<RunProfile>) -> bool {
+        self.profile.as_ref().is_some_and(|then| Arc::ptr_eq(then, now) || then == now)
     }
 
     /// Merges the indexes of the following statements into a CREATE INDEX.
@@ -281,13 +289,11 @@ impl CachedPlan {
     }
 }
 
-/// The inputs of a plan, apart from the catalog.
+/// The inputs of a plan, apart from the catalog and the profile, which the plan itself has.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct PlanKey {
     text: Arc<str>,
     types: Vec<DataType>,
-    /// Generation of the settings that name resolution and constant folding depend on.
-    settings: u64,
 }
 
 #[derive(Debug)]
@@ -313,8 +319,6 @@ pub(crate) enum Template {
 pub(crate) struct PlanCache {
     entries: HashMap<PlanKey, Entry>,
     clock: u64,
-    /// Counts changes of the settings. It is part of the key, so plans made under other settings are not found.
-    pub(crate) settings_generation: u64,
     /// Templates without a plan, and whether they are unfit.
     templates: HashMap<Arc<str>, bool>,
     /// Hashes of texts whose plans were not kept.
@@ -322,17 +326,18 @@ pub(crate) struct PlanCache {
 }
 
 impl PlanCache {
-    /// Returns a cached plan that is valid on this catalog. An outdated one is dropped.
+    /// Returns a cached plan that is valid on this catalog and under this profile. An outdated one is dropped.
     pub(crate) fn get(
         &mut self,
         text: &Arc<str>,
         types: &[DataType],
         catalog: &CatalogSnapshot,
         private: Option<&Arc<CatalogSnapshot>>,
+        profile: &Arc<RunProfile>,
     ) -> Option<(Arc<ParsedStatement>, Arc<CachedPlan>)> {
-        let key = PlanKey { text: text.clone(), types: types.to_vec(), settings: self.settings_generation };
+        let key = PlanKey { text: text.clone(), types: types.to_vec() };
         let entry = self.entries.get_mut(&key)?;
-        if !entry.plan.is_current(catalog, private) {
+        if !entry.plan.is_current(catalog, private) || !entry.plan.is_planned_under(profile) {
             self.entries.remove(&key);
             return None;
         }
@@ -360,7 +365,7 @@ impl PlanCache {
             self.entries.retain(|_, e| e.used > threshold);
         }
         self.clock += 1;
-        let key = PlanKey { text: text.clone(), types: types.to_vec(), settings: self.settings_generation };
+        let key = PlanKey { text: text.clone(), types: types.to_vec() };
         self.entries.insert(key, Entry { parsed, plan, used: self.clock });
     }
 

@@ -398,7 +398,6 @@ impl Session {
             self.notice(sink, Severity::Warning, &only_in_block("SET LOCAL"));
         }
         self.settings.lock().set(name, value, local)?;
-        self.bump_settings();
         self.note_superuser();
         Ok("SET")
     }
@@ -411,7 +410,6 @@ impl Session {
                 self.settings.lock().set(name, None, false)?;
             }
         }
-        self.bump_settings();
         self.note_superuser();
         Ok("RESET")
     }
@@ -427,7 +425,6 @@ impl Session {
                 self.discard_temporary();
                 self.settings.lock().discard_all();
                 self.info.lock().causes = Default::default();
-                self.bump_settings();
                 self.note_superuser();
                 "DISCARD ALL"
             }

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_catalog::{ColumnId, Draft, JobSession, TableId, TableRef};
+use meridian_catalog::{ColumnId, Draft, TableId, TableRef};
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
-use meridian_exec::SessionView;
 use meridian_plan::ddl::{Ddl, needs_transaction};
 use meridian_plan::planned::{CommandTag as Tag, OutputColumn};
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
@@ -66,21 +65,12 @@ impl Session {
             owner: effective.role.clone(),
             shards_per_table: effective.shards_per_table,
             session: self.view.clone(),
-            time_zone: effective.time_zone.clone(),
-            date_style: effective.date_style,
-            now: self.now(),
+            context: self.context(),
             random: self.volatile.seed(self.clock.started).random,
             memory: self.shared.memory_limits(&effective),
             pace: self.shared.server.cluster.pace(),
             statement_text: "".into(),
-            job_session: JobSession {
-                user: effective.role.to_string(),
-                is_listed: !SessionView::is_unlisted(&*self.view),
-                database: self.database.to_string(),
-                search_path: self.show_setting("search_path"),
-                time_zone: self.show_setting("timezone"),
-                date_style: self.show_setting("datestyle"),
-            },
+            job_session: self.job_session(),
             notices: None,
             claimants: None,
             statement_job,
@@ -208,13 +198,7 @@ impl Session {
         // Fails if an advisory lock of this session may have passed to another.
         self.locks.bound()?;
         Box::pin(self.include_large_objects(ddl, planned, is_part)).await?;
-        let outcome = if let Ddl::Refresh { .. } = ddl {
-            // The view's functions run as its owner, so their settings must not leak into this session.
-            let settings = self.settings.lock().mark();
-            let outcome = self.run_ddl_in_block(ddl, plan).await;
-            self.settings.lock().restore(&settings);
-            outcome?
-        } else if is_part {
+        let outcome = if is_part {
             self.run_ddl_in_block(ddl, plan).await?
         } else {
             self.release_lease().await;
@@ -302,10 +286,6 @@ impl Session {
                 }
             }
         }
-    }
-
-    fn show_setting(&self, name: &str) -> String {
-        self.settings.lock().show(name).map_or_else(|_| String::new(), |(_, value)| value.to_string())
     }
 
     async fn run_ddl_in_block(&mut self, ddl: &Ddl, plan: &CachedPlan) -> Result<DdlOutcome, SqlError> {

@@ -316,6 +316,7 @@ impl Session {
             let is_of_site = |t: &crate::txn::Txn| t.frontier().is_some() && planned.changes_cluster();
             if self.transaction.as_ref().is_some_and(|t| t.modes.read_only && !is_of_site(t))
                 && !planned.writes_by_calls
+                && !planned.writes_only_temporary()
             {
                 return Err(read_only_violation(command_name(planned)));
             }

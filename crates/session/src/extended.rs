@@ -241,7 +241,10 @@ impl Session {
             );
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
-        let eval = self.settings.lock().effective().context(0, 0);
+        // No statement has begun yet, so `'now'` is the start of the transaction or else the present.
+        let clock = self.volatile.clock(self.now(), self.transaction.as_ref().map(|t| t.started));
+        let profile = self.settings.lock().effective().profile.clone();
+        let eval = meridian_exec::RunContext { profile, clock }.eval(0);
         let mut out = Vec::with_capacity(types.len());
         for (i, (ty, value)) in types.iter().zip(bind.parameters).enumerate() {
             let format = match bind.parameter_formats {

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use meridian_catalog::{Job, JobSession, JobWish, JobWork};
-use meridian_datum::{Batch, DateStyle, EvalContext, SqlError, TimeZone};
-use meridian_exec::CancelHandle;
+use meridian_catalog::{Job, JobSession, JobWish, JobWork, ROOT};
+use meridian_datum::{Batch, Clock, EvalContext, SqlError};
+use meridian_exec::{CancelHandle, NO_LOGIN, Owner, RunClock, RunContext};
 use meridian_keys::JobId;
 use meridian_plan::session::JobAction;
 use meridian_schema::{DdlServices, Directive, Running, is_outage};
+use meridian_types::Gate;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -19,15 +20,13 @@ use crate::factory::{SessionFactory, SessionInfo};
 use crate::roles::Login;
 use crate::sequences::SessionSequences;
 use crate::session::{Origin, Session};
-use crate::settings::Settings;
+use crate::settings::{Setter, Settings};
 use crate::view::View;
 
 /// How often a node looks for jobs that nobody runs.
 const LOOK: Duration = Duration::from_secs(1);
 /// Removals of unreachable rows that a node runs at a time: they are in no hurry.
 const CLEANS_MAX: usize = 4;
-/// Who runs jobs that are no statement.
-const ROOT: &str = "root";
 
 impl SessionFactory {
     /// Runs jobs that nobody runs, until `shutdown` resolves. The server spawns it once per node.
@@ -70,40 +69,28 @@ impl SessionFactory {
         let id = job.id.get();
         let ran = match job.work {
             JobWork::Statement => self.run_statement(&services, job).await,
-            JobWork::Alter => self.run_alter(&services, job).await,
+            JobWork::Alter | JobWork::AddIndexes { .. } => self.run_change(job).await,
             JobWork::Schedule => self.run_schedule(&services, job).await,
-            JobWork::AddIndexes { .. }
-            | JobWork::Rewrite { .. }
-            | JobWork::Clean { .. }
-            | JobWork::Backup
-            | JobWork::Restore => services.run_job(job).await,
+            JobWork::Rewrite { .. } | JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore => {
+                services.run_job(job).await
+            }
         };
         if let Err(error) = ran {
             tracing::warn!(%error, job = id, "a job has failed, or goes on elsewhere");
         }
     }
 
-    /// A session as whoever has made the job.
+    /// A session of the role that has made the job, with its settings.
     fn open_for(&self, job: &Job) -> Result<Session, SqlError> {
-        let JobSession { user, is_listed, database, search_path, time_zone, date_style } =
-            job.session.clone();
-        let named = [("search_path", search_path), ("timezone", time_zone), ("datestyle", date_style)];
-        let settings = named.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        let login = Login { is_unlisted: !is_listed, settings: Vec::new() };
-        self.open_as(SessionParams { user, database, settings, ..SessionParams::default() }, login)
+        let JobSession { user, is_listed, database, .. } = job.session.clone();
+        let login = Login { is_unlisted: !is_listed, settings: settings_of(&job.session) };
+        self.open_as(SessionParams { user, database, ..SessionParams::default() }, login)
     }
 
-    /// Goes on with a change whose conditions are read as whoever has made it reads them, where they can be asked still.
-    async fn run_alter(&self, services: &DdlServices, job: Job) -> Result<(), SqlError> {
-        let mut session = match self.open_for(&job) {
-            Ok(session) => session,
-            Err(e) if is_outage(&e) => return Err(e),
-            Err(_) => return services.run_job(job).await,
-        };
+    /// Continues a change of a table. Its conditions and its error details have the privileges of the job's role.
+    async fn run_change(&self, job: Job) -> Result<(), SqlError> {
         let statement_text = job.statement.as_str().into();
-        let ran = DdlServices { statement_text, ..session.ddl_services() }.run_job(job).await;
-        session.terminate().await;
-        ran
+        DdlServices { statement_text, ..self.services_for(&job.session)? }.run_job(job).await
     }
 
     /// Plans and runs a statement as whoever has scheduled it.
@@ -177,16 +164,37 @@ impl SessionFactory {
         self.services_in("defaultdb")
     }
 
-    /// The services for work in a database that no session does.
+    /// The services for the node's own work in a database. That work has no privileges. It runs users' code as that
+    /// code's owner, who is then its login too.
     pub(crate) fn services_in(&self, database: &str) -> Result<DdlServices, SqlError> {
-        let shared = self.shared.clone();
-        let settings = Settings::new(ROOT, &shared.server.defaults)?;
+        let (user, database) = (NO_LOGIN.to_owned(), database.to_owned());
+        let services =
+            self.services_for(&JobSession { user, is_listed: true, database, ..JobSession::default() })?;
+        // The jobs that the node makes by itself are listed under this name. They run no code of users.
+        let job_session = JobSession { user: ROOT.to_owned(), ..JobSession::default() };
+        Ok(DdlServices { owner: ROOT.into(), job_session, ..services })
+    }
+
+    /// The services for work without a client, in the context that a job has stored. Its code is restricted.
+    fn services_for(&self, job: &JobSession) -> Result<DdlServices, SqlError> {
+        let (shared, catalog) = (self.shared.clone(), self.shared.known_catalog());
+        let (user, database): (Arc<str>, Arc<str>) = (job.user.as_str().into(), job.database.as_str().into());
+        let setter = Setter::at_login(&catalog, &user, !job.is_listed);
+        let mut settings = Settings::at_login(setter, &shared.server.defaults, &settings_of(job), &[])?;
+        settings.set_owner(Some(Owner { role: user.clone(), is_restricted: true }));
         let memory = shared.memory_limits(settings.effective());
-        let database: Arc<str> = database.into();
+        let clock = shared.clock.clone();
+        let context = RunContext {
+            profile: settings.effective().profile.clone(),
+            clock: RunClock {
+                source: Some(Clock::new(move || clock.now())),
+                ..RunClock::stopped(shared.clock.now())
+            },
+        };
         let info = SessionInfo {
             id: 0,
             pid: 0,
-            user: ROOT.to_owned(),
+            user: job.user.clone(),
             database: database.to_string(),
             client: None,
             application: "jobs".into(),
@@ -211,7 +219,7 @@ impl SessionFactory {
         };
         let view = View::new(
             shared.clone(),
-            (ROOT.into(), false),
+            (user.clone(), !job.is_listed),
             database,
             Arc::new(Mutex::new(settings)),
             Arc::new(Mutex::new(info)),
@@ -223,18 +231,16 @@ impl SessionFactory {
             cluster: shared.cluster.clone(),
             catalog: shared.catalog.clone(),
             cancel: CancelHandle::default(),
-            owner: ROOT.into(),
+            owner: user,
             shards_per_table: 0,
             session: Arc::new(view),
-            time_zone: TimeZone::default(),
-            date_style: DateStyle::default(),
-            now: shared.clock.now(),
+            context,
             // Jobs that somebody goes on with have in their records what is random about them.
             random: 0,
             memory,
             pace: shared.server.cluster.pace(),
             statement_text: "".into(),
-            job_session: JobSession { user: ROOT.to_owned(), ..JobSession::default() },
+            job_session: job.clone(),
             notices: None,
             statement_job: None,
             activate_at: None,
@@ -248,7 +254,32 @@ impl SessionFactory {
     }
 }
 
+/// The settings in a job's record, by name.
+fn settings_of(job: &JobSession) -> Vec<(String, String)> {
+    // Only the jobs of sessions have these three, and a time zone is never empty.
+    let named =
+        [("search_path", &job.search_path), ("timezone", &job.time_zone), ("datestyle", &job.date_style)];
+    let named = named.into_iter().filter(|_| !job.time_zone.is_empty());
+    named.map(|(name, value)| (name.to_owned(), value.clone())).chain(job.settings.clone()).collect()
+}
+
 impl Session {
+    /// The context that another node needs to continue this session's job.
+    pub(crate) fn job_session(&self) -> JobSession {
+        let has_settings = self.shared.server.cluster.has(Gate::Jobs4);
+        let settings = self.settings.lock();
+        let show = |name| settings.show(name).map_or_else(|_| String::new(), |(_, value)| value.to_string());
+        JobSession {
+            user: settings.effective().role.to_string(),
+            is_listed: !settings.effective().is_unlisted,
+            database: self.database.to_string(),
+            search_path: show("search_path"),
+            time_zone: show("timezone"),
+            date_style: show("datestyle"),
+            settings: if has_settings { settings.for_job() } else { Default::default() },
+        }
+    }
+
     /// `PAUSE JOB`, `RESUME JOB`, `CANCEL JOB`.
     pub(crate) async fn control_job(
         &mut self,

@@ -124,10 +124,11 @@ impl Portal {
     /// `true` if the portal still has rows to read from a transaction that may write.
     pub(crate) fn has_pending_reads(&self) -> bool {
         let PortalState::Running(running) = &self.state else { return false };
-        // A read-only transaction has no id, and its snapshot never changes.
+        // A read-only transaction has no id, and its snapshot never changes. Temporary tables are not in it.
         let txn = &running.statement.txn;
         let is_snapshot = txn.id().is_none() && txn.read_timestamp().is_some();
-        running.is_reading() && !is_snapshot
+        running.is_reading()
+            && (!is_snapshot || running.statement.planned.uses.iter().any(|id| id.is_temporary()))
     }
 
     /// Applies the end of the transaction. Returns `true` if the portal stays open.

@@ -169,7 +169,6 @@ impl Driver for Rerun<'_> {
                 session.stop_listening();
             }
         }
-        session.bump_settings();
     }
 
     async fn lease(&mut self) -> Result<(), SqlError> {

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use crate::api::SessionParams;
 use crate::factory::{SessionFactory, Shared};
 use crate::session::Session;
-use crate::settings::{Effective, Setter, Settings};
+use crate::settings::{Setter, Settings};
 
 /// Reads the newest version of a role; `None` if it does not exist.
 ///
@@ -137,11 +137,11 @@ impl Session {
     ) -> Result<(), SqlError> {
         let (catalog, effective) = (self.snapshot(), self.settings.lock().effective().clone());
         let at_login = Setter::at_login(&catalog, &self.identity.user, self.identity.is_unlisted);
-        let definer = self.settings.lock().definer();
+        let owner = self.settings.lock().owner();
         check(Setter {
             session_user: &effective.session_user,
             role: &effective.role,
-            definer: definer.as_deref(),
+            owner: owner.as_ref(),
             ..at_login
         })
     }
@@ -184,14 +184,6 @@ impl Session {
         let (role, catalog) = (self.role(), self.shared.known_catalog());
         let who = Authority::of(&catalog, &role, "", self.identity.is_unlisted && role == self.identity.user);
         self.settings.lock().note_superuser(who.is_superuser());
-    }
-
-    /// The search path without the schemas on which the role lacks USAGE.
-    pub(crate) fn open_path(&self, catalog: &CatalogSnapshot, effective: &Effective) -> Vec<String> {
-        let role = &*effective.role;
-        let is_unlisted = self.identity.is_unlisted && *role == *self.identity.user;
-        let who = Authority::of(catalog, role, &self.database, is_unlisted);
-        who.open_path(catalog, &self.database, role, effective.search_path.clone())
     }
 
     /// Refuses schema changes by a dropped role. The planner would treat its name as an unlisted user's.

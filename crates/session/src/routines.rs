@@ -6,12 +6,10 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use meridian_catalog::SessionInfo;
 use meridian_datum::{Batch, Datum, EvalContext, SqlError, SqlState};
-use meridian_exec::SessionView;
 use meridian_exec::Statement;
 use meridian_exec::routine::{
-    Host, Outcome, Query, Row, Wanted, call, leave_early, run_block, run_statement,
+    Call, Host, Outcome, Query, Row, Wanted, call, leave_early, run_block, run_statement,
 };
 use meridian_plan::routine::Routine;
 use meridian_plan::routine::syntax::{Block, Level};
@@ -95,35 +93,18 @@ impl Session {
             let ctx = caller.ctx();
             values.push(self.serve(pin!(ctx.constant(e))).await?);
         }
+        let entered = Call::enter(&caller, &routine.desc)?;
         drop(caller);
-        let desc = &routine.desc;
-        let is_atomic = !desc.is_procedure || desc.is_definer || !desc.settings.is_empty();
-        let outer = self.settings.lock().definer();
-        if desc.is_definer {
-            self.settings.lock().set_definer(Some(desc.head.owner.as_str().into()));
-        }
-        let mut before = Vec::new();
-        let run = async |host: &mut TopLevel<'_>| {
-            for (name, value) in &desc.settings {
-                let view = &host.session.view;
-                let was = view.setting(name);
-                view.set_setting(name, Some(value), true)?;
-                before.push((name, was));
-            }
-            host.statement = host.session.routine_statement()?;
-            meridian_exec::contained(call(host, routine, values)).await
-        };
+        let is_atomic = !routine.desc.is_procedure || entered.is_some();
+        let owner = entered.as_ref().and_then(|call| call.owner.clone());
+        let outer = owner.map(|owner| self.settings.lock().set_owner(Some(owner)));
+        let run = async |host: &mut TopLevel<'_>| meridian_exec::contained(call(host, routine, values)).await;
         let done = self.host(sink, is_atomic, run).await;
-        // The caller's role and settings are restored after an error too.
-        if desc.is_definer {
-            self.settings.lock().set_definer(outer);
+        // The caller's role is restored after an error too.
+        if let Some(outer) = outer {
+            self.settings.lock().set_owner(outer);
         }
-        let restored = before
-            .into_iter()
-            .rev()
-            .try_for_each(|(name, was)| self.view.restore_setting(name, was.as_deref()));
-        self.bump_settings();
-        restored.and(done).map(|mut rows| rows.pop().unwrap_or_default())
+        done.map(|mut rows| rows.pop().unwrap_or_default())
     }
 }
 
@@ -178,10 +159,8 @@ impl Host for TopLevel<'_> {
         &self.statement
     }
 
-    fn catch_up(&mut self) -> bool {
-        let Some(next) = self.statement.caught_up() else { return false };
-        self.statement = next;
-        true
+    fn adopt(&mut self, statement: Statement) {
+        self.statement = statement;
     }
 
     async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum, SqlError> {

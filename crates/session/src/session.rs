@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use meridian_catalog::{CatalogSnapshot, Job};
 use meridian_datum::{Clock, DataType, EvalContext, SqlError, SqlState};
 use meridian_exec::copy::CopyIn;
-use meridian_exec::{CancelHandle, CompiledPoint, Supervisor, is_retry};
+use meridian_exec::{CancelHandle, CompiledPoint, RunContext, Supervisor, is_retry};
 use meridian_kv_api::Awaited;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{ParsedStatement, PlanContext, PlannedStatement, StatementPlan};
@@ -323,7 +323,7 @@ impl Session {
         types: &[DataType],
     ) -> Option<(Arc<ParsedStatement>, Arc<CachedPlan>)> {
         let (catalog, private) = (self.snapshot(), self.private_catalog());
-        self.plans.get(text, types, &catalog, private.as_ref())
+        self.plans.get(text, types, &catalog, private.as_ref(), &self.settings.lock().effective().profile)
     }
 
     pub(crate) fn cache_plan(
@@ -363,31 +363,20 @@ impl Session {
         let parsed = &self.past.with_moments(parsed);
         let begun = Instant::now();
         let snapshot = self.snapshot();
-        let effective = self.settings.lock().effective().clone();
-        let eval = self.eval_context();
-        let search_path = self.open_path(&snapshot, &effective);
-        let context = PlanContext {
-            snapshot: &snapshot,
-            database: &self.database,
-            user: &effective.role,
-            session_user: &effective.session_user,
-            row_security: effective.row_security,
-            search_path: &search_path,
-            param_types: types,
-            eval: &eval,
-            variables: &meridian_plan::NO_VARIABLES,
-            random_serials: effective.random_serials,
-            checks_bodies: effective.checks_bodies,
-            steering: meridian_plan::Steering { enabled: effective.plan_methods, values },
-        };
-        let planned = meridian_plan::plan_statement(&context, parsed);
-        let mut planned = planned.map_err(|e| self.past.annotate(e))?;
-        let defer = self.defer(parsed, &mut planned, &eval)?;
+        let context = self.context();
+        let (planned, defer, has_read_clock) = context.plan(&snapshot, &self.database, |ctx| {
+            let steering = meridian_plan::Steering { values, ..ctx.steering };
+            let planned =
+                meridian_plan::plan_statement(&PlanContext { param_types: types, steering, ..ctx }, parsed);
+            let mut planned = planned.map_err(|e| self.past.annotate(e))?;
+            let defer = self.defer(parsed, &mut planned, ctx.eval)?;
+            Ok::<_, SqlError>((planned, defer, ctx.eval.has_told_time()))
+        })?;
         let point = CompiledPoint::new(&planned.plan, &snapshot)?;
         let source = Some((parsed.clone(), types.to_vec()));
         let mut plan = CachedPlan::new(planned, source, point, &snapshot, self.private_catalog().as_ref());
-        plan.path = Some(effective);
-        plan.has_read_clock = eval.has_told_time();
+        plan.profile = Some(context.profile);
+        plan.has_read_clock = has_read_clock;
         if let StatementPlan::Session(s) = &plan.planned.plan {
             match s.as_ref() {
                 SessionStatement::Fetch { name, is_move: false, .. } => plan.rows = self.cursor_rows(name),
@@ -424,7 +413,7 @@ impl Session {
             return false;
         }
         plan.is_current(&self.snapshot(), self.private_catalog().as_ref())
-            && plan.is_on_path(self.settings.lock().effective())
+            && plan.is_on_path(&self.settings.lock().effective().profile)
     }
 
     /// Returns the plan if it is current, and otherwise plans the statement again. The result type must stay the same.
@@ -454,10 +443,16 @@ impl Session {
         }
     }
 
-    /// The time zone, timestamps and seed for evaluating the current statement.
-    pub(crate) fn eval_context(&self) -> EvalContext {
+    /// The role, the settings and the clock of the current statement.
+    pub(crate) fn context(&self) -> RunContext {
         let transaction = self.transaction.as_ref().map(|t| t.started);
-        self.volatile.context(self.settings.lock().effective(), self.clock.started, transaction)
+        let profile = self.settings.lock().effective().profile.clone();
+        RunContext { profile, clock: self.volatile.clock(self.clock.started, transaction) }
+    }
+
+    /// The inputs of the current statement's built-in functions.
+    pub(crate) fn eval_context(&self) -> EvalContext {
+        self.volatile.eval(&self.context())
     }
 
     /// The time in microseconds of the PostgreSQL epoch.

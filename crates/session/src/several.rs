@@ -147,25 +147,11 @@ impl Session {
         if statement.has_as_of() {
             return Effect::Reads;
         }
-        let snapshot = self.snapshot();
-        let effective = self.settings.lock().effective().clone();
-        let eval = self.eval_context();
-        let context = PlanContext {
-            snapshot: &snapshot,
-            database: &self.database,
-            user: &effective.role,
-            session_user: &effective.session_user,
-            row_security: effective.row_security,
-            search_path: &effective.search_path,
-            param_types: &[],
-            eval: &eval,
-            variables: &meridian_plan::NO_VARIABLES,
-            random_serials: effective.random_serials,
-            checks_bodies: effective.checks_bodies,
-            steering: Default::default(),
-        };
+        let plan = |ctx: PlanContext<'_>| meridian_plan::plan_statement(&ctx, statement);
         // Planning may fail only because the earlier statements have not run yet.
-        let Ok(planned) = meridian_plan::plan_statement(&context, statement) else { return Effect::MayWrite };
+        let Ok(planned) = self.context().plan(&self.snapshot(), &self.database, plan) else {
+            return Effect::MayWrite;
+        };
         match &planned.plan {
             StatementPlan::Session(s) => self.control_effect(s, planned.is_read_only),
             _ if planned.is_read_only => Effect::Reads,

@@ -10,6 +10,7 @@ mod backups;
 mod block_ddl;
 mod collations;
 mod constrain;
+mod contexts;
 mod copies;
 mod cursors;
 mod differential;

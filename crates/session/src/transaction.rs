@@ -62,6 +62,14 @@ impl Session {
         let floors = if is_strong { Floors::default() } else { self.floors()? };
         let t = self.transaction.as_mut().expect("a transaction of the session is open");
         let kv = t.new_kv(&*self.shared.kv, &self.shared.server.cluster, effective, planned, past, floors)?;
+        if self.temporary.is_some()
+            && t.modes.read_only
+            && planned.as_of.is_none()
+            && !planned.single_operation
+        {
+            // Its writes to temporary tables last only if this transaction commits.
+            t.kv_is_spent = false;
+        }
         self.info.lock().txn = kv.id().filter(|_| !t.available.is_at_base());
         t.kv = Some(match &self.temporary {
             Some(temporary) => temporary.beside(kv),
@@ -158,7 +166,6 @@ impl Session {
         self.info.lock().tally.commits += 1;
         self.close_portals(true);
         self.settings.lock().end_transaction();
-        self.bump_settings();
         if let Some(told) = told {
             Box::pin(self.tell(told)).await?;
         }
@@ -187,7 +194,6 @@ impl Session {
         settings.restore(&t.settings);
         settings.end_transaction();
         drop(settings);
-        self.bump_settings();
         self.note_superuser();
         self.stop_listening();
     }
@@ -251,11 +257,6 @@ impl Session {
     pub(crate) fn check_failed(&self, planned: &PlannedStatement) -> Result<(), SqlError> {
         let failed = self.transaction.as_ref().is_some_and(|t| t.is_failed);
         if failed && !Session::runs_in_failed_block(planned) { Err(in_failed_transaction()) } else { Ok(()) }
-    }
-
-    /// Tells the plan cache that the settings may have changed.
-    pub(crate) fn bump_settings(&mut self) {
-        self.plans.settings_generation = self.settings.lock().generation();
     }
 }
 

@@ -11,7 +11,7 @@ use meridian_catalog::{
     VirtualTable,
 };
 use meridian_datum::{ArrayValue, DataType, Datum, SqlError};
-use meridian_exec::{CancelHandle, Rows, SequenceCall, SessionView, sql_error};
+use meridian_exec::{CancelHandle, Owner, Rows, RunProfile, SequenceCall, SessionView, sql_error};
 use meridian_keys::{AdvisoryKey, DescriptorId};
 use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
 use meridian_plan::routine::syntax::Level;
@@ -102,7 +102,7 @@ impl meridian_catalog::SessionInfo for View {
     }
 
     fn search_path(&self) -> Vec<String> {
-        self.settings.lock().effective().search_path.clone()
+        self.settings.lock().effective().search_path.to_vec()
     }
 
     fn backend_pid(&self) -> i32 {
@@ -153,6 +153,10 @@ impl meridian_catalog::SessionInfo for View {
         info.cursors.iter().find(|known| known.name == cursor).map(|known| known.place.clone())
     }
 
+    fn current_query(&self) -> Option<Arc<str>> {
+        Some(self.info.lock().query.clone()).filter(|text| !text.is_empty())
+    }
+
     fn channels(&self) -> Vec<String> {
         self.info.lock().channels.clone()
     }
@@ -162,7 +166,7 @@ impl meridian_catalog::SessionInfo for View {
 impl SessionView for View {
     fn set_setting_as(
         &self,
-        definer: Option<&str>,
+        owner: Option<&Owner>,
         name: &str,
         value: Option<&str>,
         local: bool,
@@ -171,11 +175,11 @@ impl SessionView for View {
             return Ok(mode);
         }
         let mut settings = self.settings.lock();
-        let procedure = settings.definer();
-        let definer = definer.or(procedure.as_deref());
+        let procedure = settings.owner();
+        let owner = owner.or(procedure.as_ref());
         let (catalog, effective) = (self.shared.known_catalog(), settings.effective().clone());
         let at_login = Setter::at_login(&catalog, &self.user, self.is_unlisted);
-        Setter { session_user: &effective.session_user, role: &effective.role, definer, ..at_login }
+        Setter { session_user: &effective.session_user, role: &effective.role, owner, ..at_login }
             .check(name, value)?;
         settings.set(name, value, local)?;
         Ok(settings.show(name)?.1.to_string())
@@ -185,8 +189,8 @@ impl SessionView for View {
         self.settings.lock().set(name, value, true)
     }
 
-    fn routine_settings(&self) -> Arc<meridian_exec::routine::RoutineSettings> {
-        self.settings.lock().for_routines(self.is_unlisted.then_some(&*self.user))
+    fn profile(&self) -> Arc<RunProfile> {
+        self.settings.lock().effective().profile.clone()
     }
 
     fn mark_settings(&self) -> meridian_exec::routine::SessionMark {
@@ -202,7 +206,7 @@ impl SessionView for View {
     }
 
     fn is_unlisted(&self) -> bool {
-        self.is_unlisted && *meridian_catalog::SessionInfo::user(self) == *self.user
+        self.settings.lock().effective().is_unlisted
     }
 
     fn is_read_only(&self) -> bool {
@@ -276,6 +280,7 @@ impl SessionView for View {
         cancel: &CancelHandle,
     ) -> Result<i64, SqlError> {
         let changes = match &call {
+            SequenceCall::Next { of, .. } | SequenceCall::Set { of, .. } if of.head.id.is_temporary() => None,
             SequenceCall::Next { .. } => Some("nextval()"),
             SequenceCall::Set { .. } => Some("setval()"),
             SequenceCall::Current(_) | SequenceCall::Last => None,

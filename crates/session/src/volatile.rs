@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use meridian_datum::{Clock, EvalContext, SecretKey};
+use meridian_exec::{RunClock, RunContext};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-
-use crate::settings::Effective;
 
 /// The inputs of one statement's volatile functions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,15 +49,21 @@ impl VolatileSources {
         self.pinned.unwrap_or_else(|| self.new_seed(now))
     }
 
-    /// The evaluation context of a statement that started at `now`, in a transaction that started at `transaction`.
-    pub(crate) fn context(&self, settings: &Effective, now: i64, transaction: Option<i64>) -> EvalContext {
-        let seed = self.seed(now);
-        let mut eval = settings.context(seed.now, seed.random).with_key(seed.key);
-        if let Some(started) = transaction {
-            eval.transaction_timestamp = started;
+    /// The clock of a statement that started at `now`, in a transaction that started at `transaction`.
+    pub(crate) fn clock(&self, now: i64, transaction: Option<i64>) -> RunClock {
+        let statement = self.pinned.map_or(now, |seed| seed.now);
+        RunClock {
+            transaction: transaction.unwrap_or(statement),
+            statement,
+            source: Some(self.clock.clone()),
         }
+    }
+
+    /// The evaluation context of a statement, with its random numbers.
+    pub(crate) fn eval(&self, context: &RunContext) -> EvalContext {
+        let seed = self.seed(context.clock.statement);
+        let mut eval = context.eval(seed.random).with_key(seed.key);
         eval.row_ids = Some(self.row_ids.clone());
-        eval.clock = Some(self.clock.clone());
         eval
     }
 }

@@ -174,6 +174,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         | F::FullTransactionId
         | F::AssignedFullTransactionId
         | F::ServerStart
+        | F::CurrentQuery
         | F::CurrentSetting
         | F::SetConfig
         | F::ListeningChannels

@@ -215,6 +215,8 @@ catalog_functions! {
     AssignedFullTransactionId -> Xid8: "pg_current_xact_id_if_assigned"();
     /// When the node started.
     ServerStart -> TimestampTz: "pg_postmaster_start_time"(), "pg_conf_load_time"();
+    /// The text that the client has sent.
+    CurrentQuery -> Text: "current_query"();
     /// Reads a setting of the session.
     CurrentSetting -> Text: "current_setting"(Text), "current_setting"(Text, Bool);
     /// Changes a setting of the session.

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, parse_text};
 
@@ -58,6 +59,11 @@ pub trait SessionInfo {
     /// `meridian.merge_receipts`
     fn merge_receipts(&self, _first: &str, _second: &str) -> Result<String> {
         Err(SqlError::unsupported("meridian.merge_receipts in this place"))
+    }
+
+    /// The text that the client has sent; `None` in work without a client.
+    fn current_query(&self) -> Option<Arc<str>> {
+        None
     }
 
     /// The channels that it listens to.
@@ -158,6 +164,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::FullTransactionId => read(Some(session.transaction_id().to_string()))?,
         F::AssignedFullTransactionId => read(session.assigned_transaction_id().map(|id| id.to_string()))?,
         F::ServerStart => Datum::TimestampTz(session.server_start()),
+        F::CurrentQuery => session.current_query().map_or(Datum::Null, |text| Datum::from(&*text)),
         F::CurrentSetting => current_setting(args, session)?,
         F::SetConfig => set_config(args, session)?,
         F::ListeningChannels => {

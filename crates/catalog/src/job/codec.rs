@@ -83,6 +83,8 @@ struct JobRecord {
     time_zone: String,
     #[prost(string, tag = "27")]
     date_style: String,
+    #[prost(btree_map = "string, string", tag = "105")]
+    settings: std::collections::BTreeMap<String, String>,
     /// Indexes from `index` on besides the first one.
     #[prost(uint32, tag = "28")]
     more_indexes: u32,
@@ -192,6 +194,7 @@ pub(super) fn encode(job: &Job) -> Bytes {
         is_listed: job.session.is_listed,
         time_zone: job.session.time_zone.clone(),
         date_style: job.session.date_style.clone(),
+        settings: job.session.settings.clone(),
         more_indexes: match job.work {
             JobWork::AddIndexes { count, .. } => count - 1,
             _ => 0,
@@ -282,6 +285,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
             search_path: r.search_path,
             time_zone: r.time_zone,
             date_style: r.date_style,
+            settings: r.settings,
         },
         state,
         wish,

@@ -249,6 +249,8 @@ pub struct JobSession {
     pub time_zone: String,
     /// The setting `DateStyle`.
     pub date_style: String,
+    /// The other settings that the statement's values may depend on, by name. Empty until `Gate::Jobs4` opens.
+    pub settings: std::collections::BTreeMap<String, String>,
 }
 
 /// A job.

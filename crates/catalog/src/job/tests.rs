@@ -19,6 +19,7 @@ fn job() -> Job {
             search_path: "public".into(),
             time_zone: "UTC".into(),
             date_style: "ISO, MDY".into(),
+            settings: Default::default(),
         },
         state: JobState::Running,
         wish: JobWish::Run,

@@ -25,10 +25,10 @@ pub fn can_cast(from: &DataType, to: &DataType, context: CastContext) -> bool {
     }
     // Everything has a text form: written to strings on assignment, read from them on demand.
     if to.category() == TypeCategory::String {
-        return context >= CastContext::Assignment && *from != D::Void;
+        return context >= CastContext::Assignment;
     }
     if from.category() == TypeCategory::String {
-        return context >= CastContext::Explicit && !matches!(to, D::Record | D::Void);
+        return context >= CastContext::Explicit && *to != D::Record;
     }
     false
 }

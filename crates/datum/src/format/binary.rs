@@ -206,7 +206,7 @@ pub fn parse_binary(bytes: &[u8], data_type: &DataType) -> Result<Datum> {
             None if data_type.is_composite() => receive_record(bytes, data_type.fields())?,
             None => Datum::Enum(parse_label(client_text(bytes)?, t)?),
         },
-        DataType::Void => Datum::Null,
+        DataType::Void => Datum::void(),
     })
 }
 

@@ -142,12 +142,14 @@ fn time_of_day(ctx: &EvalContext, text: &str) -> Result<i64, Fault> {
 pub(crate) fn parse_timetz(ctx: &EvalContext, text: &str) -> Result<(i64, i32)> {
     let read = cut(text, is_keyword).and_then(|fields| Reader::new(ctx, true).time_alone(&fields));
     let (time, zone) = read.map_err(|f| f.error("time with time zone", text))?;
-    // A date in the text says which of its offsets the zone has.
+    let zone = zone.as_ref().unwrap_or(&ctx.time_zone);
+    // A date in the text says which of its offsets the zone has. Reading the clock would keep a plan from being cached.
     let moment = match crate::parse_text(ctx, text, &crate::DataType::TimestampTz) {
         Ok(crate::Datum::TimestampTz(moment)) => moment,
+        _ if matches!(zone, crate::TimeZone::Utc | crate::TimeZone::Fixed(_)) => 0,
         _ => ctx.now(),
     };
-    Ok((time, zone.as_ref().unwrap_or(&ctx.time_zone).offset_at(moment)))
+    Ok((time, zone.offset_at(moment)))
 }
 
 /// `YYYY-MM-DD[{T| }HH:MM[:SS[.ffffff]][+hh[:mm]|Z]]`, or `None` for anything else or anything doubtful.

@@ -76,7 +76,7 @@ pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result
             None if data_type.is_composite() => parse_record(ctx, text, data_type.fields())?,
             None => Datum::Enum(parse_label(text, t)?),
         },
-        DataType::Void => Datum::Null,
+        DataType::Void => Datum::void(),
     })
 }
 

@@ -19,7 +19,7 @@ const ABSENT: &str = "\
     has_foreign_data_wrapper_privilege has_server_privilege has_parameter_privilege \
     pg_import_system_collations \
     pg_get_object_address pg_get_catalog_foreign_keys pg_index_has_property \
-    pg_indexam_has_property pg_settings_get_flags makeaclitem current_query setseed to_ascii ts_stat \
+    pg_indexam_has_property pg_settings_get_flags makeaclitem setseed to_ascii ts_stat \
     hash_record* hash_range* hash_multirange* jsonb_hash* hashenum*";
 
 /// Whether PostgreSQL has a function of this name that is known to be missing here.

@@ -314,6 +314,19 @@ impl Deferred {
         state.keys.is_empty() && state.calls.is_empty() && state.suspects.is_empty()
     }
 
+    /// `true` if a trigger or a check waits for the commit that did not at the mark.
+    pub(crate) fn has_grown_since(&self, DeferredMark(then, _): &DeferredMark) -> bool {
+        let now = self.0.state.lock().clone();
+        let calls: BTreeSet<_> = then.calls.iter().map(|(fired, _)| Arc::as_ptr(fired)).collect();
+        let suspects = |state: &State| -> BTreeSet<_> {
+            let waiting = state.suspects.iter().filter(|((_, oid, timing), ..)| now.waits((*oid, *timing)));
+            waiting.flat_map(|(_, portions, _)| portions).map(|portion| portion.as_ptr()).collect()
+        };
+        now.calls.iter().any(|(fired, _)| !calls.contains(&Arc::as_ptr(fired)))
+            || now.keys.iter().any(|(of, keys)| !then.keys.get(of).is_some_and(|known| keys.is_subset(known)))
+            || !suspects(&now).is_subset(&suspects(then))
+    }
+
     /// How it is now.
     pub fn mark(&self) -> DeferredMark {
         DeferredMark(self.0.state.lock().clone(), self.log())

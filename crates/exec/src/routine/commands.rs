@@ -13,14 +13,15 @@ use std::task::Context;
 
 use futures::task::AtomicWaker;
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{EvalContext, Result, SqlError};
+use meridian_datum::{Result, SqlError};
 use meridian_kv_api::KvTxn;
 use meridian_plan::PlannedStatement;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::Outcome;
-use crate::context::Statement;
+use crate::context::{Environment, Statement};
+use crate::run_context::RunProfile;
 
 /// State of the session that an exception handler brings back. Only the session knows its type.
 pub type SessionMark = Box<dyn Any + Send + Sync>;
@@ -53,8 +54,6 @@ pub struct Present {
     pub txn: Arc<dyn KvTxn>,
     /// The catalog with the changes so far.
     pub catalog: Arc<CatalogSnapshot>,
-    /// Has the time zone and the output formats.
-    pub eval: EvalContext,
 }
 
 /// The mailbox between the functions of one transaction and its session.
@@ -146,10 +145,15 @@ pub(crate) struct Enclosing {
 }
 
 impl Statement {
+    /// `true` if a command has run since this statement was made.
+    #[inline]
+    pub(super) fn is_behind(&self) -> bool {
+        self.deferred.commands().count() != self.commands_seen
+    }
+
     /// The session's state, if a command has run since this statement was made.
     pub(crate) fn present(&self) -> Option<Arc<Present>> {
-        let commands = self.deferred.commands();
-        if commands.count() == self.commands_seen { None } else { commands.state.lock().present.clone() }
+        if self.is_behind() { self.deferred.commands().state.lock().present.clone() } else { None }
     }
 
     /// A copy of this statement on the session's present state; `None` if no command has run since it was made.
@@ -157,19 +161,24 @@ impl Statement {
         let (count, present) = (self.deferred.commands().count(), self.present()?);
         let mut environment = self.within(Vec::new());
         (environment.txn, environment.catalog) = (present.txn.clone(), present.catalog.clone());
-        take_settings(&mut environment.eval, &present.eval);
+        environment.eval = self.session.profile().govern(environment.eval);
         let mut next = self.nested(self.planned.clone(), environment, self.depth);
         next.commands_seen = count;
         Some(next)
+    }
+
+    /// A copy of this statement that evaluates under `profile`; `None` if this one does.
+    pub(super) fn under(&self, profile: &RunProfile) -> Option<Statement> {
+        if profile.governs(&self.eval) {
+            return None;
+        }
+        let environment = self.within(Vec::new());
+        let environment = Environment { eval: profile.govern(environment.eval), ..environment };
+        Some(self.nested(self.planned.clone(), environment, self.depth))
     }
 
     /// The plans of the running statements that have called this one.
     pub fn enclosing_plans(&self) -> impl Iterator<Item = &PlannedStatement> {
         std::iter::successors(self.enclosing.as_deref(), |e| e.outer.as_deref()).map(|e| &*e.planned)
     }
-}
-
-/// Copies the parts of an evaluation context that SET changes.
-pub(crate) fn take_settings(eval: &mut EvalContext, from: &EvalContext) {
-    (eval.time_zone, eval.date_style, eval.formats) = (from.time_zone.clone(), from.date_style, from.formats);
 }

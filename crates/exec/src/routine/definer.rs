@@ -1,4 +1,4 @@
-//! `SECURITY DEFINER`: the session with another current role.
+//! The session as an owner's code sees it.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -17,12 +17,13 @@ use meridian_plan::routine::syntax::Level;
 use tokio::runtime::Handle;
 
 use crate::cancel::CancelHandle;
+use crate::run_context::{NO_LOGIN, Owner, RunProfile};
 use crate::session_view::{Rows, SequenceCall, SessionView};
 
 /// A session in whose place the owner of a function, a table or a view acts.
 pub(crate) struct AsOwner {
     pub(crate) session: Arc<dyn SessionView>,
-    pub(crate) owner: String,
+    pub(crate) owner: Owner,
 }
 
 impl SessionInfo for AsOwner {
@@ -35,11 +36,12 @@ impl SessionInfo for AsOwner {
     }
 
     fn user(&self) -> Cow<'_, str> {
-        Cow::Borrowed(&self.owner)
+        Cow::Borrowed(&self.owner.role)
     }
 
     fn session_user(&self) -> Cow<'_, str> {
-        self.session.session_user()
+        let login = self.session.session_user();
+        if login == NO_LOGIN { self.user() } else { login }
     }
 
     fn search_path(&self) -> Vec<String> {
@@ -71,6 +73,9 @@ impl SessionInfo for AsOwner {
     }
 
     fn setting(&self, name: &str) -> Option<String> {
+        if name.eq_ignore_ascii_case("session_authorization") {
+            return Some(self.session_user().into_owned());
+        }
         self.session.setting(name)
     }
 
@@ -80,6 +85,10 @@ impl SessionInfo for AsOwner {
 
     fn cursor_place(&self, cursor: &str) -> Option<CursorPlace> {
         self.session.cursor_place(cursor)
+    }
+
+    fn current_query(&self) -> Option<Arc<str>> {
+        self.session.current_query()
     }
 
     fn channels(&self) -> Vec<String> {
@@ -94,30 +103,25 @@ impl SessionView for AsOwner {
     }
 
     fn is_unlisted(&self) -> bool {
-        self.session.is_unlisted() && *self.owner == *self.session.user()
+        self.session.is_unlisted() && *self.owner.role == *self.session.user()
     }
 
     fn set_setting_as(
         &self,
-        definer: Option<&str>,
+        owner: Option<&Owner>,
         name: &str,
         value: Option<&str>,
         local: bool,
     ) -> Result<String> {
-        self.session.set_setting_as(definer.or(Some(&self.owner)), name, value, local)
+        self.session.set_setting_as(owner.or(Some(&self.owner)), name, value, local)
     }
 
     fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<()> {
         self.session.restore_setting(name, value)
     }
 
-    fn routine_settings(&self) -> Arc<super::RoutineSettings> {
-        let mut settings = self.session.routine_settings();
-        if *settings.user != *self.owner {
-            let own = Arc::make_mut(&mut settings);
-            (own.user, own.is_unlisted) = (self.owner.as_str().into(), false);
-        }
-        settings
+    fn profile(&self) -> Arc<RunProfile> {
+        Arc::new(self.session.profile().as_owner(&self.owner))
     }
 
     fn mark_settings(&self) -> super::SessionMark {
@@ -128,7 +132,7 @@ impl SessionView for AsOwner {
         self.session.restore_settings(mark);
     }
 
-    fn definer(&self) -> Option<&str> {
+    fn owner(&self) -> Option<&Owner> {
         Some(&self.owner)
     }
 

@@ -12,6 +12,7 @@
 
 mod assign;
 mod body;
+mod call;
 mod commands;
 mod cursors;
 mod definer;
@@ -21,6 +22,7 @@ mod in_place;
 mod integers;
 mod loops;
 mod meter;
+mod parts;
 mod plans;
 mod returns;
 mod sql;
@@ -41,17 +43,18 @@ use meridian_plan::routine::syntax::{Block, Kept, Level};
 
 use crate::context::Statement;
 pub(crate) use definer::AsOwner;
-pub(crate) use within::Within;
 pub use within::run_statement;
+pub(crate) use within::{Within, name_of};
 
 pub use crate::eval::{Columns, Row};
 pub use crate::supervisor::leave_early;
 use body::{Body, Code};
+pub use call::Call;
+pub(crate) use commands::Enclosing;
 pub use commands::{Command, Commands, Present, Request, SchemaBefore, Served, SessionMark};
-pub(crate) use commands::{Enclosing, take_settings};
 pub use cursors::{Cursor, Cursors, only_forward};
 pub use feed::Rest;
-pub use plans::{Query, RoutineSettings};
+pub use plans::Query;
 pub use stack::grown;
 pub use steps::Run;
 pub(crate) use trigger::{TriggerCall, TriggerVariables, fire, plan_context};
@@ -97,8 +100,8 @@ pub trait Host: Send {
     /// The statement that its values are computed in. It may be another one after [`Host::run`].
     fn statement(&self) -> &Statement;
 
-    /// Brings [`Host::statement`] up to date with the commands that functions have run. Returns `true` if there were any.
-    fn catch_up(&mut self) -> bool;
+    /// Replaces [`Host::statement`] by a copy with a newer catalog or other settings.
+    fn adopt(&mut self, statement: Statement);
 
     /// Computes an expression that calls routines, or other functions that may wait.
     async fn compute(&mut self, expr: &meridian_plan::Expr, variables: Row<'_>) -> Result<Datum>;
@@ -170,10 +173,7 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
     }
     check_depth(stmt.depth + 1)?;
     let mut host = Within::new(stmt, &routine.desc)?;
-    let done = stack::grown(std::pin::pin!(call(&mut host, routine, args))).await;
-    // Settings of the function end with it, whatever became of it.
-    host.restore()?;
-    done
+    stack::grown(std::pin::pin!(call(&mut host, routine, args))).await
 }
 
 /// Runs a function or a procedure: its rows.

@@ -1,61 +1,52 @@
 //! Plans of a body. A text is planned when it is first reached. The plan is kept beside the text, and serves all calls that
-//! have the same catalog, settings and layout of variables.
+//! have the same catalog, profile and layout of variables. A plan that has read the clock serves one transaction at most.
 
 use std::sync::{Arc, OnceLock, Weak};
 
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Input, Result, SqlError, SqlState};
 use meridian_plan::needs::Needs;
+use meridian_plan::routine::Variables;
 use meridian_plan::routine::syntax::{Found, Kept, Sql, TypeName};
-use meridian_plan::routine::{Conflict, Variables};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{
-    EnabledMethods, Expr, NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, StatementPlan,
-    Steering, VariableType, plan_statement, plan_type, plan_value,
+    Expr, NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, StatementPlan, Steering,
+    VariableType, plan_statement, plan_type, plan_value,
 };
 
+use super::Host;
 use super::in_place::Assignment;
 use super::sql::is_name;
 use super::steps::Run;
 use super::variables::{Fields, Layout};
 use crate::point::CompiledPoint;
+use crate::run_context::{RunClock, RunContext, RunProfile};
 
 /// The longest text of an EXECUTE whose plan is kept. Longer ones hold lists of values, and seldom come twice.
 const COMMAND_BYTES_MAX: usize = 4096;
 
-/// The role and the settings that routines depend on, decoded.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RoutineSettings {
-    /// The current role.
-    pub user: Arc<str>,
-    /// See [`crate::SessionView::is_unlisted`].
-    pub is_unlisted: bool,
-    /// `search_path`
-    pub schemas: Arc<[String]>,
-    /// `row_security`
-    pub row_security: bool,
-    /// The `enable_*` settings.
-    pub methods: EnabledMethods,
-    /// `plan_cache_mode` allows plans for particular values.
-    pub has_custom_plans: bool,
-    /// `plpgsql.variable_conflict`
-    pub conflict: Conflict,
-    /// `plpgsql.check_asserts`
-    pub checks_asserts: bool,
-    /// `plpgsql.extra_errors` or `plpgsql.extra_warnings` is set.
-    pub has_extra_checks: bool,
-}
-
-/// The catalog and settings of a plan. Privileges follow from them, so they are checked when the plan is made.
+/// Everything that a plan's planning could observe. Privileges follow from it, so they are checked when the plan is made.
 struct Basis {
     catalog: Weak<CatalogSnapshot>,
-    settings: Arc<RoutineSettings>,
+    profile: Arc<RunProfile>,
+    /// The value of `now()`, if planning has read it, as for the literal `'today'`.
+    now: Option<i64>,
 }
 
 impl Basis {
+    /// `true` if a newer plan may take the place of this one.
     fn is_outdated(&self) -> bool {
-        self.catalog.strong_count() == 0
+        self.catalog.strong_count() == 0 || self.now.is_some()
     }
+}
+
+/// The session's profile. The host's statement is made to evaluate under it.
+pub(super) fn present_profile(host: &mut dyn Host) -> Arc<RunProfile> {
+    let profile = host.statement().session.profile();
+    if let Some(statement) = host.statement().under(&profile) {
+        host.adopt(statement);
+    }
+    profile
 }
 
 /// The plan of a text.
@@ -119,6 +110,7 @@ pub struct Query {
     pub(super) fields: Fields,
     /// Holds its [`Point`] and its [`Custom`] plans.
     kept: Kept,
+    has_read_clock: bool,
     /// The input for planning again, if the values of its parameters may call for other plans.
     source: Option<(ParsedStatement, Variables, Vec<DataType>)>,
 }
@@ -142,13 +134,15 @@ impl Query {
             fields: fields_of(&planned),
             planned: Arc::new(planned),
             kept: Kept::default(),
+            has_read_clock: false,
             source: None,
         }
     }
 
     fn is_reusable(&self) -> bool {
         self.planned.cacheable
-            || matches!(&self.planned.plan, StatementPlan::Session(statement)
+            || !self.has_read_clock
+                && matches!(&self.planned.plan, StatementPlan::Session(statement)
                 if matches!(**statement, SessionStatement::Call { .. } | SessionStatement::Notify { .. }))
     }
 
@@ -192,40 +186,50 @@ impl<'b> Run<'_, 'b> {
     /// Takes up changes of the catalog and the settings. All planning begins here.
     #[inline]
     pub(super) fn refresh(&mut self) {
-        if self.host.catch_up() || self.is_stale {
-            self.settings = self.host.statement().session.routine_settings();
-            self.is_stale = false;
+        if self.is_stale || self.host.statement().is_behind() {
+            self.catch_up();
         }
     }
 
+    fn catch_up(&mut self) {
+        if let Some(statement) = self.host.statement().caught_up() {
+            self.host.adopt(statement);
+        }
+        self.profile = present_profile(self.host);
+        self.is_stale = false;
+    }
+
     fn basis(&self) -> Basis {
-        Basis { catalog: Arc::downgrade(&self.host.statement().catalog), settings: self.settings.clone() }
+        let catalog = Arc::downgrade(&self.host.statement().catalog);
+        Basis { catalog, profile: self.profile.clone(), now: None }
     }
 
     #[inline]
     fn has_basis(&mut self, basis: &Basis) -> bool {
-        if !Arc::ptr_eq(&basis.settings, &self.settings) {
-            if basis.settings != self.settings {
+        if !Arc::ptr_eq(&basis.profile, &self.profile) {
+            if basis.profile != self.profile {
                 return false;
             }
             // The next comparison is then one of addresses.
-            self.settings = basis.settings.clone();
+            self.profile = basis.profile.clone();
         }
-        std::ptr::eq(basis.catalog.as_ptr(), Arc::as_ptr(&self.host.statement().catalog))
+        let stmt = self.host.statement();
+        std::ptr::eq(basis.catalog.as_ptr(), Arc::as_ptr(&stmt.catalog))
+            && basis.now.is_none_or(|now| now == stmt.eval.now())
     }
 
     /// The collation that a declaration names.
     pub(super) fn collation(&mut self, name: &[String]) -> Result<u32> {
         self.refresh();
-        let path = &self.settings;
+        let profile = &self.profile;
         let stmt = self.host.statement();
-        stmt.catalog.find_collation(stmt.session.database(), &path.schemas, &path.user, name).ok_or_else(
-            || {
+        stmt.catalog
+            .find_collation(stmt.session.database(), &profile.search_path, &profile.role, name)
+            .ok_or_else(|| {
                 let message =
                     format!("collation \"{}\" for encoding \"UTF8\" does not exist", name.join("."));
                 SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-            },
-        )
+            })
     }
 
     fn with_context<T>(
@@ -235,23 +239,16 @@ impl<'b> Run<'_, 'b> {
         values: &[Datum],
         plan: impl FnOnce(&PlanContext<'_>) -> T,
     ) -> T {
-        let (stmt, settings) = (self.host.statement(), &self.settings);
-        let (session_user, database) = (stmt.session.session_user(), stmt.session.database());
-        let schemas =
-            stmt.authority().open_path(&stmt.catalog, database, &settings.user, settings.schemas.to_vec());
-        plan(&PlanContext {
-            snapshot: &stmt.catalog,
-            database,
-            user: &settings.user,
-            session_user: &session_user,
-            row_security: settings.row_security,
-            search_path: &schemas,
-            param_types: types,
-            eval: &stmt.eval,
-            variables,
-            random_serials: false,
-            checks_bodies: stmt.session.setting("check_function_bodies").is_none_or(|value| value == "on"),
-            steering: Steering { enabled: settings.methods, values },
+        let stmt = self.host.statement();
+        let context = RunContext { profile: self.profile.clone(), clock: RunClock::of(&stmt.eval) };
+        context.plan(&stmt.catalog, stmt.session.database(), |ctx| {
+            let steering = Steering { values, ..ctx.steering };
+            let planned = plan(&PlanContext { param_types: types, variables, steering, ..ctx });
+            if ctx.eval.has_told_time() {
+                // The calling query's result depends on the clock too.
+                stmt.eval.note(Input::Clock);
+            }
+            planned
         })
     }
 
@@ -277,12 +274,13 @@ impl<'b> Run<'_, 'b> {
             statement = statement.with_keys();
         }
         self.refresh();
-        let planned = self.with_context(variables, types, &[], |ctx| plan_statement(ctx, &statement));
+        let plan = |ctx: &PlanContext<'_>| (plan_statement(ctx, &statement), ctx.eval.has_told_time());
+        let (planned, has_read_clock) = self.with_context(variables, types, &[], plan);
         let planned = planned.map_err(|e| in_statement(e, text))?;
         self.authorize(&planned.needs)?;
-        let depends = self.settings.has_custom_plans && !planned.probes.is_empty();
+        let depends = self.profile.has_custom_plans && !planned.probes.is_empty();
         let source = depends.then(|| (statement, variables.clone(), types.to_vec()));
-        Ok(Query { source, ..Query::new(text, planned) })
+        Ok(Query { source, has_read_clock, ..Query::new(text, planned) })
     }
 
     /// The plan that these values call for, unless it is the general one.
@@ -312,19 +310,22 @@ impl<'b> Run<'_, 'b> {
         usage: Usage,
         variables: &Variables,
         types: &[DataType],
-    ) -> Result<Form> {
+    ) -> Result<(Form, Basis)> {
         let statement = parse_one(text)?;
+        let value = |ctx: &PlanContext<'_>| Some((plan_value(ctx, &statement)?, ctx.eval.has_told_time()));
         if usage != Usage::Statement
-            && let Some(planned) = self.with_context(variables, types, &[], |ctx| plan_value(ctx, &statement))
+            && let Some((planned, has_read_clock)) = self.with_context(variables, types, &[], value)
         {
             let value = Value::new(planned.expr);
             // The functions that a statement calls read that statement's snapshot.
             if usage == Usage::Expression || value.calls == Calls::Nothing {
                 self.authorize(&planned.needs)?;
-                return Ok(Form::Value(value));
+                let now = has_read_clock.then(|| self.host.statement().eval.now());
+                return Ok((Form::Value(value), Basis { now, ..self.basis() }));
             }
         }
-        Ok(Form::Statement(Box::new(self.plan_query(text, statement, variables, types)?)))
+        let query = self.plan_query(text, statement, variables, types)?;
+        Ok((Form::Statement(Box::new(query)), self.basis()))
     }
 
     /// The plan of a text of the body.
@@ -345,8 +346,8 @@ impl<'b> Run<'_, 'b> {
         let layout = self.frame.layout();
         let text: Arc<str> =
             if usage == Usage::Expression { format!("SELECT {}", sql.text).into() } else { sql.text.clone() };
-        let form = self.plan_form(&text, usage, &layout.variables, &layout.variables.types())?;
-        let planned = Planned { basis: self.basis(), layout, form, assignment: OnceLock::new() };
+        let (form, basis) = self.plan_form(&text, usage, &layout.variables, &layout.variables.types())?;
+        let planned = Planned { basis, layout, form, assignment: OnceLock::new() };
         if matches!(&planned.form, Form::Statement(query) if !query.is_reusable()) {
             return Ok(Found::Shared(Arc::new(planned)));
         }
@@ -396,11 +397,11 @@ impl<'b> Run<'_, 'b> {
         let number = if is_name(to) { "::pg_catalog.oid" } else { "" };
         let text: Arc<str> = format!("SELECT $1::{}{number}", to.stored_name()).into();
         let types = [from.clone(), to.clone()];
-        let mut form = self.plan_form(&text, Usage::Result, &NO_VARIABLES, &types[..1])?;
+        let (mut form, basis) = self.plan_form(&text, Usage::Result, &NO_VARIABLES, &types[..1])?;
         if let Form::Statement(query) = &mut form {
             query.text = format!("$1::{to}").into();
         }
-        Ok(kept.put(PlannedCast { basis: self.basis(), types, form }, |known| known.basis.is_outdated()))
+        Ok(kept.put(PlannedCast { basis, types, form }, |known| known.basis.is_outdated()))
     }
 
     /// A type that is declared.

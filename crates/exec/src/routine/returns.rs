@@ -49,8 +49,8 @@ impl Run<'_, '_> {
         }
         if is_void(routine) {
             return match value {
-                None => Ok(Flow::Return(vec![Datum::Null])),
-                Some(sql) if sql.text.eq_ignore_ascii_case("null") => Ok(Flow::Return(vec![Datum::Null])),
+                None => Ok(Flow::Return(vec![Datum::void()])),
+                Some(sql) if sql.text.eq_ignore_ascii_case("null") => Ok(Flow::Return(vec![Datum::void()])),
                 Some(_) => Err(cannot_return("RETURN cannot have a parameter in function returning void")),
             };
         }

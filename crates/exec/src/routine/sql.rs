@@ -67,6 +67,9 @@ impl<'h, 'b> Run<'h, 'b> {
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Rows> {
         self.read_ahead().await?;
         self.host.statement().checkpoint().await?;
+        if self.profile.is_restricted {
+            crate::restricted::check(&query.planned).map_err(|e| in_statement(e, &query.text))?;
+        }
         let custom = self.custom_plan(query, &params)?;
         let query = custom.as_ref().map_or(query, |custom| &custom.query);
         // It may change settings, also by a function.

@@ -12,13 +12,15 @@ use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Level,
 use meridian_plan::routine::{Routine, condition_matches};
 use smallvec::SmallVec;
 
+use super::assign::Assigned;
 use super::feed::{Feed, Rest};
 use super::meter::Meter;
-use super::plans::{Form, RoutineSettings, Usage};
+use super::plans::{Form, Usage, present_profile};
 use super::sql::Rows;
 use super::variables::{Frame, Place, RowValue, Slot};
 use super::{Host, Wanted, is_void, shown};
 use crate::memory::Reservation;
+use crate::run_context::RunProfile;
 
 /// The steps between two checkpoints.
 const CHECKPOINT_STEPS: u32 = 128;
@@ -30,8 +32,8 @@ pub struct Run<'h, 'b> {
     pub(super) frame: Frame<'b>,
     /// The slots of the parameters that go out.
     pub(super) output_slots: Vec<usize>,
-    pub(super) settings: Arc<RoutineSettings>,
-    /// Something has run that may have changed `settings`.
+    pub(super) profile: Arc<RunProfile>,
+    /// Something has run that may have changed `profile`.
     pub(super) is_stale: bool,
     /// The body's conversions that need the catalog.
     pub(super) casts: &'b Kept,
@@ -68,7 +70,7 @@ pub(super) enum Flow {
 impl<'h, 'b> Run<'h, 'b> {
     pub(super) fn new(host: &'h mut dyn Host, routine: Option<&'b Routine>, casts: &'b Kept) -> Self {
         Run {
-            settings: host.statement().session.routine_settings(),
+            profile: present_profile(host),
             is_stale: false,
             host,
             routine,
@@ -199,7 +201,7 @@ impl<'h, 'b> Run<'h, 'b> {
         }
         match flow {
             Flow::Return(row) => Ok(vec![row]),
-            _ if is_void(routine) => Ok(vec![vec![Datum::Null]]),
+            _ if is_void(routine) => Ok(vec![vec![Datum::void()]]),
             _ if routine.has_outputs() => Ok(vec![self.outputs()]),
             _ => Err(SqlError::new(
                 SqlState::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
@@ -211,13 +213,13 @@ impl<'h, 'b> Run<'h, 'b> {
 
     /// Settles what a name means that is both a variable and a column.
     pub(super) fn heed_conflicts(&mut self, body: &Block) {
-        self.frame.conflict = body.conflict.unwrap_or(self.settings.conflict);
+        self.frame.conflict = body.conflict.unwrap_or(self.profile.conflict);
         self.prints_parameters = body.prints_parameters;
     }
 
     /// Warns or fails, where `plpgsql.extra_warnings` or `plpgsql.extra_errors` asks for a check.
     pub(super) fn extra_check(&mut self, check: &str, error: impl FnOnce() -> SqlError) -> Result<()> {
-        if !self.settings.has_extra_checks {
+        if !self.profile.has_extra_checks {
             return Ok(());
         }
         let session = &self.host.statement().session;
@@ -324,7 +326,13 @@ impl<'h, 'b> Run<'h, 'b> {
                 let (ty, of_type) = self.declared(ty, &d.kept)?;
                 let first = match value {
                     Some(value) => Some(self.assigned(value).await?),
-                    None => None,
+                    // A domain may refuse NULL.
+                    None => match &ty {
+                        VariableType::Value(ty) if ty.is_domain() => {
+                            Some(Assigned::Value(Datum::Null, ty.base()))
+                        }
+                        _ => None,
+                    },
                 };
                 if ty == VariableType::Cursor {
                     self.frame.declare(Slot::new(cursor_row(&d.name), VariableType::Record));
@@ -493,7 +501,7 @@ impl<'h, 'b> Run<'h, 'b> {
             }
             Action::Assert(condition, message) => {
                 self.refresh();
-                if self.settings.checks_asserts && !self.holds(condition).await? {
+                if self.profile.checks_asserts && !self.holds(condition).await? {
                     let text = match message {
                         Some(message) => {
                             let (value, ty) = self.value(message).await?;
@@ -528,7 +536,7 @@ impl<'h, 'b> Run<'h, 'b> {
         let wanted = match into {
             // A second row only tells that there are too many.
             Some(into) if !is_dynamic => {
-                Wanted::First(1 + usize::from(into.is_strict || self.settings.has_extra_checks))
+                Wanted::First(1 + usize::from(into.is_strict || self.profile.has_extra_checks))
             }
             _ => Wanted::All,
         };

@@ -45,13 +45,9 @@ pub(crate) async fn fire(stmt: &Statement, call: &TriggerCall<'_>) -> Result<Opt
     };
     super::check_depth(stmt.depth)?;
     let mut host = Within::new(stmt, &routine.desc)?.of_trigger();
-    let done = {
-        let mut run = Run::new(&mut host, Some(&**routine), &body.casts);
-        run.frame.enter(&routine.desc.head.name);
-        stack::grown(run.trigger(block, call, body.names_trigger)).await
-    };
-    host.restore()?;
-    done
+    let mut run = Run::new(&mut host, Some(&**routine), &body.casts);
+    run.frame.enter(&routine.desc.head.name);
+    stack::grown(run.trigger(block, call, body.names_trigger)).await
 }
 
 /// Plans something with the names of a routine, for the session of a statement.
@@ -60,20 +56,8 @@ pub(crate) fn plan_context<T>(
     variables: &Variables,
     plan: impl FnOnce(&PlanContext<'_>) -> T,
 ) -> T {
-    let (user, session_user) = (stmt.session.user(), stmt.session.session_user());
-    plan(&PlanContext {
-        snapshot: &stmt.catalog,
-        database: stmt.session.database(),
-        user: &user,
-        session_user: &session_user,
-        row_security: true,
-        search_path: &stmt.session.search_path(),
-        param_types: &variables.types(),
-        eval: &stmt.eval,
-        variables,
-        random_serials: false,
-        checks_bodies: false,
-        steering: Default::default(),
+    stmt.context().plan(&stmt.catalog, stmt.session.database(), |ctx| {
+        plan(&PlanContext { param_types: &variables.types(), variables, ..ctx })
     })
 }
 

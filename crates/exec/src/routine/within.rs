@@ -12,7 +12,7 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{Expr, PlannedStatement, StatementPlan};
 
 use super::definer::AsOwner;
-use super::{Command, Host, Outcome, Query, Rest, Row, SchemaBefore, SessionMark, Wanted, only_reads};
+use super::{Call, Command, Host, Outcome, Query, Rest, Row, SchemaBefore, SessionMark, Wanted, only_reads};
 use crate::context::{Environment, Statement};
 use crate::foreign_keys::DeferredMark;
 use crate::kv_error::sql_error;
@@ -27,14 +27,14 @@ pub(crate) struct Within<'s> {
     marks: Vec<Mark>,
     /// Why it may not write.
     only_reads: bool,
-    /// Settings as they were before the function's own.
-    settings: Vec<(String, Option<String>)>,
+    /// Keeps the function's SET clauses in force.
+    call: Option<Call>,
 }
 
 /// The state at the start of a block with exception handlers.
 struct Mark {
     /// Has its transaction, because the wrapper for temporary tables numbers savepoints anew.
-    savepoint: Option<(Arc<dyn KvTxn>, Savepoint)>,
+    savepoint: (Arc<dyn KvTxn>, Savepoint),
     deferred: DeferredMark,
     settings: SessionMark,
     schema: SchemaBefore,
@@ -48,29 +48,13 @@ impl<'s> Within<'s> {
             outer,
             marks: Vec::new(),
             only_reads: only_reads(desc),
-            settings: Vec::new(),
+            call: Call::enter(outer, desc)?,
         };
-        if !desc.is_definer && desc.settings.is_empty() {
-            return Ok(host);
+        if let Some(owner) = host.call.as_ref().and_then(|call| call.owner.clone()) {
+            let session = Arc::new(AsOwner { session: outer.session.clone(), owner });
+            let environment = Environment { session, ..outer.within(Vec::new()) };
+            host.adopt(outer.nested(outer.planned.clone(), environment, outer.depth));
         }
-        let mut session = outer.session.clone();
-        if desc.is_definer {
-            session = Arc::new(AsOwner { session, owner: desc.head.owner.clone() });
-        }
-        for (name, value) in &desc.settings {
-            let before = session.setting(name);
-            if name.contains('.') {
-                // A custom setting that was unknown stays defined after the call.
-                outer.eval.note(if before.is_some() { Input::Setting(name) } else { Input::Session });
-            }
-            if let Err(e) = session.set_setting(name, Some(value), true) {
-                host.restore()?;
-                return Err(e);
-            }
-            host.settings.push((name.clone(), before));
-        }
-        let environment = Environment { session, ..outer.within(Vec::new()) };
-        host.adopt(outer.nested(outer.planned.clone(), environment, outer.depth));
         Ok(host)
     }
 
@@ -80,10 +64,6 @@ impl<'s> Within<'s> {
         statement
     }
 
-    fn adopt(&mut self, own: Statement) {
-        self.own = Some(Box::new(self.placed(own)));
-    }
-
     /// The same for a function that a trigger calls.
     pub(super) fn of_trigger(mut self) -> Self {
         self.trigger_depth += 1;
@@ -91,14 +71,6 @@ impl<'s> Within<'s> {
             own.trigger_depth += 1;
         }
         self
-    }
-
-    /// Brings the settings back.
-    pub(super) fn restore(&mut self) -> Result<()> {
-        for (name, value) in std::mem::take(&mut self.settings).into_iter().rev() {
-            self.outer.session.restore_setting(&name, value.as_deref())?;
-        }
-        Ok(())
     }
 }
 
@@ -139,7 +111,8 @@ pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wan
     Ok(outcome)
 }
 
-fn name_of(planned: &PlannedStatement) -> &'static str {
+/// The statement's name in messages.
+pub(crate) fn name_of(planned: &PlannedStatement) -> &'static str {
     match &planned.tag {
         CommandTag::Select => "SELECT",
         CommandTag::Insert => "INSERT",
@@ -157,10 +130,8 @@ impl Host for Within<'_> {
         self.own.as_deref().unwrap_or(self.outer)
     }
 
-    fn catch_up(&mut self) -> bool {
-        let Some(next) = self.statement().caught_up() else { return false };
-        self.adopt(next);
-        true
+    fn adopt(&mut self, own: Statement) {
+        self.own = Some(Box::new(self.placed(own)));
     }
 
     async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum> {
@@ -207,7 +178,10 @@ impl Host for Within<'_> {
         }
         let stmt = self.statement();
         // A transaction that can't write has no id.
-        if writes && (stmt.txn.id().is_none() || stmt.session.is_read_only()) {
+        if writes
+            && (stmt.txn.id().is_none() || stmt.session.is_read_only())
+            && !planned.writes_only_temporary()
+        {
             let name = if name == "SELECT" { "SELECT FOR UPDATE" } else { name };
             let message = format!("cannot execute {name} in a read-only transaction");
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
@@ -237,7 +211,7 @@ impl Host for Within<'_> {
         let newer = self.statement().caught_up();
         let stmt = newer.as_ref().unwrap_or(self.statement());
         let mark = Mark {
-            savepoint: stmt.txn.id().map(|_| (stmt.txn.clone(), stmt.txn.savepoint())),
+            savepoint: (stmt.txn.clone(), stmt.txn.savepoint()),
             deferred: stmt.deferred.mark(),
             settings: stmt.session.mark_settings(),
             schema: stmt.deferred.commands().before_next(),
@@ -251,9 +225,8 @@ impl Host for Within<'_> {
         let stmt = self.statement();
         stmt.deferred.restore(&mark.deferred);
         stmt.session.restore_settings(&mark.settings);
-        if let Some((txn, savepoint)) = mark.savepoint {
-            txn.rollback_to(savepoint).await.map_err(sql_error)?;
-        }
+        let (txn, savepoint) = mark.savepoint;
+        txn.rollback_to(savepoint).await.map_err(sql_error)?;
         if mark.schema.get().is_some() {
             stmt.deferred.commands().ask("ROLLBACK", Command::Undo(mark.schema)).await?;
         }
@@ -261,9 +234,8 @@ impl Host for Within<'_> {
     }
 
     async fn keep(&mut self) -> Result<()> {
-        if let Some((txn, savepoint)) = self.marks.pop().expect("a mark was set").savepoint {
-            txn.release(savepoint);
-        }
+        let (txn, savepoint) = self.marks.pop().expect("a mark was set").savepoint;
+        txn.release(savepoint);
         Ok(())
     }
 

@@ -348,7 +348,8 @@ impl Fixture {
     pub(super) fn plan(&self, sql: &str) -> Result<PlannedStatement, SqlError> {
         let parsed = parse(sql)?;
         assert_eq!(parsed.len(), 1, "one statement: {sql}");
-        plan_statement(&self.ctx(), &parsed[0])
+        // The context remembers that a statement has read the clock.
+        plan_statement(&PlanContext { eval: &self.eval.within(), ..self.ctx() }, &parsed[0])
     }
 }
 

@@ -22,7 +22,7 @@ impl Session {
         let portals = self.portals.created();
         let temporary = self.temporary_mark();
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
-        let kv = t.kv.as_ref().filter(|_| !t.kv_read_only).map(|kv| kv.savepoint());
+        let kv = t.kv.as_ref().filter(|_| !t.kv_is_spent).map(|kv| kv.savepoint());
         let draft = t.draft();
         let (guards, deferred) = (t.guards.mark(), t.deferred.mark());
         t.savepoints.push(Mark {
@@ -77,8 +77,12 @@ impl Session {
         let mark = &t.savepoints[at];
         let (settings, portals) = (mark.settings.clone(), mark.portals);
         let outcome = match (&t.kv, mark.kv) {
-            _ if t.kv_read_only => Ok(()),
             (Some(kv), Some(to)) => kv.rollback_to(to).await,
+            // A snapshot stays. Only rows of temporary tables have been written beside it.
+            (Some(_), None) if t.kv_read_only => {
+                self.temporary.iter().for_each(|temporary| temporary.undo_writes());
+                Ok(())
+            }
             // The store's transaction began after the savepoint, so all of it is undone.
             (Some(_), None) => {
                 t.roll_back_kv().await;
@@ -99,7 +103,6 @@ impl Session {
         self.note_modes();
         self.portals.retain(|portal| portal.is_held_over() || portal.serial <= portals);
         self.settings.lock().restore(&settings);
-        self.bump_settings();
         Ok(())
     }
 }

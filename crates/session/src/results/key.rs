@@ -12,7 +12,6 @@ use super::{Habits, Mode, Reason};
 use crate::api::{Format, RowDescription};
 use crate::cache::CachedPlan;
 use crate::session::Session;
-use crate::settings::Effective;
 
 const KEY_BYTES_MAX: usize = 64 << 10;
 
@@ -23,19 +22,6 @@ const ANONYMOUS_ROWS: [u32; 2] = [2249, 2287];
 fn push(key: &mut Vec<u8>, text: &str) {
     key.extend((text.len() as u32).to_le_bytes());
     key.extend(text.as_bytes());
-}
-
-/// `true` if a text means the same under both. A prepared statement keeps its literals as they were first read.
-fn plan_alike(a: &Arc<Effective>, b: &Arc<Effective>) -> bool {
-    Arc::ptr_eq(a, b)
-        || (a.time_zone == b.time_zone
-            && a.date_style == b.date_style
-            && a.formats == b.formats
-            && a.role == b.role
-            && a.session_user == b.session_user
-            && a.search_path == b.search_path
-            && a.row_security == b.row_security
-            && a.plan_methods == b.plan_methods)
 }
 
 impl Session {
@@ -61,7 +47,7 @@ impl Session {
         refuse(self.private_catalog().is_some(), Reason::OwnCatalog)?;
         refuse(!t.kv.as_ref().is_some_and(|kv| kv.knows_changes()), Reason::Upgrade)?;
         refuse(plan.has_read_clock, Reason::Clock)?;
-        refuse(!plan.path.as_ref().is_some_and(|then| plan_alike(then, &effective)), Reason::Replan)?;
+        refuse(!plan.is_planned_under(&effective.profile), Reason::Replan)?;
         Ok(effective.result_cache)
     }
 

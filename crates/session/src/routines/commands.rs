@@ -105,11 +105,7 @@ impl Session {
                 }
             };
             if let Some(txn) = self.transaction.as_ref().and_then(|t| t.kv.clone()) {
-                deferred.commands().publish(Present {
-                    txn,
-                    catalog: self.snapshot(),
-                    eval: self.eval_context(),
-                });
+                deferred.commands().publish(Present { txn, catalog: self.snapshot() });
             }
             // A function on another thread may send its next request as soon as it has the reply.
             drop(busy);
@@ -124,7 +120,6 @@ impl Session {
         if let Some(temporary) = &mut self.temporary {
             temporary.restore(mark.temporary.clone());
         }
-        self.bump_settings();
         self.note_superuser();
     }
 
@@ -144,14 +139,11 @@ impl Session {
         let calls = &mut self.transaction.as_mut().expect("a query is running").calls;
         calls.has_effects |= !is_repeatable;
         let outer = calls.command.replace(command.clone());
-        let (definer, last_tag) = (self.settings.lock().definer(), self.last_tag);
-        if let Some(owner) = command.session.definer() {
-            self.settings.lock().set_definer(Some(owner.into()));
-        }
+        let (owner, last_tag) = (command.session.owner(), self.last_tag);
+        let caller = owner.map(|owner| self.settings.lock().set_owner(Some(owner.clone())));
         let done = self.run_for_routine(&command.planned, command.params.clone(), None).await;
-        if command.session.definer().is_some() {
-            self.settings.lock().set_definer(definer);
-            self.bump_settings();
+        if let Some(caller) = caller {
+            self.settings.lock().set_owner(caller);
             self.note_superuser();
         }
         self.last_tag = last_tag;

@@ -12,10 +12,10 @@ pub(crate) mod list;
 mod listing;
 pub(crate) mod network;
 mod options;
+mod profile;
 mod receipts;
 mod results;
 mod rights;
-mod routines;
 mod server;
 mod site;
 pub(crate) mod staleness;
@@ -25,12 +25,8 @@ pub(crate) mod value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_datum::{
-    Abbreviations, DateStyle, EvalContext, Formats, IntervalStyle, SqlError, SqlState, Thresholds, TimeZone,
-    zone_release,
-};
-use meridian_exec::routine::RoutineSettings;
-use meridian_text::Config;
+use meridian_datum::{SqlError, SqlState, zone_release};
+use meridian_exec::{Owner, RunProfile};
 
 pub(crate) use rights::Setter;
 pub use table::SERVER_VERSION;
@@ -50,12 +46,12 @@ pub(crate) struct Settings {
     session: Arc<Layer>,
     local: Arc<Layer>,
     effective: Arc<Effective>,
-    /// Decoded when a routine first asks.
-    routines: Option<Arc<RoutineSettings>>,
     /// The last answer of [`Settings::for_results`], and its generation.
     results: Option<(u64, Arc<str>)>,
-    /// The owner of the SECURITY DEFINER procedure that is running, who is the current role meanwhile.
-    definer: Option<Arc<str>>,
+    /// The owner whose code the session is running, who is the current role meanwhile.
+    owner: Option<Owner>,
+    /// The name that the client was let in under, if no role has it.
+    unlisted: Option<Arc<str>>,
     /// Counts changes.
     generation: u64,
     /// Values that the client was last told.
@@ -74,24 +70,10 @@ pub(crate) struct SettingsMark {
 /// The settings that statements consult, decoded.
 #[derive(Clone, Debug)]
 pub(crate) struct Effective {
-    /// `TimeZone`
-    pub(crate) time_zone: TimeZone,
-    /// `DateStyle`
-    pub(crate) date_style: DateStyle,
-    /// `IntervalStyle`, `bytea_output` and the like.
-    pub(crate) formats: Formats,
-    /// The role whose privileges count: `role`, or else the session's.
-    pub(crate) role: Arc<str>,
-    /// `session_authorization`
-    pub(crate) session_user: Arc<str>,
-    /// `row_security`
-    pub(crate) row_security: bool,
-    /// `check_function_bodies`
-    pub(crate) checks_bodies: bool,
+    /// The roles, and the settings that plans and values depend on. Its fields can be read as fields of this type.
+    pub(crate) profile: Arc<RunProfile>,
     /// `session_replication_role` is `replica`.
     pub(crate) is_replica: bool,
-    /// `search_path`, `$user` left in.
-    pub(crate) search_path: Vec<String>,
     /// `statement_timeout`; `None` when 0.
     pub(crate) statement_timeout: Option<std::time::Duration>,
     /// `wal_sender_timeout`; `None` when 0.
@@ -137,10 +119,6 @@ pub(crate) struct Effective {
     pub(crate) shards_per_table: usize,
     /// `schema_change_mode` is `async`.
     pub(crate) defers_schema_changes: bool,
-    /// `serial_values` is `random`.
-    pub(crate) random_serials: bool,
-    /// The `enable_*` settings.
-    pub(crate) plan_methods: meridian_plan::EnabledMethods,
     /// `plan_cache_mode`
     pub(crate) plan_choice: crate::custom::Choice,
     /// `client_min_messages` lets NOTICE through.
@@ -185,11 +163,6 @@ fn refuse(setting: &Setting) -> SqlError {
 }
 
 impl Settings {
-    /// The settings of the node's own work, which no client has a say in.
-    pub(crate) fn new(user: &str, server: &[(String, String)]) -> Result<Self, SqlError> {
-        Ok(Self::with_defaults(Self::server_defaults(user, server)?))
-    }
-
     /// The settings of a session that logs in: the server's, then `stored`, which its database and its role have, then
     /// those of the start-up packet. A stored one that is not valid or not allowed is passed over, so that the role can
     /// log in and mend it.
@@ -216,7 +189,7 @@ impl Settings {
                 Self::start_value(&mut defaults, &name, &value)?;
             }
         }
-        Ok(Self::with_defaults(defaults))
+        Ok(Self::with_defaults(defaults, setter.is_unlisted.then(|| setter.login.into())))
     }
 
     fn server_defaults(user: &str, server: &[(String, String)]) -> Result<Layer, SqlError> {
@@ -231,18 +204,18 @@ impl Settings {
         Ok(defaults)
     }
 
-    fn with_defaults(defaults: Layer) -> Self {
+    fn with_defaults(defaults: Layer, unlisted: Option<Arc<str>>) -> Self {
         let empty: Arc<Layer> = Arc::default();
         let mut settings = Settings {
             defaults: Arc::new(defaults),
             session: empty.clone(),
             local: empty,
             effective: Arc::new(Effective::initial()),
-            definer: None,
+            owner: None,
+            unlisted,
             generation: 0,
             told: BTreeMap::new(),
             told_generation: 0,
-            routines: None,
             results: None,
         };
         settings.recompute();
@@ -325,7 +298,8 @@ impl Settings {
             // The new user of the session begins without a role.
             self.set("role", Some("none"), is_local)?;
         }
-        let (is_path, is_built_in) = (key == "search_path", table::find(&key).is_some());
+        let (is_path, is_decoded) =
+            (key == "search_path", table::find(&key).is_some() || key.starts_with("plpgsql."));
         let is_receipt = key == receipts::AFTER_RECEIPT;
         let default = || -> Arc<str> {
             let initial = table::find(&key).map_or("", |s| s.default);
@@ -346,28 +320,29 @@ impl Settings {
         if is_receipt {
             return Ok(());
         }
-        if is_built_in && !is_path {
+        if is_decoded && !is_path {
             self.recompute();
             return Ok(());
         }
         // Functions set these in each call, so the other settings are not decoded again.
-        (self.generation, self.routines) = (self.generation + 1, None);
+        self.generation += 1;
         if is_path {
             let path = list::split(&self.value("search_path")).unwrap_or_default();
-            Arc::make_mut(&mut self.effective).search_path = path;
+            Arc::make_mut(&mut Arc::make_mut(&mut self.effective).profile).search_path = path.into();
         }
         Ok(())
     }
 
-    /// The owner of the SECURITY DEFINER procedure that is running.
-    pub(crate) fn definer(&self) -> Option<Arc<str>> {
-        self.definer.clone()
+    /// The owner whose code the session is running.
+    pub(crate) fn owner(&self) -> Option<Owner> {
+        self.owner.clone()
     }
 
-    /// Such a procedure begins or ends.
-    pub(crate) fn set_definer(&mut self, definer: Option<Arc<str>>) {
-        self.definer = definer;
+    /// Begins or ends an owner's code. Returns the previous owner.
+    pub(crate) fn set_owner(&mut self, owner: Option<Owner>) -> Option<Owner> {
+        let before = std::mem::replace(&mut self.owner, owner);
         self.recompute();
+        before
     }
 
     /// `RESET ALL`, which leaves the session who it is.
@@ -444,46 +419,7 @@ impl Settings {
         changed
     }
 
-    /// Counts changes: equal generations of one session mean equal values.
-    pub(crate) fn generation(&self) -> u64 {
-        self.generation
-    }
-
-    /// The zone of the setting; only a change of it has it looked up again.
-    fn time_zone(&self) -> TimeZone {
-        let name = self.value("TimeZone");
-        if self.effective.time_zone.name() == *name {
-            return self.effective.time_zone.clone();
-        }
-        TimeZone::parse(&name).unwrap_or_default()
-    }
-
-    fn formats(&self) -> Formats {
-        let is_on = |name| &*self.value(name) == "on";
-        let text_search = self.value("default_text_search_config");
-        let shares = [
-            "pg_trgm.similarity_threshold",
-            "pg_trgm.word_similarity_threshold",
-            "pg_trgm.strict_word_similarity_threshold",
-        ];
-        Formats {
-            interval_style: IntervalStyle::named(&self.value("IntervalStyle")).unwrap_or_default(),
-            escapes_bytea: &*self.value("bytea_output") == "escape",
-            extra_float_digits: self.value("extra_float_digits").parse().unwrap_or(1),
-            array_nulls: is_on("array_nulls"),
-            quotes_all_identifiers: is_on("quote_all_identifiers"),
-            abbreviations: Abbreviations::named(&self.value("timezone_abbreviations")).unwrap_or_default(),
-            page: meridian_datum::Encoding::named(&self.value("client_encoding")).and_then(|e| e.page()),
-            near_lists: self.value("ivfflat.probes").parse().ok().filter(|lists| *lists > 0),
-            near_rows: self.value("hnsw.ef_search").parse().unwrap_or(40),
-            similarity: Thresholds::new(shares.map(|name| self.value(name).parse().unwrap_or(0.5))),
-            text_search: Config::named(text_search.trim_start_matches("pg_catalog."))
-                .unwrap_or_else(|| Formats::default().text_search),
-        }
-    }
-
     fn recompute(&mut self) {
-        self.routines = None;
         self.generation += 1;
         let timeout = |name| {
             let millis = value::parse_int(&self.value(name), Unit::Milliseconds).unwrap_or(0).max(0) as u64;
@@ -499,18 +435,9 @@ impl Settings {
             usize::try_from(kilobytes).unwrap_or(0).saturating_mul(1024)
         };
         let level = self.value("client_min_messages");
-        let session_user = self.value("session_authorization");
-        let role = Some(self.value("role")).filter(|role| &**role != "none");
         self.effective = Arc::new(Effective {
-            time_zone: self.time_zone(),
-            role: self.definer.clone().or(role).unwrap_or_else(|| session_user.clone()),
-            session_user,
-            row_security: &*self.value("row_security") == "on",
-            checks_bodies: &*self.value("check_function_bodies") == "on",
+            profile: Arc::new(self.profile()),
             is_replica: &*self.value("session_replication_role") == "replica",
-            date_style: value::date_style(&self.value("DateStyle")),
-            formats: self.formats(),
-            search_path: list::split(&self.value("search_path")).unwrap_or_default(),
             transaction_timeout: timeout("transaction_timeout"),
             statement_timeout: timeout("statement_timeout"),
             sender_timeout: timeout("wal_sender_timeout"),
@@ -539,13 +466,6 @@ impl Settings {
             available: self.available(),
             shards_per_table: self.value("shards_per_table").parse().unwrap_or(0),
             defers_schema_changes: &*self.value("schema_change_mode") == "async",
-            random_serials: &*self.value("serial_values") == "random",
-            plan_methods: meridian_plan::EnabledMethods::all_except(
-                meridian_plan::PlanMethod::SETTINGS
-                    .iter()
-                    .filter(|(_, name)| &*self.value(name) == "off")
-                    .map(|(method, _)| *method),
-            ),
             plan_choice: crate::custom::Choice::named(&self.value("plan_cache_mode")),
             sends_notices: !matches!(&*level, "warning" | "error" | "fatal" | "panic"),
             sends_warnings: !matches!(&*level, "error" | "fatal" | "panic"),
@@ -553,25 +473,19 @@ impl Settings {
     }
 }
 
-impl Effective {
-    /// An environment for expressions, with the session's formats.
-    pub(crate) fn context(&self, now: i64, random: u64) -> EvalContext {
-        let mut context = EvalContext::with_formats(self.time_zone.clone(), self.formats, now, random);
-        context.date_style = self.date_style;
-        context
-    }
+impl std::ops::Deref for Effective {
+    type Target = RunProfile;
 
+    fn deref(&self) -> &RunProfile {
+        &self.profile
+    }
+}
+
+impl Effective {
     fn initial() -> Self {
         Effective {
-            time_zone: TimeZone::Utc,
-            date_style: DateStyle::default(),
-            formats: Formats::default(),
-            role: "".into(),
-            session_user: "".into(),
-            row_security: true,
-            checks_bodies: true,
+            profile: Arc::default(),
             is_replica: false,
-            search_path: Vec::new(),
             transaction_timeout: None,
             statement_timeout: None,
             sender_timeout: None,
@@ -596,8 +510,6 @@ impl Effective {
             available: Default::default(),
             shards_per_table: 0,
             defers_schema_changes: false,
-            random_serials: false,
-            plan_methods: Default::default(),
             plan_choice: crate::custom::Choice::Auto,
             sends_notices: true,
             sends_warnings: true,

@@ -5,6 +5,7 @@
 
 use meridian_catalog::{Authority, CatalogSnapshot};
 use meridian_datum::{SqlError, SqlState};
+use meridian_exec::Owner;
 
 use super::table;
 
@@ -18,8 +19,8 @@ pub(crate) struct Setter<'a> {
     pub(crate) is_unlisted: bool,
     pub(crate) session_user: &'a str,
     pub(crate) role: &'a str,
-    /// The owner of the SECURITY DEFINER function that is running. Its rights count instead of those of `role`.
-    pub(crate) definer: Option<&'a str>,
+    /// The owner whose code is running. Its privileges count instead of those of `role`.
+    pub(crate) owner: Option<&'a Owner>,
 }
 
 fn denied(message: String) -> SqlError {
@@ -29,7 +30,7 @@ fn denied(message: String) -> SqlError {
 impl<'a> Setter<'a> {
     /// A session that has just logged in.
     pub(crate) fn at_login(catalog: &'a CatalogSnapshot, login: &'a str, is_unlisted: bool) -> Self {
-        Setter { catalog, login, is_unlisted, session_user: login, role: login, definer: None }
+        Setter { catalog, login, is_unlisted, session_user: login, role: login, owner: None }
     }
 
     fn authority(&self, role: &str) -> Authority {
@@ -48,7 +49,7 @@ impl<'a> Setter<'a> {
         let Some(setting) = table::find(name).filter(|s| s.is_for_superusers()) else {
             return Ok(());
         };
-        if self.authority(self.definer.unwrap_or(self.role)).is_superuser() {
+        if self.authority(self.owner.map_or(self.role, |owner| &owner.role)).is_superuser() {
             return Ok(());
         }
         Err(denied(format!("permission denied to set parameter \"{}\"", setting.name)))
@@ -59,8 +60,13 @@ impl<'a> Setter<'a> {
         let Some(name @ ("role" | "session_authorization")) = table::find(name).map(|s| s.name) else {
             return Ok(());
         };
-        if self.definer.is_some() {
-            return Err(denied(format!("cannot set parameter \"{name}\" within security-definer function")));
+        if let Some(owner) = self.owner {
+            let place = if owner.is_restricted {
+                "security-restricted operation"
+            } else {
+                "security-definer function"
+            };
+            return Err(denied(format!("cannot set parameter \"{name}\" within {place}")));
         }
         let is_role = name == "role";
         let Some(wanted) = value.filter(|wanted| *wanted != self.login && !(is_role && *wanted == "none"))

@@ -139,7 +139,7 @@ impl Beside {
         self
     }
 
-    fn undo_to(&self, length: usize) {
+    pub(super) fn undo_to(&self, length: usize) {
         let undone = self.undo.lock().split_off(length);
         let mut rows = self.own.rows.lock();
         undone.into_iter().rev().for_each(|(key, value)| drop(rows.put(key, value)));

@@ -128,7 +128,7 @@ impl Session {
 
     /// The values that select a call's rows: its parameters, or else its text with the literals.
     fn example(&self, call: &Call) -> String {
-        let context = self.settings.lock().effective().context(self.clock.started, 0);
+        let context = self.context().eval(0);
         let text = |(value, ty): (&Datum, _)| {
             if value.is_null() { "NULL".to_owned() } else { to_text(&context, value, ty) }
         };

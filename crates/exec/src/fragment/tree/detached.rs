@@ -18,8 +18,8 @@ use meridian_types::Duration;
 use tokio::runtime::Handle;
 
 use super::host::TaskServices;
-use crate::routine::{RoutineSettings, SessionMark};
-use crate::{CancelHandle, Rows, SequenceCall, SessionView};
+use crate::routine::SessionMark;
+use crate::{CancelHandle, Owner, Rows, RunProfile, SequenceCall, SessionView};
 
 pub(super) struct Detached {
     pub(super) services: TaskServices,
@@ -96,7 +96,7 @@ impl SessionView for Detached {
         (self.services.note_use)(&self.database, table, index, uses);
     }
 
-    fn set_setting_as(&self, _: Option<&str>, _: &str, _: Option<&str>, _: bool) -> Result<String> {
+    fn set_setting_as(&self, _: Option<&Owner>, _: &str, _: Option<&str>, _: bool) -> Result<String> {
         absent()
     }
 
@@ -104,7 +104,7 @@ impl SessionView for Detached {
         absent()
     }
 
-    fn routine_settings(&self) -> Arc<RoutineSettings> {
+    fn profile(&self) -> Arc<RunProfile> {
         absent()
     }
 

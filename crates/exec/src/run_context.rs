@@ -1,0 +1,214 @@
+//! The context that code runs in: its login, role, settings, restriction and clock.
+//!
+//! A context is a value, and never changes. A session makes a new profile whenever one of its settings changes. Evaluation
+//! and planning are derived from it here, so neither can see a setting that a comparison of profiles would miss.
+//!
+//! | code | gets its context from |
+//! |---|---|
+//! | a function or a procedure | [`Call::enter`](crate::routine::Call::enter) |
+//! | a cascade, a refresh, a merge | [`RunProfile::as_owner`] |
+//! | a job | the role and the settings in its record |
+
+use std::sync::Arc;
+
+use meridian_catalog::{Authority, CatalogSnapshot};
+use meridian_datum::{Clock, DateStyle, EvalContext, Formats, TimeZone};
+use meridian_plan::routine::Conflict;
+use meridian_plan::{EnabledMethods, NO_VARIABLES, PlanContext, Steering};
+
+/// The login of the node's own work. No role has this name, so that work has no privileges until it acts as an owner.
+pub const NO_LOGIN: &str = "";
+
+/// The owner of a function, a table or a view, whose code runs with the owner's privileges.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Owner {
+    /// The role's name.
+    pub role: Arc<str>,
+    /// The code runs in a security-restricted operation, and may leave nothing in the session.
+    pub is_restricted: bool,
+}
+
+/// The part of a context that lasts from statement to statement. Equal profiles give equal plans on one catalog, unless
+/// planning reads the clock.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RunProfile {
+    /// `session_user`
+    pub session_user: Arc<str>,
+    /// `current_user`, whose privileges count.
+    pub role: Arc<str>,
+    /// The client was let in under the name `role` although there is no such role, and may do everything.
+    pub is_unlisted: bool,
+    /// See [`Owner::is_restricted`].
+    pub is_restricted: bool,
+    /// `TimeZone`
+    pub time_zone: TimeZone,
+    /// `DateStyle`
+    pub date_style: DateStyle,
+    /// `IntervalStyle`, `bytea_output` and the like.
+    pub formats: Formats,
+    /// `search_path`, with `$user` left in.
+    pub search_path: Arc<[String]>,
+    /// `row_security`
+    pub row_security: bool,
+    /// `check_function_bodies`
+    pub checks_bodies: bool,
+    /// `serial_values` is `random`.
+    pub random_serials: bool,
+    /// The `enable_*` settings.
+    pub plan_methods: EnabledMethods,
+    /// `plan_cache_mode` allows plans for particular values.
+    pub has_custom_plans: bool,
+    /// `plpgsql.variable_conflict`
+    pub conflict: Conflict,
+    /// `plpgsql.check_asserts`
+    pub checks_asserts: bool,
+    /// `plpgsql.extra_errors` or `plpgsql.extra_warnings` is set.
+    pub has_extra_checks: bool,
+}
+
+impl Default for RunProfile {
+    /// The default settings, without a login.
+    fn default() -> Self {
+        RunProfile {
+            session_user: NO_LOGIN.into(),
+            role: NO_LOGIN.into(),
+            is_unlisted: false,
+            is_restricted: false,
+            time_zone: TimeZone::Utc,
+            date_style: DateStyle::default(),
+            formats: Formats::default(),
+            search_path: Arc::new([]),
+            row_security: true,
+            checks_bodies: true,
+            random_serials: false,
+            plan_methods: EnabledMethods::default(),
+            has_custom_plans: true,
+            conflict: Conflict::Error,
+            checks_asserts: true,
+            has_extra_checks: false,
+        }
+    }
+}
+
+impl RunProfile {
+    /// The profile of an owner's code. A restriction stays in force, and work without a client gets the owner as login.
+    #[must_use]
+    pub fn as_owner(&self, owner: &Owner) -> RunProfile {
+        let login = if &*self.session_user == NO_LOGIN { &owner.role } else { &self.session_user };
+        RunProfile {
+            session_user: login.clone(),
+            role: owner.role.clone(),
+            is_unlisted: self.is_unlisted && self.role == owner.role,
+            is_restricted: self.is_restricted || owner.is_restricted,
+            ..self.clone()
+        }
+    }
+
+    /// The search path without the schemas on which the role lacks USAGE.
+    pub fn open_path(&self, catalog: &CatalogSnapshot, database: &str) -> Vec<String> {
+        let who = Authority::of(catalog, &self.role, database, self.is_unlisted);
+        who.open_path(catalog, database, &self.role, self.search_path.to_vec())
+    }
+
+    /// `true` if `eval` reads and writes values as this profile says.
+    pub(crate) fn governs(&self, eval: &EvalContext) -> bool {
+        eval.time_zone == self.time_zone && eval.date_style == self.date_style && eval.formats == self.formats
+    }
+
+    /// Makes `eval` read and write values as this profile says.
+    pub(crate) fn govern(&self, mut eval: EvalContext) -> EvalContext {
+        (eval.time_zone, eval.date_style, eval.formats) =
+            (self.time_zone.clone(), self.date_style, self.formats);
+        eval
+    }
+}
+
+/// The times of a statement, in microseconds of the PostgreSQL epoch. The code that it calls has the same.
+#[derive(Clone, Debug)]
+pub struct RunClock {
+    /// `now()`
+    pub transaction: i64,
+    /// `statement_timestamp()`
+    pub statement: i64,
+    /// `clock_timestamp()`. Without a source, the statement's time stands in.
+    pub source: Option<Clock>,
+}
+
+impl RunClock {
+    /// A clock that stands at `now`.
+    pub fn stopped(now: i64) -> RunClock {
+        RunClock { transaction: now, statement: now, source: None }
+    }
+
+    pub(crate) fn of(eval: &EvalContext) -> RunClock {
+        RunClock {
+            transaction: eval.transaction_timestamp,
+            statement: eval.statement_timestamp,
+            source: eval.clock.clone(),
+        }
+    }
+}
+
+/// Everything that code can observe of the session that it runs in, apart from settings that it reads by name.
+#[derive(Clone, Debug)]
+pub struct RunContext {
+    /// The login, the role, the restriction and the settings.
+    pub profile: Arc<RunProfile>,
+    /// The times.
+    pub clock: RunClock,
+}
+
+impl RunContext {
+    /// The inputs of built-in functions. `seed` starts their random numbers.
+    pub fn eval(&self, seed: u64) -> EvalContext {
+        let RunContext { profile, clock } = self;
+        let mut eval =
+            EvalContext::with_formats(profile.time_zone.clone(), profile.formats, clock.statement, seed);
+        eval.date_style = profile.date_style;
+        (eval.transaction_timestamp, eval.clock) = (clock.transaction, clock.source.clone());
+        eval
+    }
+
+    /// Calls `plan` with the planner's inputs. The caller adds those of its statement, such as parameter types.
+    ///
+    /// The evaluation context is a new one, so its `has_told_time` says whether this planning has read the clock.
+    pub fn plan<T>(
+        &self,
+        catalog: &CatalogSnapshot,
+        database: &str,
+        plan: impl FnOnce(PlanContext<'_>) -> T,
+    ) -> T {
+        let profile = &*self.profile;
+        plan(PlanContext {
+            snapshot: catalog,
+            database,
+            user: &profile.role,
+            session_user: &profile.session_user,
+            row_security: profile.row_security,
+            search_path: &profile.open_path(catalog, database),
+            param_types: &[],
+            eval: &self.eval(0),
+            variables: &NO_VARIABLES,
+            random_serials: profile.random_serials,
+            checks_bodies: profile.checks_bodies,
+            steering: Steering { enabled: profile.plan_methods, values: &[] },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn owner(role: &str, is_restricted: bool) -> Owner {
+        Owner { role: role.into(), is_restricted }
+    }
+
+    #[test]
+    fn the_first_owner_becomes_the_login_of_work_without_a_client() {
+        let definer =
+            RunProfile::default().as_owner(&owner("table", true)).as_owner(&owner("function", false));
+        assert_eq!((&*definer.session_user, &*definer.role), ("table", "function"));
+        assert!(definer.is_restricted, "SECURITY DEFINER lifts no restriction");
+    }
+}

@@ -1,0 +1,105 @@
+//! Decodes the roles and the settings that plans and values depend on.
+
+use std::collections::BTreeMap;
+
+use meridian_datum::{Abbreviations, Encoding, Formats, IntervalStyle, Thresholds, TimeZone};
+use meridian_exec::RunProfile;
+use meridian_plan::routine::Conflict;
+use meridian_plan::{EnabledMethods, PlanMethod};
+use meridian_text::Config;
+
+use super::{Settings, list, table, value};
+use crate::custom::Choice;
+
+/// Built-in settings that a job's statement or its values depend on. Three more have their own fields in the record.
+const OF_JOBS: [&str; 10] = [
+    "IntervalStyle",
+    "array_nulls",
+    "bytea_output",
+    "check_function_bodies",
+    "default_text_search_config",
+    "extra_float_digits",
+    "quote_all_identifiers",
+    "row_security",
+    "serial_values",
+    "timezone_abbreviations",
+];
+
+impl Settings {
+    pub(super) fn profile(&self) -> RunProfile {
+        let is_on = |name| &*self.value(name) == "on";
+        let given = |name: &str| self.lookup(name).map_or("", |value| &**value);
+        let session_user = self.value("session_authorization");
+        let role = Some(self.value("role")).filter(|role| &**role != "none");
+        let role = role.unwrap_or_else(|| session_user.clone());
+        let disabled = PlanMethod::SETTINGS.iter().filter(|(_, name)| &*self.value(name) == "off");
+        let profile = RunProfile {
+            is_unlisted: self.unlisted.as_ref() == Some(&role),
+            is_restricted: false,
+            session_user,
+            role,
+            time_zone: self.time_zone(),
+            date_style: value::date_style(&self.value("DateStyle")),
+            formats: self.formats(),
+            search_path: list::split(&self.value("search_path")).unwrap_or_default().into(),
+            row_security: is_on("row_security"),
+            checks_bodies: is_on("check_function_bodies"),
+            random_serials: &*self.value("serial_values") == "random",
+            plan_methods: EnabledMethods::all_except(disabled.map(|(method, _)| *method)),
+            has_custom_plans: Choice::named(&self.value("plan_cache_mode")) != Choice::Generic,
+            conflict: Conflict::named(given("plpgsql.variable_conflict")).unwrap_or(Conflict::Error),
+            checks_asserts: !matches!(given("plpgsql.check_asserts"), "off" | "false"),
+            has_extra_checks: ["plpgsql.extra_errors", "plpgsql.extra_warnings"]
+                .iter()
+                .any(|name| !matches!(given(name), "" | "none")),
+        };
+        match &self.owner {
+            Some(owner) => RunProfile {
+                is_unlisted: self.unlisted.as_ref() == Some(&owner.role),
+                ..profile.as_owner(owner)
+            },
+            None => profile,
+        }
+    }
+
+    /// The given settings that a job stores: those of [`OF_JOBS`], and the custom ones that its functions may read.
+    pub(crate) fn for_job(&self) -> BTreeMap<String, String> {
+        let given = self.defaults.iter().chain(&*self.session).chain(&*self.local);
+        let stored =
+            given.filter(|(name, _)| OF_JOBS.contains(&name.as_str()) || table::find(name).is_none());
+        stored.map(|(name, value)| (name.clone(), value.to_string())).collect()
+    }
+
+    /// The zone of the setting; only a change of it has it looked up again.
+    fn time_zone(&self) -> TimeZone {
+        let name = self.value("TimeZone");
+        if self.effective.time_zone.name() == *name {
+            return self.effective.time_zone.clone();
+        }
+        TimeZone::parse(&name).unwrap_or_default()
+    }
+
+    fn formats(&self) -> Formats {
+        let is_on = |name| &*self.value(name) == "on";
+        let text_search = self.value("default_text_search_config");
+        let shares = [
+            "pg_trgm.similarity_threshold",
+            "pg_trgm.word_similarity_threshold",
+            "pg_trgm.strict_word_similarity_threshold",
+        ];
+        Formats {
+            interval_style: IntervalStyle::named(&self.value("IntervalStyle")).unwrap_or_default(),
+            escapes_bytea: &*self.value("bytea_output") == "escape",
+            extra_float_digits: self.value("extra_float_digits").parse().unwrap_or(1),
+            array_nulls: is_on("array_nulls"),
+            quotes_all_identifiers: is_on("quote_all_identifiers"),
+            abbreviations: Abbreviations::named(&self.value("timezone_abbreviations")).unwrap_or_default(),
+            page: Encoding::named(&self.value("client_encoding")).and_then(|e| e.page()),
+            near_lists: self.value("ivfflat.probes").parse().ok().filter(|lists| *lists > 0),
+            near_rows: self.value("hnsw.ef_search").parse().unwrap_or(40),
+            similarity: Thresholds::new(shares.map(|name| self.value(name).parse().unwrap_or(0.5))),
+            text_search: Config::named(text_search.trim_start_matches("pg_catalog."))
+                .unwrap_or_else(|| Formats::default().text_search),
+        }
+    }
+}
