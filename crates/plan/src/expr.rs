@@ -227,6 +227,8 @@ pub struct Subquery {
     pub args: Vec<Expr>,
     /// The plan calls a volatile function, so equal `args` may give different answers.
     pub is_volatile: bool,
+    /// The plan reads the work table of a recursive query around it, so its answers hold for one step only.
+    pub reads_work: bool,
     /// The type of the value.
     pub ty: DataType,
 }

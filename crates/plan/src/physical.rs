@@ -191,6 +191,8 @@ pub struct RecursiveUnion {
     pub index: usize,
     /// `UNION ALL`; otherwise a row that was put out before is not added again.
     pub all: bool,
+    /// It may be read many times and reads nothing of its surroundings, so the statement keeps its rows.
+    pub is_shared: bool,
     /// The rows to begin with.
     pub base: Plan,
     /// What follows from rows.

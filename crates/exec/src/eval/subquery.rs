@@ -121,7 +121,28 @@ pub(crate) struct SubqueryCache {
     /// Values of subqueries with arguments.
     values: Mutex<HashMap<ValueKey, Result<Datum>>>,
     value_bytes: AtomicUsize,
+    /// The subqueries with answers here that read the work table of a recursive query.
+    of_step: Mutex<HashSet<usize>>,
     pub(super) arrays: ArrayCache,
+    pub(crate) recursions: ops::SharedRecursions,
+}
+
+impl SubqueryCache {
+    /// Drops the answers that came from a work table, before the next step of a recursive query.
+    pub(crate) fn forget_step(&self) {
+        let stale = std::mem::take(&mut *self.of_step.lock());
+        if !stale.is_empty() {
+            self.rows.lock().retain(|of, _| !stale.contains(of));
+            self.values.lock().retain(|(of, _), _| !stale.contains(of));
+        }
+    }
+
+    /// Notes that an answer of the subquery was kept.
+    fn note_kept(&self, s: &Subquery) {
+        if s.reads_work {
+            self.of_step.lock().insert(address(s));
+        }
+    }
 }
 
 /// What a subquery yielded.
@@ -322,6 +343,7 @@ impl<'a> Ctx<'a> {
             cache.clear();
         }
         cache.insert((address(s), Arguments(key)), value.clone());
+        self.stmt.subqueries.note_kept(s);
     }
 
     /// Compares each row of a batch with the rows of a subquery.
@@ -350,12 +372,13 @@ impl<'a> Ctx<'a> {
         }
         let rows = Arc::new(self.run_subquery(s, &[]).await?);
         self.stmt.subqueries.rows.lock().insert(address(s), rows.clone());
+        self.stmt.subqueries.note_kept(s);
         Ok(rows)
     }
 
     /// Runs a subquery as far as its kind needs rows.
     async fn run_subquery(&self, s: &Subquery, args: &[Datum]) -> Result<SubqueryRows> {
-        let ctx = Ctx { stmt: self.stmt, outer: args, work: None };
+        let ctx = Ctx { outer: args, ..*self };
         let enough = rows_needed(s);
         let mut memory = self.stmt.memory.reservation();
         let mut rows = Vec::new();

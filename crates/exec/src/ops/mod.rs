@@ -66,6 +66,7 @@ pub(crate) use cluster::virtual_rows;
 pub(crate) use filter::{keep, passing, project};
 pub(crate) use groups::hash_rows;
 pub(crate) use join_filter::{JoinFilter, Keys as JoinKeys};
+pub(crate) use recursive::SharedRecursions;
 pub(crate) use scan::index_of;
 pub(crate) use source::cte_rows;
 pub(crate) use twins::TwinRows;
@@ -202,6 +203,9 @@ pub(crate) fn make<'a>(ctx: Ctx<'a>, plan: &'a Plan) -> Result<BoxOperator<'a>> 
             Some(task) => task.input(ctx.stmt, *index, &plan.types)?,
             None => Box::new(source::CteScanOp::new(ctx, *index)),
         },
+        Op::RecursiveUnion(union) if union.is_shared => {
+            Box::new(recursive::SharedRecursionOp::new(ctx, union, &plan.types))
+        }
         Op::RecursiveUnion(union) => Box::new(recursive::RecursiveOp::new(ctx, union, &plan.types)?),
         Op::WorkScan { index } => Box::new(recursive::WorkScanOp::new(ctx, ctx.work_rows(*index))),
         Op::Modify(modify) => {

@@ -2,9 +2,17 @@
 //!
 //! Each run of the step is gathered before its rows go on, since the next run reads them; between two runs the operator
 //! rests, so that a query that needs only the first rows of an endless recursion ends.
+//!
+//! A recursive query within a correlated subquery is read many times. Its readers share one computation, which goes on
+//! only when a reader has seen all rows so far.
 
-use meridian_datum::{Batch, DataType, Result};
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+
+use meridian_datum::{Batch, DataType, Result, SqlError};
 use meridian_plan::physical::RecursiveUnion;
+use parking_lot::Mutex;
 
 use super::distinct::Deduplicator;
 use super::{BoxOperator, Next, Operator, build};
@@ -55,6 +63,7 @@ impl<'a> RecursiveOp<'a> {
 
     /// Runs the step over the rows that were added last.
     async fn step(&mut self, rows: &StoredRows) -> Result<StoredRows> {
+        self.ctx.stmt.subqueries.forget_step();
         let work = Work { index: self.union.index, rows, parent: self.ctx.work };
         let ctx = Ctx { work: Some(&work), ..self.ctx };
         let mut step = build(ctx, &self.union.step)?;
@@ -110,6 +119,122 @@ impl Operator for RecursiveOp<'_> {
 
     fn spent(&self) -> Spent {
         self.spent
+    }
+}
+
+/// The shared recursive queries of a statement, by the addresses of their plans.
+#[derive(Default)]
+pub(crate) struct SharedRecursions(Mutex<HashMap<usize, Arc<tokio::sync::Mutex<Progress>>>>);
+
+impl fmt::Debug for SharedRecursions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SharedRecursions")
+    }
+}
+
+/// The rows of a shared recursive query so far.
+#[derive(Default)]
+struct Progress {
+    /// Each part is at least as large as all before it, so there are few, and the large ones spill.
+    parts: Vec<Arc<StoredRows>>,
+    rows: usize,
+    rest: Rest,
+}
+
+/// The state from which a shared recursive query goes on.
+#[derive(Default)]
+enum Rest {
+    #[default]
+    All,
+    /// The fields of a [`RecursiveOp`] in [`State::Step`].
+    Steps(Box<(Option<Deduplicator>, StoredRows, usize)>),
+    Failed(SqlError),
+    Nothing,
+}
+
+impl Progress {
+    /// Computes another part; `false` if the query has ended.
+    async fn advance(&mut self, ctx: Ctx<'_>, union: &RecursiveUnion, types: &[DataType]) -> Result<bool> {
+        // This error stays if the future is dropped, so that no later reader takes the rows for complete.
+        let lost = Rest::Failed(SqlError::internal("a recursive query was interrupted"));
+        let mut op = match std::mem::replace(&mut self.rest, lost) {
+            Rest::All => RecursiveOp::new(ctx, union, types)?,
+            Rest::Steps(paused) => {
+                let (seen, rows, next) = *paused;
+                RecursiveOp { ctx, union, seen, state: State::Step(rows, next), spent: Spent::default() }
+            }
+            Rest::Failed(error) => {
+                self.rest = Rest::Failed(error.clone());
+                return Err(error);
+            }
+            Rest::Nothing => {
+                self.rest = Rest::Nothing;
+                return Ok(false);
+            }
+        };
+        let (mut part, enough) = (RowStore::new(ctx.stmt), 2 * self.rows);
+        let rest = loop {
+            let batch = match op.next().await {
+                Ok(Some(batch)) => batch,
+                Ok(None) => break Rest::Nothing,
+                // The error of a row counts only for a reader that gets so far.
+                Err(error) if error.state.code().starts_with("22") => break Rest::Failed(error),
+                Err(error) => {
+                    self.rest = Rest::Failed(error.clone());
+                    return Err(error);
+                }
+            };
+            self.rows += batch.len();
+            part.push(ctx.stmt, batch).await?;
+            match std::mem::replace(&mut op.state, State::Ended) {
+                State::Step(rows, next) if self.rows >= enough => {
+                    break Rest::Steps(Box::new((op.seen.take(), rows, next)));
+                }
+                state => op.state = state,
+            }
+        };
+        self.parts.push(Arc::new(part.finish(ctx.stmt).await?));
+        self.rest = rest;
+        Ok(true)
+    }
+}
+
+/// One reading of a shared recursive query.
+pub(super) struct SharedRecursionOp<'a> {
+    ctx: Ctx<'a>,
+    union: &'a RecursiveUnion,
+    types: &'a [DataType],
+    progress: Arc<tokio::sync::Mutex<Progress>>,
+    part: Option<BoxOperator<'a>>,
+    next_part: usize,
+}
+
+impl<'a> SharedRecursionOp<'a> {
+    pub(super) fn new(ctx: Ctx<'a>, union: &'a RecursiveUnion, types: &'a [DataType]) -> Self {
+        let address = std::ptr::from_ref(union).addr();
+        let progress = ctx.stmt.subqueries.recursions.0.lock().entry(address).or_default().clone();
+        SharedRecursionOp { ctx, union, types, progress, part: None, next_part: 0 }
+    }
+}
+
+impl Operator for SharedRecursionOp<'_> {
+    fn next(&mut self) -> Next<'_> {
+        Box::pin(async move {
+            loop {
+                if let Some(part) = &mut self.part
+                    && let Some(batch) = part.next().await?
+                {
+                    return Ok(Some(batch));
+                }
+                let mut progress = self.progress.lock().await;
+                let is_ahead = self.next_part == progress.parts.len();
+                if is_ahead && !progress.advance(self.ctx, self.union, self.types).await? {
+                    return Ok(None);
+                }
+                self.part = Some(StoredRows::reader(&progress.parts[self.next_part], self.ctx));
+                self.next_part += 1;
+            }
+        })
     }
 }
 

@@ -72,7 +72,7 @@ impl Binder<'_> {
     /// copy could claim other rows.
     pub(super) fn once_if_locking(&mut self, mut bound: BoundQuery) -> BoundQuery {
         let is_claim = bound.rel.any(&|rel| matches!(rel, Rel::Lock { is_limited: true, .. }));
-        if !is_claim || !bound.rel.free_cols().is_empty() || super::recursive::reads_work(&bound.rel, None) {
+        if !is_claim || !bound.rel.free_cols().is_empty() || bound.rel.reads_outer_work() {
             return bound;
         }
         let index = self.draft.ctes.len();

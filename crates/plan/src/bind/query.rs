@@ -38,6 +38,11 @@ impl OutCol {
         OutCol { name, col, ty, origin, untyped: None }
     }
 
+    /// The column of a table or view that it shows unchanged.
+    pub(super) fn source(&self) -> Option<meridian_catalog::ColumnId> {
+        (self.origin.1 > 0).then(|| meridian_catalog::ColumnId(u32::from(self.origin.1.unsigned_abs())))
+    }
+
     /// The column's type, or `Unknown` while it is untyped.
     pub(super) fn own_type(&self) -> DataType {
         if self.untyped.is_some() { DataType::Unknown } else { self.ty.clone() }
@@ -387,11 +392,13 @@ impl Binder<'_> {
         let writes = bound.rel.has_modify();
         let mut volatile = bound.rel.any(&|rel| matches!(rel, Rel::Lock { is_limited: true, .. }));
         bound.rel.for_each_expr(&mut |e| volatile |= e.is_volatile());
-        let correlated = !bound.rel.free_cols().is_empty() || super::recursive::reads_work(&bound.rel, None);
+        let correlated = !bound.rel.free_cols().is_empty() || bound.rel.reads_outer_work();
         let inline = match cte.materialized {
             Some(ast::CteAsMaterialized::Materialized) => false,
-            Some(ast::CteAsMaterialized::NotMaterialized) => !volatile,
-            None => uses <= 1 && !volatile,
+            Some(ast::CteAsMaterialized::NotMaterialized) if !matches!(bound.rel, Rel::Recursive(_)) => {
+                !volatile
+            }
+            _ => uses <= 1 && !volatile,
         };
         let cols: Vec<ColId> = bound.columns.iter().map(|c| c.col).collect();
         if !writes && (correlated || inline) {

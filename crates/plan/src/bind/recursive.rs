@@ -19,30 +19,9 @@ pub(super) fn within(name: &str, place: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_RECURSION, message)
 }
 
-/// Whether a tree reads the rows of a step: of this recursive query, or of any.
-pub(super) fn reads_work(rel: &Rel, of: Option<usize>) -> bool {
-    if let Rel::Work { index, .. } = rel {
-        return of.is_none_or(|i| i == *index);
-    }
-    let mut found = false;
-    // A recursive query inside reads its own rows, which concerns nobody else.
-    rel.for_each_input(&mut |r| found = found || reads_work(r, of));
-    match rel {
-        Rel::Recursive(inner) if of.is_none() => {
-            found && (reads_other(&inner.base, inner.index) || reads_other(&inner.step, inner.index))
-        }
-        _ => found,
-    }
-}
-
-/// Whether a tree reads the rows of another recursive query's step than this one's.
-fn reads_other(rel: &Rel, own: usize) -> bool {
-    if let Rel::Work { index, .. } = rel {
-        return *index != own;
-    }
-    let mut found = false;
-    rel.for_each_input(&mut |r| found = found || reads_other(r, own));
-    found
+/// Whether the FROM items of a tree read the work table `index`.
+fn reads_work(rel: &Rel, index: usize) -> bool {
+    rel.any(&|rel| matches!(rel, Rel::Work { index: own, .. } if *own == index))
 }
 
 impl Binder<'_> {
@@ -140,7 +119,7 @@ fn refuse_clauses(q: &ast::Query) -> Result<()> {
 
 /// Refuses a reference to the query where all of its rows would have to be known.
 fn check_places(rel: &Rel, index: usize, name: &str) -> Result<()> {
-    let reads = |r: &Rel| reads_work(r, Some(index));
+    let reads = |r: &Rel| reads_work(r, index);
     match rel {
         Rel::Join { kind, left, right, .. } => {
             let nullable = match kind {

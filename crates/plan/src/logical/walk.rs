@@ -328,6 +328,25 @@ impl Rel {
         found
     }
 
+    /// Whether the tree, or a subquery in it, reads the work table of a recursive query around it.
+    pub(crate) fn reads_outer_work(&self) -> bool {
+        self.reads_work_except(&mut Vec::new())
+    }
+
+    fn reads_work_except(&self, own: &mut Vec<usize>) -> bool {
+        match self {
+            Rel::Work { index, .. } => return !own.contains(index),
+            Rel::Recursive(recursive) => own.push(recursive.index),
+            _ => {}
+        }
+        let mut found = false;
+        self.for_each_own_expr(&mut |e| {
+            found = found || e.any(&mut |e| matches!(e, Expr::Unplanned(u) if u.rel.reads_work_except(own)));
+        });
+        self.for_each_input(&mut |input| found = found || input.reads_work_except(own));
+        found
+    }
+
     /// Whether the tree reads a stored table.
     pub(crate) fn reads_table(&self) -> bool {
         self.any(&|rel| matches!(rel, Rel::Get(_)))

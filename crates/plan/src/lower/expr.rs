@@ -107,7 +107,8 @@ impl Lowerer<'_> {
             UnplannedKind::All => SubqueryKind::All(self.comparison(u, cols)?),
         };
         let is_volatile = u.rel.calls_volatile();
-        Ok(Expr::Subquery(Box::new(Subquery { kind, plan, args, is_volatile, ty: u.ty.clone() })))
+        let reads_work = self.recursion_depth > 0 && u.rel.reads_outer_work();
+        Ok(Expr::Subquery(Box::new(Subquery { kind, plan, args, is_volatile, reads_work, ty: u.ty.clone() })))
     }
 
     fn comparison(&mut self, u: &Unplanned, cols: &[ColId]) -> Result<SubqueryComparison> {

@@ -92,6 +92,8 @@ pub(crate) struct Lowerer<'a> {
     est: Estimator<'a>,
     /// Per enclosing subquery: the columns of outer rows that its plan reads.
     frames: Vec<Vec<(ColId, DataType)>>,
+    /// The number of recursive terms around the tree that is being lowered.
+    recursion_depth: usize,
     /// The columns that stand for subqueries in the conditions of the table that is being lowered.
     hoisted: ColSet,
     /// How often an input may still be lowered a second time, to try another plan for it.
@@ -114,6 +116,7 @@ impl<'a> Lowerer<'a> {
             snapshot: est.snapshot,
             est,
             frames: Vec::new(),
+            recursion_depth: 0,
             hoisted: ColSet::new(),
             retries: RETRIES_MAX,
             aggregates: Vec::new(),

@@ -40,7 +40,7 @@ impl Lowerer<'_> {
                 let plan = plan(Operator::CteScan { index: *index }, types.clone(), rows);
                 Ok(Lowered { plan, cols: cols.clone(), ordered: false })
             }
-            Rel::Recursive(r) => self.recursive(r),
+            Rel::Recursive(r) => self.recursive(rel, r),
             Rel::Work { index, cols, types } => {
                 let plan = plan(Operator::WorkScan { index: *index }, types.clone(), 10.0);
                 Ok(Lowered { plan, cols: cols.clone(), ordered: false })
@@ -412,11 +412,15 @@ impl Lowerer<'_> {
         super::arrange(lowered, cols)
     }
 
-    fn recursive(&mut self, r: &LogicalRecursive) -> Result<Lowered> {
+    fn recursive(&mut self, whole: &Rel, r: &LogicalRecursive) -> Result<Lowered> {
+        let may_repeat = !self.frames.is_empty() || self.recursion_depth > 0;
+        let is_shared = may_repeat && whole.free_cols().is_empty() && !whole.reads_outer_work();
         let base = self.side(&r.base, &r.base_cols)?;
-        let step = self.side(&r.step, &r.step_cols)?;
+        self.recursion_depth += 1;
+        let step = self.side(&r.step, &r.step_cols);
+        self.recursion_depth -= 1;
         let rows = crate::optimize::recursive_rows(base.rows);
-        let union = RecursiveUnion { index: r.index, all: r.all, base, step };
+        let union = RecursiveUnion { index: r.index, all: r.all, is_shared, base, step: step? };
         let plan = plan(Operator::RecursiveUnion(Box::new(union)), r.types.clone(), rows);
         Ok(Lowered { plan, cols: r.cols.clone(), ordered: false })
     }

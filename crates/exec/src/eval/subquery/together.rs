@@ -19,7 +19,7 @@ impl Ctx<'_> {
         batch: &Batch,
     ) -> Result<Vec<Option<Result<Datum>>>> {
         let inputs = inputs_of(s);
-        let mut batcher = Batcher::new(self.stmt.ctx(), &s.plan);
+        let mut batcher = Batcher::new(Ctx { outer: &[], ..*self }, &s.plan);
         let is_plain =
             inputs.iter().all(|e| is_repeatable(e) && !e.has_subquery() && !calls(e) && !e.expands());
         if s.args.is_empty() || !is_plain || batcher.size(batch.len()).is_none() {

@@ -51,7 +51,14 @@ impl Decoder<'_> {
         }
         let kind = if e.flag { SubqueryKind::Exists } else { SubqueryKind::Scalar };
         let plan = Arc::new(self.plan(e.plans.first()?)?);
-        Some(Expr::Subquery(Box::new(Subquery { kind, plan, args, is_volatile: false, ty })))
+        Some(Expr::Subquery(Box::new(Subquery {
+            kind,
+            plan,
+            args,
+            is_volatile: false,
+            reads_work: false,
+            ty,
+        })))
     }
 
     fn call(&self, call: &sent::Call, row: &[DataType]) -> Option<PartialCall> {
