@@ -228,6 +228,7 @@ fn replace_keys(e: &mut Expr, keys: &[(ColId, Expr)]) {
     }
     if let Expr::Unplanned(u) = e {
         // Inside a subquery only plain columns can be keys, and those keep their identity.
+        super::group::replace_markers(&mut u.rel, keys);
         u.left.iter_mut().for_each(|l| replace_keys(l, keys));
         return;
     }

@@ -26,6 +26,25 @@ fn marker(e: &Expr) -> Expr {
     Expr::IsDistinct { left: Box::new(e.clone()), right: Box::new(e.clone()), negated: true }
 }
 
+/// Makes the `GROUPING` calls of a subquery read the markers of the enclosing query, which has these keys.
+pub(super) fn replace_markers(rel: &mut Rel, keys: &[(ColId, Expr)]) {
+    fn replace(e: &mut Expr, keys: &[(ColId, Expr)]) {
+        // `GROUPING` tests a marker for NULL, which has no other use: the comparison is never NULL by itself.
+        if let Expr::IsNull { input, .. } = e
+            && matches!(&**input, Expr::IsDistinct { left, right, negated: true } if same_item(left, right))
+            && let Some((col, _)) = keys.iter().find(|(_, key)| same_item(key, input))
+        {
+            **input = Expr::column(*col, DataType::Bool);
+            return;
+        }
+        if let Expr::Unplanned(u) = e {
+            replace_markers(&mut u.rel, keys);
+        }
+        e.for_each_child_mut(&mut |child| replace(child, keys));
+    }
+    rel.for_each_expr_mut(&mut |e| replace(e, keys));
+}
+
 fn check_count(sets: usize) -> Result<()> {
     if sets <= GROUPING_SETS_MAX {
         return Ok(());

@@ -8,7 +8,7 @@ use super::estimate::Estimator;
 use super::{join_order, late, prune, scalar, simplify, unnest};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, LogicalAction, Rel};
-use crate::physical::JoinKind;
+use crate::physical::{JoinKind, SetOpKind};
 
 /// The same rows as `rel` filtered by `conds`, which are over its output.
 pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel {
@@ -80,7 +80,10 @@ pub(super) fn push_down(rel: Rel, conds: Vec<Expr>, est: &Estimator<'_>) -> Rel 
                 let (left, right) = (Box::new(row), Box::new(push_down(Rel::SetOp(s), conds, est)));
                 return Rel::Join { kind: JoinKind::Inner, left, right, on: Vec::new(), lateral: true };
             }
-            let (below, above) = split_volatile(conds);
+            let (below, above): (Vec<_>, Vec<_>) = match s.kind {
+                SetOpKind::Except => conds.into_iter().partition(passes_except),
+                SetOpKind::Union | SetOpKind::Intersect => split_volatile(conds),
+            };
             let types: HashMap<ColId, meridian_datum::DataType> = s.left.typed_cols().into_iter().collect();
             let side = |to: &[ColId]| -> HashMap<ColId, Expr> {
                 s.cols
@@ -177,6 +180,20 @@ fn varying_within(input: &Rel, partition: &[ColId]) -> ColSet {
         }
     }
     ColSet::from_cols(input.cols().into_iter().filter(|col| !fixed.contains(*col)))
+}
+
+/// `true` if a condition may move into both operands of EXCEPT. It must not fail on an excluded row, and must treat equal
+/// rows alike, or it would remove the row that excludes another.
+fn passes_except(cond: &Expr) -> bool {
+    use meridian_datum::DataType as T;
+    // No comparison tells equal values of these types apart. A `citext` can be compared as `text`.
+    let is_exact = |ty: &T| {
+        ty.is_integer()
+            || matches!(ty, T::Bool | T::Text | T::Varchar(_) | T::Numeric(_) | T::Uuid)
+            || matches!(ty, T::Date | T::Timestamp | T::TimestampTz)
+    };
+    crate::bind::is_leakproof(cond, &|_| false)
+        && !cond.any(&mut |e| matches!(e, Expr::Column { ty, .. } if !is_exact(ty)))
 }
 
 /// A filter with what can become a join taken out of it.
