@@ -7,12 +7,12 @@
 //! A row that a BEFORE trigger looks at or changes is written before the next one is looked at, so that functions that read the
 //! table see what came before.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use meridian_catalog::{Object, TableRef, Timing, TriggerDesc, TriggerEvent, TriggerTime, trigger_function};
 use meridian_datum::{Datum, Result, SqlError};
 use meridian_plan::routine::Routine;
-use meridian_plan::{PlannedValue, plan_value, trigger_rows};
+use meridian_plan::{Expr, PlannedValue, generated_columns, plan_value, trigger_rows};
 
 use super::TableRow;
 use crate::context::Statement;
@@ -25,6 +25,8 @@ use crate::routine::{TriggerCall, TriggerVariables, fire, plan_context};
 pub struct Triggers {
     table: TableRef,
     all: Vec<Arc<Trigger>>,
+    /// The ordinals and expressions of the generated columns, bound when `UPDATE OF` first names one.
+    generated: OnceLock<Result<Vec<(usize, Expr)>>>,
 }
 
 /// A trigger with its function.
@@ -60,6 +62,11 @@ impl Triggers {
         Self::among(stmt, table, |t| table.partitioning.is_none() || !t.is_of_rows)
     }
 
+    /// Those of a relation whose triggers are all disabled in this session.
+    pub(super) fn none(table: &TableRef) -> Triggers {
+        Triggers { table: table.clone(), all: Vec::new(), generated: OnceLock::new() }
+    }
+
     /// Those that a partition calls when a statement names a table above it.
     pub(super) fn of_rows(stmt: &Statement, partition: &TableRef) -> Option<Triggers> {
         Self::among(stmt, partition, |t| t.is_of_rows)
@@ -86,7 +93,7 @@ impl Triggers {
             Some(Arc::new(Trigger { desc: desc.clone(), routine, variables: TriggerVariables::default() }))
         });
         let all: Vec<_> = all.collect();
-        (!all.is_empty()).then(|| Triggers { table: table.clone(), all })
+        (!all.is_empty()).then(|| Triggers { all, ..Triggers::none(table) })
     }
 
     fn meant(
@@ -150,11 +157,40 @@ impl Triggers {
     }
 
     /// Whether an UPDATE of these columns concerns a trigger.
-    fn concerns(&self, trigger: &Trigger, event: TriggerEvent, changed: &[usize]) -> bool {
-        let columns = &trigger.desc.columns;
-        event != TriggerEvent::Update
-            || columns.is_empty()
-            || columns.iter().any(|id| changed.contains(&self.table.ordinal(*id)))
+    fn concerns(
+        &self,
+        stmt: &Statement,
+        trigger: &Trigger,
+        event: TriggerEvent,
+        changed: &[usize],
+    ) -> Result<bool> {
+        if event != TriggerEvent::Update || trigger.desc.columns.is_empty() {
+            return Ok(true);
+        }
+        for ordinal in trigger.desc.columns.iter().map(|id| self.table.ordinal(*id)) {
+            if changed.contains(&ordinal) || self.is_regenerated(stmt, ordinal, changed)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// `true` for a generated column that an UPDATE of these columns computes again.
+    fn is_regenerated(&self, stmt: &Statement, ordinal: usize, changed: &[usize]) -> Result<bool> {
+        if !self.table.columns[ordinal].generated {
+            return Ok(false);
+        }
+        // A BEFORE trigger may change any column. PostgreSQL counts disabled ones, too.
+        let is_before = |t: &TriggerDesc| {
+            t.time == TriggerTime::Before && t.is_of_rows && t.is_about(TriggerEvent::Update)
+        };
+        if stmt.catalog.triggers(&self.table).iter().any(is_before) {
+            return Ok(true);
+        }
+        let generated = self.generated.get_or_init(|| generated_columns(&stmt.catalog, &self.table));
+        let reads =
+            |e: &Expr| e.any(&mut |e| matches!(e, Expr::Column { index, .. } if changed.contains(index)));
+        Ok(generated.as_ref().map_err(SqlError::clone)?.iter().any(|(own, e)| *own == ordinal && reads(e)))
     }
 
     /// Calls what comes before a row is written: the row to write, or `None` for none.
@@ -167,7 +203,7 @@ impl Triggers {
         changed: &[usize],
     ) -> Result<Option<TableRow>> {
         for trigger in self.meant(TriggerTime::Before, true, event) {
-            if !self.concerns(trigger, event, changed)
+            if !self.concerns(stmt, trigger, event, changed)?
                 || !self.holds(stmt, trigger, old, new.as_ref()).await?
             {
                 continue;
@@ -210,7 +246,9 @@ impl Triggers {
         for at in 0..old.len().max(new.len()) {
             let (old, new) = (old.get(at), new.get(at));
             for trigger in self.meant(TriggerTime::After, true, event) {
-                if self.concerns(trigger, event, changed) && self.holds(stmt, trigger, old, new).await? {
+                if self.concerns(stmt, trigger, event, changed)?
+                    && self.holds(stmt, trigger, old, new).await?
+                {
                     self.note(stmt, trigger, event, old.cloned(), new.cloned())?;
                 }
             }
@@ -250,7 +288,7 @@ impl Triggers {
             return Ok(());
         }
         for trigger in self.meant(TriggerTime::Before, false, event) {
-            if self.concerns(trigger, event, changed) && self.holds(stmt, trigger, None, None).await? {
+            if self.concerns(stmt, trigger, event, changed)? && self.holds(stmt, trigger, None, None).await? {
                 let call =
                     TriggerCall { table: &self.table, trigger, event, old: None, new: None, written: None };
                 Box::pin(fire(stmt, &call)).await?;
@@ -270,7 +308,7 @@ impl Triggers {
             stmt.events.prolong_write(&stmt.events.written(self.table.id, event));
         }
         for trigger in self.meant(TriggerTime::After, false, event) {
-            if self.concerns(trigger, event, changed) && self.holds(stmt, trigger, None, None).await? {
+            if self.concerns(stmt, trigger, event, changed)? && self.holds(stmt, trigger, None, None).await? {
                 self.note(stmt, trigger, event, None, None)?;
             }
         }
