@@ -6,9 +6,12 @@ use meridian_catalog::{ColumnId, ObjectId, Part, Privileges, TableId, TableRef, 
 use meridian_datum::Result;
 
 use super::Binder;
-use super::scope::ScopeColumn;
+use super::scope::{ScopeColumn, ScopeTable};
 use crate::logical::{ColId, ColSet, Rel};
 use crate::needs::{Access, Need};
+
+/// Stands for a column that has no grants of its own, so that the privilege on the whole relation is needed.
+const UNGRANTED: ColumnId = ColumnId(u32::MAX);
 
 /// A table or a view that the statement reaches, while it is bound.
 #[derive(Clone, Debug)]
@@ -20,6 +23,8 @@ pub(crate) struct Reached {
     ranges: Vec<Vec<ColId>>,
     /// Rows are read, whether a column is mentioned or not.
     is_read: bool,
+    /// A system column such as `tableoid` is read.
+    reads_system_column: bool,
     /// The views through which rows are written, from the one that the statement names down.
     views: Vec<ThroughView>,
 }
@@ -41,7 +46,7 @@ impl ThroughView {
             let at = columns.iter().position(|c| c == id);
             let own = self.ordinals.iter().position(|ordinal| ordinal.is_some() && *ordinal == at);
             // A column that the view does not show takes the privilege on the whole view.
-            own.map_or(ColumnId(u32::MAX), |own| ColumnId(own as u32 + 1))
+            own.map_or(UNGRANTED, |own| ColumnId(own as u32 + 1))
         };
         let shown = |ids: &Option<Vec<ColumnId>>| ids.as_ref().map(|ids| ids.iter().map(own).collect());
         Access {
@@ -64,7 +69,14 @@ impl Binder<'_> {
     pub(super) fn reach(&mut self, object: ObjectId, columns: Vec<ColumnId>, cols: &[ColId]) {
         let access = self.access(object);
         let (ranges, views) = (vec![cols.to_vec()], Vec::new());
-        self.effects.accesses.reached.push(Reached { access, columns, ranges, is_read: true, views });
+        self.effects.accesses.reached.push(Reached {
+            access,
+            columns,
+            ranges,
+            is_read: true,
+            reads_system_column: false,
+            views,
+        });
     }
 
     /// The same of a table.
@@ -82,6 +94,7 @@ impl Binder<'_> {
             columns,
             ranges: Vec::new(),
             is_read: false,
+            reads_system_column: false,
             views,
         });
         self.effects.accesses.reached.len() - 1
@@ -134,7 +147,9 @@ impl Binder<'_> {
     /// subqueries need them.
     pub(super) fn without_column_privileges<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         let (mut read, first_own) = (self.effects.accesses.read.clone(), self.draft.next_col);
+        let system: Vec<bool> = self.effects.accesses.reached.iter().map(|r| r.reads_system_column).collect();
         let bound = bind(self);
+        self.effects.accesses.reached.iter_mut().zip(system).for_each(|(r, was)| r.reads_system_column = was);
         read.extend(self.effects.accesses.read.iter().filter(|col| *col >= first_own));
         self.effects.accesses.read = read;
         bound
@@ -258,6 +273,19 @@ impl Accesses {
         self.reached[target].access.whole = Privileges::DELETE;
     }
 
+    /// Rows of the target are read, whether a column is mentioned or not.
+    pub(super) fn target_is_read(&mut self, target: usize) {
+        self.reached[target].is_read = true;
+    }
+
+    /// Notes that the statement names a system column of a table.
+    pub(super) fn note_system_read(&mut self, table: &ScopeTable) {
+        let Some(col) = table.columns.first().and_then(|column| column.expr.as_column()) else { return };
+        for reached in self.reached.iter_mut().filter(|r| r.ranges.iter().any(|cols| cols.contains(&col))) {
+            reached.reads_system_column = true;
+        }
+    }
+
     /// Notes that the statement names a column.
     pub(super) fn note_read(&mut self, column: &ScopeColumn) {
         column.expr.collect_cols(&mut self.read);
@@ -277,7 +305,8 @@ impl Accesses {
         }
         let is_read =
             |at: &usize| reached.ranges.iter().any(|r| r.get(*at).is_some_and(|c| self.read.contains(*c)));
-        (0..reached.columns.len()).filter(is_read).map(|at| reached.columns[at]).collect()
+        let named = (0..reached.columns.len()).filter(is_read).map(|at| reached.columns[at]);
+        named.chain(reached.reads_system_column.then_some(UNGRANTED)).collect()
     }
 
     /// `true` if a write reads a column of its target, so that the policies for SELECT apply.

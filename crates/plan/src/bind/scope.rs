@@ -166,8 +166,7 @@ impl Binder<'_> {
                         None => {}
                     },
                 }
-                let table = s.from.tables[*t].alias.clone();
-                self.note_ref(c, &table, position);
+                self.note_ref(c, &s.from.tables[*t], position);
                 return Ok(Some(c.expr.clone()));
             }
             level = s.parent;
@@ -177,12 +176,21 @@ impl Binder<'_> {
         Ok(found)
     }
 
-    fn note_ref(&mut self, column: &ScopeColumn, table: &Arc<str>, position: u32) {
+    fn note_ref(&mut self, column: &ScopeColumn, table: &ScopeTable, position: u32) {
         self.effects.accesses.note_read(column);
+        if column.hidden && super::system_column::is_system_column(&column.name) {
+            self.effects.accesses.note_system_read(table);
+        }
         if let Expr::Column { index, .. } = column.expr {
             let in_aggregate = self.nesting.in_aggregate;
             let name = column.name.clone();
-            self.col_refs.push(ColRef { col: index, position, table: table.clone(), name, in_aggregate });
+            self.col_refs.push(ColRef {
+                col: index,
+                position,
+                table: table.alias.clone(),
+                name,
+                in_aggregate,
+            });
         }
     }
 
@@ -276,8 +284,7 @@ impl Binder<'_> {
             }
             return Err(e);
         };
-        let alias = t.alias.clone();
-        self.note_ref(c, &alias, position);
+        self.note_ref(c, t, position);
         Ok(c.expr.clone())
     }
 }
