@@ -83,8 +83,8 @@ pub use extensions::{
 };
 pub use foreign_key::{ForeignKeyDesc, KeyAction, Matching, Timing};
 pub use functions::{
-    CatalogFunction, CursorPlace, SEQUENCE_PARAMETERS, SessionInfo, evaluate, lookup_catalog_function,
-    parse_reg, quote_ident, reg_input, reg_output, reg_text,
+    CatalogFunction, CursorPlace, Pretty, SEQUENCE_PARAMETERS, SessionInfo, evaluate,
+    lookup_catalog_function, parse_reg, quote_ident, reg_input, reg_output, reg_text,
 };
 pub use hint::{Hint, hint_pairs, index_parameters_text, settings_in};
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};
@@ -100,7 +100,7 @@ pub use object::{
     STATISTICS_KINDS, SequenceDesc, Side, Space, Sql, StatisticsDesc, TypeDesc, TypeKind, ViewColumn,
     ViewDesc, signature,
 };
-pub use object::{DdlEvent, EventTriggerDesc};
+pub use object::{Atomic, ColumnList, DdlEvent, EventTriggerDesc, Listed};
 pub use objects::relation_name;
 pub use operator_functions::{OperatorFunction, fixed_type, operator_functions};
 pub use partition::{

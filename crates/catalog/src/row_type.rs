@@ -9,7 +9,7 @@ use meridian_datum::{DataType, Field, UserKind, UserType};
 
 use crate::ids::{ColumnId, ObjectId, SchemaId, TableId};
 use crate::notes::{Notes, Part};
-use crate::object::Object;
+use crate::object::{Object, TypeKind};
 use crate::quote_ident;
 use crate::snapshot::CatalogSnapshot;
 
@@ -60,6 +60,23 @@ pub(crate) fn by_oid(snapshot: &CatalogSnapshot, oid: u32) -> Option<DataType> {
 }
 
 impl CatalogSnapshot {
+    /// The numbers and names of the fields of a row type or a composite type, in order. Other objects have none.
+    pub fn row_columns(&self, id: ObjectId) -> Vec<(ColumnId, &str)> {
+        match self.object(id) {
+            Some(Object::View(view)) => {
+                (1..).map(ColumnId).zip(view.columns.iter().map(|c| &*c.name)).collect()
+            }
+            Some(Object::Type(ty)) => match &ty.kind {
+                TypeKind::Composite(c) => c.numbers().zip(c.fields.iter().map(|f| &*f.name)).collect(),
+                _ => Vec::new(),
+            },
+            _ => {
+                let columns = self.table(TableId(id.0)).into_iter().flat_map(|table| &table.columns);
+                columns.filter(|c| !c.hidden).map(|c| (c.id, &*c.name)).collect()
+            }
+        }
+    }
+
     /// The relations whose rows a value of this type can contain, at any depth.
     pub fn relations_within(&self, ty: &DataType) -> Vec<ObjectId> {
         let (mut open, mut seen, mut found) = (vec![ty], Vec::new(), Vec::new());

@@ -10,7 +10,7 @@ use crate::object::{CastDesc, EventTriggerDesc, OperatorDesc};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
-use meridian_types::Timestamp;
+use meridian_types::{Timestamp, Version};
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::descriptor::{DatabaseDesc, IndexDesc, SchemaDesc, TableDesc, TableRef};
@@ -73,6 +73,7 @@ pub struct CatalogSnapshot {
     plans_version: u64,
     read_at: Timestamp,
     logs_changes: bool,
+    cluster: Version,
     databases: BTreeMap<DatabaseId, Arc<DatabaseDesc>>,
     schemas: BTreeMap<SchemaId, Arc<SchemaDesc>>,
     tables: RedBlackTreeMapSync<TableId, TableRef>,
@@ -488,8 +489,12 @@ impl CatalogSnapshot {
         self.objects.get(&id)
     }
 
-    pub(crate) fn with_change_log(self, logs_changes: bool) -> Self {
-        CatalogSnapshot { logs_changes, ..self }
+    pub(crate) fn with_gates(self, logs_changes: bool, cluster: Version) -> Self {
+        CatalogSnapshot { logs_changes, cluster, ..self }
+    }
+
+    pub(crate) fn cluster(&self) -> Version {
+        self.cluster
     }
 
     /// See [`CatalogVersion::logs_changes`](crate::CatalogVersion::logs_changes).
@@ -500,7 +505,7 @@ impl CatalogSnapshot {
     /// Whether the gate was open when this version of the catalog was made.
     pub fn has(&self, gate: meridian_types::Gate) -> bool {
         use meridian_types::Gate::{ChangeLog, Versions};
-        gate.version() <= if self.logs_changes { ChangeLog } else { Versions }.version()
+        gate.version() <= self.cluster.max(if self.logs_changes { ChangeLog } else { Versions }.version())
     }
 
     /// Whether there are publications, in whatever database.
@@ -554,8 +559,12 @@ impl CatalogSnapshot {
 
     /// The name of a column of a table or a view.
     pub fn column_name(&self, id: ObjectId, column: ColumnId) -> Option<&str> {
-        if let Some(Object::View(view)) = self.object(id) {
-            return view.columns.get((column.0 as usize).checked_sub(1)?).map(|c| c.name.as_str());
+        match self.object(id) {
+            Some(Object::View(view)) => {
+                return view.columns.get((column.0 as usize).checked_sub(1)?).map(|c| c.name.as_str());
+            }
+            Some(_) => return self.row_columns(id).into_iter().find(|c| c.0 == column).map(|c| c.1),
+            None => {}
         }
         let table = self.table(TableId(id.0))?;
         table.columns.iter().find(|c| c.id == column).map(|c| c.name.as_str())

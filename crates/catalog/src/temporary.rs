@@ -218,6 +218,7 @@ impl CatalogChange {
             | CatalogChange::CreateRole(_)
             | CatalogChange::ReplaceRole(_)
             | CatalogChange::DropRole(_)
+            | CatalogChange::Upgrade(_)
             | CatalogChange::BeginChangeLog => false,
         }
     }

@@ -8,8 +8,8 @@ use prost::Message;
 
 use crate::descriptor::TableDesc;
 use crate::foreign_key::Timing;
-use crate::functions::pretty::pretty;
 use crate::functions::quote_ident;
+use crate::functions::{Pretty, in_form};
 use crate::ids::{ColumnId, ObjectId};
 use crate::memo::Memo;
 use crate::objects::derived_oid;
@@ -188,7 +188,7 @@ impl TriggerDesc {
         table: &TableDesc,
         catalog: &CatalogSnapshot,
         function: Option<String>,
-        is_pretty: bool,
+        pretty: Option<Pretty>,
     ) -> String {
         let time = self.time.words();
         let mut events = Vec::new();
@@ -212,7 +212,7 @@ impl TriggerDesc {
             });
         }
         let schema = catalog.schema_name(table);
-        let of = match is_pretty && schema == "public" {
+        let of = match pretty.is_some() && schema == "public" {
             true => quote_ident(&table.name),
             false => format!("{}.{}", quote_ident(schema), quote_ident(&table.name)),
         };
@@ -236,7 +236,7 @@ impl TriggerDesc {
         }
         let _ = write!(out, "FOR EACH {each} ");
         if let Some(condition) = &self.condition {
-            let condition = if is_pretty { pretty(condition) } else { condition.clone() };
+            let condition = in_form(condition, pretty);
             let _ = write!(out, "WHEN ({condition}) ");
         }
         out + &self.action(function)

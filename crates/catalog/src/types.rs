@@ -219,12 +219,60 @@ pub(crate) fn types_in(text: &str) -> impl Iterator<Item = ObjectId> + '_ {
 const LABELS: &str = "ARRAY ['\0";
 
 /// The stored form of a constant for which PostgreSQL's own would not do; `None` for all others.
-pub fn stored_constant(value: &Datum, ty: &DataType) -> Option<String> {
+pub fn stored_constant(value: &Datum, ty: &DataType, snapshot: &CatalogSnapshot) -> Option<String> {
     // Earlier releases cut `'101'::"bit"` to one bit.
     if matches!(ty, DataType::Plain(_)) && ty.to_string() == "bit" && !value.is_null() {
         return Some(format!("B'{}'", to_text(&EvalContext::default(), value, ty)));
     }
+    let is_nested = matches!(value, Datum::Array(_) | Datum::Record(_)) && ty.user_type().is_some();
+    let nested = || {
+        let text = Some(with_places(value, ty)).filter(|text| text.contains('\0'))?;
+        Some(format!("'{}'::{}", text.replace('\'', "''"), ty.stored_name()))
+    };
+    // Nodes of release 0.3 could not show the labels within a literal.
     stored_labels(value, ty)
+        .or_else(|| (is_nested && snapshot.has(meridian_types::Gate::Catalog4)).then(nested)?)
+}
+
+/// The text of a value, with the place of each enum label in it instead of its name.
+fn with_places(value: &Datum, ty: &DataType) -> String {
+    let (eval, ty) = (EvalContext::default(), ty.base());
+    let part = |part: &Datum, ty: &DataType| {
+        if part.is_null() { Datum::Null } else { Datum::from(with_places(part, ty)) }
+    };
+    match (value, &ty) {
+        (Datum::Enum(label), _) => label.stored_text(),
+        (Datum::Array(array), DataType::Array(element)) if element.user_type().is_some() => {
+            let parts = array.elements().iter().map(|e| part(e, element)).collect();
+            let texts = ArrayValue::with_dimensions(DataType::Text, array.dimensions().to_vec(), parts);
+            to_text(&eval, &Datum::Array(Arc::new(texts)), &DataType::array(DataType::Text))
+        }
+        (Datum::Record(values), _) if ty.is_composite() => {
+            let parts = values.iter().zip(ty.fields()).map(|(value, field)| part(value, &field.ty));
+            to_text(&eval, &Datum::Record(parts.collect()), &DataType::Record)
+        }
+        _ => to_text(&eval, value, &ty),
+    }
+}
+
+/// The text with the labels of the moment in each literal that [`with_places`] has written.
+fn with_nested_labels(mut text: String, snapshot: &CatalogSnapshot) -> String {
+    for range in crate::stored_oids::quoted(&text).into_iter().rev() {
+        let shown = || {
+            let literal = text[range.clone()].strip_prefix('\'')?.strip_suffix('\'')?;
+            let (mark, rest) = text[range.end..].strip_prefix("::\"\0type ")?.split_once('"')?;
+            literal.find('\0').filter(|at| *at > 0)?;
+            let ty = snapshot.user_type(mark.parse().ok()?)?.base();
+            let ty = if rest.starts_with("[]") { DataType::array(ty) } else { ty };
+            let eval = EvalContext::default();
+            let value = meridian_datum::parse_text(&eval, &literal.replace("''", "'"), &ty).ok()?;
+            Some(format!("'{}'", to_text(&eval, &value, &ty).replace('\'', "''")))
+        };
+        if let Some(shown) = shown() {
+            text.replace_range(range, &shown);
+        }
+    }
+    text
 }
 
 /// The text with each `B'101'` as PostgreSQL prints it.
@@ -273,7 +321,7 @@ pub(crate) fn with_names(
     name: impl Fn(&str) -> Option<String>,
 ) -> String {
     let mut out = String::with_capacity(text.len());
-    let mut text = text.to_owned();
+    let mut text = with_nested_labels(text.to_owned(), snapshot);
     while let Some(start) = text.find(LABELS)
         && let Some(end) = text[start..].find(']').map(|length| start + length)
         && let Some(literal) = labels_literal(&text[start..end], snapshot)

@@ -51,7 +51,8 @@ pub(crate) async fn ensure(
 /// A new cluster has no older build to go back to, so it begins with all gates open.
 async fn bootstrap(txn: &dyn KvTxn) -> Result<(), CatalogError> {
     if CatalogStore::bootstrap(txn).await? {
-        CatalogStore::apply(txn, [CatalogChange::BeginChangeLog]).await?;
+        let upgrade = CatalogChange::Upgrade(meridian_types::Spoken::BUILD.newest);
+        CatalogStore::apply(txn, [CatalogChange::BeginChangeLog, upgrade]).await?;
         txn.write(vec![crate::versions::of_new_cluster()]).await?;
     }
     Ok(())

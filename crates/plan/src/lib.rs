@@ -61,7 +61,7 @@ pub use expr::{DomainRules, Expr};
 pub use logical::Unplanned;
 pub use optimize::Probe;
 pub use parse::with_escape_strings;
-pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse, without_passwords};
+pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse, pretty, without_passwords};
 pub use physical::{Operator, Plan};
 pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};
 pub use planner::{PlannedValue, plan_check, plan_default, plan_routing, plan_statement, plan_value};

@@ -53,6 +53,7 @@ pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -
         | CatalogChange::CreateObject(_)
         | CatalogChange::SetStatistics(..)
         | CatalogChange::SetJob(_)
+        | CatalogChange::Upgrade(_)
         | CatalogChange::RemoveTable(_) => false,
         // A DELETE on the parent that was planned earlier would ignore the new child table.
         CatalogChange::CreateTable(table) => table.interleave.is_some(),
@@ -94,6 +95,19 @@ impl DdlServices {
         Box::pin(async move {
             if !self.catalog.acquire().await.map_err(sql_error)?.snapshot().logs_changes() {
                 self.change(vec![CatalogChange::BeginChangeLog]).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Records in the catalog that the cluster has opened a gate, so that plans can ask their snapshot for it.
+    ///
+    /// # Errors
+    /// As for any schema change.
+    pub fn open_gate(&self, gate: Gate) -> futures::future::BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if !self.catalog.acquire().await.map_err(sql_error)?.snapshot().has(gate) {
+                self.change(vec![CatalogChange::Upgrade(gate.version())]).await?;
             }
             Ok(())
         })

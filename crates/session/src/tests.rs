@@ -212,7 +212,9 @@ impl World {
         let txn = kv.begin(ReadWriteOptions::default());
         CatalogStore::bootstrap(&*txn).await.unwrap();
         if is_upgraded {
-            CatalogStore::apply(&*txn, [meridian_catalog::CatalogChange::BeginChangeLog]).await.unwrap();
+            use meridian_catalog::CatalogChange::{BeginChangeLog, Upgrade};
+            let changes = [BeginChangeLog, Upgrade(meridian_types::Spoken::BUILD.newest)];
+            CatalogStore::apply(&*txn, changes).await.unwrap();
         }
         // Tables of tests have few rows, and their changes are to take the steps of jobs all the same.
         let key = meridian_keys::SystemKey::Setting("schema_changes.small_table_rows".to_owned()).encode();

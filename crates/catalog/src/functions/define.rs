@@ -4,10 +4,9 @@ use std::fmt::Write;
 
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 
-use super::pretty::pretty;
 use super::reg::split_name;
 use super::visible::{find_relation, is_visible};
-use super::{CatalogFunction, Scope};
+use super::{CatalogFunction, Pretty, Scope, in_form};
 use crate::descriptor::{Direction, Excluded, ExpressionDesc, IndexColumn, IndexDesc, TableDesc, TableRef};
 use crate::foreign_key::{ForeignKeyDesc, KeyAction, Matching, Timing};
 use crate::ids::ColumnId;
@@ -47,31 +46,36 @@ pub fn quote_ident(name: &str) -> String {
     if plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
-pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+pub(super) fn evaluate(
+    function: CatalogFunction,
+    args: &[Datum],
+    scope: Scope<'_>,
+    pretty: Pretty,
+) -> Result<Datum> {
     use CatalogFunction as F;
     let oid = || args[0].as_int().unwrap_or_default() as u32;
-    let is_pretty = |at: usize| args.get(at).and_then(Datum::as_bool).unwrap_or(false);
+    let asked = |at: usize| args.get(at).and_then(Datum::as_bool).unwrap_or(false).then_some(pretty);
     match function {
         F::GetIndexdef => {
             let Some(RelationRef::Index(table, index)) = objects::relation(scope.snapshot, oid()) else {
                 return Ok(Datum::Null);
             };
             let column = args.get(1).and_then(Datum::as_int).unwrap_or(0);
-            let is_pretty = is_pretty(2);
+            let pretty = asked(2);
             if column != 0 {
-                return Ok(index_column(table, index, column, is_pretty).into());
+                return Ok(index_column(table, index, column, pretty).into());
             }
-            let qualify = !is_pretty || !is_visible(&RelationRef::Table(table), scope);
+            let qualify = pretty.is_none() || !is_visible(&RelationRef::Table(table), scope);
             let schema = qualify.then(|| scope.snapshot.schema_name(table));
-            Ok(Datum::from(index_def(table, index, schema, is_pretty, scope)))
+            Ok(Datum::from(index_def(table, index, schema, pretty, scope)))
         }
         F::GetConstraintdef => {
-            let is_pretty = is_pretty(1);
+            let pretty = asked(1);
             if let Some(check) = domain_check(scope.snapshot, oid()) {
-                return Ok(Datum::from(check_def(&check.expr, check.validated, is_pretty)));
+                return Ok(Datum::from(check_def(&check.expr, check.validated, pretty)));
             }
             let found = constraints::by_oid(scope.snapshot, oid());
-            Ok(found.map(|(table, kind)| constraint_def(table, &kind, is_pretty, scope)).into())
+            Ok(found.map(|(table, kind)| constraint_def(table, &kind, pretty, scope)).into())
         }
         F::GetSerialSequence => serial_sequence(args, scope),
         other => panic!("{other:?} defines nothing"),
@@ -79,19 +83,18 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
 }
 
 /// A column's name, or an expression as it stands among the columns of an index.
-fn column_name(table: &TableDesc, id: ColumnId, is_pretty: bool) -> String {
+fn column_name(table: &TableDesc, id: ColumnId, pretty: Option<Pretty>) -> String {
     match table.expressions().find(|e| e.id == id) {
-        Some(e) if is_pretty => ExpressionDesc { text: pretty(&e.text), ..e.clone() }.definition(),
-        Some(e) => e.definition(),
+        Some(e) => ExpressionDesc { text: in_form(&e.text, pretty), ..e.clone() }.definition(),
         None => quote_ident(&table.columns[table.ordinal(id)].name),
     }
 }
 
 /// One column of an index, counted from 1, included ones after the key's.
-fn index_column(table: &TableDesc, index: &IndexDesc, number: i64, is_pretty: bool) -> Option<String> {
+fn index_column(table: &TableDesc, index: &IndexDesc, number: i64, pretty: Option<Pretty>) -> Option<String> {
     let mut ids = index.columns.iter().map(|c| c.column).chain(index.storing.iter().copied());
     let at = usize::try_from(number.checked_sub(1)?).ok()?;
-    Some(column_name(table, ids.nth(at)?, is_pretty))
+    Some(column_name(table, ids.nth(at)?, pretty))
 }
 
 /// `CREATE INDEX` as PostgreSQL prints it.
@@ -99,7 +102,7 @@ pub(crate) fn index_def(
     table: &TableDesc,
     index: &IndexDesc,
     schema: Option<&str>,
-    is_pretty: bool,
+    pretty: Option<Pretty>,
     scope: Scope<'_>,
 ) -> String {
     let unique = if index.is_shown_unique() { "UNIQUE " } else { "" };
@@ -122,7 +125,7 @@ pub(crate) fn index_def(
             };
             let class = class_clause(table, index, at, scope);
             let collation = crate::collation::KeyCollation::clause(c.collation);
-            format!("{}{collation}{class}{order}", column_name(table, c.column, is_pretty))
+            format!("{}{collation}{class}{order}", column_name(table, c.column, pretty))
         })
         .collect();
     let method = index.method.name();
@@ -136,7 +139,7 @@ pub(crate) fn index_def(
     }
     out.push_str(&parameters(table, index, None));
     if let Some(predicate) = &index.predicate {
-        let predicate = if is_pretty { pretty(predicate) } else { predicate.clone() };
+        let predicate = in_form(predicate, pretty);
         let _ = write!(out, " WHERE {predicate}");
     }
     out
@@ -181,7 +184,7 @@ fn include(table: &TableDesc, index: &IndexDesc) -> String {
 }
 
 fn names(table: &TableDesc, columns: &[ColumnId]) -> String {
-    columns.iter().map(|c| column_name(table, *c, false)).collect::<Vec<_>>().join(", ")
+    columns.iter().map(|c| column_name(table, *c, None)).collect::<Vec<_>>().join(", ")
 }
 
 /// The text within parentheses that stand around all of it.
@@ -213,16 +216,16 @@ fn closes_at_end(text: &str) -> bool {
     }) && depth == 0
 }
 
-pub(crate) fn check_def(expr: &str, validated: bool, is_pretty: bool) -> String {
+pub(crate) fn check_def(expr: &str, validated: bool, pretty: Option<Pretty>) -> String {
     let valid = if validated { "" } else { " NOT VALID" };
     match (without_parentheses(expr), is_call(expr) || expr.starts_with("\"\0")) {
-        _ if is_pretty => format!("CHECK ({}){valid}", pretty(expr)),
+        _ if pretty.is_some() => format!("CHECK ({}){valid}", in_form(expr, pretty)),
         (None, false) => format!("CHECK (({expr})){valid}"),
         _ => format!("CHECK ({expr}){valid}"),
     }
 }
 
-fn constraint_def(table: &TableRef, kind: &Kind<'_>, is_pretty: bool, scope: Scope<'_>) -> String {
+fn constraint_def(table: &TableRef, kind: &Kind<'_>, pretty: Option<Pretty>, scope: Scope<'_>) -> String {
     match kind {
         Kind::Primary(index) | Kind::Unique(index) => {
             let word = if matches!(kind, Kind::Primary(_)) { "PRIMARY KEY" } else { "UNIQUE" };
@@ -231,14 +234,14 @@ fn constraint_def(table: &TableRef, kind: &Kind<'_>, is_pretty: bool, scope: Sco
             format!("{word}{nulls} ({}){}{}", names(table, &key), include(table, index), deferral(index))
         }
         Kind::Exclusion(index, excluded) => {
-            exclusion_def(table, index, *excluded, is_pretty, scope) + deferral(index)
+            exclusion_def(table, index, *excluded, pretty, scope) + deferral(index)
         }
         Kind::Check(check) if table.inheritable_checks().all(|other| other.oid != check.oid) => {
-            check_def(&check.expr, true, is_pretty)
+            check_def(&check.expr, true, pretty)
                 + " NO INHERIT"
                 + if check.validated { "" } else { " NOT VALID" }
         }
-        Kind::Check(check) => check_def(&check.expr, check.validated, is_pretty),
+        Kind::Check(check) => check_def(&check.expr, check.validated, pretty),
         Kind::Foreign { parent, key } => foreign_key_def(table, parent, key, scope),
     }
 }
@@ -255,20 +258,20 @@ fn exclusion_def(
     table: &TableRef,
     index: &IndexDesc,
     excluded: Excluded,
-    is_pretty: bool,
+    pretty: Option<Pretty>,
     scope: Scope<'_>,
 ) -> String {
     let count = index.columns.len();
     let part = |(at, c): (usize, &IndexColumn)| {
         let class = class_clause(table, index, at, scope);
-        format!("{}{class} WITH {}", column_name(table, c.column, is_pretty), excluded.operator(at, count))
+        format!("{}{class} WITH {}", column_name(table, c.column, pretty), excluded.operator(at, count))
     };
     let key: Vec<String> = index.columns.iter().enumerate().map(part).collect();
     let mut out = format!("EXCLUDE USING {} ({})", index.method.name(), key.join(", "));
     out.push_str(&include(table, index));
     out.push_str(&parameters(table, index, None));
     if let Some(predicate) = &index.predicate {
-        let predicate = if is_pretty { pretty(predicate) } else { predicate.clone() };
+        let predicate = in_form(predicate, pretty);
         let _ = write!(out, " WHERE ({predicate})");
     }
     out

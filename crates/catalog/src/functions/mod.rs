@@ -12,7 +12,6 @@ mod describe;
 mod index_upkeep;
 mod join_aliases;
 mod partition;
-pub(crate) mod pretty;
 mod privileges;
 mod publication;
 mod reg;
@@ -61,12 +60,21 @@ pub(crate) fn shown_text<'t>(
     crate::types::with_bit_strings(named)
 }
 
+/// Gives a stored expression in PostgreSQL's pretty form. That takes the parser, which the planner has.
+pub type Pretty = fn(&str) -> String;
+
+/// An expression in the pretty form, or else as it is stored.
+pub(crate) fn in_form(expr: &str, pretty: Option<Pretty>) -> String {
+    pretty.map_or_else(|| expr.to_owned(), |pretty| pretty(expr))
+}
+
 /// Calls a function. The arguments are of the types that [`lookup_catalog_function`] gave.
 pub fn evaluate(
     function: CatalogFunction,
     args: &[Datum],
     snapshot: &CatalogSnapshot,
     session: &dyn SessionInfo,
+    pretty: Pretty,
 ) -> Result<Datum> {
     if function.is_strict() && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
@@ -75,7 +83,7 @@ pub fn evaluate(
     use CatalogFunction as F;
     let is_definition =
         matches!(function, F::GetIndexdef | F::GetConstraintdef | F::GetTriggerDef | F::GetArgumentDefault);
-    match evaluate_in(function, args, scope)? {
+    match evaluate_in(function, args, scope, pretty)? {
         Datum::Text(text) if is_definition || crate::types::has_marks(&text) => {
             Ok(Datum::from(stored_text(&text, scope)))
         }
@@ -83,7 +91,7 @@ pub fn evaluate(
     }
 }
 
-fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pretty: Pretty) -> Result<Datum> {
     use CatalogFunction as F;
     match function {
         F::NextValue
@@ -195,7 +203,6 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
             let schema = scope.snapshot.schema_by_id(crate::ids::SchemaId::TEMPORARY);
             Ok(Datum::Int(schema.map_or(0, |schema| schema.id.oid().into())))
         }
-        F::NullText => Ok(Datum::Null),
         F::NoPids => Ok(describe::array(DataType::Int4, Vec::new())),
         F::TablespaceLocation | F::RefreshCounts => Ok(Datum::from("")),
         F::ObjectDescription | F::ColumnDescription | F::SharedDescription => {
@@ -204,19 +211,20 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> R
         F::GetExpr => {
             let text = shown_text(args[0].as_str().unwrap_or_default(), scope.snapshot, scope.session);
             let is_pretty = args.get(2).and_then(Datum::as_bool).unwrap_or(false);
-            Ok(if is_pretty { Datum::from(pretty::pretty(&text)) } else { Datum::from(&*text) })
+            Ok(Datum::from(in_form(&text, is_pretty.then_some(pretty))))
         }
         F::GetIndexdef | F::GetConstraintdef | F::GetSerialSequence => {
-            define::evaluate(function, args, scope)
+            define::evaluate(function, args, scope, pretty)
         }
         F::GetFunctionResult
         | F::GetFunctionArguments
         | F::GetFunctionIdentity
         | F::GetFunctionDef
+        | F::GetFunctionBody
         | F::GetArgumentDefault
         | F::GetStatisticsDef
         | F::GetStatisticsColumns
-        | F::GetTriggerDef => Ok(routine::evaluate(function, args, scope)),
+        | F::GetTriggerDef => Ok(routine::evaluate(function, args, scope, pretty)),
         F::PublishedTables | F::PublishedColumns | F::PublishedRows | F::IsPublishable | F::ReplicaIndex => {
             publication::evaluate(function, args, scope)
         }

@@ -290,7 +290,7 @@ catalog_functions! {
     /// Gives up all advisory locks of the session.
     AdvisoryUnlockAll -> Void: "pg_advisory_unlock_all"();
     /// Bodies are kept as text, and none is parsed beforehand.
-    NullText -> Text: "pg_get_function_sqlbody"(Oid);
+    GetFunctionBody -> Text: "pg_get_function_sqlbody"(Oid);
     /// The default of a function's argument.
     GetArgumentDefault -> Text: "pg_get_function_arg_default"(Oid, Int4);
     /// The tables of a publication, of which `pg_get_publication_tables` makes rows together with the following.

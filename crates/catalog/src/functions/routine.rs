@@ -4,7 +4,7 @@ use meridian_datum::{DataType, Datum};
 
 use super::define::quote_ident;
 use super::reg::{class_text, type_text_in};
-use super::{CatalogFunction, Scope};
+use super::{CatalogFunction, Pretty, Scope};
 use crate::ids::ObjectId;
 use crate::object::{Mode, Object, Parameter, Returns, RoutineDesc, RoutineVolatility};
 use crate::pg_catalog::type_text;
@@ -140,8 +140,18 @@ fn definition(r: &RoutineDesc, scope: Scope<'_>) -> String {
         out.push_str(&format!(" SET {name} TO {}\n", quoted(value)));
     }
     let quote = dollars(r);
-    out.push_str(&format!("AS {quote}{}{quote}\n", r.body));
-    out
+    out + &sql_body(r, scope).unwrap_or_else(|| format!("AS {quote}{}{quote}", r.body)) + "\n"
+}
+
+/// A body that is stored by number, under the names of the moment.
+pub(crate) fn sql_body(r: &RoutineDesc, scope: Scope<'_>) -> Option<String> {
+    let sql = r.bound_body()?;
+    // Each parameter has two names, in the order of `Sql::parameter`.
+    let names = r.inputs().zip(1..).flat_map(|(p, number): (&Parameter, usize)| match p.name.as_str() {
+        "" => [format!("${number}"), format!("${number}")],
+        name => [quote_ident(name), format!("{}.{}", quote_ident(&r.head.name), quote_ident(name))],
+    });
+    Some(super::shown(sql, &names.collect::<Vec<_>>(), scope, false))
 }
 
 /// The columns of a statistics object, alone or within the statement that makes it.
@@ -170,17 +180,17 @@ fn statistics(oid: u32, is_whole: bool, scope: Scope<'_>) -> Option<String> {
     ))
 }
 
-pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Datum {
+pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pretty: Pretty) -> Datum {
     use CatalogFunction as F;
     let oid = args[0].as_int().unwrap_or_default() as u32;
     if matches!(function, F::GetStatisticsDef | F::GetStatisticsColumns) {
         return statistics(oid, function == F::GetStatisticsDef, scope).into();
     }
     if function == F::GetTriggerDef {
-        let is_pretty = args.get(1).and_then(Datum::as_bool).unwrap_or(false);
+        let pretty = args.get(1).and_then(Datum::as_bool).unwrap_or(false).then_some(pretty);
         let find = |t: &crate::descriptor::TableRef| {
             let (trigger, _) = scope.snapshot.listed_triggers(t).into_iter().find(|(t, _)| t.oid == oid)?;
-            Some(trigger.definition(t, scope.snapshot, trigger_function_text(&trigger, scope), is_pretty))
+            Some(trigger.definition(t, scope.snapshot, trigger_function_text(&trigger, scope), pretty))
         };
         let views = || {
             let object = |object: &Object| match object {
@@ -206,6 +216,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         F::GetFunctionArguments => Datum::from(arguments(r, scope, true)),
         F::GetFunctionIdentity => Datum::from(arguments(r, scope, false)),
         F::GetFunctionDef => Datum::from(definition(r, scope)),
+        F::GetFunctionBody => sql_body(r, scope).into(),
         F::GetArgumentDefault => {
             let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
             at.and_then(|at| r.parameters.get(at)?.default.clone()).into()

@@ -19,7 +19,7 @@ fn type_of(d: &Datum) -> DataType {
 fn try_call(session: &TestSession, name: &str, args: &[Datum]) -> Result<Datum> {
     let types: Vec<DataType> = args.iter().map(type_of).collect();
     let (function, _) = lookup_catalog_function(name, &types).expect("the function exists");
-    evaluate(function, args, &snapshot(), session)
+    evaluate(function, args, &snapshot(), session, str::to_owned)
 }
 
 fn call(name: &str, args: &[Datum]) -> String {
@@ -216,9 +216,9 @@ fn names_read_back() {
             "{text}"
         );
         assert_eq!(reg_text(oid, &ty, &snapshot, &public), text);
-        let input = evaluate(reg_input(&ty), &[s(text)], &snapshot, &public).unwrap();
+        let input = evaluate(reg_input(&ty), &[s(text)], &snapshot, &public, str::to_owned).unwrap();
         assert_eq!(input.as_int(), Some(i64::from(oid)));
-        let output = evaluate(reg_output(&ty), &[n(oid)], &snapshot, &public).unwrap();
+        let output = evaluate(reg_output(&ty), &[n(oid)], &snapshot, &public, str::to_owned).unwrap();
         assert_eq!(output.as_str(), Some(text));
     }
     let app = session(&["app"]);

@@ -10,7 +10,7 @@ use super::{CatalogFunction, Scope, quote_ident};
 use crate::descriptor::TableDesc;
 use crate::ids::{ObjectId, TableId};
 use crate::notes::Part;
-use crate::object::{Materialized, Object, Piece, Side, Sql, ViewDesc, pieces};
+use crate::object::{ColumnList, Materialized, Object, Piece, Side, Sql, ViewDesc, pieces};
 use crate::objects::{self, RelationRef, derived_oid};
 
 /// The oid of the rule that PostgreSQL would have behind a view.
@@ -48,7 +48,7 @@ fn rule_def(view: &ViewDesc, scope: Scope<'_>, is_pretty: bool) -> String {
 
 /// The query of a view.
 pub(crate) fn view_def(view: &ViewDesc, scope: Scope<'_>, is_pretty: bool) -> String {
-    let columns: Vec<&str> = view.columns.iter().map(|c| c.name.as_str()).collect();
+    let columns: Vec<String> = view.columns.iter().map(|c| quote_ident(&c.name)).collect();
     format!("{};", shown(&view.query, &columns, scope, is_pretty))
 }
 
@@ -59,16 +59,18 @@ pub(crate) fn materialized_def(
     scope: Scope<'_>,
     is_pretty: bool,
 ) -> String {
-    let columns: Vec<&str> = table.columns.iter().map(|c| c.name.as_str()).collect();
+    let columns: Vec<String> = table.columns.iter().map(|c| quote_ident(&c.name)).collect();
     format!("{};", shown(&view.query, &columns, scope, is_pretty))
 }
 
-/// A stored text without marks. `own` are the columns of what keeps it.
-pub(crate) fn shown(sql: &Sql, own: &[&str], scope: Scope<'_>, is_pretty: bool) -> String {
+/// A stored text without marks. `own` are the quoted names of its view's columns, or of its routine's parameters.
+pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool) -> String {
     let mut out = String::new();
     let (mut column, mut alias) = (0, 0);
     // Where this form has left out a parenthesis.
     let mut left_out = None;
+    // Whether the last reference stood for an item of FROM, and not for its relation.
+    let mut is_qualifier = false;
     let pieces = pieces(&sql.text);
     let aliases = JoinAliases::of(sql, &pieces, scope.snapshot);
     for (at, piece) in pieces.iter().enumerate() {
@@ -79,9 +81,7 @@ pub(crate) fn shown(sql: &Sql, own: &[&str], scope: Scope<'_>, is_pretty: bool) 
                     out.truncate(out.trim_end_matches([' ', '\n']).len());
                 }
                 let with_aliases = match at.checked_sub(1).map(|before| pieces[before]) {
-                    Some(Piece::Reference(number))
-                        if sql.refs[number].1 == Part::Whole && !text.starts_with('.') =>
-                    {
+                    Some(Piece::Reference(number)) if sql.refs[number].1 == Part::Whole && !is_qualifier => {
                         aliases.behind(sql.refs[number].0, text, scope.snapshot)
                     }
                     _ => None,
@@ -89,15 +89,23 @@ pub(crate) fn shown(sql: &Sql, own: &[&str], scope: Scope<'_>, is_pretty: bool) 
                 out.push_str(with_aliases.as_deref().unwrap_or(text));
             }
             Piece::Reference(number) => {
-                let is_qualifier =
-                    matches!(pieces.get(at + 1), Some(Piece::Text(text)) if text.starts_with('.'));
+                // FOR UPDATE OF names an item of FROM, too.
+                is_qualifier = out.ends_with(" OF ")
+                    || matches!(pieces.get(at + 1), Some(Piece::Text(text)) if text.starts_with('.'));
                 out.push_str(&reference(sql, *number, &aliases, scope, is_qualifier));
             }
             Piece::Constant(number) => {
                 let name = relation_name(sql.refs[*number].0, scope, false);
                 out.push_str(&format!("'{}'", name.replace('\'', "''")));
             }
-            Piece::Own(number) => out.push_str(&quote_ident(own.get(number - 1).unwrap_or(&"?column?"))),
+            Piece::Own(number) => out.push_str(own.get(number - 1).map_or("\"?column?\"", String::as_str)),
+            Piece::Columns(mark) => {
+                let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
+                let object = |number: usize| Some(sql.refs.get(number)?.0);
+                let names =
+                    list.names(scope.snapshot, &object, &|id, name| aliases.name(id, name).to_owned());
+                out.push_str(&names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", "));
+            }
             Piece::Merged(Side::Reference(number), _) => {
                 out.push_str(&reference(sql, *number, &aliases, scope, true))
             }

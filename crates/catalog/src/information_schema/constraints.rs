@@ -25,7 +25,7 @@ struct Shown<'a> {
 
 fn clause(ctx: Context<'_>, condition: &str) -> String {
     let condition = shown_text(condition, ctx.scope.snapshot, ctx.scope.session);
-    check_def(&condition, true, false).split_off("CHECK ".len())
+    check_def(&condition, true, None).split_off("CHECK ".len())
 }
 
 fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {

@@ -34,7 +34,7 @@ pub(super) fn routines(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let (kind, language, body) = match r.aggregate {
             Some(_) => (Datum::Null, "internal", "aggregate_dummy"),
             None => {
-                (text(if r.is_procedure { "PROCEDURE" } else { "FUNCTION" }), r.language.name(), &*r.body)
+                (text(if r.is_procedure { "PROCEDURE" } else { "FUNCTION" }), r.language.name(), r.source())
             }
         };
         rows.push([

@@ -6,6 +6,7 @@
 mod aggregate;
 mod callee;
 mod cast;
+mod column_list;
 mod counter;
 mod event_trigger;
 mod operator;
@@ -27,12 +28,15 @@ pub use aggregate::{AggregateDesc, Fold};
 pub(crate) use callee::routines_in;
 pub use callee::{Callee, ROUTINE_MARK};
 pub use cast::CastDesc;
+pub use column_list::{ColumnList, Listed};
 pub use counter::{Counter, Run};
 pub use event_trigger::{DdlEvent, EventTriggerDesc};
 pub use operator::OperatorDesc;
 pub use publication::{Changes, Member, PublicationDesc, Published};
 pub use range::RangeDesc;
-pub use routine::{Language, Mode, Parameter, Planning, Returns, RoutineDesc, RoutineVolatility, signature};
+pub use routine::{
+    Atomic, Language, Mode, Parameter, Planning, Returns, RoutineDesc, RoutineVolatility, signature,
+};
 pub use sequence::SequenceDesc;
 pub use statistics::{STATISTICS_KINDS, StatisticsDesc};
 pub use text::{Mark, Side};

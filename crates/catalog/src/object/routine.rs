@@ -1,11 +1,13 @@
 //! Functions and procedures that users write.
 
+use std::borrow::Cow;
+
 use meridian_datum::DataType;
 use prost::Message;
 
-use super::Head;
 use super::aggregate::{AggregateDesc, AggregateRecord};
 use super::callee::Callee;
+use super::{Head, Sql, SqlRecord};
 use crate::ids::ObjectId;
 use crate::memo::Memo;
 use crate::notes::Part;
@@ -27,7 +29,7 @@ pub struct RoutineDesc {
     pub returns_set: bool,
     /// The language of its body.
     pub language: Language,
-    /// The body.
+    /// The body as it was written. Calls run [`RoutineDesc::code`].
     pub body: String,
     /// Whether it gives the same for the same.
     pub volatility: RoutineVolatility,
@@ -41,10 +43,20 @@ pub struct RoutineDesc {
     pub planning: Planning,
     /// How it folds rows, if it is an aggregate. An aggregate has no body.
     pub aggregate: Option<Box<AggregateDesc>>,
-    /// The body was written without quotes: `RETURN x`, or `BEGIN ATOMIC ... END`. These are the objects that it names.
-    pub atomic: Option<Vec<ObjectId>>,
+    /// The body was written without quotes: `RETURN x`, or `BEGIN ATOMIC ... END`.
+    pub atomic: Option<Atomic>,
     /// What was made of its body.
     pub memo: Memo,
+}
+
+/// The stored form of a body without quotes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Atomic {
+    /// The body from `RETURN` or `BEGIN ATOMIC` on. It names objects and columns by number, as a view does.
+    Bound(Sql),
+    /// [`RoutineDesc::body`] is run, and these are the objects that it names. This is the form before cluster version 4,
+    /// and that of a statement that can't be printed.
+    Text(Vec<ObjectId>),
 }
 
 /// A parameter.
@@ -171,6 +183,26 @@ impl Language {
 }
 
 impl RoutineDesc {
+    /// The body, if it is stored by number.
+    pub fn bound_body(&self) -> Option<&Sql> {
+        if let Some(Atomic::Bound(sql)) = &self.atomic { Some(sql) } else { None }
+    }
+
+    /// The text that a call runs.
+    pub fn code(&self) -> Cow<'_, str> {
+        self.bound_body().map_or(Cow::Borrowed(self.body.as_str()), |sql| sql.statements().into())
+    }
+
+    /// `pg_proc.prosrc`. It is empty for a body by number, whose names may have changed since it was written.
+    pub(crate) fn source(&self) -> &str {
+        if self.bound_body().is_some() { "" } else { &self.body }
+    }
+
+    /// The objects that a body without quotes names, if it is stored as text.
+    pub fn named_in_text(&self) -> &[ObjectId] {
+        if let Some(Atomic::Text(named)) = &self.atomic { named } else { &[] }
+    }
+
     /// The parameters that callers give values for.
     pub fn inputs(&self) -> impl Iterator<Item = &Parameter> + Clone {
         self.parameters.iter().filter(|p| p.mode.is_input())
@@ -214,8 +246,17 @@ impl RoutineDesc {
         let callees = self.aggregate.iter().flat_map(|a| a.callees()).filter_map(Callee::routine);
         let defaults = self.parameters.iter().filter_map(|p| p.default.as_deref());
         let defaults = defaults.flat_map(|text| of_text((self.head.id, Part::Whole), text)).map(|r| r.to.0);
-        let named = self.atomic.iter().flatten().copied();
-        needing(self.head.id, self.types(), rows.into_iter().chain(callees).chain(defaults).chain(named))
+        let others =
+            rows.into_iter().chain(callees).chain(defaults).chain(self.named_in_text().iter().copied());
+        let mut all = needing(self.head.id, self.types(), others);
+        for reference in
+            self.bound_body().into_iter().flat_map(|sql| sql.references((self.head.id, Part::Whole)))
+        {
+            if !all.contains(&reference) {
+                all.push(reference);
+            }
+        }
+        all
     }
 }
 
@@ -300,6 +341,8 @@ pub(super) struct RoutineRecord {
     is_atomic: bool,
     #[prost(uint32, repeated, tag = "18")]
     named: Vec<u32>,
+    #[prost(message, optional, tag = "110")]
+    bound_body: Option<SqlRecord>,
 }
 
 fn unknown(field: &'static str, value: u32) -> CodecError {
@@ -340,7 +383,8 @@ impl RoutineRecord {
             rows: r.planning.rows.clone(),
             aggregate: r.aggregate.as_deref().map(AggregateRecord::of),
             is_atomic: r.atomic.is_some(),
-            named: r.atomic.iter().flatten().map(|id| id.0).collect(),
+            named: r.named_in_text().iter().map(|id| id.0).collect(),
+            bound_body: r.bound_body().map(SqlRecord::of),
         }
     }
 
@@ -391,7 +435,10 @@ impl RoutineRecord {
                 rows: self.rows,
             },
             aggregate: self.aggregate.map(AggregateRecord::desc).transpose()?.map(Box::new),
-            atomic: self.is_atomic.then(|| self.named.into_iter().map(ObjectId).collect()),
+            atomic: match self.bound_body {
+                Some(sql) => Some(Atomic::Bound(sql.sql()?)),
+                None => self.is_atomic.then(|| Atomic::Text(self.named.into_iter().map(ObjectId).collect())),
+            },
             memo: Memo::default(),
         })
     }

@@ -74,7 +74,11 @@ fn positive() -> TypeDesc {
 fn pair() -> TypeDesc {
     let field = |name: &str, ty| Field::new(name, ty);
     let fields = vec![field("a", DataType::Int4), field("m", DataType::unresolved(17_011))];
-    user_type(17_014, "pair", TypeKind::Composite(CompositeDesc { relation: 17_016, fields }))
+    user_type(
+        17_014,
+        "pair",
+        TypeKind::Composite(CompositeDesc { relation: 17_016, fields, dropped: Vec::new() }),
+    )
 }
 
 #[test]

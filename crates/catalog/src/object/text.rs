@@ -8,18 +8,23 @@
 //! |---|---|
 //! | `"\0 3"` | the name of `refs[3]`: a relation in FROM or before a dot, or a column |
 //! | `'\0 3'` | the same relation's name as a constant |
-//! | `"\0:2"` | the name of the second column of the view that keeps the text |
+//! | `"\0:2"` | the second column of the view that keeps the text; in a body, see [`Sql::parameter`] |
 //! | `"\0& 3\0&=b"` | a column in USING: `refs[3]` on the left, `b` on the right |
+//! | `"\0# 3\0#1=a"` | a list of aliases by the numbers of columns: [`super::ColumnList`] |
 //! | `\0(` `\0)` | parentheses of the plain form |
 //! | `\0[` `\0]` | parentheses of the pretty form |
 //! | `\0~` `\0=` `\0;` | between the first two a column, between the last two its alias, which shows where it differs |
 //! | `\0~` at the end | the references include the primary keys that GROUP BY relies on |
+//! | `\0=` at the start | the references include the columns that are read of functions' results |
 
 use super::Sql;
-use crate::{IndexId, Part, TableId};
+use crate::{ColumnId, IndexId, ObjectId, Part, ROUTINE_MARK, TableId};
 
 /// Earlier releases read this mark and show nothing for it.
 const KEYS_STATED: &str = "\0~";
+
+/// Earlier releases show nothing for this mark either.
+const COLUMNS_STATED: &str = "\0=";
 
 /// A side of a column in USING.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,6 +47,8 @@ pub(crate) enum Piece<'a> {
     Own(usize),
     /// A column in USING, on the left and on the right.
     Merged(Side<'a>, Side<'a>),
+    /// The mark of a list of aliases, with its quotes doubled.
+    Columns(&'a str),
     /// The byte behind the zero.
     Control(u8),
 }
@@ -85,13 +92,13 @@ pub(crate) fn pieces(text: &str) -> Vec<Piece<'_>> {
     while let Some(found) = rest[seen..].find('\0') {
         let at = seen + found;
         let kind = rest.as_bytes().get(at + 1).copied().expect("a mark has a kind");
-        if !b" :&()[]~=;".contains(&kind) {
+        if !b" :&#()[]~=;".contains(&kind) {
             // A type or a label of one, which all stored expressions have alike.
             seen = at + 1;
             continue;
         }
         seen = 0;
-        if !matches!(kind, b' ' | b':' | b'&') {
+        if !matches!(kind, b' ' | b':' | b'&' | b'#') {
             pieces.extend([Piece::Text(&rest[..at]), Piece::Control(kind)]);
             rest = &rest[at + 2..];
             continue;
@@ -105,6 +112,7 @@ pub(crate) fn pieces(text: &str) -> Vec<Piece<'_>> {
             (b' ', '\'') => Piece::Constant(number()),
             (b' ', _) => Piece::Reference(number()),
             (b':', _) => Piece::Own(number()),
+            (b'#', _) => Piece::Columns(mark),
             _ => match Mark::of(mark) {
                 Some(Mark::Merged(left, right)) => Piece::Merged(left, right),
                 _ => panic!("{mark:?} marks nothing"),
@@ -143,6 +151,69 @@ impl Sql {
     /// `false` for a grouping view of an earlier release, which did not note such keys.
     pub(crate) fn states_keys(&self) -> bool {
         self.text.ends_with(KEYS_STATED)
+    }
+
+    /// Notes that the text names the columns of functions' results by number.
+    pub fn state_columns(&mut self) {
+        if self.text.contains(ROUTINE_MARK) {
+            self.text.insert_str(0, COLUMNS_STATED);
+        }
+    }
+
+    /// `false` if the text may name the columns of a function's result by position, as before cluster version 4.
+    pub fn states_columns(&self) -> bool {
+        self.text.starts_with(COLUMNS_STATED)
+    }
+
+    /// `true` if the text has a list of aliases or a field by number, which release 0.3 can't read.
+    pub(crate) fn numbers_fields(&self) -> bool {
+        ["\0#", ").\"\0 ", "].\"\0 "].iter().any(|mark| self.text.contains(mark))
+    }
+
+    /// The mark of a routine's parameter in its body, by its index among the inputs. A qualified one is shown behind
+    /// the routine's name, so that no column hides it.
+    pub fn parameter(index: usize, is_qualified: bool) -> String {
+        format!("\"\0:{}\"", 2 * index + 1 + usize::from(is_qualified))
+    }
+
+    /// The statements of a routine's body, which can be bound without [`Sql::refs`]. The number of each mark holds
+    /// its object in the upper half and its column, or 0, in the lower.
+    pub(super) fn statements(&self) -> String {
+        let text = self.for_parser();
+        let text = match text.strip_prefix("RETURN") {
+            Some(value) => format!("SELECT{value}"),
+            None => text.trim_start_matches("BEGIN ATOMIC").trim_end_matches("END").to_owned(),
+        };
+        let mut parts = text.split('\0');
+        let mut out = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let numbered = [" ", "& ", "# ", ":"].into_iter().find_map(|kind| {
+                let rest = part.strip_prefix(kind)?;
+                let (digits, rest) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+                Some((kind, digits.parse::<usize>().ok()?, rest))
+            });
+            match numbered {
+                Some((":", number, rest)) => {
+                    // The quotes of the mark go with it.
+                    out.pop();
+                    out.push_str(&format!("(${}){}", number.div_ceil(2), &rest[1..]));
+                }
+                Some((kind, number, rest)) => {
+                    let (id, part) = self.refs[number];
+                    let column = if let Part::Column(column) = part { column.0 } else { 0 };
+                    out.push_str(&format!("\0{kind}{}{rest}", (u64::from(id.0) << 32) | u64::from(column)));
+                }
+                None => out.extend(["\0", part]),
+            }
+        }
+        out
+    }
+
+    /// The object or column that a mark's number holds in a routine's body. `None` for an index into [`Sql::refs`].
+    pub fn held_by(number: usize) -> Option<(ObjectId, Part)> {
+        let (id, column) = ((number as u64 >> 32) as u32, number as u32);
+        (id != 0)
+            .then_some((ObjectId(id), if column == 0 { Part::Whole } else { Part::Column(ColumnId(column)) }))
     }
 
     /// The text that the parser reads, in which names are marks.

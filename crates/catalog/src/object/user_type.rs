@@ -6,7 +6,7 @@ use prost::Message;
 
 use super::Head;
 use super::range::{RangeDesc, RangeRecord};
-use crate::ids::ObjectId;
+use crate::ids::{ColumnId, ObjectId};
 use crate::notes::Part;
 use crate::objects::derived_oid;
 use crate::references::{Bond, Reference, of_text};
@@ -45,6 +45,15 @@ pub struct CompositeDesc {
     pub relation: u32,
     /// Its fields, in order.
     pub fields: Vec<Field>,
+    /// The numbers of the fields that were dropped. Empty before cluster version 4.
+    pub dropped: Vec<u32>,
+}
+
+impl CompositeDesc {
+    /// The numbers by which stored SQL names the fields, in order. A field keeps its number when another is dropped.
+    pub fn numbers(&self) -> impl Iterator<Item = ColumnId> + '_ {
+        (1..).filter(|number| !self.dropped.contains(number)).map(ColumnId).take(self.fields.len())
+    }
 }
 
 /// A domain.
@@ -271,6 +280,8 @@ struct CompositeRecord {
     relation: u32,
     #[prost(message, repeated, tag = "2")]
     fields: Vec<FieldRecord>,
+    #[prost(uint32, repeated, tag = "110")]
+    dropped: Vec<u32>,
 }
 
 impl CompositeRecord {
@@ -280,14 +291,18 @@ impl CompositeRecord {
             type_oid: f.ty.oid(),
             type_modifier: f.ty.type_modifier(),
         };
-        CompositeRecord { relation: c.relation, fields: c.fields.iter().map(field).collect() }
+        CompositeRecord {
+            relation: c.relation,
+            fields: c.fields.iter().map(field).collect(),
+            dropped: c.dropped.clone(),
+        }
     }
 
     fn desc(self) -> Result<CompositeDesc, CodecError> {
         let field =
             |f: FieldRecord| Ok::<_, CodecError>(Field::new(f.name, data_type(f.type_oid, f.type_modifier)?));
         let fields = self.fields.into_iter().map(field).collect::<Result<_, _>>()?;
-        Ok(CompositeDesc { relation: self.relation, fields })
+        Ok(CompositeDesc { relation: self.relation, fields, dropped: self.dropped })
     }
 }
 

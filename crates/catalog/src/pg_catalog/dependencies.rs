@@ -77,7 +77,13 @@ pub(super) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) 
     };
     match part {
         Part::Whole => Some((class, id.0, 0)),
-        Part::Column(column) => Some((CLASS_OID, id.0, snapshot.attnum(id.0, column))),
+        Part::Column(column) => match snapshot.object(id) {
+            Some(Object::Type(ty)) => {
+                let at = snapshot.row_columns(id).iter().position(|(number, _)| *number == column)?;
+                Some((CLASS_OID, ty.relation()?, at as u32 + 1))
+            }
+            _ => Some((CLASS_OID, id.0, snapshot.attnum(id.0, column))),
+        },
         Part::Default(column) => Some((DEFAULT, default_oid(id, column), 0)),
         Sql::PRIMARY_KEY => Some((CONSTRAINT, table()?.key_index()?.constraint_oid?, 0)),
         Part::Index(index) => Some((CLASS_OID, table()?.index(index)?.oid, 0)),

@@ -443,7 +443,7 @@ pub(super) fn pg_indexes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "schemaname tablename indexname indexdef");
     for (t, schema) in ctx.tables() {
         for i in listed(t) {
-            let def = index_def(t, i, Some(&schema.name), false, ctx.scope);
+            let def = index_def(t, i, Some(&schema.name), None, ctx.scope);
             rows.push([text(&*schema.name), text(&*t.name), text(&*i.name), text(def)]);
         }
     }

@@ -62,7 +62,7 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         table,
         "oid proname pronamespace proowner prolang procost prorows provariadic prokind prosecdef proleakproof \
          proisstrict proretset provolatile proparallel pronargs pronargdefaults prorettype proargtypes \
-         proallargtypes proargmodes proargnames proargdefaults prosrc proconfig",
+         proallargtypes proargmodes proargnames proargdefaults prosrc prosqlbody proconfig",
     );
     let array = |ty: DataType, all: Vec<Datum>| Datum::Array(std::sync::Arc::new(ArrayValue::new(ty, all)));
     for object in ctx.objects() {
@@ -123,7 +123,8 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 false => Datum::Null,
             },
             if defaults.is_empty() { Datum::Null } else { text(defaults.join(", ")) },
-            text(if r.aggregate.is_some() { "aggregate_dummy" } else { &r.body }),
+            text(if r.aggregate.is_some() { "aggregate_dummy" } else { r.source() }),
+            crate::functions::routine::sql_body(r, ctx.scope).map_or(Datum::Null, text),
             match r.settings.is_empty() {
                 true => Datum::Null,
                 false => {

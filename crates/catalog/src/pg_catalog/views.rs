@@ -29,19 +29,22 @@ pub(crate) fn views(ctx: Context<'_>) -> impl Iterator<Item = (&ViewDesc, &Arc<S
 
 /// Whether rows can be written through a view, by PostgreSQL's rules.
 pub(crate) fn is_updatable(snapshot: &CatalogSnapshot, view: &ViewDesc) -> bool {
-    let below = |view: &ViewDesc| view.base.and_then(|id| snapshot.object(id)).and_then(as_view);
-    let lowest = std::iter::successors(Some(view), |view| below(view)).last();
-    lowest.and_then(|view| view.base).is_some()
-        && (0..view.columns.len()).any(|at| is_column_updatable(snapshot, view, at))
+    (0..view.columns.len()).any(|at| is_column_updatable(snapshot, view, at))
 }
 
 /// Whether a column of such a view can be written.
 pub(crate) fn is_column_updatable(snapshot: &CatalogSnapshot, view: &ViewDesc, column: usize) -> bool {
-    let Some(source) = view.columns.get(column).and_then(|c| c.source) else { return false };
-    match view.base.and_then(|id| snapshot.object(id)).and_then(as_view) {
-        Some(below) => is_column_updatable(snapshot, below, (source.0 as usize).wrapping_sub(1)),
-        None => view.base.is_some(),
+    let (mut view, mut column, mut above) = (view, column, Vec::new());
+    // CREATE OR REPLACE can make views select from each other.
+    while !above.contains(&view.head.id) {
+        let Some(source) = view.columns.get(column).and_then(|c| c.source) else { return false };
+        let Some(below) = view.base.and_then(|id| snapshot.object(id)).and_then(as_view) else {
+            return view.base.is_some();
+        };
+        above.push(view.head.id);
+        (view, column) = (below, (source.0 as usize).wrapping_sub(1));
     }
+    false
 }
 
 /// `WITH (...)` as `pg_class.reloptions` has it.

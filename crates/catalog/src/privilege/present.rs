@@ -103,7 +103,7 @@ fn lends_other_rights(then: &Object, now: Option<&Object>) -> bool {
                 != (&now.query.text, &now.query.refs, &now.options)
         }
         (Object::Routine(then), Some(Object::Routine(now))) => {
-            then.is_definer && (!now.is_definer || then.body != now.body || then.settings != now.settings)
+            then.is_definer && (!now.is_definer || then.code() != now.code() || then.settings != now.settings)
         }
         (Object::Routine(then), None) => then.is_definer,
         (Object::View(_) | Object::Sequence(_), None) => true,

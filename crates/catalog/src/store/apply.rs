@@ -186,7 +186,7 @@ impl Applier<'_> {
                 self.put_role(&role).await
             }
             // `apply_planned` stores the flag in the version record.
-            CatalogChange::BeginChangeLog => Ok(()),
+            CatalogChange::BeginChangeLog | CatalogChange::Upgrade(_) => Ok(()),
             CatalogChange::DropRole(name) => {
                 // Any version since planning may have created an object that the role owns.
                 if let Some(expected) = self.planned_on.filter(|planned_on| planned_on + 1 != self.version) {

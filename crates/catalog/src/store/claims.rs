@@ -197,6 +197,7 @@ impl CatalogChange {
             | C::CreateRole(_)
             | C::ReplaceRole(_)
             | C::DropRole(_)
+            | C::Upgrade(_)
             | C::BeginChangeLog => return None,
         };
         Some((new.id(), Some(new)))

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use meridian_datum::{DataType, SqlError};
-use meridian_types::Timestamp;
+use meridian_types::{Timestamp, Version};
 use prost::Message;
 
 use self::table::{TableRecord, table_desc, table_record};
@@ -113,6 +113,9 @@ struct VersionRecord {
     changes: Vec<ChangesRecord>,
     #[prost(bool, tag = "5")]
     logs_changes: bool,
+    /// Absent before cluster version 4.
+    #[prost(uint32, optional, tag = "110")]
+    cluster: Option<u32>,
 }
 
 /// The descriptors and statistics that a version has changed.
@@ -291,6 +294,7 @@ pub(crate) fn encode_version(v: CatalogVersion, changes: &Changes) -> Bytes {
         before: v.before.as_nanos(),
         changes: changes.collect(),
         logs_changes: v.logs_changes,
+        cluster: (v.cluster != Version::FIRST).then_some(v.cluster.get()),
     };
     record.encode_to_vec().into()
 }
@@ -302,6 +306,7 @@ pub(crate) fn decode_version(bytes: &[u8]) -> Result<(CatalogVersion, Changes), 
         valid_from: Timestamp::from_nanos(record.valid_from),
         before: Timestamp::from_nanos(record.before),
         logs_changes: record.logs_changes,
+        cluster: record.cluster.map_or(Version::FIRST, Version::new),
     };
     Ok((version, Changes(record.changes.into_iter().map(|c| (c.version, c.ids)).collect())))
 }

@@ -69,6 +69,9 @@ impl Draft {
     /// # Errors
     /// A name is taken, or a table is not the one that its change was made for. The draft is then unchanged.
     pub fn apply(&mut self, changes: Vec<CatalogChange>, claims: &Claims) -> Result<(), CatalogError> {
+        if !self.catalog.has(Gate::Catalog4) {
+            super::gated::refuse_numbered_definitions(&changes)?;
+        }
         if !self.catalog.has(Gate::Catalog3) {
             super::gated::refuse_later_features(&changes)?;
         }

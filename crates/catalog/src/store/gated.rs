@@ -1,4 +1,5 @@
-//! Keeps descriptors that the previous release cannot read out of the catalog until [`Gate::Catalog3`] opens.
+//! Keeps descriptors that the previous release cannot read out of the catalog until their gate opens: [`Gate::Catalog3`],
+//! or that of version 4.
 //!
 //! The store checks them, so the rule covers every writer: DDL, schema jobs and RESTORE.
 //!
@@ -8,7 +9,7 @@ use meridian_datum::DataType;
 
 use super::{CatalogChange, CatalogError, Descriptor};
 use crate::extensions::EXTENSIONS;
-use crate::{Hint, Lineage, Notes, Object, Returns, TableDesc, TypeKind};
+use crate::{Hint, Lineage, Notes, Object, Returns, Sql, TableDesc, TypeKind};
 
 const LATER_EXTENSIONS: [&str; 6] = ["bloom", "fuzzystrmatch", "intarray", "lo", "ltree", "tsm_system_rows"];
 const LATER_TYPES: [&str; 2] = ["tid", "cid"];
@@ -16,6 +17,28 @@ const LATER_TYPES: [&str; 2] = ["tid", "cid"];
 /// Refuses the first feature in `changes` that needs the gate.
 pub(super) fn refuse_later_features(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     changes.iter().find_map(in_change).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
+}
+
+/// Refuses the definitions that name columns as only version 4 does. DDL makes none before then, but a backup may have them.
+pub(super) fn refuse_numbered_definitions(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    let is_numbered =
+        |change: &CatalogChange| match change.descriptor().and_then(|(_, descriptor)| descriptor) {
+            Some(Descriptor::Object(Object::Routine(routine))) => routine.bound_body().is_some(),
+            Some(Descriptor::Object(Object::View(view))) => view.query.numbers_fields(),
+            Some(Descriptor::Object(Object::Type(ty))) => {
+                matches!(&ty.kind, TypeKind::Composite(c) if !c.dropped.is_empty())
+            }
+            Some(Descriptor::Table(table)) => {
+                let conditions =
+                    table.notes.security.policies.iter().flat_map(|p| p.using.iter().chain(&p.check));
+                conditions.chain(table.materialized.iter().map(|m| &m.query)).any(Sql::numbers_fields)
+            }
+            _ => false,
+        };
+    match changes.iter().any(is_numbered) {
+        true => Err(CatalogError::Gated { feature: "a definition of release 0.4" }),
+        false => Ok(()),
+    }
 }
 
 fn in_change(change: &CatalogChange) -> Option<&'static str> {

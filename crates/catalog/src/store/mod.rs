@@ -41,7 +41,7 @@ use meridian_kv_api::{
     ChangePosition, ChangesRequest, Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound,
     ReadOnlyOptions, ScanRequest,
 };
-use meridian_types::{Key, Span, Timestamp, limits};
+use meridian_types::{Key, Span, Timestamp, Version, limits};
 
 pub use claims::Claims;
 pub(crate) use codec::{Changes, CodecError, Descriptor, data_type};
@@ -115,6 +115,8 @@ pub enum CatalogChange {
     DropRole(String),
     /// Sets [`CatalogVersion::logs_changes`]. The gate `ChangeLog` must be open.
     BeginChangeLog,
+    /// Raises [`CatalogVersion::cluster`]. The cluster must have this version.
+    Upgrade(Version),
 }
 
 /// The stored version of the catalog.
@@ -130,6 +132,8 @@ pub struct CatalogVersion {
     /// Transactions on published tables write the change log. Once set, it is set in all later versions. It also
     /// records that the cluster has version 3: see [`CatalogSnapshot::has`].
     pub logs_changes: bool,
+    /// The cluster's version, from 4 on. It never falls.
+    pub cluster: Version,
 }
 
 /// The two records that a node reads to renew its schema lease.
@@ -260,7 +264,7 @@ impl CatalogStore {
     /// Reads the whole catalog. The snapshot carries the transaction's read timestamp, or [`Timestamp::ZERO`] if it has
     /// none.
     pub async fn load(txn: &dyn KvTxn) -> Result<CatalogSnapshot, CatalogError> {
-        let CatalogVersion { version, logs_changes, .. } = Self::version(txn).await?;
+        let CatalogVersion { version, logs_changes, cluster, .. } = Self::version(txn).await?;
         let mut descriptors = Vec::new();
         for (key, value) in scan(txn, SystemKey::descriptors()).await? {
             descriptors.push(Descriptor::decode(&value).map_err(|e| corrupt(&key, &e))?);
@@ -268,7 +272,7 @@ impl CatalogStore {
         let statistics = Self::statistics(txn, SystemKey::all_statistics()).await?;
         let read_at = txn.read_timestamp().unwrap_or(Timestamp::ZERO);
         let snapshot = CatalogSnapshot::of(version, read_at, descriptors).with_statistics(statistics);
-        Ok(snapshot.with_change_log(logs_changes).with_roles(Self::roles(txn).await?))
+        Ok(snapshot.with_gates(logs_changes, cluster).with_roles(Self::roles(txn).await?))
     }
 
     /// The statistics of the tables in a span. A table's own record comes before those of its columns.
@@ -318,7 +322,8 @@ impl CatalogStore {
         known: &CatalogSnapshot,
     ) -> Result<CatalogSnapshot, CatalogError> {
         let (found, changes) = Self::read_version(txn, Locking::SHARED).await?;
-        let is_comparable = known.version() > 0 && known.logs_changes() == found.logs_changes;
+        let is_comparable = known.version() > 0
+            && (known.logs_changes(), known.cluster()) == (found.logs_changes, found.cluster);
         let changed = is_comparable.then(|| changes.between(known.version(), found.version)).flatten();
         let Some(changed) = changed else { return Self::load(txn).await };
         let mut next = Vec::with_capacity(changed.len());
@@ -418,6 +423,14 @@ impl CatalogStore {
         stored.version += 1;
         let changes: Vec<CatalogChange> = changes.into_iter().collect();
         stored.logs_changes |= changes.contains(&CatalogChange::BeginChangeLog);
+        for change in &changes {
+            if let CatalogChange::Upgrade(version) = change {
+                stored.cluster = stored.cluster.max(*version);
+            }
+        }
+        if stored.cluster < meridian_types::Gate::Catalog4.version() {
+            gated::refuse_numbered_definitions(&changes)?;
+        }
         if !stored.logs_changes {
             gated::refuse_later_features(&changes)?;
         }

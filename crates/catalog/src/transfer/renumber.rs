@@ -5,7 +5,7 @@
 
 use crate::collation::{self, CollationDesc, KeyCollation};
 use crate::inheritance::Lineage;
-use crate::object::{Callee, CastDesc, OperatorDesc, ROUTINE_MARK};
+use crate::object::{Atomic, Callee, CastDesc, OperatorDesc, ROUTINE_MARK};
 use crate::row_type;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -397,10 +397,13 @@ impl Renumber<'_> {
                 let default = default.map(|text| self.text(text));
                 TypeKind::Domain(DomainDesc { base: self.ty(base), not_null, default, checks })
             }
-            TypeKind::Composite(CompositeDesc { relation, fields }) => TypeKind::Composite(CompositeDesc {
-                relation: (self.id)(relation),
-                fields: fields.into_iter().map(field).collect(),
-            }),
+            TypeKind::Composite(CompositeDesc { relation, fields, dropped }) => {
+                TypeKind::Composite(CompositeDesc {
+                    relation: (self.id)(relation),
+                    fields: fields.into_iter().map(field).collect(),
+                    dropped,
+                })
+            }
         };
         let before = TypeDesc { head, array_oid: (self.id)(array_oid), kind };
         let mut after = TypeDesc { head: self.head(before.head.clone()), ..before.clone() };
@@ -465,7 +468,10 @@ impl Renumber<'_> {
         }
         RoutineDesc {
             aggregate,
-            atomic: routine.atomic.map(|named| named.into_iter().map(|id| self.of_object(id)).collect()),
+            atomic: routine.atomic.map(|atomic| match atomic {
+                Atomic::Bound(sql) => Atomic::Bound(self.sql(sql)),
+                Atomic::Text(named) => Atomic::Text(named.into_iter().map(|id| self.of_object(id)).collect()),
+            }),
             head: self.head(routine.head),
             parameters: routine.parameters.into_iter().map(parameter).collect(),
             returns,

@@ -5,14 +5,13 @@ use meridian_datum::{Batch, Result, SqlError};
 use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
 use meridian_plan::{Expr, Plan};
 
-use super::{TableRow, Triggers, literal_row, table_batch};
+use super::{Constraints, TableRow, Triggers, literal_row, table_batch};
 use crate::context::Ctx;
 use crate::ops::{self, project};
 
 /// Hands each row to the triggers; returns how many they have not left alone.
 pub(super) async fn run(ctx: Ctx<'_>, plan: &Modify, out: &mut Vec<Batch>) -> Result<u64> {
-    let triggers = Triggers::of(ctx.stmt, &plan.table);
-    let triggers = triggers.ok_or_else(|| SqlError::internal("the view has triggers"))?;
+    let triggers = Triggers::of(ctx.stmt, &plan.table).unwrap_or_else(|| Triggers::none(&plan.table));
     let (event, assignments): (_, &[(usize, Expr)]) = match &plan.action {
         ModifyAction::Insert { .. } => (TriggerEvent::Insert, &[]),
         ModifyAction::Update { assignments, .. } => (TriggerEvent::Update, assignments),
@@ -26,7 +25,9 @@ pub(super) async fn run(ctx: Ctx<'_>, plan: &Modify, out: &mut Vec<Batch>) -> Re
             let mut written = Vec::new();
             for row in new_rows(ctx, source).await? {
                 ctx.stmt.checkpoint().await?;
-                written.extend(triggers.instead(ctx.stmt, event, None, Some(row)).await?);
+                let Some(row) = triggers.instead(ctx.stmt, event, None, Some(row)).await? else { continue };
+                check_options(ctx, plan, &row).await?;
+                written.push(row);
             }
             returning(ctx, plan, &table_batch(&plan.table, &written), out).await?;
             written.len()
@@ -51,6 +52,7 @@ pub(super) async fn run(ctx: Ctx<'_>, plan: &Modify, out: &mut Vec<Batch>) -> Re
                     let Some(row) = triggers.instead(ctx.stmt, event, Some(&old), new).await? else {
                         continue;
                     };
+                    check_options(ctx, plan, &row).await?;
                     written += 1;
                     // What is removed is returned as it was.
                     let mut row = if event == TriggerEvent::Delete { old } else { row };
@@ -65,6 +67,16 @@ pub(super) async fn run(ctx: Ctx<'_>, plan: &Modify, out: &mut Vec<Batch>) -> Re
     };
     triggers.after_statement(ctx.stmt, event, &changed).await?;
     Ok(written as u64)
+}
+
+/// Checks the row that a trigger has returned against `WITH CHECK OPTION` of the views above the trigger's.
+async fn check_options(ctx: Ctx<'_>, plan: &Modify, row: &TableRow) -> Result<()> {
+    let checks = match &plan.action {
+        ModifyAction::Insert { on_conflict: Some(on_conflict), .. } => &on_conflict.view_checks,
+        _ => &plan.checks,
+    };
+    let constraints = Constraints::of_statement(&plan.table, checks);
+    constraints.check(ctx, std::slice::from_ref(row)).await.map_err(|(_, error)| error)
 }
 
 /// The rows of an INSERT.

@@ -297,7 +297,13 @@ impl Scope<'_> {
         let catalog = present.as_ref().map_or(&self.stmt().catalog, |present| &present.catalog);
         // Some of these functions change the session.
         meridian_budget::shielded(|| {
-            meridian_catalog::evaluate(*function, &args, catalog, &*self.stmt().session)
+            meridian_catalog::evaluate(
+                *function,
+                &args,
+                catalog,
+                &*self.stmt().session,
+                meridian_plan::pretty,
+            )
         })
     }
 }

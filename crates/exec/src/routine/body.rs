@@ -39,7 +39,7 @@ impl Body {
         let code = match desc.language {
             Language::PlPgSql => Code::Block(parse_body(&desc.body)?),
             Language::Sql => {
-                let statements = meridian_plan::parse(&desc.body).map_err(SqlError::without_position)?;
+                let statements = meridian_plan::parse(&desc.code()).map_err(SqlError::without_position)?;
                 Code::Sql(
                     statements
                         .iter()

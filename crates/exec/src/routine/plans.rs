@@ -445,6 +445,10 @@ pub(super) fn fields_of(planned: &PlannedStatement) -> Fields {
 
 /// Says in which statement an error came up.
 pub(super) fn in_statement(error: SqlError, text: &str) -> SqlError {
+    // A body without quotes is run from a text with marks, which no client can be sent.
+    if text.contains('\0') {
+        return error.without_position();
+    }
     error.without_position().with_context(|| format!("SQL statement \"{text}\""))
 }
 

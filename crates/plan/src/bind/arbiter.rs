@@ -102,7 +102,7 @@ impl Binder<'_> {
         wanted: &mut Wanted,
     ) -> Result<()> {
         if self.written.is_none() {
-            wanted.columns.push(conflict_column(row.table, name)?);
+            wanted.columns.push(conflict_column(row.table, &self.resolver.unmarked_ident(name))?);
             return Ok(());
         }
         let column = ast::Expr::Identifier(name.clone());

@@ -32,7 +32,7 @@ impl Binder<'_> {
         if !to.is_composite() {
             return Err(SqlError::cannot_cast("record", &to.to_string()).at(at));
         }
-        let items = match row {
+        let mut items = match row {
             Expr::Row(items) => items,
             Expr::Cast { input, to: own, .. } if own.is_composite() && matches!(*input, Expr::Row(_)) => {
                 return self.cast_row(*input, to, context, at);
@@ -44,6 +44,10 @@ impl Binder<'_> {
             }
             row => return Err(SqlError::cannot_cast(&row.ty().to_string(), &to.to_string()).at(at)),
         };
+        // The type may have got more fields since the row was stored.
+        if self.resolver.stored.is_some() && items.len() < fields.len() {
+            items.resize(fields.len(), Expr::null(DataType::Unknown));
+        }
         if items.len() != fields.len() {
             let few = if items.len() < fields.len() { "few" } else { "many" };
             return Err(SqlError::cannot_cast("record", &to.to_string())

@@ -5,7 +5,7 @@
 //! folded, AND is not flattened.
 
 use meridian_catalog::{
-    Callee, CatalogFunction, FUNCTION_MARK, Mode, extension_of, quote_ident, stored_constant,
+    Callee, CatalogFunction, CatalogSnapshot, FUNCTION_MARK, Mode, extension_of, quote_ident, stored_constant,
 };
 use meridian_datum::{DataType, Datum, EvalContext, TimeZone, to_text};
 
@@ -26,9 +26,9 @@ pub(super) struct Named {
 }
 
 /// The text of an expression over these columns. `None` where it has no text of this form.
-pub(super) fn deparse(e: &Expr, columns: &[Named]) -> Option<String> {
+pub(super) fn deparse(e: &Expr, columns: &[Named], snapshot: &CatalogSnapshot) -> Option<String> {
     let mut out = String::new();
-    Writer { columns, out: &mut out }.write(e)?;
+    Writer { snapshot, columns, out: &mut out }.write(e)?;
     Some(out)
 }
 
@@ -41,13 +41,14 @@ pub(super) fn function_name(name: &str) -> String {
 }
 
 /// The text of a constant.
-pub(super) fn constant(value: &Datum, ty: &DataType) -> String {
+pub(super) fn constant(value: &Datum, ty: &DataType, snapshot: &CatalogSnapshot) -> String {
     let mut out = String::new();
-    Writer { columns: &[], out: &mut out }.constant(value, ty);
+    Writer { snapshot, columns: &[], out: &mut out }.constant(value, ty);
     out
 }
 
 struct Writer<'a> {
+    snapshot: &'a CatalogSnapshot,
     columns: &'a [Named],
     out: &'a mut String,
 }
@@ -284,7 +285,7 @@ impl Writer<'_> {
             self.out.extend(["NULL::", &ty.stored_name()]);
             return;
         }
-        if let Some(text) = stored_constant(value, ty) {
+        if let Some(text) = stored_constant(value, ty, self.snapshot) {
             return self.text(&text);
         }
         let text = match value {

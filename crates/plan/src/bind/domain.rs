@@ -119,6 +119,7 @@ impl Binder<'_> {
         let text = deparse::deparse(
             &written?,
             &[deparse::Named { col, name: deparse::VALUE.to_owned(), ty: ty.clone() }],
+            self.ctx.snapshot,
         );
         Ok((lowered, text.map_or_else(|| self.pinned_text(ast), Ok)?))
     }

@@ -190,7 +190,12 @@ impl Binder<'_> {
         Ok((conjuncts(condition), scope))
     }
 
-    fn table_factor(&mut self, t: &TableFactor, left: &FromScope, parent: &Scope<'_>) -> Result<FromItem> {
+    pub(super) fn table_factor(
+        &mut self,
+        t: &TableFactor,
+        left: &FromScope,
+        parent: &Scope<'_>,
+    ) -> Result<FromItem> {
         let item = self.bind_factor(t, left, parent)?;
         if let Some(findings) = &mut self.findings {
             findings.note_item(t, &item.scope);
@@ -199,10 +204,11 @@ impl Binder<'_> {
     }
 
     fn bind_factor(&mut self, t: &TableFactor, left: &FromScope, parent: &Scope<'_>) -> Result<FromItem> {
+        let positional = alias_of(t).and_then(|alias| self.resolver.positional(alias));
+        let alias = positional.as_ref().or(alias_of(t));
         match t {
             TableFactor::Table {
                 name,
-                alias,
                 args,
                 with_hints,
                 version,
@@ -216,34 +222,32 @@ impl Binder<'_> {
                     return Err(SqlError::unsupported("a table hint").at(position_of(name)));
                 }
                 match (args, sample) {
-                    (Some(a), _) => {
-                        self.table_function(name, &a.args, *with_ordinality, alias.as_ref(), left, parent)
-                    }
-                    (None, None) => self.named_table(name, alias.as_ref(), parent),
+                    (Some(a), _) => self.table_function(name, &a.args, *with_ordinality, alias, left, parent),
+                    (None, None) => self.named_table(name, alias, parent),
                     (None, Some(sample)) => {
-                        let item = self.named_table(name, alias.as_ref(), parent)?;
+                        let item = self.named_table(name, alias, parent)?;
                         self.sampled(item, name, sample, parent)
                     }
                 }
             }
-            TableFactor::Function { name, args, with_ordinality, alias, .. } => {
-                self.table_function(name, args, *with_ordinality, alias.as_ref(), left, parent)
+            TableFactor::Function { name, args, with_ordinality, .. } => {
+                self.table_function(name, args, *with_ordinality, alias, left, parent)
             }
-            TableFactor::UNNEST { alias, array_exprs, with_offset, with_ordinality, .. } => {
+            TableFactor::UNNEST { array_exprs, with_offset, with_ordinality, .. } => {
                 if *with_offset {
                     return Err(SqlError::unsupported("UNNEST WITH OFFSET"));
                 }
                 let exprs: Vec<&ast::Expr> = array_exprs.iter().collect();
-                self.function_item("unnest", (&exprs, &[]), *with_ordinality, alias.as_ref(), left, parent, 0)
+                self.function_item("unnest", (&exprs, &[]), *with_ordinality, alias, left, parent, 0)
             }
-            TableFactor::Derived { lateral, subquery, alias, sample } => {
+            TableFactor::Derived { lateral, subquery, sample, .. } => {
                 if sample.is_some() {
                     let message = "syntax error at or near \"tablesample\"";
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
                 }
-                self.derived(*lateral, subquery, alias.as_ref(), left, parent)
+                self.derived(*lateral, subquery, alias, left, parent)
             }
-            TableFactor::NestedJoin { table_with_joins, alias } => {
+            TableFactor::NestedJoin { table_with_joins, .. } => {
                 let item = self.table_with_joins(table_with_joins, left, parent)?;
                 match alias {
                     None => Ok(item),
@@ -599,6 +603,23 @@ fn tableoid(oid: u32, never_null: Option<Expr>) -> ScopeColumn {
 /// The system column `tableoid` with a given value.
 pub(super) fn tableoid_column(expr: Expr) -> ScopeColumn {
     ScopeColumn { name: "tableoid".into(), expr, hidden: true, origin: (0, 0) }
+}
+
+pub(super) fn alias_of(factor: &TableFactor) -> Option<&ast::TableAlias> {
+    match factor {
+        TableFactor::Table { alias, .. }
+        | TableFactor::Derived { alias, .. }
+        | TableFactor::Function { alias, .. }
+        | TableFactor::UNNEST { alias, .. }
+        | TableFactor::NestedJoin { alias, .. } => alias.as_ref(),
+        _ => None,
+    }
+}
+
+/// The name by which a write knows its target: its alias, or its mark in stored SQL.
+pub(super) fn target_alias(name: &ast::ObjectName, alias: Option<&ast::Ident>) -> Option<String> {
+    let mark = || name.0.first()?.as_ident().filter(|first| Mark::of(&first.value).is_some());
+    alias.or_else(mark).map(name_of)
 }
 
 /// Makes an alias from a relation's mark in stored SQL.

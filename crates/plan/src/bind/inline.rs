@@ -20,7 +20,7 @@ const PARTS_MAX: usize = 1_000;
 /// The body as a SELECT, if it does nothing but give a value.
 fn query_of(desc: &RoutineDesc) -> Option<String> {
     if desc.language == Language::Sql {
-        return Some(desc.body.clone());
+        return Some(desc.code().into_owned());
     }
     let block = parse_body(&desc.body).ok().filter(|b| b.declarations.is_empty() && b.handlers.is_empty())?;
     match block.steps.as_slice() {

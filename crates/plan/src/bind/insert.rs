@@ -7,12 +7,12 @@ use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, ConflictTarget, OnConflictAction, OnInsert, SetExpr, TableObject};
 
 use super::expr::{Clause, Cx, position};
-use super::from::table_columns;
+use super::from::{table_columns, target_alias};
 use super::part::{Assigned, Place};
 use super::query::Consumer;
 use super::scope::{FromScope, Scope, ScopeTable};
 use super::view_write::Write;
-use super::{At, Binder, BoundQuery, name_of, names_of, pos, position_of};
+use super::{At, Binder, BoundQuery, names_of, pos, position_of};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalAction, LogicalConflict, LogicalConflictUpdate, LogicalModify, Rel};
 use crate::parse::Overriding;
@@ -35,7 +35,7 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("INSERT into something other than a table"));
         };
         let table = self.target(name, Write::Insert)?;
-        let alias = i.table_alias.as_ref().map(|a| name_of(&a.alias));
+        let alias = target_alias(name, i.table_alias.as_ref().map(|a| &a.alias));
         let columns = self.insert_columns(&table, &i.columns, parent)?;
         let target = self.reach_target(&table);
         self.effects.accesses.target_inserts(target, columns.iter().map(|place| place.ordinal));
@@ -155,6 +155,9 @@ impl Binder<'_> {
         }
         let types: Vec<_> = columns.iter().map(|place| place.ty.base()).collect();
         let bound = self.query_for(Consumer::Insert(&types), q, parent)?;
+        if let Some(findings) = &mut self.findings {
+            findings.note_types(q, &bound.columns.iter().map(|c| c.ty.clone()).collect::<Vec<_>>());
+        }
         let at = pos(ast::Spanned::span(q));
         self.check_width(columns, listed, bound.columns.len(), at)?;
         let mut given = Vec::with_capacity(bound.columns.len());

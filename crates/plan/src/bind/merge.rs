@@ -10,12 +10,12 @@ use meridian_kv_api::Locking;
 use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind, TableFactor};
 
 use super::expr::{Clause, Cx, position};
-use super::from::conjuncts;
+use super::from::{conjuncts, target_alias};
 use super::insert::{check_insertable, is_default};
 use super::part::Place;
 use super::scope::{FromScope, Scope};
 use super::view_write::Write;
-use super::{Binder, BoundQuery, name_of, names_of, pos};
+use super::{Binder, BoundQuery, names_of, pos};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalAction, LogicalMergeClause, LogicalModify, MergeAction, Rel};
 use crate::parse::Overriding;
@@ -49,7 +49,7 @@ impl Binder<'_> {
         };
         let table = self.merge_target(name)?;
         let routed = self.is_routed(&table, name)?;
-        let alias = alias.as_ref().map(|a| name_of(&a.name));
+        let alias = target_alias(name, alias.as_ref().map(|a| &a.name));
         let deletes = m.clauses.iter().any(|clause| matches!(clause.action, ast::MergeAction::Delete { .. }));
         let locking = if deletes { Locking::ROW } else { Locking::UPDATE };
         let (target, old_cols) = self.locked_target(&table, routed, locking)?;
@@ -61,8 +61,7 @@ impl Binder<'_> {
         hidden.tables.iter_mut().for_each(|t| t.invisible = true);
         let mut around = Scope::child(parent);
         around.from = hidden.clone();
-        let item = ast::TableWithJoins { relation: m.source.clone(), joins: Vec::new() };
-        let source = self.bind_from_clause(&[item], &around)?;
+        let source = self.table_factor(&m.source, &FromScope::default(), &around)?;
         refuse_same_name(&names, &source.scope)?;
         let mut both = Scope::child(parent);
         both.from = names.beside(source.scope.clone());
@@ -84,6 +83,10 @@ impl Binder<'_> {
         }
         if written.deletes {
             self.effects.accesses.target_deletes(reached);
+        }
+        // The count of rows, and the locks on them, would otherwise need no privilege.
+        if clauses.iter().any(|clause| matches!(clause.action, MergeAction::Nothing)) {
+            self.effects.accesses.target_is_read(reached);
         }
         let keeps_unmatched = clauses.iter().any(|c| !c.matched);
         let kind = if keeps_unmatched { JoinKind::Left } else { JoinKind::Inner };

@@ -4,6 +4,7 @@
 //!   SET a[1] = 5, a[2] = 6      a = with_element(with_element(a, 5, [1]), 6, [2])
 //! ```
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogFunction, ROW_REGION, TableRef};
@@ -18,6 +19,7 @@ use super::hstore::is_hstore;
 use super::scope::Scope;
 use super::{At, Binder, name_of, position_of};
 use crate::expr::Expr;
+use crate::parse::ExtraClauses;
 
 /// What a value is assigned to.
 #[derive(Clone, Debug)]
@@ -72,6 +74,26 @@ impl Place {
     }
 }
 
+/// The column that a target of a write names, and the way to the part of it that is assigned.
+pub(super) fn assigned_part<'t>(
+    clauses: &'t ExtraClauses,
+    name: &'t ast::ObjectName,
+) -> Result<(&'t ast::Ident, Cow<'t, [ast::AccessExpr]>)> {
+    let unsupported = || SqlError::unsupported("this assignment target").at(position_of(name));
+    let first = name.0.first().and_then(|p| p.as_ident()).ok_or_else(unsupported)?;
+    match clauses.column_part(first) {
+        Some(ast::Expr::CompoundFieldAccess { root, access_chain }) => match &**root {
+            ast::Expr::Identifier(column) => Ok((column, Cow::Borrowed(access_chain.as_slice()))),
+            _ => Err(unsupported()),
+        },
+        Some(_) => Err(unsupported()),
+        None => {
+            let fields = name.0[1..].iter().filter_map(|p| p.as_ident()).cloned();
+            Ok((first, fields.map(|f| ast::AccessExpr::Dot(ast::Expr::Identifier(f))).collect()))
+        }
+    }
+}
+
 fn call(def: &'static FunctionDef, args: Vec<Expr>, result_type: DataType) -> Expr {
     let arg_types = args.iter().map(Expr::ty).collect();
     Expr::Call { function: Arc::new(ResolvedFunction { def, arg_types, result_type }), args }
@@ -85,26 +107,11 @@ impl Binder<'_> {
         name: &ast::ObjectName,
         scope: &Scope<'_>,
     ) -> Result<Place> {
-        let Some(first) = name.0.first().and_then(|p| p.as_ident()) else {
-            return Err(SqlError::unsupported("this assignment target"));
-        };
-        let taken = self.clauses.column_part(first).cloned();
-        let (column, chain) = match &taken {
-            Some(ast::Expr::CompoundFieldAccess { root, access_chain }) => match &**root {
-                ast::Expr::Identifier(column) => (column.clone(), access_chain.clone()),
-                _ => return Err(SqlError::unsupported("this assignment target").at(position_of(name))),
-            },
-            Some(_) => return Err(SqlError::unsupported("this assignment target").at(position_of(name))),
-            None => {
-                let fields = name.0[1..].iter().filter_map(|p| p.as_ident()).cloned();
-                let fields = fields.map(|f| ast::AccessExpr::Dot(ast::Expr::Identifier(f)));
-                (first.clone(), fields.collect())
-            }
-        };
-        let ordinal = self.target_column(table, &column)?;
+        let (column, chain) = assigned_part(self.clauses, name)?;
+        let ordinal = self.target_column(table, column)?;
         let desc = &table.columns[ordinal];
         let mut place = Place::column(ordinal, desc.ty.clone(), position_of(name));
-        let mut rest = chain.as_slice();
+        let mut rest: &[ast::AccessExpr] = &chain;
         while let Some(access) = rest.first() {
             let container = place.ty.base();
             let count = match access {
@@ -112,7 +119,7 @@ impl Binder<'_> {
                     let ast::Expr::Identifier(field) = field else {
                         return Err(SqlError::unsupported("this assignment target").at(place.at));
                     };
-                    let field = name_of(field);
+                    let field = self.resolver.unmarked(&name_of(field));
                     let (number, ty) = field_of(&container, &field, &desc.name).at(place.at)?;
                     place.steps.push(Step::Field(number, field));
                     place.ty = ty;

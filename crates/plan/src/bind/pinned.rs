@@ -5,7 +5,7 @@ use meridian_catalog::{Callee, FUNCTION_MARK, extension_of};
 use meridian_datum::{DataType, Result};
 use sqlparser::ast::{self, VisitMut};
 
-use super::func::{is_row_constructor, marked_rows};
+use super::func::marked_rows;
 use super::{Binder, Resolver, function_names};
 use crate::parse::{dotted, parse_type};
 use crate::walk::{rewrite_exprs, try_rewrite_exprs};
@@ -16,7 +16,7 @@ pub(super) fn with_marked_rows<T: VisitMut + Clone>(tree: &T) -> T {
     let mut copy = tree.clone();
     rewrite_exprs(&mut copy, |e| {
         if let ast::Expr::Function(f) = e
-            && let Some(marked) = marked_rows(f).filter(|_| !is_row_constructor(f))
+            && let Some(marked) = marked_rows(f)
         {
             *f = marked;
         }

@@ -106,7 +106,7 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<Pro
         blocks: Vec::new(),
     };
     let op = match desc.language {
-        Language::Sql => Op::Return(compiler.query(&desc.body, Some(&routine.result))?),
+        Language::Sql => Op::Return(compiler.query(&desc.code(), Some(&routine.result))?),
         Language::PlPgSql => compiler.block(&parse_body(&desc.body).ok()?)?,
     };
     Some(Program { variables: compiler.variables.0[0].values.len(), ops: vec![op] })

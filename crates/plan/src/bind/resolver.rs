@@ -7,9 +7,10 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Authority, DatabaseDesc, Mark, Object, ObjectId, Part, Relation, Side, TableId, TableRef,
+    Authority, ColumnList, DatabaseDesc, Mark, Object, ObjectId, Part, Relation, Side, Sql, TableId, TableRef,
 };
 use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast;
 
 use super::undefined_table;
 use crate::PlanContext;
@@ -71,8 +72,13 @@ impl<'a> Resolver<'a> {
         Ok(self.ctx.snapshot.resolve(self.ctx.database, self.ctx.search_path, self.ctx.user, schema, table))
     }
 
+    /// The object or column that a mark's number stands for.
+    fn referenced(&self, number: usize) -> Option<(ObjectId, Part)> {
+        Sql::held_by(number).or_else(|| self.stored.as_ref()?.get(number).copied())
+    }
+
     fn marked_relation(&self, number: usize) -> Option<Relation> {
-        let (id, _) = *self.stored.as_ref()?.get(number)?;
+        let (id, _) = self.referenced(number)?;
         let snapshot = self.ctx.snapshot;
         let table = snapshot.table(TableId(id.0)).cloned().map(Relation::Table);
         table.or_else(|| snapshot.object(id).cloned().map(Relation::Object))
@@ -87,6 +93,21 @@ impl<'a> Resolver<'a> {
         }
     }
 
+    /// [`Self::unmarked`] for an identifier, which keeps its position.
+    pub(super) fn unmarked_ident(&self, ident: &ast::Ident) -> ast::Ident {
+        ast::Ident { value: self.unmarked(&ident.value), ..ident.clone() }
+    }
+
+    /// The alias with its columns by position, if stored SQL lists them by number.
+    pub(super) fn positional(&self, alias: &ast::TableAlias) -> Option<ast::TableAlias> {
+        let list = ColumnList::of(&alias.columns.first()?.name.value)?;
+        let object = |number| Some(self.referenced(number)?.0);
+        let names = list.names(self.ctx.snapshot, &object, &|_, name| name.to_owned());
+        let column =
+            |name| ast::TableAliasColumnDef { name: ast::Ident::with_quote('"', name), data_type: None };
+        Some(ast::TableAlias { columns: names.into_iter().map(column).collect(), ..alias.clone() })
+    }
+
     pub(super) fn side_name(&self, side: Side<'_>) -> String {
         match side {
             Side::Reference(number) => self.marked_column(number),
@@ -95,8 +116,7 @@ impl<'a> Resolver<'a> {
     }
 
     fn marked_column(&self, number: usize) -> String {
-        let reference = self.stored.as_ref().and_then(|refs| refs.get(number));
-        let Some(&(id, Part::Column(column))) = reference else { return String::new() };
+        let Some((id, Part::Column(column))) = self.referenced(number) else { return String::new() };
         self.ctx.snapshot.column_name(id, column).unwrap_or_default().to_owned()
     }
 

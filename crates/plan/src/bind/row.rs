@@ -10,7 +10,7 @@ use sqlparser::ast;
 
 use super::Binder;
 use super::expr::disjunction;
-use super::scope::ScopeTable;
+use super::scope::{ScopeColumn, ScopeTable};
 use crate::expr::Expr;
 use crate::parse::markers::is_whole_row;
 
@@ -76,6 +76,28 @@ pub(crate) fn is_expanded(e: &ast::Expr) -> bool {
     matches!(access_chain.last(), Some(ast::AccessExpr::Dot(ast::Expr::Identifier(i))) if is_whole_row(&i.value))
 }
 
+/// The hidden column whose type is that of a function's rows.
+const ROW_TYPE: &str = "\0row type";
+
+/// That column, if the function returns a row type or a composite type.
+pub(super) fn type_column(ty: &DataType) -> Option<ScopeColumn> {
+    let column =
+        || ScopeColumn { name: ROW_TYPE.into(), expr: Expr::null(ty.clone()), hidden: true, origin: (0, 0) };
+    (ty.is_composite() && !is_record(ty)).then(column)
+}
+
+/// The `t` of `(t)` and of `(t.*)`, and whether there is a star.
+pub(super) fn named_row(e: &ast::Expr) -> Option<(&ast::Ident, bool)> {
+    match super::expr::strip_nested(e) {
+        ast::Expr::Identifier(name) => Some((name, false)),
+        ast::Expr::CompoundIdentifier(parts) => match parts.as_slice() {
+            [name, star] if is_whole_row(&star.value) => Some((name, true)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
 impl Binder<'_> {
     /// A table's row as one value, which is compared as a whole: two NULLs are the same in it.
     pub(super) fn row_value(&mut self, table: &ScopeTable) -> Expr {
@@ -87,6 +109,7 @@ impl Binder<'_> {
         let own =
             table_oid.and(visible().next()).and_then(|first| self.ctx.snapshot.user_type(first.origin.0));
         let ty = own
+            .or_else(|| table.columns.iter().find(|c| &*c.name == ROW_TYPE).map(|c| c.expr.ty()))
             .filter(|ty| ty.fields().len() == items.len())
             .unwrap_or_else(|| anonymous(visible().map(|c| self.field_of(&c.name, &c.expr)).collect()));
         if !table.is_optional {

@@ -8,7 +8,7 @@ use meridian_datum::{
 };
 use sqlparser::ast::{self, DateTimeField, TrimWhereField};
 
-use super::expr::{Clause, Cx, conjunction, position, strip_nested};
+use super::expr::{Clause, Cx, conjunction, position};
 use super::hstore::is_hstore;
 use super::scope::find_table;
 use super::{At, Binder, name_of, pos};
@@ -125,6 +125,9 @@ impl Binder<'_> {
         let mut rest = chain;
         let mut value = match self.column_of_row(root, chain, cx)? {
             Some(column) => {
+                if let (Some(findings), ast::AccessExpr::Dot(name)) = (&mut self.findings, &rest[0]) {
+                    findings.note_expr(name, &column);
+                }
                 rest = &rest[1..];
                 column
             }
@@ -134,11 +137,15 @@ impl Binder<'_> {
             self.declare_result(&self.domain_of(root).unwrap_or(DataType::Unknown));
         }
         while let Some(access) = rest.first() {
+            if let Some(findings) = &mut self.findings {
+                findings.note_container(access, value.ty());
+            }
             if let ast::AccessExpr::Dot(name) = access {
                 let ast::Expr::Identifier(name) = name else {
                     return Err(SqlError::unsupported(format!("field {name}")).at(position(root)));
                 };
-                value = self.field(value, &name_of(name), pos(name.span))?;
+                let field = self.resolver.unmarked(&name_of(name));
+                value = self.field(value, &field, pos(name.span))?;
                 rest = &rest[1..];
                 continue;
             }
@@ -151,20 +158,20 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    /// `(t).a`, where `t` is a table's name: its column.
+    /// `(t).a` and `(t.*).a`, where `t` is a table's name: its column.
     fn column_of_row(
         &mut self,
         root: &ast::Expr,
         chain: &[ast::AccessExpr],
         cx: &mut Cx<'_, '_>,
     ) -> Result<Option<Expr>> {
-        let ast::Expr::Identifier(row) = strip_nested(root) else { return Ok(None) };
+        let Some((row, is_starred)) = super::row::named_row(root) else { return Ok(None) };
         let Some(ast::AccessExpr::Dot(ast::Expr::Identifier(column))) = chain.first() else {
             return Ok(None);
         };
         let name = name_of(row);
         let is_table = find_table(cx.scope, None, &name).is_some();
-        if !is_table || self.find_column(cx.scope, &name, pos(row.span))?.is_some() {
+        if !is_table || !is_starred && self.find_column(cx.scope, &name, pos(row.span))?.is_some() {
             return Ok(None);
         }
         self.qualified_column(cx.scope, &[name], &name_of(column), pos(row.span)).map(Some)

@@ -132,6 +132,7 @@ impl Binder<'_> {
         if name == "pg_get_keywords" && args.is_empty() && !ordinality {
             return self.key_words(alias);
         }
+        let earlier = self.findings.as_ref().map_or(0, |findings| findings.pending_results());
         let (function, args, mut outputs) = match name {
             _ if is_rows_from(name) => self.side_by_side(args, &mut cx)?,
             _ => self.function_columns(written, (args, names), alias, &mut cx, at)?,
@@ -151,6 +152,9 @@ impl Binder<'_> {
             outputs.push(("ordinality".into(), DataType::Int8));
         }
         let cols = self.draft.new_cols(outputs.len());
+        if let Some(findings) = &mut self.findings {
+            findings.note_function_item(cols.first().copied(), earlier);
+        }
         self.note_function(&function, &args, &cols)?;
         // A function's only column takes the alias of the table.
         let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name)
@@ -182,6 +186,10 @@ impl Binder<'_> {
                 let is_null = Expr::IsNull { input: Box::new(checked), negated: false };
                 Some(Expr::IsNull { input: Box::new(is_null), negated: true })
             }
+            _ => None,
+        };
+        let row_type = match &function {
+            SetFunction::Routine(routine) if !ordinality => super::row::type_column(&routine.result),
             _ => None,
         };
         let inlined = match &function {
@@ -226,6 +234,7 @@ impl Binder<'_> {
                 }),
             },
         };
+        item.scope.tables[0].columns.extend(row_type);
         if let Some(value) = value {
             let name = item.scope.tables[0].alias.clone();
             if item.scope.columns.iter().all(|(c, _)| c.name != name) {
@@ -274,6 +283,15 @@ impl Binder<'_> {
     ) -> Result<Rows> {
         let bound = args.iter().map(|a| Ok((self.expr(a, cx)?, position(a)))).collect::<Result<_>>()?;
         let (function, args, outputs) = self.function_rows(name, bound, names, alias, at)?;
+        if let Some(findings) = &mut self.findings {
+            let row = match (&function, outputs.as_slice()) {
+                (SetFunction::Routine(routine), _) => Some(routine.result.clone()),
+                (SetFunction::JsonRecords { .. }, _) => args.first().map(|base| base.ty().base()),
+                (SetFunction::Unnest | SetFunction::Scalar(_), [(_, ty)]) => Some(ty.clone()),
+                _ => None,
+            };
+            findings.note_result(row.filter(DataType::is_composite), outputs.len());
+        }
         let fields = match outputs.as_slice() {
             [(_, ty)] if ty.is_composite() => ty.fields(),
             _ => return Ok((function, args, outputs)),

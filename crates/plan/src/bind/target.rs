@@ -1,8 +1,6 @@
 //! The parts common to all writes: the target table, defaults, checks and RETURNING.
 
-use std::sync::Arc;
-
-use meridian_catalog::{ColumnDesc, Object, ROW_REGION, Relation, TableRef, TriggerEvent, TriggerTime};
+use meridian_catalog::{ColumnDesc, Object, ROW_REGION, Relation, TableRef};
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -41,17 +39,6 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         if let Some(Relation::Object(Object::View(view))) = self.resolver.find_relation(&parts)? {
-            let event = match write {
-                Write::Insert => TriggerEvent::Insert,
-                Write::Update => TriggerEvent::Update,
-                Write::Delete => TriggerEvent::Delete,
-            };
-            let triggers = &view.head.notes.triggers;
-            if triggers.iter().any(|t| t.time == TriggerTime::Instead && t.is_about(event)) {
-                let table = Arc::new(view.as_table());
-                self.effects.note_table(&table);
-                return Ok(table);
-            }
             return self.written_view(&view, write);
         }
         let table = self.resolver.stored_table(&parts, at).map_err(|e| {
@@ -90,6 +77,7 @@ impl Binder<'_> {
 
     /// Resolves a column name of the target to its ordinal.
     pub(super) fn target_column(&self, table: &TableRef, ident: &ast::Ident) -> Result<usize> {
+        let ident = &self.resolver.unmarked_ident(ident);
         let name = name_of(ident);
         if let Some(view) = &self.written {
             return view.ordinal(ident);
@@ -168,6 +156,9 @@ impl Binder<'_> {
         parent: &Scope<'_>,
     ) -> Result<(Option<Vec<(ColId, Expr)>>, Vec<OutCol>)> {
         let Some(list) = list else { return Ok((None, Vec::new())) };
+        if let (Some(findings), Some(first)) = (&mut self.findings, list.first()) {
+            findings.note_from(first, &from);
+        }
         let mut scope = Scope::child(parent);
         scope.from = from;
         let mut exprs = Vec::with_capacity(list.len());

@@ -7,14 +7,14 @@ use sqlparser::ast::{self, AssignmentTarget, FromTable, TableFactor, UpdateTable
 
 use super::current_of::cursor_of;
 use super::expr::{Clause, Cx, position, strip_nested};
-use super::from::conjuncts;
+use super::from::{conjuncts, target_alias};
 use super::func::is_row_constructor;
 use super::insert::is_default;
 use super::part::{Assigned, Place};
 use super::scope::{FromScope, Scope};
 use super::view_query::behind_barrier;
 use super::view_write::Write;
-use super::{At, Binder, BoundQuery, name_of, position_of};
+use super::{At, Binder, BoundQuery, position_of};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalAction, LogicalModify, Rel};
 use crate::physical::JoinKind;
@@ -105,7 +105,7 @@ impl Binder<'_> {
         };
         let table = self.target(name, write)?;
         let routed = self.is_routed(&table, name)?;
-        Ok((table, alias.as_ref().map(|a| name_of(&a.name)), routed))
+        Ok((table, target_alias(name, alias.as_ref().map(|a| &a.name)), routed))
     }
 
     /// [`Binder::locked_target`] of a write whose WHERE clause may rule out partitions.
@@ -216,8 +216,7 @@ impl Binder<'_> {
                         }
                         continue;
                     }
-                    let items = row_items(&a.value)?;
-                    let values = items.as_deref().unwrap_or(std::slice::from_ref(&a.value));
+                    let values = row_items(&a.value)?.unwrap_or_else(|| vec![&a.value]);
                     if values.len() != names.len() {
                         return Err(row_mismatch(names));
                     }
@@ -278,7 +277,7 @@ impl Binder<'_> {
         let place = self.place(table, name, scope)?;
         if is_default(value) {
             place.refuse_default()?;
-            let default = self.default_of(&table.columns[place.ordinal])?;
+            let default = self.assigned_default(&table.columns[place.ordinal])?;
             return Ok((place, default));
         }
         refuse_generated(table, place.ordinal, name)?;
@@ -311,12 +310,10 @@ fn refuse_generated(table: &TableRef, ordinal: usize, name: &ast::ObjectName) ->
 }
 
 /// The items of `(1, 2)` and of `ROW(1, 2)`; `None` for anything else.
-fn row_items(e: &ast::Expr) -> Result<Option<Vec<ast::Expr>>> {
+fn row_items(e: &ast::Expr) -> Result<Option<Vec<&ast::Expr>>> {
     match strip_nested(e) {
-        ast::Expr::Tuple(values) => Ok(Some(values.clone())),
-        ast::Expr::Function(f) if is_row_constructor(f) => {
-            Ok(Some(super::func::call_syntax(f)?.args.into_iter().cloned().collect()))
-        }
+        ast::Expr::Tuple(values) => Ok(Some(values.iter().collect())),
+        ast::Expr::Function(f) if is_row_constructor(f) => Ok(Some(super::func::call_syntax(f)?.args)),
         _ => Ok(None),
     }
 }

@@ -2,12 +2,17 @@
 //!
 //! A view that shows the rows of one table one by one can be written: the statement becomes one on the table, in which the
 //! view's columns are what they are over the table's row, and its condition selects rows. The rules are PostgreSQL's.
+//!
+//! The first view on the way down that has an INSTEAD OF trigger for the write takes the place of the table.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use meridian_catalog::{CheckOption, ColumnDesc, ColumnId, Object, ObjectId, TableId, TableRef, ViewDesc};
-use meridian_datum::{DataType, Result, SqlError, SqlState, is_aggregate};
+use meridian_catalog::{
+    CheckOption, ColumnDesc, ColumnId, Object, ObjectId, TableId, TableRef, TriggerEvent, TriggerTime,
+    ViewDesc,
+};
+use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, is_aggregate};
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
@@ -29,14 +34,42 @@ pub(super) enum Write {
     Delete,
 }
 
+impl Write {
+    /// `true` if the view has an INSTEAD OF trigger for this write.
+    fn is_replaced_in(self, view: &ViewDesc) -> bool {
+        let event = match self {
+            Write::Insert => TriggerEvent::Insert,
+            Write::Update => TriggerEvent::Update,
+            Write::Delete => TriggerEvent::Delete,
+        };
+        view.head.notes.triggers.iter().any(|t| t.time == TriggerTime::Instead && t.is_about(event))
+    }
+}
+
 /// A view that is written through.
 #[derive(Debug)]
 pub(super) struct WrittenView {
-    view: Arc<ViewDesc>,
+    /// The view that the statement names, and those below it. Never empty.
+    layers: Vec<Layer>,
+    /// The relation below the last layer: a table, or a view whose trigger does the write.
     table: TableRef,
     write: Write,
+}
+
+/// A view between a statement and its table.
+#[derive(Debug)]
+struct Layer {
+    view: Arc<ViewDesc>,
     /// For each column of the view the table's, by ordinal.
     ordinals: Vec<Option<usize>>,
+}
+
+impl Layer {
+    /// The view's default for a column of the table.
+    fn default(&self, ordinal: usize) -> Option<&str> {
+        let mut own = self.view.columns.iter().zip(&self.ordinals).filter(|(_, o)| **o == Some(ordinal));
+        own.find_map(|(column, _)| column.default.as_deref())
+    }
 }
 
 /// A view over a row of its table.
@@ -47,14 +80,19 @@ struct ViewRow {
 }
 
 impl WrittenView {
+    /// The view that the statement names.
+    fn view(&self) -> &ViewDesc {
+        &self.layers[0].view
+    }
+
     /// The table's column that a column of the view is.
     pub(super) fn ordinal(&self, ident: &ast::Ident) -> Result<usize> {
         let name = name_of(ident);
-        match self.view.columns.iter().position(|c| c.name == name) {
+        match self.view().columns.iter().position(|c| c.name == name) {
             Some(at) => self.column_at(at).at(pos(ident.span)),
             None => {
                 let message =
-                    format!("column \"{name}\" of relation \"{}\" does not exist", self.view.head.name);
+                    format!("column \"{name}\" of relation \"{}\" does not exist", self.view().head.name);
                 Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos(ident.span)))
             }
         }
@@ -62,13 +100,13 @@ impl WrittenView {
 
     /// The same by place. There is no error where the view has fewer columns.
     pub(super) fn column_at(&self, at: usize) -> Result<usize> {
-        let (Some(column), ordinal) = (self.view.columns.get(at), self.ordinals.get(at)) else {
+        let (Some(column), ordinal) = (self.view().columns.get(at), self.layers[0].ordinals.get(at)) else {
             return Ok(0);
         };
         ordinal.copied().flatten().ok_or_else(|| {
             let verb = if self.write == Write::Insert { "insert into" } else { "update" };
             let message =
-                format!("cannot {verb} column \"{}\" of view \"{}\"", column.name, self.view.head.name);
+                format!("cannot {verb} column \"{}\" of view \"{}\"", column.name, self.view().head.name);
             SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_detail("View columns that are not columns of their base relation are not updatable.")
         })
@@ -76,36 +114,63 @@ impl WrittenView {
 
     /// The columns that an INSERT without a list of names begins with.
     pub(super) fn first_ordinals(&self) -> impl Iterator<Item = usize> + '_ {
-        self.ordinals.iter().map_while(|o| *o)
+        self.layers[0].ordinals.iter().map_while(|o| *o)
     }
 }
 
 impl Binder<'_> {
-    /// The table behind a view that a statement writes to.
+    /// The table behind a view that a statement writes to, or the view whose trigger does the write.
     ///
     /// # Errors
-    /// 55000 for a view that can't be written.
+    /// 55000 for a view that can't be written, 42P17 for views that select from each other.
     pub(super) fn written_view(&mut self, view: &Arc<ViewDesc>, write: Write) -> Result<TableRef> {
-        let mut ordinals: Vec<Option<ColumnId>> = view.columns.iter().map(|c| c.source).collect();
+        let (mut views, mut nesting) = (Vec::new(), self.nesting.for_stored_sql());
         let mut next = view.clone();
         let table = loop {
-            self.effects.note_use(next.head.id);
-            let Some(base) = next.base else { return Err(self.refused(&next, write)) };
-            match self.ctx.snapshot.object(base) {
-                Some(Object::View(below)) => {
-                    let source = |id: ColumnId| below.columns.get((id.0 as usize).checked_sub(1)?)?.source;
-                    ordinals.iter_mut().for_each(|o| *o = o.and_then(source));
-                    next = below.clone();
-                }
-                _ => break self.ctx.snapshot.table(TableId(base.0)).cloned(),
+            if write.is_replaced_in(&next) {
+                break Arc::new(next.as_table());
             }
+            nesting.enter_view(&next)?;
+            self.effects.note_use(next.head.id);
+            let view = self.with_base(next)?;
+            let Some(base) = view.base else { return Err(self.refused(&view, write)) };
+            views.push(view);
+            let Some(Object::View(below)) = self.ctx.snapshot.object(base) else {
+                let table = self.ctx.snapshot.table(TableId(base.0)).cloned();
+                break table.ok_or_else(|| SqlError::internal("a view's table is there"))?;
+            };
+            next = below.clone();
         };
-        let table = table.ok_or_else(|| SqlError::internal("a view's table is there"))?;
         self.effects.note_table(&table);
-        let ordinals = ordinals.into_iter().map(|o| o.map(|id| table.ordinal(id))).collect();
-        self.written =
-            Some(Arc::new(WrittenView { view: view.clone(), table: table.clone(), write, ordinals }));
+        let mut layers: Vec<Layer> = Vec::with_capacity(views.len());
+        for view in views.into_iter().rev() {
+            let ordinal = |id: ColumnId| match layers.last() {
+                Some(below) => *below.ordinals.get((id.0 as usize).checked_sub(1)?)?,
+                None => Some(table.ordinal(id)),
+            };
+            let ordinals = view.columns.iter().map(|c| c.source.and_then(ordinal)).collect();
+            layers.push(Layer { view, ordinals });
+        }
+        layers.reverse();
+        if !layers.is_empty() {
+            self.written = Some(Arc::new(WrittenView { layers, table: table.clone(), write }));
+        }
         Ok(table)
+    }
+
+    /// The view with its base. Release 0.3 stored none where the view below was not automatically updatable.
+    fn with_base(&mut self, view: Arc<ViewDesc>) -> Result<Arc<ViewDesc>> {
+        if view.base.is_some() {
+            return Ok(view);
+        }
+        let Some(base) = self.within(&view.query, |b, query| Ok(b.resolver.base_of(query)))? else {
+            return Ok(view);
+        };
+        // This binder's privileges and column ids do not count for the statement.
+        let bound = Binder::new(self.ctx, "").defining().stored_query(&view.query)?;
+        let mut view = ViewDesc { base: Some(base), ..ViewDesc::clone(&view) };
+        view.columns.iter_mut().zip(&bound.columns).for_each(|(column, out)| column.source = out.source());
+        Ok(Arc::new(view))
     }
 
     fn refused(&mut self, view: &ViewDesc, write: Write) -> SqlError {
@@ -132,37 +197,17 @@ impl Binder<'_> {
         let mut owner = self.acting_as.clone();
         let mut views = Vec::new();
         let Some(written) = &self.written else { return (views, owner) };
-        let mut next = Some(written.view.clone());
-        while let Some(view) = next {
-            let ordinals = self.table_ordinals(&view, &written.table);
-            views.push(ThroughView { view: view.head.id, owner: owner.clone(), ordinals });
-            owner = self.role_within(&view);
-            next = match view.base.and_then(|base| self.ctx.snapshot.object(base)) {
-                Some(Object::View(below)) => Some(below.clone()),
-                _ => None,
-            };
+        for Layer { view, ordinals } in &written.layers {
+            views.push(ThroughView { view: view.head.id, owner, ordinals: ordinals.clone() });
+            owner = self.role_within(view);
         }
         (views, owner)
     }
 
-    /// For each column of a view that can be written, the table's that it is.
-    fn table_ordinals(&self, view: &ViewDesc, table: &TableRef) -> Vec<Option<usize>> {
-        let below = match view.base.and_then(|base| self.ctx.snapshot.object(base)) {
-            Some(Object::View(below)) => Some(self.table_ordinals(below, table)),
-            _ => None,
-        };
-        let ordinal = |id: ColumnId| match &below {
-            Some(below) => *below.get((id.0 as usize).checked_sub(1)?)?,
-            None => Some(table.ordinal(id)),
-        };
-        view.columns.iter().map(|c| c.source.and_then(ordinal)).collect()
-    }
-
     /// Whether a view on the way hides its other rows from the conditions of the statement.
     pub(super) fn is_behind_barrier(&self) -> bool {
-        let (views, _) = self.written_through();
-        let view = |v: &ThroughView| self.ctx.snapshot.object(v.view).cloned();
-        views.iter().filter_map(view).any(|o| matches!(o, Object::View(v) if is_set(&v, "security_barrier")))
+        let mut layers = self.written.iter().flat_map(|written| &written.layers);
+        layers.any(|layer| is_set(&layer.view, "security_barrier"))
     }
 
     /// The names of a statement's target over a row of its table, and what rows it sees.
@@ -175,8 +220,8 @@ impl Binder<'_> {
         let Some(written) = self.written.clone() else {
             return Ok((self.target_scope(table, alias, cols), Vec::new()));
         };
-        let row = self.without_column_privileges(|b| b.view_row(&written.view, table, cols))?;
-        let head = &written.view.head;
+        let row = self.without_column_privileges(|b| b.view_row(&written.layers, table, cols))?;
+        let head = &written.view().head;
         let schema = self.ctx.snapshot.schema_by_id(head.schema).map(|s| s.name.as_str().into());
         let scope = FromScope::of_table(ScopeTable {
             schema: schema.filter(|_| alias.is_none()),
@@ -194,7 +239,7 @@ impl Binder<'_> {
         let mut checks = Vec::new();
         let mut is_cascaded = false;
         // From the view down to its table.
-        let row = self.without_column_privileges(|b| b.view_row(&written.view, table, cols))?;
+        let row = self.without_column_privileges(|b| b.view_row(&written.layers, table, cols))?;
         for (view, condition) in row.conditions.into_iter().rev() {
             if is_cascaded || view.check_option.is_some() {
                 let condition = Expr::IsBool { input: Box::new(condition), value: true, negated: false };
@@ -206,17 +251,13 @@ impl Binder<'_> {
         Ok(checks)
     }
 
-    /// The columns of a view and its conditions over a row of the table below.
-    fn view_row(&mut self, view: &Arc<ViewDesc>, table: &TableRef, cols: &[ColId]) -> Result<ViewRow> {
-        self.note_collations(table, cols);
-        let below = view.base.and_then(|base| self.ctx.snapshot.object(base));
-        let (columns, mut conditions) = match below {
-            Some(Object::View(below)) => {
-                let row = self.view_row(&below.clone(), table, cols)?;
-                (row.columns, row.conditions)
-            }
-            _ => (table_columns(table, cols), Vec::new()),
+    /// The columns of the first layer, and the conditions of all, over a row of the table below them.
+    fn view_row(&mut self, layers: &[Layer], table: &TableRef, cols: &[ColId]) -> Result<ViewRow> {
+        let Some((Layer { view, .. }, below)) = layers.split_first() else {
+            self.note_collations(table, cols);
+            return Ok(ViewRow { columns: table_columns(table, cols), conditions: Vec::new() });
         };
+        let ViewRow { columns, mut conditions } = self.view_row(below, table, cols)?;
         let bind = |b: &mut Binder<'_>, query: &ast::Query| {
             let unwritable = || SqlError::internal("a view that is written selects from one relation");
             let ast::SetExpr::Select(select) = &*query.body else { return Err(unwritable()) };
@@ -227,7 +268,13 @@ impl Binder<'_> {
             };
             let own = name.0.last().and_then(|part| part.as_ident()).ok_or_else(unwritable)?;
             let own = marked(&own.value);
-            let item = named(Rel::single_row(), columns, None, alias.as_ref().unwrap_or(&own))?;
+            let positional = alias.as_ref().and_then(|alias| b.resolver.positional(alias));
+            let item = named(
+                Rel::single_row(),
+                columns,
+                None,
+                positional.as_ref().or(alias.as_ref()).unwrap_or(&own),
+            )?;
             let scope = Scope { from: item.scope, ..Scope::default() };
             let mut exprs = Vec::with_capacity(select.projection.len());
             for item in &select.projection {
@@ -255,17 +302,27 @@ impl Binder<'_> {
         Ok(ViewRow { columns: view.columns.iter().zip(exprs).enumerate().map(column).collect(), conditions })
     }
 
-    /// What a column gets that an INSERT gives no value: the default of the view that it is written through, or its own.
+    /// The value of a column that an INSERT leaves out: the default of the first view that has one, or its own.
     pub(super) fn written_default(&mut self, column: &ColumnDesc) -> Result<Expr> {
-        let view = self.written.clone();
-        let of_view = view.as_ref().and_then(|w| {
-            let is_source = |o: &Option<usize>| o.is_some_and(|o| w.table.columns[o].id == column.id);
-            let own = w.view.columns.iter().zip(&w.ordinals).filter(|(_, o)| is_source(o));
-            own.into_iter().find_map(|(c, _)| c.default.clone())
+        let written = self.written.clone();
+        let of_view = written.as_ref().and_then(|w| {
+            let ordinal = w.table.ordinal(column.id);
+            w.layers.iter().find_map(|layer| layer.default(ordinal))
         });
         match of_view {
-            Some(text) => self.default_expr(&crate::parse::parse_expression(&text)?, column),
+            Some(text) => self.default_expr(&crate::parse::parse_expression(text)?, column),
             None => self.default_of(column),
+        }
+    }
+
+    /// The value of `SET column = DEFAULT`. As in PostgreSQL, only the relation that the statement names counts.
+    pub(super) fn assigned_default(&mut self, column: &ColumnDesc) -> Result<Expr> {
+        let written = self.written.clone().filter(|_| !column.generated && column.identity.is_none());
+        let Some(written) = written else { return self.default_of(column) };
+        let of_view = written.layers[0].default(written.table.ordinal(column.id)).map(str::to_owned);
+        match of_view.or_else(|| self.resolver.domain_default(&column.ty)) {
+            Some(text) => self.default_expr(&crate::parse::parse_expression(&text)?, column),
+            None => self.coerce(Expr::null(DataType::Unknown), &column.ty, CastContext::Assignment, 0),
         }
     }
 }
@@ -284,7 +341,7 @@ impl Resolver<'_> {
         };
         match self.find_relation(&super::names_of(name).ok()?).ok()?? {
             meridian_catalog::Relation::Table(t) if t.materialized.is_none() => Some(t.id.into()),
-            meridian_catalog::Relation::Object(Object::View(view)) => view.base.map(|_| view.head.id),
+            meridian_catalog::Relation::Object(Object::View(view)) => Some(view.head.id),
             _ => None,
         }
     }

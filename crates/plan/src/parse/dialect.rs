@@ -54,6 +54,8 @@ static BASE: PostgreSqlDialect = PostgreSqlDialect {};
 pub(crate) struct Postgres {
     /// `true` for stored expressions, which may use syntax that only earlier releases accepted.
     pub(super) is_lenient: bool,
+    /// `true` to read parentheses with [`super::pretty::group`], which keeps their positions.
+    pub(super) locates_groups: bool,
 }
 
 /// Methods without arguments whose answer is PostgreSqlDialect's.
@@ -189,6 +191,10 @@ impl Dialect for Postgres {
                     parser.expect_token(&Token::RParen)?;
                     Ok(Expr::Subquery(query))
                 }))
+            }
+            Token::LParen if self.locates_groups => {
+                let is_query = is_keyword(second, Keyword::SELECT) || is_keyword(second, Keyword::WITH);
+                (!is_query).then(|| super::pretty::group(parser))
             }
             Token::Word(w) if w.value == ROLLUP => Some(grouping_parts(parser).map(Expr::Rollup)),
             Token::Word(w) if w.value == CUBE => Some(grouping_parts(parser).map(Expr::Cube)),

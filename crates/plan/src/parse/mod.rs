@@ -45,6 +45,7 @@ mod partitions;
 mod placement;
 pub(crate) mod plpgsql;
 mod policies;
+mod pretty;
 mod publications;
 mod range_types;
 mod rebuild;
@@ -93,6 +94,7 @@ pub(crate) use owner::OwnerSyntax;
 pub(crate) use partitions::{BoundSyntax, KeySyntax, PartitionAction};
 pub(crate) use placement::{Placed, PlacementSyntax};
 pub(crate) use policies::{PolicyAction, PolicyRest, PolicySyntax};
+pub use pretty::pretty;
 pub(crate) use publications::{MemberSyntax, OptionSyntax, PublicationSyntax};
 pub(crate) use range_types::RangeOptions;
 pub(crate) use rebuild::Rebuilt;
@@ -109,8 +111,8 @@ pub(crate) use triggers::{CreateTrigger, TriggerAction, TriggerSyntax};
 pub(crate) use types::{Beside, FieldChange, TypeChange, TypeSyntax};
 pub(crate) use views::{AlterView, CreateMaterialized, CreateView, Refresh, ViewAction};
 
-static DIALECT: dialect::Postgres = dialect::Postgres { is_lenient: false };
-static STORED: dialect::Postgres = dialect::Postgres { is_lenient: true };
+static DIALECT: dialect::Postgres = dialect::Postgres { is_lenient: false, locates_groups: false };
+static STORED: dialect::Postgres = dialect::Postgres { is_lenient: true, locates_groups: false };
 
 /// The maximum size of a query string; a larger one fails with 54000. PostgreSQL's limit is 1 GB.
 pub const SQL_BYTES_MAX: usize = 64 << 20;

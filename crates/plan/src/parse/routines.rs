@@ -62,6 +62,8 @@ pub(crate) struct CreateRoutine {
     pub(crate) body: Option<String>,
     /// The body was written without quotes.
     pub(crate) is_atomic: bool,
+    /// The body is `RETURN value`.
+    pub(crate) is_return: bool,
     pub(crate) options: RoutineOptions,
 }
 
@@ -255,6 +257,7 @@ fn create(c: &mut Cursor<'_>, is_procedure: bool, or_replace: bool) -> Result<Cr
         language: None,
         body: None,
         is_atomic: false,
+        is_return: false,
         options: RoutineOptions::default(),
     };
     if !is_procedure && c.word("RETURNS") {
@@ -291,6 +294,7 @@ fn create(c: &mut Cursor<'_>, is_procedure: bool, or_replace: bool) -> Result<Cr
                 let message = "duplicate function body specified";
                 return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
             }
+            routine.is_return = c.is_word("RETURN");
             routine.body = Some(atomic_body(c)?);
             routine.is_atomic = true;
             routine.language.get_or_insert_with(|| "sql".to_owned());

@@ -1,5 +1,5 @@
 //! A node's background work for the change log: it begins the log after an upgrade, and trims it. The same task
-//! sweeps up after prepared transactions.
+//! sweeps up after prepared transactions, and tells the catalog of later upgrades.
 
 use std::time::Duration;
 
@@ -40,7 +40,28 @@ impl SessionFactory {
             () = shutdown => {}
             () = work => {}
             () = self.sweep_prepared() => {}
+            () = self.follow_upgrade() => {}
         }
+    }
+
+    /// Opens the catalog's gates of version 4 once the cluster has that version. Never returns.
+    async fn follow_upgrade(&self) {
+        let (shared, gate) = (&self.shared, Gate::Catalog4);
+        while !shared.catalog.latest().has(gate) {
+            tokio::time::sleep(LOOK_FOR_GATE).await;
+            // Version 4 implies the gates of version 3, so the change log begins first.
+            if shared.server.cluster.has(gate)
+                && shared.catalog.latest().logs_changes()
+                && let Err(error) = self.open_gate(gate).await
+            {
+                tracing::debug!(%error, "the catalog could not be told of the upgrade");
+            }
+        }
+        std::future::pending().await
+    }
+
+    pub(crate) async fn open_gate(&self, gate: Gate) -> Result<()> {
+        self.job_services()?.open_gate(gate).await
     }
 
     pub(crate) async fn begin_change_log(&self) -> Result<()> {

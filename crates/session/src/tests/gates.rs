@@ -44,3 +44,31 @@ async fn later_definitions_wait_for_the_cluster_version() {
         assert!(!out.contains("ERROR"), "{sql}: {out}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn definitions_of_an_earlier_release_keep_their_meaning_until_they_are_made_again() {
+    let world = World::before_upgrade().await;
+    world.factory.begin_change_log().await.unwrap();
+    let mut session = world.session().await;
+    let definitions = "CREATE OR REPLACE VIEW names AS SELECT name FROM people();
+        CREATE OR REPLACE FUNCTION pay() RETURNS int BEGIN ATOMIC SELECT pay FROM person; END";
+    let setup = "CREATE TABLE person (id int PRIMARY KEY, pager text, name text, pay int);
+        INSERT INTO person VALUES (1, 'p', 'Ann', 70);
+        CREATE FUNCTION people() RETURNS SETOF person LANGUAGE sql AS 'SELECT * FROM person'";
+    let look = "SELECT name || pay() FROM names";
+    let (drop, rename) = ("ALTER TABLE person DROP pager", "ALTER TABLE person RENAME pay TO wage");
+    let mut expect = async |sql: &str, wanted: &str| {
+        let out = run_block(&mut session, sql).await;
+        assert!(out.contains(wanted) && out.contains("ERROR") == wanted.contains("ERROR"), "{sql}: {out}");
+    };
+    expect(setup, "").await;
+    expect(definitions, "").await;
+    world.factory.open_gate(meridian_types::Gate::Catalog4).await.unwrap();
+    expect(look, "Ann70").await;
+    expect(drop, "ERROR 2BP01").await;
+    expect(rename, "ERROR 0A000").await;
+    expect(definitions, "").await;
+    expect(drop, "").await;
+    expect(rename, "").await;
+    expect(look, "Ann70").await;
+}

@@ -200,7 +200,7 @@ impl DdlBinder<'_> {
             Expr::Const(Datum::Null, _) if column.ty.is_domain() => return Ok(Some("NULL".to_owned())),
             Expr::Const(Datum::Null, _) => return Ok(None),
             Expr::Const(value, ty) if ty.user_type().is_some() => {
-                return Ok(Some(crate::bind::deparse::constant(value, ty)));
+                return Ok(Some(crate::bind::deparse::constant(value, ty, self.ctx.snapshot)));
             }
             _ => {}
         }

@@ -3,10 +3,14 @@
 //! Stored values have their fields by position. A field that is added at the end reads as NULL in them, and a name can
 //! change. DROP ATTRIBUTE rewrites the columns of the type. Any other change is refused while there are such columns.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_catalog::{Object, ObjectId, Part, TableId, TableRef, TypeDesc, TypeKind, quote_ident};
+use meridian_catalog::{
+    CompositeDesc, Object, ObjectId, Part, TableId, TableRef, TypeDesc, TypeKind, quote_ident,
+};
 use meridian_datum::{DataType, Field, Result, SqlError, SqlState};
+use meridian_types::Gate;
 
 use super::DdlBinder;
 use crate::bind::definition::definition_of;
@@ -29,7 +33,8 @@ impl DdlBinder<'_> {
         };
         let mut actions: Vec<TableAction> = changes.iter().map(|change| change.action.clone()).collect();
         actions.sort_by_key(|action| !matches!(action, TableAction::DropColumn { .. }));
-        let mut all = self.without_dropped_fields(id, &composite.fields, &actions)?;
+        let mut all = Vec::from_iter(self.drop_field_users(id, composite, changes)?);
+        all.extend(self.without_dropped_fields(id, &composite.fields, &actions)?);
         let mut collations = (0..composite.fields.len()).map(|at| desc.head.field_collation(at)).collect();
         for action in &actions {
             self.alter_field(id, &name, &mut composite.fields, &mut collations, action)?;
@@ -45,6 +50,50 @@ impl DdlBinder<'_> {
             all.push(self.alter_with_tables_below(table.clone(), &actions, false)?);
         }
         Ok(if all.len() == 1 { all.remove(0) } else { Ddl::Several(all) })
+    }
+
+    /// Retires the numbers of the fields that are dropped, and drops the objects that need them.
+    ///
+    /// # Errors
+    /// 2BP01 where CASCADE was not said.
+    fn drop_field_users(
+        &mut self,
+        id: ObjectId,
+        composite: &mut CompositeDesc,
+        changes: &[FieldChange],
+    ) -> Result<Option<Ddl>> {
+        let snapshot = self.ctx.snapshot;
+        let (columns, mut users) = (snapshot.row_columns(id), BTreeSet::new());
+        for change in changes {
+            let TableAction::DropColumn { column, .. } = &change.action else { continue };
+            let Some(&(number, name)) = columns.iter().find(|(_, name)| *name == name_of(column)) else {
+                continue;
+            };
+            let own = self.column_users(id, number);
+            if !own.is_empty() && !change.cascade {
+                let field = format!("column {name} of composite {}", self.describe((id, Part::Whole)));
+                let needed: Vec<String> =
+                    own.iter().map(|r| format!("{} depends on {field}", self.describe(r.from))).collect();
+                let message = format!("cannot drop {field} because other objects depend on it");
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_detail(needed.join("\n"))
+                    .with_hint(super::drop::CASCADE_HINT));
+            }
+            users.extend(own.iter().map(|user| user.from));
+            if snapshot.has(Gate::Catalog4) {
+                composite.dropped.push(number.0);
+            }
+        }
+        if users.is_empty() {
+            return Ok(None);
+        }
+        let notices: Vec<String> =
+            users.iter().map(|user| format!("drop cascades to {}", self.describe(*user))).collect();
+        self.effects.notices.extend(notices);
+        let (wholes, parts): (Vec<_>, Vec<_>) = users.into_iter().partition(|(_, part)| *part == Part::Whole);
+        let mut dropped = self.with_users(&wholes.iter().map(|(id, _)| *id).collect::<Vec<_>>(), true)?;
+        dropped.parts.extend(parts);
+        Ok(Some(Ddl::Drop(dropped)))
     }
 
     /// Rewrites the stored values of a type without the fields that the actions drop.
@@ -131,6 +180,7 @@ impl DdlBinder<'_> {
         match action {
             TableAction::RenameColumn { from, to } => {
                 let (at, name) = (find(&name_of(from))?, unused(name_of(to))?);
+                self.refuse_field_rename(id, &fields[at].name)?;
                 fields[at].name = name;
             }
             TableAction::AddColumn { column, .. } => {
@@ -174,6 +224,7 @@ impl DdlBinder<'_> {
     /// Refuses the actions of ALTER TABLE that stored values of the table's row type could not follow.
     pub(super) fn check_row_type(&self, table: &TableRef, actions: &[AlterAction]) -> Result<()> {
         let id = table.id.into();
+        self.refuse_renames_in_text(table, actions)?;
         for action in actions {
             let (ty, changes_values) = match action {
                 AlterAction::AddColumn { column, default } => (Some(&column.ty), default.is_some()),
@@ -190,7 +241,7 @@ impl DdlBinder<'_> {
     }
 
     /// An object, and transitively the dependents that `follows` selects.
-    fn with_dependents(
+    pub(super) fn with_dependents(
         &self,
         id: ObjectId,
         follows: impl Fn(Option<&Object>, Part) -> bool,
@@ -250,8 +301,9 @@ impl DdlBinder<'_> {
             Some(table) => table.materialized.is_some() || matches!(part, Part::Index(_)),
             None => matches!(snapshot.object(*id), Some(Object::View(_))),
         };
-        let Some(user) = sources.iter().flat_map(|id| snapshot.users(*id)).map(|r| r.from).find(computes)
-        else {
+        let of_field = snapshot.users(id).iter().find(|r| matches!(r.to.1, Part::Column(_))).map(|r| r.from);
+        let mut users = sources.iter().flat_map(|id| snapshot.users(*id)).map(|r| r.from);
+        let Some(user) = users.find(computes).or(of_field) else {
             return Ok(());
         };
         let message = format!("cannot alter type \"{name}\" because {} uses it", self.describe(user));

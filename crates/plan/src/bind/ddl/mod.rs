@@ -63,6 +63,7 @@ mod table;
 mod trigger;
 mod truncate;
 mod typed_table;
+mod unnumbered;
 mod user_type;
 mod users;
 mod view;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Language, Memo, Mode, Object, ObjectId, Parameter, Part, Planning, Returns, RoutineDesc,
+    Atomic, Language, Memo, Mode, Object, ObjectId, Parameter, Part, Planning, Returns, RoutineDesc,
     RoutineVolatility, SchemaId, TableId, signature,
 };
 use meridian_datum::{DataType, Polymorphic, Result, SqlError, SqlState};
@@ -30,7 +30,11 @@ impl DdlBinder<'_> {
                 .is_some_and(|t| t.columns.iter().any(|c| c.id == *column && c.generated)),
             _ => false,
         };
-        let words = |r: &RoutineDesc| r.body.split_whitespace().collect::<Vec<_>>().join(" ");
+        let are_bound = old.bound_body().is_some() && new.bound_body().is_some();
+        let words = |r: &RoutineDesc| match are_bound {
+            true => r.code().into_owned(),
+            false => r.body.split_whitespace().collect::<Vec<_>>().join(" "),
+        };
         let meaning = |r: &RoutineDesc| {
             (words(r), r.language, r.volatility, r.is_strict, r.is_definer, r.settings.clone())
         };
@@ -269,8 +273,9 @@ impl DdlBinder<'_> {
         }
         if new.is_atomic {
             let named = self.named_by_body(&desc)?;
+            let bound = self.bound_body(&desc, new.is_return);
             desc.body = self.qualified_body(&desc.body, &named)?;
-            desc.atomic = Some(named);
+            desc.atomic = Some(bound.map_or(Atomic::Text(named), Atomic::Bound));
         } else if language == Language::Sql && self.ctx.checks_bodies {
             self.check_sql_body(&desc)?;
         }

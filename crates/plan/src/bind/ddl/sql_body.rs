@@ -1,13 +1,14 @@
-//! Checks the body of a SQL routine when the routine is created, and qualifies the names in it.
+//! Checks the body of a SQL routine when the routine is created, and gives a body without quotes its stored form.
 
 use std::ops::ControlFlow::Continue;
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Language, Object, ObjectId, Relation, Returns, RoutineDesc, SchemaId, TableId, extension_of,
+    Atomic, Language, Object, ObjectId, Relation, Returns, RoutineDesc, SchemaId, Sql, TableId, extension_of,
     extension_of_type, quote_ident,
 };
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, can_cast};
+use meridian_types::Gate;
 use sqlparser::ast::{self, Statement};
 
 use super::DdlBinder;
@@ -145,8 +146,34 @@ impl DdlBinder<'_> {
             .collect())
     }
 
+    /// A valid body without quotes, with its names as numbers. `None` if it has to be stored as text.
+    pub(super) fn bound_body(&self, desc: &RoutineDesc, is_return: bool) -> Option<Sql> {
+        if !self.ctx.snapshot.has(Gate::Catalog4) {
+            return None;
+        }
+        let (variables, statements) = (variables_of(desc, None), parse(&desc.body).ok()?);
+        let types = variables.types();
+        let ctx = PlanContext {
+            param_types: &types,
+            variables: &variables,
+            row_security: true,
+            ..self.ctx.clone()
+        };
+        let print = || crate::bind::text::bound_body(&ctx, desc, &statements, is_return);
+        let sql = stacker::grow(crate::planner::DEEP_STACK, print).ok()?;
+        // The stored form has to read back without a search path, as statements with the same results.
+        let results = |desc: &RoutineDesc, path: &[String]| {
+            let types = |planned: PlannedStatement| {
+                planned.columns.map(|all| all.iter().map(|c| c.ty.oid()).collect())
+            };
+            Some(self.plan_body(desc, path).ok()?.into_iter().map(types).collect::<Vec<Option<Vec<u32>>>>())
+        };
+        let bound = RoutineDesc { atomic: Some(Atomic::Bound(sql.clone())), ..desc.clone() };
+        (results(&bound, &[])? == results(desc, self.ctx.search_path)?).then_some(sql)
+    }
+
     fn plan_body(&self, desc: &RoutineDesc, search_path: &[String]) -> Result<Vec<PlannedStatement>> {
-        let statements = parse(&desc.body).map_err(SqlError::without_position)?;
+        let statements = parse(&desc.code()).map_err(SqlError::without_position)?;
         // The types are known only at a call.
         if is_polymorphic(desc) {
             return Ok(Vec::new());

@@ -98,7 +98,7 @@ impl DdlBinder<'_> {
         let named =
             |(col, c): (&usize, &'_ NewColumn)| Named { col: *col, name: c.name.clone(), ty: c.ty.clone() };
         let names: Vec<_> = cols.iter().zip(&d.columns).map(named).collect();
-        let text = crate::bind::deparse::deparse(&bound.ok()?, &names)?;
+        let text = crate::bind::deparse::deparse(&bound.ok()?, &names, self.ctx.snapshot)?;
         let again = crate::parse::parse_expression(&text).ok()?;
         let read = |b: &mut Binder<'_>, e: &ast::Expr| b.typed_expr(e, &mut Cx::new(&scope, clause)).ok();
         self.with_binder(|b| same_expr(&read(b, e)?, &read(b, &again)?).then_some(text))
@@ -158,19 +158,22 @@ pub(super) fn is_immutable(e: &Expr) -> bool {
             routine.desc.volatility != meridian_catalog::RoutineVolatility::Immutable
         }
         Expr::Cast { from, to, .. } => {
-            !is_immutable_cast(from, to) || to.is_string() && prints_by_style(from)
+            !is_immutable_cast(from, to)
+                || to.is_string() && prints_by_style(from)
+                || from.is_string() && to.is_composite() && prints_by_style(to)
         }
         _ => false,
     })
 }
 
-/// Types whose values print by the session's date style.
+/// Types whose values print by the session's date style. The text of a row also changes when a label in it is renamed.
 fn prints_by_style(ty: &DataType) -> bool {
-    let element = ty.element();
-    matches!(
-        element.as_ref().unwrap_or(ty),
-        DataType::Date | DataType::Timestamp | DataType::TimestampTz | DataType::Interval
-    )
+    let ty = ty.element().as_ref().unwrap_or(ty).of_values();
+    let varies = |field: &DataType| {
+        prints_by_style(field) || field.element().as_ref().unwrap_or(field).base().is_enum()
+    };
+    matches!(ty, DataType::Date | DataType::Timestamp | DataType::TimestampTz | DataType::Interval)
+        || ty.fields().iter().any(|field| varies(&field.ty))
 }
 
 /// An expression over one table without the table's name, which may change.

@@ -304,13 +304,16 @@ impl DdlBinder<'_> {
                 if bound.has_subquery() {
                     return refused("cannot use subquery in trigger WHEN condition");
                 }
+                if new.time == TriggerTime::Before {
+                    refuse_generated(table, &scope, &bound)?;
+                }
                 let text = self.with_binder(|b| b.pinned_text(e))?.replace(&whole_row().to_string(), "*");
                 let text = if text.contains('\'') {
                     text
                 } else {
                     text.replace("OLD.*", "old.*").replace("NEW.*", "new.*")
                 };
-                Some(deparse(&bound, &names).unwrap_or(text))
+                Some(deparse(&bound, &names, self.ctx.snapshot).unwrap_or(text))
             }
         };
         let named = |is_new: bool| {
@@ -349,6 +352,18 @@ impl DdlBinder<'_> {
         });
         Ok(changed(table, Notes { triggers, ..table.notes.clone() }))
     }
+}
+
+/// Refuses a condition that reads a generated column of NEW, which is computed after the BEFORE triggers.
+fn refuse_generated(table: &TableRef, scope: &Scope<'_>, condition: &Expr) -> Result<()> {
+    let read = condition.cols();
+    let new = scope.from.tables.iter().filter(|row| &*row.alias == "new").flat_map(|row| &row.columns);
+    let mut columns = table.columns.iter().zip(new);
+    let found = columns.find(|(desc, c)| desc.generated && !desc.hidden && c.expr.cols().intersects(&read));
+    let Some((column, _)) = found else { return Ok(()) };
+    let message = "BEFORE trigger's WHEN condition cannot reference NEW generated columns";
+    Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+        .with_detail(format!("Column \"{}\" is a generated column.", column.name)))
 }
 
 /// Refuses a trigger that this kind of relation cannot have.

@@ -55,8 +55,10 @@ impl DdlBinder<'_> {
             collations.push(self.field_collation(collation.as_ref(), &field)?);
             made.push(field);
         }
-        let (mut head, kind) =
-            (new_head(schema, own), TypeKind::Composite(CompositeDesc { relation: 0, fields: made }));
+        let (mut head, kind) = (
+            new_head(schema, own),
+            TypeKind::Composite(CompositeDesc { relation: 0, fields: made, dropped: Vec::new() }),
+        );
         head.set_field_collations(collations);
         Ok(Ddl::CreateObject(Object::Type(Arc::new(TypeDesc { head, array_oid: 0, kind }))))
     }

@@ -1,8 +1,10 @@
-//! What needs the columns of a table: views, triggers and policies, as far as they name them.
+//! What needs the columns of a table: views, routines, triggers and policies, as far as they name them.
 
 use std::collections::BTreeSet;
 
-use meridian_catalog::{Bond, ColumnDesc, ObjectId, Part, Reference, Sql, TableRef, TriggerDesc};
+use meridian_catalog::{
+    Bond, ColumnDesc, ColumnId, Object, ObjectId, Part, Reference, Sql, TableRef, TriggerDesc,
+};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -13,9 +15,18 @@ use crate::ddl::AlterAction;
 
 impl DdlBinder<'_> {
     fn users_of(&self, table: &TableRef, column: &ColumnDesc) -> Vec<Reference> {
-        let users = self.ctx.snapshot.users(table.id.into()).iter();
-        let is_other = |r: &&Reference| r.from.0 != ObjectId::from(table.id);
-        users.filter(is_other).filter(|r| r.to.1 == Part::Column(column.id)).copied().collect()
+        self.column_users(table.id.into(), column.id)
+    }
+
+    /// The other objects that need a column of a table, or a field of a composite type.
+    pub(super) fn column_users(&self, id: ObjectId, column: ColumnId) -> Vec<Reference> {
+        let to = (id, Part::Column(column));
+        let mut users: Vec<Reference> =
+            self.ctx.snapshot.users(id).iter().filter(|r| r.to == to).copied().collect();
+        let unnumbered = self.unnumbered_users(id, column).into_iter();
+        users.extend(unnumbered.map(|from| Reference { from, to, bond: Bond::Normal }));
+        users.retain(|r| r.from.0 != id);
+        users
     }
 
     /// The table's own triggers and policies that need a column.
@@ -67,9 +78,7 @@ impl DdlBinder<'_> {
         );
         needed.dedup();
         let snapshot = self.ctx.snapshot;
-        let is_statistics = |r: &Reference| {
-            matches!(snapshot.object(r.from.0), Some(meridian_catalog::Object::Statistics(_)))
-        };
+        let is_statistics = |r: &Reference| matches!(snapshot.object(r.from.0), Some(Object::Statistics(_)));
         let roots: Vec<ObjectId> = users
             .iter()
             .filter(|r| r.bond == Bond::Normal && r.from.1 == Part::Whole || is_statistics(r))
@@ -148,6 +157,11 @@ impl DdlBinder<'_> {
         let Some(view) = users.iter().find(|r| r.bond == Bond::Normal && r.from.1 == Part::Whole) else {
             return Ok(());
         };
+        if matches!(self.ctx.snapshot.object(view.from.0), Some(Object::Routine(_))) {
+            let detail = format!("{} depends on column \"{}\"", self.describe(view.from), column.name);
+            let message = "cannot alter type of a column used by a function or procedure";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail));
+        }
         let detail =
             format!("rule _RETURN on {} depends on column \"{}\"", self.describe(view.from), column.name);
         let message = "cannot alter type of a column used by a view or rule";

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use meridian_catalog::{ColumnId, Head, Notes, Object, ObjectId, Relation, ViewColumn, ViewDesc};
+use meridian_catalog::{Head, Notes, Object, ObjectId, Relation, ViewColumn, ViewDesc};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -109,7 +109,7 @@ impl DdlBinder<'_> {
         let column = |(at, (c, name)): (usize, (crate::bind::query::OutCol, String))| ViewColumn {
             name,
             ty: types[at].clone(),
-            source: (c.origin.1 > 0).then(|| ColumnId(u32::from(c.origin.1.unsigned_abs()))),
+            source: c.source(),
             default: None,
         };
         let columns: Vec<ViewColumn> =
@@ -144,6 +144,7 @@ impl DdlBinder<'_> {
                     let message = format!("relation \"{name}\" already exists");
                     return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
                 }
+                self.refuse_rename_in_text(view.head.id, &view.head.name)?;
                 next.head.name.clone_from(name);
             }
             ViewAction::RenameColumn { from, to } => {
@@ -157,6 +158,7 @@ impl DdlBinder<'_> {
                         format!("column \"{to}\" of relation \"{}\" already exists", view.head.name);
                     return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
                 }
+                self.refuse_field_rename(view.head.id, from)?;
                 next.columns[column].name.clone_from(to);
             }
             ViewAction::SetSchema(name) => {

@@ -4,7 +4,7 @@ use meridian_datum::{DataType, Result, SqlError, lookup_aggregate};
 use sqlparser::ast;
 
 use super::Writer;
-use super::expr::{argument_types, operand_types};
+use super::expr::{argument_types, is_star, operand_types};
 use super::node::{Key, Node, Over, Piece, Window};
 use crate::bind::func::{CallSyntax, is_row_constructor};
 use crate::bind::name_of;
@@ -28,7 +28,7 @@ impl<'q> Writer<'_, 'q> {
         }
         let call = self.b.call_of(f)?;
         if is_row_constructor(f) {
-            return Ok(Node::Row(call.args.iter().map(|a| self.settled(a)).collect::<Result<_>>()?));
+            return self.row(&call.args);
         }
         let types: Vec<DataType> = call.args.iter().map(|a| self.ty(a)).collect();
         if call.over.is_some() || !call.within_group.is_empty() || self.b.names_aggregate(&call.written) {
@@ -72,6 +72,23 @@ impl<'q> Writer<'_, 'q> {
         let types = argument_types(&call.name, &types);
         let args = self.arguments(&call.args, &types)?;
         Ok(Node::Call { name: call.name.clone(), args, variadic: call.variadic })
+    }
+
+    /// `ROW(...)` with the columns that its stars stand for now.
+    fn row(&mut self, args: &[&'q ast::Expr]) -> Result<Node<'q>> {
+        let mut items = Vec::with_capacity(args.len());
+        for arg in args {
+            match arg {
+                _ if !is_star(arg) => items.push(self.settled(arg)?),
+                ast::Expr::CompoundIdentifier(parts) => items.extend(self.columns_of_star(parts)?),
+                _ => {
+                    for at in 0..self.ty(arg).fields().len() {
+                        items.push(self.field_at(arg, at)?);
+                    }
+                }
+            }
+        }
+        Ok(Node::Row(items))
     }
 
     /// The arguments of a function in FROM or in a select list that yields rows, too.

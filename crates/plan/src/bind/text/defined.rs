@@ -73,6 +73,7 @@ impl<'q> Writer<'_, 'q> {
         else {
             return Ok(None);
         };
+        self.pin_fields(ty);
         let mut fields = Vec::with_capacity(items.len());
         for (item, field) in items.into_iter().zip(ty.fields()) {
             let node = self.coerced(item, &field.ty.of_values())?;

@@ -10,10 +10,10 @@ use super::node::{By, Node, Piece};
 use crate::bind::expr::strip_nested;
 use crate::bind::extension::stored_operator;
 use crate::bind::func::{call_syntax, is_row_constructor};
+use crate::bind::names_of;
 use crate::bind::operator::operator_schema;
 use crate::bind::ops::operator_symbol;
 use crate::bind::types::common_type;
-use crate::bind::{name_of, names_of};
 use crate::parse::SYMMETRIC;
 use crate::parse::markers::is_whole_row;
 use crate::walk::any_expr;
@@ -176,12 +176,15 @@ impl<'q> Writer<'_, 'q> {
     /// An expression, whose type may be unknown: the caller coerces.
     pub(super) fn expr(&mut self, e: &'q ast::Expr) -> Result<Node<'q>> {
         use ast::Expr as A;
+        if let Some(parameter) = self.parameter(e) {
+            return Ok(parameter);
+        }
         Ok(match e {
             A::Nested(inner) => return self.expr(inner),
             A::Identifier(i) => return self.identifier(e, i),
             A::CompoundIdentifier(parts) => return self.column(e, parts),
-            A::Value(_) => self.constant_of(e),
-            A::TypedString(_) | A::Interval(_) => self.constant_of(e),
+            A::Value(_) => self.constant_of(e)?,
+            A::TypedString(_) | A::Interval(_) => self.constant_of(e)?,
             A::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } => {
                 return self.connective(e, op);
             }
@@ -206,7 +209,7 @@ impl<'q> Writer<'_, 'q> {
                 Node::Not(Box::new(self.coerced(expr, &DataType::Bool)?))
             }
             A::UnaryOp { op: UnaryOperator::Minus, expr } if matches!(**expr, A::Value(_)) => {
-                self.constant_of(e)
+                self.constant_of(e)?
             }
             A::UnaryOp { op, expr } => {
                 let symbol = match op {
@@ -294,7 +297,7 @@ impl<'q> Writer<'_, 'q> {
                 let ty = self.ty(e);
                 return self.array(a, &ty);
             }
-            A::CompoundFieldAccess { root, access_chain } => return self.subscript(root, access_chain),
+            A::CompoundFieldAccess { root, access_chain } => return self.access(root, access_chain),
             A::Tuple(items) => Node::Row(items.iter().map(|i| self.settled(i)).collect::<Result<_>>()?),
             A::Collate { expr, collation } => {
                 let collation = stored_name(self.b.resolver.collation(&names_of(collation)?)?);
@@ -312,10 +315,14 @@ impl<'q> Writer<'_, 'q> {
     }
 
     /// The constant that an expression was read as.
-    fn constant_of(&self, e: &ast::Expr) -> Node<'q> {
+    fn constant_of(&self, e: &ast::Expr) -> Result<Node<'q>> {
         let found = self.findings.expr(e);
+        let is_null = matches!(e, ast::Expr::Value(v) if v.value == ast::Value::Null);
+        if found.is_none() && !is_null {
+            return Err(SqlError::unsupported(format!("{e} in this place of stored SQL")));
+        }
         let value = found.and_then(|f| f.constant.clone()).unwrap_or(Datum::Null);
-        Node::Const { value, ty: found.map_or(DataType::Unknown, |f| f.ty.without_modifier()) }
+        Ok(Node::Const { value, ty: found.map_or(DataType::Unknown, |f| f.ty.without_modifier()) })
     }
 
     fn prefix(&mut self, symbol: &str, e: &'q ast::Expr) -> Result<Node<'q>> {
@@ -499,54 +506,6 @@ impl<'q> Writer<'_, 'q> {
         Ok(Node::Array { elements, ty: ty.clone() })
     }
 
-    fn subscript(&mut self, root: &'q ast::Expr, chain: &'q [ast::AccessExpr]) -> Result<Node<'q>> {
-        // `t.a[1]` begins with the name of a column, and `(t.a).b` with a value.
-        let names = match root {
-            ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) => {
-                chain.iter().take_while(|a| matches!(a, ast::AccessExpr::Dot(_))).count()
-            }
-            _ => 0,
-        };
-        let mut array = None;
-        if names > 0 {
-            let mut parts = match root {
-                ast::Expr::Identifier(i) => vec![i.clone()],
-                ast::Expr::CompoundIdentifier(parts) => parts.clone(),
-                _ => Vec::new(),
-            };
-            for access in &chain[..names] {
-                let ast::AccessExpr::Dot(ast::Expr::Identifier(i)) = access else { continue };
-                parts.push(i.clone());
-            }
-            array = self.column_by_name(&parts);
-        }
-        let array = match array {
-            Some(array) => array,
-            None => self.settled(root)?,
-        };
-        let mut node = array;
-        for access in &chain[names..] {
-            node = match access {
-                ast::AccessExpr::Dot(ast::Expr::Identifier(field)) if is_whole_row(&field.value) => node,
-                ast::AccessExpr::Dot(ast::Expr::Identifier(field)) => {
-                    Node::Field { row: Box::new(node), name: name_of(field) }
-                }
-                ast::AccessExpr::Subscript(ast::Subscript::Index { index }) => {
-                    let index = self.coerced(index, &DataType::Int4)?;
-                    match node {
-                        Node::Subscript { array, mut subscripts } => {
-                            subscripts.push(index);
-                            Node::Subscript { array, subscripts }
-                        }
-                        array => Node::Subscript { array: Box::new(array), subscripts: vec![index] },
-                    }
-                }
-                _ => return Err(SqlError::unsupported("an array slice")),
-            };
-        }
-        Ok(node)
-    }
-
     fn case(
         &mut self,
         whole: &ast::Expr,
@@ -608,8 +567,18 @@ fn binary<'q>(symbol: &str, left: Node<'q>, right: Node<'q>) -> Node<'q> {
 pub(super) fn row_items(e: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     match strip_nested(e) {
         ast::Expr::Tuple(items) => Some(items.iter().collect()),
-        ast::Expr::Function(f) if is_row_constructor(f) => call_syntax(f).ok().map(|c| c.args),
+        ast::Expr::Function(f) if is_row_constructor(f) => {
+            call_syntax(f).ok().map(|c| c.args).filter(|args| !args.iter().any(|arg| is_star(arg)))
+        }
         _ => None,
+    }
+}
+
+/// `true` for `t.*` and `(value).*`, which stand for several items of a row.
+pub(super) fn is_star(e: &ast::Expr) -> bool {
+    match e {
+        ast::Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|last| is_whole_row(&last.value)),
+        _ => crate::bind::row::is_expanded(e),
     }
 }
 

@@ -18,7 +18,12 @@ pub(super) struct Found {
     pub(super) ty: DataType,
     pub(super) col: Option<ColId>,
     pub(super) constant: Option<Datum>,
+    /// The index of a routine's parameter.
+    pub(super) parameter: Option<usize>,
 }
+
+/// The result of a function in FROM: its composite type if it has one, and otherwise its number of columns.
+pub(super) type FunctionResult = (Option<DataType>, usize);
 
 /// What is known of a syntax tree.
 #[derive(Debug, Default)]
@@ -28,6 +33,12 @@ pub(in crate::bind) struct Findings {
     items: HashMap<usize, FromScope>,
     froms: HashMap<usize, FromScope>,
     types: HashMap<usize, Vec<DataType>>,
+    /// The type of the value from which a field or an element is taken.
+    containers: HashMap<usize, DataType>,
+    /// The results of the functions of an item of FROM, by its first column.
+    results: HashMap<ColId, Vec<FunctionResult>>,
+    /// The results for the items that are being bound. Those in an argument come and go behind the others.
+    pending: Vec<FunctionResult>,
     /// The tables whose primary keys a GROUP BY relies on.
     pub(in crate::bind) keys: BTreeSet<TableId>,
 }
@@ -43,7 +54,34 @@ impl Findings {
             Expr::Const(value, _) => (None, Some(value.clone())),
             _ => (None, None),
         };
-        self.exprs.insert(address(e), Found { ty: bound.ty(), col, constant });
+        let parameter = if let Expr::Param { index, .. } = bound { Some(*index) } else { None };
+        self.exprs.insert(address(e), Found { ty: bound.ty(), col, constant, parameter });
+    }
+
+    pub(in crate::bind) fn note_container(&mut self, access: &ast::AccessExpr, ty: DataType) {
+        self.containers.insert(address(access), ty);
+    }
+
+    pub(in crate::bind) fn pending_results(&self) -> usize {
+        self.pending.len()
+    }
+
+    pub(in crate::bind) fn note_result(&mut self, row: Option<DataType>, columns: usize) {
+        self.pending.push((row, columns));
+    }
+
+    /// Gives an item the results that were noted since there were `earlier` ones.
+    pub(in crate::bind) fn note_function_item(&mut self, first: Option<ColId>, earlier: usize) {
+        let own = self.pending.split_off(earlier);
+        self.results.extend(first.map(|first| (first, own)));
+    }
+
+    pub(super) fn container(&self, access: &ast::AccessExpr) -> Option<&DataType> {
+        self.containers.get(&address(access))
+    }
+
+    pub(super) fn results(&self, first: ColId) -> &[FunctionResult] {
+        self.results.get(&first).map_or(&[], Vec::as_slice)
     }
 
     /// What a name in FROM means, unless it is that of a common table expression.
@@ -55,7 +93,8 @@ impl Findings {
         self.items.insert(address(item), scope.clone());
     }
 
-    pub(in crate::bind) fn note_from(&mut self, select: &ast::Select, scope: &FromScope) {
+    /// The names that a SELECT sees, or the first item of RETURNING.
+    pub(in crate::bind) fn note_from<T>(&mut self, select: &T, scope: &FromScope) {
         self.froms.insert(address(select), scope.clone());
     }
 
@@ -86,7 +125,7 @@ impl Findings {
         self.items.get(&address(item))
     }
 
-    pub(super) fn from(&self, select: &ast::Select) -> Option<&FromScope> {
+    pub(super) fn from<T>(&self, select: &T) -> Option<&FromScope> {
         self.froms.get(&address(select))
     }
 

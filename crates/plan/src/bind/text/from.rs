@@ -5,8 +5,9 @@ use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::Writer;
-use super::names::{alias_of, factors, fixed_name};
+use super::names::{factors, fixed_name};
 use super::node::{JOIN, STEP};
+use crate::bind::from::alias_of;
 use crate::bind::{name_of, names_of};
 use crate::parse::markers::{is_rows_from, join_alias};
 
@@ -28,7 +29,6 @@ impl<'q> Writer<'_, 'q> {
 
     /// Names the columns that joins merge. In a full join, or after a cast, such a column belongs to neither side.
     pub(super) fn note_merged(&mut self, item: &'q ast::TableWithJoins) -> Result<()> {
-        use JoinOperator as J;
         // Nested joins come first, so that the outermost join decides the name.
         for factor in item.joins.iter().map(|join| &join.relation).chain([&item.relation]) {
             if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
@@ -38,28 +38,33 @@ impl<'q> Writer<'_, 'q> {
         let mut left = Vec::new();
         factors(&item.relation, &mut left);
         for join in &item.joins {
-            if let J::Join(c)
-            | J::Inner(c)
-            | J::Left(c)
-            | J::LeftOuter(c)
-            | J::Right(c)
-            | J::RightOuter(c)
-            | J::FullOuter(c) = &join.join_operator
-            {
-                for name in self
-                    .joined_by(c, &join.relation, &left)?
-                    .into_iter()
-                    .filter(|name| join_alias(name).is_none())
-                {
-                    self.merged_name(&name, &left, &join.relation, true);
-                }
+            for name in self.merged_by(join, &left)? {
+                self.merged_name(&name, &left, &join.relation, true);
             }
             factors(&join.relation, &mut left);
         }
         Ok(())
     }
 
-    /// The names of the columns that USING or NATURAL merges.
+    /// The names of the columns that a join merges.
+    pub(super) fn merged_by(&self, join: &ast::Join, left: &[&'q TableFactor]) -> Result<Vec<String>> {
+        use JoinOperator as J;
+        let (J::Join(c)
+        | J::Inner(c)
+        | J::Left(c)
+        | J::LeftOuter(c)
+        | J::Right(c)
+        | J::RightOuter(c)
+        | J::FullOuter(c)) = &join.join_operator
+        else {
+            return Ok(Vec::new());
+        };
+        let mut names = self.joined_by(c, &join.relation, left)?;
+        names.retain(|name| join_alias(name).is_none());
+        Ok(names)
+    }
+
+    /// The names in USING with its alias, or those that NATURAL stands for.
     fn joined_by(
         &self,
         constraint: &JoinConstraint,
@@ -132,7 +137,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     /// An item of FROM under its alias.
-    fn factor(&mut self, factor: &'q TableFactor) -> Result<()> {
+    pub(super) fn factor(&mut self, factor: &'q TableFactor) -> Result<()> {
         let shown = self.item(factor).and_then(|item| item.shown.clone());
         let alias = alias_of(factor);
         let mut has_columns = alias.is_some_and(|a| !a.columns.is_empty());

@@ -3,11 +3,14 @@
 //! A query is bound as always, which notes what each part of the syntax tree means ([`findings`]). Then the tree is walked
 //! again: expressions become what PostgreSQL's parser would make of them ([`expr`]), with implied casts spelled out and
 //! constants read, and are printed ([`node`]) under names that are unique ([`names`]). [`query`], [`select`]
-//! and [`from`] print the clauses.
+//! and [`from`] print the clauses, [`columns`] the lists of aliases, and [`body`] and [`write`] the body of a routine.
 //!
 //! What can be renamed stands in the text as a mark: see [`meridian_catalog::Sql`].
 
+mod access;
+mod body;
 mod calls;
+mod columns;
 mod defined;
 mod expr;
 mod findings;
@@ -16,9 +19,11 @@ mod names;
 mod node;
 mod query;
 mod select;
+mod write;
 
 use meridian_catalog::{ObjectId, Part, Sql};
 use meridian_datum::{DataType, Result};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::Binder;
@@ -26,6 +31,7 @@ use super::scope::{ScopeColumn, ScopeTable};
 use names::Level;
 use node::{ITEM, STEP};
 
+pub(super) use body::bound_body;
 pub(super) use findings::Findings;
 
 /// Writes a query.
@@ -35,6 +41,8 @@ pub(super) struct Writer<'b, 'q> {
     refs: Vec<(ObjectId, Part)>,
     /// `false` where only the text is stored.
     keeps_references: bool,
+    /// The routine whose body is written.
+    body: Option<body::Body<'q>>,
     out: String,
     indent: i32,
     levels: Vec<Level<'q>>,
@@ -82,7 +90,7 @@ impl Binder<'_> {
         let mut writer = Writer::new(self, findings);
         writer.levels.push(Level::of_view());
         writer.query(query, Names::OfView, names)?;
-        let mut sql = Sql { text: writer.out, refs: writer.refs, ..Sql::default() };
+        let mut sql = writer.finish();
         sql.state_keys(findings.keys.iter().copied());
         Ok(sql)
     }
@@ -100,7 +108,7 @@ impl Binder<'_> {
         writer.levels.push(level);
         let node = writer.coerced(e, &DataType::Bool)?;
         writer.node(&node, false)?;
-        Ok(Sql { text: writer.out, refs: writer.refs, ..Sql::default() })
+        Ok(writer.finish())
     }
 
     /// The text of an expression over nothing that gives a column of a type its value.
@@ -113,8 +121,7 @@ impl Binder<'_> {
             _ => writer.typed_row(e, ty)?.map_or_else(|| writer.settled(e), Ok)?,
         };
         writer.node(&node, false)?;
-        let sql = Sql { text: writer.out, refs: writer.refs, ..Sql::default() };
-        Ok(sql.for_parser())
+        Ok(writer.finish().for_parser())
     }
 }
 
@@ -125,6 +132,7 @@ impl<'b, 'q> Writer<'b, 'q> {
             findings,
             refs: Vec::new(),
             keeps_references: true,
+            body: None,
             out: String::new(),
             indent: 0,
             levels: Vec::new(),
@@ -133,6 +141,20 @@ impl<'b, 'q> Writer<'b, 'q> {
 }
 
 impl<'q> Writer<'_, 'q> {
+    fn finish(self) -> Sql {
+        let numbers_fields = self.numbers_fields();
+        let mut sql = Sql { text: self.out, refs: self.refs, ..Sql::default() };
+        if numbers_fields {
+            sql.state_columns();
+        }
+        sql
+    }
+
+    /// Whether fields and lists of aliases are stored by number. Nodes of release 0.3 can't read that.
+    fn numbers_fields(&self) -> bool {
+        self.keeps_references && self.b.ctx.snapshot.has(Gate::Catalog4)
+    }
+
     fn text(&mut self, text: &str) {
         self.out.push_str(text);
     }

@@ -11,7 +11,9 @@ use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, TableFactor};
 
 use super::Writer;
+use super::columns::Layout;
 use super::node::{By, Node};
+use crate::bind::from::alias_of;
 use crate::bind::scope::{ScopeColumn, ScopeTable};
 use crate::bind::system_column::is_system_column;
 use crate::bind::{name_of, names_of};
@@ -21,17 +23,19 @@ use crate::parse::markers::{is_whole_row, whole_row};
 
 /// The text of a column's name.
 #[derive(Clone, Debug)]
-enum Text {
+pub(super) enum Text {
     Plain(String),
     /// It may be renamed.
     Marked(ObjectId, Part),
+    /// A list of aliases gives the stored column this name.
+    Aliased(String, ObjectId, Part),
 }
 
 #[derive(Clone, Debug)]
-struct Column {
-    name: Arc<str>,
-    col: Option<ColId>,
-    text: Text,
+pub(super) struct Column {
+    pub(super) name: Arc<str>,
+    pub(super) col: Option<ColId>,
+    pub(super) text: Text,
     /// The stored column that it is.
     origin: (u32, i16),
 }
@@ -48,10 +52,16 @@ pub(super) struct Item<'q> {
     /// What stands before its columns: a name or a mark, and a dot.
     qualifier: String,
     columns: Vec<Column>,
+    /// The row types that its columns come from.
+    pub(super) layout: Layout,
+    /// Its list of aliases is stored by number.
+    is_numbered: bool,
+    /// It is the target of a write. The binder knows such columns under several ids, so they are found by name.
+    is_target: bool,
 }
 
 impl Item<'_> {
-    fn is(&self, factor: &TableFactor) -> bool {
+    pub(super) fn is(&self, factor: &TableFactor) -> bool {
         self.factor.is_some_and(|own| std::ptr::eq(own, factor))
     }
 }
@@ -74,6 +84,11 @@ impl Level<'_> {
         let taken = ["old", "new"].map(|name| (name.to_owned(), 0));
         Level { taken: taken.into(), ..Level::default() }
     }
+
+    /// The level around a routine's statements, where its name qualifies its parameters.
+    pub(super) fn of_routine(name: Option<&str>) -> Self {
+        Level { taken: name.map(|name| (name.to_owned(), 0)).into_iter().collect(), ..Level::default() }
+    }
 }
 
 impl<'q> Writer<'_, 'q> {
@@ -85,9 +100,42 @@ impl<'q> Writer<'_, 'q> {
             shown: None,
             qualifier: format!("{}.", self.mark(id, Part::Whole)),
             columns: columns_of(table, Some(id)),
+            layout: Layout::default(),
+            is_numbered: false,
+            is_target: false,
         };
         let taken = [(table.alias.to_string(), 0)];
         Level { items: vec![item], taken: taken.into(), ..Level::default() }
+    }
+
+    /// The names of the target of a write, which is called `name`, or of the row `excluded`. Also returns its alias in
+    /// the text, if it needs one.
+    pub(super) fn level_of_target(
+        &mut self,
+        id: ObjectId,
+        name: &str,
+        is_alias: bool,
+    ) -> Result<(Level<'q>, Option<String>)> {
+        let mut level = self.level(&[])?;
+        let unique = unique_name(name, &mut level.taken);
+        let shown = (is_alias || unique != name).then(|| quote_ident(&unique));
+        let column = |(column, name): (ColumnId, &str)| Column {
+            name: name.into(),
+            col: None,
+            text: Text::Marked(id, Part::Column(column)),
+            origin: (id.0, column.0 as i16),
+        };
+        level.items.push(Item {
+            factor: None,
+            alias: name.into(),
+            shown: None,
+            qualifier: format!("{}.", shown.clone().unwrap_or_else(|| self.mark(id, Part::Whole))),
+            columns: self.b.ctx.snapshot.row_columns(id).into_iter().map(column).collect(),
+            layout: Layout::default(),
+            is_numbered: false,
+            is_target: true,
+        });
+        Ok((level, shown))
     }
 
     /// The names of a query's FROM clause.
@@ -105,7 +153,7 @@ impl<'q> Writer<'_, 'q> {
         item.joins.iter().try_for_each(|join| self.add_item(&join.relation, level))
     }
 
-    fn add_item(&mut self, factor: &'q TableFactor, level: &mut Level<'q>) -> Result<()> {
+    pub(super) fn add_item(&mut self, factor: &'q TableFactor, level: &mut Level<'q>) -> Result<()> {
         if let TableFactor::NestedJoin { table_with_joins, alias } = factor {
             self.add_joined(table_with_joins, level)?;
             if alias.is_none() {
@@ -139,11 +187,29 @@ impl<'q> Writer<'_, 'q> {
             _ => quote_ident(&unique),
         };
         let has_own_names = alias.is_some_and(|a| !a.columns.is_empty());
-        let columns = columns_of(table, id.as_ref().map(|(id, _)| *id).filter(|_| !has_own_names));
-        if has_own_names && let Some((id, _)) = &id {
+        let id = id.map(|(id, _)| id);
+        let mut columns = columns_of(table, id.filter(|_| !has_own_names));
+        let (mut layout, mut is_numbered) = (Layout::default(), false);
+        if self.numbers_fields() {
+            layout = self.layout(factor, id, &columns, level)?;
+            is_numbered = layout.name_columns(factor, &mut columns);
+        } else if let Some(id) = id.filter(|_| has_own_names) {
             // The names are given by place, so that none of these columns may go.
             let parts: Vec<Part> = table.columns.iter().filter(|c| !c.hidden).map(part_of).collect();
-            parts.into_iter().for_each(|part| drop(self.mark(*id, part)));
+            parts.into_iter().for_each(|part| drop(self.mark(id, part)));
+        }
+        if matches!(factor, TableFactor::NestedJoin { .. }) && !has_own_names {
+            // The columns of a join are called as on its sides, and a merged one as on the left.
+            let mut sides = Vec::new();
+            factors(factor, &mut sides);
+            let sides = level.items.iter().filter(|item| sides.iter().any(|side| item.is(side)));
+            for column in &mut columns {
+                if let Some(own) =
+                    sides.clone().flat_map(|side| &side.columns).find(|c| c.name == column.name)
+                {
+                    column.text = own.text.clone();
+                }
+            }
         }
         level.items.push(Item {
             factor: Some(factor),
@@ -151,8 +217,29 @@ impl<'q> Writer<'_, 'q> {
             shown: (!is_marked).then_some(unique),
             qualifier: format!("{qualifier}."),
             columns,
+            layout,
+            is_numbered,
+            is_target: false,
         });
         Ok(())
+    }
+
+    /// The name in the text of this query's item with an alias.
+    pub(super) fn name_of_item(&self, alias: &str) -> Option<String> {
+        let item = self.levels.last()?.items.iter().find(|item| *item.alias == *alias)?;
+        item.qualifier.strip_suffix('.').map(str::to_owned)
+    }
+
+    /// The columns that `t.*` stands for.
+    pub(super) fn columns_of_star(&mut self, parts: &[ast::Ident]) -> Result<Vec<Node<'q>>> {
+        let table = parts.iter().rev().nth(1).map(name_of).unwrap_or_default();
+        let item = self.levels.iter().rev().flat_map(|level| &level.items).find(|item| *item.alias == *table);
+        let item = item.cloned().ok_or_else(|| SqlError::unsupported(format!("{table}.* in stored SQL")))?;
+        Ok(item
+            .columns
+            .into_iter()
+            .map(|c| self.shown_column(item.qualifier.clone(), c.text, None))
+            .collect())
     }
 
     /// Whether a column is one of this query's own tables.
@@ -170,6 +257,10 @@ impl<'q> Writer<'_, 'q> {
         let name = match text {
             Text::Plain(name) => quote_ident(&name),
             Text::Marked(id, part) => self.mark(id, part),
+            Text::Aliased(name, id, part) => {
+                self.reference(id, part);
+                quote_ident(&name)
+            }
         };
         Node::Column { qualifier, name, domain }
     }
@@ -196,7 +287,8 @@ impl<'q> Writer<'_, 'q> {
                     || SqlError::unsupported(format!("the call {name}(row) written as a column in a view"));
                 let row = self.whole_row(&name).filter(|_| parts.len() == 1);
                 // A join with an alias has its merged columns under that alias.
-                row.or_else(|| self.find(parts, None)).ok_or_else(computed)
+                let column = row.or_else(|| self.find(parts, None));
+                column.or_else(|| self.parameter_named(parts)).ok_or_else(computed)
             }
             // Rows of a partitioned table have it among their columns.
             // The alias behind USING is no item, so its column is shown as that of a side.
@@ -243,13 +335,15 @@ impl<'q> Writer<'_, 'q> {
         let items = self.levels.iter().rev().flat_map(|level| level.items.iter().rev());
         let found =
             items.filter(|item| qualifier.as_ref().is_none_or(|q| **q == *item.alias)).find_map(|item| {
-                let matches = |c: &&Column| *c.name == *name && (col.is_none() || c.col == col);
+                let matches =
+                    |c: &&Column| *c.name == *name && (col.is_none() || c.col == col || item.is_target);
                 let column = item.columns.iter().find(matches)?;
                 Some((item.qualifier.clone(), column.text.clone(), column.origin))
             });
         let (qualifier, text, origin) = found?;
         // Columns of a row need their table's name within subqueries alone.
-        let is_row = self.levels.len() == 1 && self.levels[0].items.iter().any(|item| item.factor.is_none());
+        let is_row = self.levels.len() == 1
+            && self.levels[0].items.iter().any(|item| item.factor.is_none() && !item.is_target);
         let qualifier = if is_row { String::new() } else { qualifier };
         Some(self.shown_column(qualifier, text, self.beneath_domain(origin)))
     }
@@ -311,6 +405,14 @@ impl<'q> Writer<'_, 'q> {
         }
         let Expr::Column { index, .. } = column.expr else {
             let merged = self.levels.last().and_then(|level| level.merged.get(&*column.name).cloned());
+            // A view that is written through may compute the column.
+            let is_written = self.levels.iter().flat_map(|level| &level.items).any(|item| item.is_target);
+            if is_written
+                && merged.is_none()
+                && let Some(found) = self.find(&[ast::Ident::with_quote('"', &*column.name)], None)
+            {
+                return Ok(found);
+            }
             let name = merged.unwrap_or_else(|| quote_ident(&column.name));
             return Ok(Node::Column { qualifier: String::new(), name, domain: None });
         };
@@ -335,6 +437,10 @@ impl<'q> Writer<'_, 'q> {
                 items.find_map(|i| i.columns.iter().find(|c| *c.name == *name).map(|c| c.text.clone()));
             match text {
                 Some(Text::Marked(id, part)) => Some(self.reference(id, part)),
+                Some(Text::Aliased(_, id, part)) => {
+                    self.reference(id, part);
+                    None
+                }
                 _ => None,
             }
         };
@@ -353,8 +459,12 @@ impl<'q> Writer<'_, 'q> {
     }
 
     /// The column names behind an alias.
-    pub(super) fn column_names(&self, factor: &TableFactor) -> String {
+    pub(super) fn column_names(&mut self, factor: &TableFactor) -> String {
         let Some(item) = self.item(factor) else { return String::new() };
+        if item.is_numbered {
+            let layout = item.layout.clone();
+            return format!("({})", self.column_list(&layout).mark());
+        }
         let names = item.columns.iter().filter(|c| c.col.is_some()).map(|c| quote_ident(&c.name));
         format!("({})", names.collect::<Vec<_>>().join(", "))
     }
@@ -366,17 +476,6 @@ pub(super) fn factors<'q>(factor: &'q TableFactor, out: &mut Vec<&'q TableFactor
     if let TableFactor::NestedJoin { table_with_joins: t, .. } = factor {
         factors(&t.relation, out);
         t.joins.iter().for_each(|join| factors(&join.relation, out));
-    }
-}
-
-pub(super) fn alias_of(factor: &TableFactor) -> Option<&ast::TableAlias> {
-    match factor {
-        TableFactor::Table { alias, .. }
-        | TableFactor::Derived { alias, .. }
-        | TableFactor::Function { alias, .. }
-        | TableFactor::UNNEST { alias, .. }
-        | TableFactor::NestedJoin { alias, .. } => alias.as_ref(),
-        _ => None,
     }
 }
 

@@ -65,7 +65,7 @@ pub(super) enum Node<'q> {
         /// The type beneath, where it has a domain: what asks for that type casts to it.
         domain: Option<DataType>,
     },
-    /// A field of a row.
+    /// A field of a row, by its quoted name or its mark.
     Field {
         row: Box<Node<'q>>,
         name: String,
@@ -201,6 +201,19 @@ impl Node<'_> {
         }
     }
 
+    /// Whether the pretty form needs parentheses around it before the `words` that compare it with a subquery.
+    /// PostgreSQL prints none, which changes the meaning of `(a OR b) IN (...)`.
+    fn binds_loosely(&self, words: &str) -> bool {
+        use Node as N;
+        let compares = |symbol: &str| matches!(symbol, "=" | "<>" | "<" | "<=" | ">" | ">=" | "IN");
+        match self {
+            N::Operator { symbol, .. } => compares(symbol) || !words.split_whitespace().take(1).all(compares),
+            _ => {
+                self.is_connective() || matches!(self, N::Test { .. } | N::Distinct(_) | N::Quantified { .. })
+            }
+        }
+    }
+
     fn is_connective(&self) -> bool {
         matches!(self, Node::And(_) | Node::Or(_) | Node::Not(_))
     }
@@ -277,7 +290,7 @@ impl<'q> Writer<'_, 'q> {
                 self.text(if is_field { "" } else { "(" });
                 self.node(row, true)?;
                 self.text(if is_field { "" } else { ")" });
-                self.texts(&[".", &quote_ident(name)]);
+                self.texts(&[".", name]);
             }
             N::KeyWord(word) => self.text(word),
             N::Operator { symbol, args } => {
@@ -439,7 +452,10 @@ impl<'q> Writer<'_, 'q> {
             N::Subquery { left, words, query } => {
                 self.text(if words == "ARRAY" { "ARRAY(" } else { "(" });
                 if let [only] = left.as_slice() {
+                    let is_loose = only.binds_loosely(words);
+                    self.text(if is_loose { "\0[" } else { "" });
                     self.node(only, true)?;
+                    self.text(if is_loose { "\0]" } else { "" });
                 } else if !left.is_empty() {
                     self.text("(");
                     self.list(left)?;
@@ -526,7 +542,10 @@ impl<'q> Writer<'_, 'q> {
 
     /// A constant that reads back as one of the same type. With `labels` the type is always said.
     fn constant(&mut self, value: &Datum, ty: &DataType, labels: bool) {
-        if let Some(text) = meridian_catalog::stored_constant(value, ty) {
+        if !value.is_null() {
+            self.pin_fields(ty);
+        }
+        if let Some(text) = meridian_catalog::stored_constant(value, ty, self.b.ctx.snapshot) {
             return self.text(&text);
         }
         let label = match ty {

@@ -8,8 +8,9 @@ use sqlparser::ast::{self, SetExpr};
 
 use super::node::STEP;
 use super::{Names, Writer};
-use crate::bind::name_of;
 use crate::bind::order::{order_keys, ordinal};
+use crate::bind::{name_of, names_of};
+use crate::parse::markers::is_key_lock;
 
 /// `FETCH FIRST ROW ONLY`
 static ONE: LazyLock<ast::Expr> =
@@ -25,12 +26,10 @@ struct Parts<'q> {
     /// The limit is one `WITH TIES`.
     has_ties: bool,
     offset: Option<&'q ast::Expr>,
+    locks: &'q [ast::LockClause],
 }
 
 fn parts_of(query: &ast::Query) -> Result<Parts<'_>> {
-    if !query.locks.is_empty() {
-        return Err(SqlError::unsupported("FOR UPDATE in a view"));
-    }
     let (limit, offset) = match &query.limit_clause {
         Some(ast::LimitClause::LimitOffset { limit, offset, .. }) => {
             (limit.as_ref(), offset.as_ref().map(|o| &o.value))
@@ -45,9 +44,13 @@ fn parts_of(query: &ast::Query) -> Result<Parts<'_>> {
         limit: limit.or(fetched),
         has_ties: query.fetch.as_ref().is_some_and(|f| f.with_ties),
         offset,
+        locks: &query.locks,
     };
     let SetExpr::Query(inner) = own.body else { return Ok(own) };
     let inner = parts_of(inner)?;
+    if !own.locks.is_empty() && !inner.locks.is_empty() {
+        return Err(SqlError::unsupported("FOR UPDATE on both sides of a parenthesis in stored SQL"));
+    }
     Ok(Parts {
         with: own.with.or(inner.with),
         body: inner.body,
@@ -55,6 +58,7 @@ fn parts_of(query: &ast::Query) -> Result<Parts<'_>> {
         limit: own.limit.or(inner.limit),
         has_ties: if own.limit.is_some() { own.has_ties } else { inner.has_ties },
         offset: own.offset.or(inner.offset),
+        locks: if own.locks.is_empty() { inner.locks } else { own.locks },
     })
 }
 
@@ -67,6 +71,11 @@ impl<'q> Writer<'_, 'q> {
     pub(super) fn query(&mut self, query: &'q ast::Query, names: Names, own: &[String]) -> Result<()> {
         let parts = parts_of(query)?;
         self.query_parts(&parts, names, own, &[])
+    }
+
+    /// The query of an INSERT, whose untyped literals get the types of its targets.
+    pub(super) fn inserted_query(&mut self, query: &'q ast::Query, types: &[DataType]) -> Result<()> {
+        self.query_parts(&parts_of(query)?, Names::Hidden, &[], types)
     }
 
     /// `own` are the names of the view's columns, `types` those that a set operation gives to untyped literals.
@@ -105,7 +114,12 @@ impl<'q> Writer<'_, 'q> {
                 let first = self.first_outputs(q.body)?;
                 self.order_by_name(q.order, &first)?;
             }
-            _ => return Err(SqlError::unsupported("this form of query in a view")),
+            SetExpr::Insert(s) | SetExpr::Update(s) | SetExpr::Delete(s) | SetExpr::Merge(s) => {
+                self.write(s, names)?
+            }
+            SetExpr::Query(_) | SetExpr::Table(_) => {
+                return Err(SqlError::unsupported("this form of query in a view"));
+            }
         }
         let limit = if q.has_ties { " FETCH FIRST " } else { " LIMIT " };
         for (word, count) in [(" OFFSET ", q.offset), (limit, q.limit)] {
@@ -123,8 +137,34 @@ impl<'q> Writer<'_, 'q> {
             }
         }
         self.text(if q.has_ties { " ROWS WITH TIES" } else { "" });
+        q.locks.iter().try_for_each(|lock| self.lock(lock))?;
         self.levels.pop();
         self.indent = indent;
+        Ok(())
+    }
+
+    fn lock(&mut self, lock: &ast::LockClause) -> Result<()> {
+        if self.body.is_none() {
+            return Err(SqlError::unsupported("FOR UPDATE in a view"));
+        }
+        let mut of = lock.of.as_ref().map(names_of).transpose()?.unwrap_or_default();
+        let words = match (lock.lock_type, of.pop_if(|name| is_key_lock(name))) {
+            (ast::LockType::Update, None) => " FOR UPDATE",
+            (ast::LockType::Update, Some(_)) => " FOR NO KEY UPDATE",
+            (ast::LockType::Share, None) => " FOR SHARE",
+            (ast::LockType::Share, Some(_)) => " FOR KEY SHARE",
+        };
+        self.key_word(words, -STEP, STEP, 0);
+        if let Some(alias) = of.last() {
+            let name =
+                self.name_of_item(alias).ok_or_else(|| SqlError::internal("a locked item was bound"))?;
+            self.texts(&[" OF ", &name]);
+        }
+        self.text(match lock.nonblock {
+            None => "",
+            Some(ast::NonBlock::Nowait) => " NOWAIT",
+            Some(ast::NonBlock::SkipLocked) => " SKIP LOCKED",
+        });
         Ok(())
     }
 
@@ -256,13 +296,15 @@ impl<'q> Writer<'_, 'q> {
     }
 
     fn operand_of_set(&mut self, body: &'q SetExpr, names: Names, own: &[String]) -> Result<()> {
-        let plain = Parts { with: None, body, order: &[], limit: None, has_ties: false, offset: None };
+        let plain =
+            Parts { with: None, body, order: &[], limit: None, has_ties: false, offset: None, locks: &[] };
         let parts = if let SetExpr::Query(q) = body { parts_of(q)? } else { plain };
         let types = self.findings.types(body).to_vec();
         let has_clauses = parts.with.is_some()
             || !parts.order.is_empty()
             || parts.limit.is_some()
-            || parts.offset.is_some();
+            || parts.offset.is_some()
+            || !parts.locks.is_empty();
         self.text(if has_clauses { "(" } else { "" });
         self.query_parts(&parts, names, own, &types)?;
         self.text(if has_clauses { ")" } else { "" });
@@ -293,7 +335,11 @@ impl<'q> Writer<'_, 'q> {
 fn unwrapped(e: &SetExpr) -> &SetExpr {
     match e {
         SetExpr::Query(q)
-            if q.with.is_none() && q.order_by.is_none() && q.limit_clause.is_none() && q.fetch.is_none() =>
+            if q.with.is_none()
+                && q.order_by.is_none()
+                && q.limit_clause.is_none()
+                && q.fetch.is_none()
+                && q.locks.is_empty() =>
         {
             unwrapped(&q.body)
         }

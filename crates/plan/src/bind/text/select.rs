@@ -8,18 +8,27 @@ use super::node::{Key, Node, STEP};
 use super::{Names, Output, Source, Writer};
 use crate::bind::column_name::column_name;
 use crate::bind::order::ordinal;
-use crate::bind::scope::ScopeColumn;
+use crate::bind::scope::{FromScope, ScopeColumn};
 use crate::bind::{name_of, names_of};
 use crate::parse::markers::is_empty_list;
 
 impl<'q> Writer<'_, 'q> {
     /// The columns of a select list, `*` spelled out.
     pub(super) fn outputs(&mut self, select: &'q ast::Select, types: &[DataType]) -> Result<Vec<Output<'q>>> {
-        let mut outputs = Vec::with_capacity(select.projection.len());
-        let findings = self.findings;
+        self.outputs_of(&select.projection, self.findings.from(select), types)
+    }
+
+    /// The same of any list of items over `scope`.
+    pub(super) fn outputs_of(
+        &mut self,
+        list: &'q [SelectItem],
+        scope: Option<&'q FromScope>,
+        types: &[DataType],
+    ) -> Result<Vec<Output<'q>>> {
+        let mut outputs = Vec::with_capacity(list.len());
         let star =
             |c: &'q ScopeColumn| Output { source: Source::Star(c), name: c.name.to_string(), ty: None };
-        for item in select.projection.iter().filter(|item| !is_empty_list(item)) {
+        for item in list.iter().filter(|item| !is_empty_list(item)) {
             match item {
                 SelectItem::UnnamedExpr(e) if crate::bind::row::is_expanded(e) => {
                     for (at, field) in self.ty(e).fields().iter().enumerate() {
@@ -42,8 +51,7 @@ impl<'q> Writer<'_, 'q> {
                     });
                 }
                 SelectItem::Wildcard(_) => {
-                    let scope =
-                        findings.from(select).ok_or_else(|| SqlError::internal("a query was bound"))?;
+                    let scope = scope.ok_or_else(|| SqlError::internal("a query was bound"))?;
                     if let Some(level) = self.levels.last_mut() {
                         let mut seen = std::collections::HashSet::new();
                         level.repeated = scope
@@ -57,8 +65,7 @@ impl<'q> Writer<'_, 'q> {
                 }
                 SelectItem::QualifiedWildcard(ast::SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
                     let alias = names_of(name)?.pop().unwrap_or_default();
-                    let scope =
-                        findings.from(select).ok_or_else(|| SqlError::internal("a query was bound"))?;
+                    let scope = scope.ok_or_else(|| SqlError::internal("a query was bound"))?;
                     let table = scope.tables.iter().find(|t| *t.alias == *alias);
                     let table =
                         table.ok_or_else(|| SqlError::unsupported("* of an outer query in a view"))?;
@@ -70,13 +77,11 @@ impl<'q> Writer<'_, 'q> {
         Ok(outputs)
     }
 
-    fn output_node(&mut self, output: &Output<'q>) -> Result<Node<'q>> {
+    pub(super) fn output_node(&mut self, output: &Output<'q>) -> Result<Node<'q>> {
         match (output.source, &output.ty) {
             (Source::Star(column), _) => self.star_column(column),
             (Source::Expr(e), Some(ty)) if self.ty(e) == DataType::Unknown => self.coerced(e, ty),
-            (Source::Field(e, at), _) => {
-                Ok(Node::Field { row: Box::new(self.expr(e)?), name: self.ty(e).fields()[at].name.clone() })
-            }
+            (Source::Field(e, at), _) => self.field_at(e, at),
             (Source::Expr(e), _) => Ok(match self.settled(e)? {
                 // Without a cast `t.*` would be read as columns here.
                 Node::Column { qualifier, name, domain } if name == super::names::whole_row_mark() => {
@@ -110,31 +115,11 @@ impl<'q> Writer<'_, 'q> {
             Some(ast::Distinct::Distinct) => self.text(" DISTINCT"),
             _ => {}
         }
-        for (i, output) in outputs.iter().enumerate() {
-            self.text(if i > 0 { ", " } else { " " });
-            let node = self.output_node(output)?;
-            self.item_of_list(i == 0, |w| w.output(&node, i, &output.name, names, own))?;
-        }
-        for (i, item) in s.from.iter().enumerate() {
-            if i == 0 {
-                self.key_word(" FROM ", -STEP, STEP, 2);
-                self.joined(item)?;
-            } else {
-                self.text(", ");
-                self.item_of_list(false, |w| w.joined(item))?;
-            }
-        }
-        if let Some(condition) = &s.selection {
-            self.key_word(" WHERE ", -STEP, STEP, 1);
-            let node = self.coerced(condition, &DataType::Bool)?;
-            self.node(&node, false)?;
-        }
+        self.output_list(outputs, names, own)?;
+        self.items(" FROM ", &s.from)?;
+        self.condition(" WHERE ", 1, s.selection.as_ref())?;
         self.group_by(&s.group_by, outputs)?;
-        if let Some(condition) = &s.having {
-            self.key_word(" HAVING ", -STEP, STEP, 0);
-            let node = self.coerced(condition, &DataType::Bool)?;
-            self.node(&node, false)?;
-        }
+        self.condition(" HAVING ", 0, s.having.as_ref())?;
         for (i, window) in s.named_window.iter().enumerate() {
             if i == 0 {
                 self.key_word(" WINDOW ", -STEP, STEP, 1);
@@ -151,6 +136,37 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
+    pub(super) fn output_list(&mut self, outputs: &[Output<'q>], names: Names, own: &[String]) -> Result<()> {
+        for (i, output) in outputs.iter().enumerate() {
+            self.text(if i > 0 { ", " } else { " " });
+            let node = self.output_node(output)?;
+            self.item_of_list(i == 0, |w| w.output(&node, i, &output.name, names, own))?;
+        }
+        Ok(())
+    }
+
+    /// The items of FROM or USING behind that word, if there are any.
+    pub(super) fn items(&mut self, word: &str, items: &'q [ast::TableWithJoins]) -> Result<()> {
+        for (i, item) in items.iter().enumerate() {
+            if i == 0 {
+                self.key_word(word, -STEP, STEP, 2);
+                self.joined(item)?;
+            } else {
+                self.text(", ");
+                self.item_of_list(false, |w| w.joined(item))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A condition behind its word, which is indented by `plus`.
+    pub(super) fn condition(&mut self, word: &str, plus: i32, e: Option<&'q ast::Expr>) -> Result<()> {
+        let Some(e) = e else { return Ok(()) };
+        self.key_word(word, -STEP, STEP, plus);
+        let node = self.coerced(e, &DataType::Bool)?;
+        self.node(&node, false)
+    }
+
     /// A column of a select list, with its name where it has not got that anyway.
     fn output(&mut self, node: &Node<'q>, at: usize, name: &str, names: Names, own: &[String]) -> Result<()> {
         let alias = match names {
@@ -158,7 +174,7 @@ impl<'q> Writer<'_, 'q> {
             Names::Visible | Names::Hidden => quote_ident(name),
         };
         if let Node::Column { qualifier, name: column, .. } = node {
-            if *column == alias {
+            if *column == alias || names == Names::Hidden && name == "?column?" {
                 self.texts(&[qualifier, column]);
             } else {
                 self.texts(&[qualifier, "\0~", column, "\0= AS ", &alias, "\0;"]);

@@ -1,0 +1,117 @@
+//! The list of column aliases behind an item of FROM, in stored SQL.
+//!
+//! SQL gives such aliases by position, and positions change when a table or a composite type gains or loses a column.
+//! So the stored list names the columns by number, and becomes a list by position each time that it is bound or shown.
+
+use std::collections::HashSet;
+use std::fmt::Write;
+
+use crate::ids::{ColumnId, ObjectId};
+use crate::snapshot::CatalogSnapshot;
+
+/// The start of each entry in the mark.
+const ENTRY: &str = "\0#";
+
+/// A part of a [`ColumnList`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Listed {
+    /// One column that belongs to no row type.
+    Name(String),
+    /// All columns that the relation or composite type `refs[reference]` has at the moment.
+    Row {
+        /// Its number among the references.
+        reference: usize,
+        /// The aliases; other columns have their own names. `None` leaves out a column that a join has merged.
+        aliases: Vec<(ColumnId, Option<String>)>,
+    },
+    /// The list stops behind its last alias, unless a later column needs one. PostgreSQL prints a function's so.
+    End,
+}
+
+/// The columns of an item of FROM, in order.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ColumnList(pub Vec<Listed>);
+
+impl ColumnList {
+    /// The quoted name that stands for the whole list: `"\0# 3\0#1=a\0#2\0#=n"`.
+    pub fn mark(&self) -> String {
+        let mut mark = String::new();
+        for listed in &self.0 {
+            match listed {
+                Listed::Name(name) => mark.extend([ENTRY, "=", name]),
+                Listed::End => mark.push_str(ENTRY),
+                Listed::Row { reference, aliases } => {
+                    let _ = write!(mark, "{ENTRY} {reference}");
+                    for (column, alias) in aliases {
+                        let _ = write!(mark, "{ENTRY}{}", column.0);
+                        mark.extend(alias.iter().flat_map(|alias| ["=", alias]));
+                    }
+                }
+            }
+        }
+        format!("\"{}\"", mark.replace('"', "\"\""))
+    }
+
+    /// The list that an unquoted name stands for. `None` for other names.
+    pub fn of(name: &str) -> Option<ColumnList> {
+        let mut list = Vec::new();
+        for entry in name.strip_prefix(ENTRY)?.split(ENTRY) {
+            if entry.is_empty() {
+                list.push(Listed::End);
+            } else if let Some(name) = entry.strip_prefix('=') {
+                list.push(Listed::Name(name.to_owned()));
+            } else if let Some(reference) = entry.strip_prefix(' ') {
+                list.push(Listed::Row { reference: reference.parse().ok()?, aliases: Vec::new() });
+            } else {
+                let Some(Listed::Row { aliases, .. }) = list.last_mut() else { return None };
+                let (column, alias) =
+                    entry.split_once('=').map_or((entry, None), |(c, a)| (c, Some(a.to_owned())));
+                aliases.push((ColumnId(column.parse().ok()?), alias));
+            }
+        }
+        Some(ColumnList(list))
+    }
+
+    /// The names by position. A column without an alias is called `own(object, name)`, with a suffix if that is taken.
+    pub fn names(
+        &self,
+        snapshot: &CatalogSnapshot,
+        object: &dyn Fn(usize) -> Option<ObjectId>,
+        own: &dyn Fn(ObjectId, &str) -> String,
+    ) -> Vec<String> {
+        let mut names: Vec<(String, bool)> = Vec::new();
+        for listed in &self.0 {
+            match listed {
+                Listed::Name(name) => names.push((name.clone(), true)),
+                Listed::End => {
+                    let is_taken =
+                        |name: &String| names.iter().filter(|(other, _)| other == name).count() > 1;
+                    let last = names.iter().rposition(|(name, is_alias)| *is_alias || is_taken(name));
+                    names.truncate(last.map_or(names.len(), |last| last + 1));
+                }
+                Listed::Row { reference, aliases } => {
+                    let Some(id) = object(*reference) else { continue };
+                    for (column, name) in snapshot.row_columns(id) {
+                        match aliases.iter().find(|(aliased, _)| *aliased == column) {
+                            Some((_, alias)) => names.extend(alias.clone().map(|alias| (alias, true))),
+                            None => names.push((own(id, name), false)),
+                        }
+                    }
+                }
+            }
+        }
+        let mut taken: HashSet<String> =
+            names.iter().filter(|(_, is_alias)| *is_alias).map(|(name, _)| name.clone()).collect();
+        let unique = |(name, is_alias): (String, bool)| {
+            // The suffix must survive the limit of 63 bytes.
+            let stem: String = name.char_indices().take_while(|(at, _)| *at < 52).map(|(_, c)| c).collect();
+            let (mut free, mut count) = (name.clone(), 0);
+            while !is_alias && !taken.insert(free.clone()) {
+                count += 1;
+                free = format!("{stem}_{count}");
+            }
+            free
+        };
+        names.into_iter().map(unique).collect()
+    }
+}

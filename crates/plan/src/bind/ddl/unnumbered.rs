@@ -1,0 +1,151 @@
+//! Protects the definitions that are not stored by number from changes that would give them another meaning.
+//!
+//! Before cluster version 4, views named the columns of a function's result by position, and bodies without quotes were
+//! stored as text. Neither says which columns it needs, so the guesses here err on the side of refusing. Checks,
+//! indexes and generated columns still have the fields of rows by name.
+
+use meridian_catalog::{ColumnId, Object, ObjectId, Part, Returns, RoutineDesc, Sql, TableId};
+use meridian_datum::{Result, SqlError, SqlState};
+
+use super::DdlBinder;
+use crate::ddl::AlterAction;
+
+fn is_letter(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
+/// `true` if the text has the word, in any case.
+fn mentions(text: &str, word: &str) -> bool {
+    let (text, word) = (text.to_lowercase(), word.to_lowercase());
+    text.match_indices(&word)
+        .any(|(at, _)| !text[..at].ends_with(is_letter) && !text[at + word.len()..].starts_with(is_letter))
+}
+
+impl DdlBinder<'_> {
+    fn routines_using(&self, id: ObjectId) -> impl Iterator<Item = &RoutineDesc> {
+        let snapshot = self.ctx.snapshot;
+        snapshot.users(id).iter().filter_map(move |user| match snapshot.object(user.from.0)? {
+            Object::Routine(routine) => Some(&**routine),
+            _ => None,
+        })
+    }
+
+    /// The routines whose bodies are stored as text and use a relation or a type.
+    fn text_bodies(&self, id: ObjectId) -> impl Iterator<Item = &RoutineDesc> {
+        self.routines_using(id).filter(move |routine| routine.named_in_text().contains(&id))
+    }
+
+    /// The definitions that may need a column of a relation or a composite type without saying so.
+    pub(super) fn unnumbered_users(&self, id: ObjectId, column: ColumnId) -> Vec<(ObjectId, Part)> {
+        let snapshot = self.ctx.snapshot;
+        let name = snapshot.column_name(id, column).unwrap_or_default();
+        let bodies = self.text_bodies(id).filter(|r| mentions(&r.body, name) || inserts_by_position(&r.body));
+        let mut users: Vec<_> = bodies.map(|routine| (routine.head.id, Part::Whole)).collect();
+        let gives_rows = |routine: &&RoutineDesc| match &routine.returns {
+            Returns::RowOf(relation) => *relation == id,
+            Returns::Value(ty) => ty.oid() == id.0,
+            Returns::Trigger | Returns::EventTrigger => false,
+        };
+        let callers = self.routines_using(id).filter(gives_rows).flat_map(|r| snapshot.users(r.head.id));
+        users.extend(callers.map(|caller| caller.from).filter(|caller| self.is_positional(*caller)));
+        users.sort_unstable();
+        users.dedup();
+        users
+    }
+
+    /// `true` for a view or a policy that may name the columns of a function's result by position.
+    fn is_positional(&self, (id, part): (ObjectId, Part)) -> bool {
+        let is_old = |sql: &Sql| sql.text.contains(meridian_catalog::ROUTINE_MARK) && !sql.states_columns();
+        match (self.ctx.snapshot.object(id), self.ctx.snapshot.table(TableId(id.0)), part) {
+            (Some(Object::View(view)), _, Part::Whole) => is_old(&view.query),
+            (_, Some(table), Part::Whole) => table.materialized.as_ref().is_some_and(|m| is_old(&m.query)),
+            (_, Some(table), Part::Policy(oid)) => {
+                let policies = table.notes.security.policies.iter().filter(|policy| policy.oid == oid);
+                policies.flat_map(|policy| policy.using.iter().chain(&policy.check)).any(is_old)
+            }
+            _ => false,
+        }
+    }
+
+    /// Refuses to rename an object, or a column of it, while a body that is stored as text has that name in it.
+    pub(super) fn refuse_rename_in_text(&self, id: ObjectId, name: &str) -> Result<()> {
+        let Some(routine) = self.text_bodies(id).find(|routine| mentions(&routine.body, name)) else {
+            return Ok(());
+        };
+        let routine = self.describe((routine.head.id, Part::Whole));
+        let message = format!("cannot rename \"{name}\" because the body of {routine} is stored as text");
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
+            "Repeat its CREATE OR REPLACE after the cluster's upgrade, or drop it and create it again after the rename.",
+        ))
+    }
+
+    /// Refuses to rename a field of a row type or a composite type that a definition may have by name.
+    pub(super) fn refuse_field_rename(&self, id: ObjectId, name: &str) -> Result<()> {
+        self.refuse_rename_in_text(id, name)?;
+        let snapshot = self.ctx.snapshot;
+        let has_values = |object: Option<&Object>, part| match object {
+            Some(object) => matches!(object, Object::Type(_) | Object::Routine(_)),
+            None => matches!(part, Part::Column(_)),
+        };
+        let sources = self.with_dependents(id, has_values);
+        let users = sources.iter().flat_map(|id| snapshot.users(*id)).map(|user| user.from.0);
+        let field = format!(").{}", meridian_catalog::quote_ident(name));
+        let selects = |text: &&str| {
+            text.match_indices(&field).any(|(at, _)| !text[at + field.len()..].starts_with(is_letter))
+        };
+        let mut users = users.filter(|user| *user != id);
+        let Some(user) = users.find(|user| self.expressions_of(*user).iter().any(selects)) else {
+            return Ok(());
+        };
+        let user = self.describe((user, Part::Whole));
+        let message =
+            format!("cannot rename field \"{name}\" because an expression of {user} has it by name");
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("Drop the constraint, index, trigger or generation expression, and add it again after the rename."))
+    }
+
+    /// The stored expressions of a table or a domain.
+    fn expressions_of(&self, id: ObjectId) -> Vec<&str> {
+        let mut texts: Vec<&str> = Vec::new();
+        if let Some(Object::Type(ty)) = self.ctx.snapshot.object(id) {
+            texts.extend(ty.domain().into_iter().flat_map(|domain| &domain.checks).map(|check| &*check.expr));
+        }
+        if let Some(table) = self.ctx.snapshot.table(TableId(id.0)) {
+            texts.extend(table.checks.iter().map(|check| &*check.expr));
+            texts.extend(table.columns.iter().filter_map(|column| column.default.as_deref()));
+            texts.extend(table.expressions().map(|e| &*e.text));
+            texts.extend(table.indexes.iter().filter_map(|index| index.predicate.as_deref()));
+            texts.extend(table.notes.triggers.iter().filter_map(|trigger| trigger.condition.as_deref()));
+            texts.extend(table.partitioning.iter().flat_map(|p| &p.keys).filter_map(|key| match key {
+                meridian_catalog::PartitionKey::Expression { text, .. } => Some(text.as_str()),
+                meridian_catalog::PartitionKey::Column(_) => None,
+            }));
+        }
+        texts
+    }
+
+    /// [`Self::refuse_rename_in_text`] for the actions of ALTER TABLE.
+    pub(super) fn refuse_renames_in_text(
+        &self,
+        table: &meridian_catalog::TableDesc,
+        actions: &[AlterAction],
+    ) -> Result<()> {
+        actions.iter().try_for_each(|action| match action {
+            AlterAction::RenameTable { .. } => self.refuse_rename_in_text(table.id.into(), &table.name),
+            AlterAction::RenameColumn { column, .. } => {
+                self.refuse_field_rename(table.id.into(), &table.columns[*column].name)
+            }
+            _ => Ok(()),
+        })
+    }
+}
+
+/// `true` if a statement of the body is an INSERT without a list of columns, or a MERGE that inserts.
+fn inserts_by_position(body: &str) -> bool {
+    use sqlparser::ast::Statement;
+    let by_position = |statement: &crate::parse::ParsedStatement| match &*statement.syntax {
+        crate::parse::Syntax::Ast(Statement::Insert(insert)) => insert.columns.is_empty(),
+        _ => mentions(&statement.text, "insert"),
+    };
+    crate::parse::parse(body).is_ok_and(|statements| statements.iter().any(by_position))
+}
