@@ -50,7 +50,7 @@ use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, EvalContext};
 use routine::Variables;
 
-pub use bind::available::plan_merge;
+pub use bind::available::{PlannedPolicies, plan_merge, plan_policies};
 pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
 };

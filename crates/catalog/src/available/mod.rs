@@ -114,18 +114,20 @@ impl fmt::Display for WriteQuorum {
     }
 }
 
-/// A table's W and R.
+/// A table's W and R, and its other options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Quorums {
     /// `write_quorum`
     pub write: WriteQuorum,
     /// `read_quorum`
     pub read: u32,
+    /// `on_duplicate = reject`: a plain insertion that meets a row rejects its write. Needs `Gate::Available4`.
+    pub rejects_duplicates: bool,
 }
 
 impl Default for Quorums {
     fn default() -> Self {
-        Quorums { write: WriteQuorum::Nodes(1), read: 1 }
+        Quorums { write: WriteQuorum::Nodes(1), read: 1, rejects_duplicates: false }
     }
 }
 
@@ -142,6 +144,12 @@ impl Quorums {
                     self.write = WriteQuorum::parse(value).ok_or_else(wrong)?;
                 }
                 "read_quorum" => self.read = count(value).ok_or_else(|| no_count(name, value))?,
+                "on_duplicate" => {
+                    self.rejects_duplicates = value.eq_ignore_ascii_case("reject");
+                    if !self.rejects_duplicates && !value.eq_ignore_ascii_case("merge") {
+                        return Err(invalid(name, value, "'merge' and 'reject'"));
+                    }
+                }
                 _ => return Err(unrecognized(name)),
             }
         }
@@ -150,7 +158,8 @@ impl Quorums {
 
     /// The value of a table's [`Hint::Available`].
     pub fn hint(self) -> String {
-        format!("write_quorum={}\0read_quorum={}\0", self.write, self.read)
+        let duplicates = if self.rejects_duplicates { "on_duplicate=reject\0" } else { "" };
+        format!("write_quorum={}\0read_quorum={}\0{duplicates}", self.write, self.read)
     }
 }
 

@@ -100,6 +100,23 @@ impl CatalogSnapshot {
     }
 }
 
+/// `true` if every value of `narrow` is a value of `wide` with the same encoding. Writes and siblings then stay valid.
+fn is_within(narrow: &DataType, wide: &DataType) -> bool {
+    use DataType::{Array, Int2, Int4, Int8, Numeric, Text, Varchar};
+    match (narrow, wide) {
+        (Int2, Int4 | Int8)
+        | (Int4, Int8)
+        | (Varchar(_) | Text, Varchar(None) | Text)
+        | (Numeric(_), Numeric(None)) => true,
+        (Varchar(Some(narrow)), Varchar(Some(wide))) => narrow <= wide,
+        (Numeric(Some(narrow)), Numeric(Some(wide))) => {
+            narrow.scale == wide.scale && narrow.precision <= wide.precision
+        }
+        (Array(narrow), Array(wide)) => is_within(narrow, wide),
+        _ => narrow == wide,
+    }
+}
+
 /// Refuses changes that the writes of a cut-off copy could not follow.
 fn check_change(old: &TableDesc, new: &TableDesc) -> Result<()> {
     let changed = |what: &str| Err(SqlError::unsupported(format!("changing {what} of an available table")));
@@ -108,8 +125,10 @@ fn check_change(old: &TableDesc, new: &TableDesc) -> Result<()> {
     }
     for before in &old.columns {
         let Some(after) = new.columns.iter().find(|column| column.id == before.id) else { continue };
-        if after.ty != before.ty {
-            return changed("a column's type");
+        let has_function = matches!(new.merge_rule(before.id), Some(MergeRule::Using(_)));
+        if !is_within(&before.ty, &after.ty) || has_function && !before.ty.same_type(&after.ty) {
+            let hint = "An integer, numeric or varchar column can only become wider.";
+            return changed("a column's type").map_err(|error| error.with_hint(hint));
         }
         if old.merge_rule(before.id).unwrap_or_default() != new.merge_rule(before.id).unwrap_or_default() {
             return changed("a merge rule");

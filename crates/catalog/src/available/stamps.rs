@@ -15,6 +15,9 @@ pub struct StampsRecord {
     /// The concurrent values that columns do not show, in the order of their stamps.
     #[prost(message, repeated, tag = "3")]
     pub siblings: Vec<SiblingRecord>,
+    /// The intent of an open available transaction, in the executor's encoding. No stored row has one.
+    #[prost(bytes = "vec", tag = "4")]
+    pub intent: Vec<u8>,
 }
 
 /// The stamp of a write.

@@ -7,14 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_available::{Stamp, WRITE_BYTES_MAX};
-use meridian_catalog::{MergeRule, StampsRecord, TableDesc};
+use meridian_catalog::{StampsRecord, TableDesc, TriggerEvent};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_keys::{IndexId, IndexKey};
 use meridian_kv_api::{KvTxn, Locking};
 use meridian_types::Key;
 use prost::Message;
 
-use super::record::{RowRecord, TableRecord, WriteRecord, stamps_in, types_sum, value_bytes};
+use super::authors::Authors;
+use super::intent::Intent;
+use super::legend::{SHOWN_BYTES, describe_columns};
+use super::record::{RowRecord, TableRecord, Values, WriteRecord, stamps_in, types_sum, value_bytes};
 use super::stamping::{OPEN, Stamping};
 use super::table::{read_rows, row_reader};
 use crate::context::{Environment, Statement};
@@ -29,7 +32,7 @@ pub struct WrittenRows {
 }
 
 /// Compares the statement's transaction with the state `before` it, at the `keys` that it has written. Returns `None`
-/// if no row has changed.
+/// if no row has changed. The write `is_plain` until `Gate::Available4` opens: it has no authors, intents or types.
 ///
 /// # Errors
 /// 54000 for a write that is too large.
@@ -37,17 +40,26 @@ pub fn written_rows(
     stmt: &Statement,
     before: Arc<dyn KvTxn>,
     keys: Vec<Key>,
+    is_plain: bool,
 ) -> BoxFuture<'_, Result<Option<WrittenRows>>> {
-    Box::pin(compare(stmt, before, keys))
+    Box::pin(compare(stmt, before, keys, is_plain))
 }
 
-async fn compare(stmt: &Statement, txn: Arc<dyn KvTxn>, keys: Vec<Key>) -> Result<Option<WrittenRows>> {
+async fn compare(
+    stmt: &Statement,
+    txn: Arc<dyn KvTxn>,
+    keys: Vec<Key>,
+    is_plain: bool,
+) -> Result<Option<WrittenRows>> {
     let used =
         stmt.deferred.used_rights().ok_or_else(|| SqlError::internal("a strict transaction has no write"))?;
     let before = Statement::new(stmt.planned.clone(), Environment { txn, ..stmt.within(Vec::new()) });
-    let mut write =
-        WriteRecord { role: stmt.session.user().into_owned(), rights: used.held(stmt), tables: Vec::new() };
-    let (mut seen, mut bytes) = (Stamp::default(), 0);
+    let mut write = WriteRecord {
+        role: stmt.session.user().into_owned(),
+        rights: used.held(stmt),
+        ..WriteRecord::default()
+    };
+    let (mut seen, mut bytes, mut room, mut legends) = (Stamp::default(), 0, SHOWN_BYTES, Vec::new());
     for (storage, keys) in rows_by_storage(keys) {
         let table = stmt.catalog.tables().find(|table| u64::from(table.storage.0) == storage);
         // Any other storage is the successor of a table that is being rewritten.
@@ -55,24 +67,25 @@ async fn compare(stmt: &Statement, txn: Arc<dyn KvTxn>, keys: Vec<Key>) -> Resul
         let ordinary =
             || SqlError::unsupported(format!("table \"{}\" in an available transaction", table.name));
         let (layout, reader) = (Stamping::of(table).ok_or_else(ordinary)?, row_reader(&stmt.catalog, table)?);
-        let mut rows = Vec::new();
+        let mut differences =
+            Differences { table, layout: &layout, is_plain, rows: Vec::new(), moves: BTreeMap::new() };
         for keys in keys.chunks(WRITE_ROWS) {
             let old = read_rows(&before, table, &reader, keys, Locking::PLAIN).await?;
             let new = read_rows(stmt, table, &reader, keys, Locking::PLAIN).await?;
             for (old, new) in old.iter().zip(&new) {
-                let Some(row) = difference(table, &layout, old.as_deref(), new.as_deref())? else { continue };
+                bytes += differences.add(old.as_deref(), new.as_deref())?;
+                check_size(bytes)?;
                 if let Some(old) = old {
                     seen = seen.max(stamps_in(&old[layout.ordinal])?.newest());
                 }
-                bytes += row.encoded_len();
-                check_size(bytes)?;
-                rows.push(row);
             }
         }
+        let rows = differences.finish(stmt, &used.authors.lock())?;
         if !rows.is_empty() {
             // A column that is being added may get its rule or its default later.
             let known = table.columns.iter().filter(|c| !c.hidden).map(|c| c.id.0 + 1).max();
             let (stamps, next_column) = (table.columns[layout.ordinal].id.0, known.unwrap_or_default());
+            legends.push(if is_plain { Vec::new() } else { describe_columns(table, &rows, &mut room)? });
             write.tables.push(TableRecord {
                 types: types_sum(table, next_column),
                 id: table.id.0,
@@ -80,10 +93,16 @@ async fn compare(stmt: &Statement, txn: Arc<dyn KvTxn>, keys: Vec<Key>) -> Resul
                 stamps,
                 next_column,
                 rows,
+                columns: Vec::new(),
             });
         }
     }
+    if !is_plain {
+        write.authors.clone_from(&used.authors.lock().all);
+    }
+    // The description has its own limit.
     check_size(write.encoded_len())?;
+    write.tables.iter_mut().zip(legends).for_each(|(table, columns)| table.columns = columns);
     Ok((!write.tables.is_empty()).then(|| WrittenRows { bytes: write.encode_to_vec().into(), seen }))
 }
 
@@ -107,30 +126,107 @@ fn check_size(bytes: usize) -> Result<()> {
         .with_hint("Use smaller transactions, or a strict one."))
 }
 
-fn difference(
-    table: &TableDesc,
-    layout: &Stamping,
-    old: Option<&[Datum]>,
-    new: Option<&[Datum]>,
-) -> Result<Option<RowRecord>> {
-    let Some(either) = new.or(old) else { return Ok(None) };
-    let stamps = new.map(|new| stamps_in(&new[layout.ordinal])).transpose()?.unwrap_or_default();
-    let inserts = stamps.born.contains(&OPEN);
-    let mut row = RowRecord {
-        key: layout.key.iter().map(|at| (table.columns[*at].id.0, value_bytes(&either[*at]))).collect(),
-        seen: old.map(|old| StampsRecord::of(&old[layout.ordinal])).transpose()?,
-        deletes: old.is_some() && (inserts || new.is_none()),
-        inserts,
-        ..RowRecord::default()
-    };
-    row.seen.iter_mut().flat_map(|seen| &mut seen.siblings).for_each(|sibling| sibling.value.clear());
-    for column in layout.columns.iter().filter(|column| !table.columns[column.ordinal].hidden) {
-        let entry = |row: &[Datum]| (column.id, value_bytes(&row[column.ordinal]));
-        let is_changed = stamps.columns.get(&column.id) == Some(&OPEN);
-        let combines = !matches!(column.rule, MergeRule::Last | MergeRule::Siblings);
-        let needs_old = combines && (is_changed || row.deletes);
-        row.new.extend(new.filter(|_| is_changed).map(entry));
-        row.old.extend(old.filter(|_| needs_old).map(entry));
+/// The changed rows of one table.
+struct Differences<'a> {
+    table: &'a TableDesc,
+    layout: &'a Stamping,
+    /// Older nodes may apply the write. It has no intents then, and a change of key is a deletion and an insertion.
+    is_plain: bool,
+    /// Each record with the key of the old row that it deletes, if any.
+    rows: Vec<(Option<Values>, RowRecord)>,
+    /// The new keys and values of the rows that have moved, by their old keys.
+    moves: BTreeMap<Values, (Values, Values)>,
+}
+
+impl Differences<'_> {
+    /// Compares the rows at one key, and returns the size of their difference.
+    fn add(&mut self, old: Option<&[Datum]>, mut new: Option<&[Datum]>) -> Result<usize> {
+        let layout = self.layout;
+        let stamps = new.map(|new| stamps_in(&new[layout.ordinal])).transpose()?.unwrap_or_default();
+        let intent = new.map(|new| Intent::of(&new[layout.ordinal])).transpose()?.unwrap_or_default();
+        let (has_moved, mut bytes) = (!intent.moved_from.is_empty(), 0);
+        let columns = || layout.columns.iter().filter(|column| !self.table.columns[column.ordinal].hidden);
+        let is_assigned = |id: u32| stamps.columns.get(&id) == Some(&OPEN);
+        if let Some(moved) = new.take_if(|_| has_moved && !self.is_plain) {
+            let assigned = columns().filter(|column| is_assigned(column.id));
+            let values: Values =
+                assigned.map(|column| (column.id, value_bytes(&moved[column.ordinal]))).collect();
+            bytes += values.values().map(Vec::len).sum::<usize>();
+            self.moves.insert(intent.moved_from, (layout.key_values(moved), values));
+        }
+        let Some(either) = new.or(old) else { return Ok(bytes) };
+        let inserts = new.is_some() && (has_moved || stamps.born.contains(&OPEN));
+        let mut row = RowRecord {
+            key: layout.key_values(either),
+            seen: old.map(|old| StampsRecord::of(&old[layout.ordinal])).transpose()?,
+            deletes: old.is_some() && (inserts || new.is_none()),
+            inserts,
+            upsert: intent.upsert.filter(|_| !self.is_plain),
+            ..RowRecord::default()
+        };
+        row.seen.iter_mut().flat_map(|seen| &mut seen.siblings).for_each(|sibling| sibling.value.clear());
+        for column in columns() {
+            let entry = |row: &[Datum]| (column.id, value_bytes(&row[column.ordinal]));
+            let changed =
+                new.filter(|new| is_assigned(column.id) || has_moved && !new[column.ordinal].is_null());
+            row.new.extend(changed.map(entry));
+            row.old
+                .extend(old.filter(|_| column.combines() && (changed.is_some() || row.deletes)).map(entry));
+        }
+        if row.inserts || row.deletes || !row.new.is_empty() {
+            bytes += row.encoded_len();
+            self.rows.push((old.filter(|_| row.deletes).map(|old| layout.key_values(old)), row));
+        }
+        Ok(bytes)
     }
-    Ok((row.inserts || row.deletes || !row.new.is_empty()).then_some(row))
+
+    /// Turns the deletions of the rows that have moved into updates, and names the authors.
+    fn finish(mut self, stmt: &Statement, authors: &Authors) -> Result<Vec<RowRecord>> {
+        if self.is_plain {
+            return Ok(self.rows.into_iter().map(|(_, row)| row).collect());
+        }
+        let mut rows = Vec::with_capacity(self.rows.len());
+        for (deleted, mut row) in self.rows {
+            row.authors = authors.of_row(self.table, &row.key);
+            if let Some(key) = deleted {
+                let of_old_row = authors.of_row(self.table, &key);
+                if let Some((mut moves_to, new)) = self.moves.remove(&key) {
+                    let (seen, mut old) = (row.seen.take(), std::mem::take(&mut row.old));
+                    old.retain(|id, _| new.contains_key(id));
+                    if moves_to == key {
+                        moves_to.clear();
+                    }
+                    rows.push(RowRecord {
+                        key,
+                        seen,
+                        old,
+                        new,
+                        moves_to,
+                        authors: of_old_row,
+                        ..RowRecord::default()
+                    });
+                    row.deletes = false;
+                    if !row.inserts {
+                        continue;
+                    }
+                } else if key != row.key {
+                    row.authors.extend(of_old_row);
+                }
+            }
+            rows.push(row);
+        }
+        if !self.moves.is_empty() {
+            return Err(SqlError::internal("a row has moved from a key that the snapshot lacks"));
+        }
+        let triggers = stmt.catalog.triggers(self.table);
+        let has = |event| {
+            triggers.iter().any(|t| t.enabled.holds_for(stmt.session.is_replica()) && t.is_about(event))
+        };
+        for row in rows.iter_mut().filter(|_| authors.triggers_have_written) {
+            row.has_triggered = row.inserts && has(TriggerEvent::Insert)
+                || row.deletes && has(TriggerEvent::Delete)
+                || !row.inserts && !row.deletes && has(TriggerEvent::Update);
+        }
+        Ok(rows)
+    }
 }

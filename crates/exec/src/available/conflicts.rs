@@ -1,21 +1,21 @@
 //! Records of writes that were rejected, and of values that were lost unseen.
 
-use meridian_catalog::{CatalogSnapshot, ColumnDesc, TableDesc, TableId};
-use meridian_datum::{Datum, EvalContext, SqlError, SqlState, to_text};
+use meridian_catalog::{CatalogSnapshot, TableDesc, TableId};
+use meridian_datum::{SqlError, SqlState};
 use meridian_types::Duration;
 use prost::Message;
 
-use super::record::{RowRecord, TableRecord, Values, WriteRecord, types_sum, value_of};
+use super::legend::{Legend, object, quoted};
+use super::record::{TableRecord, Values, WriteRecord};
 
 /// For how long conflicts are kept.
 pub const CONFLICTS_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The values of a row share this many bytes. Longer ones are cut.
-const SHOWN_BYTES: usize = 1 << 20;
-
 pub(super) const REJECTED: &str = "rejected";
 pub(super) const OVERWRITTEN: &str = "overwritten";
 pub(super) const DELETED: &str = "deleted";
+pub(super) const SKIPPED: &str = "skipped";
+pub(super) const MERGED: &str = "merged";
 
 /// A row of `meridian.conflicts`, as it is stored. Values are JSON, so that they outlive their types.
 #[derive(Clone, PartialEq, Message)]
@@ -70,15 +70,16 @@ impl Conflict {
         (self.kind == REJECTED).then(|| SqlError::new(state(), self.reason.clone()))
     }
 
-    pub(super) fn new(kind: &str, table: &TableDesc, row: &RowRecord, lost: String) -> Conflict {
-        let (table_name, key) = (table.name.clone(), values_json(table, &row.key));
+    pub(super) fn new(kind: &str, table: &TableDesc, key: &Values, lost: String) -> Conflict {
+        let (table_name, key) = (table.name.clone(), Legend::of_table(table).values_json(key));
         Conflict { kind: kind.to_owned(), table: table.id.0, table_name, key, lost, ..Conflict::default() }
     }
 }
 
 /// One conflict for each row of a write, and at least one.
 pub(super) fn of_rejected(catalog: &CatalogSnapshot, write: &WriteRecord, error: &SqlError) -> Vec<Conflict> {
-    let mut all: Vec<Conflict> = write.tables.iter().flat_map(|written| of_rows(catalog, written)).collect();
+    let mut all: Vec<Conflict> =
+        write.tables.iter().flat_map(|written| of_rows(Some(catalog), written)).collect();
     all.resize_with(all.len().max(1), Conflict::default);
     let reason = &error.message[..error.message.floor_char_boundary(1024)];
     for conflict in &mut all {
@@ -88,83 +89,26 @@ pub(super) fn of_rejected(catalog: &CatalogSnapshot, write: &WriteRecord, error:
     all
 }
 
-/// A table that is no longer available may have other types. Its values cannot be decoded then.
-fn of_rows(catalog: &CatalogSnapshot, written: &TableRecord) -> Vec<Conflict> {
-    match catalog
-        .table(TableId(written.id))
-        .filter(|table| written.fits(table) || types_sum(table, written.next_column) == written.types)
-    {
-        Some(table) => written
-            .rows
-            .iter()
-            .map(|row| Conflict::new(REJECTED, table, row, change_json(table, row)))
-            .collect(),
-        None => vec![Conflict { table: written.id, table_name: written.name.clone(), ..Conflict::default() }],
-    }
+fn of_rows(catalog: Option<&CatalogSnapshot>, written: &TableRecord) -> Vec<Conflict> {
+    let legend = Legend::of_write(catalog, written);
+    let table = catalog.and_then(|catalog| catalog.table(TableId(written.id)));
+    let name = table.map_or(&written.name, |table| &table.name);
+    let conflicts = written.rows.iter().map(|row| Conflict {
+        table: written.id,
+        table_name: name.clone(),
+        key: legend.values_json(&row.key),
+        lost: legend.change_json(row),
+        ..Conflict::default()
+    });
+    conflicts.collect()
 }
 
-/// The rows of a write as a JSON array, for a report of lost writes.
-pub fn describe(catalog: &CatalogSnapshot, rows: &[u8]) -> String {
+/// The rows of a write as a JSON array, for a report of lost writes. Only writes from before version 4 need the catalog.
+pub fn describe(catalog: Option<&CatalogSnapshot>, rows: &[u8]) -> String {
     let write = WriteRecord::of(rows).unwrap_or_default();
     let rows = write.tables.iter().flat_map(|written| of_rows(catalog, written)).map(|row| {
         let fields = [("table", quoted(&row.table_name)), ("key", row.key), ("change", row.lost)];
         object(fields.into_iter().filter(|(_, json)| !json.is_empty()))
     });
     format!("[{}]", rows.collect::<Vec<_>>().join(", "))
-}
-
-fn quoted(text: &str) -> String {
-    let mut out = String::from('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => out.extend(['\\', c]),
-            '\0'..' ' => out.push_str(&format!("\\u{:04x}", u32::from(c))),
-            _ => out.push(c),
-        }
-    }
-    out + "\""
-}
-
-fn object<'a>(fields: impl Iterator<Item = (&'a str, String)>) -> String {
-    let fields: Vec<String> = fields.map(|(name, json)| format!("{}: {json}", quoted(name))).collect();
-    format!("{{{}}}", fields.join(", "))
-}
-
-fn cut_json(column: &ColumnDesc, value: &Datum, room: &mut usize) -> String {
-    match value {
-        Datum::Null => "null".to_owned(),
-        Datum::Bool(value) => value.to_string(),
-        Datum::Int(value) => value.to_string(),
-        _ => {
-            let text = to_text(&EvalContext::default(), value, &column.ty);
-            let shown = &text[..text.floor_char_boundary(*room)];
-            *room -= shown.len();
-            quoted(shown)
-        }
-    }
-}
-
-pub(super) fn value_json(column: &ColumnDesc, value: &Datum) -> String {
-    let mut room = SHOWN_BYTES;
-    cut_json(column, value, &mut room)
-}
-
-pub(super) fn row_json(table: &TableDesc, row: &[Datum]) -> String {
-    let (visible, mut room) =
-        (table.columns.iter().zip(row).filter(|(column, _)| !column.hidden), SHOWN_BYTES);
-    object(visible.map(|(column, value)| (column.name.as_str(), cut_json(column, value, &mut room))))
-}
-
-fn values_json(table: &TableDesc, values: &Values) -> String {
-    object(table.columns.iter().filter_map(|column| {
-        let value = value_of(values.get(&column.id.0)?, &column.ty).ok()?;
-        Some((column.name.as_str(), value_json(column, &value)))
-    }))
-}
-
-/// The action of a write on one row, with its values.
-pub(super) fn change_json(table: &TableDesc, row: &RowRecord) -> String {
-    let action = ("action", quoted(&format!("{:?}", row.action()).to_lowercase()));
-    let sides = [("old", &row.old), ("new", &row.new)].into_iter().filter(|(_, values)| !values.is_empty());
-    object([action].into_iter().chain(sides.map(|(side, values)| (side, values_json(table, values)))))
 }

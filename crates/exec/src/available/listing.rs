@@ -73,7 +73,7 @@ pub(crate) fn table_rows(stmt: &Statement) -> Rows {
     let Some(database) = catalog.database(stmt.session.database()) else { return Vec::new() };
     let copies = database.copies().map_or(Datum::Null, |copies| text(&copies.to_string()));
     let rows = catalog.available_tables(database.id).map(|table| {
-        let Quorums { write, read } = table.quorums();
+        let Quorums { write, read, .. } = table.quorums();
         let (schema, definition) = (text(catalog.schema_name(table)), text(&definition(catalog, table)));
         vec![
             schema,
@@ -99,9 +99,9 @@ fn definition(catalog: &CatalogSnapshot, table: &TableDesc) -> String {
     });
     let rules = rules.collect::<Vec<_>>().join(", ");
     let rules = if rules.is_empty() { rules } else { format!(" ({rules})") };
-    let (name, Quorums { write, read }) =
+    let (name, Quorums { write, read, rejects_duplicates }) =
         (qualified(catalog.schema_name(table), &table.name), table.quorums());
-    format!(
-        "ALTER TABLE {name} SET LOCALITY AVAILABLE{rules} WITH (write_quorum = {write}, read_quorum = {read})"
-    )
+    let duplicates = if rejects_duplicates { ", on_duplicate = reject" } else { "" };
+    let options = format!("write_quorum = {write}, read_quorum = {read}{duplicates}");
+    format!("ALTER TABLE {name} SET LOCALITY AVAILABLE{rules} WITH ({options})")
 }

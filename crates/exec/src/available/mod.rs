@@ -1,25 +1,34 @@
-//! The rows of available tables (docs/decisions/0089).
+//! The rows of available tables (docs/decisions/0089 and 0109).
 //!
 //! ```text
-//!   any writer ── stamping ──> rows with stamps
-//!                                │  an available transaction, at its commit
-//!                           written_rows ──> bytes ──> Reconciler ──> merged rows, or a rejection; conflicts
+//!   any writer ── stamping, intent ──> rows with stamps
+//!                                        │  an available transaction, at its commit
+//!                                   written_rows ──> bytes ──> Reconciler ──> merged rows, or a rejection; conflicts
 //! ```
 //! Copies and the committer run the same [`Reconciler`]: over a tentative state, and over a strict transaction.
 
+mod authors;
 mod capture;
 mod conflicts;
+mod intent;
+mod legend;
 mod listing;
 mod locked;
+mod policies;
 mod reconcile;
 mod record;
 mod rights;
+mod rows;
 mod stamping;
 mod table;
+mod turn;
 
 pub use capture::{WrittenRows, written_rows};
 pub use conflicts::{CONFLICTS_KEPT, Conflict, describe};
+pub(crate) use intent::mark_upserts;
 pub(crate) use listing::{conflict_rows, table_rows};
-pub use reconcile::{Merged, Reconciler, Turn};
+pub use policies::NewSession;
+pub use reconcile::{Merged, Reconciler};
 pub(crate) use rights::UsedRights;
 pub(crate) use stamping::Stamping;
+pub use turn::Turn;

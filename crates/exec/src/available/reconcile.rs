@@ -13,9 +13,12 @@ use meridian_types::Key;
 
 use super::conflicts::{Conflict, of_rejected};
 use super::locked::{LockedKeys, TurnTxn};
+use super::policies::{NewSession, Policies};
 use super::record::{TableRecord, WriteRecord};
 use super::rights::Right;
+use super::rows::{Findings, TableTurn};
 use super::table::TableMerger;
+use super::turn::Turn;
 use crate::context::{Environment, Statement};
 use crate::dml::WRITE_ROWS;
 use crate::routine::SessionMark;
@@ -23,14 +26,6 @@ use crate::{CancelHandle, Deferred, contained, sql_error};
 
 /// The time that a user's function has for one value. All later writes of the database wait for it.
 const FUNCTION_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// The place of a write in an order of writes.
-#[derive(Clone, Copy, Debug)]
-pub struct Turn {
-    pub stamp: Stamp,
-    /// The order is a copy's, and not the committed one.
-    pub is_tentative: bool,
-}
 
 /// The result of a write's turn.
 #[derive(Debug)]
@@ -47,12 +42,14 @@ pub struct Reconciler {
     tables: BTreeMap<(u32, bool), Arc<TableMerger>>,
     locked: LockedKeys,
     granted: BTreeSet<Right>,
+    policies: Policies,
 }
 
 impl Reconciler {
     /// The statement gives the catalog and the services. Its transaction is not used.
-    pub fn new(stmt: Statement) -> Reconciler {
-        Reconciler { stmt, tables: BTreeMap::new(), locked: LockedKeys::default(), granted: BTreeSet::new() }
+    pub fn new(stmt: Statement, new_session: NewSession) -> Reconciler {
+        let (tables, locked, granted) = Default::default();
+        Reconciler { stmt, tables, locked, granted, policies: Policies::new(new_session) }
     }
 
     /// The change log of the writes so far, and the objects that they have used.
@@ -82,6 +79,16 @@ impl Reconciler {
         Merged { rejection: Some(error), conflicts }
     }
 
+    /// The keys of a write's rows, as far as its tables still exist.
+    pub fn row_keys(&mut self, rows: &[u8]) -> Vec<Key> {
+        let mut keys = Vec::new();
+        for written in WriteRecord::of(rows).unwrap_or_default().tables {
+            let Ok(table) = self.table(&written, false) else { continue };
+            keys.extend(written.rows.iter().filter_map(|row| table.key(&row.key).ok()));
+        }
+        keys
+    }
+
     /// Locks the rows, unique keys and parents of many writes in two round trips. From then on the reconciler serves
     /// only this transaction.
     ///
@@ -102,7 +109,7 @@ impl Reconciler {
                         written
                             .rows
                             .into_iter()
-                            .filter_map(|row| Some((table.key(&row).ok()?, row, table.clone()))),
+                            .filter_map(|row| Some((table.key(&row.key).ok()?, row, table.clone()))),
                     );
                 }
             }
@@ -147,16 +154,16 @@ impl Reconciler {
         turn: Turn,
     ) -> BoxFuture<'a, Result<Merged>> {
         Box::pin(async move {
-            let txn = TurnTxn::new(txn, self.locked.clone());
+            let (txn, turn) = (TurnTxn::new(txn, self.locked.clone()), Arc::new(turn));
             let (savepoint, mark) = (txn.savepoint(), self.stmt.deferred.mark());
-            let stmt = self.statement(txn.clone(), turn);
+            let stmt = self.statement(txn.clone(), turn.clone());
             // One owner's function must not change the settings under which another's runs.
             let settings = stmt.session.mark_settings();
-            let merged = contained(self.merge(&stmt, rows, turn, &settings)).await;
+            let merged = contained(self.merge(&stmt, rows, &turn, &settings)).await;
             stmt.session.restore_settings(&settings);
             let merged = match (txn.failure(), merged) {
                 (Some(failure), _) => Err(sql_error(failure)),
-                (None, Err(error)) if may_pass(&error, turn) => Err(error),
+                (None, Err(error)) if may_pass(&error, &turn) => Err(error),
                 (None, Err(error)) => Ok(self.reject(rows, error)),
                 (None, Ok(conflicts)) => Ok(Merged { rejection: None, conflicts }),
             };
@@ -172,14 +179,14 @@ impl Reconciler {
     }
 
     /// The time and the random numbers of defaults come from the stamp, so that all copies compute the same values.
-    fn statement(&self, txn: Arc<dyn KvTxn>, turn: Turn) -> Statement {
+    fn statement(&self, txn: Arc<dyn KvTxn>, turn: Arc<Turn>) -> Statement {
         let Stamp { at, origin } = turn.stamp;
         let now = if let Datum::TimestampTz(now) = crate::ops::timestamptz(at) { now } else { 0 };
         let (eval, cancel) =
             (EvalContext::new(TimeZone::Utc, now, at.as_nanos() ^ origin.0), CancelHandle::default());
         let env = Environment { txn, eval, cancel, ..self.stmt.within(Vec::new()) };
         let mut stmt = Statement::new(self.stmt.planned.clone(), env);
-        stmt.turn = Some(Arc::new(turn));
+        stmt.turn = Some(turn);
         stmt
     }
 
@@ -187,17 +194,24 @@ impl Reconciler {
         &mut self,
         stmt: &Statement,
         rows: &[u8],
-        turn: Turn,
+        turn: &Turn,
         settings: &SessionMark,
     ) -> Result<Vec<Conflict>> {
-        let (write, mut conflicts) = (WriteRecord::of(rows)?, Vec::new());
+        let (write, mut findings) = (&WriteRecord::of(rows)?, Findings::default());
         for written in &write.tables {
-            let table = self.table(written, turn.is_tentative)?;
+            let merger = &*self.table(written, turn.is_tentative)?;
             // The owner has chosen the checks, defaults and merge functions, so they get no rights but the owner's.
-            conflicts.extend(table.apply(&stmt.as_role(&table.table().owner), written, turn).await?);
+            let (owner, policies) = (stmt.as_role(&merger.table().owner), &self.policies);
+            TableTurn { stmt: &owner, merger, write, written, turn, policies, findings: &mut findings }
+                .apply()
+                .await?;
             stmt.session.restore_settings(settings);
         }
+        findings.check_transfer()?;
+        turn.begin_cascades();
         stmt.settle().await?;
+        let mut conflicts = findings.conflicts;
+        conflicts.extend(turn.end_cascades());
         stmt.look_at_deferred(true).await?;
         conflicts.iter_mut().for_each(|conflict| conflict.role.clone_from(&write.role));
         Ok(conflicts)
@@ -225,7 +239,7 @@ impl Reconciler {
 
 /// A schema change under way, a lack of time or memory, or a sequence out of reach. An error with a context comes from
 /// a function, which can raise any SQLSTATE.
-fn may_pass(error: &SqlError, turn: Turn) -> bool {
+fn may_pass(error: &SqlError, turn: &Turn) -> bool {
     // A copy shows no later write until this one is done, so it waits only for memory.
     if turn.is_tentative {
         return error.state == SqlState::OUT_OF_MEMORY && error.context.is_none();

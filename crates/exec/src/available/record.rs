@@ -9,6 +9,9 @@ use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, decode_values,
 use meridian_types::Timestamp;
 use prost::Message;
 
+use super::authors::Author;
+use super::intent::Upsert;
+use super::legend::ColumnRecord;
 use super::rights::Right;
 
 #[derive(Clone, PartialEq, Message)]
@@ -19,6 +22,9 @@ pub(super) struct WriteRecord {
     pub(super) rights: Vec<Right>,
     #[prost(message, repeated, tag = "3")]
     pub(super) tables: Vec<TableRecord>,
+    /// Needs `Gate::Available4`, like the fields from tag 7 on in the records below.
+    #[prost(message, repeated, tag = "4")]
+    pub(super) authors: Vec<Author>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -39,6 +45,8 @@ pub(super) struct TableRecord {
     /// See [`types_sum`].
     #[prost(fixed32, tag = "6")]
     pub(super) types: u32,
+    #[prost(message, repeated, tag = "7")]
+    pub(super) columns: Vec<ColumnRecord>,
 }
 
 /// Values by column id. Columns that a write leaves alone take no room, however large they are.
@@ -60,6 +68,18 @@ pub(super) struct RowRecord {
     pub(super) deletes: bool,
     #[prost(bool, tag = "6")]
     pub(super) inserts: bool,
+    /// Positions among the write's authors.
+    #[prost(uint32, repeated, tag = "7")]
+    pub(super) authors: Vec<u32>,
+    /// The new key of an update that changes it.
+    #[prost(btree_map = "uint32, bytes", tag = "8")]
+    pub(super) moves_to: Values,
+    /// `None` for a plain insertion.
+    #[prost(message, optional, tag = "9")]
+    pub(super) upsert: Option<Upsert>,
+    /// The table has triggers for this action, and triggers have written rows of the write.
+    #[prost(bool, tag = "10")]
+    pub(super) has_triggered: bool,
 }
 
 impl WriteRecord {
@@ -87,7 +107,20 @@ pub(super) fn value_bytes(value: &Datum) -> Vec<u8> {
 }
 
 pub(super) fn value_of(bytes: &[u8], ty: &DataType) -> Result<Datum> {
-    Ok(decode_values(bytes, std::slice::from_ref(ty))?.pop().unwrap_or_default())
+    let decode = |ty: &DataType| {
+        decode_values(bytes, std::slice::from_ref(ty)).map(|mut one| one.pop().unwrap_or_default())
+    };
+    let value = decode(ty)?;
+    // Fields are encoded by position. Release 0.3 could drop an attribute while a write with such a value was tentative.
+    if let Datum::Record(fields) = &value
+        && ty.is_composite()
+        && (value_bytes(&value).len() < bytes.len()
+            || matches!(decode(&DataType::Record), Ok(Datum::Record(written)) if written.len() > fields.len()))
+    {
+        let message = format!("type {ty} has lost an attribute since the write");
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+    }
+    Ok(value)
 }
 
 /// Decodes the hidden column of a row.
@@ -125,6 +158,7 @@ pub(super) fn stamps_value(stamps: RowStamps, is_tentative: bool) -> Datum {
         is_tentative,
         changes: writes.into_iter().map(change).collect(),
         siblings: stamps.siblings.into_iter().map(sibling).collect(),
+        intent: Vec::new(),
     };
     Datum::bytea(record.encode_to_vec())
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use meridian_catalog::{
-    Authority, CatalogSnapshot, ColumnId, ObjectId, Part, Privileges, RoleId, TableId, permission_denied,
+    Authority, CatalogSnapshot, ColumnId, ObjectId, Part, Privileges, RoleId, TableDesc, TableId,
+    permission_denied,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_plan::PlannedStatement;
@@ -11,13 +12,16 @@ use meridian_plan::needs::Need;
 use parking_lot::Mutex;
 use prost::Message;
 
+use super::authors::Authors;
+use super::stamping::Stamping;
+use crate::changes::Written;
 use crate::context::Statement;
 
 /// A privilege of a role on an object, its membership in another role, or else its LOGIN.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub(super) struct Right {
     #[prost(uint32, tag = "1")]
-    role: u32,
+    pub(super) role: u32,
     #[prost(uint32, optional, tag = "2")]
     object: Option<u32>,
     #[prost(uint32, tag = "3")]
@@ -33,6 +37,20 @@ impl Right {
     fn on(object: ObjectId, privilege: Privileges, columns: &[ColumnId]) -> Right {
         let columns = columns.iter().map(|column| column.0).collect();
         Right { object: Some(object.0), privilege: privilege.0, columns, ..Right::default() }
+    }
+
+    pub(super) fn is_login(&self) -> bool {
+        self.object.is_none() && self.member_of.is_none()
+    }
+
+    /// The object, if the right is this privilege on one.
+    pub(super) fn object_of(&self, privilege: Privileges) -> Option<ObjectId> {
+        self.object.filter(|_| Privileges(self.privilege).has(privilege)).map(ObjectId)
+    }
+
+    /// Another privilege of the same role on the same columns.
+    pub(super) fn with(&self, privilege: Privileges) -> Right {
+        Right { privilege: privilege.0, ..self.clone() }
     }
 
     pub(super) fn check(&self, catalog: &CatalogSnapshot, database: &str) -> Result<()> {
@@ -65,22 +83,39 @@ impl Right {
     }
 }
 
-/// The rights behind the writes of an open available transaction, by role. `None` is the session's role.
+/// The rights behind the writes of an open available transaction.
 #[derive(Debug, Default)]
-pub(crate) struct UsedRights(Mutex<BTreeSet<(Option<String>, Right)>>);
+pub(crate) struct UsedRights {
+    /// By role. `None` is the session's role.
+    rights: Mutex<BTreeSet<(Option<String>, Right)>>,
+    pub(super) authors: Mutex<Authors>,
+}
 
 impl UsedRights {
-    /// Notes the needs of a statement that writes, and those of the client's statement that has led to it.
-    pub(crate) fn note(&self, stmt: &Statement) {
+    /// Notes the needs of a statement that writes, those of the client's statement that has led to it, and the authors
+    /// of its rows.
+    pub(crate) fn note(
+        &self,
+        stmt: &Statement,
+        table: &TableDesc,
+        layout: &Stamping,
+        rows: Written<'_>,
+    ) -> Result<()> {
         let role = stmt.session.user();
         self.note_needs(&stmt.planned, Some(&role));
         if let Some(client) = std::iter::successors(stmt.enclosing.as_ref(), |e| e.outer.as_ref()).last() {
             self.note_needs(&client.planned, None);
         }
+        self.authors.lock().note(stmt, table, layout, rows)
+    }
+
+    /// Notes a setting that a policy may depend on.
+    pub(crate) fn note_setting(&self, name: &str) {
+        self.authors.lock().settings_read.insert(name.to_ascii_lowercase());
     }
 
     fn note_needs(&self, planned: &PlannedStatement, role: Option<&str>) {
-        let mut used = self.0.lock();
+        let mut used = self.rights.lock();
         for need in planned.needs.all() {
             let (role, rights) = match need {
                 Need::On(object, privilege) => (role, vec![Right::on(*object, *privilege, &[])]),
@@ -116,7 +151,7 @@ impl UsedRights {
         if current != login {
             add(login, Right { member_of: current, ..Right::default() });
         }
-        for (role, right) in self.0.lock().iter() {
+        for (role, right) in self.rights.lock().iter() {
             add(role.as_deref().map_or(current, id), right.clone());
         }
         all.into_iter().filter(|right| right.check(catalog, database).is_ok()).collect()

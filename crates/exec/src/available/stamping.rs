@@ -9,7 +9,8 @@ use meridian_datum::{ArrayValue, Datum, Result, SqlError};
 use meridian_plan::same_value;
 use meridian_types::Timestamp;
 
-use super::record::{stamps_in, stamps_value};
+use super::intent::Intent;
+use super::record::{Values, stamps_in, stamps_value, value_bytes};
 use crate::context::Statement;
 use crate::kv_error::sql_error;
 
@@ -25,12 +26,20 @@ pub(super) struct MergedColumn {
     name: String,
 }
 
+impl MergedColumn {
+    /// `true` if a merge computes with the old, the new and the current value, instead of choosing one.
+    pub(super) fn combines(&self) -> bool {
+        !matches!(self.rule, MergeRule::Last | MergeRule::Siblings)
+    }
+}
+
 /// The layout of an available table.
 #[derive(Debug)]
 pub(crate) struct Stamping {
     /// The ordinal of the hidden column.
     pub(crate) ordinal: usize,
     pub(super) key: Vec<usize>,
+    key_ids: Vec<u32>,
     pub(super) columns: Vec<MergedColumn>,
 }
 
@@ -45,7 +54,12 @@ impl Stamping {
                 MergedColumn { ordinal, id: c.id.0, rule, name: c.name.clone() }
             });
         let columns = merged.collect();
-        Some(Arc::new(Stamping { ordinal, key, columns }))
+        let key_ids = key.iter().map(|at| table.columns[*at].id.0).collect();
+        Some(Arc::new(Stamping { ordinal, key, key_ids, columns }))
+    }
+
+    pub(super) fn key_values(&self, row: &[Datum]) -> Values {
+        self.key_ids.iter().zip(&self.key).map(|(id, at)| (*id, value_bytes(&row[*at]))).collect()
     }
 
     /// Sorts the sets of a new or changed row, and stamps it. An assignment counts even if the value stays, because it
@@ -57,13 +71,22 @@ impl Stamping {
         new: &mut [Datum],
         assigned: &[usize],
     ) -> Result<()> {
-        // A row with another key is another row.
-        let old = old.filter(|old| self.key.iter().all(|at| same_value(&old[*at], &new[*at])));
+        let moves = old.is_some_and(|old| !self.key.iter().all(|at| same_value(&old[*at], &new[*at])));
+        let is_open = stmt.deferred.is_tentative();
+        // A row with another key is another row, unless a tentative write takes it there.
+        let old = old.filter(|_| is_open || !moves);
         let before = old.map(|old| stamps_in(&old[self.ordinal])).transpose()?;
         let (stamp, is_tentative) =
             next_stamp(stmt, before.as_ref().map(RowStamps::newest).unwrap_or_default())?;
         let mut stamps = before.unwrap_or_else(|| RowStamps::inserted(stamp, []));
         self.forget_dropped(&mut stamps);
+        let mut intent = Intent::default();
+        if let Some(old) = old.filter(|_| is_open) {
+            intent = Intent::of(&old[self.ordinal])?;
+            if moves {
+                intent.leave(self.key_values(old), stamps.born.contains(&OPEN));
+            }
+        }
         for column in &self.columns {
             let (at, value) = (column.ordinal, &mut new[column.ordinal]);
             if old.map_or(value.is_null(), |old| !assigned.contains(&at) && same_value(&old[at], value)) {
@@ -73,9 +96,12 @@ impl Stamping {
                 *value = merge_sets(&Datum::Null, value, &Datum::Null);
             }
             stamps.assign(column.id, stamp);
+            if let Some(old) = old {
+                intent.assign(column, &old[at]);
+            }
         }
         new[self.ordinal] = stamps_value(stamps, is_tentative);
-        Ok(())
+        intent.put(&mut new[self.ordinal])
     }
 
     pub(super) fn forget_dropped(&self, stamps: &mut RowStamps) {

@@ -1,22 +1,25 @@
-//! Merges one write's rows into one table.
+//! Merges values into the rows of one table, and writes these rows.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_available::merge::{Action, ColumnChange, RowStamps, Rule, Step, Verdict};
-use meridian_catalog::{CatalogSnapshot, MergeRule, Object, RoutineVolatility, TableDesc, TableRef};
+use meridian_available::merge::{Action, ColumnChange, RowStamps, Rule, Verdict};
+use meridian_catalog::{
+    Authority, CatalogSnapshot, MergeRule, Object, ObjectId, Part, Privileges, RoutineVolatility, TableDesc,
+    TableRef, permission_denied,
+};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use meridian_plan::modify::Modify;
 use meridian_plan::{Expr, plan_default, plan_merge, same_value};
 use meridian_types::Key;
 
-use super::conflicts::{Conflict, DELETED, OVERWRITTEN, change_json, row_json, value_json};
-use super::reconcile::{Turn, bounded};
-use super::record::{
-    RowRecord, TableRecord, Values, stamps_in, stamps_of, stamps_value, value_bytes, value_of,
-};
+use super::conflicts::{Conflict, OVERWRITTEN};
+use super::legend::value_json;
+use super::reconcile::bounded;
+use super::record::{RowRecord, Values, stamps_value, value_bytes, value_of};
 use super::stamping::{MergedColumn, Stamping, exceeds, merge_sets};
+use super::turn::Turn;
 use crate::context::Statement;
 use crate::dml::{self, TableRow, Target};
 use crate::eval::Row;
@@ -54,10 +57,10 @@ pub(super) async fn read_rows(
 /// All that is planned once for a table.
 pub(super) struct TableMerger {
     plan: Modify,
-    writer: Arc<TableWriter>,
+    pub(super) writer: Arc<TableWriter>,
     watch: Arc<Watch>,
     reader: IndexReader,
-    layout: Arc<Stamping>,
+    pub(super) layout: Arc<Stamping>,
     /// In the order of the layout's columns.
     columns: Vec<ColumnPlan>,
     /// The [domain checks](ColumnPlan::fit) of the key's columns, with their ordinals.
@@ -83,14 +86,38 @@ impl ColumnPlan {
                     format!("the merge function of column \"{}\" is no longer IMMUTABLE", desc.name);
                 Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message))
             }
+            MergeRule::Using(function) => may_execute(stmt, table, function).and_then(|()| plan(column.rule)),
             rule => plan(rule),
         };
         let fit = desc.ty.user_type().map(|_| plan(MergeRule::Last)).transpose()?;
-        Ok(ColumnPlan { combine, fit, default: with_context(stmt, |ctx| plan_default(ctx, desc)) })
+        let default = with_context(stmt, |ctx| plan_default(ctx, desc)).and_then(|default| {
+            let mut allowed = Ok(());
+            default.any(&mut |e| {
+                if let Expr::Routine { routine, .. } = e {
+                    allowed = may_execute(stmt, table, routine.desc.head.id);
+                }
+                allowed.is_err()
+            });
+            allowed.map(|()| default)
+        });
+        Ok(ColumnPlan { combine, fit, default })
     }
 }
 
-async fn evaluate(stmt: &Statement, e: &Expr, values: &[Datum]) -> Result<Datum> {
+/// No statement has checked the functions that a turn calls, and the table may have another owner than at first.
+fn may_execute(stmt: &Statement, table: &TableDesc, function: ObjectId) -> Result<()> {
+    let owner = Authority::of(&stmt.catalog, &table.owner, stmt.session.database(), true);
+    match stmt.catalog.owned(function) {
+        Some((kind, name, _))
+            if !owner.may(&stmt.catalog, function, Part::Whole).has(Privileges::EXECUTE) =>
+        {
+            Err(permission_denied(kind, name))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) async fn evaluate(stmt: &Statement, e: &Expr, values: &[Datum]) -> Result<Datum> {
     let (ctx, row) = (stmt.ctx(), Row::Values(values));
     bounded(stmt, async {
         let resolved = ctx.resolve_row([e], row).await?;
@@ -101,11 +128,26 @@ async fn evaluate(stmt: &Statement, e: &Expr, values: &[Datum]) -> Result<Datum>
 
 /// The rows that a write comes to at its turn.
 #[derive(Default)]
-struct Outcome {
-    removed: Vec<TableRow>,
-    old: Vec<TableRow>,
-    new: Vec<TableRow>,
-    added: Vec<TableRow>,
+pub(super) struct Outcome {
+    pub(super) removed: Vec<TableRow>,
+    pub(super) old: Vec<TableRow>,
+    pub(super) new: Vec<TableRow>,
+    pub(super) added: Vec<TableRow>,
+}
+
+/// A row under a merge, with its decoded stamps.
+pub(super) struct Current {
+    pub(super) row: TableRow,
+    pub(super) stamps: RowStamps,
+}
+
+/// A write's change of some columns. An insertion has neither old values nor stamps.
+#[derive(Clone, Copy)]
+pub(super) struct Change<'a> {
+    pub(super) key: &'a Values,
+    pub(super) old: &'a Values,
+    pub(super) new: &'a Values,
+    pub(super) seen: &'a RowStamps,
 }
 
 impl TableMerger {
@@ -138,12 +180,12 @@ impl TableMerger {
         })
     }
 
-    pub(super) fn table(&self) -> &TableDesc {
+    pub(super) fn table(&self) -> &TableRef {
         &self.plan.table
     }
 
     /// Puts values into a row. Those of dropped columns are left out.
-    fn fill(&self, mut row: TableRow, values: &Values) -> Result<TableRow> {
+    pub(super) fn fill(&self, mut row: TableRow, values: &Values) -> Result<TableRow> {
         row.resize(self.table().columns.len(), Datum::Null);
         for (column, value) in self.table().columns.iter().zip(&mut row) {
             if let Some(bytes) = values.get(&column.id.0) {
@@ -153,8 +195,8 @@ impl TableMerger {
         Ok(row)
     }
 
-    pub(super) fn key(&self, row: &RowRecord) -> Result<Key> {
-        self.writer.primary.key(&self.fill(Vec::new(), &row.key)?)
+    pub(super) fn key(&self, values: &Values) -> Result<Key> {
+        self.writer.primary.key(&self.fill(Vec::new(), values)?)
     }
 
     /// The unique keys and the parents that a row will probably need, given the row that is stored now.
@@ -165,14 +207,15 @@ impl TableMerger {
         key: &Key,
         stored: Option<&Bytes>,
     ) -> Result<[Vec<Key>; 2]> {
-        let indexes = || self.writer.unique_indexes().skip(1);
+        let indexes = || self.writer.unique_indexes().skip(usize::from(row.moves_to.is_empty()));
         if row.action() == Action::Delete
             || indexes().next().is_none() && self.table().foreign_keys.is_empty()
         {
             return Ok(Default::default());
         }
         let old = stored.map(|value| self.reader.read_row(key.as_bytes(), value)).transpose()?;
-        let mut new = self.fill(self.fill(old.clone().unwrap_or_default(), &row.key)?, &row.new)?;
+        let key = if row.moves_to.is_empty() { &row.key } else { &row.moves_to };
+        let mut new = self.fill(self.fill(old.clone().unwrap_or_default(), key)?, &row.new)?;
         if old.as_deref().is_some_and(large::in_row) {
             return Ok(Default::default());
         }
@@ -183,52 +226,20 @@ impl TableMerger {
         Ok([unique, self.watch.parent_keys(stmt, old.as_deref(), &new)?])
     }
 
-    /// Writes the merged rows. Foreign keys are settled once all tables of the write are done.
-    pub(super) async fn apply(
-        &self,
-        stmt: &Statement,
-        written: &TableRecord,
-        turn: Turn,
-    ) -> Result<Vec<Conflict>> {
-        let (table, mut out, mut conflicts) = (self.table(), Outcome::default(), Vec::new());
-        let keys: Vec<Key> = written.rows.iter().map(|row| self.key(row)).collect::<Result<_>>()?;
-        let stored = read_rows(stmt, table, &self.reader, &keys, Locking::EXCLUSIVE).await?;
-        for (row, current) in written.rows.iter().zip(stored) {
-            stmt.checkpoint().await?;
-            let seen = row.seen.clone().map(stamps_of).unwrap_or_default();
-            let stamps =
-                current.as_ref().map(|current| stamps_in(&current[self.layout.ordinal])).transpose()?;
-            let step = row.action().step(&seen, stamps.as_ref());
-            if let (Step::Create | Step::Remove, Some(current), Some(stamps)) = (step, &current, &stamps)
-                && (stamps.has_news_for(&seen) || !same_rows(&self.fill(current.clone(), &row.old)?, current))
-            {
-                conflicts.push(Conflict::new(DELETED, table, row, row_json(table, current)));
-            }
-            match (step, current) {
-                (Step::Create, None) => {
-                    out.added.push(self.create(stmt, row, written.next_column, turn).await?)
-                }
-                (Step::Create, Some(current)) => {
-                    out.new.push(self.create(stmt, row, written.next_column, turn).await?);
-                    out.old.push(current);
-                }
-                (Step::Join | Step::Change, Some(current)) => {
-                    let seen = (step == Step::Change).then_some(&seen);
-                    let current_row = (current.clone(), stamps.unwrap_or_default());
-                    out.new.push(self.merge(stmt, row, seen, current_row, turn, &mut conflicts).await?);
-                    out.old.push(current);
-                }
-                (Step::Remove, Some(current)) => out.removed.push(current),
-                _ if row.deletes => {}
-                _ => conflicts.push(Conflict::new(DELETED, table, row, change_json(table, row))),
-            }
+    /// The present rows at the keys of records.
+    pub(super) async fn read(&self, stmt: &Statement, rows: &[&RowRecord]) -> Result<Vec<Option<TableRow>>> {
+        if rows.is_empty() {
+            return Ok(Vec::new());
         }
-        self.write(stmt, out).await?;
-        Ok(conflicts)
+        let keys: Vec<Key> = rows.iter().map(|row| self.key(&row.key)).collect::<Result<_>>()?;
+        read_rows(stmt, self.table(), &self.reader, &keys, Locking::EXCLUSIVE).await
     }
 
     /// Removals come first and additions last, so that rows may pass unique values on.
-    async fn write(&self, stmt: &Statement, out: Outcome) -> Result<()> {
+    pub(super) async fn write(&self, stmt: &Statement, out: Outcome) -> Result<()> {
+        if out.removed.is_empty() && out.new.is_empty() && out.added.is_empty() {
+            return Ok(());
+        }
         let target = Target::with_all(stmt.ctx(), &self.plan, self.writer.clone(), Some(self.watch.clone()));
         for rows in [&out.new, &out.added] {
             bounded(stmt, async { target.constraints.check(target.ctx, rows).await.map_err(|(_, e)| e) })
@@ -245,12 +256,12 @@ impl TableMerger {
     }
 
     /// The row of an insertion. Columns from `next_column` on are newer than the write, and get their defaults.
-    async fn create(
+    pub(super) async fn create(
         &self,
         stmt: &Statement,
         written: &RowRecord,
         next_column: u32,
-        turn: Turn,
+        turn: &Turn,
     ) -> Result<TableRow> {
         let mut row = self.fill(self.fill(Vec::new(), &written.key)?, &written.new)?;
         for (column, plan) in self.layout.columns.iter().zip(&self.columns) {
@@ -266,29 +277,35 @@ impl TableMerger {
                 plan.check(stmt, &row[column.ordinal]).await?;
             }
         }
+        self.check_key(stmt, &row).await?;
+        self.finish(
+            Current { row, stamps: RowStamps::inserted(turn.stamp, written.new.keys().copied()) },
+            turn,
+        )
+    }
+
+    /// Checks the key of a row against its domains.
+    pub(super) async fn check_key(&self, stmt: &Statement, row: &[Datum]) -> Result<()> {
         for (at, fit) in &self.key_fits {
             evaluate(stmt, fit, &[Datum::Null, row[*at].clone(), Datum::Null]).await?;
         }
-        self.finish(row, RowStamps::inserted(turn.stamp, written.new.keys().copied()), turn)
+        Ok(())
     }
 
-    /// Merges the changed columns into the current row. An insertion has `seen` no row.
-    async fn merge(
+    /// Merges the changed columns into the current row.
+    pub(super) async fn merge(
         &self,
         stmt: &Statement,
-        written: &RowRecord,
-        seen: Option<&RowStamps>,
-        (mut row, mut stamps): (TableRow, RowStamps),
-        turn: Turn,
+        written: Change<'_>,
+        Current { row, stamps }: &mut Current,
+        turn: &Turn,
         conflicts: &mut Vec<Conflict>,
-    ) -> Result<TableRow> {
-        let empty = RowStamps::default();
-        stamps.born.extend(seen.is_none().then_some(turn.stamp));
+    ) -> Result<()> {
         for (column, plan) in self.layout.columns.iter().zip(&self.columns) {
             let Some(new) = written.new.get(&column.id) else { continue };
             let (desc, current) = (&self.table().columns[column.ordinal], row[column.ordinal].clone());
             let new = value_of(new, &desc.ty)?;
-            let old = match seen.and(written.old.get(&column.id)) {
+            let old = match written.old.get(&column.id) {
                 Some(old) => value_of(old, &desc.ty)?,
                 None if column.rule == MergeRule::Counter => zero(stmt, &desc.ty)?,
                 None => Datum::Null,
@@ -297,7 +314,7 @@ impl TableMerger {
                 column: column.id,
                 rule: kind_of(column.rule),
                 stamp: turn.stamp,
-                seen: seen.unwrap_or(&empty),
+                seen: written.seen,
                 is_as_seen: same_value(&old, &current),
             };
             let verdict = stamps.merge(change, || [&current, &new].map(value_bytes));
@@ -310,19 +327,20 @@ impl TableMerger {
             };
             plan.check(stmt, &kept).await?;
             if let Some(lost) = lost.filter(|lost| !same_value(lost, &kept)) {
-                let conflict = Conflict::new(OVERWRITTEN, self.table(), written, value_json(desc, &lost));
+                let conflict =
+                    Conflict::new(OVERWRITTEN, self.table(), written.key, value_json(&desc.ty, &lost));
                 conflicts.push(Conflict {
                     column: desc.name.clone(),
-                    kept: value_json(desc, &kept),
+                    kept: value_json(&desc.ty, &kept),
                     ..conflict
                 });
             }
             row[column.ordinal] = kept;
         }
-        self.finish(row, stamps, turn)
+        Ok(())
     }
 
-    fn finish(&self, mut row: TableRow, mut stamps: RowStamps, turn: Turn) -> Result<TableRow> {
+    pub(super) fn finish(&self, Current { mut row, mut stamps }: Current, turn: &Turn) -> Result<TableRow> {
         self.layout.forget_dropped(&mut stamps);
         row[self.layout.ordinal] = stamps_value(stamps, turn.is_tentative);
         self.writer.complete(&mut row)?;
@@ -357,10 +375,6 @@ fn kind_of(rule: MergeRule) -> Rule {
     }
 }
 
-fn zero(stmt: &Statement, ty: &DataType) -> Result<Datum> {
+pub(super) fn zero(stmt: &Statement, ty: &DataType) -> Result<Datum> {
     meridian_datum::parse_text(&stmt.eval, "0", &ty.base())
-}
-
-fn same_rows(one: &[Datum], other: &[Datum]) -> bool {
-    one.iter().zip(other).all(|(one, other)| same_value(one, other))
 }

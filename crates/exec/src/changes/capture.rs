@@ -77,11 +77,12 @@ impl Statement {
             }
             // Subscribers hear of a tentative write when it is committed.
             if let Some(rights) = self.deferred.used_rights() {
-                rights.note(self);
-                return Ok(());
+                return rights.note(self, table, stamping, rows);
             }
-            if self.turn.as_ref().is_some_and(|turn| turn.is_tentative) {
-                return Ok(());
+            match &self.turn {
+                Some(turn) if turn.is_tentative => return Ok(()),
+                Some(turn) => turn.note_rows(table, stamping, rows)?,
+                None => {}
             }
         }
         let Some(log) = &writer.log else { return Ok(()) };

@@ -217,7 +217,13 @@ impl<'t, 'a> Inserter<'t, 'a> {
                 self.taken += rows.len();
                 rows
             }
-            Some(on_conflict) => upsert::run(self.target, on_conflict, rows, &mut self.upsert).await?,
+            Some(on_conflict) => {
+                let mut rows = rows;
+                if self.target.ctx.stmt.deferred.is_tentative() {
+                    Box::pin(crate::available::mark_upserts(self.target, on_conflict, &mut rows)).await?;
+                }
+                upsert::run(self.target, on_conflict, rows, &mut self.upsert).await?
+            }
         };
         self.affected += written.len() as u64;
         self.target.returning(&written, out).await

@@ -291,6 +291,11 @@ impl Scope<'_> {
         meridian_budget::tick(256);
         if let Some(input) = super::inputs::of_call(*function, &args) {
             self.stmt().eval.note(input);
+            if let (meridian_datum::Input::Setting(name), Some(used)) =
+                (input, self.stmt().deferred.used_rights())
+            {
+                used.note_setting(name);
+            }
         }
         // A function of this statement may have created the object that is asked about.
         let present = self.stmt().present();

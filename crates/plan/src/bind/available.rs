@@ -1,8 +1,10 @@
-//! Expressions of available tables: `meridian.siblings`, `meridian.is_tentative`, and those that merge a column.
+//! Expressions of available tables: `meridian.siblings`, `meridian.is_tentative`, those that merge a column, and policies.
 
 use std::sync::Arc;
 
-use meridian_catalog::{ColumnDesc, ColumnId, MergeRule, ROW_STAMPS, StampsRecord, TableId};
+use meridian_catalog::{
+    ColumnDesc, ColumnId, MergeRule, PolicyCommand, ROW_STAMPS, StampsRecord, TableId, TableRef,
+};
 use meridian_datum::{
     ArrayValue, CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError,
     SqlState, Ty, Volatility, decode_values,
@@ -18,6 +20,8 @@ use crate::PlanContext;
 use crate::ddl::NewColumn;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
+use crate::needs::Needs;
+use crate::physical::Plan;
 
 const fn over_stamps(
     name: &'static str,
@@ -141,4 +145,44 @@ pub fn plan_merge(ctx: &PlanContext<'_>, column: &ColumnDesc, rule: MergeRule) -
     let value = binder.expr(&crate::parse::parse_expression(&text)?, &mut Cx::new(&scope, Clause::Check))?;
     let value = binder.coerce(value, &column.ty, CastContext::Assignment, 0)?;
     Lowerer::new(ctx.snapshot).expr_over(&value, &cols)
+}
+
+/// A table's policies as conditions over one of its rows.
+#[derive(Debug)]
+pub struct PlannedPolicies {
+    /// All must be true of the row that is changed or deleted.
+    pub using: Vec<Expr>,
+    /// All must be true of the changed row.
+    pub checks: Vec<Expr>,
+    /// The WITH queries of their subqueries.
+    pub ctes: Vec<Plan>,
+    /// The privileges that their subqueries and functions need.
+    pub needs: Needs,
+}
+
+/// The policies of an UPDATE or a DELETE, for the current role or for the owner of a view. If the statement `reads`
+/// the rows, those for SELECT apply too.
+pub fn plan_policies(
+    ctx: &PlanContext<'_>,
+    table: &TableRef,
+    view_owner: Option<&str>,
+    command: PolicyCommand,
+    reads: bool,
+) -> Result<PlannedPolicies> {
+    let mut binder = Binder::new(ctx, "");
+    binder.acting_as = view_owner.map(str::to_owned);
+    let (cols, mut using, mut checks) = (binder.draft.new_cols(table.columns.len()), Vec::new(), Vec::new());
+    for command in [command].into_iter().chain(reads.then_some(PolicyCommand::Select)) {
+        using.extend(binder.merged_rows(table, &cols, command)?);
+    }
+    if command == PolicyCommand::Update {
+        checks
+            .extend(binder.policy_checks(table, &cols, command, reads)?.into_iter().map(|(_, check)| check));
+    }
+    let (mut bound, mut lowerer) = (binder.finish(), Lowerer::new(ctx.snapshot));
+    let ctes = bound.ctes.into_iter().map(|rel| lowerer.cte(rel)).collect::<Result<_>>()?;
+    for condition in using.iter_mut().chain(&mut checks) {
+        *condition = lowerer.expr_over(condition, &cols)?;
+    }
+    Ok(PlannedPolicies { using, checks, ctes, needs: bound.effects.take_needs().into() })
 }

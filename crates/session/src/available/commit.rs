@@ -10,7 +10,7 @@ use meridian_exec::available::written_rows;
 use meridian_exec::sql_error;
 use meridian_kv_api::{KvError, KvTxn, RetryReason};
 use meridian_plan::PlannedStatement;
-use meridian_types::Key;
+use meridian_types::{Gate, Key};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -74,7 +74,9 @@ impl Session {
         let (statement, snapshot) = (self.statement(&Arc::new(planned), Vec::new())?, txn.state());
         self.shared.check_age(copy, &snapshot)?;
         let before = Arc::new(CopyTxn::over(snapshot.clone()));
-        let Some(rows) = written_rows(&statement, before, keys.clone()).await? else { return Ok(None) };
+        let rows =
+            written_rows(&statement, before, keys.clone(), !self.shared.server.cluster.has(Gate::Available4));
+        let Some(rows) = rows.await? else { return Ok(None) };
         self.cancel.check()?;
         let (reply, verdict) = oneshot::channel();
         let proposal = Proposal { snapshot, keys, payload: rows.bytes, seen: rows.seen.at, reply };

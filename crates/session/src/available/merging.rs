@@ -38,7 +38,8 @@ impl SessionFactory {
         txn: Arc<dyn KvTxn>,
     ) -> Result<Reconciler> {
         let gone = || SqlError::new(SqlState::INVALID_CATALOG_NAME, "the database was dropped");
-        let services = self.services_in(&catalog.database_by_id(database).ok_or_else(gone)?.name)?;
+        let name = catalog.database_by_id(database).ok_or_else(gone)?.name.to_string();
+        let (services, factory) = (self.services_in(&name)?, self.clone());
         #[cfg(test)]
         if super::committer::PLANTED.get() == Some(super::committer::Bug::SkipsConstraints) {
             services.session.restore_setting("session_replication_role", Some("replica"))?;
@@ -55,7 +56,8 @@ impl SessionFactory {
             params: Vec::new(),
             deferred: Deferred::default(),
         };
-        Ok(Reconciler::new(Statement::new(Arc::new(write_placeholder()), environment)))
+        let new_session = Box::new(move || Ok(factory.services_in(&name)?.session));
+        Ok(Reconciler::new(Statement::new(Arc::new(write_placeholder()), environment), new_session))
     }
 
     /// Removes old conflicts, also those of dropped databases. Never returns.

@@ -181,7 +181,7 @@ impl Applier {
             }
         };
         let txn = Arc::new(CopyTxn::over(Arc::new(state.clone())));
-        let turn = Turn { stamp: write.stamp, is_tentative: true };
+        let turn = Turn::tentative(write.stamp);
         let merged = contained(reconciler.apply(txn.clone(), &write.payload, turn)).await?;
         self.reconciler = Some((base.schema.clone(), reconciler));
         let changes = txn.take_writes();

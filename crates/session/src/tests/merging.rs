@@ -1,23 +1,31 @@
-//! The conflicts of `merging.cases`, between two copies that are cut off and a strict session.
+//! The conflicts of `merging.cases`, `intents.cases` and `plain_writes.cases`, between two copies that are cut off and a
+//! strict session.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_kv_api::{Kv, MemoryCopies};
-use meridian_types::{NodeId, Timestamp};
+use meridian_kv_api::{Kv, MemoryCopies, MemoryKv};
+use meridian_types::{ClusterVersion, Gate, NodeId, Timestamp};
 
 use super::{World, run_block};
 use crate::available::committer::{Bug, PLANTED};
 use crate::available::merging::trim_conflicts;
 use crate::session::Session;
+use crate::{ClusterSettings, ServerSettings};
 
 const COPIES: [NodeId; 2] = [NodeId::new(1), NodeId::new(2)];
 
 /// Long enough for a commit, a lease and a new base. The clock is paused, so it costs little.
 const SETTLE: Duration = Duration::from_secs(10);
 
-fn lines() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let lines = include_str!("merging.cases").lines().filter(|line| !line.starts_with('#'));
-    lines.filter_map(|line| line.split_once(": "))
+const MERGING: &str = include_str!("merging.cases");
+
+/// A node at which `Gate::Available4` is open, unless it is to make plain writes.
+pub(super) async fn node(kv: MemoryKv, is_plain: bool) -> World {
+    let version = ClusterVersion::default();
+    version.learn(if is_plain { Gate::Catalog3 } else { Gate::Available4 }.version()).unwrap();
+    let cluster = Arc::new(ClusterSettings::new(None, Arc::new(version)));
+    World::with_settings(kv, ServerSettings { cluster, ..ServerSettings::default() }).await
 }
 
 /// Runs a line, and describes its answer if that is not the expected one.
@@ -34,7 +42,9 @@ async fn fault(session: &mut Session, line: &str) -> Option<String> {
     (!fits).then(|| format!("{line}\n{out}"))
 }
 
-async fn faults(order: [NodeId; 2]) -> Vec<String> {
+async fn faults(cases: &str, order: [NodeId; 2], is_plain: bool) -> Vec<String> {
+    let lines =
+        || cases.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(": "));
     let world = World::new().await;
     let (mut strict, mut faults) = (world.session().await, Vec::new());
     faults.extend(fault(&mut strict, "ALTER DATABASE defaultdb SET AVAILABLE").await);
@@ -45,7 +55,7 @@ async fn faults(order: [NodeId; 2]) -> Vec<String> {
     network.place(world.factory.shared.catalog.latest().database("defaultdb").unwrap().id.0.into(), &COPIES);
     let (mut copies, mut catalogs) = (Vec::new(), Vec::new());
     for node in COPIES {
-        let copy = World::node(network.kv(node)).await;
+        let copy = self::node(network.kv(node), is_plain).await;
         copy.factory.start_background(Box::pin(std::future::pending()));
         tokio::time::sleep(SETTLE).await;
         network.set_side(node, node.get());
@@ -78,7 +88,8 @@ async fn faults(order: [NodeId; 2]) -> Vec<String> {
             faults.extend(fault(session, line).await);
         }
     }
-    for table in ["cart", "show", "seat", "item"] {
+    let tables = run_block(&mut strict, "SELECT table_name FROM meridian.available_tables").await;
+    for table in tables.lines().skip(1).take_while(|line| !line.starts_with("SELECT ")) {
         faults.extend(fault(&mut strict, &format!("SELECT meridian.check_table('{table}') => t")).await);
     }
     trim_conflicts(&world.kv, world.kv.now().unwrap().latest()).await.unwrap();
@@ -88,18 +99,32 @@ async fn faults(order: [NodeId; 2]) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn conflicts_are_merged_or_rejected() {
-    assert_eq!(faults(COPIES).await.join("\n"), "");
+    assert_eq!(faults(MERGING, COPIES, false).await.join("\n"), "");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_result_is_the_same_if_the_later_writes_commit_first() {
-    assert_eq!(faults([COPIES[1], COPIES[0]]).await.join("\n"), "");
+    assert_eq!(faults(MERGING, [COPIES[1], COPIES[0]], false).await.join("\n"), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_keep_their_meaning_in_either_order() {
+    for order in [COPIES, [COPIES[1], COPIES[0]]] {
+        assert_eq!(faults(include_str!("intents.cases"), order, false).await.join("\n"), "");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn plain_writes_commit_under_the_same_rights() {
+    for cases in [MERGING, include_str!("plain_writes.cases")] {
+        assert_eq!(faults(cases, COPIES, true).await.join("\n"), "");
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_committer_that_skips_constraints_is_found() {
     PLANTED.set(Some(Bug::SkipsConstraints));
-    let faults = faults(COPIES).await;
+    let faults = faults(MERGING, COPIES, false).await;
     PLANTED.set(None);
     assert!(faults.iter().any(|fault| fault.contains("FROM seat")), "{faults:?}");
 }
@@ -107,7 +132,7 @@ async fn a_committer_that_skips_constraints_is_found() {
 #[tokio::test(start_paused = true)]
 async fn a_revoked_role_that_commits_is_found() {
     PLANTED.set(Some(Bug::RevokedRoleCommits));
-    let faults = faults(COPIES).await;
+    let faults = faults(MERGING, COPIES, false).await;
     PLANTED.set(None);
     assert!(faults.iter().any(|fault| fault.contains("FROM till")), "{faults:?}");
 }

@@ -1,7 +1,7 @@
 //! Clients with a cart and counters, and the rules for what they are shown.
 //!
 //! Each write adds an event, an item and a like, and may remove an item that it saw. The events that a copy shows thus
-//! determine all its other rows.
+//! determine all its other rows. Likes are upserts of few keys, so copies often insert one key at the same time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -173,12 +173,19 @@ async fn visit(
         ledger.sent.len() - 1
     };
     tracing::debug!(%node, id, quorum, ?view, "a client writes");
-    // The update meets deletions at other copies, and must not bring their rows back.
+    // The update meets deletions at other copies, and must not bring their rows back. Either upsert adds one like,
+    // whether or not it meets a row at its turn.
+    let liked = id / 8;
+    let like = match id % 2 {
+        0 => format!("INSERT INTO likes VALUES ({liked}, 1) ON CONFLICT (id) DO UPDATE SET n = likes.n + 1"),
+        _ => format!(
+            "INSERT INTO likes VALUES ({liked}, 0) ON CONFLICT DO NOTHING; UPDATE likes SET n = n + 1 WHERE id = {liked}"
+        ),
+    };
     let write = format!(
         "UPDATE cart SET wishes = wishes + 1; DELETE FROM cart WHERE id = {}; INSERT INTO cart VALUES ({id}, 0); \
-         INSERT INTO events VALUES ({id}); UPDATE likes SET n = n + 1 WHERE id = {}",
+         INSERT INTO events VALUES ({id}); {like}",
         removes.unwrap_or(id),
-        id % 2
     );
     client.batch_execute(&write).await?;
     let mut ledger = ledger.lock();

@@ -535,8 +535,10 @@ impl DdlBinder<'_> {
                 out.push(AlterAction::SetDefault { column, default: None });
             }
             // USING could change the values even where the type stays.
-            ColumnChange::SetType { .. } if table.is_available() => {
-                return Err(SqlError::unsupported("changing a column's type of an available table"));
+            ColumnChange::SetType { using: Some(_), .. } if table.is_available() => {
+                return Err(SqlError::unsupported(
+                    "changing a column's type of an available table with USING",
+                ));
             }
             ColumnChange::SetType { data_type, collation, using } => {
                 out.push(self.set_type(table, column, data_type, using.as_deref(), d)?);

@@ -5,12 +5,12 @@ use meridian_catalog::{
     TableRef, index_parameters_text, quote_ident,
 };
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_types::Gate;
 
 use super::{BoundDdl, DdlBinder};
 use crate::bind::At;
 use crate::bind::definition::{Definition, definition_of};
 use crate::ddl::{AlterAction, Ddl, NewColumn};
-use crate::needs::Need;
 use crate::parse::{AvailableSyntax, RuleSyntax, TableName};
 
 impl DdlBinder<'_> {
@@ -53,6 +53,17 @@ impl DdlBinder<'_> {
         Ok(NewColumn { hidden: true, ..NewColumn::plain(ROW_STAMPS.to_owned(), DataType::Bytea) })
     }
 
+    fn options_hint(&self, before: Quorums, options: &[(String, String)]) -> Result<String> {
+        let after = before.with(options)?;
+        if after.rejects_duplicates && !self.ctx.snapshot.has(Gate::Available4) {
+            return Err(SqlError::unsupported(
+                "on_duplicate = reject before the cluster's upgrade is complete",
+            )
+            .with_hint("Finish the upgrade with SET CLUSTER SETTING version = 4."));
+        }
+        Ok(after.hint())
+    }
+
     /// `LOCALITY AVAILABLE` of a new table.
     pub(super) fn define_available(&self, options: &[(String, String)], d: &mut Definition) -> Result<()> {
         // Expressions of indexes are numbered behind all columns.
@@ -60,7 +71,7 @@ impl DdlBinder<'_> {
         let places = d.indexes.iter_mut().flat_map(|i| &mut i.columns);
         places.filter(|(place, _)| *place >= behind).for_each(|(place, _)| *place += 1);
         d.columns.push(self.stamps_column()?);
-        d.set_hint(&NamedPart::Whole, Hint::Available, Some(Quorums::default().with(options)?.hint()));
+        d.set_hint(&NamedPart::Whole, Hint::Available, Some(self.options_hint(Quorums::default(), options)?));
         Ok(())
     }
 
@@ -71,7 +82,7 @@ impl DdlBinder<'_> {
         options: &[(String, String)],
     ) -> Result<Ddl> {
         let mut d = definition_of(self.ctx.snapshot, &table);
-        d.set_hint(&NamedPart::Whole, Hint::Available, Some(table.quorums().with(options)?.hint()));
+        d.set_hint(&NamedPart::Whole, Hint::Available, Some(self.options_hint(table.quorums(), options)?));
         for (name, rule) in rules {
             let Some(ordinal) = d.columns.iter().position(|c| c.name == *name && !c.hidden) else {
                 let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
@@ -120,7 +131,7 @@ impl DdlBinder<'_> {
             "not be temporary".to_owned()
         } else {
             self.effects.note_use(function.head.id);
-            self.effects.needs.push(Need::On(function.head.id, Privileges::EXECUTE));
+            self.may_use(function.head.id, Privileges::EXECUTE)?;
             return Ok(MergeRule::Using(function.head.id));
         };
         Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, format!("merge function {shown} must {must}")))

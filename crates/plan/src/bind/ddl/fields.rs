@@ -124,7 +124,9 @@ impl DdlBinder<'_> {
                     continue;
                 }
                 let (indexes, checks) = self.users_of_column(table, column)?;
+                // Tentative writes have values of the type too, which no rewrite reaches.
                 let is_plain = desc.ty.oid() == id.0
+                    && !table.is_available()
                     && desc.default.is_none()
                     && indexes.is_empty()
                     && checks.is_empty()

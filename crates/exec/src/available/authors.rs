@@ -1,0 +1,257 @@
+//! The roles behind each row of a write. A merge into a row that they have not seen needs their privileges and policies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meridian_catalog::{
+    Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Privileges, RoleId, TableDesc, permission_denied,
+};
+use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_plan::needs::{Access, Need};
+use prost::Message;
+
+use super::intent::Intent;
+use super::record::{RowRecord, Values, WriteRecord};
+use super::rights::Right;
+use super::stamping::Stamping;
+use crate::changes::Written;
+use crate::context::Statement;
+
+/// Policies depend on these settings without reading them by name.
+const IMPLICIT_SETTINGS: [&str; 2] = ["search_path", "timezone"];
+
+/// A role by its id, which a rename keeps. A name that has no role stands for itself.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub(super) struct Role {
+    #[prost(uint32, optional, tag = "1")]
+    id: Option<u32>,
+    #[prost(string, tag = "2")]
+    name: String,
+    /// The name has no role, and all privileges.
+    #[prost(bool, tag = "3")]
+    is_unlisted: bool,
+}
+
+impl Role {
+    fn named(catalog: &CatalogSnapshot, name: &str, is_unlisted: bool) -> Role {
+        match catalog.roles().named(name) {
+            Some(role) => Role::with_id(role.id.0),
+            None => Role { id: None, name: name.to_owned(), is_unlisted },
+        }
+    }
+
+    fn with_id(id: u32) -> Role {
+        Role { id: Some(id), ..Role::default() }
+    }
+
+    /// The present name; 42501 if the role was dropped.
+    pub(super) fn name<'a>(&'a self, catalog: &'a CatalogSnapshot) -> Result<&'a str> {
+        let Some(id) = self.id else { return Ok(&self.name) };
+        let dropped =
+            || SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("role with OID {id} was dropped"));
+        Ok(&catalog.roles().get(RoleId(id)).ok_or_else(dropped)?.name)
+    }
+}
+
+/// One kind of statement in one context. Writes store it, so tags never change.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub(super) struct Author {
+    /// The privilege that the statement has used: INSERT, UPDATE or DELETE.
+    #[prost(uint32, tag = "1")]
+    privilege: u32,
+    /// `current_user`
+    #[prost(message, required, tag = "2")]
+    pub(super) user: Role,
+    /// `session_user`
+    #[prost(message, required, tag = "3")]
+    pub(super) login: Role,
+    /// The owner of the view through which the statement has written.
+    #[prost(message, optional, tag = "4")]
+    pub(super) view_owner: Option<Role>,
+    /// The policies for SELECT apply too.
+    #[prost(bool, tag = "5")]
+    pub(super) reads: bool,
+    /// The settings that the transaction had read by then. Only for a table with row security.
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub(super) settings: BTreeMap<String, String>,
+    /// The names that it had read, and that had no setting.
+    #[prost(string, repeated, tag = "7")]
+    pub(super) unset: Vec<String>,
+}
+
+impl Author {
+    pub(super) fn has_used(&self, privilege: Privileges) -> bool {
+        self.privilege == privilege.0
+    }
+
+    /// The role whose privileges and policies count for the table.
+    pub(super) fn authority(&self, stmt: &Statement) -> Result<Authority> {
+        let role = self.view_owner.as_ref().unwrap_or(&self.user);
+        Ok(Authority::of(&stmt.catalog, role.name(&stmt.catalog)?, stmt.session.database(), role.is_unlisted))
+    }
+
+    /// Checks that the author of an insertion may update these columns, also through the views that it has used.
+    pub(super) fn may_update(
+        &self,
+        stmt: &Statement,
+        write: &WriteRecord,
+        table: &TableDesc,
+        columns: &[ColumnId],
+    ) -> Result<()> {
+        let (catalog, who, id) = (&*stmt.catalog, self.authority(stmt)?, table.id.into());
+        if !who.may(catalog, id, meridian_catalog::Part::Whole).has(Privileges::UPDATE)
+            && !who.may_with_columns(catalog, id, columns, Privileges::UPDATE)
+        {
+            return Err(permission_denied("table", &table.name));
+        }
+        let mut views = on_views(catalog, write, Privileges::INSERT).filter(|_| self.view_owner.is_some());
+        views.try_for_each(|right| right.with(Privileges::UPDATE).check(catalog, stmt.session.database()))
+    }
+}
+
+fn on_views<'a>(
+    catalog: &'a CatalogSnapshot,
+    write: &'a WriteRecord,
+    privilege: Privileges,
+) -> impl Iterator<Item = &'a Right> {
+    let is_view = move |id: ObjectId| matches!(catalog.object(id), Some(Object::View(_)));
+    write.rights.iter().filter(move |right| right.object_of(privilege).is_some_and(is_view))
+}
+
+impl WriteRecord {
+    /// `true` for a write from before version 4, which records neither authors nor intents.
+    pub(super) fn is_plain(&self) -> bool {
+        self.authors.is_empty()
+    }
+
+    /// The authors that have used a privilege on a row. There are none for the change of a foreign key's action.
+    pub(super) fn authors_of(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &TableDesc,
+        row: &RowRecord,
+        privilege: Privileges,
+    ) -> Vec<Author> {
+        if !self.is_plain() {
+            let all = row.authors.iter().filter_map(|at| self.authors.get(*at as usize));
+            return all.filter(|author| author.has_used(privilege)).cloned().collect();
+        }
+        // A plain write tells only which roles have used the privilege on the table, so all of them count for each row.
+        let login = self.rights.iter().find(|right| right.is_login()).map(|right| Role::with_id(right.role));
+        let own = Role::named(catalog, &self.role, login.is_none());
+        let author = Author {
+            privilege: privilege.0,
+            login: login.unwrap_or_else(|| own.clone()),
+            user: own,
+            ..Author::default()
+        };
+        let has_views = on_views(catalog, self, privilege).next().is_some();
+        let on_table = self.rights.iter().filter(|right| right.object_of(privilege) == Some(table.id.into()));
+        let mut authors: Vec<Author> = on_table
+            .map(|right| match has_views {
+                true => Author { view_owner: Some(Role::with_id(right.role)), ..author.clone() },
+                false => Author { user: Role::with_id(right.role), ..author.clone() },
+            })
+            .collect();
+        if authors.is_empty() && privilege == Privileges::INSERT {
+            authors.push(author);
+        }
+        authors
+    }
+}
+
+/// The authors of an open available transaction. A rollback to a savepoint leaves them, which can only add checks.
+#[derive(Debug, Default)]
+pub(super) struct Authors {
+    pub(super) all: Vec<Author>,
+    /// Positions in `all`, by table and by the [identity](identity) of the row.
+    by_row: BTreeMap<(u32, Values), BTreeSet<u32>>,
+    /// The names that `current_setting` was asked for.
+    pub(super) settings_read: BTreeSet<String>,
+    pub(super) triggers_have_written: bool,
+}
+
+/// The key that a row has in the transaction's snapshot, or else the one that it was inserted with.
+fn identity(layout: &Stamping, row: &[Datum]) -> Result<Values> {
+    let Intent { moved_from, .. } = Intent::of(&row[layout.ordinal])?;
+    Ok(if moved_from.is_empty() { layout.key_values(row) } else { moved_from })
+}
+
+impl Authors {
+    pub(super) fn note(
+        &mut self,
+        stmt: &Statement,
+        table: &TableDesc,
+        layout: &Stamping,
+        rows: Written<'_>,
+    ) -> Result<()> {
+        self.triggers_have_written |= stmt.trigger_depth > 0;
+        let (privilege, old, new) = match rows {
+            Written::Inserted(rows) => (Privileges::INSERT, rows, rows),
+            Written::Updated(old, new) => (Privileges::UPDATE, old, new),
+            Written::Deleted(rows) => (Privileges::DELETE, rows, rows),
+        };
+        let authors: Vec<u32> =
+            self.of_statement(stmt, table, privilege).into_iter().map(|a| self.position(a)).collect();
+        for (old, new) in old.iter().zip(new) {
+            let earlier = self.of_row(table, &identity(layout, old)?);
+            self.by_row
+                .entry((table.id.0, identity(layout, new)?))
+                .or_default()
+                .extend(earlier.iter().chain(&authors));
+        }
+        Ok(())
+    }
+
+    pub(super) fn of_row(&self, table: &TableDesc, identity: &Values) -> Vec<u32> {
+        self.by_row.get(&(table.id.0, identity.clone())).into_iter().flatten().copied().collect()
+    }
+
+    fn position(&mut self, author: Author) -> u32 {
+        let known = self.all.iter().rposition(|known| *known == author);
+        known.unwrap_or_else(|| {
+            self.all.push(author);
+            self.all.len() - 1
+        }) as u32
+    }
+
+    /// A statement has several authors if it reaches the table in several ways.
+    fn of_statement(&self, stmt: &Statement, table: &TableDesc, privilege: Privileges) -> Vec<Author> {
+        let (catalog, session) = (&*stmt.catalog, &stmt.session);
+        let mut author = Author {
+            privilege: privilege.0,
+            user: Role::named(catalog, &session.user(), session.is_unlisted()),
+            login: Role::named(catalog, &session.session_user(), false),
+            ..Author::default()
+        };
+        if table.notes.security.enabled {
+            for name in self.settings_read.iter().map(String::as_str).chain(IMPLICIT_SETTINGS) {
+                match session.setting(name) {
+                    Some(value) => drop(author.settings.insert(name.to_owned(), value)),
+                    None => author.unset.push(name.to_owned()),
+                }
+            }
+        }
+        let uses = |access: &Access| {
+            privilege == Privileges::INSERT && access.insert.is_some()
+                || privilege == Privileges::UPDATE && access.update.is_some()
+                || access.whole.has(privilege)
+        };
+        let of_need = |need: &Need| match need {
+            Need::Rows(access) if access.object == table.id.into() && uses(access) => Some(Author {
+                view_owner: access.owner.as_deref().map(|owner| Role::named(catalog, owner, true)),
+                reads: access.select.is_some(),
+                ..author.clone()
+            }),
+            _ => None,
+        };
+        let mut authors: Vec<Author> = stmt.planned.needs.all().iter().filter_map(of_need).collect();
+        // The action of a foreign key runs as the table's owner, and no policy applies to it.
+        let is_action = privilege != Privileges::INSERT
+            && !table.foreign_keys.is_empty()
+            && session.user() == table.owner;
+        if authors.is_empty() && !is_action {
+            authors.push(author);
+        }
+        authors
+    }
+}
