@@ -12,6 +12,8 @@ mod backup;
 mod bank;
 #[path = "faults/connections.rs"]
 mod connections;
+#[path = "faults/copy_away.rs"]
+mod copy_away;
 #[path = "faults/disks.rs"]
 mod disks;
 #[path = "faults/following.rs"]

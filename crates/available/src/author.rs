@@ -15,10 +15,10 @@ pub struct Author {
 }
 
 impl Author {
-    /// `token` is random. The node's number is mixed in, in case two nodes have the same seed.
+    /// `token` is random. The origin also [names its node](Origin::node), so two nodes may have the same seed.
     pub fn new(node: u32, token: u64) -> Author {
         let token = if is_planted(Bug::DotsUsedAgain) { 0 } else { token };
-        let origin = Origin((token ^ u64::from(node)).max(1));
+        let origin = Origin(((token << u16::BITS) | u64::from(u16::try_from(node).unwrap_or(0))).max(1));
         Author { last: Dot { origin, number: 0 }, stamped: Timestamp::ZERO }
     }
 

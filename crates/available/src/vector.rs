@@ -9,6 +9,13 @@ use meridian_types::Timestamp;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Origin(pub u64);
 
+impl Origin {
+    /// The number of the node that has started; 0 if it is too great. For an origin of release 0.3 it is random.
+    pub fn node(self) -> u32 {
+        u32::from(self.0 as u16)
+    }
+}
+
 /// The name of a write. An origin numbers its writes from 1, without gaps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Dot {

@@ -351,6 +351,9 @@ pub(crate) struct DecommissionArgs {
     /// Which node; the one at --host where it is not said.
     #[arg(long)]
     pub(crate) node: Option<u32>,
+    /// Do not ask, even if the node is away and may have tentative writes.
+    #[arg(long)]
+    pub(crate) yes: bool,
 }
 
 #[derive(Args, Debug)]

@@ -142,7 +142,7 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Node(NodeCommand::List(args)) => meridian_server::node_list(&args.into()).await,
         Command::Node(NodeCommand::Drain(args)) => meridian_server::node_drain(&args.into()).await,
         Command::Node(NodeCommand::Decommission(args)) => {
-            meridian_server::node_decommission(&args.target.into(), args.node).await
+            meridian_server::node_decommission(&args.target.into(), args.node, args.yes).await
         }
         Command::Node(NodeCommand::Recover(args)) => {
             meridian_server::node_recover(&args.target.into(), &args.lost, args.yes).await

@@ -28,7 +28,7 @@ mod vacuum;
 mod versions;
 
 pub use bootstrap::{SYSTEM_GROUP, USER_GROUP, number, requests};
-pub use copies::Copies;
+pub use copies::{Copies, describe_logs};
 pub use member::{Member, MemberConfig};
 pub use meridian_kv::nodes::Decommissioned;
 pub use versions::{folder_version, raise_folder};

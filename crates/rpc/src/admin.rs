@@ -325,6 +325,11 @@ pub trait AdminHandler: Send + Sync + 'static {
     /// Empties a node (this one, if none is named) for a while; to be asked again until it is out.
     async fn decommission(&self, node: Option<NodeId>) -> Result<Departure, AdminError>;
 
+    /// Says what a decommission of the node would lose now, a line for each loss.
+    async fn departure_losses(&self, _node: Option<NodeId>) -> Result<Vec<String>, AdminError> {
+        Ok(Vec::new())
+    }
+
     /// Says what it costs to go on without the `lost` nodes, a line for each loss; with `is_confirmed` it also does so.
     async fn recover(&self, lost: Vec<NodeId>, is_confirmed: bool) -> Result<Vec<String>, AdminError>;
 }

@@ -231,9 +231,18 @@ impl AdminClient {
 
     /// Asks the node to empty another one, or itself, for a while.
     pub async fn decommission(&self, node: Option<NodeId>) -> Result<Departure, AdminError> {
-        let request = proto::DecommissionRequest { node: node.map_or(0, NodeId::get) };
+        let request = proto::DecommissionRequest { node: node.map_or(0, NodeId::get), only_asks: false };
         let reply = self.ask(self.client.get().decommission(request)).await?;
         let node = NodeId::new(reply.node);
         Ok(Departure { node, replicas_left: reply.replicas_left, is_out: reply.is_out })
+    }
+
+    /// See [`AdminHandler::departure_losses`](crate::admin::AdminHandler::departure_losses).
+    ///
+    /// # Errors
+    /// The node does not answer.
+    pub async fn departure_losses(&self, node: Option<NodeId>) -> Result<Vec<String>, AdminError> {
+        let request = proto::DecommissionRequest { node: node.map_or(0, NodeId::get), only_asks: true };
+        Ok(self.ask(self.client.get().decommission(request)).await?.losses)
     }
 }

@@ -323,8 +323,18 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::DecommissionRequest>,
     ) -> Answer<proto::DecommissionReply> {
-        let node = Some(request.into_inner().node).filter(|node| *node != 0).map(NodeId::new);
+        let proto::DecommissionRequest { node, only_asks } = request.into_inner();
+        let node = Some(node).filter(|node| *node != 0).map(NodeId::new);
+        if only_asks {
+            let losses = self.0.departure_losses(node).await.map_err(status_of)?;
+            return Ok(Response::new(proto::DecommissionReply { losses, ..Default::default() }));
+        }
         let Departure { node, replicas_left, is_out } = self.0.decommission(node).await.map_err(status_of)?;
-        Ok(Response::new(proto::DecommissionReply { node: node.get(), replicas_left, is_out }))
+        Ok(Response::new(proto::DecommissionReply {
+            node: node.get(),
+            replicas_left,
+            is_out,
+            losses: Vec::new(),
+        }))
     }
 }

@@ -47,6 +47,9 @@ pub(crate) trait Running: Send + Sync {
     async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError>;
     fn signal_session(&self, session: u64, signal: Signal) -> bool;
     async fn decommission(&self, node: NodeId) -> Result<Departure, AdminError>;
+    fn departure_losses(&self, _node: NodeId) -> Vec<String> {
+        Vec::new()
+    }
     async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError>;
     /// Creates replicas that are not here yet.
     fn create(&self, request: &BootstrapRequest) -> Result<(), AdminError>;
@@ -341,6 +344,10 @@ impl AdminHandler for Admin {
             self.forget(lost.into_iter().collect());
         }
         Ok(losses)
+    }
+
+    async fn departure_losses(&self, node: Option<NodeId>) -> Result<Vec<String>, AdminError> {
+        Ok(self.running()?.departure_losses(node.unwrap_or_else(|| self.me().node)))
     }
 
     async fn decommission(&self, node: Option<NodeId>) -> Result<Departure, AdminError> {

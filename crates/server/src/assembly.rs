@@ -205,7 +205,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     assert!(served.set(sessions.clone()).is_ok(), "a member serves SQL once");
     tokio::spawn(sessions.clone().keep_statistics(shutdown.clone().cancelled_owned()));
     // Ends with the shutdown.
-    let looking = look_for_departures(store.clone(), admin.clone(), stop);
+    let looking = look_for_departures(store.clone(), admin.clone(), folder.clone(), stop);
     tokio::spawn(shutdown.run_until_cancelled_owned(looking));
 
     let (closing, served) = (CancellationToken::new(), CancellationToken::new());
@@ -239,7 +239,12 @@ fn cancel_elsewhere(peers: Arc<Peers>, me: NodeId) -> CancelElsewhere {
 }
 
 /// Learns which nodes have been decommissioned. Where this is one of them, it ends.
-async fn look_for_departures(store: Arc<Store>, admin: Arc<Admin>, stop: CancellationToken) {
+async fn look_for_departures(
+    store: Arc<Store>,
+    admin: Arc<Admin>,
+    folder: Arc<Folder>,
+    stop: CancellationToken,
+) {
     loop {
         match store.gone().await {
             Ok(gone) if gone.contains(&admin.me().node) => admin.departed.cancel(),
@@ -255,6 +260,7 @@ async fn look_for_departures(store: Arc<Store>, admin: Arc<Admin>, stop: Cancell
         let pause = DEPARTURES_EVERY * (1 + store.node.peer_count() as u32 / 16);
         if tokio::time::timeout(pause, admin.departed.cancelled()).await.is_ok() {
             tracing::error!("{Decommissioned}");
+            crate::departure::write_out_logs(&folder);
             return stop.cancel();
         }
     }
@@ -327,7 +333,13 @@ impl Running for RunningMember {
 
     async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError> {
         let losses = self.store.cluster.recover_from(lost, is_confirmed).await;
-        losses.map_err(|e| AdminError::Failed { detail: e.to_string() })
+        let mut losses = losses.map_err(|e| AdminError::Failed { detail: e.to_string() })?;
+        losses.extend(lost.iter().flat_map(|node| self.departure_losses(*node)));
+        Ok(losses)
+    }
+
+    fn departure_losses(&self, node: NodeId) -> Vec<String> {
+        self.store.copies.losses_without(node)
     }
 
     async fn decommission(&self, node: NodeId) -> Result<Departure, AdminError> {

@@ -184,11 +184,27 @@ pub async fn node_drain(target: &Target) -> Result<(), ServerError> {
 /// then it is no member any more, and its process ends.
 ///
 /// # Errors
-/// The host does not answer; no other node can take a replica.
-pub async fn node_decommission(target: &Target, node: Option<u32>) -> Result<(), ServerError> {
+/// The host does not answer; no other node can take a replica; tentative writes may be lost, and the answer is not yes.
+pub async fn node_decommission(
+    target: &Target,
+    node: Option<u32>,
+    is_confirmed: bool,
+) -> Result<(), ServerError> {
     let client = target.client(DEPARTURE_TIMEOUT)?;
-    let mut told = None;
+    let (mut told, mut has_warned) = (None, false);
     loop {
+        // The node may die while its replicas are moved.
+        let losses =
+            if has_warned { Vec::new() } else { client.departure_losses(node.map(NodeId::new)).await? };
+        if !losses.is_empty() {
+            println!("{}", losses.join("\n"));
+            if !is_confirmed && !crate::recover::ask() {
+                let detail =
+                    "the node is still a member: start it, so that it hands its writes off, or pass --yes";
+                return Err(AdminError::Failed { detail: detail.into() }.into());
+            }
+            has_warned = true;
+        }
         let departure = client.decommission(node.map(NodeId::new)).await?;
         if departure.is_out {
             println!("decommissioned: node {} is no member any more", departure.node);

@@ -17,6 +17,7 @@ mod clocks;
 mod commands;
 mod cuts;
 mod demo;
+mod departure;
 mod error;
 mod http;
 mod identity;

@@ -55,7 +55,12 @@ pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), Ser
         // A node that must not vote ends by itself, too.
         ended = run(options, runtimes, security, folder.clone(), stop) => match folder.went_back() {
             Some(detail) => detail,
-            None => return ended,
+            None => {
+                if matches!(ended, Err(ServerError::Refused(Refused::Decommissioned(_)))) {
+                    crate::departure::write_out_logs(&folder);
+                }
+                return ended;
+            }
         },
         detail = went_back(&folder) => detail,
     };

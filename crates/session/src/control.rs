@@ -216,7 +216,7 @@ impl Session {
     }
 
     fn show(&self, name: &str) -> Result<String, SqlError> {
-        let shown = self.transaction.as_ref().and_then(|t| t.modes.show(name));
+        let shown = self.show_cut_off(name).or_else(|| self.transaction.as_ref()?.modes.show(name));
         if let Some(value) = shown.or_else(|| self.show_causes(name)) {
             return Ok(value);
         }

@@ -305,14 +305,14 @@ impl SessionFactory {
     /// # Errors
     /// 3D000 for an unknown database; the errors of `SET` for settings of the start-up packet.
     pub async fn open(&self, params: SessionParams) -> Result<Session, SqlError> {
-        self.shared.for_login(self.check_site(), drop).await?;
+        self.shared.login_step(Some(&params.database), self.check_site(), drop).await?;
         if params.database == TEMPLATE
             && self.shared.kv.site_role().writes()
             && self.shared.catalog.latest().database(TEMPLATE).is_none()
         {
             self.create_template().await?;
         }
-        let catalog = self.shared.login_catalog().await?;
+        let (catalog, is_cut_off) = self.shared.catalog_for(Some(&params.database)).await?;
         let Some(database) = catalog.database(&params.database).cloned() else {
             let message = format!("database \"{}\" does not exist", params.database);
             return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
@@ -322,6 +322,9 @@ impl SessionFactory {
         login.settings.splice(..0, meridian_catalog::settings_in(&database.notes.hints));
         let replicates = params.replicates;
         let mut session = self.open_as(params, login)?;
+        if is_cut_off {
+            session.note_cut_off();
+        }
         let locale = database.locale();
         if locale != Locale::of_cluster() {
             session.settings.lock().note_locale(&locale.collate, &locale.ctype);

@@ -100,7 +100,7 @@ pub use api::{
     Severity, SinkClosed, StatementDescription, TransactionStatus,
 };
 pub use audit::AUDIT;
-pub use available::{CopiesStatus, describe_uncommitted};
+pub use available::{CopiesStatus, describe_uncommitted, describe_write};
 pub use cluster_settings::{ClusterSettings, VERSION, VERSION_TARGET};
 pub use factory::{ServerSettings, SessionFactory, SessionInfo};
 pub use meridian_catalog::notify::Notification;

@@ -195,7 +195,7 @@ pub fn sweep(kv: &dyn Kv) -> BoxFuture<'_, Result<Backlog>> {
 }
 
 /// The names under which prepared transactions hold their locks.
-pub(crate) async fn txn_names(kv: &dyn Kv) -> Result<Vec<String>> {
+pub async fn txn_names(kv: &dyn Kv) -> Result<Vec<String>> {
     Ok(list(kv, ReadBound::Strong).await?.iter().map(|record| txn_name(record.id())).collect())
 }
 

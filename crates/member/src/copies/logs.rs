@@ -7,7 +7,7 @@ use bytes::Bytes;
 use meridian_keys::local;
 use meridian_kv_api::{CopyHost, KvError, LogRecord};
 use meridian_rpc::{CopyMessage, ShardClient};
-use meridian_storage::{Family, WriteBatch};
+use meridian_storage::{Engine, Family, WriteBatch};
 use meridian_types::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -47,7 +47,44 @@ pub(super) fn record_of((key, value): (Bytes, Bytes)) -> Result<LogRecord, KvErr
     Ok(LogRecord { database, key, value })
 }
 
+/// An object of JSON for each tentative write in a node's log engine. Some may have been committed by other copies.
+///
+/// # Errors
+/// The engine fails, or a record is malformed.
+pub fn describe_logs(log: &dyn Engine) -> Result<Vec<String>, KvError> {
+    let (mut cursor, mut lines) = (log.cursor(Family::Node, &local::all_tentative()), Vec::new());
+    let mut has_more = cursor.first().map_err(unavailable)?;
+    while has_more {
+        let record =
+            record_of((Bytes::copy_from_slice(cursor.key()), Bytes::copy_from_slice(cursor.value())))?;
+        let malformed = || KvError::Internal { detail: "a tentative write is malformed".into() };
+        lines.push(meridian_session::describe_write(&record).ok_or_else(malformed)?);
+        has_more = cursor.next().map_err(unavailable)?;
+    }
+    Ok(lines)
+}
+
 impl Copies {
+    /// A line for each database of which the node is a copy, if it is away. It cannot hand its logs off then.
+    pub fn losses_without(&self, node: NodeId) -> Vec<String> {
+        if node == self.node() || self.node.is_live(node) {
+            return Vec::new();
+        }
+        let catalog = self.catalog.latest();
+        let line = |id: u64| {
+            let database = catalog.databases().find(|database| u64::from(database.id.0) == id);
+            let name = database.map_or_else(|| id.to_string(), |database| database.name.to_string());
+            format!(
+                "node {node} is a copy of database {name}, and is away: tentative writes that only it has are lost"
+            )
+        };
+        self.databases()
+            .iter()
+            .filter(|set| set.nodes.contains(&node))
+            .map(|set| line(set.database))
+            .collect()
+    }
+
     /// A page of this node's logs. A copy gives none: its log may grow behind the asker's back, and must not be erased.
     pub(super) async fn own_page(&self, after: &[u8], erase: bool) -> Result<Page, KvError> {
         if self.databases().iter().any(|set| erase || set.base.is_some()) {

@@ -38,6 +38,7 @@ use self::reads::BaseTxn;
 use self::record::Record;
 
 pub(crate) use choice::{choose, watch};
+pub use logs::describe_logs;
 
 /// The leaders count as out of reach once the news of the system shard is this old.
 const SILENCE: Duration = Duration::from_secs(2);

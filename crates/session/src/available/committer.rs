@@ -18,6 +18,7 @@ use meridian_types::{Key, Timestamp, TxnId};
 use tokio::time::Instant;
 
 use super::LocalCopy;
+use super::lock_wait::{self, LockWait};
 use super::merging::{applied, applied_write, conflict_key, descriptor, read_applied, strong_read};
 use crate::factory::SessionFactory;
 
@@ -84,12 +85,15 @@ struct Committer {
     /// How often pending writes have run out of time or memory.
     strikes: BTreeMap<Dot, u32>,
     retry_of: Option<TxnId>,
+    lock_wait: Option<LockWait>,
+    /// The writes that the last attempt has taken.
+    taken: Vec<Dot>,
 }
 
 /// Commits the writes of a copy whenever it reaches the leaders. Never returns.
 pub(super) async fn run(factory: SessionFactory, copy: Arc<LocalCopy>) {
-    let (distance, waiting, strikes, retry_of) = Default::default();
-    let mut committer = Committer { factory, copy, distance, waiting, strikes, retry_of };
+    let (distance, waiting, strikes, retry_of, lock_wait, taken) = Default::default();
+    let mut committer = Committer { factory, copy, distance, waiting, strikes, retry_of, lock_wait, taken };
     let mut failures = 0u64;
     loop {
         let next = Instant::now() + ROUND;
@@ -112,18 +116,53 @@ impl Committer {
     }
 
     async fn round(&mut self) -> Result<()> {
-        if !self.copy.has_pending() || !self.copy.host.reaches_leaders() || !self.is_due().await? {
+        if !self.copy.has_pending() {
+            self.end_lock_wait();
             return Ok(());
         }
-        let shared = self.factory.shared.clone();
-        let options = ReadWriteOptions { retry_of: self.retry_of, ..ReadWriteOptions::default() };
-        let txn: Arc<dyn KvTxn> = shared.kv.begin(options).into();
-        let done = self.batch(&txn).await;
-        self.retry_of = txn.id().filter(|_| done.as_ref().is_err_and(|error| error.is_conflict));
+        if !self.copy.host.reaches_leaders() || !self.is_due().await? {
+            return Ok(());
+        }
+        let (shared, copy, first) = (
+            self.factory.shared.clone(),
+            self.copy.clone(),
+            self.waiting.map(|(dot, _)| dot).unwrap_or_default(),
+        );
+        match &mut self.lock_wait {
+            Some(wait) if wait.lasts(first) => wait.begin_attempt(&shared).await?,
+            _ => self.end_lock_wait(),
+        }
+        let (retry_of, is_blocked) =
+            (self.lock_wait.as_ref().and_then(LockWait::elder).or(self.retry_of), self.lock_wait.is_some());
+        let txn: Arc<dyn KvTxn> =
+            shared.kv.begin(ReadWriteOptions { retry_of, ..ReadWriteOptions::default() }).into();
+        let done = tokio::select! {
+            biased;
+            done = self.batch(&txn) => done,
+            never = lock_wait::watch_holder(&shared, &copy, txn.id()), if is_blocked => match never {},
+        };
+        let is_retry = done.as_ref().is_err_and(|error| error.is_conflict);
+        self.retry_of =
+            if is_retry { self.retry_of.or(txn.id().filter(|_| retry_of.is_none())) } else { None };
         if done.is_err() {
             txn.rollback().await;
         }
+        match &done {
+            Err(error) if error.state == SqlState::LOCK_NOT_AVAILABLE => {
+                let limit = shared.server.cluster.available_lock_wait_max().into();
+                self.lock_wait
+                    .get_or_insert_with(|| LockWait::new(first, limit))
+                    .note_timeout(&self.taken, copy.lock_holder.lock().clone());
+            }
+            Ok(()) if !self.lock_wait.as_mut().is_some_and(LockWait::note_commit) => self.end_lock_wait(),
+            _ => {}
+        }
         done
+    }
+
+    fn end_lock_wait(&mut self) {
+        self.lock_wait = None;
+        *self.copy.lock_holder.lock() = None;
     }
 
     /// `true` if writes wait, and no other copy is better placed to commit them.
@@ -173,7 +212,11 @@ impl Committer {
         let (kv, database, begun) = (self.factory.shared.kv.clone(), self.copy.database, Instant::now());
         let start = kv.now().map_err(sql_error)?;
         let mut applied = read_applied(&**txn, database, Locking::EXCLUSIVE).await?;
-        let writes = self.copy.pending(&applied, BATCH_WRITES, BATCH_BYTES);
+        // Only another committer locks `Applied`, and its own waits are bounded.
+        txn.set_lock_timeout(Some(lock_wait::ATTEMPT));
+        let most = self.lock_wait.as_ref().map_or(BATCH_WRITES, |wait| wait.writes_max.min(BATCH_WRITES));
+        let writes = self.copy.pending(&applied, most, BATCH_BYTES);
+        self.taken = writes.iter().map(|write| write.dot).collect();
         if writes.is_empty() {
             txn.rollback().await;
             return Ok(());
@@ -181,11 +224,21 @@ impl Committer {
         // The catalog is taken after the writes, so it has every table, column and role that they have seen.
         let guard = self.factory.shared.catalog.acquire().await.map_err(sql_error)?;
         let mut reconciler = self.factory.reconciler(guard.snapshot().clone(), database, txn.clone())?;
-        reconciler.lock_ahead(&**txn, writes.iter().map(|write| &write.payload[..]).collect()).await?;
+        let mut blocked = BTreeMap::new();
+        if let Some(wait) = &self.lock_wait {
+            blocked.extend(
+                writes.iter().filter_map(|write| Some((write.dot, wait.rejection(&mut reconciler, write)?))),
+            );
+        }
+        let free = writes.iter().filter(|write| !blocked.contains_key(&write.dot));
+        reconciler.lock_ahead(&**txn, free.map(|write| &write.payload[..]).collect()).await?;
         let (deadline, mut decided, mut counts) =
             (Instant::now() + BATCH_TIME, VersionVector::default(), [0; 2]);
         for write in &writes {
-            let merged = self.decide(&mut reconciler, txn, write, &applied).await?;
+            let merged = match blocked.remove(&write.dot) {
+                Some(error) => reconciler.reject(&write.payload, error),
+                None => self.decide(&mut reconciler, txn, write, &applied).await?,
+            };
             counts[usize::from(merged.rejection.is_some())] += 1;
             if !merged.conflicts.is_empty() {
                 txn.write(conflict_writes(database, write, start.latest(), merged.conflicts))
@@ -236,8 +289,7 @@ impl Committer {
         if let Some(denial) = denial {
             return Ok(reconciler.reject(rows, denial));
         }
-        let merged =
-            reconciler.apply(txn.clone(), rows, Turn { stamp: write.stamp, is_tentative: false }).await;
+        let merged = reconciler.apply(txn.clone(), rows, Turn::committed(write.stamp)).await;
         merged.or_else(|error| {
             if self.is_hopeless(write.dot, &error) { Ok(reconciler.reject(rows, error)) } else { Err(error) }
         })

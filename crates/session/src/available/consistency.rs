@@ -137,6 +137,25 @@ impl Session {
         self.wants_available() && self.shared.copies.serves(&self.database)
     }
 
+    /// Makes a new strict session on a copy that is cut off look like one on a standby. A driver that wants a writable
+    /// node then tries its next host. The mark ends with the first transaction that the node can serve.
+    pub(crate) fn note_cut_off(&self) {
+        if !self.wants_available() {
+            let mut settings = self.settings.lock();
+            settings.note_standby(true);
+            // The client is told of all settings at start-up.
+            settings.changed_reports();
+        }
+    }
+
+    /// `SHOW transaction_read_only` under that mark. Some drivers ask so, instead of reading `in_hot_standby`.
+    pub(crate) fn show_cut_off(&self, name: &str) -> Option<String> {
+        let is_marked =
+            || self.settings.lock().show("in_hot_standby").is_ok_and(|(_, value)| &*value == "on");
+        (name.eq_ignore_ascii_case("transaction_read_only") && is_marked() && !self.is_available())
+            .then(|| "on".to_owned())
+    }
+
     /// The catalog for planning before a transaction has leased one.
     pub(crate) fn unleased_catalog(&self) -> Arc<CatalogSnapshot> {
         let copies = &self.shared.copies;
@@ -153,7 +172,7 @@ impl Session {
             return Ok(None);
         }
         let lease = async { shared.catalog.acquire().await.map_err(sql_error) };
-        match Box::pin(self.cancel.guard(shared.unless_cut_off(lease))).await? {
+        match Box::pin(self.cancel.guard(shared.unless_cut_off(Some(&*self.database), lease))).await? {
             Ok(leased) => leased.map(|_| None),
             Err(state) => Ok(Some(state)),
         }
@@ -168,6 +187,9 @@ impl Session {
         // A role that an older catalog lacks would count as dropped.
         if guard.snapshot().version() >= self.shared.catalog.version() {
             self.identity.follow_roles(guard.snapshot().shared_roles(), &self.settings);
+        }
+        if matches!(mode, Mode::Chosen(..)) {
+            self.settings.lock().note_standby(false);
         }
         if let Some(t) = &mut self.transaction {
             (t.available.mode, t.lease) = (mode, Some(Lease::new(guard)));
@@ -261,7 +283,7 @@ impl Session {
         if version > state.base.catalog().version().max(copy.unreached_version.load(Ordering::Relaxed)) {
             let reached =
                 async { Ok(copy.await_state(|state| state.base.catalog().version() >= version).await) };
-            if Box::pin(self.cancel.guard(self.shared.unless_cut_off(reached))).await?.is_err() {
+            if Box::pin(self.cancel.guard(self.shared.unless_cut_off(None, reached))).await?.is_err() {
                 copy.unreached_version.fetch_max(version, Ordering::Relaxed);
             }
         } else if self.info.lock().causes.is_covered(|context| state.covers(context)) {
@@ -297,6 +319,11 @@ impl Session {
         database: DatabaseId,
         context: &Context,
     ) -> Result<Option<Timestamp>> {
+        if self.cancel.guard(self.shared.has_lost(database, context.seen.dots().collect())).await? {
+            let message = "a tentative write of the receipt was lost with a node that was decommissioned";
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("RESET after_receipt, and repeat the work that is missing."));
+        }
         if let Some((copy, _)) = self.chosen_copy().await?
             && self.await_shown(&copy, context).await?.is_some()
         {

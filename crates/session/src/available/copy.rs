@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::lock_wait::Holder;
 use super::monitor::Counters;
 use super::own::Proposal;
 use super::state::State;
@@ -45,6 +46,8 @@ pub(crate) struct LocalCopy {
     /// Queues of the transactions that have met a conflict, by its key.
     pub(super) turns: Mutex<BTreeMap<Key, Arc<tokio::sync::Mutex<()>>>>,
     pub(super) counters: Arc<Counters>,
+    /// The strict transaction that this node's committer waits for.
+    pub(super) lock_holder: Mutex<Option<Holder>>,
 }
 
 pub(super) struct Core {
@@ -96,6 +99,7 @@ impl LocalCopy {
             inbox,
             turns: Mutex::default(),
             counters: factory.shared.copies.counters.clone(),
+            lock_holder: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
         tasks.spawn(own::run(factory.clone(), copy.clone(), proposed));

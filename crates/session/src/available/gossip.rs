@@ -167,7 +167,8 @@ impl LocalCopy {
             .ok_or_else(|| KvError::Unavailable { detail: format!("read_quorum is {quorum}, but {problem}") })
     }
 
-    async fn ask_copies(&self, quorum: usize) -> Context {
+    /// The writes that `quorum` nodes have: this one, and other copies.
+    pub(super) async fn ask_copies(&self, quorum: usize) -> Context {
         let reading = {
             let Core { log, gossip, .. } = &mut *self.core.lock();
             Reading(self, gossip.begin_read(log))

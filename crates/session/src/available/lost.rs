@@ -1,4 +1,4 @@
-//! The tentative writes of a deposed primary, in words for `standby rejoin`.
+//! The tentative writes of a deposed primary or of a decommissioned node, as JSON for an operator.
 
 use futures::future::BoxFuture;
 use meridian_available::Write;
@@ -7,6 +7,16 @@ use meridian_exec::available::describe;
 use meridian_kv_api::{KvError, KvTxn, LogRecord};
 
 use super::merging::applied;
+
+fn line(catalog: Option<&CatalogSnapshot>, database: u64, write: &Write) -> String {
+    let (at, rows) = (write.stamp.at, describe(catalog, &write.payload));
+    format!(r#"{{"at": "{at}", "database": {database}, "rows": {rows}}}"#)
+}
+
+/// One record as an object of JSON, for a node that has no catalog. `None` if it is malformed.
+pub fn describe_write(record: &LogRecord) -> Option<String> {
+    Some(line(None, record.database, &Write::decode(&record.value)?))
+}
 
 /// An object of JSON for each record that `rows` shows as neither committed nor rejected. The records of one database
 /// must be adjacent.
@@ -26,8 +36,7 @@ pub fn describe_uncommitted<'a>(
             for record in log {
                 let write = Write::decode(&record.value).ok_or_else(malformed)?;
                 if !done.contains(write.dot) {
-                    let (at, rows) = (write.stamp.at, describe(catalog, &write.payload));
-                    lines.push(format!(r#"{{"at": "{at}", "database": {database}, "rows": {rows}}}"#));
+                    lines.push(line(Some(catalog), record.database, &write));
                 }
             }
         }

@@ -17,6 +17,7 @@ mod consistency;
 mod copy;
 mod follow;
 mod gossip;
+mod lock_wait;
 mod lost;
 pub(crate) mod merging;
 mod monitor;
@@ -29,6 +30,6 @@ mod txn;
 
 pub(crate) use consistency::Availability;
 pub(crate) use copy::LocalCopy;
-pub use lost::describe_uncommitted;
+pub use lost::{describe_uncommitted, describe_write};
 pub use monitor::CopiesStatus;
 pub(crate) use node::NodeCopies;

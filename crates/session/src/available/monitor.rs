@@ -50,7 +50,7 @@ impl LocalCopy {
     /// One row for each copy, and one for this node's hints. Other copies appear as they last reported themselves.
     fn rows(&self, database: &str) -> Rows {
         let (now, local, (own, held_back)) = (self.host.time().aging, self.host.node(), self.status());
-        let core = self.core.lock();
+        let (holder, core) = (self.lock_holder.lock().as_ref().map(ToString::to_string), self.core.lock());
         let row = |node: NodeId| {
             let peer = core.gossip.peers().get(&node);
             let status = if node == local { Some(own) } else { peer.map(|peer| peer.status) };
@@ -71,6 +71,7 @@ impl LocalCopy {
                 age(status.and_then(|status| status.oldest)),
                 count(held_back.filter(|_| node == local)),
                 peer.map_or(Datum::Null, |peer| interval((ROUND * peer.silence).into())),
+                holder.as_deref().filter(|_| node == local).map_or(Datum::Null, Datum::from),
             ]
         };
         let hints = (own.writes > 0 && !core.copies.contains(&local)).then_some(local);

@@ -76,9 +76,11 @@ impl NodeCopies {
 }
 
 impl Shared {
-    /// Runs work that needs a majority. If the node is a copy and is cut off, returns its newest state instead.
+    /// Runs work that needs a majority. If the node is a copy and is cut off, returns its newest state instead. Work
+    /// for a `database` that the node does not serve runs as on any other node.
     pub(super) async fn unless_cut_off<T>(
         &self,
+        database: Option<&str>,
         work: impl Future<Output = Result<T>>,
     ) -> Result<Result<T>, Arc<State>> {
         let Some(host) = self.copies.is_used().then(|| self.kv.copy_host()).flatten() else {
@@ -86,7 +88,7 @@ impl Shared {
         };
         let at_base = || async {
             self.copies.started().await;
-            self.copies.newest()
+            self.copies.newest().filter(|_| database.is_none_or(|name| self.copies.serves(name)))
         };
         let cut_off = async {
             let begun = Instant::now();
@@ -112,21 +114,37 @@ impl Shared {
         self.kv.site_role() == SiteRole::Standby
     }
 
-    /// Runs a step of a login. A copy that is cut off answers it from the newest catalog that it has seen.
+    /// Runs a step of a login. A copy of the database that is cut off answers it from the newest catalog that it has seen.
+    pub(crate) async fn login_step<T>(
+        &self,
+        database: Option<&str>,
+        step: impl Future<Output = Result<T>>,
+        cut_off: impl FnOnce(Arc<CatalogSnapshot>) -> T,
+    ) -> Result<T> {
+        Box::pin(self.unless_cut_off(database, step))
+            .await
+            .unwrap_or_else(|state| Ok(cut_off(self.newer_catalog(&state))))
+    }
+
+    /// A [step of a login](Self::login_step) that concerns no database.
     pub(crate) async fn for_login<T>(
         &self,
         step: impl Future<Output = Result<T>>,
         cut_off: impl FnOnce(Arc<CatalogSnapshot>) -> T,
     ) -> Result<T> {
-        Box::pin(self.unless_cut_off(step))
-            .await
-            .unwrap_or_else(|state| Ok(cut_off(self.newer_catalog(&state))))
+        self.login_step(None, step, cut_off).await
     }
 
-    /// The catalog by which a client logs in.
+    /// The catalog by which a client is authenticated.
     pub(crate) async fn login_catalog(&self) -> Result<Arc<CatalogSnapshot>> {
-        let leased = async { Ok(self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone()) };
-        self.for_login(leased, |known| known).await
+        Ok(self.catalog_for(None).await?.0)
+    }
+
+    /// The catalog by which a client logs in, and whether the node is cut off.
+    pub(crate) async fn catalog_for(&self, database: Option<&str>) -> Result<(Arc<CatalogSnapshot>, bool)> {
+        let leased =
+            async { Ok((self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone(), false)) };
+        self.login_step(database, leased, |known| (known, true)).await
     }
 
     pub(super) fn newer_catalog(&self, state: &State) -> Arc<CatalogSnapshot> {

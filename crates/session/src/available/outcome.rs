@@ -1,12 +1,13 @@
-//! Finds out whether tentative writes are committed or rejected.
+//! Finds out whether tentative writes are committed, rejected or lost.
 
 use std::time::Duration;
 
-use meridian_available::VersionVector;
+use meridian_available::{Dot, VersionVector};
 use meridian_catalog::DatabaseId;
 use meridian_datum::Result;
-use meridian_kv_api::{KvTxn, ReadBound, ReadOnlyOptions};
-use meridian_types::Timestamp;
+use meridian_keys::SystemKey;
+use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions};
+use meridian_types::{NodeId, Timestamp};
 
 use super::merging;
 use crate::factory::Shared;
@@ -14,6 +15,9 @@ use crate::receipts::outcome::Outcome;
 use crate::receipts::token::Trace;
 
 const POLL: Duration = Duration::from_millis(20);
+
+/// A write does not count as lost unless all copies answer within this time.
+const SEARCH_MAX: Duration = Duration::from_secs(2);
 
 async fn outcome_in(rows: &dyn KvTxn, database: DatabaseId, trace: &Trace) -> Result<Outcome> {
     let applied = merging::applied(rows, database).await?;
@@ -44,7 +48,47 @@ impl Shared {
             }
         }
         let rows = self.committed_rows();
-        self.unless_cut_off(outcome_in(&*rows, database, trace)).await.unwrap_or(Ok(Outcome::Tentative))
+        let outcome = self
+            .unless_cut_off(None, outcome_in(&*rows, database, trace))
+            .await
+            .unwrap_or(Ok(Outcome::Tentative))?;
+        let writes = trace.context.seen.dots().chain(trace.own.iter().copied()).collect();
+        Ok(if outcome == Outcome::Tentative && self.has_lost(database, writes).await {
+            Outcome::Lost
+        } else {
+            outcome
+        })
+    }
+
+    /// `true` if the node of one of the writes has left the cluster, and that write is neither decided nor in any log.
+    pub(super) async fn has_lost(&self, database: DatabaseId, mut writes: Vec<Dot>) -> bool {
+        let Some(copy) = self.copies.get(database) else { return false };
+        let (own, peers, copies) = (copy.host.node(), copy.host.peers(), copy.core.lock().copies.clone());
+        let node_of = |dot: &Dot| NodeId::new(dot.origin.node());
+        let is_member =
+            |node| node == own || copies.contains(&node) || peers.iter().any(|peer| peer.node == node);
+        writes.retain(|dot| !is_member(node_of(dot)));
+        // A node that is away may have the write as a hint.
+        if writes.is_empty() || !peers.iter().all(|peer| peer.is_live) || !copy.host.reaches_leaders() {
+            return false;
+        }
+        let search = async {
+            let rows = self.committed_rows();
+            let applied = merging::applied(&*rows, database).await.ok()?;
+            for dot in writes.iter().filter(|dot| !applied.contains(**dot)) {
+                // The record stays when a node leaves. Without one, the origin is from release 0.3 and names no node.
+                if rows.get(SystemKey::Node(node_of(dot)).encode(), Locking::PLAIN).await.ok()?.is_some() {
+                    let logged = copy.ask_copies(copies.len() + usize::from(!copies.contains(&own))).await;
+                    // A copy drops a write only after its commit, so this order of the two questions misses none.
+                    let applied = merging::applied(&*self.committed_rows(), database).await.ok()?;
+                    if !logged.seen.contains(*dot) && !applied.contains(*dot) {
+                        return Some(());
+                    }
+                }
+            }
+            None
+        };
+        matches!(tokio::time::timeout(SEARCH_MAX, Box::pin(search)).await, Ok(Some(())))
     }
 
     /// Waits until the writes are committed or rejected. Returns a timestamp from which snapshots have them.

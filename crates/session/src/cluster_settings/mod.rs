@@ -115,6 +115,11 @@ impl ClusterSettings {
         self.duration(AVAILABLE_MAX_AGE)
     }
 
+    /// The time after which the committer of tentative writes wounds the holder of a lock.
+    pub fn available_lock_wait_max(&self) -> Duration {
+        self.duration(table::AVAILABLE_LOCK_WAIT_MAX)
+    }
+
     /// The size of a log at which a copy refuses writes.
     pub fn available_log_bytes_max(&self) -> u64 {
         self.bytes(AVAILABLE_LOG_BYTES_MAX)

@@ -46,6 +46,7 @@ pub(super) enum Value {
 }
 
 pub(super) const AUDIT_LOG: &str = "audit.log";
+pub(super) const AVAILABLE_LOCK_WAIT_MAX: &str = "available.lock_wait_max";
 pub(super) const AVAILABLE_LOG_BYTES_MAX: &str = "available.log_bytes_max";
 pub(super) const AVAILABLE_MAX_AGE: &str = "available.max_age";
 pub(super) const BACKUP_RATE: &str = "backups.bytes_per_second";
@@ -84,6 +85,12 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         default: "",
         range: Range::Classes,
         description: "Which statements are written to the log of their node: a list of ddl, role, write and read.",
+    },
+    Definition {
+        name: AVAILABLE_LOCK_WAIT_MAX,
+        default: "5s",
+        range: Range::Durations(Duration::from_secs(1), Duration::from_secs(86_400)),
+        description: "For how long the lock of a strict transaction may hold up the commit of tentative writes.",
     },
     Definition {
         name: AVAILABLE_LOG_BYTES_MAX,

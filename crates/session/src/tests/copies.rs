@@ -39,7 +39,8 @@ async fn settle() {
 }
 
 async fn start(links: &MemoryCopies, node: u32) -> (World, oneshot::Sender<()>) {
-    let (world, (stop, stopped)) = (World::node(links.kv(NodeId::new(node))).await, oneshot::channel());
+    let (world, (stop, stopped)) =
+        (super::merging::node(links.kv(NodeId::new(node)), false).await, oneshot::channel());
     world.factory.start_copies(async move { stopped.await.unwrap_or_default() });
     (world, stop)
 }
@@ -233,4 +234,30 @@ async fn two_long_logs_merge_and_drain_in_linear_work() {
     let counters = nodes.node(1).factory.counters();
     let (_, repeated) = counters.iter().find(|(name, _)| name == "available_repeated").unwrap();
     assert!(*repeated <= 4 * WRITES, "{repeated} writes were applied again");
+}
+
+#[tokio::test]
+async fn an_idle_lock_holder_is_wounded_and_no_write_is_lost() {
+    let nodes = Nodes::new().await;
+    let (mut holder, mut writer) = (nodes.node(4).session().await, nodes.session(1).await);
+    run(&mut holder, "BEGIN; SELECT * FROM likes WHERE id = 1 FOR UPDATE").await;
+    run(&mut writer, LIKE).await;
+    run(&mut writer, "SET write_quorum = committed; UPDATE likes SET n = n + 1 WHERE id = 2").await;
+    assert_eq!(ask(&mut holder, &format!("{LIKE}; COMMIT")).await, "40001");
+    assert_eq!(nodes.answers("SELECT sum(n) FROM likes").await[3], "3");
+}
+
+#[tokio::test]
+async fn a_prepared_transaction_costs_only_the_writes_that_need_its_locks() {
+    let nodes = Nodes::new().await;
+    let (mut holder, mut writer) = (nodes.node(4).session().await, nodes.session(1).await);
+    run(&mut holder, "BEGIN; UPDATE likes SET n = 100 WHERE id = 1; PREPARE TRANSACTION 'stuck'").await;
+    let other = "UPDATE likes SET n = n + 1 WHERE id = 2";
+    for sql in [other, LIKE, other, LIKE, "SET write_quorum = committed; SET receipt_timeout = '60s'", other]
+    {
+        run(&mut writer, sql).await;
+    }
+    run(&mut holder, "COMMIT PREPARED 'stuck'").await;
+    assert_eq!(ask(&mut holder, "SELECT array_agg(n ORDER BY id) FROM likes").await, "{100,4}");
+    assert_eq!(ask(&mut holder, "SELECT array_agg(sqlstate) FROM meridian.conflicts").await, "{55P03,55P03}");
 }
