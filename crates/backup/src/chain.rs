@@ -249,15 +249,20 @@ pub(crate) async fn read_index(folder: &dyn Folder, name: &str, known: Option<&F
     FileIndex::read(&full_name, &index, crc, start)
 }
 
-/// The files that an unfinished backup has already, without a gap, with their indexes.
+/// The files that an unfinished backup has already, without a gap, with their indexes. `name_of` names a file by its
+/// number.
 ///
 /// # Errors
 /// The folder can't be read.
-pub async fn finished_files(folder: &dyn Folder, path: &str) -> Result<Vec<(File, FileIndex)>> {
+pub async fn finished_files(
+    folder: &dyn Folder,
+    path: &str,
+    name_of: impl Fn(usize) -> String,
+) -> Result<Vec<(File, FileIndex)>> {
     let there: HashMap<String, u64> = folder.list(path).await?.into_iter().collect();
     let mut files = Vec::new();
     for number in 1.. {
-        let name = File::name_of(number);
+        let name = name_of(number);
         let full = format!("{path}/{name}");
         let Some(size) = there.get(&full) else { break };
         match read_index(folder, &full, None).await {

@@ -23,6 +23,7 @@ mod manifest;
 mod plan;
 mod provenance;
 mod rows;
+mod written;
 
 pub use chain::{
     BASE_EVERY, Found, Step, backups, chain_of, check, check_sizes, expired, finished_files, mark, next_step,
@@ -34,9 +35,10 @@ pub use layers::{Layers, Page};
 pub use manifest::{
     Counter, Epoch, FORMAT, File, History, Manifest, Omission, Omissions, Record, Scope, Table, backup_name,
 };
-pub use plan::{BackupPlan, PlanError, RestorePlan, SchedulePlan};
+pub use plan::{Attempt, BackupPlan, PlanError, RestorePlan, SchedulePlan};
 pub use provenance::Provenance;
 pub use rows::{FileIndex, Position, RowsWriter};
+pub use written::{check_written, remove_unfinished};
 
 /// Results of this crate.
 pub type Result<T, E = BackupError> = std::result::Result<T, E>;

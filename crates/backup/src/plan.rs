@@ -3,7 +3,7 @@
 use prost::Message;
 
 use crate::Provenance;
-use crate::manifest::Scope;
+use crate::manifest::{File, Scope};
 
 /// A backup that is to be written.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -44,6 +44,48 @@ pub struct BackupPlan {
     /// The numbers of the tables whose rows it has; none for all tables of the databases.
     #[prost(uint32, repeated, tag = "11")]
     pub tables: Vec<u32>,
+    /// The attempts after the first whose files count, in order. The last one writes all further files.
+    #[prost(message, repeated, tag = "135")]
+    pub attempts: Vec<Attempt>,
+    /// An upload of the manifest has begun. It may arrive at any time, so no file may be removed any more.
+    #[prost(bool, tag = "136")]
+    pub is_sealed: bool,
+}
+
+/// A try to write the rest of a backup. Its files have names of their own, so a late upload replaces no other's file.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Attempt {
+    /// The start of its files' names.
+    #[prost(string, tag = "1")]
+    pub prefix: String,
+    /// The number of its first file of rows. Earlier attempts' files from this number on do not count.
+    #[prost(uint64, tag = "2")]
+    pub first: u64,
+}
+
+impl BackupPlan {
+    /// The backup's folder.
+    pub fn folder(&self) -> String {
+        format!("{}/{}", self.chain, self.name)
+    }
+
+    /// Begins an attempt that continues after so many files of rows.
+    pub fn begin_attempt(&mut self, prefix: String, files: usize) {
+        let first = files as u64 + 1;
+        self.attempts.retain(|attempt| attempt.first < first);
+        self.attempts.push(Attempt { prefix, first });
+    }
+
+    /// The name of the file of rows with this number, from 1.
+    pub fn rows_file(&self, number: usize) -> String {
+        let attempt = self.attempts.iter().rfind(|attempt| attempt.first <= number as u64);
+        format!("{}{}", attempt.map_or("", |attempt| &attempt.prefix), File::name_of(number))
+    }
+
+    /// The start of the names of the current attempt's files. The first attempt has none.
+    pub fn prefix(&self) -> &str {
+        self.attempts.last().map_or("", |attempt| &attempt.prefix)
+    }
 }
 
 /// A restore.
@@ -82,6 +124,9 @@ pub struct RestorePlan {
     /// For a copy of a template, the values of the hints that are its own. Empty for RESTORE.
     #[prost(string, repeated, tag = "115")]
     pub of_copy: Vec<String>,
+    /// The large-object storages of existing databases that were written to. They also hold objects of others.
+    #[prost(uint32, repeated, tag = "135")]
+    pub shared_storages: Vec<u32>,
 }
 
 /// Backups that are made again and again.
@@ -127,3 +172,21 @@ macro_rules! bytes {
 }
 
 bytes!(BackupPlan, RestorePlan, SchedulePlan);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_file_is_that_of_the_last_attempt_that_began_at_or_before_it() {
+        let names = |plan: &BackupPlan| [1, 2, 3].map(|number| plan.rows_file(number));
+        let mut plan = BackupPlan::default();
+        assert_eq!(names(&plan), ["rows-000001", "rows-000002", "rows-000003"]);
+        plan.begin_attempt("b-".into(), 1);
+        plan.begin_attempt("c-".into(), 2);
+        assert_eq!(names(&plan), ["rows-000001", "b-rows-000002", "c-rows-000003"]);
+        plan.begin_attempt("d-".into(), 1);
+        assert_eq!(names(&plan), ["rows-000001", "d-rows-000002", "d-rows-000003"]);
+        assert_eq!(plan.prefix(), "d-");
+    }
+}

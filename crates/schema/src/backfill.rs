@@ -38,7 +38,6 @@ use meridian_types::{Key, KeyValues, Span, Timestamp, limits};
 use crate::DdlServices;
 use crate::index::has_all;
 use crate::jobs::{Directive, Running};
-use crate::rows::commit_writes;
 
 /// Written entries are ingested after this many bytes and at the end, because replicas store them twice until then.
 /// Each ingestion briefly stalls the replicas' writes.
@@ -156,7 +155,7 @@ pub(crate) async fn fill(
     let stop = if spans.is_empty() { Directive::Go } else { Directive::Pause };
     services.wait_until(settle(services, &filled).await?).await?;
     for index in indexes {
-        touch_shards(services, catalog, index.table, index.index).await?;
+        touch_shards(services, running, catalog, index.table, index.index).await?;
     }
     Ok(if running.directive() == Directive::Go { stop } else { running.directive() })
 }
@@ -173,6 +172,7 @@ async fn settle(services: &DdlServices, spans: &[Span]) -> Result<Timestamp> {
 /// newest commit timestamp, and on an idle shard that could be below the backfilled entries.
 pub(crate) async fn touch_shards(
     services: &DdlServices,
+    running: &Running,
     catalog: &CatalogSnapshot,
     table: &TableDesc,
     index: &IndexDesc,
@@ -182,7 +182,7 @@ pub(crate) async fn touch_shards(
     // Neither the bare index prefix nor a complete key with a byte appended is the key of an entry.
     let key = |start: Key| if start == whole { start } else { start.next() };
     let touched = spans.into_iter().map(|span| KvWrite { key: key(span.start), value: None }).collect();
-    commit_writes(&*services.kv, touched).await.map_err(sql_error)
+    running.commit(touched).await
 }
 
 /// Turns pages of stored rows into index entries.

@@ -11,7 +11,7 @@ use meridian_types::Span;
 
 use crate::DdlServices;
 use crate::jobs::{Directive, Running};
-use crate::rows::{RowPages, commit_writes, table_span};
+use crate::rows::{RowPages, table_span};
 
 /// How often it is looked whether the rows are out of use.
 const LOOK: std::time::Duration = std::time::Duration::from_millis(50);
@@ -78,6 +78,7 @@ pub(crate) async fn run(
     if running.directive() == Directive::Pause {
         return Ok(Directive::Pause);
     }
+    running.confirm().await?;
     // The schema that does not reach them is in force: `is_in_use` has seen it.
     services.kv.abandon(span, unread).await.map_err(sql_error)?;
     let mut changes: Vec<CatalogChange> = dropped.map(CatalogChange::RemoveTable).into_iter().collect();
@@ -105,7 +106,7 @@ async fn remove_interleaved(
         }
         let removed = keys.len() as u64;
         let writes = keys.into_iter().map(|key| meridian_kv_api::KvWrite { key, value: None }).collect();
-        commit_writes(&*services.kv, writes).await.map_err(sql_error)?;
+        running.commit(writes).await?;
         running.progress(removed).await;
     }
     Ok(Directive::Go)

@@ -12,7 +12,6 @@ use meridian_types::{Span, limits};
 
 use crate::DdlServices;
 use crate::jobs::{Directive, Running};
-use crate::rows::commit_writes;
 
 /// The column that a job for this index is about, if it is about one.
 pub(crate) fn column_of(index: IndexId) -> Option<ColumnId> {
@@ -69,7 +68,7 @@ pub(crate) async fn remove(
             }
         }
         running.progress(writes.len() as u64).await;
-        commit_writes(&*services.kv, writes).await.map_err(sql_error)?;
+        running.commit(writes).await?;
         services.pace.rest().await;
         rest = resume;
     }

@@ -7,7 +7,7 @@ use meridian_exec::Statement;
 use meridian_exec::for_schema::{TableLog, inline_page};
 use meridian_exec::table::{Decoded, IndexReader, Prefix, TableWriter};
 use meridian_keys as keys;
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadWriteOptions, ScanPage, ScanRequest};
+use meridian_kv_api::{KvWrite, Locking, ScanPage, ScanRequest};
 use meridian_types::{Key, KeyValues, Span, limits};
 
 /// All keys of a table's storage.
@@ -154,28 +154,4 @@ async fn mark_truncated(statement: &Statement, tables: &[TableRef]) -> Result<()
 
 pub(crate) fn removals(rows: KeyValues) -> Vec<KvWrite> {
     rows.into_iter().map(|(key, _)| KvWrite { key, value: None }).collect()
-}
-
-/// Commits blind writes; tries again when they conflict.
-pub(crate) async fn commit_writes(kv: &dyn Kv, writes: Vec<KvWrite>) -> Result<(), KvError> {
-    let mut retry_of = None;
-    for attempt in 1.. {
-        let txn: Box<dyn KvTxn> = kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-        let outcome = match txn.write(writes.clone()).await {
-            Ok(()) => txn.commit().await.map(|_| ()),
-            Err(e) => Err(e),
-        };
-        match outcome {
-            Err(KvError::Retry { .. }) if attempt < crate::ATTEMPTS_MAX => {
-                retry_of = txn.id();
-                txn.rollback().await;
-            }
-            Err(e) => {
-                txn.rollback().await;
-                return Err(e);
-            }
-            Ok(()) => return Ok(()),
-        }
-    }
-    unreachable!("the loop returns")
 }

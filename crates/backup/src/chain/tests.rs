@@ -189,7 +189,7 @@ async fn what_is_damaged_or_missing_is_named() {
         let error = check(&folder, &second).await.unwrap_err();
         assert_eq!(error.to_string(), "\"20260101T0/20260101T1/rows-000002\" is damaged");
     }
-    let resumed = finished_files(&folder, "20260101T0/20260101T1").await.unwrap();
+    let resumed = finished_files(&folder, "20260101T0/20260101T1", File::name_of).await.unwrap();
     assert_eq!(resumed.len(), 1, "a backup goes on behind the last file that is whole");
     folder.delete(name).await.unwrap();
     assert!(matches!(check(&folder, &second).await, Err(BackupError::Missing { .. })));

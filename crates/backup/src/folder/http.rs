@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use http_body_util::BodyExt;
-use hyper::{Uri, header};
+use hyper::{StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -19,6 +19,7 @@ use object_store::client::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
@@ -31,6 +32,8 @@ use super::proxy::Proxy;
 const CONNECT: Duration = Duration::from_secs(5);
 /// A request is given up after a period of this length in which no byte has moved. A file may take as long as it needs.
 const SILENCE: Duration = Duration::from_secs(30);
+/// Codes of S3 that come with a client error's status, although the same request may succeed later.
+const TRANSIENT: &[&str] = &["IncompleteBody", "OperationAborted", "RequestTimeout"];
 /// Where systems keep the certificates that they trust.
 const ROOTS: &[&str] = &[
     "/etc/ssl/certs/ca-certificates.crt",
@@ -142,14 +145,30 @@ where
     let stream = Watched { stream, moves: moves.clone() };
     let answer = async {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // Ends with the answer, or with the request that is given up.
-        tokio::spawn(connection);
-        let (parts, body) = sender.send_request(request).await?.into_parts();
-        Ok::<_, hyper::Error>(HttpResponse::from_parts(parts, body.collect().await?.to_bytes().into()))
+        // Dropping the set closes the connection, so an upload that is given up sends no more.
+        let mut driver = JoinSet::new();
+        driver.spawn(connection);
+        let (mut parts, body) = sender.send_request(request).await?.into_parts();
+        let body = body.collect().await?.to_bytes();
+        parts.status = meant_status(parts.status, &parts.headers, &body);
+        Ok::<_, hyper::Error>(HttpResponse::from_parts(parts, body.into()))
     };
     let answer = while_moving(&moves, SILENCE, answer).await;
     let answer = answer.ok_or_else(|| late(HttpErrorKind::Timeout, "answer", SILENCE))?;
     answer.map_err(|e| error(HttpErrorKind::Interrupted, e))
+}
+
+/// The status that an answer should have had. `object_store` decides by the status alone.
+fn meant_status(status: StatusCode, headers: &header::HeaderMap, body: &[u8]) -> StatusCode {
+    let has_code = |code: &&str| String::from_utf8_lossy(body).contains(&format!("<Code>{code}</Code>"));
+    if status == StatusCode::OK && headers.contains_key(header::CONTENT_RANGE) {
+        // rclone sends ranges like this.
+        StatusCode::PARTIAL_CONTENT
+    } else if status.is_client_error() && TRANSIENT.iter().any(has_code) {
+        StatusCode::SERVICE_UNAVAILABLE
+    } else {
+        status
+    }
 }
 
 /// Waits for `work` until a whole period passes without one of its `moves`.

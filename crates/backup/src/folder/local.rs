@@ -1,5 +1,6 @@
 //! A folder on the node's disk, or on one that all nodes have mounted.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io::{ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -75,8 +76,9 @@ fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     // Backups hold all that the data folder is closed for, verifiers of passwords included.
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     let mut unfinished = path.as_os_str().to_owned();
-    unfinished.push(UNFINISHED);
-    let file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&unfinished);
+    // A paused node may still have this file open, so each writer has a name of its own.
+    unfinished.push(format!(".{:016x}{UNFINISHED}", RandomState::new().hash_one(path)));
+    let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&unfinished);
     let written = file.and_then(|mut file| {
         for piece in bytes.chunks(PIECE_BYTES) {
             file.write_all(piece)?;
@@ -91,6 +93,19 @@ fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     }
     // The name is durable when its folder is, and that one's when its own is.
     folder.ancestors().take(3).try_for_each(|folder| std::fs::File::open(folder)?.sync_all())
+}
+
+/// Removes the half-written files of a folder that has no whole one. Lists do not show them.
+fn remove_unfinished(folder: &Path) -> std::io::Result<()> {
+    let mut unfinished = Vec::new();
+    for entry in std::fs::read_dir(folder)? {
+        let path = entry?.path();
+        if !path.to_string_lossy().ends_with(UNFINISHED) {
+            return Ok(());
+        }
+        unfinished.push(path);
+    }
+    unfinished.iter().try_for_each(std::fs::remove_file)
 }
 
 fn read_range(path: &Path, range: Range<u64>) -> std::io::Result<Vec<u8>> {
@@ -170,7 +185,7 @@ impl Folder for LocalFolder {
             let removed = std::fs::remove_file(&path);
             // The folders go with their last file.
             for folder in path.ancestors().skip(1).take(2) {
-                if std::fs::remove_dir(folder).is_err() {
+                if remove_unfinished(folder).and_then(|()| std::fs::remove_dir(folder)).is_err() {
                     break;
                 }
             }
@@ -210,7 +225,6 @@ mod tests {
         assert_eq!(folder.list("none").await.unwrap(), []);
         let below_a_file = folder.put("20260101T0/20260101T1/rows/more", Bytes::new()).await;
         assert!(matches!(below_a_file, Err(BackupError::Write { is_full: false, .. })));
-        std::fs::remove_file(root.join(format!("20260101T0/20260101T1/next{UNFINISHED}"))).unwrap();
         folder.delete("20260101T0/20260101T1/rows").await.unwrap();
         folder.delete("20260101T0/20260101T1/rows").await.unwrap();
         assert!(!root.join("20260101T0").exists(), "folders go with their last file");

@@ -361,10 +361,14 @@ impl Job {
     /// # Errors
     /// [`CatalogError::Outdated`] when somebody else has claimed the job since, or it is over.
     pub async fn put(&self, txn: &dyn KvTxn) -> Result<(), CatalogError> {
-        if let Some(stored) = Job::get(txn, self.id, Locking::EXCLUSIVE).await?
-            && (stored.claim > self.claim || stored.state.is_over())
-        {
-            let (expected, found) = (self.claim, stored.claim);
+        let stored = Job::get(txn, self.id, Locking::EXCLUSIVE).await?;
+        let is_lost = match &stored {
+            Some(stored) => stored.claim > self.claim || stored.state.is_over(),
+            // No job begins like this, so it has ended and its record was deleted.
+            None => self.claim > 1 || self.state.is_over(),
+        };
+        if is_lost {
+            let (expected, found) = (self.claim, stored.map_or(0, |stored| stored.claim));
             return Err(CatalogError::Outdated { id: self.id.get() as u32, expected, found });
         }
         let write = KvWrite { key: SystemKey::Job(self.id).encode(), value: Some(codec::encode(self)) };

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use meridian_catalog::{AccessList, Authority, Grant, Privileges, RoleId, Securable};
 use meridian_datum::{Result, SqlError, SqlState};
+use meridian_keys::JobId;
 use prost::Message;
 
 /// The head of a large object. Every change of the object locks it.
@@ -26,6 +27,9 @@ struct Record {
     /// Four numbers for each: grantee, grantor, privileges, grant options.
     #[prost(uint32, repeated, tag = "4")]
     grants: Vec<u32>,
+    /// The restore that wrote the object. Every later change drops this mark, and the restore then leaves it alone.
+    #[prost(uint64, optional, tag = "135")]
+    restore: Option<u64>,
 }
 
 impl Head {
@@ -48,13 +52,31 @@ impl Head {
         Ok(Head { owner: RoleId(record.owner), grants, size: record.size })
     }
 
+    /// The head of an object that ends with a page of `bytes` bytes.
+    pub fn up_to(owner: RoleId, page: i64, bytes: usize) -> Head {
+        Head { owner, grants: None, size: page * super::PAGE + bytes as i64 }
+    }
+
     /// The bytes to store.
     pub fn encode(&self) -> Bytes {
+        self.record().encode_to_vec().into()
+    }
+
+    /// The bytes for a restore to store, with the mark of its job.
+    pub fn encode_marked(&self, job: JobId) -> Bytes {
+        Record { restore: Some(job.get()), ..self.record() }.encode_to_vec().into()
+    }
+
+    /// `true` if this restore wrote the stored head, and the object has not changed since.
+    pub fn is_marked(stored: &[u8], job: JobId) -> bool {
+        Record::decode(stored).is_ok_and(|record| record.restore == Some(job.get()))
+    }
+
+    fn record(&self) -> Record {
         let grants = self.grants.iter().flat_map(|list| &list.0);
         let grants = grants.flat_map(|g| [g.to.0, g.by.0, g.privileges.0, g.options.0]).collect();
-        Record { owner: self.owner.0, size: self.size, has_grants: self.grants.is_some(), grants }
-            .encode_to_vec()
-            .into()
+        let has_grants = self.grants.is_some();
+        Record { owner: self.owner.0, size: self.size, has_grants, grants, restore: None }
     }
 
     /// Gives its roles the ids of another cluster. A role without one loses its grants, and `heir` gets what it owned.

@@ -62,7 +62,8 @@ impl Life {
 struct Files<'a> {
     folder: &'a dyn Folder,
     path: &'a str,
-    kind: &'static str,
+    /// The start of their names.
+    kind: String,
     open: RowsWriter,
     done: Vec<File>,
 }
@@ -103,7 +104,10 @@ impl Historian<'_> {
         let (mut lives, mut counted) = (BTreeMap::new(), BTreeSet::new());
         let epochs = self.write_epochs(&mut lives, &mut counted).await?;
         let (folder, path, kv) = (self.folder, self.path, &*self.services.kv);
-        let files = |kind| Files { folder, path, kind, open: RowsWriter::default(), done: Vec::new() };
+        let files = |kind: &str| {
+            let kind = format!("{}{kind}", self.plan.prefix());
+            Files { folder, path, kind, open: RowsWriter::default(), done: Vec::new() }
+        };
         let (mut first_rows, mut versions) = (files("first"), files("versions"));
 
         let counters = Span::new(counter_key(0), Some(counter_key(u32::MAX)));
@@ -226,7 +230,7 @@ impl Historian<'_> {
                 }
             }
             counted.extend(sequences(&catalog, &plan).into_iter().map(counter_key));
-            let file = format!("catalog-{:06}", epochs.len() + 1);
+            let file = format!("{}catalog-{:06}", self.plan.prefix(), epochs.len() + 1);
             self.folder
                 .put(&format!("{}/{file}", self.path), manifest.to_bytes())
                 .await

@@ -1,7 +1,7 @@
 //! The job that restores a backup.
 //!
-//! A node that takes it over begins again, with other numbers for everything. What the one before it has loaded is in no table,
-//! and is removed first: the job's record names its storages before anything is written to them.
+//! A node that takes it over begins again, with new ids for everything. It first removes what earlier runners have
+//! loaded: the job's record names each storage before anything is written to it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use super::source::Rows;
 use super::write::{counter_key, manifest, past, storage_of};
 use super::{file_error, large_objects};
 use crate::jobs::{Directive, Running, is_outage};
-use crate::rows::{commit_writes, table_span};
+use crate::rows::table_span;
 use crate::{DdlServices, foreign_key};
 
 /// Counters of sequences that are written at a time.
@@ -68,7 +68,7 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
         let plan = RestorePlan::from_bytes(&running.job().plan);
         let plan =
             plan.map_err(|e| SqlError::internal(format!("the plan of a restore can't be read: {e}")))?;
-        abandon(services, &plan).await?;
+        abandon(services, running, &plan).await?;
         let loaded = match running.directive() {
             Directive::Go => restore(services, running, plan).await,
             stopped => Ok(stopped),
@@ -85,24 +85,26 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
         Err(e) => e,
     };
     if let Ok(plan) = RestorePlan::from_bytes(&running.job().plan) {
-        abandon(services, &plan).await?;
+        abandon(services, running, &plan).await?;
     }
     running.end(Some(&error)).await?;
     Err(error)
 }
 
-/// Removes rows that are in no table.
-async fn abandon(services: &DdlServices, plan: &RestorePlan) -> Result<()> {
-    if plan.storages.is_empty() {
+/// Removes what the job has loaded so far. This precedes the job's end, so a later runner completes it after a crash.
+async fn abandon(services: &DdlServices, running: &Running, plan: &RestorePlan) -> Result<()> {
+    if plan.storages.is_empty() && plan.shared_storages.is_empty() {
         return Ok(());
     }
+    // The tables appear in the transaction that ends the job. So they have not, and later runners use other storages.
+    running.confirm().await?;
+    // A runner of release 0.3 also lists the large objects of existing databases here.
     let live: Vec<Space> = services.committed().await?.databases().map(|d| Space::of(d.id.0)).collect();
-    for storage in &plan.storages {
-        if live.contains(&Space::of(*storage)) {
-            large_objects::clear(services, Space::of(*storage)).await?;
-            continue;
-        }
+    for storage in plan.storages.iter().filter(|storage| !live.contains(&Space::of(**storage))) {
         services.kv.abandon(table_span(TableId(*storage)), true).await.map_err(sql_error)?;
+    }
+    for storage in &plan.shared_storages {
+        large_objects::remove_own(services, running, Space::of(*storage)).await?;
     }
     Ok(())
 }
@@ -166,16 +168,19 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
         super::template::make_own(&mut landed.changes, &plan)?;
     }
     let mut storages: Vec<u32> = landed.tables.values().map(|table| table.storage.0).collect();
-    let (mut spaces, heir) = (Vec::new(), plan.owner.clone());
+    let (mut spaces, mut shared_storages, heir) = (Vec::new(), Vec::new(), plan.owner.clone());
     for (old, new) in &landed.databases {
         let (from, into) = (Space::of(*old).storage(), Space::of(*new));
         if last.tables.iter().any(|table| table.storage == from && table.rows != Some(0)) {
             large_objects::check_empty(services, into).await?;
-            storages.push(into.storage());
+            match now.database_by_id(DatabaseId(*new)) {
+                Some(_) => shared_storages.push(into.storage()),
+                None => storages.push(into.storage()),
+            }
             spaces.push((from, into));
         }
     }
-    running.set_plan(RestorePlan { storages, ..plan }.to_bytes()).await?;
+    running.set_plan(RestorePlan { storages, shared_storages, ..plan }.to_bytes()).await?;
 
     // The new tables by the storages that the backup files their rows under.
     let mut families: BTreeMap<u32, Vec<_>> = BTreeMap::new();
@@ -206,9 +211,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     }
     for (from, into) in spaces {
         let pages = origin.pages(services, from, &BTreeMap::new())?;
-        match large_objects::load(services, running, (carried.snapshot(), &landed, &heir), pages, into)
-            .await?
-        {
+        match large_objects::load(running, (carried.snapshot(), &landed, &heir), pages, into).await? {
             Directive::Go => {}
             stopped => return Ok(stopped),
         }
@@ -219,7 +222,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     });
     let counters: Vec<KvWrite> = counters.collect();
     for some in counters.chunks(COUNTERS) {
-        commit_writes(&*services.kv, some.to_vec()).await.map_err(sql_error)?;
+        running.commit(some.to_vec()).await?;
     }
     // A table that is referred to gets another version, so that its writers know.
     let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());

@@ -46,7 +46,7 @@ mod write;
 
 pub(crate) use load::{cancelled, run as load};
 pub use names::Names;
-pub(crate) use write::run as write;
+pub(crate) use write::{remove_failed, run as write};
 
 use std::sync::Arc;
 
@@ -161,6 +161,7 @@ impl DdlServices {
                 scope: Some(scope),
                 databases,
                 tables,
+                ..BackupPlan::default()
             };
             // A backup of an earlier primary may have rows that were lost with it, and no later change removes those.
             if let Step::After(last) = next
@@ -189,8 +190,7 @@ impl DdlServices {
                         .to_owned(),
                 );
             }
-            let path = format!("{}/{}", recorded.chain, recorded.name);
-            let manifest = write::manifest(&*folder, &path).await?;
+            let manifest = write::manifest(&*folder, &recorded.folder()).await?;
             if !manifest.previous.is_empty() && manifest.history.is_none() {
                 self.note(
                     "old versions can't be read any more: moments since the last backup can't be restored"

@@ -1,16 +1,20 @@
 //! The job that writes a backup.
 //!
-//! Files are written one after the other, each from where the one before it ends. So a node that takes the job over reads how far
-//! the last file that is whole goes, and goes on from there. The history follows, and the manifest comes last.
+//! Files are written in order, and each begins where the previous one ends. The history follows, and the manifest comes
+//! last. After a takeover, a pause or an outage, a new *attempt* continues behind the last whole file. It records the
+//! names of its files in the job before it writes any, so a late upload of an earlier attempt replaces nothing.
+//!
+//! All attempts share the name `manifest`. An attempt *seals* the plan before it uploads that file, and the files of a
+//! sealed backup are never removed. So every manifest that arrives describes the same rows, in files that exist.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use meridian_backup::{
     BackupError, BackupPlan, Counter, File, Folder, Manifest, Position, Record, RowsWriter, Scope, Table,
-    open,
+    check_written, finished_files, open, remove_unfinished,
 };
-use meridian_catalog::{CatalogSnapshot, DatabaseId, JobPhase, Object, TableId, TableRef};
+use meridian_catalog::{CatalogSnapshot, DatabaseId, JobPhase, JobState, Object, TableId, TableRef};
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
 use meridian_exec::table::{IndexReader, Prefix, pieces_span};
@@ -18,7 +22,7 @@ use meridian_keys::large_object::Space;
 use meridian_keys::{DescriptorId, JobId, SystemKey};
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::{Key, Span, Timestamp};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 use super::history::{Historian, Written};
 use super::patience::Patience;
@@ -44,8 +48,7 @@ pub(super) async fn mark(
         "A backup of Meridian ({scope}), written by job {job}.\n\
          It is complete once there is a file \"manifest\" beside this one. docs/backup-format.md describes the files.\n"
     );
-    let path = format!("{}/{}", plan.chain, plan.name);
-    meridian_backup::mark(folder, &path, &text, is_completed).await.map_err(file_error)
+    meridian_backup::mark(folder, &plan.folder(), &text, is_completed).await.map_err(file_error)
 }
 
 /// Reads the manifest of a backup.
@@ -55,12 +58,12 @@ pub(super) async fn manifest(folder: &dyn Folder, path: &str) -> Result<Manifest
     Manifest::from_bytes(&folder.full_name(&name), &bytes).map_err(file_error)
 }
 
-/// Writes a backup to its end. A backup that fails is removed.
+/// Writes a backup, and records the job's end. [`remove_failed`] follows a failure.
 pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Directive> {
-    let mut patience = Patience::default();
+    let (mut patience, mut is_first) = (Patience::default(), running.job().claim == 1);
     let written = loop {
         let written = match running.directive() {
-            Directive::Go => write(services, running).await,
+            Directive::Go => write(services, running, std::mem::take(&mut is_first)).await,
             stopped => Ok(stopped),
         };
         match written {
@@ -76,11 +79,6 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
         Err(e) if is_outage(&e) => return Err(e),
         Err(e) => Some(e),
     };
-    if error.is_some()
-        && let Ok(plan) = read_plan(running)
-    {
-        remove(&plan).await;
-    }
     running.end(error.as_ref()).await?;
     error.map_or(Ok(Directive::Go), Err)
 }
@@ -90,14 +88,25 @@ fn read_plan(running: &Running) -> Result<BackupPlan> {
     plan.map_err(|e| SqlError::internal(format!("the plan of a backup can't be read: {e}")))
 }
 
-/// Removes what there is of a backup, as far as that works: without a manifest it is none.
-async fn remove(plan: &BackupPlan) {
-    let Ok(folder) = open(&plan.place).await else { return };
-    let files = folder.list(&format!("{}/{}", plan.chain, plan.name)).await.unwrap_or_default();
-    for (name, _) in files {
-        if let Err(error) = folder.delete(&name).await {
-            tracing::warn!(%error, "a file of a backup that has failed is left");
+/// Removes the files of a backup if its job's record says that it has failed or was cancelled. The record decides,
+/// because another runner may have completed what this one has given up.
+pub(crate) async fn remove_failed(services: &DdlServices, id: JobId) {
+    match services.job(id).await {
+        Ok(Some(job)) if matches!(job.state, JobState::Failed | JobState::Cancelled) => {
+            if let Ok(plan) = BackupPlan::from_bytes(&job.plan) {
+                remove(&plan).await;
+            }
         }
+        Ok(_) => {}
+        Err(error) => tracing::warn!(%error, job = id.get(), "the end of a backup is unknown, and its files stay"),
+    }
+}
+
+/// Removes the files of a plan that the job's record has given up. Files that stay show as an unfinished backup.
+async fn remove(plan: &BackupPlan) {
+    let removed = async { remove_unfinished(&*open(&plan.place).await?, plan).await };
+    if let Err(error) = removed.await {
+        tracing::warn!(%error, "files of a backup that has failed are left");
     }
 }
 
@@ -168,42 +177,53 @@ pub(super) fn families(catalog: &CatalogSnapshot, plan: &BackupPlan) -> BTreeMap
     families
 }
 
-/// A file that is on its way.
+/// At most one file that is on its way. Dropping it stops the upload.
 #[derive(Default)]
-struct Writing(Option<JoinHandle<std::result::Result<(), BackupError>>>);
+struct Writing(JoinSet<std::result::Result<(), BackupError>>);
 
 impl Writing {
     /// Waits for the file before, and writes the next one beside what is read.
     async fn put(&mut self, folder: &std::sync::Arc<dyn Folder>, name: String, bytes: Bytes) -> Result<()> {
         self.settle().await?;
         let folder = folder.clone();
-        self.0 = Some(tokio::spawn(async move { folder.put(&name, bytes).await }));
+        self.0.spawn(async move { folder.put(&name, bytes).await });
         Ok(())
     }
 
     async fn settle(&mut self) -> Result<()> {
-        let Some(writing) = self.0.take() else { return Ok(()) };
-        let written =
-            writing.await.map_err(|e| SqlError::internal(format!("a file was not written: {e}")))?;
-        written.map_err(file_error)
+        let Some(written) = self.0.join_next().await else { return Ok(()) };
+        written.map_err(|e| SqlError::internal(format!("a file was not written: {e}")))?.map_err(file_error)
     }
 }
 
-async fn write(services: &DdlServices, running: &Running) -> Result<Directive> {
+/// One attempt. `is_first` says that the job has made none before.
+async fn write(services: &DdlServices, running: &Running, is_first: bool) -> Result<Directive> {
     loop {
-        let plan = read_plan(running)?;
-        match write_once(services, running, &plan).await? {
-            Some(directive) => return Ok(directive),
-            None => {
-                // The moment before can't be read any more. So all rows are written, and a chain begins.
-                let (chain, previous) = (plan.name.clone(), String::new());
-                let next = BackupPlan { chain, previous, since: 0, base: plan.until, ..plan.clone() };
-                let folder = open(&next.place).await.map_err(file_error)?;
-                mark(&*folder, &next, running.job().id, false).await?;
-                running.set_plan(next.to_bytes()).await?;
-                remove(&plan).await;
-            }
+        let mut writing = Writing::default();
+        let written = write_once(services, running, &mut writing, is_first).await;
+        // The store may complete an upload that its sender has stopped, even after the removal of the backup.
+        if let Err(error) = writing.settle().await {
+            tracing::debug!(%error, "the last upload of an attempt that has stopped has failed");
         }
+        if let Some(directive) = written? {
+            return Ok(directive);
+        }
+        // The previous backup's moment cannot be read any more. So all rows are written, and a chain begins.
+        let plan = read_plan(running)?;
+        let next = BackupPlan {
+            chain: plan.name.clone(),
+            previous: String::new(),
+            since: 0,
+            base: plan.until,
+            attempts: Vec::new(),
+            is_sealed: false,
+            ..plan.clone()
+        };
+        let folder = open(&next.place).await.map_err(file_error)?;
+        running.confirm().await?;
+        mark(&*folder, &next, running.job().id, false).await?;
+        running.set_plan(next.to_bytes()).await?;
+        remove(&plan).await;
     }
 }
 
@@ -211,10 +231,12 @@ async fn write(services: &DdlServices, running: &Running) -> Result<Directive> {
 async fn write_once(
     services: &DdlServices,
     running: &Running,
-    plan: &BackupPlan,
+    writing: &mut Writing,
+    is_first: bool,
 ) -> Result<Option<Directive>> {
+    let mut plan = read_plan(running)?;
     let folder = open(&plan.place).await.map_err(file_error)?;
-    let path = format!("{}/{}", plan.chain, plan.name);
+    let path = plan.folder();
     let there = folder.list(&path).await.map_err(file_error)?;
     if there.is_empty() {
         let lost = BackupError::Missing { name: folder.full_name(&path) };
@@ -222,8 +244,16 @@ async fn write_once(
             .with_detail("The node that began the backup wrote to another disk than this one."));
     }
     if there.iter().any(|(name, _)| name.ends_with("/manifest")) {
-        return Ok(Some(complete(&*folder, plan, running).await));
+        return Ok(Some(complete(&*folder, &plan, running).await));
     }
+    let done = finished_files(&*folder, &path, |number| plan.rows_file(number)).await.map_err(file_error)?;
+    if !is_first {
+        // The time tells apart the attempts of one claim, and equal claims at two sites.
+        let prefix = format!("{}-{}-", running.job().claim, services.timestamp()?.as_nanos());
+        plan.begin_attempt(prefix, done.len());
+        running.set_plan(plan.to_bytes()).await?;
+    }
+    let plan = &plan;
     let until = Timestamp::from_nanos(plan.until);
     let catalog = services.catalog.at(until).await.map_err(catalog_error)?;
     let previous = match plan.previous.is_empty() {
@@ -234,7 +264,6 @@ async fn write_once(
     let is_known =
         |storage: u32, family: &Family| previous.as_ref().is_some_and(|m| family.is_in(m, storage));
     let families = families(&catalog, plan);
-    let done = meridian_backup::finished_files(&*folder, &path).await.map_err(file_error)?;
     let mut next = done.last().map(|(_, index)| index.next.clone());
     let mut files: Vec<File> = Vec::with_capacity(done.len());
     let mut seen: BTreeMap<u32, u64> = BTreeMap::new();
@@ -247,7 +276,6 @@ async fn write_once(
     running.begin_phase(JobPhase::Backup, statistics.sum::<Option<u64>>(), Vec::new());
     running.count(seen.values().sum());
     let mut file = RowsWriter::default();
-    let mut writing = Writing::default();
     let (mut pages, mut throttle) = (0, services.pace.of_backup());
     // Where the last file was the last one, nothing but the manifest is missing.
     let is_read = next == Some(None);
@@ -280,18 +308,14 @@ async fn write_once(
                     throttle.spend(bytes).await;
                 }
                 Step::End => break,
-                Step::Forgotten => {
-                    // What is on its way would be left behind.
-                    writing.settle().await?;
-                    return Ok(None);
-                }
+                Step::Forgotten => return Ok(None),
             }
             services.pace.before_page(pages).await;
             pages += 1;
             if file.bytes() >= FILE_BYTES {
                 let key = Key::copy_from(&changes.last).next().into_bytes();
                 let whole = std::mem::take(&mut file).finish(Some(Position { storage, key }));
-                let name = File::name_of(files.len() + 1);
+                let name = plan.rows_file(files.len() + 1);
                 files.push(File::made(&name, &whole.0, &whole.1));
                 writing.put(&folder, format!("{path}/{name}"), whole.0).await?;
             }
@@ -299,7 +323,7 @@ async fn write_once(
     }
     if !is_read {
         let whole = file.finish(None);
-        let name = File::name_of(files.len() + 1);
+        let name = plan.rows_file(files.len() + 1);
         files.push(File::made(&name, &whole.0, &whole.1));
         writing.put(&folder, format!("{path}/{name}"), whole.0).await?;
     }
@@ -321,8 +345,33 @@ async fn write_once(
         }
     }
     manifest.omissions = Some(omissions::find(services, plan).await?);
-    folder.put(&format!("{path}/manifest"), manifest.to_bytes()).await.map_err(file_error)?;
-    Ok(Some(complete(&*folder, plan, running).await))
+    publish(&*folder, plan, running, &manifest).await.map(Some)
+}
+
+/// Writes the manifest, unless the user has stopped the job.
+async fn publish(
+    folder: &dyn Folder,
+    plan: &BackupPlan,
+    running: &Running,
+    manifest: &Manifest,
+) -> Result<Directive> {
+    check_written(folder, manifest).await.map_err(file_error)?;
+    running.set_plan(BackupPlan { is_sealed: true, ..plan.clone() }.to_bytes()).await?;
+    let put = match running.directive() {
+        Directive::Go => {
+            let put = folder.put(&format!("{}/manifest", plan.folder()), manifest.to_bytes()).await;
+            put.map(|()| Directive::Go)
+        }
+        stopped => Ok(stopped),
+    };
+    match put {
+        Ok(Directive::Go) => return Ok(complete(folder, plan, running).await),
+        // The store may still carry the request out.
+        Err(BackupError::Away { .. }) => {}
+        // No manifest of this attempt will arrive. The seal of an earlier one stays.
+        Ok(_) | Err(_) => running.set_plan(plan.to_bytes()).await?,
+    }
+    put.map_err(file_error)
 }
 
 /// Notes that a backup has its manifest. It is good without that, and some stores let no file be written twice.

@@ -175,6 +175,11 @@ impl DdlServices {
                 // The job survives an outage of the store, so keep waiting.
                 Err(_) => continue,
             };
+            // The runner of a failed backup is still removing its files.
+            if job.state.is_over() && job.work == JobWork::Backup && task.is_some() {
+                last_notice = tokio::time::Instant::now();
+                continue;
+            }
             if job.state.is_over() {
                 self.await_newest_catalog().await?;
             }
@@ -255,7 +260,11 @@ impl DdlServices {
                 }
             }
         };
-        running.with_lease(work).await
+        let ran = running.with_lease(work).await;
+        if ran.is_err() && running.job().work == JobWork::Backup {
+            backup::remove_failed(self, running.id()).await;
+        }
+        ran
     }
 
     /// `PAUSE`, `RESUME`, `CANCEL JOB`.

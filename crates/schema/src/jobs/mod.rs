@@ -14,8 +14,12 @@
 //! restore       starts again, and deletes what the dead node had loaded
 //! ```
 //!
-//! A runner that was wrongly taken for dead can do no harm. Its descriptor changes require its claim number in the
-//! job's record, and the store refuses its row writes above the end of its lease. So two runners never both end a job.
+//! A runner that was wrongly taken for dead can do no harm (docs/decisions/0110):
+//!
+//! - Its descriptor changes require its claim number in the job's record. So two runners never both end a job.
+//! - The store refuses its row writes above the end of its lease (`writes`).
+//! - Its files have names that no other runner uses.
+//! - It removes data only if the job's record, read under its claim, proves that no runner can publish that data.
 //!
 //! A change of sites cancels the jobs that were filling an index or a storage, because the new primary may lack some of
 //! their fills.
@@ -24,6 +28,7 @@
 //! waiting, PAUSE, RESUME and CANCEL.
 
 mod control;
+mod writes;
 
 pub use control::is_outage;
 
@@ -148,8 +153,9 @@ impl Running {
         loop {
             tokio::time::sleep(HEARTBEAT).await;
             match self.heartbeat().await {
-                Ok(true) => {}
-                Ok(false) => return lost(),
+                // A job that this runner has ended is not lost: the runner is still waiting for the last activation.
+                Ok(Some(_)) => {}
+                Ok(None) => return lost(),
                 Err(error) => {
                     let now = self.services.kv.now().map(|now| now.latest());
                     if now.is_ok_and(|now| now > self.lease_end()) {
@@ -160,11 +166,12 @@ impl Running {
         }
     }
 
-    /// Renews the lease, stores the checkpoint and reads the user's request. Returns `false` if the job is lost.
-    async fn heartbeat(&self) -> Result<bool> {
+    /// Renews the lease, stores the checkpoint and reads the user's request. Returns the job's stored state, or
+    /// `None` if the job is lost.
+    async fn heartbeat(&self) -> Result<Option<JobState>> {
         let _alone = self.beat.lock().await;
         if self.services.catalog.term() != self.term {
-            return Ok(false);
+            return Ok(None);
         }
         let mine = self.job();
         let lease_end = self.services.timestamp()? + LEASE;
@@ -178,22 +185,27 @@ impl Running {
                 })
             })
             .await?;
-        // A job that this runner has ended is not lost: the runner is still waiting for the last activation.
         let is_over = |stored: &Job| stored.claim == mine.claim && stored.state.is_over();
         let Some(stored) = stored.filter(|stored| is_ours(stored) || is_over(stored)) else {
-            return Ok(false);
+            return Ok(None);
         };
         let mut state = self.state.lock();
         state.job.lease_end = lease_end;
         state.job.wish = stored.wish;
         state.directive = directive(stored.wish);
-        Ok(true)
+        Ok(Some(stored.state))
     }
 
-    /// Stores the state that a later runner would need, and waits for the commit.
+    /// Fails unless the record shows that the job is unfinished and has this runner's claim. After that, no earlier
+    /// runner has ended the job or ever will.
+    pub(crate) async fn confirm(&self) -> Result<()> {
+        if self.heartbeat().await? == Some(JobState::Running) { Ok(()) } else { Err(lost()) }
+    }
+
+    /// Stores the state that a later runner would need, under this runner's claim, and waits for the commit.
     pub(crate) async fn set_plan(&self, plan: Bytes) -> Result<()> {
         self.state.lock().job.plan = plan;
-        if self.heartbeat().await? { Ok(()) } else { Err(lost()) }
+        self.confirm().await
     }
 
     /// A catalog change that ends the job, to commit together with its last descriptor change.

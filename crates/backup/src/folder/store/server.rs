@@ -1,7 +1,7 @@
 //! A small server on loopback for tests. It speaks as much of the three stores' protocols as folders need.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -18,6 +18,10 @@ pub(super) struct Store {
     pub(super) files: Mutex<BTreeMap<String, Vec<u8>>>,
     /// Requests that are refused before one is answered.
     pub(super) busy: AtomicU32,
+    /// The next request counts as stalled.
+    pub(super) stalls: AtomicBool,
+    /// Ranges are sent with the status 200.
+    pub(super) is_lax: AtomicBool,
 }
 
 struct Request {
@@ -70,6 +74,9 @@ impl Store {
         let is_busy = |busy: u32| busy.checked_sub(1);
         if self.busy.fetch_update(Ordering::SeqCst, Ordering::SeqCst, is_busy).is_ok() {
             return refusal("503 Slow Down", "SlowDown", "Please reduce your request rate.");
+        }
+        if self.stalls.swap(false, Ordering::SeqCst) {
+            return refusal("400 Bad Request", "RequestTimeout", "The socket was not written to in time.");
         }
         let login = request.headers.get("authorization").map_or("", String::as_str);
         let is_azure = login.starts_with("SharedKey ") || request.query.contains_key("sig");
@@ -166,7 +173,8 @@ impl Store {
                 let (first, last): (usize, usize) = (first.parse().unwrap(), last.parse().unwrap());
                 let last = last.min(file.len() - 1);
                 let header = format!("{known}Content-Range: bytes {first}-{last}/{}\r\n", file.len());
-                ("206 Partial Content", header, file[first..=last].to_vec())
+                let status = if self.is_lax.load(Ordering::SeqCst) { "200 OK" } else { "206 Partial Content" };
+                (status, header, file[first..=last].to_vec())
             }
             other => panic!("no folder needs {other}"),
         }

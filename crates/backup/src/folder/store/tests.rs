@@ -87,6 +87,18 @@ async fn a_busy_store_is_asked_again_and_a_missing_bucket_is_named() {
 }
 
 #[tokio::test]
+async fn a_stalled_upload_is_repeated_and_a_range_is_known_by_its_header() {
+    let store = Arc::new(Store::default());
+    store.is_lax.store(true, Ordering::SeqCst);
+    for (scheme, variables) in logins(&serve(&store).await) {
+        let folder = open(&format!("{scheme}://bucket"), &variables).unwrap();
+        store.stalls.store(true, Ordering::SeqCst);
+        folder.put(scheme, Bytes::from_static(b"0123")).await.unwrap();
+        assert_eq!(folder.get_range(scheme, 1..3).await.unwrap(), "12");
+    }
+}
+
+#[tokio::test]
 async fn a_refusal_has_the_message_of_the_store_and_no_secret() {
     let [s3, _, key, signature] = logins(&serve(&Arc::default()).await);
     for ((scheme, mut variables), at, wrong) in
