@@ -13,6 +13,7 @@ use crate::decimal::Decimal;
 use crate::interval::Interval;
 use crate::jsonb::Jsonb;
 use crate::plain::PlainValue;
+use crate::record::RecordValue;
 use crate::types::EnumValue;
 
 /// One SQL value, or NULL. Cheap to clone.
@@ -56,7 +57,7 @@ pub enum Datum {
     /// An array of any element type, and the catalog's vectors.
     Array(Arc<ArrayValue>),
     /// An anonymous row.
-    Record(Arc<[Datum]>),
+    Record(RecordValue),
     /// A value of an enum.
     Enum(EnumValue),
 }

@@ -67,7 +67,7 @@ pub fn write_binary<B: BufMut>(value: &Datum, data_type: &DataType, out: &mut B)
         }
         Datum::Uuid(v) => out.put_slice(v),
         Datum::Array(a) => write_array(a, data_type, out),
-        Datum::Record(fields) => send_record(fields, data_type, out),
+        Datum::Record(fields) => send_record(fields, fields.type_within(data_type), out),
     }
 }
 

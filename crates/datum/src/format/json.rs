@@ -297,7 +297,7 @@ pub(crate) fn write_json(ctx: &EvalContext, value: &Datum, data_type: &DataType,
             out.push('{');
             for (i, field) in fields.iter().enumerate() {
                 out.push_str(if i > 0 { "," } else { "" });
-                match data_type.fields().get(i) {
+                match fields.type_within(data_type).fields().get(i) {
                     Some(known) => {
                         quote_json(&known.name, out);
                         out.push(':');

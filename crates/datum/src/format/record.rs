@@ -1,7 +1,5 @@
 //! Rows as text and in the binary format: `record_out`, `record_in`, `record_send`, `record_recv`.
 
-use std::sync::Arc;
-
 use bytes::{Buf, BufMut};
 
 use crate::context::EvalContext;
@@ -148,5 +146,5 @@ pub(super) fn receive_record(mut bytes: &[u8], fields: &[Field]) -> Result<Datum
     if !bytes.is_empty() {
         return Err(SqlError::invalid_binary("improper binary format in record column"));
     }
-    Ok(Datum::Record(Arc::from(values)))
+    Ok(Datum::Record(values.into()))
 }

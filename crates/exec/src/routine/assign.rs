@@ -111,7 +111,7 @@ impl Run<'_, '_> {
                 return Ok(());
             }
             Assigned::Value(Datum::Record(values), ty) => {
-                let known = if ty.is_composite() { ty.fields() } else { &[] };
+                let known = values.type_within(&ty).fields();
                 let field = |(at, value): (usize, &Datum)| match known.get(at) {
                     Some(f) => (Arc::from(f.name.as_str()), f.ty.clone()),
                     None => (Arc::from(format!("f{}", at + 1)), meridian_datum::natural_type(value)),

@@ -145,7 +145,8 @@ pub(crate) async fn value(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Da
 
 /// A row as the value that an expression sees.
 fn as_value(routine: &Routine, mut row: Vec<Datum>) -> Datum {
-    if !routine.gives_rows() {
+    // A `record` without declared columns is one value already.
+    if routine.columns.is_empty() {
         return row.pop().unwrap_or_default();
     }
     if row.iter().all(Datum::is_null) { Datum::Null } else { Datum::Record(row.into()) }

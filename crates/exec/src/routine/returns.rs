@@ -1,7 +1,7 @@
 //! RETURN, RETURN NEXT and RETURN QUERY.
 
 use meridian_catalog::Returns;
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::Sql;
 
 use super::assign::Assigned;
@@ -85,11 +85,18 @@ impl Run<'_, '_> {
         }
         let wanted = routine.output_types();
         let (values, types): (Vec<Datum>, Vec<DataType>) = match assigned {
+            Assigned::NullRow(_) if routine.columns.is_empty() => return Ok(vec![Datum::Null]),
+            Assigned::Row(row) if routine.columns.is_empty() => {
+                return Ok(vec![Datum::Record(RecordValue::described(row.values, &row.fields))]);
+            }
+            Assigned::Value(row @ Datum::Record(_), ty) if routine.columns.is_empty() => {
+                return Ok(vec![with_type(row, &ty)]);
+            }
             Assigned::Row(row) | Assigned::NullRow(row) => {
                 (row.values, row.fields.iter().map(|(_, ty)| ty.clone()).collect())
             }
             Assigned::Value(Datum::Record(values), ty) => {
-                let known = if ty.is_composite() { ty.fields() } else { &[] };
+                let known = values.type_within(&ty).fields();
                 let types = values.iter().enumerate();
                 let types = types.map(|(at, v)| {
                     known.get(at).map_or_else(|| meridian_datum::natural_type(v), |f| f.ty.clone())
@@ -102,9 +109,6 @@ impl Run<'_, '_> {
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
             }
         };
-        if routine.columns.is_empty() {
-            return Ok(values);
-        }
         if values.len() != wanted.len() {
             return Err(SqlError::new(
                 SqlState::DATATYPE_MISMATCH,
@@ -149,6 +153,17 @@ impl Run<'_, '_> {
         self.hold(&rows.rows)?;
         self.rows.extend(rows.rows);
         Ok(())
+    }
+}
+
+/// A row that leaves a function as `record`, with the names and types that `ty` gives its fields.
+pub(super) fn with_type(row: Datum, ty: &DataType) -> Datum {
+    match row {
+        Datum::Record(values) if !ty.fields().is_empty() => {
+            let fields: Vec<_> = ty.fields().iter().map(|f| (f.name.as_str().into(), f.ty.clone())).collect();
+            Datum::Record(RecordValue::described(values.to_vec(), &fields))
+        }
+        other => other,
     }
 }
 

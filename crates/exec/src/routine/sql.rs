@@ -31,6 +31,17 @@ pub(super) struct Rows {
 }
 
 impl Rows {
+    /// Each row as one value, for a function that returns `record` and declares no columns.
+    pub(super) fn into_records(self) -> Vec<Vec<Datum>> {
+        let record = |mut row: Vec<Datum>| match &*self.fields {
+            [(_, ty)] if ty.is_composite() || *ty == DataType::Record => {
+                super::returns::with_type(row.pop().unwrap_or_default(), ty)
+            }
+            fields => Datum::Record(meridian_datum::RecordValue::described(row, fields)),
+        };
+        self.rows.into_iter().map(|row| vec![record(row)]).collect()
+    }
+
     /// The rows as a function gives them: the fields of its result may come as columns, or as one value.
     pub(super) fn shaped_for(mut self, routine: &Routine) -> Rows {
         let is_row = |ty: &DataType| ty.is_composite() || *ty == DataType::Record;

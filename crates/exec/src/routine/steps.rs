@@ -158,11 +158,10 @@ impl<'h, 'b> Run<'h, 'b> {
             return Err(of(mismatch(detail.to_owned())));
         };
         let wanted = routine.output_types();
-        let last = last.shaped_for(routine);
         if routine.gives_rows() && routine.columns.is_empty() {
-            // Nothing tells what a `record` consists of.
-            return Ok(last.rows);
+            return Ok(last.into_records());
         }
+        let last = last.shaped_for(routine);
         if last.fields.len() != wanted.len() {
             let detail = if last.fields.len() > wanted.len() {
                 "Final statement returns too many columns."

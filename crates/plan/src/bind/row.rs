@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use meridian_datum::{
-    CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, Ty, UserKind, UserType,
-    Volatility,
+    CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, Ty, Volatility,
 };
 use sqlparser::ast;
 
@@ -14,16 +13,9 @@ use super::scope::{ScopeColumn, ScopeTable};
 use crate::expr::Expr;
 use crate::parse::markers::is_whole_row;
 
-/// The type of rows whose fields have names although no type was declared. Clients see `record`.
+/// See [`DataType::record_of`].
 pub(super) fn anonymous(fields: Vec<Field>) -> DataType {
-    let of = DataType::Record.info();
-    DataType::User(Arc::new(UserType {
-        oid: of.oid,
-        array_oid: of.array_oid,
-        name: of.name.to_owned(),
-        sql_name: of.sql_name.to_owned(),
-        kind: UserKind::Composite(fields),
-    }))
+    DataType::record_of(fields)
 }
 
 /// The same from the columns of a function.

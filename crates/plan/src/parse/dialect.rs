@@ -232,6 +232,7 @@ impl Dialect for Postgres {
                     let typed = |value| TypedString { data_type, value, uses_odbc_syntax: false };
                     parser.parse_value().map(|value| Expr::TypedString(typed(value)))
                 }
+                Begins::Name => parser.parse_identifier().map(Expr::Identifier),
                 Begins::Nothing => {
                     let found = parser.peek_token();
                     parser.expected("an expression", found)
@@ -365,6 +366,8 @@ fn quantified(
 enum Begins {
     /// `date '2020-01-01'`
     TypedString,
+    /// A column named `exists`.
+    Name,
     /// No expression.
     Nothing,
 }
@@ -376,6 +379,9 @@ impl Postgres {
             // Types that are key words have a grammar of their own.
             let is_type = known.is_none_or(|k| k.category == Category::Unreserved);
             return is_type.then_some(Begins::TypedString);
+        }
+        if BASE.is_reserved_for_identifier(w.keyword) && second.token != Token::LParen {
+            return Some(Begins::Name);
         }
         let is_misplaced = match known?.category {
             Category::Reserved => !begins_expression(first),
