@@ -57,7 +57,7 @@ impl CatalogSnapshot {
 
     /// `true` if writes to a table are logged alike in both versions. Otherwise a
     /// transaction that has written under the one must not commit under the other: subscribers would miss its rows.
-    pub(crate) fn logs_the_same(&self, other: &CatalogSnapshot, id: TableId) -> bool {
+    pub fn logs_the_same(&self, other: &CatalogSnapshot, id: TableId) -> bool {
         fn routes(catalog: &CatalogSnapshot, id: TableId) -> Vec<(&str, Published<'_>)> {
             let logged = catalog.table(id).into_iter().flat_map(|table| catalog.logged_for(table));
             logged.map(|(publication, published)| (publication.head.name.as_str(), published)).collect()

@@ -20,6 +20,9 @@ use crate::records;
 /// For how long shards are asked how far back they reach. One that is away must not hold up a listing of the slots.
 const ASKING_MAX: std::time::Duration = std::time::Duration::from_secs(2);
 
+/// How often a new slot looks whether the prepared transactions have ended.
+const PREPARED_POLL: std::time::Duration = std::time::Duration::from_millis(100);
+
 /// The replication slots of the cluster.
 #[derive(Clone)]
 pub struct Slots {
@@ -119,6 +122,21 @@ impl Slots {
             None => Ok((Some(slot.clone()), ())),
         })
         .await
+    }
+
+    /// Waits for the transactions that are prepared in a database now. A new slot must begin after them, because they
+    /// have logged nothing for later publications, and a copy of the tables would lack their rows too.
+    ///
+    /// # Errors
+    /// The store's.
+    pub async fn await_prepared(&self, database: DatabaseId) -> Result<()> {
+        let mut open = crate::two_phase::unfinished_in(&*self.kv, database.0).await?;
+        while !open.is_empty() {
+            tokio::time::sleep(PREPARED_POLL).await;
+            let still = crate::two_phase::unfinished_in(&*self.kv, database.0).await?;
+            open.retain(|id| still.contains(id));
+        }
+        Ok(())
     }
 
     /// Drops a slot.

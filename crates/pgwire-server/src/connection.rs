@@ -224,10 +224,18 @@ where
     }
 
     /// Sends the next changes of a replication stream. Returns the pause before the next call, or `None` if the client
-    /// is gone.
-    pub(crate) async fn stream_step(&mut self) -> Result<Option<Duration>, SqlError> {
+    /// is gone or hangs.
+    pub(crate) async fn stream_step<R: AsyncRead + Unpin>(
+        &mut self,
+        input: &mut Input<R>,
+    ) -> Result<Option<Duration>, SqlError> {
         let rest = self.session.next_changes(&mut self.sink).await?;
-        Ok((!self.flush_failed().await).then_some(rest))
+        let timeout = self.session.sender_timeout();
+        Ok(tokio::select! {
+            biased;
+            failed = self.flush_failed() => (!failed).then_some(rest),
+            () = input.silent_for(timeout) => None,
+        })
     }
 
     pub(crate) fn heed_subscriber(&mut self, data: &[u8]) -> Result<(), SqlError> {

@@ -12,6 +12,9 @@ use crate::frames::{FrameError, Frames};
 /// Bytes that are taken from a client while its statement runs, only to see whether it is still there.
 const READ_AHEAD: usize = 64 << 10;
 
+/// The same for a subscriber that reports its status and does not read. It lasts for days at one report a second.
+const STREAM_READ_AHEAD: usize = 16 << 20;
+
 /// A client that is told of the connection's end has this long to close its side.
 const FAREWELL: Duration = Duration::from_secs(2);
 
@@ -61,6 +64,17 @@ impl<R: AsyncRead + Unpin> Input<R> {
         std::future::pending().await
     }
 
+    /// Returns when the client has left, or has sent nothing for `limit`. Its bytes are kept for [`Input::next`].
+    pub(crate) async fn silent_for(&mut self, limit: Option<Duration>) {
+        let Some(limit) = limit else { return std::future::pending().await };
+        while self.buffer.len() < STREAM_READ_AHEAD {
+            if tokio::time::timeout(limit, self.more()).await != Ok(true) {
+                return;
+            }
+        }
+        tokio::time::sleep(limit).await;
+    }
+
     /// Ends the connection; see [`hang_up`].
     pub(crate) async fn hang_up(mut self, writer: &mut (impl AsyncWrite + Unpin)) {
         hang_up(&mut self.reader, writer).await;
@@ -76,4 +90,24 @@ pub(crate) async fn hang_up(reader: &mut (impl AsyncRead + Unpin), writer: &mut 
     };
     // A client that is gone, or stays, is left alone.
     let _ended = tokio::time::timeout(FAREWELL, farewell).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_is_silent_only_after_its_last_bytes() {
+        let (mut client, server) = tokio::io::duplex(64);
+        let (mut input, limit, begun) =
+            (Input::new(server, BytesMut::new()), Duration::from_secs(60), Instant::now());
+        let reports = async {
+            for _ in 0..3 {
+                tokio::time::sleep(limit / 2).await;
+                client.write_all(b"d").await.unwrap();
+            }
+        };
+        tokio::join!(input.silent_for(Some(limit)), reports);
+        assert_eq!((begun.elapsed().as_secs(), &input.buffer[..]), (150, &b"ddd"[..]));
+    }
 }

@@ -55,7 +55,7 @@ where
             }
         }
         let rest = {
-            let mut step = std::pin::pin!(exchange.stream_step());
+            let mut step = std::pin::pin!(exchange.stream_step(input));
             tokio::select! {
                 biased;
                 rest = &mut step => rest,

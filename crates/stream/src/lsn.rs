@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use meridian_types::Timestamp;
 
-/// Rows of a transaction have places in this many nanoseconds before its commit.
+/// Rows of a transaction have places in at most this many nanoseconds before its commit.
 const ROWS: u64 = 1 << 31;
 
 /// Microseconds from 1970 to 2000, where PostgreSQL's time begins.
@@ -14,7 +14,7 @@ const POSTGRES_EPOCH_MICROS: i64 = 946_684_800_000_000;
 /// A place in a stream, written as PostgreSQL's log sequence numbers: `16/B374D848`.
 ///
 /// ```text
-///   s - 2^31 + i   row i of the transaction that committed at s
+///   s - n + i      row i of the n rows of the transaction that committed at s; n is 2^31 where it is unknown
 ///   s              its commit
 ///   s + 1          its end
 /// ```
@@ -36,6 +36,12 @@ impl Lsn {
     /// The place of row `number` of the transaction that committed at `at`. Rows beyond the last free place share it.
     pub fn of_row(at: Timestamp, number: u64) -> Lsn {
         Lsn((at.as_nanos().saturating_sub(ROWS) + number.min(ROWS - 1)).min(at.as_nanos()))
+    }
+
+    /// The place of a change that so many others follow in its transaction. A change takes longer than a nanosecond, so
+    /// its place is later than any moment before it was made.
+    pub fn before_commit(at: Timestamp, following: u64) -> Lsn {
+        Lsn(at.as_nanos().saturating_sub(following.min(ROWS - 1) + 1))
     }
 
     /// The place of a moment that is given in microseconds since 2000.

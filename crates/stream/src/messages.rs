@@ -163,16 +163,37 @@ impl Encoder {
     pub fn update(&self, out: &mut Vec<u8>, relation: &Relation, before: &[Datum], after: &[Datum]) {
         out.put_u8(b'U');
         out.put_u32(relation.oid);
-        let mut values = relation.columns.iter().zip(before.iter().zip(after));
         if relation.identity == ReplicaIdentity::Full {
             out.put_u8(b'O');
             self.row(out, relation, before, Part::Whole);
-        } else if values.any(|(column, (before, after))| column.is_key && before != after) {
+        } else if self.has_other_key(out, relation, before, after) {
             out.put_u8(b'K');
             self.row(out, relation, before, Part::Key);
         }
         out.put_u8(b'N');
         self.row(out, relation, after, Part::Whole);
+    }
+
+    /// `true` if a subscriber can tell the keys apart. Equal values may be spelled differently, as 1.0 and 1.00 are.
+    /// The end of `scratch` is used and restored.
+    fn has_other_key(
+        &self,
+        scratch: &mut Vec<u8>,
+        relation: &Relation,
+        before: &[Datum],
+        after: &[Datum],
+    ) -> bool {
+        let mut values = relation.columns.iter().zip(before.iter().zip(after));
+        if values.any(|(column, (before, after))| column.is_key && before != after) {
+            return true;
+        }
+        let start = scratch.len();
+        self.row(scratch, relation, before, Part::Key);
+        let middle = scratch.len();
+        self.row(scratch, relation, after, Part::Key);
+        let differs = scratch[start..middle] != scratch[middle..];
+        scratch.truncate(start);
+        differs
     }
 
     /// A row that is gone.

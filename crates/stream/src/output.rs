@@ -28,13 +28,15 @@ pub struct Output {
     described: HashMap<u32, Arc<Relation>>,
     /// The transaction whose Begin was sent, and the number of places that it has used.
     open: Option<(Timestamp, u64)>,
+    /// The number of changes that follow the next one in its transaction, where that is known.
+    following: Option<u64>,
     messages: Vec<StreamMessage>,
 }
 
 impl Output {
     /// The output of a new connection.
     pub fn new(encoder: Encoder) -> Self {
-        Output { encoder, described: HashMap::new(), open: None, messages: Vec::new() }
+        Output { encoder, described: HashMap::new(), open: None, following: None, messages: Vec::new() }
     }
 
     /// The messages since the last call.
@@ -48,15 +50,21 @@ impl Output {
         self.messages.push(StreamMessage { place, body });
     }
 
+    /// Says how many changes follow the next one in its transaction, sent or not. It decides that change's place.
+    pub fn set_following(&mut self, following: Option<u64>) {
+        self.following = following;
+    }
+
     /// The place of a transaction's next change.
     fn next_place(&mut self, at: Timestamp) -> Lsn {
         if self.open.is_none() {
-            self.push(Lsn::of_row(at, 0), |encoder, out| encoder.begin(out, at));
+            let place = self.following.map_or(Lsn::of_row(at, 0), |n| Lsn::before_commit(at, n + 1));
+            self.push(place, |encoder, out| encoder.begin(out, at));
         }
         let (open, changes) = self.open.get_or_insert((at, 0));
         assert_eq!(*open, at, "a transaction begins within another");
         *changes += 1;
-        Lsn::of_row(at, *changes)
+        self.following.map_or(Lsn::of_row(at, *changes), |following| Lsn::before_commit(at, following))
     }
 
     /// Descriptions come once in each connection. They share the place of their row, so that places do not depend on them.

@@ -27,15 +27,28 @@ struct SentTable {
     truncates: bool,
 }
 
+/// The id and the name of a publication.
+pub(super) type Followed = (u32, String);
+
 /// In both maps `None` stands for a table that the subscriber's publications lack.
 #[derive(Default)]
 pub(super) struct Decoder {
+    /// The subscriber's publications, with their names at the stream's place.
+    followed: Vec<Followed>,
     /// The tables of the transaction at hand, by id.
     tables: HashMap<u32, Option<Arc<SentTable>>>,
     by_description: HashMap<Bytes, (u32, Option<Arc<SentTable>>)>,
 }
 
 impl Decoder {
+    /// Sets the publications of the following transactions.
+    pub(super) fn follow(&mut self, followed: &[Followed]) {
+        if self.followed != followed {
+            self.followed = followed.to_vec();
+            self.by_description.clear();
+        }
+    }
+
     pub(super) fn begin_transaction(&mut self) {
         self.tables.clear();
         if self.by_description.len() > DESCRIPTIONS_MAX {
@@ -56,7 +69,7 @@ impl Decoder {
             Record::Table(description) => {
                 if !self.by_description.contains_key(&description) {
                     let table = record::Table::decode(&description[..]).map_err(damaged)?;
-                    let sent = SentTable::of(&table, wanted)?.map(Arc::new);
+                    let sent = SentTable::of(&table, wanted, &self.followed)?.map(Arc::new);
                     self.by_description.insert(description.clone(), (table.id, sent));
                 }
                 self.tables.extend(self.by_description.get(&description).cloned());
@@ -87,9 +100,14 @@ impl Decoder {
 }
 
 impl SentTable {
-    fn of(table: &record::Table, wanted: &Wanted) -> Result<Option<SentTable>> {
+    fn of(table: &record::Table, wanted: &Wanted, followed: &[Followed]) -> Result<Option<SentTable>> {
         let shape_of = |route: &usize| &table.shapes[table.routes[*route].shape as usize];
-        let is_wanted = |route: &usize| wanted.publications.contains(&table.routes[*route].publication);
+        let is_wanted = |route: &usize| {
+            let record::Route { publication, publication_id, .. } = &table.routes[*route];
+            // A transaction that was prepared before a rename has logged the former name.
+            wanted.publications.contains(publication)
+                || followed.iter().any(|(id, name)| id == publication_id || name == publication)
+        };
         let mut routes: Vec<usize> = (0..table.routes.len()).filter(is_wanted).collect();
         let Some(shape) = routes.iter().map(shape_of).min_by_key(|shape| shape.depth) else {
             return Ok(None);

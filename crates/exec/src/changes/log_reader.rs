@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::BytesMut;
+use meridian_catalog::{CatalogSnapshot, ObjectId};
 use meridian_datum::Result;
 use meridian_keys::change_log::{self, Lane, Section};
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
@@ -14,7 +15,7 @@ use meridian_stream::{Merge, Next};
 use meridian_types::{Duration, Span, Timestamp};
 use prost::Message;
 
-use super::decoder::Decoder;
+use super::decoder::{Decoder, Followed};
 use super::record::{Head, Record, damaged};
 use super::{COMMIT_WINDOW, PIECE_BYTES, Progress, Stream, undefined_publication};
 use crate::kv_error::sql_error;
@@ -34,6 +35,10 @@ pub(super) struct LogReader {
     commits: VecDeque<Commit>,
     decoder: Decoder,
     publications: Option<Publications>,
+    /// The publications that have the subscriber's names when it connects. They may have had other names before.
+    intended: Vec<Followed>,
+    /// The records of `commits` that are not sent yet; `None` where rows get their places without that number.
+    unsent: Option<u64>,
 }
 
 /// A transaction that is being sent.
@@ -52,6 +57,9 @@ struct Publications {
     at: Timestamp,
     catalog_version: u64,
     existing: Vec<String>,
+    followed: Vec<Followed>,
+    /// `followed` is different after `at`.
+    is_ending: bool,
 }
 
 impl LogReader {
@@ -83,6 +91,9 @@ impl LogReader {
                         unread: BytesMut::new(),
                     });
                 }
+                let records = |commit: &Commit| Some(commit.head.records).filter(|records| *records > 0);
+                let unsent: Option<u64> = self.commits.iter().map(records).sum();
+                self.unsent = unsent.filter(|_| stream.wanted.has_near_places);
             }
             Next::End => (stream.seen, self.stretch) = (*end, None),
         }
@@ -102,6 +113,8 @@ impl LogReader {
         }
         let read = commit.unread.len();
         while let Some(record) = Record::take_from(&mut commit.unread)? {
+            self.unsent = self.unsent.map(|records| records.saturating_sub(1));
+            stream.output.set_following(self.unsent);
             self.decoder.send(record, commit.at, commit.is_last, &stream.wanted, &mut stream.output)?;
         }
         if !is_tail {
@@ -120,25 +133,34 @@ impl LogReader {
         let known = match &mut self.publications {
             Some(known) => known,
             unknown => {
-                let first = Publications::at(stream, stream.seen).await?;
-                // A slot may be older than its publication.
-                let last = Publications::at(stream, until).await?;
+                // A slot may be older than its publication, or than the publication's name.
+                let last = Publications::at(stream, until, &[]).await?;
+                let first = Publications::at(stream, stream.seen, &last.followed).await?;
                 let is_missing =
                     |name: &&String| !first.existing.contains(name) && !last.existing.contains(name);
                 if let Some(name) = stream.wanted.publications.iter().find(is_missing) {
                     return Err(undefined_publication(name));
                 }
+                self.intended = last.followed;
                 unknown.insert(first)
             }
         };
+        if known.is_ending && known.at == stream.seen {
+            *known = Publications::at(stream, stream.seen, &self.intended).await?;
+        }
+        self.decoder.follow(&known.followed);
         if known.at > stream.seen {
             return Ok(known.at.min(until));
         }
         if stream.catalog_after(until).await?.version() != known.catalog_version {
             for moment in stream.catalog_changes(until).await? {
-                let next = Publications::at(stream, moment).await?;
+                let next = Publications::at(stream, moment, &self.intended).await?;
                 match known.existing.iter().find(|name| !next.existing.contains(name)) {
-                    None => *known = next,
+                    None if next.followed == known.followed => *known = next,
+                    None => {
+                        (known.at, known.is_ending) = (moment, true);
+                        return Ok(known.at);
+                    }
                     Some(name) if moment.prev() == stream.seen => return Err(undefined_publication(name)),
                     Some(_) => {
                         known.at = moment.prev();
@@ -153,12 +175,26 @@ impl LogReader {
 }
 
 impl Publications {
-    async fn at(stream: &Stream, at: Timestamp) -> Result<Publications> {
+    async fn at(stream: &Stream, at: Timestamp, intended: &[Followed]) -> Result<Publications> {
         let catalog = stream.catalog_after(at).await?;
-        let mut existing = stream.wanted.publications.clone();
-        existing.retain(|name| catalog.publication(stream.wanted.database, name).is_some());
-        Ok(Publications { at, catalog_version: catalog.version(), existing })
+        let (mut existing, mut followed) = (Vec::new(), Vec::new());
+        for name in &stream.wanted.publications {
+            match catalog.publication(stream.wanted.database, name) {
+                Some(publication) => {
+                    existing.push(name.clone());
+                    followed.push((publication.head.id.0, name.clone()));
+                }
+                None => followed.extend(under_former_name(&catalog, name, intended)),
+            }
+        }
+        Ok(Publications { at, catalog_version: catalog.version(), existing, followed, is_ending: false })
     }
+}
+
+/// The publication that will be renamed to `name`, if it exists already.
+fn under_former_name(catalog: &CatalogSnapshot, name: &str, intended: &[Followed]) -> Option<Followed> {
+    let (id, _) = intended.iter().find(|(_, later)| later == name)?;
+    Some((*id, catalog.object(ObjectId(*id))?.head().name.clone()))
 }
 
 impl Commit {

@@ -40,16 +40,27 @@ pub struct PendingLog {
     pub(super) written_bytes: usize,
     unwritten: Vec<Bytes>,
     tail: BytesMut,
+    records: u64,
 }
 
 impl PendingLog {
     pub(super) fn new(lane: Lane) -> Self {
         let (described, unwritten, tail) = Default::default();
-        PendingLog { lane, described, chunks_at: None, written: 0, written_bytes: 0, unwritten, tail }
+        PendingLog {
+            lane,
+            described,
+            chunks_at: None,
+            written: 0,
+            written_bytes: 0,
+            unwritten,
+            tail,
+            records: 0,
+        }
     }
 
     pub(super) fn push(&mut self, record: Record) {
         record.append_to(&mut self.tail);
+        self.records += 1;
         while self.tail.len() >= CHUNK_BYTES {
             self.unwritten.push(self.tail.split_to(CHUNK_BYTES).freeze());
         }
@@ -107,6 +118,7 @@ impl PendingLog {
         PendingLog {
             tail,
             unwritten: chunks.map(|chunk| records.slice_ref(chunk)).collect(),
+            records: Record::count_in(records),
             ..PendingLog::new(lane)
         }
     }
@@ -115,7 +127,7 @@ impl PendingLog {
         let mut writes = self.take_chunks(kv, txn)?;
         let (now, key) = self.entry(Section::Heads, kv, txn)?;
         let chunks_at = self.chunks_at.map(|(_, prefix)| prefix.into_bytes()).unwrap_or_default();
-        let head = Head { chunks_at, chunks: self.written, tail: self.tail.freeze() };
+        let head = Head { chunks_at, chunks: self.written, tail: self.tail.freeze(), records: self.records };
         writes.push(KvWrite { key, value: Some(head.encode_to_vec().into()) });
         // Readers look no further back for heads. A commit is never below the time of its last write.
         txn.limit_commit_timestamp(now + COMMIT_WINDOW);

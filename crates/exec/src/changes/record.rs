@@ -20,6 +20,9 @@ pub(super) struct Head {
     /// The bytes after the last chunk.
     #[prost(bytes = "bytes", tag = "3")]
     pub(super) tail: Bytes,
+    /// The number of records; 0 where release 0.3 has written the log.
+    #[prost(uint64, tag = "135")]
+    pub(super) records: u64,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -106,6 +109,9 @@ pub(super) struct Route {
     pub(super) shape: u32,
     #[prost(bool, tag = "3")]
     pub(super) truncates: bool,
+    /// The publication's id, which a rename keeps; 0 where release 0.3 has written the log.
+    #[prost(uint32, tag = "135")]
+    pub(super) publication_id: u32,
 }
 
 /// Bits of [`Row::matches`]: the publication sends the old row, the new row, or its filter has failed.
@@ -157,6 +163,16 @@ pub(super) struct LogicalMessage {
 impl Record {
     pub(super) fn append_to(self, out: &mut BytesMut) {
         Envelope { record: Some(self) }.encode_length_delimited(out).expect("the buffer grows");
+    }
+
+    /// The number of records in a whole log.
+    pub(super) fn count_in(mut log: &[u8]) -> u64 {
+        let mut records = 0;
+        while let Ok(length) = prost::decode_length_delimiter(&mut log) {
+            log = log.get(length..).unwrap_or_default();
+            records += 1;
+        }
+        records
     }
 
     /// Takes the first record from `bytes`; `None` while it is incomplete.

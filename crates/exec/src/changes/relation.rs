@@ -1,9 +1,9 @@
 //! Describes a table of the catalog for subscribers.
 
 use meridian_catalog::{
-    CatalogSnapshot, ColumnDesc, ColumnId, ObjectId, ReplicaIdentity, TableDesc, TableId,
+    CatalogSnapshot, ColumnDesc, ColumnId, Hint, ObjectId, ReplicaIdentity, TableDesc, TableId,
 };
-use meridian_datum::{SqlError, SqlState};
+use meridian_datum::{DataType, SqlError, SqlState};
 use meridian_stream::{Relation, RelationColumn, ReplicaIdentity as Identity, TypeName};
 
 /// The number of partitioned tables above a table. Where publications send a partition as different tables, the topmost
@@ -27,21 +27,20 @@ pub(super) fn relation(
 ) -> Relation {
     // A partition with an identity of its own may be updated although its parent has none.
     let identified = if shown.replica_identity() == ReplicaIdentity::Nothing { table } else { shown };
-    let (identity, key) = match identified.replica_identity() {
-        ReplicaIdentity::Nothing => (Identity::Nothing, &[][..]),
-        ReplicaIdentity::Full => (Identity::Full, &[][..]),
-        ReplicaIdentity::Index(index) if identified.is_key(index) => (Identity::Default, &index.columns[..]),
-        ReplicaIdentity::Index(index) => (Identity::Index, &index.columns[..]),
+    let key = match identified.replica_identity() {
+        ReplicaIdentity::Index(index) => &index.columns[..],
+        ReplicaIdentity::Nothing | ReplicaIdentity::Full => &[][..],
     };
+    // Subscribers are told the identity that was declared, which is the default one for a table without a key.
+    let declared = identified.notes.hints.iter().find(|((_, hint), _)| *hint == Hint::Identity);
+    let identity =
+        declared.and_then(|(_, letter)| Identity::of_byte(letter.bytes().next()?)).unwrap_or_default();
     let key: Vec<&ColumnDesc> =
         identified.columns.iter().filter(|column| key.iter().any(|part| part.column == column.id)).collect();
     let sent = shown.columns.iter().filter(|column| is_sent(column, listed));
     let mut types: Vec<TypeName> = Vec::new();
     for ty in sent.clone().map(|column| &column.ty).filter(|ty| TypeName::is_needed(ty.oid())) {
-        let object = ty.user_type().and_then(|ty| catalog.object(ObjectId(ty.oid)));
-        let schema = object.and_then(|object| catalog.schema_by_id(object.head().schema));
-        let schema = schema.map_or("public", |schema| &*schema.name);
-        let name = TypeName { oid: ty.oid(), schema: schema.into(), name: ty.pg_name().into() };
+        let name = type_name(catalog, ty);
         if !types.contains(&name) {
             types.push(name);
         }
@@ -61,6 +60,22 @@ pub(super) fn relation(
         columns: sent.map(describe).collect(),
         types,
     }
+}
+
+/// The name by which subscribers decode a type's values. For a domain that is the name of its base type.
+fn type_name(catalog: &CatalogSnapshot, ty: &DataType) -> TypeName {
+    let mut base = ty;
+    while let DataType::User(user) = base
+        && let Some(beneath) = user.base()
+    {
+        base = beneath;
+    }
+    let object = base.user_type().and_then(|ty| catalog.object(ObjectId(ty.oid)));
+    let schema = object.and_then(|object| catalog.schema_by_id(object.head().schema));
+    // The protocol writes `pg_catalog` as an empty name.
+    let built_in = if TypeName::is_needed(base.oid()) { "public" } else { "" };
+    let schema = schema.map_or(built_in, |schema| &*schema.name);
+    TypeName { oid: ty.oid(), schema: schema.into(), name: base.pg_name().into() }
 }
 
 /// 0A000, for a subscriber whose publications disagree.

@@ -96,6 +96,7 @@ impl TableLog {
             });
             stored.routes.push(record::Route {
                 publication: publication.head.name.clone(),
+                publication_id: publication.head.id.0,
                 shape: at as u32,
                 truncates: published.changes.truncates,
             });

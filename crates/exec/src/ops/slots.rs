@@ -1,12 +1,10 @@
 //! Functions and tables on replication slots.
 
-use std::collections::HashMap;
-use std::sync::Arc;
-
 use meridian_catalog::{CatalogFunction, Slot, check_may_replicate, check_slot_name, check_slot_plugin};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, parse_text, to_text};
 use meridian_stream::Lsn;
 use meridian_types::Timestamp;
+use std::collections::HashMap;
 
 use super::cluster::{text, timestamptz};
 use super::standby::refuse_on_standby;
@@ -71,7 +69,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
     }
     check_may_replicate(&stmt.authority())?;
     let name = args[0].as_str().unwrap_or_default();
-    let record = |values: [Datum; 2]| Datum::Record(Arc::from(values));
+    let record = |values: [Datum; 2]| Datum::Record(values.into());
     let slots = slots(stmt);
     match function {
         CatalogFunction::CreateSlot => {
@@ -89,6 +87,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
                 return Err(SqlError::unsupported("a replication slot with two-phase decoding"));
             }
             let database = stmt.catalog.database(stmt.session.database()).map(|d| d.id).unwrap_or_default();
+            stmt.cancel.guard(slots.await_prepared(database)).await??;
             let now = current(stmt)?;
             let slot = Slot {
                 name: name.to_owned(),

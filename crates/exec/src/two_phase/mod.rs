@@ -199,6 +199,13 @@ pub async fn txn_names(kv: &dyn Kv) -> Result<Vec<String>> {
     Ok(list(kv, ReadBound::Strong).await?.iter().map(|record| txn_name(record.id())).collect())
 }
 
+/// The transactions of a database that are prepared, or are being prepared.
+pub(crate) async fn unfinished_in(kv: &dyn Kv, database: u32) -> Result<Vec<TxnId>> {
+    let all = list(kv, ReadBound::Strong).await?;
+    let open = all.iter().filter(|record| record.database == database && record.phase() != Phase::Ended);
+    Ok(open.map(Record::id).collect())
+}
+
 /// The number of prepared transactions in a database.
 pub async fn count_in(kv: &dyn Kv, database: u32) -> Result<usize> {
     let all = list(kv, ReadBound::Strong).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{CatalogStore, DatabaseId};
+use meridian_catalog::{CatalogStore, DatabaseId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::two_phase::{self, Named};
 use meridian_exec::{Deferred, outdated_plan, sql_error};
@@ -81,6 +81,11 @@ impl Session {
             return Err(outdated_plan());
         }
         let held = self.cancel.guard(txn.lock_for_hold()).await?.map_err(sql_error)?;
+        // A publication changes no descriptor of its tables, but subscribers would miss rows that were not logged for it.
+        let latest = self.shared.catalog.acquire().await.map_err(sql_error)?;
+        if !used.iter().all(|id| catalog.logs_the_same(latest.snapshot(), TableId(id.0))) {
+            return Err(outdated_plan());
+        }
         // No wait for a lock follows. A cancel from here on would leave the outcome unknown.
         two_phase::prepare(store, (&*txn, held), &named, log.as_deref(), &advisory).await?;
         let t = self.transaction.as_mut().expect("the transaction is open");

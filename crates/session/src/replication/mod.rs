@@ -263,10 +263,11 @@ impl Session {
         check_slot_name(name)?;
         check_slot_plugin(plugin)?;
         self.check_snapshot(snapshot)?;
+        let database = self.snapshot().database(&self.database).map(|d| d.id).unwrap_or_default();
+        self.cancel.guard(self.slots().await_prepared(database)).await??;
         // What was answered before is in the copy; all else comes as changes.
         let now = self.shared.kv.now().map_err(sql_error)?;
         let at = now.latest();
-        let database = self.snapshot().database(&self.database).map(|d| d.id).unwrap_or_default();
         let reader = self.slot_reader();
         let mut slot = Slot {
             name: name.to_owned(),
@@ -377,8 +378,12 @@ impl Session {
         let mut context = self.eval_context();
         context.clock = None;
         let encoder = Encoder { is_binary: options.is_binary, context };
-        let wanted =
-            Wanted { database, publications: options.publications.clone(), messages: options.messages };
+        let wanted = Wanted {
+            database,
+            publications: options.publications.clone(),
+            messages: options.messages,
+            has_near_places: self.shared.server.cluster.has(meridian_types::Gate::Jobs4),
+        };
         let changes =
             ChangeStream::new(self.shared.kv.clone(), self.shared.catalog.clone(), wanted, after, encoder);
         let reading = Reading {
@@ -419,7 +424,7 @@ impl Session {
         // The stream also reads the catalog of the next timestamp, which must have come.
         let until = self.shared.kv.now().map_err(sql_error)?.earliest().prev();
         // A subscriber that says nothing is asked for a sign of life after half of the time, and has the other half to give one.
-        let patience = self.settings.lock().effective().sender_timeout.map(|timeout| timeout / 2);
+        let patience = self.sender_timeout().map(|timeout| timeout / 2);
         let is_over = |since: Instant| patience.is_some_and(|patience| since.elapsed() > patience);
         let replication = self.replication.as_mut();
         let reading = replication.and_then(|r| r.reading.as_mut()).expect("a stream runs");
@@ -465,6 +470,11 @@ impl Session {
             reading.asked = reading.asked.or(asks.then(Instant::now));
         }
         Ok(if is_idle { REST.max(begun.elapsed() * REST_FACTOR) } else { Duration::ZERO })
+    }
+
+    /// The setting `wal_sender_timeout`: for how long a subscriber may be silent.
+    pub fn sender_timeout(&self) -> Option<Duration> {
+        self.settings.lock().effective().sender_timeout
     }
 
     /// Takes in what a subscriber says of itself.

@@ -1,6 +1,7 @@
 //! Streams of changes, as a subscriber sees them.
 
 mod forks;
+mod gaps;
 mod log;
 mod upkeep;
 mod versions;

@@ -37,7 +37,7 @@ async fn a_subscriber_is_sent_the_net_effect_of_each_transaction() {
         "BEGIN",
         "D t K:1,-,-",
         "U t N:3,d,-",
-        "RELATION public.log n (line)",
+        "RELATION public.log d (line)",
         "I log N:x",
         "COMMIT",
     ];
