@@ -6,13 +6,13 @@ use bytes::Bytes;
 use meridian_types::{Duration, Timestamp};
 
 use crate::folder::Folder;
-use crate::manifest::{File, Manifest, Scope, is_backup_name};
+use crate::manifest::{File, Manifest, Scope};
 use crate::rows::{Block, FileIndex, TRAILER, index_start};
-use crate::{BackupError, Result};
+use crate::{BackupError, Result, Survey};
 
 /// A chain is continued for so long. Then a new one begins, so that old ones can go and restoring stays quick.
 pub const BASE_EVERY: Duration = Duration::from_secs(7 * 86_400);
-const MANIFEST: &str = "/manifest";
+pub(crate) const MANIFEST: &str = "/manifest";
 /// The first file of a backup: a folder that has it is the one that the job has begun in.
 const BEGUN: &str = "/begun";
 /// The last line of that file once the manifest is written. It tells a lost manifest from one that is yet to come.
@@ -64,46 +64,13 @@ impl Found {
 /// # Errors
 /// The folder can't be read.
 pub async fn backups(folder: &dyn Folder) -> Result<Vec<Found>> {
-    let files = folder.list("").await?;
-    let mut found = Vec::new();
-    let mut last = String::new();
-    for (name, _) in &files {
-        // Backups in folders further down are those of other addresses.
-        let is_backup = |path: &str| path.split('/').map(is_backup_name).eq([true, true]);
-        let Some((path, _)) = name.rsplit_once('/').filter(|(path, _)| is_backup(path)) else { continue };
-        if path == last {
-            continue;
-        }
-        last = path.to_owned();
-        let manifest = format!("{path}{MANIFEST}");
-        let is_listed = files.binary_search_by(|(name, _)| name.cmp(&manifest)).is_ok();
-        if !is_listed && !is_completed(folder, path).await? {
-            found.push(Found::Unfinished { folder: last.clone() });
-            continue;
-        }
-        match read(folder, &manifest).await {
-            Ok(manifest) if manifest.folder() == path => found.push(Found::Whole(Box::new(manifest))),
-            // A copy under another name: the files that it names lie elsewhere.
-            Ok(_) => {}
-            // Its chain is being removed.
-            Err(BackupError::Missing { .. }) if !is_completed(folder, path).await? => {}
-            Err(
-                error @ (BackupError::Missing { .. }
-                | BackupError::Damaged { .. }
-                | BackupError::Format { .. }),
-            ) => found.push(Found::Damaged { folder: last.clone(), error }),
-            // Nothing is known of the backup, and an older one must not pass for the newest.
-            Err(error) => return Err(error),
-        }
-    }
-    found.sort_by(|a, b| a.place().1.cmp(b.place().1));
-    Ok(found)
+    Survey::list(folder, "").await?.read_all(folder).await
 }
 
-async fn is_completed(folder: &dyn Folder, path: &str) -> Result<bool> {
+pub(crate) async fn is_completed(folder: &dyn Folder, path: &str) -> Result<bool> {
     match folder.get(&format!("{path}{BEGUN}")).await {
         Ok(text) => Ok(text.ends_with(COMPLETED.as_bytes())),
-        Err(BackupError::Missing { .. }) => Ok(false),
+        Err(BackupError::Missing { .. } | BackupError::Archived { .. }) => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -154,7 +121,7 @@ pub async fn check_sizes(folder: &dyn Folder, chain: &[Manifest]) -> Result<()> 
     Ok(())
 }
 
-async fn read(folder: &dyn Folder, name: &str) -> Result<Manifest> {
+pub(crate) async fn read(folder: &dyn Folder, name: &str) -> Result<Manifest> {
     Manifest::from_bytes(&folder.full_name(name), &folder.get(name).await?)
 }
 

@@ -36,6 +36,12 @@ pub enum BackupError {
         /// What the store says.
         detail: String,
     },
+    /// The store keeps a file in a class from which it cannot be read at once.
+    #[error("\"{name}\" is archived")]
+    Archived {
+        /// Its full name.
+        name: String,
+    },
     /// A folder or a file is not there.
     #[error("\"{name}\" does not exist")]
     Missing {

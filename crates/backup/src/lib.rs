@@ -23,6 +23,7 @@ mod manifest;
 mod plan;
 mod provenance;
 mod rows;
+mod survey;
 mod written;
 
 pub use chain::{
@@ -38,6 +39,7 @@ pub use manifest::{
 pub use plan::{Attempt, BackupPlan, PlanError, RestorePlan, SchedulePlan};
 pub use provenance::Provenance;
 pub use rows::{FileIndex, Position, RowsWriter};
+pub use survey::Survey;
 pub use written::{check_written, remove_unfinished};
 
 /// Results of this crate.

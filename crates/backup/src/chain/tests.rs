@@ -262,3 +262,41 @@ async fn a_chain_with_a_missing_or_short_file_is_noticed_by_its_list() {
     folder.delete(&name).await.unwrap();
     assert_eq!(check_sizes(&folder, &all[..2]).await, Err(BackupError::Missing { name }));
 }
+
+#[tokio::test]
+async fn a_survey_reads_the_chains_that_may_have_the_best_backup() {
+    let folder = Memory::default();
+    let name = |at: u64| crate::backup_name(Timestamp::from_nanos(day(at)), 1);
+    for at in [1, 8, 15] {
+        let first = write(&folder, &name(at), None, day(at), &Rows::new()).await;
+        write(&folder, &name(at + 2), Some(&first), day(at + 2), &Rows::new()).await;
+    }
+    let read = async |since: u64, at: Option<u64>, is_wanted: bool, suits_until: u64| {
+        let mut survey = Survey::list(&folder, "").await.unwrap();
+        let times = (Timestamp::from_nanos(day(since)), at.map(|at| Timestamp::from_nanos(day(at))));
+        survey.read_best(&folder, times, |_| is_wanted, |m| m.until <= day(suits_until)).await.unwrap();
+        survey.found().iter().map(|found| found.place().1.to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(read(0, None, true, 99).await, [15, 17].map(name));
+    assert_eq!(read(0, Some(9), true, 99).await, [8, 10].map(name));
+    assert_eq!(
+        read(0, None, true, 10).await,
+        [8, 10, 15, 17].map(name),
+        "the newest chain lacks what is named"
+    );
+    assert_eq!(read(5, None, false, 99).await, [10, 17].map(name), "one manifest shows what a chain is of");
+}
+
+#[tokio::test]
+async fn a_backup_that_has_a_manifest_or_may_get_one_is_not_removed() {
+    let (folder, [_, second, _]) = two_chains().await;
+    let plan =
+        crate::BackupPlan { chain: second.chain.clone(), name: second.name.clone(), ..Default::default() };
+    crate::remove_unfinished(&folder, &plan).await.unwrap();
+    folder.delete(&format!("{}/manifest", plan.folder())).await.unwrap();
+    crate::remove_unfinished(&folder, &crate::BackupPlan { is_sealed: true, ..plan.clone() }).await.unwrap();
+    assert_eq!(crate::check_written(&folder, &second).await, Ok(()));
+    crate::remove_unfinished(&folder, &plan).await.unwrap();
+    assert_eq!(folder.list(&plan.folder()).await.unwrap(), []);
+    assert!(matches!(crate::check_written(&folder, &second).await, Err(BackupError::Missing { .. })));
+}

@@ -67,6 +67,7 @@ const DENIED: &[&str] = &[
     "InvalidToken",
     "SignatureDoesNotMatch",
 ];
+const ARCHIVED: &[&str] = &["BlobArchived", "BlobBeingRehydrated", "InvalidObjectState"];
 const NO_BUCKET: &[&str] = &["ContainerNotFound", "NoSuchBucket"];
 
 fn read_error(name: &str, error: &Error) -> BackupError {
@@ -77,6 +78,9 @@ fn read_error(name: &str, error: &Error) -> BackupError {
     let is_denied = matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. });
     if matches!(error, Error::NotFound { .. }) || NO_BUCKET.contains(&code) {
         return BackupError::Missing { name };
+    }
+    if ARCHIVED.contains(&code) {
+        return BackupError::Archived { name };
     }
     // What is around the store's message, or around the first cause, is about requests and attempts.
     // Azure adds lines with the request's number and time.

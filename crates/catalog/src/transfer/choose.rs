@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_datum::plain::element_of;
 use meridian_datum::{Result, SqlError, SqlState};
 
-use super::Carried;
+use super::{Carried, types};
 use crate::descriptor::{DatabaseDesc, TableDesc, TableRef};
 use crate::extensions::{Extension, needed_extension};
 use crate::foreign_key::ForeignKeyDesc;
 use crate::ids::{ColumnId, DatabaseId, FIRST_USER_OID, ObjectId, SchemaId, TableId};
 use crate::notes::Part;
-use crate::object::{Object, TypeDesc, TypeKind};
+use crate::object::{Object, TypeKind};
 use crate::references::{Bond, Reference};
 use crate::snapshot::{CatalogSnapshot, Relation};
 
@@ -354,14 +353,7 @@ impl<'a> Chooser<'a> {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
         if let (Object::Type(old), Object::Type(there)) = (object, &there) {
-            let element =
-                |of: &CatalogSnapshot, id: ObjectId| of.user_type(id.0).and_then(|ty| element_of(&ty.base()));
-            if !is_same(old, there) || element(self.old, old.head.id) != element(self.now, there.head.id) {
-                let message =
-                    format!("type \"{}\" already exists, and is another one than in the backup", head.name);
-                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
-                    .with_hint("Restore the whole database under another name."));
-            }
+            types::check_same((self.old, old), (self.now, there))?;
             self.choice.there.insert(old.array_oid, there.array_oid);
             self.choice.there.extend(old.relation().zip(there.relation()));
         }
@@ -378,20 +370,5 @@ impl<'a> Chooser<'a> {
         }
         let column = format!("{}.{}", self.name(of.0), name.unwrap_or_default());
         Err(undefined(&column, self.name(by)))
-    }
-}
-
-/// Whether values of one type are values of the other, with the same meaning.
-fn is_same(old: &TypeDesc, there: &TypeDesc) -> bool {
-    let fields =
-        |t: &TypeDesc| t.fields().iter().map(|f| (f.name.clone(), f.ty.to_string())).collect::<Vec<_>>();
-    match (&old.kind, &there.kind) {
-        (TypeKind::Enum(old), TypeKind::Enum(there)) => old.iter().all(|label| there.contains(label)),
-        (TypeKind::Domain(old), TypeKind::Domain(there)) => old.base.to_string() == there.base.to_string(),
-        (TypeKind::Range(old), TypeKind::Range(there)) => old.subtype == there.subtype,
-        // Their ranges are compared by `find`.
-        (TypeKind::Multirange(_), TypeKind::Multirange(_)) => true,
-        (TypeKind::Composite(_), TypeKind::Composite(_)) => fields(old) == fields(there),
-        _ => false,
     }
 }

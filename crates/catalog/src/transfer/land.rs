@@ -121,6 +121,7 @@ impl Landing {
             let new_name = rename.as_ref().and_then(|(_, name)| Some((*tables.first()?, name.as_str())));
             landing.find_names(now, new_name)?;
         }
+        landing.note_publications(carried, now);
         landing.find_roles(carried, now, *wanted == Wanted::Cluster);
         landing.find_owners(carried, now, owner);
         landing.find_open();
@@ -157,35 +158,16 @@ impl Landing {
         }
     }
 
-    /// Gives tables and what goes with them names that are free in their schemas. A table's own has to be; those of indexes and of
-    /// sequences may be others.
+    /// Gives tables and what goes with them names that are free in their schemas. The name of a table has to be free,
+    /// unless it is a partition or a child of one that gets a new name. Indexes and sequences may get others.
     fn find_names(&mut self, now: &CatalogSnapshot, new_name: Option<(TableId, &str)>) -> Result<()> {
-        let there = &self.choice.there;
+        let Choice { there, notices, .. } = &mut self.choice;
         let mut given: BTreeSet<(SchemaId, String)> = BTreeSet::new();
         let is_there = |schema: SchemaId, name: &str| {
             there.get(&schema.0).is_some_and(|schema| now.relation_in(SchemaId(*schema), name).is_some())
         };
-        let mut renamed = None;
-        for descriptor in &mut self.descriptors {
-            let Descriptor::Table(t) = descriptor else { continue };
-            if let Some((_, name)) = new_name.filter(|(id, _)| *id == t.id) {
-                renamed = Some((t.name.clone(), name.to_owned()));
-                t.name = name.to_owned();
-            }
-            if is_there(t.schema, &t.name) || !given.insert((t.schema, t.name.clone())) {
-                let message = format!("relation \"{}\" already exists", t.name);
-                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
-                    .with_hint("Restore it under another name: RESTORE TABLE ... FROM ... INTO new_name."));
-            }
-        }
-        let mut free = |schema: SchemaId, name: &mut String| {
-            // `t_pkey` of a table that is `u` now becomes `u_pkey`.
-            if let Some((old, new)) = &renamed
-                && let Some(rest) = name.strip_prefix(old.as_str()).filter(|rest| rest.starts_with('_'))
-            {
-                *name = format!("{new}{rest}");
-            }
-            let wish = std::mem::take(name);
+        // Takes the first free name that is `wish` or has a number after it.
+        let mut take = |schema: SchemaId, wish: &str| {
             let numbered = |n: u32| {
                 let number = if n == 0 { String::new() } else { n.to_string() };
                 let end = wish.floor_char_boundary(NAME_BYTES_MAX - number.len());
@@ -193,9 +175,50 @@ impl Landing {
             };
             let found = (0..)
                 .map(numbered)
-                .find(|name| !is_there(schema, name) && !given.contains(&(schema, name.clone())));
-            *name = found.expect("there are more numbers than relations");
-            given.insert((schema, name.clone()));
+                .find(|name| !is_there(schema, name) && given.insert((schema, name.clone())));
+            found.expect("there are more numbers than relations")
+        };
+        let tables = self.descriptors.iter_mut().filter_map(|descriptor| match descriptor {
+            Descriptor::Table(table) => Some(table),
+            _ => None,
+        });
+        let (named, parts): (Vec<_>, Vec<_>) =
+            tables.partition(|t| new_name.is_none_or(|(id, _)| id == t.id));
+        let mut renamed: Vec<(String, String)> = Vec::new();
+        for t in named {
+            if let Some((_, name)) = new_name {
+                renamed.push((std::mem::replace(&mut t.name, name.to_owned()), name.to_owned()));
+            }
+            if take(t.schema, &t.name) != t.name {
+                let message = format!("relation \"{}\" already exists", t.name);
+                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)
+                    .with_hint("Restore it under another name: RESTORE TABLE ... FROM ... INTO new_name."));
+            }
+        }
+        for t in parts {
+            // `log_2024` of a table that is `earlier` now becomes `earlier_2024`.
+            let wish = match renamed.first().filter(|_| is_there(t.schema, &t.name)) {
+                Some((old, new)) => match t.name.strip_prefix(old.as_str()) {
+                    Some(rest) => format!("{new}{rest}"),
+                    None => format!("{new}_{}", t.name),
+                },
+                None => t.name.clone(),
+            };
+            let name = take(t.schema, &wish);
+            if name != t.name {
+                notices.push(format!("table \"{}\" is restored as \"{name}\"", t.name));
+                renamed.push((std::mem::replace(&mut t.name, name.clone()), name));
+            }
+        }
+        let mut free = |schema: SchemaId, name: &mut String| {
+            // `t_pkey` of a table that is `u` now becomes `u_pkey`.
+            let is_of = |old: &str| name.strip_prefix(old).is_some_and(|rest| rest.starts_with('_'));
+            if let Some((old, new)) =
+                renamed.iter().filter(|(old, _)| is_of(old)).max_by_key(|(old, _)| old.len())
+            {
+                *name = format!("{new}{}", &name[old.len()..]);
+            }
+            *name = take(schema, name);
         };
         for descriptor in &mut self.descriptors {
             match descriptor {
@@ -214,6 +237,28 @@ impl Landing {
             }
         }
         Ok(())
+    }
+
+    /// Names the existing publications that will have restored tables. A restore logs no changes.
+    fn note_publications(&mut self, carried: &Carried, now: &CatalogSnapshot) {
+        let there = |id: u32| self.choice.there.get(&id).copied();
+        let homes = self.descriptors.iter().filter_map(|descriptor| match descriptor {
+            Descriptor::Table(table) if table.is_publishable() => Some(table.schema),
+            _ => None,
+        });
+        let homes: BTreeSet<SchemaId> = homes.collect();
+        let schemas: BTreeSet<SchemaId> = homes.iter().filter_map(|id| there(id.0).map(SchemaId)).collect();
+        let database = |id: &SchemaId| there(carried.snapshot.schema_by_id(*id)?.database.0).map(DatabaseId);
+        let databases: BTreeSet<DatabaseId> = homes.iter().filter_map(database).collect();
+        let publications = databases.into_iter().flat_map(|database| now.publications(database));
+        let covering =
+            publications.filter(|p| p.all_tables || p.schemas.iter().any(|id| schemas.contains(id)));
+        self.choice.notices.extend(covering.map(|p| {
+            let name = &p.head.name;
+            format!(
+                "publication \"{name}\" does not send the restored rows: its subscribers must copy the tables"
+            )
+        }));
     }
 
     /// Roles are known by their names. A backup of the whole cluster brings those that are not there.

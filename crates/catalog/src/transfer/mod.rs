@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `mod.rs` | the records of a backup, and the catalog that they were |
 //! | `choose.rs` | which of them are wanted, and what they need besides |
+//! | `types.rs` | whether an existing type can stand for one of the backup |
 //! | `land.rs` | the changes that make them, under other numbers and perhaps other names |
 //! | `roles.rs` | what roles that are there already get of the backup |
 //! | `renumber.rs` | a descriptor with other numbers |
@@ -14,6 +15,7 @@ mod renumber;
 mod roles;
 #[cfg(test)]
 mod tests;
+mod types;
 
 use std::collections::BTreeSet;
 

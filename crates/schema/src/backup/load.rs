@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_backup::{Folder, Layers, Manifest, RestorePlan, Scope, backups, chain_of, open};
+use meridian_backup::{Folder, Layers, Manifest, RestorePlan, Scope, Survey, chain_of, open};
 use meridian_catalog::{Carried, DatabaseId, JobPhase, Landing, TableId, Wanted};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
@@ -124,7 +124,8 @@ impl Origin {
         }
         let folder = open(&plan.place).await.map_err(file_error)?;
         let last = manifest(&*folder, &plan.backup).await?;
-        let found = backups(&*folder).await.map_err(file_error)?;
+        let survey = Survey::list(&*folder, &last.chain).await.map_err(file_error)?;
+        let found = survey.read_all(&*folder).await.map_err(file_error)?;
         let chain = chain_of(&*folder, &found, &last).map_err(file_error)?;
         let then = described(&folder, &chain, Timestamp::from_nanos(plan.moment)).await?;
         Ok(Origin::Backup(folder, chain, then))
@@ -157,7 +158,8 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     let last = origin.manifest();
     let carried = carried(last)?;
     let now = services.committed().await?;
-    let landing = Landing::new(&carried, &wanted(&plan), &now, &plan.owner)?;
+    let wanted = wanted(&plan);
+    let landing = Landing::new(&carried, &wanted, &now, &plan.owner)?;
     let mut numbers = Vec::with_capacity(landing.numbers());
     for _ in 0..landing.numbers() {
         numbers.push(services.allocate().await?);
@@ -228,6 +230,8 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());
     let mut changes = foreign_key::parents(&now, outside, TableId(0))?;
     let latest = services.committed().await?;
+    // Loading may have taken hours, in which a domain has got a constraint or the empty database a table.
+    Landing::new(&carried, &wanted, &latest, &heir)?;
     let of_roles = if is_copy { Vec::new() } else { landed.role_changes(&latest) };
     // A role that another session changes at this very moment is not overwritten: the job begins again.
     let planned_on = (!of_roles.is_empty()).then(|| latest.version());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_backup::{Folder, Found, backups, check, open};
+use meridian_backup::{BackupError, Folder, Found, Survey, backups, check, open};
 use meridian_catalog::Object;
 use meridian_datum::{Datum, Result};
 use meridian_exec::for_schema::timestamptz;
@@ -36,6 +36,7 @@ impl DdlServices {
                 count(m.bytes()),
                 timestamptz(m.reaches_back_to()),
             ],
+            Found::Damaged { folder, error: BackupError::Archived { .. } } => bare(folder, "archived"),
             Found::Damaged { folder, .. } => bare(folder, "damaged"),
             Found::Unfinished { folder } => bare(folder, "unfinished"),
         };
@@ -44,8 +45,8 @@ impl DdlServices {
 
     /// The newest backup of anything at a moment or before it.
     async fn newest(&self, folder: &Arc<dyn Folder>, at: Option<Timestamp>) -> Result<Picked<()>> {
-        let found = backups(&**folder).await.map_err(file_error)?;
-        self.pick(folder, &found, at, |_| true, |_| Ok(())).await
+        let mut survey = Survey::list(&**folder, "").await.map_err(file_error)?;
+        self.pick(folder, &mut survey, at, |_| true, |_| Ok(())).await
     }
 
     /// `SHOW BACKUP`: what a backup has.

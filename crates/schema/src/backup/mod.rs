@@ -53,8 +53,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_backup::{
-    BackupError, BackupPlan, Manifest, Scope, Step, backup_name, backups, chain_of, check_sizes, next_step,
-    open,
+    BASE_EVERY, BackupError, BackupPlan, Manifest, Scope, Step, Survey, backup_name, chain_of, check_sizes,
+    next_step, open,
 };
 use meridian_catalog::{CatalogSnapshot, Job, JobPhase, JobState, JobWork, Landing, TableId};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
@@ -87,6 +87,8 @@ fn file_error(e: BackupError) -> SqlError {
         }
         BackupError::Denied { .. } => SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
             .with_hint("The credentials are those of the nodes' environment."),
+        BackupError::Archived { .. } => SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("Have the store bring the files of the backup's chain back from its archive."),
         BackupError::Missing { name } => {
             let hint = match name.contains("://") {
                 true => "Buckets and containers are not made by themselves.",
@@ -143,8 +145,12 @@ impl DdlServices {
             let catalog = self.catalog.at(until).await.map_err(catalog_error)?;
             let (scope, databases, tables) = names.of_cluster(things, &catalog)?;
             let origin = self.origin().await?;
-            let found = backups(&*folder).await.map_err(file_error)?;
-            let next = next_step(&found, &origin, &scope, until);
+            let mut survey = Survey::list(&*folder, "").await.map_err(file_error)?;
+            let times = (until.saturating_sub(BASE_EVERY), Some(until));
+            let is_own = |m: &Manifest| m.origin == origin && m.covers() == scope;
+            survey.read_best(&*folder, times, is_own, |m| m.moment() < until).await.map_err(file_error)?;
+            let found = survey.found();
+            let next = next_step(found, &origin, &scope, until);
             let (next, provenance) = self.own_step(next, until).await?;
             let queued = self.queued(JobWork::Backup, None, "", &self.statement_text).await?;
             let name = backup_name(until, queued.id.get());
@@ -167,7 +173,7 @@ impl DdlServices {
             if let Step::After(last) = next
                 && !self.is_before_view(last.moment())
             {
-                let whole = async { check_sizes(&*folder, &chain_of(&*folder, &found, &last)?).await };
+                let whole = async { check_sizes(&*folder, &chain_of(&*folder, found, &last)?).await };
                 match whole.await {
                     Ok(()) => {
                         (plan.chain, plan.previous) = (last.chain.clone(), last.name.clone());
@@ -224,12 +230,13 @@ impl DdlServices {
             let (manifest, mut plan) = match (place, at) {
                 (Some(place), _) => {
                     let folder = open(place).await.map_err(file_error)?;
-                    let found = backups(&*folder).await.map_err(file_error)?;
-                    let database = pick::source_database(&found, names.database)?;
+                    let mut survey = Survey::list(&*folder, "").await.map_err(file_error)?;
+                    survey.read_heads(&*folder).await.map_err(file_error)?;
+                    let database = pick::source_database(survey.found(), names.database)?;
                     let is_of = |scope: &Scope| names::may_have(scope, things, &database);
                     let plan = |m: &Manifest| names.of_backup(things, name, m, &database, &now);
-                    let picked = self.pick(&folder, &found, at, is_of, plan).await?;
-                    self.note_histories(&found, picked.chain.last().unwrap_or(&picked.then)).await?;
+                    let picked = self.pick(&folder, &mut survey, at, is_of, plan).await?;
+                    self.note_histories(survey.found(), picked.chain.last().unwrap_or(&picked.then)).await?;
                     let is_unsaid = matches!(things, Things::Tables(all) if all.iter().any(|t| t.len() < 3));
                     if is_unsaid && database != names.database {
                         self.note(format!(

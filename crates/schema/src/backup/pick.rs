@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_backup::{Folder, Found, Manifest, Scope, backup_name, chain_of};
+use meridian_backup::{BackupError, Folder, Found, Manifest, Scope, Survey, backup_name, chain_of};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_types::Timestamp;
 
@@ -70,11 +70,14 @@ impl DdlServices {
     pub(super) async fn pick<T>(
         &self,
         folder: &Arc<dyn Folder>,
-        found: &[Found],
+        survey: &mut Survey,
         at: Option<Timestamp>,
         is_of: impl Fn(&Scope) -> bool,
         take: impl Fn(&Manifest) -> Result<T>,
     ) -> Result<Picked<T>> {
+        let (wanted, suits) = (|m: &Manifest| is_of(&m.covers()), |m: &Manifest| take(m).is_ok());
+        survey.read_best(&**folder, (Timestamp::ZERO, at), wanted, suits).await.map_err(file_error)?;
+        let found = survey.found();
         let all = candidates(found, at);
         let is_exact = |moment: Timestamp| at.is_some_and(|at| micros(at) == micros(moment));
         let (mut best, mut refusal, mut lacking) = (None, None, None);
@@ -113,6 +116,9 @@ impl DdlServices {
         let newer = found.iter().rev().filter(is_newer).filter(|found| may_have(found.place().0));
         for found in newer.filter(|_| !moment.is_some_and(is_exact)) {
             match found {
+                Found::Damaged { error: error @ BackupError::Archived { .. }, .. } if best.is_none() => {
+                    return Err(file_error(error.clone()));
+                }
                 Found::Damaged { error, .. } if at.is_none() || best.is_none() => {
                     return Err(file_error(error.clone()).with_hint(
                         "AS OF SYSTEM TIME names an older backup. SHOW BACKUPS IN '...' lists them.",
@@ -126,7 +132,11 @@ impl DdlServices {
         }
         let Some(best) = best else {
             // Where no backup is of what is named, the newest one says how it differs.
-            let refusal = refusal.or_else(|| take(all.first()?.0).err());
+            let newest = all.first().map(|(m, _)| *m).or_else(|| {
+                let began = |m: &&Manifest| at.is_none_or(|at| m.base <= at.as_nanos());
+                found.iter().filter_map(Found::whole).rfind(began)
+            });
+            let refusal = refusal.or_else(|| take(newest?).err());
             let refusal = refusal.unwrap_or_else(|| nothing(&**folder, at));
             return Err(match refusal.hint {
                 Some(_) => refusal,

@@ -3,7 +3,9 @@
 //! A schedule is a job that is queued until its next time. Whichever node finds it then runs its statement, removes chains that
 //! are too old, and queues it again.
 
-use meridian_backup::{BackupPlan, Found, SchedulePlan, backups, expired, open, remove};
+use meridian_backup::{
+    BackupPlan, Found, Manifest, RestorePlan, SchedulePlan, backups, check_sizes, expired, open, remove,
+};
 use meridian_catalog::{Job, JobError, JobPhase, JobState, JobWish, JobWork};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::timestamptz;
@@ -98,13 +100,7 @@ impl DdlServices {
             plan.map_err(|e| SqlError::internal(format!("the plan of a schedule can't be read: {e}")))?;
         let now = self.kv.now().map_err(sql_error)?.latest();
         let is_missed = error.is_some_and(is_away);
-        let mut error = error.map(JobError::from);
-        if error.is_none()
-            && plan.keep > 0
-            && let Err(e) = self.expire(&mine, &plan, now).await
-        {
-            error = Some(JobError::from(&e));
-        }
+        let error = error.map(JobError::from);
         let due = if plan.due == 0 { mine.start_at.unwrap_or(now).as_nanos() } else { plan.due };
         let plan = SchedulePlan { due, ..plan };
         let next = next_run(&plan, now, is_missed);
@@ -121,7 +117,22 @@ impl DdlServices {
                 ..stored.clone()
             })
         };
-        self.update_job(mine.id, queue).await.map(drop)
+        let before = self.update_job(mine.id, queue).await?;
+        // Only the runner that has recorded the end of this run removes chains, and not for a schedule that was stopped.
+        let may_expire = before.is_some_and(|job| is_ours(&job) && job.wish == JobWish::Run);
+        if may_expire
+            && error.is_none()
+            && plan.keep > 0
+            && let Err(failure) = self.expire(&mine, &plan, now).await
+        {
+            let report = |stored: &Job| {
+                let is_open = stored.claim == mine.claim && !stored.state.is_over();
+                is_open.then(|| Job { error: Some(JobError::from(&failure)), ..stored.clone() })
+            };
+            self.update_job(mine.id, report).await?;
+            return Err(failure);
+        }
+        Ok(())
     }
 
     /// Removes the chains of what a schedule has backed up that nobody needs to go back for so long.
@@ -137,12 +148,31 @@ impl DdlServices {
         let found: Vec<Found> = backups(&*folder).await.map_err(file_error)?;
         let found = self.history_owner(Timestamp::ZERO).await?.own_chains(found);
         let scope = last.scope.unwrap_or_default();
-        for chain in
-            expired(&found, &last.origin, &scope, now.saturating_sub(Duration::from_nanos(plan.keep)))
-        {
+        let since = now.saturating_sub(Duration::from_nanos(plan.keep));
+        let old = expired(&found, &last.origin, &scope, since);
+        // The chain that replaces the old ones must still have its full backup.
+        let is_heir = |m: &&Manifest| {
+            m.previous.is_empty() && m.origin == last.origin && m.covers() == scope && m.moment() <= since
+        };
+        if let Some(heir) = found.iter().filter_map(Found::whole).rfind(is_heir).filter(|_| !old.is_empty()) {
+            check_sizes(&*folder, std::slice::from_ref(heir)).await.map_err(file_error)?;
+        }
+        let jobs = self.jobs().await?;
+        for chain in old.into_iter().filter(|chain| !jobs.iter().any(|job| uses(job, chain))) {
             remove(&*folder, &chain).await.map_err(file_error)?;
         }
         Ok(())
+    }
+}
+
+/// `true` if an unfinished job continues the chain, or restores from it. The chain then stays until a later run.
+fn uses(job: &Job, chain: &str) -> bool {
+    let is_restored = |plan: RestorePlan| plan.backup.split('/').next() == Some(chain);
+    match job.work {
+        _ if job.state.is_over() => false,
+        JobWork::Backup => BackupPlan::from_bytes(&job.plan).is_ok_and(|plan| plan.chain == chain),
+        JobWork::Restore => RestorePlan::from_bytes(&job.plan).is_ok_and(is_restored),
+        _ => false,
     }
 }
 

@@ -98,7 +98,9 @@ pub(crate) async fn remove_failed(services: &DdlServices, id: JobId) {
             }
         }
         Ok(_) => {}
-        Err(error) => tracing::warn!(%error, job = id.get(), "the end of a backup is unknown, and its files stay"),
+        Err(error) => {
+            tracing::warn!(%error, job = id.get(), "the end of a backup is unknown, and its files stay")
+        }
     }
 }
 

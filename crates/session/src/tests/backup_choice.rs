@@ -155,3 +155,56 @@ async fn a_restored_table_has_its_own_grants_and_not_the_default_ones() {
         "select has_table_privilege('clerk', 'a', 'select'), has_table_privilege('guest', 'a', 'select')";
     says(&mut shop, rights, "t | f").await;
 }
+
+#[tokio::test]
+async fn restored_rows_that_a_publication_will_not_send_are_named() {
+    let (world, place) = (World::new().await, Place::new("backup-unsent"));
+    let (mut shop, url) = (database(&world, "shop").await, place.url());
+    run(&mut shop, &format!("backup database shop into {url}")).await;
+    run(&mut shop, "create schema other; create publication s for tables in schema other").await;
+    let said = run(&mut shop, &format!("restore table accounts from {url} into a")).await;
+    assert!(!said.contains("publication"), "{said}");
+    says(&mut shop, &format!("restore table accounts from {url} into other.a"), "\"s\" does not send").await;
+    run(&mut world.session().await, "create publication e for all tables").await;
+    says(&mut shop, &format!("restore database shop from {url} into defaultdb"), "\"e\" does not send").await;
+}
+
+#[tokio::test]
+async fn a_table_is_not_restored_under_a_constraint_that_its_values_have_not_met() {
+    let (world, place) = (World::new().await, Place::new("backup-domains"));
+    let (mut session, url) = (world.session().await, place.url());
+    let schema = "create domain amount as int check (value < 9); create domain price as amount;
+                  create type line as (p price[]); create table t (l line); insert into t values (row('{-5}'))";
+    run(&mut session, schema).await;
+    run(&mut session, &format!("backup table t into {url}")).await;
+    run(&mut session, "drop table t").await;
+    let restore = format!("restore table t from {url}");
+    for (add, drop) in
+        [("add constraint c check (value > 0)", "drop constraint c"), ("set not null", "drop not null")]
+    {
+        run(&mut session, &format!("alter domain amount {add}")).await;
+        says(&mut session, &restore, "domain \"amount\" has a constraint").await;
+        run(&mut session, &format!("alter domain amount {drop}")).await;
+    }
+    run(&mut session, "alter domain amount add check (value > 0) not valid").await;
+    run(&mut session, &restore).await;
+}
+
+#[tokio::test]
+async fn partitions_and_children_get_free_names_beside_the_original() {
+    let (world, place) = (World::new().await, Place::new("backup-beside"));
+    let (mut session, url) = (world.session().await, place.url());
+    let schema = "create table log (k int primary key) partition by range (k);
+                  create table log_low partition of log for values from (0) to (9) partition by list (k);
+                  create table one partition of log_low for values in (1); insert into log values (1);
+                  create table animal (n int); create table dog () inherits (animal); insert into dog values (7)";
+    run(&mut session, schema).await;
+    run(&mut session, &format!("backup table log, animal into {url}")).await;
+    says(&mut session, &format!("restore table log from {url} into old"), "is restored as \"old_low\"").await;
+    says(&mut session, "select tableoid::regclass, k from old", "old_one | 1").await;
+    says(&mut session, "insert into old values (1)", "\"old_one_pkey\"").await;
+    run(&mut session, &format!("restore table animal from {url} into beast")).await;
+    says(&mut session, "select tableoid::regclass, n from beast", "beast_dog | 7").await;
+    run(&mut session, "alter table log rename to present").await;
+    says(&mut session, &format!("restore table log from {url}"), "ERROR 42P07").await;
+}

@@ -173,7 +173,8 @@ impl Store {
                 let (first, last): (usize, usize) = (first.parse().unwrap(), last.parse().unwrap());
                 let last = last.min(file.len() - 1);
                 let header = format!("{known}Content-Range: bytes {first}-{last}/{}\r\n", file.len());
-                let status = if self.is_lax.load(Ordering::SeqCst) { "200 OK" } else { "206 Partial Content" };
+                let status =
+                    if self.is_lax.load(Ordering::SeqCst) { "200 OK" } else { "206 Partial Content" };
                 (status, header, file[first..=last].to_vec())
             }
             other => panic!("no folder needs {other}"),

@@ -1,0 +1,164 @@
+//! Finds the backups of a location, and reads only the manifests that a statement needs.
+//!
+//! The list of files tells the chains and the moments of their backups, because both are in the folders' names. So old
+//! chains cost a statement little, and they may be archived.
+
+use std::collections::BTreeMap;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use meridian_types::{Duration, Timestamp};
+
+use crate::chain::{Found, MANIFEST, is_completed, read};
+use crate::manifest::{backup_name, is_backup_name};
+use crate::{BackupError, Folder, Manifest, Result};
+
+/// Manifests that are read at a time.
+const READS: usize = 16;
+
+/// A folder that is named like a backup.
+#[derive(Debug)]
+struct Listed {
+    name: String,
+    has_manifest: bool,
+    is_read: bool,
+}
+
+/// The backups of a location, and what has been read of them.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// By the names of their chains, each oldest first.
+    chains: BTreeMap<String, Vec<Listed>>,
+    found: Vec<Found>,
+}
+
+impl Survey {
+    /// Lists one chain, or the whole location if `chain` is empty. No manifest is read.
+    ///
+    /// # Errors
+    /// The folder cannot be read.
+    pub async fn list(folder: &dyn Folder, chain: &str) -> Result<Survey> {
+        let mut survey = Survey::default();
+        for (path, _) in folder.list(chain).await? {
+            // Backups in folders further down are those of other addresses.
+            let [chain, name, file] = path.split('/').collect::<Vec<_>>()[..] else { continue };
+            if !is_backup_name(chain) || !is_backup_name(name) {
+                continue;
+            }
+            let (listed, has_manifest) =
+                (survey.chains.entry(chain.to_owned()).or_default(), *file == MANIFEST[1..]);
+            match listed.last_mut().filter(|last| last.name == name) {
+                Some(last) => last.has_manifest |= has_manifest,
+                None => listed.push(Listed { name: name.to_owned(), has_manifest, is_read: false }),
+            }
+        }
+        Ok(survey)
+    }
+
+    /// The backups that have been read, oldest first.
+    pub fn found(&self) -> &[Found] {
+        &self.found
+    }
+
+    /// Reads every listed backup.
+    ///
+    /// # Errors
+    /// The folder cannot be read.
+    pub async fn read_all(mut self, folder: &dyn Folder) -> Result<Vec<Found>> {
+        self.read(folder, None, false).await?;
+        Ok(self.found)
+    }
+
+    /// Reads the last manifest of each chain, which tells what the chain is of.
+    ///
+    /// # Errors
+    /// The folder cannot be read.
+    pub async fn read_heads(&mut self, folder: &dyn Folder) -> Result<()> {
+        self.read(folder, None, true).await
+    }
+
+    /// Reads the chains that may have the best backup for a moment: the newest one up to `at` that `suits`, or one whose
+    /// history covers `at`. A chain is left out if it began before `since`, or if a manifest shows that it is not `wanted`.
+    ///
+    /// # Errors
+    /// The folder cannot be read.
+    pub async fn read_best(
+        &mut self,
+        folder: &dyn Folder,
+        (since, at): (Timestamp, Option<Timestamp>),
+        wanted: impl Fn(&Manifest) -> bool,
+        suits: impl Fn(&Manifest) -> bool,
+    ) -> Result<()> {
+        // Clients name moments in microseconds.
+        let end = at.filter(|at| *at < Timestamp::MAX.saturating_sub(Duration::from_secs(1)));
+        let end = end.map(|at| backup_name(at + Duration::from_micros(1), 0));
+        let first = backup_name(since, 0);
+        let mut offers: Vec<(String, String)> = Vec::new();
+        for (chain, listed) in &self.chains {
+            let Some(last) = listed.last() else { continue };
+            if *chain >= first && end.as_ref().is_none_or(|end| chain < end) {
+                let latest = end.as_ref().map_or(&last.name, |end| end.min(&last.name));
+                offers.push((latest.clone(), chain.clone()));
+            }
+        }
+        offers.sort_unstable();
+        let mut best = String::new();
+        while let Some((_, chain)) = offers.pop().filter(|(latest, _)| *latest > best) {
+            self.read(folder, Some(&chain), true).await?;
+            if self.manifests(&chain).any(|manifest| !wanted(manifest)) {
+                continue;
+            }
+            self.read(folder, Some(&chain), false).await?;
+            let is_good = |m: &&Manifest| at.is_none_or(|at| m.moment() <= at) && suits(m);
+            if let Some(manifest) = self.manifests(&chain).rfind(is_good) {
+                best = best.max(manifest.name.clone());
+            }
+        }
+        Ok(())
+    }
+
+    fn manifests<'a>(&'a self, chain: &'a str) -> impl DoubleEndedIterator<Item = &'a Manifest> {
+        self.found.iter().filter_map(Found::whole).filter(move |manifest| manifest.chain == chain)
+    }
+
+    /// Reads the unread backups of one chain or of all. With `only_head`, just the last one that has a manifest.
+    async fn read(&mut self, folder: &dyn Folder, only: Option<&str>, only_head: bool) -> Result<()> {
+        let mut unread = Vec::new();
+        for (chain, listed) in &mut self.chains {
+            if only.is_some_and(|only| only != chain) {
+                continue;
+            }
+            let head = listed.iter().rposition(|backup| backup.has_manifest).unwrap_or(listed.len() - 1);
+            for (at, backup) in listed.iter_mut().enumerate() {
+                if (!only_head || at == head) && !std::mem::replace(&mut backup.is_read, true) {
+                    unread.push(read_backup(folder, format!("{chain}/{}", backup.name), backup.has_manifest));
+                }
+            }
+        }
+        let found: Vec<Option<Found>> = stream::iter(unread).buffered(READS).try_collect().await?;
+        self.found.extend(found.into_iter().flatten());
+        self.found.sort_by(|a, b| a.place().1.cmp(b.place().1));
+        Ok(())
+    }
+}
+
+/// `None` for a folder that is no backup after all.
+async fn read_backup(folder: &dyn Folder, path: String, has_manifest: bool) -> Result<Option<Found>> {
+    if !has_manifest && !is_completed(folder, &path).await? {
+        return Ok(Some(Found::Unfinished { folder: path }));
+    }
+    match read(folder, &format!("{path}{MANIFEST}")).await {
+        Ok(manifest) if manifest.folder() == path => Ok(Some(Found::Whole(Box::new(manifest)))),
+        // A copy under another name: the files that it names lie elsewhere.
+        Ok(_) => Ok(None),
+        // Its chain is being removed.
+        Err(BackupError::Missing { .. }) if !is_completed(folder, &path).await? => Ok(None),
+        Err(
+            error @ (BackupError::Missing { .. }
+            | BackupError::Damaged { .. }
+            | BackupError::Format { .. }
+            | BackupError::Archived { .. }),
+        ) => Ok(Some(Found::Damaged { folder: path, error })),
+        // Nothing is known of the backup, and an older one must not pass for the newest.
+        Err(error) => Err(error),
+    }
+}
