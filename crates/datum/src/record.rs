@@ -24,7 +24,7 @@ enum Form {
 impl RecordValue {
     /// A row that knows the name and the type of each field.
     pub fn described(values: Vec<Datum>, fields: &[(Arc<str>, DataType)]) -> RecordValue {
-        let field = |(name, ty): &(Arc<str>, DataType)| Field { name: name.to_string(), ty: ty.of_values() };
+        let field = |(name, ty): &(Arc<str>, DataType)| Field::new(&**name, ty.of_values());
         let ty = DataType::record_of(fields.iter().map(field).collect());
         RecordValue(Form::Described(Arc::new((values, ty))))
     }
