@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use meridian_kv_api::Kv;
 use meridian_stream::Lsn;
 use meridian_types::{ClusterVersion, Gate};
 
