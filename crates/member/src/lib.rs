@@ -31,6 +31,7 @@ pub use bootstrap::{SYSTEM_GROUP, USER_GROUP, number, requests};
 pub use copies::{Copies, describe_logs};
 pub use member::{Member, MemberConfig};
 pub use meridian_kv::nodes::Decommissioned;
+pub use policy::REGIONS_TO_SURVIVE;
 pub use versions::{folder_version, raise_folder};
 
 /// Why a node may not take part in its cluster.

@@ -6,16 +6,23 @@
 //! ```
 //! A shard has one policy, so shards are split where that of one table ends and another one begins. Until then a shard
 //! with several has none, and its replicas stay where they are.
+//!
+//! No table can be used without the system shard, so its policy follows from all the others.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_catalog::{
     CatalogSnapshot, DatabaseDesc, Locality, Part, Placement, Regions, Survival, TableDesc,
 };
 use meridian_keys::change_log::Lane;
-use meridian_keys::{Direction, IndexId, KeyBuilder, TableId, index_span, pieces, table_span};
+use meridian_keys::large_object::Space;
+use meridian_keys::{Direction, IndexId, KeyBuilder, TableId, index_span, pieces, system_span, table_span};
 use meridian_placement::{Policy, Votes};
 use meridian_types::{Key, Span};
+
+/// Voters in fewer regions can't survive the loss of each one.
+pub const REGIONS_TO_SURVIVE: usize = 3;
 
 /// The policies of all tables, in the order of their keys.
 #[derive(Debug, Default)]
@@ -127,6 +134,32 @@ fn lanes(database: &DatabaseDesc) -> impl Iterator<Item = (Span, Policy)> {
     })
 }
 
+/// The large objects of a database. They lie where its tables do by default.
+fn large_objects(database: &DatabaseDesc) -> Option<(Span, Policy)> {
+    let regional = database.notes.regions.as_ref().map(|regions| policy(regions, &Locality::Regional(None)));
+    let placement = database.notes.placements.get(&Part::Whole).cloned().unwrap_or_default();
+    let wanted = placed(regional.unwrap_or_default(), placement);
+    (wanted != Policy::default()).then(|| (Space::of(database.id.0).span(), wanted))
+}
+
+/// The policy of the system shard, which survives whatever another shard is to survive.
+///
+/// It has the most votes that any policy asks for. Its voters spread over all regions that are named, also by databases
+/// that only survive a zone: their tables must not fail with a region that is not their home.
+fn of_system<'a>(
+    others: impl Iterator<Item = &'a Policy> + Clone,
+    of_databases: impl Iterator<Item = &'a String>,
+) -> Policy {
+    let named = others.clone().flat_map(|policy| policy.home.iter().chain(&policy.spread));
+    let mut spread: BTreeSet<String> = named.chain(of_databases).cloned().collect();
+    if spread.len() < REGIONS_TO_SURVIVE {
+        spread.clear();
+    }
+    let most = others.filter_map(|policy| policy.votes).map(|votes| votes.voters + votes.witnesses).max();
+    let votes = most.filter(|most| *most > meridian_kv::VOTERS).map(|voters| Votes { voters, witnesses: 0 });
+    Policy { readers: spread.clone(), spread, votes, ..Policy::default() }
+}
+
 impl Policies {
     pub(crate) fn new(catalog: &CatalogSnapshot) -> Self {
         // Most clusters have none, and tables may be many.
@@ -144,15 +177,17 @@ impl Policies {
         let publishing = catalog
             .databases()
             .filter(|d| catalog.logs_changes() && catalog.publications(d.id).next().is_some());
-        for (span, wanted) in
-            stored.flat_map(|table| parts(catalog, table)).chain(publishing.flat_map(|d| lanes(d)))
-        {
+        let of_databases =
+            publishing.flat_map(|d| lanes(d)).chain(catalog.databases().filter_map(|d| large_objects(d)));
+        for (span, wanted) in stored.flat_map(|table| parts(catalog, table)).chain(of_databases) {
             let shared = known.iter().find(|policy| ***policy == wanted).cloned().unwrap_or_else(|| {
                 known.push(Arc::new(wanted));
                 known[known.len() - 1].clone()
             });
             tables.push((span, shared));
         }
+        let regions = catalog.databases().filter_map(|d| d.notes.regions.as_ref()).flat_map(|r| &r.all);
+        tables.push((system_span(), Arc::new(of_system(known.iter().map(|policy| &**policy), regions))));
         tables.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
         Policies { tables }
     }
@@ -222,6 +257,32 @@ mod tests {
         let database = DatabaseDesc { id: Default::default(), name: "d".into(), owner: "o".into(), notes };
         assert!(lanes(&database).all(|(_, policy)| policy.spread.len() == 3));
         assert_eq!(lanes(&database).filter_map(|(_, policy)| policy.home).collect::<String>(), "aaabbbcc");
+    }
+
+    #[test]
+    fn large_objects_survive_what_their_database_does() {
+        let database = |regions| {
+            let notes = meridian_catalog::Notes { regions, ..Default::default() };
+            DatabaseDesc { id: Default::default(), name: "d".into(), owner: "o".into(), notes }
+        };
+        assert_eq!(large_objects(&database(None)), None);
+        let (_, policy) = large_objects(&database(Some(regions(Survival::Region)))).unwrap();
+        assert_eq!((policy.home.as_deref(), policy.spread.len()), (Some("a"), 3));
+    }
+
+    #[test]
+    fn the_system_shard_survives_what_any_shard_does() {
+        let home = |region: &str| Policy { home: Some(region.into()), ..Policy::default() };
+        let of = |others: &[Policy]| of_system(others.iter(), std::iter::empty());
+        assert_eq!(of(&[home("a"), home("b")]), Policy::default(), "one of two regions has a majority");
+        let spread = of(&[home("a"), home("b"), home("c")]);
+        assert_eq!((spread.spread.len(), &spread.home), (3, &None));
+        assert_eq!(of(&[policy(&regions(Survival::Region), &Locality::Regional(None))]), spread);
+        assert_eq!(of_system([home("a")].iter(), regions(Survival::Zone).all.iter()), spread);
+        let votes =
+            |voters, witnesses| Policy { votes: Some(Votes { voters, witnesses }), ..Policy::default() };
+        assert_eq!(of(&[votes(3, 0), votes(4, 1)]), votes(5, 0));
+        assert_eq!(of(&[votes(2, 1)]), Policy::default());
     }
 
     #[test]

@@ -12,7 +12,7 @@ const HAND_OVERS_MAX: usize = 16;
 
 impl Policy {
     pub(crate) fn names_regions(&self) -> bool {
-        self.home.is_some() || !self.readers.is_empty()
+        self.home.is_some() || !self.spread.is_empty() || !self.readers.is_empty()
     }
 
     /// Whether it says anything. Otherwise the members are those that somebody has chosen by hand.
@@ -23,14 +23,13 @@ impl Policy {
     /// How many members that vote are in regions where the policy does not want them, or wants fewer. More where none can
     /// lead at home.
     pub(crate) fn astray<'a>(&self, members: impl Iterator<Item = (&'a str, MemberKind)> + Clone) -> usize {
-        let Some(home) = &self.home else { return 0 };
         let regions = members.clone().map(|(region, _)| region);
         let in_region = |region: &str| regions.clone().filter(|r| *r == region).count();
         let voters = regions.clone().count();
-        let is_led = members.clone().any(|(region, kind)| region == home && kind.holds_data());
-        let unled = usize::from(voters > 0 && !is_led);
+        let is_led = |home: &str| members.clone().any(|(region, kind)| region == home && kind.holds_data());
+        let unled = usize::from(voters > 0 && !self.home.as_deref().is_none_or(is_led));
         if self.spread.is_empty() {
-            return voters - in_region(home) + unled;
+            return self.home.as_deref().map_or(0, |home| voters - in_region(home) + unled);
         }
         // Without these the others are a quorum, where there are enough regions for that.
         let most = (voters.saturating_sub(1) / 2).max(voters.div_ceil(self.spread.len()));

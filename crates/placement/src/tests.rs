@@ -404,3 +404,17 @@ fn a_copy_gets_its_replica_and_keeps_it_while_it_is_lost() {
     let voting = cluster(&format!("{nodes} 1 2 5 copy=5"));
     assert!(voting.leaves_replica(&voting.next(Timestamp::from_nanos(1)).unwrap()));
 }
+
+#[test]
+fn voters_spread_over_regions_without_a_home() {
+    let nodes = "
+        node 1 a/a1/m1 live 50
+        node 2 a/a2/m2 live 50
+        node 3 a/a3/m3 live 50
+        node 4 b/b1/m4 live 50
+        node 5 c/c1/m5 live 50";
+    let of = |members: &str| next(&format!("{nodes}\n shard 1 1 {members} spread=a,b,c"));
+    assert_eq!(of("1 2 3"), "1: 1 -> 4, Astray");
+    assert_eq!(of("2 3 4"), "1: 2 -> 5, Astray");
+    assert_eq!(of("5 3 4"), "nothing");
+}

@@ -57,7 +57,7 @@ pub struct NodeView {
 /// Which replicas a shard is to have, and where. The default leaves them as they are, anywhere.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Policy {
-    /// The region of the leader, and of the voters where `spread` is empty.
+    /// The region of the leader, and of the voters where `spread` is empty. Without it any voter may lead.
     pub home: Option<String>,
     /// Regions over which the voters are spread so that those outside of any one region are a quorum.
     pub spread: BTreeSet<String>,

@@ -1,9 +1,10 @@
 //! The cluster as JSON: what the console draws and what `status --json` prints.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_keys::Pretty;
 use meridian_kv::VOTERS;
+use meridian_member::{REGIONS_TO_SURVIVE, SYSTEM_GROUP};
 use meridian_rpc::admin::{DiskStatus, NodeAddress, NodeStatus};
 use meridian_shard::beats::Room;
 use meridian_shard::{ReplicaStatus, ShardDescriptor};
@@ -157,6 +158,21 @@ pub(super) fn too_few_votes(shard: &ShardDescriptor, nodes: usize) -> Option<usi
     (votes < VOTERS && nodes >= VOTERS).then_some(votes)
 }
 
+/// The region whose loss would stop the system shard, although the voters of other shards lie in enough regions for it to
+/// survive.
+fn vital_region<'a>(nodes: &'a [Seen], shards: &BTreeMap<u64, &ReplicaStatus>) -> Option<&'a str> {
+    let region_of: BTreeMap<_, _> =
+        nodes.iter().map(|seen| (seen.address.node, seen.address.region.as_str())).collect();
+    let regions = |shard: &ReplicaStatus| -> Vec<&'a str> {
+        let voters = shard.descriptor.replicas.iter().filter(|(_, kind)| kind.votes());
+        voters.filter_map(|(node, _)| region_of.get(node).copied()).collect()
+    };
+    let used: BTreeSet<&str> = shards.values().flat_map(|shard| regions(shard)).collect();
+    let system = regions(shards.get(&SYSTEM_GROUP.get())?);
+    let is_vital = |region: &&str| 2 * system.iter().filter(|r| *r == region).count() >= system.len();
+    system.iter().copied().find(is_vital).filter(|_| used.len() >= REGIONS_TO_SURVIVE)
+}
+
 /// What an operator should look at.
 fn alerts(nodes: &[Seen], shards: &BTreeMap<u64, &ReplicaStatus>) -> Vec<String> {
     let mut alerts = Vec::new();
@@ -185,6 +201,9 @@ fn alerts(nodes: &[Seen], shards: &BTreeMap<u64, &ReplicaStatus>) -> Vec<String>
                 .push(format!("shard {group} has {votes} of {VOTERS} voters: the loss of one node stops it"));
         }
     }
+    alerts.extend(vital_region(nodes, shards).map(|region| {
+        format!("the system shard does not survive the loss of region {region}, and all regions need it")
+    }));
     alerts
 }
 
@@ -235,6 +254,23 @@ pub(super) mod tests {
         assert!(alerts(3, &[1, 2]).contains("shard 1 has 2 of 3 voters"));
         assert!(!alerts(3, &[1, 2, 3]).contains("voters"));
         assert!(!alerts(1, &[1]).contains("voters"));
+    }
+
+    #[test]
+    fn a_system_shard_in_one_region_is_an_alert_beside_shards_in_three() {
+        let seen = |(n, region): (u32, &str)| Seen {
+            address: NodeAddress { region: region.into(), ..address(n) },
+            status: None,
+        };
+        let nodes = [(1, "us"), (2, "us"), (3, "us"), (4, "eu"), (5, "asia")].map(seen);
+        let vital = |system: &[u32], other: &[u32]| {
+            let (system, other) = (led_by_one(system), led_by_one(other));
+            vital_region(&nodes, &BTreeMap::from([(SYSTEM_GROUP.get(), &system), (7, &other)]))
+        };
+        assert_eq!(vital(&[1, 2, 3], &[1, 4, 5]), Some("us"));
+        assert_eq!(vital(&[1, 2, 4], &[1, 4, 5]), Some("us"));
+        assert_eq!(vital(&[1, 4, 5], &[1, 2, 3]), None);
+        assert_eq!(vital(&[1, 2, 3], &[1, 2, 4]), None, "two regions allow no better");
     }
 
     #[test]
