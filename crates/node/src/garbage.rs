@@ -7,14 +7,20 @@
 //! ```
 //! Invariant: a compaction uses no horizon before the replica whose horizon it is refuses reads below it. A read that was
 //! let in earlier looks at its replica's horizon again when it has been done (`driver.rs`).
+//!
+//! Compactions ignore the engine's snapshots. A reader that copies a replica from one takes a [`Hold`] first.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use meridian_keys::version;
 use meridian_mvcc::Garbage;
 use meridian_types::{Duration, Span, SpanSet, Timestamp};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
+
+/// Spans of versions with their horizons, in order. Replicas of a node overlap for a moment only, while one takes
+/// another's place.
+type Published = Arc<[(Span, Timestamp)]>;
 
 /// The horizons of a node's replicas, shared with the compactions of its data engine.
 #[derive(Debug)]
@@ -23,8 +29,14 @@ pub struct Horizons {
     dropped_retention_ns: AtomicU64,
     ceilings: RwLock<(Timestamp, Timestamp)>,
     pinned: RwLock<(SpanSet, Duration)>,
-    /// Spans of versions, in order. Replicas of a node overlap for a moment only, while one takes another's place.
-    spans: RwLock<Arc<[(Span, Timestamp)]>>,
+    spans: RwLock<Published>,
+    held: Mutex<Vec<Weak<Published>>>,
+}
+
+/// Until it is dropped, compactions use no later horizons than those that were published when it was taken.
+#[derive(Debug)]
+pub(crate) struct Hold {
+    _published: Arc<Published>,
 }
 
 impl Default for Horizons {
@@ -36,6 +48,7 @@ impl Default for Horizons {
             ceilings: RwLock::new((Timestamp::MAX, Timestamp::MAX)),
             pinned: RwLock::default(),
             spans: RwLock::new(Arc::from([])),
+            held: Mutex::default(),
         }
     }
 }
@@ -95,16 +108,29 @@ impl Horizons {
         *self.spans.write() = spans.into();
     }
 
+    /// Keeps the versions that compactions keep now.
+    pub(crate) fn hold(&self) -> Hold {
+        let mut held = self.held.lock();
+        let published = Arc::new(self.spans.read().clone());
+        held.retain(|hold| hold.strong_count() > 0);
+        held.push(Arc::downgrade(&published));
+        Hold { _published: published }
+    }
+
     /// For one compaction.
     pub fn sweep(&self) -> Sweep {
-        Sweep { spans: self.spans.read().clone(), within: None }
+        // Under the lock, so that a hold is either seen here or has horizons at least as late as these.
+        let held = self.held.lock();
+        let earlier = held.iter().filter_map(Weak::upgrade).map(|hold| Published::clone(&hold));
+        Sweep { limits: earlier.chain([self.spans.read().clone()]).collect(), within: None }
     }
 }
 
 /// Decides about the versions that one compaction meets, in ascending order of key.
 #[derive(Debug)]
 pub struct Sweep {
-    spans: Arc<[(Span, Timestamp)]>,
+    /// The newest horizons and those of each hold. The earliest one counts.
+    limits: Vec<Published>,
     within: Option<(Span, Garbage)>,
 }
 
@@ -113,11 +139,19 @@ impl Sweep {
     pub fn is_garbage(&mut self, version_key: &[u8]) -> bool {
         let Ok((row, _)) = version::split(version_key) else { return false };
         if !self.within.as_ref().is_some_and(|(span, _)| span.contains(row)) {
-            let at = self.spans.partition_point(|(span, _)| span.start.as_bytes() <= row);
-            let found = at.checked_sub(1).map(|i| &self.spans[i]).filter(|(span, _)| span.contains(row));
-            self.within = found.map(|(span, horizon)| (span.clone(), Garbage::new(*horizon)));
+            self.within = self.horizon_of(row).map(|(span, horizon)| (span, Garbage::new(horizon)));
         }
         self.within.as_mut().is_some_and(|(_, garbage)| garbage.is_garbage(version_key))
+    }
+
+    /// The horizon of a row, and the span around it that has the same one.
+    fn horizon_of(&self, row: &[u8]) -> Option<(Span, Timestamp)> {
+        self.limits.iter().try_fold((Span::ALL, Timestamp::MAX), |(common, earliest), spans| {
+            let at = spans.partition_point(|(span, _)| span.start.as_bytes() <= row);
+            let (span, horizon) =
+                at.checked_sub(1).map(|i| &spans[i]).filter(|(span, _)| span.contains(row))?;
+            Some((common.intersect(span), earliest.min(*horizon)))
+        })
     }
 }
 
@@ -160,5 +194,24 @@ mod tests {
         assert_eq!(at(&horizons, &rows), [false, false, false, false, false, false, false, false]);
         horizons.publish(vec![(Span::ALL, ts(40))]);
         assert_eq!(at(&horizons, &rows), [false, false, true, false, true, false, true, false]);
+    }
+
+    #[test]
+    fn a_hold_keeps_versions_until_it_ends() {
+        let (horizons, ts) = (Horizons::default(), Timestamp::from_nanos);
+        let swept = || {
+            let mut sweep = horizons.sweep();
+            [30, 20, 10].map(|at| sweep.is_garbage(&version::encode(b"a", ts(at))))
+        };
+        horizons.publish(vec![(Span::ALL, ts(15))]);
+        let first = horizons.hold();
+        horizons.publish(vec![(Span::ALL, ts(25))]);
+        let second = horizons.hold();
+        horizons.publish(vec![(Span::ALL, ts(35))]);
+        assert_eq!(swept(), [false, false, false]);
+        drop(first);
+        assert_eq!(swept(), [false, false, true], "holds that overlap do not stop the horizon for good");
+        drop(second);
+        assert_eq!(swept(), [false, true, true]);
     }
 }

@@ -99,6 +99,8 @@ impl Inner {
         to: NodeId,
         mut events: StreamEvents,
     ) -> Result<(), StreamError> {
+        // The receiver takes the snapshot's horizon, and serves reads down to it.
+        let _versions = self.horizons.hold();
         let (snapshot, is_quiet) = {
             let installing = self.snapshots.installing.lock();
             (self.data.snapshot(), installing.is_empty())
