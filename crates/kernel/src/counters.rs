@@ -1,6 +1,7 @@
 //! What a machine counts since its start: time by its crystal, time in suspension, and disruptions by its hypervisor.
 
 use std::fs::File;
+use std::io;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::ptr::NonNull;
@@ -57,25 +58,29 @@ unsafe impl Send for DisruptionMarker {}
 unsafe impl Sync for DisruptionMarker {}
 
 impl DisruptionMarker {
-    /// The machine's, where its hypervisor has one and this process may read it.
-    pub fn open() -> Option<Self> {
+    /// The machine's marker.
+    ///
+    /// # Errors
+    /// `NotFound` if the hypervisor has none. Any other error means that there is a device, which can't be used.
+    pub fn open() -> io::Result<Self> {
         Self::open_at(Path::new(VMCLOCK))
     }
 
-    fn open_at(path: &Path) -> Option<Self> {
-        let file = File::open(path).ok()?;
+    fn open_at(path: &Path) -> io::Result<Self> {
+        let file = File::open(path)?;
         // SAFETY: a new mapping of a file that is open for reading; the kernel picks the place. It outlives the descriptor.
         let page = unsafe {
             let fd = file.as_raw_fd();
             libc::mmap(std::ptr::null_mut(), LENGTH, libc::PROT_READ, libc::MAP_SHARED, fd, 0)
         };
-        if page == libc::MAP_FAILED {
-            return None;
-        }
-        let marker = DisruptionMarker { page: NonNull::new(page.cast())? };
+        let page = NonNull::new(page.cast()).filter(|_| page != libc::MAP_FAILED);
+        let marker = DisruptionMarker { page: page.ok_or_else(io::Error::last_os_error)? };
         // SAFETY: the page is mapped and aligned, and longer than four bytes.
         let magic = unsafe { marker.page.cast::<u32>().read_volatile() };
-        (u32::from_le(magic) == MAGIC).then_some(marker)
+        if u32::from_le(magic) != MAGIC {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the device has no vmclock page"));
+        }
+        Ok(marker)
     }
 
     /// Its value, of which only a change means something.
@@ -114,7 +119,8 @@ mod tests {
         let path = std::env::temp_dir().join(format!("meridian-vmclock-{}", std::process::id()));
         let mut file = File::create(&path).unwrap();
         file.set_len(LENGTH as u64).unwrap();
-        assert!(DisruptionMarker::open_at(&path).is_none(), "a page without the magic number is none");
+        let refusal = || DisruptionMarker::open_at(&path).unwrap_err().kind();
+        assert_eq!(refusal(), io::ErrorKind::InvalidData, "the page lacks the magic number");
         file.write_all(&MAGIC.to_le_bytes()).unwrap();
         let marker = DisruptionMarker::open_at(&path).unwrap();
         assert_eq!(marker.read(), 0);
@@ -122,6 +128,6 @@ mod tests {
         file.write_all(&7u64.to_ne_bytes()).unwrap();
         assert_eq!(marker.read(), 7);
         std::fs::remove_file(&path).unwrap();
-        assert!(DisruptionMarker::open_at(&path).is_none());
+        assert_eq!(refusal(), io::ErrorKind::NotFound);
     }
 }

@@ -91,7 +91,7 @@ pub use inner::RecoveryHandler;
 pub use local::{LocalNetwork, LocalTransport};
 pub use meridian_kernel::give_way;
 pub use node::{Node, NodeConfig, NodeOptions};
-pub use oscillator::Oscillator;
+pub use oscillator::{Oscillator, detects_migrations};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use scans::{FragmentTurn, NoTurn};

@@ -1,7 +1,8 @@
 //! The node's own oscillator.
 
-use std::sync::Arc;
+use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration as StdDuration, Instant};
 
 use meridian_kernel::{Counter, DisruptionMarker};
@@ -35,7 +36,7 @@ enum Source {
 #[derive(Debug)]
 struct Machine {
     crystal: Counter,
-    marker: Option<DisruptionMarker>,
+    marker: Option<&'static DisruptionMarker>,
     added: AtomicU64,
     suspended: AtomicU64,
     disruptions: AtomicU64,
@@ -43,10 +44,24 @@ struct Machine {
     continuity: Mutex<(Continuity, Option<Skip>)>,
 }
 
+/// The hypervisor's marker, opened once for the process.
+static MARKER: LazyLock<Option<DisruptionMarker>> = LazyLock::new(|| {
+    let opened = DisruptionMarker::open().inspect_err(|error| match error.kind() {
+        ErrorKind::NotFound => tracing::info!("there is no /dev/vmclock0: live migrations are not detected"),
+        _ => tracing::warn!(%error, "/dev/vmclock0 can't be read: live migrations are not detected"),
+    });
+    opened.ok()
+});
+
+/// True if the clock notices a live migration or a restored snapshot of this machine.
+pub fn detects_migrations() -> bool {
+    MARKER.is_some()
+}
+
 impl Machine {
     fn new(crystal: Counter) -> Self {
-        let marker = DisruptionMarker::open();
-        let counters = read(crystal, marker.as_ref());
+        let marker = MARKER.as_ref();
+        let counters = read(crystal, marker);
         let continuity = Continuity::new(&counters, Duration::ZERO);
         Machine {
             crystal,
@@ -59,7 +74,7 @@ impl Machine {
     }
 
     fn counters(&self) -> Counters {
-        read(self.crystal, self.marker.as_ref())
+        read(self.crystal, self.marker)
     }
 
     #[inline]

@@ -128,6 +128,11 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         "1 while the clock is bounded.",
         f64::from(u8::from(status.clock.interval.is_some())),
     );
+    gauge(
+        "clock_detects_migrations",
+        "1 if the clock notices a live migration of the machine, through /dev/vmclock0.",
+        f64::from(u8::from(meridian_node::detects_migrations())),
+    );
     if let Some((earliest, latest)) = status.clock.interval {
         let epsilon = (latest - earliest).half_up().as_nanos();
         gauge("clock_epsilon_seconds", "Half the width of TrueTime's interval.", epsilon as f64 / 1e9);
