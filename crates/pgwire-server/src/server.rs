@@ -29,7 +29,7 @@ use crate::moving::MovingSocket;
 use crate::sink::WireSink;
 use crate::socket::ClientSocket;
 use crate::startup::{Encryption, Opening, negotiate};
-use crate::tls::{Keys, PgSecurity, certified_user};
+use crate::tls::{Keys, PgSecurity, certified_user, refusal};
 
 /// A client has this long to send its start-up packet, as in PostgreSQL (`authentication_timeout`).
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -343,7 +343,10 @@ impl Shared {
         let mut stream = match keys.accept(stream).await {
             Ok(stream) => stream,
             Err(error) => {
-                info!(%error, %peer, "no encrypted connection came about");
+                match refusal(&error) {
+                    Some(rule) => warn!(%error, %peer, "a client's certificate was refused: {rule}"),
+                    None => info!(%error, %peer, "no encrypted connection came about"),
+                }
                 return None;
             }
         };

@@ -8,7 +8,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
-use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
+use tokio_rustls::rustls::{self, RootCertStore, ServerConfig, crypto};
 use tokio_rustls::server::TlsStream;
 use tracing::debug;
 use x509_certificate::X509Certificate;
@@ -115,6 +115,13 @@ impl Keys {
     pub(crate) async fn accept<S: SqlStream>(&self, stream: S) -> std::io::Result<TlsStream<S>> {
         self.acceptor.accept(stream).await
     }
+}
+
+/// The rule for certificates, if a handshake has failed over the client's.
+pub(crate) fn refusal(error: &std::io::Error) -> Option<&'static str> {
+    matches!(error.get_ref()?.downcast_ref()?, rustls::Error::InvalidCertificate(_)).then_some(
+        "it must be valid now, of X.509 version 3, and signed by an authority of ca.crt with RSA, Ed25519, P-256 or P-384",
+    )
 }
 
 /// The user that a verified certificate of the client names.

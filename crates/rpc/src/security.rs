@@ -17,7 +17,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::rustls::{self, CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::service::Interceptor;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
@@ -210,6 +210,22 @@ fn verifier(authorities: &[u8]) -> Result<Arc<dyn ClientCertVerifier>, SecurityE
 /// It holds none, or a malformed one.
 pub fn check_authorities(pem: &[u8]) -> Result<(), SecurityError> {
     verifier(pem).map(drop)
+}
+
+/// The rule that a chain breaks, if it is of a kind that OpenSSL verifies and rustls does not.
+pub fn unsupported_kind(credentials: &Credentials) -> Option<&'static str> {
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(&credentials.chain).flatten().collect();
+    let (first, rest) = chain.split_first()?;
+    match verifier(&credentials.authorities).ok()?.verify_client_cert(first, rest, UnixTime::now()) {
+        Err(rustls::Error::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        )) => Some(
+            "its signature is not supported: an authority must sign with RSA, with Ed25519, or with ECDSA on P-256 or \
+             P-384 and SHA-256 or SHA-384",
+        ),
+        _ => None,
+    }
 }
 
 /// Refuses requests by the subject of the caller's certificate.

@@ -10,19 +10,26 @@
 //!
 //! All are PEM. A key that others than its owner can read is refused, as PostgreSQL does.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Utc};
 use meridian_pgwire_server::PgSecurity;
-use meridian_rpc::security::{NODE, OPERATOR, STANDBY, SiteCredentials, check_authorities, common_name};
+use meridian_rpc::security::{
+    NODE, OPERATOR, STANDBY, SiteCredentials, check_authorities, common_name, unsupported_kind,
+};
 use meridian_rpc::{Credentials, Security};
 
 use crate::ServerError;
 
 const AUTHORITIES: &str = "ca.crt";
+
+/// How often a node looks whether the folder has changed.
+const WATCH_EVERY: Duration = Duration::from_secs(3);
 
 fn unusable(path: &Path, detail: impl ToString) -> ServerError {
     ServerError::Certificate { path: path.to_owned(), detail: detail.to_string() }
@@ -98,6 +105,39 @@ impl NodeSecurity {
     }
 }
 
+/// The inode and the time of the last change of each certificate and key, through symbolic links.
+fn files(dir: &Path) -> BTreeMap<PathBuf, (u64, Option<SystemTime>)> {
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let state = |path: PathBuf| {
+        let metadata = fs::metadata(&path).ok()?;
+        Some((path, (metadata.ino(), metadata.modified().ok())))
+    };
+    paths
+        .filter(|path| path.extension().is_some_and(|e| e == "crt" || e == "key"))
+        .filter_map(state)
+        .collect()
+}
+
+/// Calls `renew` whenever the folder's files have changed, until the runtime ends. Kubernetes renews a Secret's files and
+/// sends no signal.
+pub(crate) async fn renew_on_change(dir: Option<PathBuf>, renew: impl Fn() -> Result<(), ServerError>) {
+    let Some(dir) = dir else { return };
+    let mut read = files(&dir);
+    let mut before = read.clone();
+    loop {
+        tokio::time::sleep(WATCH_EVERY).await;
+        let now = files(&dir);
+        // A key and its certificate arrive one after the other, so a change must have lasted for two looks.
+        if now == before && now != read {
+            read.clone_from(&now);
+            if let Err(error) = renew() {
+                tracing::error!(%error, "the certificates have changed; those from before stay in force");
+            }
+        }
+        before = now;
+    }
+}
+
 /// Loads a certificate whose file and subject have the same name.
 fn load_named(dir: &Path, name: &str) -> Result<Credentials, ServerError> {
     let credentials = load(dir, name)?;
@@ -112,6 +152,10 @@ fn load_named(dir: &Path, name: &str) -> Result<Credentials, ServerError> {
         && end < Utc::now()
     {
         tracing::error!(path = %path.display(), "the certificate has expired: other nodes refuse it");
+    }
+    // A lone node can serve its clients all the same, so this is no reason to stop.
+    if let Some(rule) = unsupported_kind(&credentials) {
+        tracing::error!(path = %path.display(), "other nodes and commands refuse the certificate, since {rule}");
     }
     Ok(credentials)
 }
@@ -150,7 +194,11 @@ pub(crate) fn of_operator(dir: Option<&Path>) -> Result<Security, ServerError> {
     let Some(dir) = dir else { return Ok(Security::none()) };
     let stem = format!("client.{OPERATOR}");
     let stem = if dir.join(format!("{stem}.crt")).exists() { stem } else { "node".to_owned() };
-    load(dir, &stem).map(Security::tls)
+    let credentials = load(dir, &stem)?;
+    match unsupported_kind(&credentials) {
+        Some(rule) => Err(unusable(&dir.join(format!("{stem}.crt")), rule)),
+        None => Ok(Security::tls(credentials)),
+    }
 }
 
 /// When the first certificate of a PEM file ends.
@@ -162,4 +210,36 @@ fn expiry(chain: &[u8]) -> Option<DateTime<Utc>> {
 fn first_subject(chain: &[u8]) -> Option<String> {
     use meridian_rpc::security::first_certificate;
     common_name(first_certificate(chain)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    /// Loads an operator's certificate that an authority on this curve has signed.
+    fn signed_on(curve: &str, digest: &str) -> Result<Security, ServerError> {
+        let dir = std::env::temp_dir().join(format!("meridian-{curve}-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let script = format!(
+            "umask 077
+             new() {{ openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:$2 -{digest} -keyout $1.key \
+                 -out $1.crt -subj /CN=$3 ${{@:4}}; }}
+             new ca {curve} authority &&
+             new client.root P-256 root -CA ca.crt -CAkey ca.key -addext basicConstraints=critical,CA:FALSE"
+        );
+        let made = Command::new("bash").args(["-c", &script]).current_dir(&dir).output().unwrap();
+        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        let loaded = of_operator(Some(&dir));
+        fs::remove_dir_all(&dir).unwrap();
+        loaded
+    }
+
+    #[test]
+    fn a_signature_that_cannot_be_verified_is_refused_with_the_rule() {
+        assert!(signed_on("P-384", "sha384").is_ok());
+        let error = signed_on("P-521", "sha512").err().unwrap().to_string();
+        assert!(error.contains("client.root.crt") && error.contains("P-256 or P-384"), "{error}");
+    }
 }

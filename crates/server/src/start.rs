@@ -100,13 +100,10 @@ async fn run(
     let pg = bind_pg(options.pg, security.clients.clone(), rules.clone())?;
     let peers = Peers::new(security.peers.clone());
     let (certificates, clients, started_with) = (security.clone(), peers.clone(), options.clone());
-    shutdown::reload_on_hangup(move || {
-        let certificates = certificates.reload(started_with.certs.as_deref());
-        if certificates.is_ok() {
-            clients.renew_clients();
-        }
-        [certificates, read_rules(&rules, &started_with)]
-    });
+    let dir = options.certs.clone();
+    let renew = move || certificates.reload(dir.as_deref()).map(|()| clients.renew_clients());
+    tokio::spawn(certificates::renew_on_change(options.certs.clone(), renew.clone()));
+    shutdown::reload_on_hangup(move || [renew(), read_rules(&rules, &started_with)]);
     let logins = Logins::new(security.clients.clone(), options.http_login);
     let security = security.peers;
     let http = http::bind(options.http).await?;

@@ -126,7 +126,7 @@ async fn a_node_stops_in_order() {
     assert_eq!(other.query("SELECT id FROM kept", &[]).await.unwrap().len(), 1);
 }
 
-/// SIGHUP: new certificates without a restart, on both ports.
+/// New certificates without a restart, on both ports: by SIGHUP, and without a signal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_read_again() {
     let cluster = Cluster::start(ClusterKind::Secure, "reload").await;
@@ -149,15 +149,20 @@ async fn certificates_are_read_again() {
     let old = std::fs::read_to_string(certs.join("node.crt")).unwrap();
     assert!(both().iter().all(|part| is_in(&old, part)));
     let script = meridian_sql_tests::package_folder().join("../deploy/certs");
-    let made = Command::new(script).arg(&certs).args(["node", "localhost", "127.0.0.1"]).output().unwrap();
-    assert!(made.status.success());
-    let new = std::fs::read_to_string(certs.join("node.crt")).unwrap();
-    assert!(both().iter().all(|part| is_in(&old, part)), "nobody has asked for it yet");
-    cluster.signal(0, "HUP");
-    eventually("the new certificate is served", Duration::from_secs(20), || async {
-        both().iter().all(|part| is_in(&new, part))
-    })
-    .await;
+    let mut new = old;
+    for is_signalled in [true, false] {
+        let made =
+            Command::new(&script).arg(&certs).args(["node", "localhost", "127.0.0.1"]).output().unwrap();
+        assert!(made.status.success());
+        new = std::fs::read_to_string(certs.join("node.crt")).unwrap();
+        if is_signalled {
+            cluster.signal(0, "HUP");
+        }
+        eventually("the new certificate is served", Duration::from_secs(30), || async {
+            both().iter().all(|part| is_in(&new, part))
+        })
+        .await;
+    }
     // What is of no use changes nothing.
     std::fs::write(certs.join("node.crt"), "junk").unwrap();
     cluster.signal(0, "HUP");
