@@ -294,6 +294,15 @@ impl SessionStatement {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password(pub String);
 
+impl Password {
+    /// True for the hash that PostgreSQL stores under `password_encryption = md5`. SCRAM can't verify against it.
+    pub(crate) fn is_md5(&self) -> bool {
+        self.0
+            .strip_prefix("md5")
+            .is_some_and(|hash| hash.len() == 32 && hash.bytes().all(|b| b.is_ascii_hexdigit()))
+    }
+}
+
 impl std::fmt::Debug for Password {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Password(...)")

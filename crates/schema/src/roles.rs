@@ -15,18 +15,15 @@ use meridian_plan::session::Password;
 use crate::DdlServices;
 
 /// What is kept of a password. Clients such as psql's `\password` send the verifier itself. An empty password is none.
-fn verifier_of(password: &Password) -> Result<Option<String>> {
+fn verifier_of(password: &Password) -> Option<String> {
     let text = password.0.as_str();
     if text.is_empty() {
-        return Ok(None);
+        return None;
     }
     if text.starts_with("SCRAM-SHA-256$") {
-        return Ok(Some(text.to_owned()));
+        return Some(text.to_owned());
     }
-    if text.len() == 35 && text.starts_with("md5") && text[3..].bytes().all(|b| b.is_ascii_hexdigit()) {
-        return Err(SqlError::unsupported("passwords encrypted with MD5"));
-    }
-    Ok(Some(postgres_protocol::password::scram_sha_256(text.as_bytes())))
+    Some(postgres_protocol::password::scram_sha_256(text.as_bytes()))
 }
 
 impl DdlServices {
@@ -42,7 +39,7 @@ impl DdlServices {
             match change {
                 RoleChange::Create { role, password } => {
                     made = self.new_role_id(&role.name, catalog).await?;
-                    let verifier = password.as_ref().map(verifier_of).transpose()?.flatten();
+                    let verifier = password.as_ref().and_then(verifier_of);
                     let role = RoleDesc { id: made, verifier, ..RoleDesc::clone(role) };
                     out.push(CatalogChange::CreateRole(Box::new(role)));
                 }
@@ -50,7 +47,7 @@ impl DdlServices {
                     let mut role = RoleDesc::clone(role);
                     role.memberships.iter_mut().filter(|m| m.of == RoleId(0)).for_each(|m| m.of = made);
                     if let Some(password) = password {
-                        role.verifier = password.as_ref().map(verifier_of).transpose()?.flatten();
+                        role.verifier = password.as_ref().and_then(verifier_of);
                     }
                     out.push(CatalogChange::ReplaceRole(Box::new(role)));
                 }

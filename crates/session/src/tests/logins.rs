@@ -215,3 +215,17 @@ async fn no_list_of_statements_shows_a_password() {
     let shown = last(&mut watcher, &["select statement from meridian.statements"]).await;
     assert!(shown.contains("create user bob password _"), "{shown}");
 }
+
+#[tokio::test]
+async fn a_dumped_role_with_an_md5_password_keeps_its_attributes() {
+    let (_world, mut root) = world().await;
+    let hash = "'md5a3556571e93b0d20722ba62be61e8c2d'";
+    run_block(&mut root, "create role old password 'earlier'").await;
+    let told = run_block(&mut root, &format!("alter role old with login createdb password {hash}")).await;
+    assert!(told.contains("role \"old\" has no password"), "{told}");
+    let kept =
+        "select count(*) as n from pg_authid where rolname = 'old' and rolcanlogin and rolpassword is null";
+    assert_eq!(run_block(&mut root, kept).await, ONE);
+    let told = run_block(&mut root, &format!("alter role old password {hash}")).await;
+    assert!(told.starts_with("ERROR 0A000") && told.contains("\"old\""), "{told}");
+}

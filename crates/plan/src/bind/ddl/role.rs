@@ -12,6 +12,7 @@ use crate::bind::At;
 use crate::ddl::Ddl;
 use crate::parse::{Members, RoleName, RoleSyntax};
 use crate::role::{RoleChange, RoleOptions};
+use crate::session::Password;
 
 fn denied(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message.into())
@@ -140,7 +141,7 @@ impl DdlBinder<'_> {
             member.memberships.retain(|m| m.of != RoleId(0));
             member.memberships.push(Membership { of: RoleId(0), admin, by: who.role });
         }
-        let password = options.password.clone().flatten();
+        let password = self.password(&role.name, options)?.flatten();
         let create = RoleChange::Create { role: Box::new(role), password };
         Ok(std::iter::once(create).chain(edited.changes()).collect())
     }
@@ -202,7 +203,23 @@ impl DdlBinder<'_> {
             let message = "role \"root\" is required by the database system";
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        Ok(vec![RoleChange::Replace { role: Box::new(next), password: o.password.clone() }])
+        Ok(vec![RoleChange::Replace { role: Box::new(next), password: self.password(&role.name, o)? }])
+    }
+
+    /// The password that the options set. A dump gives a role's attributes and its MD5 hash in one statement. The role
+    /// then gets the attributes and no password.
+    fn password(&mut self, role: &str, options: &RoleOptions) -> Result<Option<Option<Password>>> {
+        if !options.password.iter().flatten().any(Password::is_md5) {
+            return Ok(options.password.clone());
+        }
+        if *options == (RoleOptions { password: options.password.clone(), ..RoleOptions::default() }) {
+            return Err(SqlError::unsupported(format!("the MD5 password of role \"{role}\""))
+                .with_hint("Give the password itself, or its SCRAM verifier."));
+        }
+        self.effects.notices.push(format!(
+            "role \"{role}\" has no password, because MD5 is not supported; set one with ALTER ROLE ... PASSWORD"
+        ));
+        Ok(Some(None))
     }
 
     fn rename_role(&mut self, name: &RoleName, to: &RoleName) -> Result<Vec<RoleChange>> {
