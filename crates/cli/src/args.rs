@@ -71,7 +71,7 @@ pub(crate) enum Command {
     Completion(CompletionArgs),
     /// Print the manual page.
     Man(ManArgs),
-    /// Print the version.
+    /// Print the version, and whether the code is laid out for speed.
     Version,
 }
 

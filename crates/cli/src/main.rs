@@ -5,6 +5,7 @@ mod args;
 mod config;
 #[cfg(test)]
 mod deployed;
+mod layout;
 mod logging;
 mod pages;
 mod proof;
@@ -153,7 +154,7 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         }
         Command::Check(_) | Command::Workload(_) => unreachable!("they end with a status of their own"),
         Command::Version => {
-            println!("meridian {}", env!("CARGO_PKG_VERSION"));
+            println!("meridian {} ({})", env!("CARGO_PKG_VERSION"), layout::of_this_program());
             Ok(())
         }
     }
