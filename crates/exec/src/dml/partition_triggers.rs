@@ -53,7 +53,12 @@ impl Parts<'_> {
         }
         // Its row id is the other partition's to give.
         *new.last_mut().expect("a row has its row id behind its columns") = Datum::Null;
-        self.before_insert(new).await
+        let Some(moved) = self.before_insert(new).await? else {
+            // PostgreSQL deletes the row, and the trigger may rely on that: it may have stored the row elsewhere.
+            let what = "skipping a row that moves to another partition in a BEFORE INSERT trigger";
+            return Err(SqlError::unsupported(what).with_hint("Delete the row, and insert it again."));
+        };
+        Ok(Some(moved))
     }
 
     async fn before_insert(&self, new: TableRow) -> Result<Option<TableRow>> {
