@@ -26,6 +26,7 @@ class Answer:
     # Rows and tags, behind the warnings of RAISE.
     lines: list[str] = field(default_factory=list)
     error: str = ""
+    columns: int = field(default=0, compare=False)
 
     def __str__(self) -> str:
         return f"{self.state} {self.error} {self.lines}"
@@ -75,6 +76,8 @@ class Session:
                 return answer
             if kind == b"D":
                 answer.lines.append("|".join(row(body)))
+            elif kind == b"T":
+                answer.columns = int.from_bytes(body[:2], "big")
             elif kind in b"Cd":
                 answer.lines.append(body[:-1].decode(errors="replace"))
             elif kind in b"EN":
