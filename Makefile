@@ -18,7 +18,7 @@ setup:
 release: setup
 	@$(PHASE) "release build" $(CARGO) build --release $(CRATES) --bin meridian
 	@test "$(LAYOUT)" = off || $(PHASE) "code layout" ./deploy/layout/run $(TARGET)/release/meridian || \
-		echo 'The release is built without its code layout. It works, but short transactions are slower.' >&2
+		echo 'The release is built without its code layout. It works, but short transactions take 1.5 times the processor time.' >&2
 
 # As root, after `make release`: the program with the user and the configuration of its systemd units.
 install:
@@ -60,6 +60,8 @@ chaos: release
 	./deploy/differential scripts 1 100
 	./deploy/differential dumps 1 40
 	./deploy/differential fuzz 3600
+	./deploy/differential surroundings 1 1000
+	for seed in 1 2 3 4 5; do ./deploy/drills/operators $$seed 14 || exit; done
 	./deploy/drills/growth
 	./deploy/drills/memory
 	./deploy/drills/streams 1 100
@@ -103,7 +105,9 @@ differential: release
 	$(CARGO) build --release $(CRATES) --bin differential
 	./deploy/differential
 
-check: setup
+check:
+	@./deploy/setup check
+	./deploy/lint-python
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --profile demo --locked --workspace --all-targets -- -D warnings
 
