@@ -209,6 +209,17 @@ impl Followed {
         Some(self.place.max(oldest_copy)).filter(|place| *place > 0)
     }
 
+    /// Goes on from `place`, at whichever publisher the subscription meets next.
+    pub fn advance(&mut self, place: u64) {
+        // A copy that the stream has passed must hide no change, also if another publisher has lower places.
+        for copied in self.tables.iter_mut().filter_map(|table| table.copied.as_mut()) {
+            if *copied <= self.place {
+                *copied = place.min(*copied);
+            }
+        }
+        (self.place, self.lineage, self.system) = (place, None, None);
+    }
+
     /// Brings ids and names of the tables up to date. A table that was dropped keeps what it had.
     pub fn look_up(&mut self, catalog: &CatalogSnapshot, database: DatabaseId) {
         for table in &mut self.tables {

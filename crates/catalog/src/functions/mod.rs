@@ -143,6 +143,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::CreateSlot
         | F::DropSlot
         | F::AdvanceSlot
+        | F::AdvanceOrigin
         | F::Scans
         | F::ReturnedRows
         | F::InsertedRows

@@ -356,6 +356,8 @@ catalog_functions! {
     DropSlot -> Void: "pg_drop_replication_slot"(Name);
     /// Passes over changes that a slot's subscriber has not read.
     AdvanceSlot -> Record: "pg_replication_slot_advance"(Name, Lsn);
+    /// Moves a subscription's own place.
+    AdvanceOrigin -> Void: "pg_replication_origin_advance"(Text, Lsn);
     /// Writes a message for subscribers into the change log.
     EmitMessage -> Lsn: "pg_logical_emit_message"(Bool, Text, Text), "pg_logical_emit_message"(Bool, Text, Bytea);
     /// How a table is partitioned.
@@ -631,7 +633,7 @@ impl CatalogFunction {
     pub fn is_about_slots(self) -> bool {
         use CatalogFunction as F;
         matches!(self, F::CreateSlot | F::DropSlot | F::AdvanceSlot | F::CurrentLsn | F::EmitMessage)
-            || matches!(self, F::StandbyLsn | F::StandbyTime)
+            || matches!(self, F::StandbyLsn | F::StandbyTime | F::AdvanceOrigin)
     }
 
     /// Whether it changes a large object.

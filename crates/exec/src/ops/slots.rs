@@ -67,6 +67,10 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         let place = Box::pin(stmt.emit_message(is_transactional, prefix, content)).await?;
         return lsn(stmt, Timestamp::from_nanos(place.0));
     }
+    if function == CatalogFunction::AdvanceOrigin {
+        let (origin, to) = (args[0].as_str().unwrap_or_default(), place(stmt, &args[1])?);
+        return super::subscriptions::advance_origin(stmt, origin, to.as_nanos()).await;
+    }
     check_may_replicate(&stmt.authority())?;
     let name = args[0].as_str().unwrap_or_default();
     let record = |values: [Datum; 2]| Datum::Record(values.into());

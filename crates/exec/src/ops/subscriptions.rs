@@ -1,7 +1,7 @@
 //! Tables on subscriptions.
 
 use meridian_catalog::{Followed, Subscription};
-use meridian_datum::{ArrayValue, DataType, Datum, Result, parse_text};
+use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState, parse_text};
 
 use super::cluster::text;
 use crate::context::Statement;
@@ -20,6 +20,28 @@ fn number(oid: u32) -> Datum {
 
 async fn all(stmt: &Statement) -> Result<Vec<Subscription>> {
     stmt.cancel.guard(Subscriptions::new(stmt.kv.clone()).list()).await?
+}
+
+/// `pg_replication_origin_advance`. As in PostgreSQL, the origin of a subscription is named by its oid.
+pub(super) async fn advance_origin(stmt: &Statement, origin: &str, place: u64) -> Result<Datum> {
+    if !stmt.authority().is_superuser() {
+        let message = "permission denied for function pg_replication_origin_advance";
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    }
+    let Some(subscription) = all(stmt).await?.into_iter().find(|s| origin == format!("pg_{}", s.oid)) else {
+        let message = format!("replication origin \"{origin}\" does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+    };
+    if subscription.is_enabled {
+        let message =
+            format!("replication origin \"{origin}\" is in use by subscription \"{}\"", subscription.name);
+        return Err(
+            SqlError::new(SqlState::OBJECT_IN_USE, message).with_hint("Disable the subscription first.")
+        );
+    }
+    let store = Subscriptions::new(stmt.kv.clone());
+    stmt.cancel.guard(store.set_tables(&subscription, |followed| followed.advance(place))).await??;
+    Ok(Datum::from(""))
 }
 
 /// The rows of `pg_subscription`. Connection strings may have passwords, and are for superusers.

@@ -191,3 +191,20 @@ async fn a_slot_that_another_client_has_moved_is_refused() {
     let refused = f.applier.check_slot(103, &store).await.unwrap_err();
     assert_eq!(refused.state, SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE);
 }
+
+#[tokio::test]
+async fn an_operator_can_accept_another_place_and_publisher() {
+    let mut f = Following::new().await;
+    let store = Subscriptions::new(f.world.factory.shared.kv.clone());
+    f.applier.check_publisher(Publisher { lineage: 7, system: None }, &store).await.unwrap();
+    f.receive("t", insert("1")).await.unwrap();
+    let advance = "SELECT pg_replication_origin_advance('pg_' || oid, '0/FF') FROM pg_subscription";
+    run(&mut f.client, "ALTER SUBSCRIPTION s ENABLE").await;
+    let refused = f.client.simple_query(advance, &mut TextSink::default()).await;
+    assert_eq!(refused.unwrap_err().state, SqlState::OBJECT_IN_USE);
+    run(&mut f.client, "ALTER SUBSCRIPTION s DISABLE").await;
+    run(&mut f.client, advance).await;
+    f.restart().await;
+    f.applier.check_publisher(Publisher { lineage: 8, system: None }, &store).await.unwrap();
+    f.applier.check_slot(0xff, &store).await.unwrap();
+}
