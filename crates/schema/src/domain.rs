@@ -1,18 +1,21 @@
-//! ALTER DOMAIN that asks more of the values that are there: writers heed it first, then all columns of the domain are
-//! looked at. Where one has a value that does not do, the domain becomes what it was.
+//! ALTER DOMAIN with a new constraint: writers enforce it first, and then all columns of the domain are checked.
+//!
+//! No job completes this if the node dies, so a CHECK is `NOT VALID` until the end. The last step changes only this
+//! constraint, because other statements may have altered the domain in between.
 
 use std::sync::Arc;
 
-use meridian_catalog::CatalogChange;
+use meridian_catalog::{CatalogChange, DomainCheck, DomainDesc, Object, TypeKind};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
-use meridian_exec::Statement;
 use meridian_exec::for_schema::Row;
+use meridian_exec::{Statement, is_retry, sql_error};
 use meridian_kv_api::Locking;
 use meridian_plan::ddl::AlteredDomain;
 use meridian_plan::{Expr, PlannedStatement};
 
-use crate::DdlServices;
+use crate::activate::not_retryable;
 use crate::rows::RowPages;
+use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
 
 /// Changes a domain outside of transaction blocks.
 pub(crate) async fn online(
@@ -20,17 +23,65 @@ pub(crate) async fn online(
     altered: &AlteredDomain,
     planned: &Arc<PlannedStatement>,
 ) -> Result<()> {
-    services.change(vec![CatalogChange::ReplaceObject(altered.after.clone())]).await?;
+    let was_valid = |check: &DomainCheck| checks_of(&altered.before).contains(check);
+    let new = checks_of(&altered.after).iter().find(|check| check.validated && !was_valid(check));
+    let is_new =
+        |check: &DomainCheck| new.is_some_and(|new| new.name == check.name && new.expr == check.expr);
+    let set_valid = |domain: &mut DomainDesc, is_valid: bool| {
+        domain.checks.iter_mut().filter(|check| is_new(check)).for_each(|check| check.validated = is_valid);
+    };
+    let enforced = changed(&altered.after, |domain| set_valid(domain, false));
+    services.change(vec![CatalogChange::ReplaceObject(enforced)]).await?;
     let checked = async {
         let statement = services.reading(planned).await?;
         check(&statement, altered).await
     };
-    if let Err(error) = checked.await {
-        // The change must be taken back even if the statement was cancelled.
-        services.detached().change(vec![CatalogChange::ReplaceObject(altered.before.clone())]).await?;
-        return Err(error);
+    let checked = checked.await;
+    let (is_met, is_added) = (checked.is_ok(), !checks_of(&altered.before).iter().any(is_new));
+    let end = |domain: &mut DomainDesc| match new {
+        _ if is_met => set_valid(domain, true),
+        Some(_) => domain.checks.retain(|check| !(is_added && is_new(check))),
+        None => domain.not_null = false,
+    };
+    // The change must be taken back even if the statement was cancelled.
+    update(&services.detached(), &altered.after, end).await.map_err(not_retryable)?;
+    checked
+}
+
+fn checks_of(domain: &Object) -> &[DomainCheck] {
+    match domain {
+        Object::Type(ty) => ty.domain().map_or(&[], |domain| &domain.checks),
+        _ => &[],
     }
-    Ok(())
+}
+
+fn changed(domain: &Object, change: impl Fn(&mut DomainDesc)) -> Object {
+    let mut next = domain.clone();
+    if let Object::Type(ty) = &mut next
+        && let TypeKind::Domain(domain) = &mut Arc::make_mut(ty).kind
+    {
+        change(domain);
+    }
+    next
+}
+
+/// Changes the current version of a domain, unless it was dropped.
+async fn update(services: &DdlServices, domain: &Object, change: impl Fn(&mut DomainDesc)) -> Result<()> {
+    let mut attempt = 1;
+    loop {
+        let catalog = services.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+        let Some(current) = catalog.object(domain.id()) else { return Ok(()) };
+        let next = changed(current, &change);
+        if next == *current {
+            return Ok(());
+        }
+        let planned = DdlServices { planned_on: Some(catalog.version()), ..services.clone() };
+        match planned.change(vec![CatalogChange::ReplaceObject(next)]).await {
+            Err(e) if is_retry(&e) && attempt < ATTEMPTS_MAX => attempt += 1,
+            done => return done.map(drop),
+        }
+        services.catalog.refresh().await.map_err(catalog_error)?;
+    }
 }
 
 /// Looks at all values of the domain.

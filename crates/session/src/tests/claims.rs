@@ -137,3 +137,26 @@ async fn a_runner_past_its_lease_deletes_no_rows() {
     wake(&world, unfinished(claimed, JobWish::Run)).await;
     assert_eq!(super::jobs::keys(&world, super::jobs::table(&world, "p").await.storage).await, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_check_of_a_domain_was_never_valid_and_takes_back_only_itself() {
+    let world = World::new().await;
+    let (mut slow, mut other) = (world.session().await, world.session().await);
+    run(&mut slow, "create domain d as int; create table t (v d); insert into t values (-1)").await;
+    // The lock holds the check back until the other session is done.
+    run(&mut other, "select pg_advisory_lock(1)").await;
+    let add = "alter domain d add constraint c check (pg_advisory_lock(1)::text = '' and value > 0)";
+    let valid = "select string_agg(convalidated::text, '') from pg_constraint where contypid = 'd'::regtype";
+    let meanwhile = async {
+        while value(&mut other, valid).await == "NULL" {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        assert_eq!(value(&mut other, valid).await, "false");
+        run(&mut other, "alter domain d set default 5").await;
+        run(&mut other, "select pg_advisory_unlock(1)").await;
+    };
+    let (failed, ()) = tokio::join!(run_block(&mut slow, add), meanwhile);
+    assert!(failed.contains("ERROR 23514"), "{failed}");
+    assert_eq!(value(&mut other, valid).await, "NULL");
+    assert_eq!(value(&mut other, "select typdefault from pg_type where typname = 'd'").await, "5");
+}
