@@ -52,6 +52,7 @@ pub(super) async fn check_empty(services: &DdlServices, space: Space) -> Result<
 #[cold]
 fn not_empty() -> SqlError {
     SqlError::new(SqlState::DUPLICATE_DATABASE, "the database already exists, and has large objects")
+        .with_detail("An unfinished restore in meridian.jobs may be writing them.")
         .with_hint("Restore it under another name: RESTORE DATABASE ... FROM ... INTO new_name.")
 }
 

@@ -230,8 +230,10 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     let outside = landed.foreign_keys().filter(|key| now.table(key.parent).is_some());
     let mut changes = foreign_key::parents(&now, outside, TableId(0))?;
     let latest = services.committed().await?;
-    // Loading may have taken hours, in which a domain has got a constraint or the empty database a table.
-    Landing::new(&carried, &wanted, &latest, &heir)?;
+    if matches!(wanted, Wanted::Tables { .. }) {
+        // Loading may have taken hours, in which a domain that the tables use has got a constraint.
+        Landing::new(&carried, &wanted, &latest, &heir)?;
+    }
     let of_roles = if is_copy { Vec::new() } else { landed.role_changes(&latest) };
     // A role that another session changes at this very moment is not overwritten: the job begins again.
     let planned_on = (!of_roles.is_empty()).then(|| latest.version());
