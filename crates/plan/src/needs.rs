@@ -46,6 +46,8 @@ pub enum Need {
     Of(String, Box<Need>),
     /// The needs of a query that reads another time. They name objects of that time's catalog.
     At(Moment, Vec<Need>),
+    /// Rights are looked up in rows, so a bounded staleness does not apply. The choice of the snapshot meets this need.
+    Lookup,
 }
 
 /// All that a statement has to be allowed.
@@ -72,6 +74,11 @@ impl Needs {
     /// Whether everybody may run the statement.
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
+    }
+
+    /// `true` if the statement looks rights up in rows.
+    pub fn has_lookups(&self) -> bool {
+        self.list.contains(&Need::Lookup)
     }
 
     /// Each need.
@@ -160,6 +167,7 @@ impl Need {
                 need.check(&Authority::of(snapshot, role, database, true), snapshot, database)
             }
             Need::At(moment, needs) => check_all(needs, who, moment.catalog(), database),
+            Need::Lookup => Ok(()),
             Need::Virtual(table) if table.readers.include(who, snapshot) => Ok(()),
             Need::Virtual(table) => Err(permission_denied(
                 if table.is_view && table.schema != "meridian" { "view" } else { "table" },

@@ -5,6 +5,7 @@ use meridian_datum::{Datum, Result, SqlError, SqlState};
 
 use super::Binder;
 use crate::expr::Expr;
+use crate::needs::Need;
 use crate::parse::{GrantSyntax, LargeObjectSyntax, RoleName};
 use crate::session::{LargeObjectChange, SessionStatement};
 
@@ -85,6 +86,7 @@ impl Binder<'_> {
         let is_comment = function == CatalogFunction::ObjectDescription && class() == Some("pg_largeobject");
         let function = if is_comment { CatalogFunction::LoDescription } else { function };
         self.effects.calls_routine |= function.is_about_large_objects();
+        self.effects.needs.extend(function.is_about_large_objects().then_some(Need::Lookup));
         self.effects.calls_volatile |= function.writes_large_objects();
         function
     }

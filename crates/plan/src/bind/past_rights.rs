@@ -20,6 +20,7 @@ use super::{At, Binder, BoundQuery};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel, UnplannedKind};
 use crate::moment::Moment;
+use crate::needs::Need;
 use crate::physical::SetFunction;
 use crate::routine::Routine;
 
@@ -56,12 +57,7 @@ impl Binder<'_> {
 
     /// Makes each part of an expression that may read rows a query at `moment`. The rest can still choose an index.
     fn detach_reads(&mut self, e: &mut Expr, moment: &Moment) -> Result<()> {
-        let reads = match &*e {
-            Expr::Unplanned(_) | Expr::Routine { .. } | Expr::Domain { .. } => true,
-            Expr::Session { function, .. } => function.is_about_large_objects(),
-            _ => false,
-        };
-        if !reads {
+        if !may_read_rows(e) {
             let mut result = Ok(());
             e.for_each_child_mut(&mut |child| {
                 if result.is_ok() {
@@ -88,11 +84,13 @@ impl Binder<'_> {
     ) -> Result<FromItem> {
         let (reached, ctes) = (self.effects.accesses.reached().len(), self.draft.ctes.len());
         let item = self.view_item(view, alias, at)?;
-        let snapshot = self.ctx.snapshot;
-        if snapshot.present().is_none() {
+        let mut calls = Calls::default();
+        calls.add_rel(&item.rel);
+        self.draft.ctes[ctes..].iter().for_each(|cte| calls.add_rel(cte));
+        if !calls.may_read && !calls.asks_who {
             return Ok(item);
         }
-        let who = self.resolver.authority();
+        let (snapshot, who) = (self.ctx.snapshot, self.resolver.authority());
         let (mut tables, mut lends) = (0, false);
         for access in self.effects.accesses.reached().skip(reached) {
             let Some(table) = snapshot.table(TableId(access.object.0)) else { continue };
@@ -101,16 +99,26 @@ impl Binder<'_> {
             lends |= !is_open && access.owner.as_ref().is_some_and(|owner| !who.is(owner));
             tables += 1;
         }
-        let mut calls = Calls::default();
-        calls.add_rel(&item.rel);
-        self.draft.ctes[ctes..].iter().for_each(|cte| calls.add_rel(cte));
-        if lends && (calls.may_read || calls.asks_who && tables > 1) {
+        if !lends || !calls.may_read && tables == 1 {
+            return Ok(item);
+        }
+        if snapshot.present().is_some() {
             return Err(permission_denied("view", &view.head.name)
                 .with_detail("The view may look its reader up in rows, which are those of the past here.")
                 .with_hint("Read it in the present, or use row-level security in its place.")
                 .at(at));
         }
+        self.effects.needs.push(Need::Lookup);
         Ok(item)
+    }
+}
+
+/// `true` if evaluating this node itself may read rows.
+pub(super) fn may_read_rows(e: &Expr) -> bool {
+    match e {
+        Expr::Unplanned(_) | Expr::Routine { .. } | Expr::Domain { .. } => true,
+        Expr::Session { function, .. } => function.is_about_large_objects(),
+        _ => false,
     }
 }
 

@@ -11,11 +11,13 @@ use meridian_datum::{Datum, Result, SqlError, SqlState};
 
 use super::expr::{Clause, Cx, conjunction, disjunction};
 use super::from::conjuncts;
+use super::past_rights::may_read_rows;
 use super::scope::Scope;
 use super::{At, Binder};
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel};
 use crate::modify::POLICY_CHECK;
+use crate::needs::Need;
 
 pub(super) fn policy_error(state: SqlState, name: &str, table: &str, what: &str) -> SqlError {
     SqlError::new(state, format!("policy \"{name}\" for table \"{table}\" {what}"))
@@ -45,6 +47,9 @@ impl Binder<'_> {
             None if sql.refs.iter().any(is_missing) => None,
             None => Some(self.kept_condition(sql, table, cols)?),
         };
+        if condition.as_ref().is_some_and(|condition| condition.any(&mut may_read_rows)) {
+            self.effects.needs.push(Need::Lookup);
+        }
         condition.ok_or_else(|| {
             let what = "names what did not exist at the moment that is read";
             policy_error(SqlState::INSUFFICIENT_PRIVILEGE, name, &table.name, what)

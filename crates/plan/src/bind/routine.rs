@@ -123,6 +123,9 @@ impl Binder<'_> {
         }
         self.effects.note_use(desc.head.id);
         self.effects.needs.push(Need::On(desc.head.id, Privileges::EXECUTE));
+        if desc.is_definer {
+            self.effects.needs.push(Need::Lookup);
+        }
         self.effects.calls_routine = true;
         self.effects.calls_volatile |= desc.volatility == RoutineVolatility::Volatile;
         let row = match desc.returns {

@@ -292,3 +292,27 @@ async fn large_objects_are_read_with_the_privileges_of_today() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_bounded_staleness_does_not_apply_to_rights() {
+    let world = World::new().await;
+    world.kv.lag();
+    let mut root = world.session().await;
+    let mut eve = user(&world, &mut root, "eve").await;
+    let setup = "create table member (who name); create table paper (body text); grant select on member, paper to eve;
+        alter table paper enable row level security; create policy p on paper using (current_user in (table member));
+        create view mine as select body from paper, member where who = current_user; grant select on mine to eve;
+        create function papers() returns setof text language sql stable security definer
+            as 'select body from paper, member where who = session_user'";
+    run(&mut root, setup).await;
+    run(&mut root, "insert into member values ('eve'); insert into paper values ('old')").await;
+    run(&mut eve, "set read_staleness = 'max 1h'").await;
+    let queries = ["table paper", "table mine", "select papers()"];
+    for query in queries {
+        assert_eq!(rows(&mut eve, query).await, ["old"], "{query}");
+    }
+    run(&mut root, "delete from member").await;
+    for query in queries {
+        assert_eq!(rows(&mut eve, query).await, [""; 0], "{query}");
+    }
+}

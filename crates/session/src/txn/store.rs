@@ -75,7 +75,7 @@ impl Txn {
         let kv = if only_reads {
             let bound = match past.or(self.frontier()) {
                 Some(at) => ReadBound::At(at),
-                None if staleness == Default::default() => ReadBound::Strong,
+                None if staleness == Default::default() || planned.needs.has_lookups() => ReadBound::Strong,
                 None => self.stale_bound(staleness, floors, store.now().map_err(sql_error)?),
             };
             let is_shared = self.is_explicit || (self.outlook != Outlook::Unknown && planned.as_of.is_none());
