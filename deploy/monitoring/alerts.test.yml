@@ -18,6 +18,7 @@ tests:
       - {series: 'meridian_clock_epsilon_seconds{instance="well"}', values: 0.001x60}
       - {series: 'meridian_clock_master_accepted{instance="well", master="m"}', values: 1x60}
       - {series: 'meridian_certificate_seconds{instance="well"}', values: 9000000x60}
+      - {series: 'meridian_prepared_xacts_oldest_seconds{instance="well"}', values: 0 5 0x60}
       - {series: 'meridian_available_base_age_seconds{instance="well"}', values: 1x60}
       - {series: 'meridian_available_write_age_seconds{instance="well"}', values: 1x60}
       - {series: 'meridian_available_log_fullness{instance="well"}', values: 0x60}
@@ -42,6 +43,7 @@ tests:
       - {series: 'meridian_clock_epsilon_seconds{instance="ill"}', values: 0.02x60}
       - {series: 'meridian_clock_master_accepted{instance="ill", master="m"}', values: 0x60}
       - {series: 'meridian_certificate_seconds{instance="ill"}', values: 86400x60}
+      - {series: 'meridian_prepared_xacts_oldest_seconds{instance="ill"}', values: 900x60}
       - {series: 'meridian_available_base_age_seconds{instance="ill"}', values: 90x60}
       - {series: 'meridian_available_write_age_seconds{instance="ill"}', values: 90x60}
       - {series: 'meridian_available_log_fullness{instance="ill"}', values: 0.9x60}
@@ -55,4 +57,4 @@ tests:
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
-        exp_samples: [{labels: '{instance="ill"}', value: 22}]
+        exp_samples: [{labels: '{instance="ill"}', value: 23}]

@@ -85,6 +85,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the certificate ends in {{ $value | humanizeDuration }}"
           action: Put a new one into the folder of --certs, and reload the node.
+      - alert: MeridianPreparedTransactionForgotten
+        expr: meridian_prepared_xacts_oldest_seconds > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a prepared transaction has held its locks for {{ $value | humanizeDuration }}"
+          action: Find it in pg_prepared_xacts, and have its transaction manager commit it or roll it back.
       - alert: MeridianCopyCutOff
         expr: meridian_available_base_age_seconds > 60
         for: 1m
