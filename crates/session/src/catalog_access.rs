@@ -199,6 +199,10 @@ impl Txn {
         // A retry must repeat its answers. Rows may have changed by then, and new objects certainly get other oids.
         let would_fail =
             self.has_lasting_effects || steps.iter().skip_while(|step| only_reads(step)).any(shows_oids);
+        // Writers that wait for a guarded table would get in before the retry, and change its answers.
+        if self.is_explicit && self.guards.stop_writers() && steps.iter().any(has_rows) {
+            return self.retries() + 4;
+        }
         let of_answers = if would_fail { 2 } else { u32::from(steps.iter().any(has_rows)) };
         let of_age = AGES_MICROS.iter().filter(|age| now - self.started > **age).count();
         self.retries() + of_answers.max(of_age as u32)

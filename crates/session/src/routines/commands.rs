@@ -55,6 +55,7 @@ impl Calls {
 /// The schema at the start of a function's block with exception handlers.
 struct SchemaMark {
     draft: Option<Draft>,
+    guards: usize,
     temporary: Option<Temporary>,
     new_tables: usize,
 }
@@ -86,9 +87,9 @@ impl Session {
             let busy = deferred.commands().set_served(false);
             let t = self.transaction.as_ref().expect("a query is running");
             if let Some(before) = request.before {
-                let (draft, new_tables) = (t.draft(), t.new_tables.len());
+                let (draft, guards, new_tables) = (t.draft(), t.guards.mark(), t.new_tables.len());
                 before.get_or_init(|| {
-                    Box::new(SchemaMark { draft, temporary: self.temporary_mark(), new_tables })
+                    Box::new(SchemaMark { draft, guards, temporary: self.temporary_mark(), new_tables })
                 });
             }
             let result = match request.command {
@@ -116,6 +117,7 @@ impl Session {
     fn restore_schema(&mut self, mark: &SchemaMark) {
         let t = self.transaction.as_mut().expect("a query is running");
         t.restore_draft(mark.draft.clone());
+        t.guards.restore(mark.guards);
         t.new_tables.truncate(mark.new_tables);
         if let Some(temporary) = &mut self.temporary {
             temporary.restore(mark.temporary.clone());

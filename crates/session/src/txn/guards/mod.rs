@@ -164,6 +164,17 @@ impl Guards {
         self.current.clone()
     }
 
+    /// `true` if the rows of a guarded table are locked.
+    pub(crate) fn stop_writers(&self) -> bool {
+        let Some(guarded) = &self.current else { return false };
+        let state = guarded.state.lock();
+        let is_locked = |guard: &Guard| {
+            let rows = row_span(&state.catalog, &guard.table);
+            state.asked.iter().any(|(span, _)| *span == rows)
+        };
+        state.guards.iter().any(is_locked)
+    }
+
     /// The number of guards, for [`Guards::restore`].
     pub(crate) fn mark(&self) -> usize {
         self.current.as_ref().map_or(0, |guarded| guarded.state.lock().guards.len())
