@@ -1,4 +1,4 @@
-//! The roles behind each row of a write. A merge into a row that they have not seen needs their privileges and policies.
+//! The roles behind each row of a write. A merge into an unseen row needs their privileges and policies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,7 +163,7 @@ impl WriteRecord {
 #[derive(Debug, Default)]
 pub(super) struct Authors {
     pub(super) all: Vec<Author>,
-    /// Positions in `all`, by table and by the [identity](identity) of the row.
+    /// Positions in `all`, by table and by the [`identity`] of the row.
     by_row: BTreeMap<(u32, Values), BTreeSet<u32>>,
     /// The names that `current_setting` was asked for.
     pub(super) settings_read: BTreeSet<String>,

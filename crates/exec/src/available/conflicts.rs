@@ -103,7 +103,7 @@ fn of_rows(catalog: Option<&CatalogSnapshot>, written: &TableRecord) -> Vec<Conf
     conflicts.collect()
 }
 
-/// The rows of a write as a JSON array, for a report of lost writes. Only writes from before version 4 need the catalog.
+/// The rows of a write as a JSON array, for a report of lost writes. Only plain writes need the catalog.
 pub fn describe(catalog: Option<&CatalogSnapshot>, rows: &[u8]) -> String {
     let write = WriteRecord::of(rows).unwrap_or_default();
     let rows = write.tables.iter().flat_map(|written| of_rows(catalog, written)).map(|row| {

@@ -3,7 +3,7 @@
 //! ```text
 //!   any writer ── stamping, intent ──> rows with stamps
 //!                                        │  an available transaction, at its commit
-//!                                   written_rows ──> bytes ──> Reconciler ──> merged rows, or a rejection; conflicts
+//!                                   written_rows ──> bytes ──> Reconciler ──> rows or a rejection; conflicts
 //! ```
 //! Copies and the committer run the same [`Reconciler`]: over a tentative state, and over a strict transaction.
 

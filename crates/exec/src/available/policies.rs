@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_catalog::{PolicyCommand, Privileges, TableRef};
-use meridian_datum::{Datum, Input, Observer, Result, SqlError, SqlState, TimeZone};
+use meridian_datum::{Datum, Input, Observer, Result, SqlError, SqlState};
 use meridian_plan::{Expr, PlanContext, PlannedStatement, plan_policies};
 use parking_lot::Mutex;
 
@@ -31,7 +31,6 @@ pub(super) struct Guard {
     table: String,
     user: String,
     session: Arc<dyn SessionView>,
-    time_zone: TimeZone,
     /// The settings that have the author's values in `session`.
     known: Arc<BTreeSet<String>>,
     /// Holds the WITH queries of the conditions.
@@ -127,11 +126,9 @@ impl Guard {
             catalog,
             database,
         )?;
-        let zone = session.setting("timezone").and_then(|name| TimeZone::parse(&name).ok());
         Ok(Guard {
             table: table.name.clone(),
             user: user.to_owned(),
-            time_zone: zone.unwrap_or(TimeZone::Utc),
             session,
             known: Arc::new(known),
             planned: Arc::new(PlannedStatement { ctes: plan.ctes, ..PlannedStatement::clone(&stmt.planned) }),
@@ -166,7 +163,7 @@ impl Guard {
         let denied = |message: String| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         let inputs = Arc::new(Inputs { known: self.known.clone(), missing: Mutex::default() });
         let mut env = Environment { session: self.session.clone(), ..stmt.within(Vec::new()) };
-        env.eval.time_zone = self.time_zone.clone();
+        env.eval = self.session.profile().govern(env.eval);
         env.eval.observer = Some(inputs.clone());
         // A new statement, because each one keeps the results of its subqueries.
         let as_author = stmt.nested(self.planned.clone(), env, stmt.depth).as_role(&self.user);

@@ -111,7 +111,7 @@ pub(super) fn value_of(bytes: &[u8], ty: &DataType) -> Result<Datum> {
         decode_values(bytes, std::slice::from_ref(ty)).map(|mut one| one.pop().unwrap_or_default())
     };
     let value = decode(ty)?;
-    // Fields are encoded by position. Release 0.3 could drop an attribute while a write with such a value was tentative.
+    // Fields are encoded by position. Release 0.3 could drop an attribute while such a value was tentative.
     if let Datum::Record(fields) = &value
         && ty.is_composite()
         && (value_bytes(&value).len() < bytes.len()

@@ -58,8 +58,8 @@ pub(super) struct TableTurn<'a> {
 }
 
 impl<'a> TableTurn<'a> {
-    /// Writes the merged rows. Insertions come last, so that they find the keys free that the other rows give up. Foreign
-    /// keys are settled once all tables of the write are done.
+    /// Writes the merged rows. Insertions come last, so that they find the keys free that other rows give up.
+    /// Foreign keys are settled once all tables of the write are done.
     pub(super) async fn apply(&mut self) -> Result<()> {
         let (mut insertions, changes): (Vec<&'a RowRecord>, Vec<&'a RowRecord>) =
             self.written.rows.iter().partition(|row| row.inserts && !row.deletes);

@@ -104,7 +104,7 @@ impl ColumnPlan {
     }
 }
 
-/// No statement has checked the functions that a turn calls, and the table may have another owner than at first.
+/// No statement has checked the functions that a turn calls, and the table may have changed its owner.
 fn may_execute(stmt: &Statement, table: &TableDesc, function: ObjectId) -> Result<()> {
     let owner = Authority::of(&stmt.catalog, &table.owner, stmt.session.database(), true);
     match stmt.catalog.owned(function) {

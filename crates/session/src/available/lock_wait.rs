@@ -1,6 +1,6 @@
 //! Bounds the committer's wait for the locks of strict transactions.
 //!
-//! A later write may have seen the blocked one, so it cannot pass it. One lock thus stops all writes of a database.
+//! A later write may have seen the blocked one, so it cannot pass it. One lock thus stops all writes.
 //!
 //! | time since the first timeout | an attempt |
 //! |---|---|
@@ -31,7 +31,7 @@ pub(super) const ATTEMPT: Duration = Duration::from_secs(1);
 /// The committer forgets a wait if it has made no attempt for so long, because another copy has taken over.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
 
-/// The age of an attempt that wounds. Only finishers of prepared transactions, and blocks that change schemas, are older.
+/// The age of an attempt that wounds. Only finishers and blocks that change schemas are older.
 const ELDER: Timestamp = Timestamp::from_nanos(1_000_000_000);
 
 /// The state of a committer whose attempts time out.

@@ -114,7 +114,7 @@ impl Shared {
         self.kv.site_role() == SiteRole::Standby
     }
 
-    /// Runs a step of a login. A copy of the database that is cut off answers it from the newest catalog that it has seen.
+    /// Runs a step of a login. A copy of the database that is cut off answers it from its newest catalog.
     pub(crate) async fn login_step<T>(
         &self,
         database: Option<&str>,
