@@ -94,7 +94,7 @@ fn local_ends_with_the_transaction_and_set_is_undone_by_rollback() {
 fn the_startup_packet_gives_defaults() {
     let startup = [("options".to_owned(), r#"-c search_path="a\ b",public --enable-seqscan=off"#.to_owned())];
     let mut s = logged_in("app", &startup);
-    assert_eq!(s.effective().search_path, ["a b", "public"]);
+    assert_eq!(*s.effective().search_path, ["a b", "public"]);
     s.set("enable_seqscan", Some("on"), false).unwrap();
     s.set("enable_seqscan", None, false).unwrap();
     assert_eq!(&*s.show("enable_seqscan").unwrap().1, "off");
