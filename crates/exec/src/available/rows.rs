@@ -109,6 +109,12 @@ impl<'a> TableTurn<'a> {
             guard.check_current(stmt, &current).await?;
         }
         if step == Step::Change {
+            // The triggers have acted on an old value that another write has replaced, perhaps by the same new one.
+            let mut replaced =
+                merger.layout.columns.iter().filter(|c| !c.combines() && row.new.contains_key(&c.id));
+            if row.has_triggered && replaced.any(|column| self.is_unseen(column.ordinal, &seen, &stamps)) {
+                self.list(MERGED, row);
+            }
             let mut merged = Current { row: current.clone(), stamps };
             let change = Change { key: &row.key, old: &row.old, new: &row.new, seen: &seen };
             self.merge(change, &mut merged).await?;
