@@ -13,6 +13,7 @@ mod collations;
 mod constrain;
 mod contexts;
 mod copies;
+mod ctid;
 mod cursors;
 mod differential;
 mod foreign_keys;
