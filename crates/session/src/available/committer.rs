@@ -139,7 +139,7 @@ impl Committer {
         let done = tokio::select! {
             biased;
             done = self.batch(&txn) => done,
-            never = lock_wait::watch_holder(&shared, &copy, txn.id()), if is_blocked => match never {},
+            never = lock_wait::watch_holder(&shared, &copy, txn.id(), is_blocked) => match never {},
         };
         let is_retry = done.as_ref().is_err_and(|error| error.is_conflict);
         self.retry_of =

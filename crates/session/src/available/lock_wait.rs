@@ -148,24 +148,37 @@ impl LockWait {
     }
 }
 
-/// Keeps the copy's record of the transaction that `waiter` waits for. Never returns.
+/// The lock that `txn` waits for, and the transaction that holds it.
+fn blocker<'a>(locks: &'a [LockInfo], txn: &str) -> Option<(&'a LockInfo, &'a str)> {
+    let wanted = locks.iter().find(|lock| !lock.granted && lock.txn == txn)?;
+    let overlaps = |lock: &LockInfo| !span_of(wanted).intersect(&span_of(lock)).is_empty();
+    let held = locks.iter().find(|lock| lock.granted && lock.txn != txn && overlaps(lock))?;
+    Some((wanted, held.txn.as_str()))
+}
+
+/// Keeps the copy's record of the strict transaction that `waiter` waits for. Never returns.
 pub(super) async fn watch_holder(
     shared: &Shared,
     copy: &LocalCopy,
     waiter: Option<TxnId>,
+    is_blocked: bool,
 ) -> std::convert::Infallible {
-    let waiter = waiter.map(txn_name);
+    let waiter = waiter.map(txn_name).unwrap_or_default();
+    // A look asks all nodes, so a batch that is merely long should need none.
+    if !is_blocked {
+        sleep(ATTEMPT).await;
+    }
     loop {
         sleep(ATTEMPT / 3).await;
         let locks = shared.cluster.locks().await.unwrap_or_default();
-        let (own, others): (Vec<_>, Vec<_>) =
-            locks.iter().partition(|lock| Some(&lock.txn) == waiter.as_ref());
-        // Only another committer holds a system key that a batch needs.
-        let wanted = own.iter().find(|lock| !lock.granted && !system_span().contains(lock.start.as_bytes()));
-        let holds = |lock: &&LockInfo| {
-            lock.granted && wanted.is_some_and(|w| !span_of(w).intersect(&span_of(lock)).is_empty())
+        let found = match blocker(&locks, &waiter) {
+            // Only another committer holds a system key that a batch needs. It waits for the real holder.
+            Some((wanted, other)) if system_span().contains(wanted.start.as_bytes()) => {
+                blocker(&locks, other)
+            }
+            found => found,
         };
-        let Some(txn) = others.into_iter().find(holds).map(|lock| lock.txn.clone()) else { continue };
+        let Some(txn) = found.map(|(_, txn)| txn.to_owned()) else { continue };
         let mut sessions = shared.sessions();
         sessions.extend(shared.cluster.other_sessions().await.unwrap_or_default());
         let pid =
