@@ -12,9 +12,20 @@ use super::steps::{Flow, Run};
 use super::variables::Place;
 
 impl Run<'_, '_> {
-    /// The parameters that go out, as they are now.
+    /// The row of the parameters that go out, as they are now.
     pub(super) fn outputs(&self) -> Vec<Datum> {
-        self.output_slots.iter().map(|&slot| self.frame.value_at(Place { slot, field: None })).collect()
+        let value = |&slot: &usize| self.frame.value_at(Place { slot, field: None });
+        let routine = self.routine.expect("only routines have parameters");
+        match self.output_slots.as_slice() {
+            // A function's only parameter is its result, so the fields of a composite one are the columns.
+            [only] if routine.gives_rows() && routine.desc.returns != Returns::Value(DataType::Record) => {
+                match value(only) {
+                    Datum::Record(fields) => fields.to_vec(),
+                    _ => vec![Datum::Null; routine.columns.len()],
+                }
+            }
+            slots => slots.iter().map(value).collect(),
+        }
     }
 
     /// Charges rows of the result to the statement's memory.

@@ -227,6 +227,8 @@ impl Compiler<'_> {
                 let VariableType::Value(ty) = plan_type(&c.ctx, ty).ok()? else { return None };
                 let first = match value {
                     Some(sql) => c.value(&sql.text, &ty)?,
+                    // A domain may refuse NULL.
+                    None if ty.is_domain() => c.value("NULL", &ty).unwrap_or_else(|| Expr::null(ty.clone())),
                     None => Expr::null(ty.clone()),
                 };
                 ops.push(c.declare(&d.name, ty, first));
