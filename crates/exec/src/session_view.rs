@@ -87,6 +87,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// The setting does not take the value.
     fn restore_setting(&self, name: &str, value: Option<&str>) -> Result<()>;
 
+    /// `true` if the setting's value comes from SET LOCAL or from a function's SET clause.
+    fn is_set_locally(&self, name: &str) -> bool;
+
     /// The present login, role and settings.
     fn profile(&self) -> Arc<RunProfile>;
 

@@ -189,6 +189,10 @@ impl SessionView for View {
         self.settings.lock().set(name, value, true)
     }
 
+    fn is_set_locally(&self, name: &str) -> bool {
+        self.settings.lock().is_local(name)
+    }
+
     fn profile(&self) -> Arc<RunProfile> {
         self.settings.lock().effective().profile.clone()
     }

@@ -49,7 +49,10 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         for (name, value) in self.replaced.drain(..).rev() {
-            if let Err(error) = self.session.restore_setting(&name, value.as_deref()) {
+            // As in PostgreSQL, a plain SET in the body outlasts the call.
+            if self.session.is_set_locally(&name)
+                && let Err(error) = self.session.restore_setting(&name, value.as_deref())
+            {
                 tracing::error!(%error, name, "a setting has refused the value that it had before a call");
             }
         }

@@ -120,6 +120,10 @@ impl SessionView for AsOwner {
         self.session.restore_setting(name, value)
     }
 
+    fn is_set_locally(&self, name: &str) -> bool {
+        self.session.is_set_locally(name)
+    }
+
     fn profile(&self) -> Arc<RunProfile> {
         Arc::new(self.session.profile().as_owner(&self.owner))
     }

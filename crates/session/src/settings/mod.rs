@@ -250,6 +250,12 @@ impl Settings {
         self.lookup(name).is_some()
     }
 
+    /// `true` if the setting's value ends with the transaction.
+    pub(crate) fn is_local(&self, name: &str) -> bool {
+        let name = table::find(name).map_or(name, |setting| setting.name);
+        self.local.keys().any(|key| key.eq_ignore_ascii_case(name))
+    }
+
     fn lookup(&self, name: &str) -> Option<&Arc<str>> {
         self.local.get(name).or_else(|| self.session.get(name)).or_else(|| self.defaults.get(name))
     }

@@ -104,6 +104,10 @@ impl SessionView for Detached {
         absent()
     }
 
+    fn is_set_locally(&self, _: &str) -> bool {
+        absent()
+    }
+
     fn profile(&self) -> Arc<RunProfile> {
         absent()
     }
