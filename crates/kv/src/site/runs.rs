@@ -58,6 +58,11 @@ impl Gateway {
         (self.core.random() ^ self.core.latest().as_nanos()).max(1)
     }
 
+    /// True from cluster version 4 on. Stored runs prove that version to a node that has not heard of it yet.
+    fn keeps_runs(&self) -> bool {
+        self.core.is_open(Gate::History) || self.core.site.status().runs.is_some()
+    }
+
     /// The time since which this node has heeded the site's record without a break.
     pub fn woke(&self) -> Timestamp {
         self.core.site.known.read().woke
@@ -97,7 +102,7 @@ impl Gateway {
     /// See [`meridian_kv_api::Kv::vouch`].
     pub(crate) async fn vouch_until(&self, at: Timestamp) -> Result<Option<Runs>, KvError> {
         let core = &self.core;
-        if !core.is_open(Gate::History) {
+        if !self.keeps_runs() {
             return Ok(None);
         }
         let lease_end = core.site.known.read().until;
@@ -125,7 +130,7 @@ impl Gateway {
 
     /// Records that commits above `cut` may be lost. At a standby they may be ingested versions below its frontier.
     pub(crate) async fn cut_history(&self, cut: Timestamp) -> Result<(), KvError> {
-        if !self.core.is_open(Gate::History) {
+        if !self.keeps_runs() {
             return Ok(());
         }
         let record = |state: &mut SiteState, stored: Option<Runs>| {

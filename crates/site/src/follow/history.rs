@@ -20,6 +20,10 @@ pub(super) async fn attest(
     request: &FollowRequest,
     reply: FollowReply,
 ) -> Result<FollowReply, SiteError> {
+    if request.run != 0 && site.gateway.site().runs.is_none() {
+        // Another node may have just begun the first run.
+        site.gateway.refresh_site().await?;
+    }
     let runs = if reply.until > 0 && !is_planted(Bug::RoundNotVouched) {
         site.gateway.vouch(Timestamp::from_nanos(reply.until)).await?
     } else if request.run != 0 || reply.until > 0 {
