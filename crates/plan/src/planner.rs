@@ -298,7 +298,11 @@ fn query_statement(
     let is_read_only = !is_write && !lowerer.has_locks && is_read(&plan) && ctes.iter().all(is_read);
     let writes_apart = ctes.iter().any(has_write) || reads_while_writing(&plan);
     // Only operator trees can leave the thread of their session.
-    let plan = if binder.effects.is_costly { StatementPlan::Query(plan) } else { shorten(plan) };
+    let plan = if binder.effects.is_costly || parsed.only_defines {
+        StatementPlan::Query(plan)
+    } else {
+        shorten(plan)
+    };
     let single_operation =
         is_read_only && ctes.is_empty() && !lowerer.expressions_read && is_single_operation(&plan);
     let probes = if matches!(plan, StatementPlan::Query(_)) { guide.into_probes() } else { Vec::new() };

@@ -86,7 +86,7 @@ impl Binder<'_> {
                 found.push(index.id);
             }
         }
-        if found.is_empty() {
+        if found.is_empty() && !self.only_defines {
             let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }

@@ -156,9 +156,13 @@ impl Binder<'_> {
         let mut pairs = Vec::with_capacity(names.len());
         let mut merged = Vec::with_capacity(names.len());
         let sides: Vec<(String, String)> = names.iter().map(|(name, _)| self.using_names(name)).collect();
-        for ((on_left, on_right), (_, at)) in sides.iter().zip(names) {
-            let l = using_column(left, on_left, "left").at(*at)?;
-            let r = using_column(right, on_right, "right").at(*at)?;
+        for ((on_left, on_right), (written, at)) in sides.iter().zip(names) {
+            let origins = match Mark::of(written) {
+                Some(Mark::Merged(l, r)) => [l, r].map(|side| self.resolver.side_origin(side)),
+                _ => [None, None],
+            };
+            let l = using_column(left, on_left, origins[0], "left").at(*at)?;
+            let r = using_column(right, on_right, origins[1], "right").at(*at)?;
             l.0.expr.collect_cols(&mut self.effects.accesses.read);
             r.0.expr.collect_cols(&mut self.effects.accesses.read);
             pairs.push((l.0.expr.clone(), r.0.expr.clone()));
@@ -695,9 +699,17 @@ fn hide(mut scope: FromScope) -> FromScope {
     scope
 }
 
-fn using_column<'s>(scope: &'s FromScope, name: &str, side: &str) -> Result<&'s (ScopeColumn, usize)> {
+/// The column of one side that USING names. `origin` is the column that stored SQL means.
+fn using_column<'s>(
+    scope: &'s FromScope,
+    name: &str,
+    origin: Option<(u32, i16)>,
+    side: &str,
+) -> Result<&'s (ScopeColumn, usize)> {
+    let named = scope.columns.iter().filter(|(c, _)| *c.name == *name && !c.hidden);
+    let has_origin = named.clone().any(|(c, _)| Some(c.origin) == origin);
     let mut found = None;
-    for c in scope.columns.iter().filter(|(c, _)| *c.name == *name && !c.hidden) {
+    for c in named.filter(|(c, _)| !has_origin || Some(c.origin) == origin) {
         if found.is_some() {
             let message = format!("common column name \"{name}\" appears more than once in {side} table");
             return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message));

@@ -73,7 +73,8 @@ impl Binder<'_> {
 /// A string literal, of no type yet.
 fn text(s: &str, at: u32) -> Result<Expr> {
     // One that begins so is a label of an enum in the text of a descriptor (`EnumValue::stored_text`).
-    if s.find('\0').is_some_and(|at| at > 0) {
+    // The constant of a row or an array has such labels within it.
+    if s.find('\0').is_some_and(|at| at > 0) && !s.starts_with(['(', '{', '[']) {
         let message = "invalid byte sequence for encoding \"UTF8\": 0x00";
         return Err(SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message).at(at));
     }

@@ -159,7 +159,8 @@ pub(crate) struct Binder<'a> {
     verbatim: bool,
     /// Records what each syntax node resolves to. Set only for SQL that will be printed and stored.
     findings: Option<Box<Findings>>,
-    /// The query is stored and not run, so it may name unpopulated materialized views.
+    /// The query is stored and not run, so it may name unpopulated materialized views, and need indexes and triggers
+    /// that a dump creates later.
     only_defines: bool,
     /// The partitioned tables in FROM and their columns. GROUP BY needs their keys, but the plan has only partitions.
     partitioned: Vec<(TableRef, Vec<ColId>)>,
@@ -206,7 +207,11 @@ impl<'a> Binder<'a> {
     }
 
     pub(crate) fn for_statement(ctx: &'a PlanContext<'a>, statement: &'a ParsedStatement) -> Self {
-        Binder { clauses: &statement.clauses, ..Binder::new(ctx, &statement.source) }
+        Binder {
+            clauses: &statement.clauses,
+            only_defines: statement.only_defines,
+            ..Binder::new(ctx, &statement.source)
+        }
     }
 
     /// Marks the SQL that this binder binds as stored rather than run.

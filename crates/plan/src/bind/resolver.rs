@@ -108,6 +108,13 @@ impl<'a> Resolver<'a> {
         Some(ast::TableAlias { columns: names.into_iter().map(column).collect(), ..alias.clone() })
     }
 
+    /// The relation and the number of the column that a mark stands for. They tell it from a later column of its name.
+    pub(super) fn side_origin(&self, side: Side<'_>) -> Option<(u32, i16)> {
+        let Side::Reference(number) = side else { return None };
+        let (id, Part::Column(column)) = self.referenced(number)? else { return None };
+        Some((id.0, column.0 as i16))
+    }
+
     pub(super) fn side_name(&self, side: Side<'_>) -> String {
         match side {
             Side::Reference(number) => self.marked_column(number),

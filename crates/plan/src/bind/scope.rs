@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use meridian_catalog::{Mark, Side};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::{At, Binder, ColRef};
@@ -141,15 +142,18 @@ impl Binder<'_> {
         name: &str,
         position: u32,
     ) -> Result<Option<Expr>> {
+        // Stored SQL has a name without its table only for a value that a join computes from both sides.
+        let is_merged = matches!(Mark::of(name), Some(Mark::Merged(..)));
         let name = &*self.resolver.unmarked(name);
         let mut level = Some(scope);
         while let Some(s) = level {
             let mut found: Option<&(ScopeColumn, usize)> = None;
             for c in s.from.columns.iter().filter(|(c, t)| *c.name == *name && !s.from.tables[*t].invisible) {
-                if found.is_some() {
-                    return Err(ambiguous(name, position));
+                match found {
+                    Some(_) if !is_merged => return Err(ambiguous(name, position)),
+                    Some((first, _)) if first.expr.as_column().is_none() => {}
+                    _ => found = Some(c),
                 }
-                found = Some(c);
             }
             if let Some((c, t)) = found {
                 match self.ctx.variables.1 {
@@ -219,6 +223,10 @@ impl Binder<'_> {
         name: &str,
         position: u32,
     ) -> Result<Expr> {
+        let origin = match Mark::of(name) {
+            Some(Mark::Reference(number)) => self.resolver.side_origin(Side::Reference(number)),
+            _ => None,
+        };
         let name = &*self.resolver.unmarked(name);
         let (schema, table) = match qualifier {
             [t] => (None, t),
@@ -260,7 +268,12 @@ impl Binder<'_> {
             return Ok(self.row_value(t));
         }
         let mut found: Option<&ScopeColumn> = None;
-        for c in t.columns.iter().filter(|c| *c.name == *name) {
+        // A join may have got another column of this name since its text was stored.
+        let origin =
+            origin.filter(|origin| t.columns.iter().any(|c| c.origin == *origin && *c.name == *name));
+        for c in
+            t.columns.iter().filter(|c| *c.name == *name && origin.is_none_or(|origin| c.origin == origin))
+        {
             if found.is_some() {
                 return Err(ambiguous(name, position));
             }

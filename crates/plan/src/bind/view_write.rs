@@ -133,7 +133,13 @@ impl Binder<'_> {
             nesting.enter_view(&next)?;
             self.effects.note_use(next.head.id);
             let view = self.with_base(next)?;
-            let Some(base) = view.base else { return Err(self.refused(&view, write)) };
+            let Some(base) = view.base else {
+                // A dump creates a routine before the trigger that its body relies on.
+                if self.only_defines && !self.ctx.checks_bodies {
+                    break Arc::new(view.as_table());
+                }
+                return Err(self.refused(&view, write));
+            };
             views.push(view);
             let Some(Object::View(below)) = self.ctx.snapshot.object(base) else {
                 let table = self.ctx.snapshot.table(TableId(base.0)).cloned();

@@ -36,7 +36,9 @@ pub(in crate::bind) fn bound_body(
     let mut keys = std::collections::BTreeSet::new();
     for statement in statements {
         let tree = match &*statement.syntax {
-            Syntax::Ast(tree) if statement.hints.is_none() && !statement.has_as_of() => {
+            Syntax::Ast(tree)
+                if statement.hints.is_none() && !statement.has_as_of() && !statement.has_past_queries() =>
+            {
                 with_marked_rows(tree)
             }
             _ => return Err(SqlError::unsupported("this statement in a stored body")),

@@ -6,7 +6,7 @@ use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::Writer;
 use super::names::{factors, fixed_name};
-use super::node::{JOIN, STEP};
+use super::node::{JOIN, Node, STEP};
 use crate::bind::from::alias_of;
 use crate::bind::{name_of, names_of};
 use crate::parse::markers::{is_rows_from, join_alias};
@@ -155,22 +155,14 @@ impl<'q> Writer<'_, 'q> {
                 self.text(&text);
                 has_alias = alias.is_some() || own != shown;
             }
-            TableFactor::Table { name, args: Some(args), with_ordinality, .. } => {
-                let function = |a: &'q ast::FunctionArg| match a {
-                    ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(e)) => Ok(e),
-                    _ => Err(SqlError::unsupported("this form of argument in a view")),
-                };
-                let args = args.args.iter().map(function).collect::<Result<Vec<_>>>()?;
-                self.table_function(name, &args, *with_ordinality)?;
-                has_columns = true;
+            TableFactor::Table {
+                name,
+                args: Some(ast::TableFunctionArgs { args, .. }),
+                with_ordinality,
+                ..
             }
-            TableFactor::Function { name, args, with_ordinality, .. } => {
-                let function = |a: &'q ast::FunctionArg| match a {
-                    ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(e)) => Ok(e),
-                    _ => Err(SqlError::unsupported("this form of argument in a view")),
-                };
-                let args = args.iter().map(function).collect::<Result<Vec<_>>>()?;
-                self.table_function(name, &args, *with_ordinality)?;
+            | TableFactor::Function { name, args, with_ordinality, .. } => {
+                self.table_function(name, args, *with_ordinality)?;
                 has_columns = true;
             }
             TableFactor::UNNEST { array_exprs, with_ordinality, .. } => {
@@ -236,9 +228,20 @@ impl<'q> Writer<'_, 'q> {
     fn table_function(
         &mut self,
         name: &ast::ObjectName,
-        args: &[&'q ast::Expr],
+        args: &'q [ast::FunctionArg],
         ordinality: bool,
     ) -> Result<()> {
+        use ast::{FunctionArg as A, FunctionArgExpr::Expr as Value};
+        let argument = |arg: &'q A| match arg {
+            A::Unnamed(Value(e)) => Ok((None, e)),
+            A::Named { name, arg: Value(e), .. }
+            | A::ExprNamed { name: ast::Expr::Identifier(name), arg: Value(e), .. } => {
+                Ok((Some(name_of(name)), e))
+            }
+            _ => Err(SqlError::unsupported("this form of argument in a view")),
+        };
+        let (names, args): (Vec<_>, Vec<_>) =
+            args.iter().map(argument).collect::<Result<Vec<_>>>()?.into_iter().unzip();
         self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
         let mut parts = names_of(name)?;
         let mut function = crate::parse::dotted::join(&parts);
@@ -252,7 +255,10 @@ impl<'q> Writer<'_, 'q> {
             self.text(")");
         } else {
             self.text(if parts.last().is_some_and(|schema| schema == "meridian") { "meridian." } else { "" });
-            let call = self.call(&function, args)?;
+            let call = match self.user_call(&function, &args, &names, false)? {
+                Some((name, args)) => Node::Call { name, args, variadic: false },
+                None => self.call(&function, &args)?,
+            };
             self.node(&call, true)?;
         }
         self.text(if ordinality { " WITH ORDINALITY" } else { "" });

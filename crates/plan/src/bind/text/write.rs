@@ -1,6 +1,6 @@
 //! Prints INSERT, UPDATE, DELETE and MERGE, which the body of a routine can have.
 
-use meridian_catalog::{ObjectId, Relation, quote_ident};
+use meridian_catalog::{ObjectId, Part, Relation, Sql, TableId, quote_ident};
 use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, SetExpr, Statement, TableFactor};
 
@@ -67,7 +67,7 @@ impl<'q> Writer<'_, 'q> {
         };
         let (level, shown) = self.level_of_target(id, &alias.map_or(own, name_of), alias.is_some())?;
         self.levels.push(level);
-        let mark = self.mark(id, meridian_catalog::Part::Whole);
+        let mark = self.mark(id, Part::Whole);
         self.texts(&[if self.b.is_only(position_of(name)) { "ONLY " } else { "" }, &mark]);
         if let Some(alias) = shown {
             self.texts(&[before_alias, &alias]);
@@ -262,7 +262,9 @@ impl<'q> Writer<'_, 'q> {
         match &conflict.conflict_target {
             None => {}
             Some(ast::ConflictTarget::OnConstraint(name)) => {
-                self.texts(&[" ON CONSTRAINT ", &quote_ident(&names_of(name)?.pop().unwrap_or_default())]);
+                let name = names_of(name)?.pop().unwrap_or_default();
+                self.need_constraint(target, &name)?;
+                self.texts(&[" ON CONSTRAINT ", &quote_ident(&name)]);
             }
             Some(ast::ConflictTarget::Columns(names)) => match self.clauses()?.conflict_target(names) {
                 Some(inference) => {
@@ -290,6 +292,19 @@ impl<'q> Writer<'_, 'q> {
         self.assignments(target, &update.assignments)?;
         self.condition(" WHERE ", 1, update.selection.as_ref())?;
         self.levels.pop();
+        Ok(())
+    }
+
+    /// Depends on a constraint, so that a dump creates the routine after it.
+    fn need_constraint(&mut self, target: &Target, name: &str) -> Result<()> {
+        let table = self.b.ctx.snapshot.table(TableId(target.id.0)).ok_or_else(unsupported)?;
+        let index = table.all_indexes().find(|index| index.name == name).ok_or_else(unsupported)?;
+        let part = if table.is_key(index) {
+            Some(Sql::PRIMARY_KEY)
+        } else {
+            index.constraint_oid.map(Part::Constraint)
+        };
+        self.reference(target.id, part.ok_or_else(unsupported)?);
         Ok(())
     }
 
