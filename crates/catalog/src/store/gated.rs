@@ -19,12 +19,14 @@ pub(super) fn refuse_later_features(changes: &[CatalogChange]) -> Result<(), Cat
     changes.iter().find_map(in_change).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
 }
 
-/// Refuses the definitions that name columns as only version 4 does. DDL makes none before then, but a backup may have them.
+/// Refuses definitions that name columns or locales as only version 4 does. DDL makes none before then, but a backup may have them.
 pub(super) fn refuse_numbered_definitions(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let is_numbered =
         |change: &CatalogChange| match change.descriptor().and_then(|(_, descriptor)| descriptor) {
             Some(Descriptor::Object(Object::Routine(routine))) => routine.bound_body().is_some(),
             Some(Descriptor::Object(Object::View(view))) => view.query.numbers_fields(),
+            Some(Descriptor::Object(Object::Collation(own))) => own.locale.canonical.is_some(),
+            Some(Descriptor::Database(database)) => database.locale().canonical.is_some(),
             Some(Descriptor::Object(Object::Type(ty))) => {
                 matches!(&ty.kind, TypeKind::Composite(c) if !c.dropped.is_empty())
             }

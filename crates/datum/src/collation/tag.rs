@@ -119,15 +119,25 @@ pub fn canonical(locale: &str) -> Result<Option<String>> {
     let own = normalized(locale)?;
     let (mut language, mut settings) = parts(locale)?;
     let lower = in_lower_case(locale);
+    // ICU finds the language in such a name, where the crate would take the root order.
+    let (written, keywords) = split(&lower);
+    if written.contains('-') && written.parse::<LanguageIdentifier>().is_err() {
+        return Err(SqlError::unsupported(format!("the spelling of locale \"{locale}\""))
+            .with_hint("Write it as a language tag, such as de-DE-u-co-phonebk."));
+    }
     let mut aliases = ALIASES.split_whitespace().filter_map(|pair| pair.split_once('='));
     if let Some((_, usual)) = aliases.find(|(alias, _)| *alias == language.language.as_str()) {
         let usual: LanguageIdentifier = usual.parse().map_err(|_| invalid(locale))?;
         (language.language, language.script) = (usual.language, language.script.or(usual.script));
     }
-    if split(&lower).1.contains(&("va", "posix")) && language.to_string() == "en-US" {
+    if keywords.contains(&("va", "posix")) && language.to_string() == "en-US" {
         language = "en-US-posix".parse().map_err(|_| invalid(locale))?;
     }
     let variant = settings.get("co").cloned().unwrap_or_default();
+    if variant == "search" {
+        // Austria's and Canada's own rules do not apply to it.
+        language.region = None;
+    }
     match (variant.as_str(), language.language.as_str()) {
         // For most scripts, `search` has the order of another variant. Making a key refuses the other scripts.
         ("search", "de") => settings.insert("co", "phonebk".to_owned()),

@@ -53,6 +53,7 @@ fn only_new_collations_read_other_names_of_a_locale() {
     assert_eq!(tag("swe-SE@colNumeric=yes"), Ok(Some("sv-SE-u-kn-true".to_owned())));
     assert_eq!(tag("sv"), Ok(None));
     assert_eq!(tag("sv-u-co-search"), Err(SqlState::FEATURE_NOT_SUPPORTED));
+    assert_eq!(tag("de__PHONEBOOK"), Err(SqlState::FEATURE_NOT_SUPPORTED));
     // Earlier releases stored keys of the root order under this name.
     let is_swedish = |of: Collator| of.key(&Datum::text("z")) < of.key(&Datum::text("å"));
     assert!(is_swedish(Collator::of_tag("sv", true).unwrap()));
