@@ -276,7 +276,7 @@ impl Expr {
             Expr::Domain { input, .. } | Expr::Shared { input, .. } => input.ty(),
             Expr::Call { function, .. } => function.result_type.clone(),
             Expr::Session { function, .. } => function.result_type(),
-            Expr::Routine { routine, .. } => routine.result.clone(),
+            Expr::Routine { routine, .. } => routine.result.of_values(),
             Expr::NullIf { value, .. } => value.ty(),
             Expr::Row(_) => DataType::Record,
             Expr::Subquery(s) => s.ty.clone(),

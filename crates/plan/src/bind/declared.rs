@@ -4,7 +4,7 @@
 //! The *declared* type is kept beside it, for `pg_typeof` and for the columns of new tables and views.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_datum::DataType;
 use sqlparser::ast;
@@ -22,6 +22,8 @@ pub(super) struct Domains {
     pub(super) columns: RefCell<BTreeMap<ColId, DataType>>,
     /// By the address of their syntax. Binding an expression replaces the entry of an earlier one at its address.
     exprs: BTreeMap<usize, DataType>,
+    /// The operands whose domain is that of the expression around them.
+    kept: RefCell<BTreeSet<usize>>,
     /// The domain that the cast, the field or the call that is being bound gives its result.
     result: Option<DataType>,
 }
@@ -51,8 +53,11 @@ fn common(mut domains: impl Iterator<Item = Option<DataType>>) -> Option<DataTyp
 impl Binder<'_> {
     /// Records the declared type of a column.
     pub(super) fn note_declared(&self, col: ColId, ty: &DataType) {
+        let mut columns = self.draft.domains.columns.borrow_mut();
         if ty.is_domain() {
-            self.draft.domains.columns.borrow_mut().insert(col, ty.clone());
+            columns.insert(col, ty.clone());
+        } else {
+            columns.remove(&col);
         }
     }
 
@@ -90,7 +95,18 @@ impl Binder<'_> {
         &self,
         exprs: impl IntoIterator<Item = &'e ast::Expr>,
     ) -> Option<DataType> {
-        common(exprs.into_iter().map(|e| self.domain_of(e)))
+        if self.draft.domains.exprs.is_empty() {
+            return None;
+        }
+        let exprs: Vec<&ast::Expr> = exprs.into_iter().collect();
+        let domain = common(exprs.iter().map(|e| self.domain_of(e)))?;
+        self.draft.domains.kept.borrow_mut().extend(exprs.into_iter().map(address));
+        Some(domain)
+    }
+
+    /// `true` if an operand passes its domain on, so that a definition must not cast it to the base type.
+    pub(super) fn keeps_domain(&self, e: &ast::Expr) -> bool {
+        self.draft.domains.kept.borrow().contains(&address(e))
     }
 
     /// Notes the type that the cast, the field or the call that is being bound declares for its result.

@@ -114,10 +114,10 @@ impl Binder<'_> {
             cols.iter().zip(&outputs).map(|(col, (_, ty))| Expr::column(*col, ty.clone())).collect();
         // Several columns are one row here, which is missing where the function has ended before others of the list.
         let declared = match &function {
-            SetFunction::Routine(routine) => Some(routine.result.clone()),
+            SetFunction::Routine(routine) => Some(routine.result.base()),
             _ => base,
         };
-        let value = match declared.filter(DataType::is_composite) {
+        let mut value = match declared.filter(DataType::is_composite) {
             Some(ty) if matches!(function, SetFunction::JsonRecords { .. }) => {
                 let row = self.check_fields(row::packed(values, ty.clone()), &ty)?;
                 match args.first() {
@@ -131,6 +131,13 @@ impl Binder<'_> {
             None if values.len() == 1 => values.remove(0),
             None => row::optional(&values, values.clone(), row::of_columns(&outputs)),
         };
+        if let SetFunction::Routine(routine) = &function
+            && routine.result.is_domain()
+            && routine.gives_rows()
+        {
+            value = self.make_domain(value, &routine.result, meridian_datum::CastContext::Implicit, 0)?;
+            self.declare_result(&routine.result);
+        }
         let functions = cx.functions.as_mut().expect("asked by the caller");
         let mut used = ColSet::new();
         args.iter().for_each(|a| a.collect_cols(&mut used));

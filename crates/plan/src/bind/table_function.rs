@@ -177,17 +177,24 @@ impl Binder<'_> {
             })
             .collect();
         // A domain over the row type checks the whole row. The condition holds unless that check fails.
-        let row_check = match (&function, args.first()) {
+        let checked = match (&function, args.first()) {
             (SetFunction::JsonRecords { fields, .. }, Some(Expr::Domain { rules, .. })) => {
                 let values = columns[..fields.len()].iter().map(|c| c.expr.clone()).collect();
                 let row = Box::new(super::row::packed(values, rules.ty.base()));
-                let checked = Expr::Domain { input: row, rules: rules.clone() };
-                // A row with a NULL field is neither NULL nor NOT NULL, so the test's own result is tested.
-                let is_null = Expr::IsNull { input: Box::new(checked), negated: false };
-                Some(Expr::IsNull { input: Box::new(is_null), negated: true })
+                Some(Expr::Domain { input: row, rules: rules.clone() })
+            }
+            (SetFunction::Routine(routine), _) if routine.result.is_domain() && routine.gives_rows() => {
+                let values = columns[..routine.columns.len()].iter().map(|c| c.expr.clone()).collect();
+                let row = super::row::packed(values, routine.result.base());
+                Some(self.make_domain(row, &routine.result, CastContext::Implicit, at)?)
             }
             _ => None,
         };
+        // A row with a NULL field is neither NULL nor NOT NULL, so the test's own result is tested.
+        let row_check = checked.map(|checked| {
+            let is_null = Expr::IsNull { input: Box::new(checked), negated: false };
+            Expr::IsNull { input: Box::new(is_null), negated: true }
+        });
         let row_type = match &function {
             SetFunction::Routine(routine) if !ordinality => super::row::type_column(&routine.result),
             _ => None,
@@ -282,10 +289,19 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<Rows> {
         let bound = args.iter().map(|a| Ok((self.expr(a, cx)?, position(a)))).collect::<Result<_>>()?;
-        let (function, args, outputs) = self.function_rows(name, bound, names, alias, at)?;
+        let (mut function, mut args, mut outputs) = self.function_rows(name, bound, names, alias, at)?;
+        if let SetFunction::Routine(routine) = &function
+            && !routine.gives_rows()
+            && routine.result.base().is_composite()
+        {
+            // One value of a domain over a composite type.
+            let call = Expr::Routine { routine: routine.clone(), args: std::mem::take(&mut args) };
+            outputs[0].1 = call.ty();
+            function = SetFunction::Scalar(call);
+        }
         if let Some(findings) = &mut self.findings {
             let row = match (&function, outputs.as_slice()) {
-                (SetFunction::Routine(routine), _) => Some(routine.result.clone()),
+                (SetFunction::Routine(routine), _) => Some(routine.result.base()),
                 (SetFunction::JsonRecords { .. }, _) => args.first().map(|base| base.ty().base()),
                 (SetFunction::Unnest | SetFunction::Scalar(_), [(_, ty)]) => Some(ty.clone()),
                 _ => None,

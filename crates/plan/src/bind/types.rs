@@ -279,7 +279,7 @@ impl Binder<'_> {
         if !ty.is_domain() {
             return Ok(Expr::Param { index, ty });
         }
-        let mut value = Expr::Param { index, ty: ty.of_values() };
+        let mut value = Expr::Param { index, ty: ty.of_values().without_modifier() };
         // A routine's variables were checked when they were assigned.
         if self.variables().nth(index).is_none() {
             value = self.make_domain(value, &ty, CastContext::Assignment, position)?;

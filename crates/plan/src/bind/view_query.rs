@@ -96,7 +96,15 @@ impl Binder<'_> {
         let has_changed = |now: &DataType, then: &DataType| {
             now.user_type().is_none() && then.user_type().is_none() && now.oid() != then.oid()
         };
-        if !bound.columns.iter().zip(types).any(|(c, ty)| has_changed(&c.ty, ty)) {
+        // Earlier releases recorded fewer domains, and their texts have casts that drop some.
+        let has_other_domain =
+            |col, ty: &DataType| self.domain_of_column(col).as_ref() != ty.is_domain().then_some(ty);
+        if !bound
+            .columns
+            .iter()
+            .zip(types)
+            .any(|(c, ty)| has_changed(&c.ty, ty) || has_other_domain(c.col, ty))
+        {
             return Ok(bound);
         }
         let mut exprs = Vec::new();
@@ -109,6 +117,7 @@ impl Binder<'_> {
                 c.ty = ty.clone();
             }
             self.copy_collations(&[c.col], &[col]);
+            self.note_declared(col, ty);
             c.col = col;
             exprs.push((col, value));
         }

@@ -134,8 +134,9 @@ impl Routine {
             Returns::Value(ty) => ty.clone(),
             Returns::Trigger | Returns::EventTrigger => DataType::Void,
         };
-        let columns =
-            result.base().fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
+        // A single value is checked against its domain as a whole. The binder has the rows of a set checked.
+        let row = if desc.returns_set { result.base() } else { result.clone() };
+        let columns = row.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
         Routine { desc, result, columns, program: None, collation: None }
     }
 

@@ -43,6 +43,9 @@ impl<'q> Writer<'_, 'q> {
         let node = self.expr(e)?;
         let node = self.cast(node, &from, to, true)?;
         let Node::Column { domain: Some(ty), .. } = &node else { return Ok(node) };
+        if self.b.keeps_domain(e) {
+            return Ok(node);
+        }
         let to = ty.without_modifier();
         Ok(Node::Cast { input: Box::new(node), to, implicit: true, by: By::Text })
     }
@@ -480,6 +483,10 @@ impl<'q> Writer<'_, 'q> {
         }
         let from = self.ty(e);
         let node = self.expr(e)?;
+        // The result has lost its domain, as a view's column shows.
+        if self.b.domain_of(e).is_some() && !to.is_domain() && from.same_type(&to) && to.type_modifier() < 0 {
+            return Ok(Node::Cast { input: Box::new(node), to, implicit: false, by: By::Text });
+        }
         self.cast(node, &from, &to, false)
     }
 
