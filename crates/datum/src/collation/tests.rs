@@ -34,7 +34,7 @@ fn the_keys_are_those_that_indexes_hold() {
         key.iter().map(|byte| format!("{byte:02x}")).collect()
     };
     let keys = [hex("und", "Côte"), hex("und-u-ks-level2", "Ab"), hex("sv", "å"), hex("und-u-kn", "a10")];
-    assert_eq!(keys, ["", "", "", ""]);
+    assert_eq!(keys, ["2f47513301448e0601dc08", "2b2d0106", "5e7f0201050105", "2b100c01060106"]);
     check_sort_keys().unwrap();
     let refused = samples::check_against("0123456789abcdef").unwrap_err();
     assert!(refused.message.contains("other sort keys"), "{refused:?}");
