@@ -43,6 +43,7 @@ const DRIFTS_PPM: [i64; 4] = [12, -35, 60, -8];
 /// # Errors
 /// A port is taken, or the folder is of no use.
 pub async fn demo(options: DemoOptions, runtimes: &Runtimes) -> Result<(), ServerError> {
+    crate::start::check_sort_keys()?;
     let stop = shutdown::on_signal_or_hangup();
     let scratch = options.data.is_none().then(scratch_folder);
     let result = run(&options, scratch.as_ref().or(options.data.as_ref()), runtimes, stop).await;

@@ -96,6 +96,12 @@ pub enum ServerError {
         /// What is wrong, and where.
         detail: String,
     },
+    /// The binary makes other sort keys than indexes hold.
+    #[error("{detail}")]
+    SortKeys {
+        /// How they differ, and what to do.
+        detail: String,
+    },
     /// A latency table can't be read.
     #[error("latency table {name}: {detail}")]
     Latency {

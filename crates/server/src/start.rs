@@ -40,6 +40,7 @@ const LOOK_BACK_EVERY: Duration = Duration::from_millis(200);
 /// # Errors
 /// What keeps it from starting; see [`ServerError`].
 pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), ServerError> {
+    check_sort_keys()?;
     for flaw in meridian_storage_rocksdb::missing_build_flags() {
         tracing::warn!("{flaw}");
     }
@@ -72,6 +73,11 @@ pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), Ser
         tracing::error!(%error, "it can't: start it again");
     }
     Err(ServerError::LogLost { path: folder.path().to_path_buf(), detail })
+}
+
+/// Refuses a binary that would miss rows in the indexes of collated texts.
+pub(crate) fn check_sort_keys() -> Result<(), ServerError> {
+    meridian_session::check_sort_keys().map_err(|e| ServerError::SortKeys { detail: e.message.to_string() })
 }
 
 /// Returns once another node has shown that the folder is an older copy of itself.

@@ -104,6 +104,7 @@ pub use available::{CopiesStatus, describe_uncommitted, describe_write};
 pub use cluster_settings::{ClusterSettings, VERSION, VERSION_TARGET};
 pub use factory::{ServerSettings, SessionFactory, SessionInfo};
 pub use meridian_catalog::notify::Notification;
+pub use meridian_datum::collation::check_sort_keys;
 pub use meridian_exec::{CancelHandle, TemporaryFiles};
 pub use session::Session;
 pub use settings::SERVER_VERSION;

@@ -8,7 +8,7 @@ use super::{Collator, VERSION};
 use crate::{Result, SqlError};
 
 /// The beginning of the SHA-256 of all sample keys. It changes only together with [`VERSION`].
-const DIGEST: &str = "0000000000000000";
+const DIGEST: &str = "c5b21c005de91349";
 
 /// Each setting, and tailorings of each kind: expansions, contractions, reordered scripts, backward accents.
 const LOCALES: &str = "und und-u-ks-level1 und-u-ks-level2 und-u-ks-identic und-u-kc-true-ks-level1 und-u-kf-upper \
