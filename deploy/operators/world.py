@@ -62,7 +62,7 @@ class World:
         self.outside.sql("CREATE PUBLICATION feed FOR TABLE feed")
         self.subscribe("item")
         self.subscribe("feed")
-        every = "EVERY '5 seconds' KEEP '10 seconds'"
+        every = "EVERY '10 seconds' KEEP '10 seconds'"
         self.primary.sql(f"CREATE SCHEDULE often FOR BACKUP TABLE item INTO 'file://{self.scheduled}' {every}")
         self.add_standby()
 
