@@ -132,13 +132,11 @@ async fn resolve(
         }
         conflicts.retain(|c| is_finished(c.index));
         let own_conflict = conflicts.iter().any(|c| touched.keys.contains(&c.key));
-        let conflict = conflicts.first();
-        if conflict.is_some() {
+        if let Some(conflict) = conflicts.first() {
             match &on_conflict.action {
                 ConflictAction::Nothing => {}
                 ConflictAction::Update { .. } if own_conflict => return Err(second_time()),
                 ConflictAction::Update { assignments, filter, .. } => {
-                    let conflict = conflict.expect("a row of the table conflicts");
                     if !unwritten.keeps_changes {
                         // Rows added so far must be seen by the triggers and checks of the one that changes.
                         unwritten.flush(target).await?;

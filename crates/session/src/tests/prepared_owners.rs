@@ -9,9 +9,14 @@ async fn run(session: &mut Session, sql: &str) -> String {
     out
 }
 
+/// A node that knows version 4 of the cluster.
+async fn upgraded() -> World {
+    super::merging::node(World::new().await.kv, false).await
+}
+
 #[tokio::test]
 async fn the_owner_is_a_role_and_not_its_name() {
-    let world = World::new().await;
+    let world = upgraded().await;
     let mut s = world.session().await;
     run(&mut s, "create role app; set role app").await;
     run(&mut s, "begin; prepare transaction 'x'").await;
@@ -25,7 +30,7 @@ async fn the_owner_is_a_role_and_not_its_name() {
 
 #[tokio::test]
 async fn advisory_locks_last_until_the_transaction_is_finished() {
-    let world = World::new().await;
+    let world = upgraded().await;
     let mut other = world.session().await;
     let free = "select pg_try_advisory_xact_lock_shared(1), pg_try_advisory_xact_lock_shared(2), pg_try_advisory_xact_lock(2)";
     for end in ["commit prepared 'x'", "rollback prepared 'x'"] {
