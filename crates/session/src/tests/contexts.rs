@@ -1,11 +1,14 @@
 //! The role, the settings and the clock of code, where it takes several sessions or a job to tell.
 
+use std::sync::Arc;
+
 use meridian_catalog::{CatalogChange, CheckDesc, Job, JobState, JobWish, JobWork, Transition};
 use meridian_datum::DataType;
+use meridian_types::{ClusterVersion, Gate};
 
 use super::jobs::{LEFT_BEHIND, commit_change, job, left_behind, settle, table};
 use super::{TextSink, World, run_block};
-use crate::{BindParams, Session};
+use crate::{BindParams, ClusterSettings, ServerSettings, Session};
 
 async fn run(session: &mut Session, sql: &str) -> String {
     let out = run_block(session, sql).await;
@@ -60,7 +63,7 @@ async fn a_refresh_neither_reads_nor_leaves_cursors() {
         ("", "declare own cursor for select 1", "", "42501"),
         ("", "select opened('own')", "fetch own", "34000"),
         ("declare callers cursor for select 1", "fetch callers", "", "42501"),
-        ("select opened('callers')", "select fetched('callers')", "", "42501"),
+        ("select opened('callers')", "select fetched('callers')", "", "34000"),
     ] {
         let out = run_block(&mut s, &format!("begin; {before}; {}; {after}", refresh(command))).await;
         assert!(out.contains(&format!("ERROR {state}")), "{command}: {out}");
@@ -72,7 +75,11 @@ async fn a_refresh_neither_reads_nor_leaves_cursors() {
 
 #[tokio::test]
 async fn a_job_that_is_taken_over_has_the_role_and_the_settings_of_its_session() {
-    let world = World::new().await;
+    let version = Arc::new(ClusterVersion::default());
+    version.learn(Gate::Jobs4.version()).unwrap();
+    let cluster = Arc::new(ClusterSettings::new(None, version));
+    let settings = ServerSettings { cluster, ..ServerSettings::default() };
+    let world = World::with_settings(World::new().await.kv, settings).await;
     let mut s = world.session().await;
     let setup = "create role maker; create table t (id int primary key); insert into t values (1);
         create function as_made() returns bool language plpgsql as $$ begin
