@@ -127,6 +127,7 @@ async fn a_detached_copy_leaves_the_files_of_an_inherited_backup_alone() {
     let done = job_of(&world, JobWork::Backup).await;
     let running = Job { state: JobState::Running, finished: None, lease_end: Timestamp::ZERO, ..done };
     let txn = world.kv.begin(ReadWriteOptions::default());
+    Job::delete(&*txn, running.id).await.unwrap();
     running.put(&*txn).await.unwrap();
     txn.commit().await.unwrap();
     std::fs::remove_file(place.files()[0].with_file_name("manifest")).unwrap();
