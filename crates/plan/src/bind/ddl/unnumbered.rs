@@ -2,7 +2,7 @@
 //!
 //! Before cluster version 4, views named the columns of a function's result by position, and bodies without quotes were
 //! stored as text. Neither says which columns it needs, so the guesses here err on the side of refusing. Checks,
-//! indexes and generated columns still have the fields of rows by name.
+//! indexes, generated columns and those older views have the fields of rows by name.
 
 use meridian_catalog::{ColumnId, Object, ObjectId, Part, Returns, RoutineDesc, Sql, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -84,7 +84,7 @@ impl DdlBinder<'_> {
         self.refuse_rename_in_text(id, name)?;
         let snapshot = self.ctx.snapshot;
         let has_values = |object: Option<&Object>, part| match object {
-            Some(object) => matches!(object, Object::Type(_) | Object::Routine(_)),
+            Some(object) => matches!(object, Object::Type(_) | Object::Routine(_) | Object::View(_)),
             None => matches!(part, Part::Column(_)),
         };
         let sources = self.with_dependents(id, has_values);
@@ -101,16 +101,23 @@ impl DdlBinder<'_> {
         let message =
             format!("cannot rename field \"{name}\" because an expression of {user} has it by name");
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .with_hint("Drop the constraint, index, trigger or generation expression, and add it again after the rename."))
+            .with_hint("Drop the definition that has the expression, and create it again after the rename."))
     }
 
-    /// The stored expressions of a table or a domain.
+    /// The stored expressions of a table, a view or a domain.
     fn expressions_of(&self, id: ObjectId) -> Vec<&str> {
         let mut texts: Vec<&str> = Vec::new();
         if let Some(Object::Type(ty)) = self.ctx.snapshot.object(id) {
             texts.extend(ty.domain().into_iter().flat_map(|domain| &domain.checks).map(|check| &*check.expr));
         }
+        // Queries and policies have fields by name only if an earlier release stored them.
+        if let Some(Object::View(view)) = self.ctx.snapshot.object(id) {
+            texts.push(&view.query.text);
+        }
         if let Some(table) = self.ctx.snapshot.table(TableId(id.0)) {
+            texts.extend(table.materialized.iter().map(|m| &*m.query.text));
+            let policies = table.notes.security.policies.iter();
+            texts.extend(policies.flat_map(|p| p.using.iter().chain(&p.check)).map(|sql| &*sql.text));
             texts.extend(table.checks.iter().map(|check| &*check.expr));
             texts.extend(table.columns.iter().filter_map(|column| column.default.as_deref()));
             texts.extend(table.expressions().map(|e| &*e.text));
