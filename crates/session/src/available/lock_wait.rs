@@ -42,9 +42,9 @@ pub(super) struct LockWait {
     last_attempt: Instant,
     has_timed_out: bool,
     limit: Duration,
-    /// The transactions that attempts have timed out behind, and since when.
-    holders: BTreeMap<String, Instant>,
-    /// The prepared ones among them that have used up their time, and the keys that these have locked.
+    /// The prepared transactions that this wait has seen, and since when.
+    prepared: BTreeMap<String, Instant>,
+    /// The ones among them that have used up their time, and the keys that these have locked.
     stuck: Vec<String>,
     held: Vec<Span>,
     /// The size of the next batch. Halving it finds a write that is blocked at another key than its rows'.
@@ -73,7 +73,7 @@ fn span_of(lock: &LockInfo) -> Span {
 
 impl LockWait {
     pub(super) fn new(first: Dot, limit: Duration) -> LockWait {
-        let (now, (holders, stuck, held, blocked)) = (Instant::now(), Default::default());
+        let (now, (prepared, stuck, held, blocked)) = (Instant::now(), Default::default());
         let writes_max = usize::MAX;
         LockWait {
             first,
@@ -81,7 +81,7 @@ impl LockWait {
             last_attempt: now,
             has_timed_out: true,
             limit,
-            holders,
+            prepared,
             stuck,
             held,
             writes_max,
@@ -103,12 +103,13 @@ impl LockWait {
     /// Finds the locks of the stuck transactions, so that writes to these rows need no timeout each.
     pub(super) async fn begin_attempt(&mut self, shared: &Shared) -> Result<()> {
         self.last_attempt = Instant::now();
-        let overdue = self.holders.iter().filter(|(_, since)| since.elapsed() >= 3 * self.limit);
-        let mut stuck: Vec<String> = overdue.map(|(txn, _)| txn.clone()).collect();
-        if !stuck.is_empty() {
-            let prepared = two_phase::txn_names(&*shared.kv).await?;
-            stuck.retain(|txn| prepared.contains(txn));
-        }
+        let names = two_phase::txn_names(&*shared.kv).await?;
+        // The first attempts have waited without a look at the prepared transactions.
+        let new_since = if self.since.elapsed() < self.limit { self.since } else { self.last_attempt };
+        let first_seen = |txn: &String| self.prepared.get(txn).copied().unwrap_or(new_since);
+        self.prepared = names.iter().map(|txn| (txn.clone(), first_seen(txn))).collect();
+        let overdue = self.prepared.iter().filter(|(_, since)| since.elapsed() >= 3 * self.limit);
+        let stuck: Vec<String> = overdue.map(|(txn, _)| txn.clone()).collect();
         let locks =
             if stuck.is_empty() { Vec::new() } else { shared.cluster.locks().await.map_err(sql_error)? };
         self.held =
@@ -129,21 +130,20 @@ impl LockWait {
 
     /// Notes that an attempt with these writes has timed out, behind `holder` if that is known.
     pub(super) fn note_timeout(&mut self, writes: &[Dot], holder: Option<Holder>) {
-        (self.last_attempt, self.has_timed_out) = (Instant::now(), true);
-        let Some(Holder { txn, .. }) = holder else { return };
-        if self.stuck.contains(&txn) {
+        // An attempt that wounds can wait only for a prepared transaction, or for a commit under way.
+        let is_behind_stuck =
+            holder.map_or(!self.stuck.is_empty(), |holder| self.stuck.contains(&holder.txn));
+        if is_behind_stuck && self.elder().is_some() {
             self.writes_max = writes.len().div_ceil(2).max(1);
             self.blocked = writes.first().copied().filter(|_| writes.len() == 1);
         }
-        // The first timeout has no known holder.
-        let since = if self.holders.is_empty() { self.since } else { self.last_attempt };
-        self.holders.entry(txn).or_insert(since);
+        (self.last_attempt, self.has_timed_out) = (Instant::now(), true);
     }
 
     /// Notes that an attempt has committed. Returns `false` if the wait is over.
     pub(super) fn note_commit(&mut self) -> bool {
         (self.has_timed_out, self.writes_max) = (false, self.writes_max.saturating_mul(2));
-        self.holders.retain(|txn, _| self.stuck.contains(txn));
+        self.prepared.retain(|txn, _| self.stuck.contains(txn));
         !self.stuck.is_empty()
     }
 }

@@ -253,7 +253,7 @@ async fn a_prepared_transaction_costs_only_the_writes_that_need_its_locks() {
     let (mut holder, mut writer) = (nodes.node(4).session().await, nodes.session(1).await);
     run(&mut holder, "BEGIN; UPDATE likes SET n = 100 WHERE id = 1; PREPARE TRANSACTION 'stuck'").await;
     let other = "UPDATE likes SET n = n + 1 WHERE id = 2";
-    for sql in [other, LIKE, other, LIKE, "SET write_quorum = committed; SET receipt_timeout = '60s'", other]
+    for sql in [other, LIKE, other, LIKE, "SET write_quorum = committed; SET receipt_timeout = '5min'", other]
     {
         run(&mut writer, sql).await;
     }
