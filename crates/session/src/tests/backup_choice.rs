@@ -174,7 +174,7 @@ async fn a_table_is_not_restored_under_a_constraint_that_its_values_have_not_met
     let (world, place) = (World::new().await, Place::new("backup-domains"));
     let (mut session, url) = (world.session().await, place.url());
     let schema = "create domain amount as int check (value < 9); create domain price as amount;
-                  create type line as (p price[]); create table t (l line); insert into t values (row('{-5}'))";
+                  create type item as (p price[]); create table t (i item); insert into t values (row('{-5}'))";
     run(&mut session, schema).await;
     run(&mut session, &format!("backup table t into {url}")).await;
     run(&mut session, "drop table t").await;
