@@ -140,7 +140,17 @@ impl Binder<'_> {
             }
             _ => None,
         };
-        Ok(Some(Routine::new(desc, row)))
+        let mut routine = Routine::new(desc, row);
+        if super::row::is_record(&routine.result) && routine.columns.iter().any(|(_, ty)| ty.is_domain()) {
+            // The row of OUT parameters has their base types, and the collations of their domains.
+            let field = |(name, ty): &(Arc<str>, DataType)| meridian_datum::Field {
+                collation: Some(self.ctx.snapshot.type_collation(ty))
+                    .filter(|oid| ty.is_domain() && *oid != 0),
+                ..meridian_datum::Field::new(&**name, ty.of_values())
+            };
+            routine.result = super::row::anonymous(routine.columns.iter().map(field).collect());
+        }
+        Ok(Some(routine))
     }
 
     /// The arguments of a call as the routine takes them: one for each parameter that goes in.
@@ -187,7 +197,8 @@ impl Binder<'_> {
                 }
                 (None, None) => Expr::null(parameter.ty.clone()),
             };
-            args.push(self.coerce(value, &parameter.ty, CastContext::Implicit, at)?);
+            let value = self.coerce(value, &parameter.ty, CastContext::Implicit, at)?;
+            args.push(self.collated_as(value, &parameter.ty)?);
         }
         Ok(args)
     }

@@ -56,6 +56,16 @@ pub(super) fn is_set_returning(name: &str) -> bool {
         || Report::named(name).is_some()
 }
 
+/// `true` for the alias in a view of release 0.3, where a domain over a composite type was one column in FROM.
+fn names_whole_domain(alias: &ast::TableAlias, result: &DataType) -> bool {
+    let (row, mut names) = (result.base(), alias.columns.iter().map(|c| name_of(&c.name)));
+    let (Some(field), Some(first)) = (row.fields().first(), names.next()) else { return false };
+    result.is_domain()
+        && first != field.name
+        && names.all(|name| name == "ordinality")
+        && (row.fields().len() > 1 || first == name_of(&alias.name))
+}
+
 /// The ranges of a multirange, as an array.
 static RANGES: FunctionDef = FunctionDef {
     name: "unnest",
@@ -290,6 +300,17 @@ impl Binder<'_> {
     ) -> Result<Rows> {
         let bound = args.iter().map(|a| Ok((self.expr(a, cx)?, position(a)))).collect::<Result<_>>()?;
         let (mut function, mut args, mut outputs) = self.function_rows(name, bound, names, alias, at)?;
+        if let SetFunction::Routine(routine) = &function
+            && self.resolver.stored.is_some()
+            && alias.is_some_and(|alias| names_whole_domain(alias, &routine.result))
+        {
+            let whole = crate::routine::Routine { columns: Vec::new(), ..(**routine).clone() };
+            let outputs = vec![(Arc::from(whole.desc.head.name.as_str()), whole.result.clone())];
+            if let Some(findings) = &mut self.findings {
+                findings.note_result(None, outputs.len());
+            }
+            return Ok((SetFunction::Routine(Arc::new(whole)), args, outputs));
+        }
         if let SetFunction::Routine(routine) = &function
             && !routine.gives_rows()
             && routine.result.base().is_composite()

@@ -233,7 +233,9 @@ impl Binder<'_> {
     /// Records the collation and the domain of a column that stands for a field.
     pub(super) fn note_field(&self, col: ColId, field: &meridian_datum::Field) {
         self.note_shape(col, &field.ty, self.shape_of_field(field));
-        self.note_declared(col, &field.ty);
+        if field.ty.is_domain() {
+            self.note_declared(col, &field.ty);
+        }
     }
 
     fn collation_of_column(&self, col: ColId, ty: &DataType) -> Derived {
