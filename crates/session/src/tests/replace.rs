@@ -227,7 +227,12 @@ async fn in_between_writers_heed_both_and_readers_see_the_old_one() {
     let failed = run_block(&mut s, "insert into t values (204, 1, 203)").await;
     assert!(failed.contains("\"t_pkey\"") && failed.contains("Key (b)=(k203) already exists"), "{failed}");
     run(&mut s, "insert into t values (203, 1, 1) on conflict (id) do update set a = 5, b = 205").await;
-    run(&mut s, "insert into t values (206, 1, 205) on conflict do nothing").await;
+    // The new key may never come to exist, so it skips no row: the statement waits for the change.
+    run(&mut s, "set lock_timeout = '1ms'").await;
+    let skipping = "insert into t values (206, 1, 205) on conflict do nothing";
+    let failed = run_block(&mut s, skipping).await;
+    assert!(failed.contains("55P03"), "{failed}");
+    run(&mut s, "reset lock_timeout").await;
     run(&mut s, "update t set id = id + 1000, b = b + 1000 where id between 10 and 20").await;
     run(&mut s, "delete from t where a = 3").await;
     assert_eq!(run(&mut s, "select b from t where id = 203").await, "[b]\n205\nSELECT 1\n");
