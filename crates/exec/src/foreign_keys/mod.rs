@@ -194,12 +194,12 @@ fn pick(row: &[Datum], ordinals: &[usize]) -> Vec<Datum> {
 /// to which a row refers: a later write that refers to another one looks for its parent.
 async fn gone(stmt: &Statement, link: &Arc<Link>, cause: Cause, mut changes: Vec<KeyChange>) -> Result<()> {
     changes.retain(|change| !change.key.iter().any(Datum::is_null));
-    // Rows that the statement keeps back cannot be found yet.
-    if changes.len() > 1 && !stmt.writes_apart() && stmt.memory.used() > stmt.memory.least_share() {
-        // One key stays, because an action fires the child's statement triggers even if it finds no row.
-        let last = changes.pop();
+    // The child's statement triggers fire only if an action finds rows.
+    let has_triggers = stmt.catalog.triggers(link.child()).iter().any(|trigger| !trigger.is_of_rows);
+    let looks_now = has_triggers || stmt.memory.used() > stmt.memory.least_share();
+    // What the statement keeps back is not to be found yet.
+    if !changes.is_empty() && !stmt.writes_apart() && looks_now {
         changes = follow::referred_to(stmt, &link.finder(stmt)?, link.locking(cause), changes).await?;
-        changes.extend(last);
     }
     push(stmt, link, cause, changes)
 }
