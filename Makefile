@@ -82,6 +82,7 @@ drills: release
 	./deploy/drills/postgres
 	./deploy/drills/psycopg2
 	./deploy/drills/polars
+	./deploy/drills/embeddings
 	./deploy/drills/debezium
 	./deploy/drills/s3
 	./deploy/drills/gs

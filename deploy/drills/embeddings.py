@@ -7,6 +7,7 @@ import importlib
 import re
 import sys
 from pathlib import Path
+from typing import TypeAlias
 
 import numpy as np
 import psycopg
@@ -16,7 +17,7 @@ MODEL = "Xenova/all-MiniLM-L6-v2"
 ROWS, QUERIES, NEAREST, RECALL = 4000, 50, 10, 0.95
 CLASSES = {"<=>": "vector_cosine_ops", "<->": "vector_l2_ops", "<#>": "vector_ip_ops"}
 
-Vectors = NDArray[np.float32]
+Vectors: TypeAlias = NDArray[np.float32]
 
 
 def sentences() -> list[str]:
