@@ -53,6 +53,7 @@ mod region;
 mod replica_identity;
 mod role;
 mod row_type;
+mod search_path;
 mod slot;
 mod snapshot;
 mod statistics;

@@ -45,6 +45,7 @@ pub mod subscription;
 mod template;
 mod walk;
 mod wire_types;
+mod writes;
 
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, EvalContext};

@@ -11,8 +11,8 @@ use crate::explain::Form;
 use crate::modify::{Modify, PointDelete, PointSelect, PointUpdate};
 use crate::needs::Needs;
 use crate::physical::Plan;
-use crate::planner::{changes_cluster, writes_only_temporary};
 use crate::session::SessionStatement;
+use crate::writes::{changes_cluster, writes_only_temporary};
 
 /// A statement that can be executed any number of times, with different parameters, while the catalog stays as it is.
 #[derive(Clone, Debug)]

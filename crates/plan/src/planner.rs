@@ -9,13 +9,13 @@ use crate::bind::{Binder, BoundDdl, BoundQuery, Byproducts, Consumer, DdlBinder,
 use crate::ddl::{CopyDirection, Ddl};
 use crate::explain::Form;
 use crate::lower::{Lowerer, is_single_operation, shorten};
-use crate::modify::{ConflictAction, InsertSource, Modify, ModifyAction};
 use crate::needs::Needs;
 use crate::optimize::{Estimator, Guide};
 use crate::parse::{Command, ExplainOption, ParsedStatement, Syntax};
-use crate::physical::{ClusterFunction, Operator, Plan, SetFunction};
+use crate::physical::Plan;
 use crate::planned::{AsOf, CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
 use crate::session::SessionStatement;
+use crate::writes::{has_write, is_read, reads_while_writing};
 use crate::{Expr, PlanContext, WireTypes, failing_constants};
 
 /// Stack for planning a deep statement: the limits of nesting times what a level takes without optimisation, and room.
@@ -598,101 +598,6 @@ fn declare(
     };
     let declare = SessionStatement::Declare { name: name.to_owned(), options, query: Arc::new(inner) };
     Ok(PlannedStatement { plan: StatementPlan::Session(Box::new(declare)), ..planned })
-}
-
-fn has_write(p: &Plan) -> bool {
-    !all(p, &|op| !matches!(op, Operator::Modify(_)))
-}
-
-/// Whether a write evaluates subqueries after its first row was written: in RETURNING, in further rows, in DO UPDATE.
-fn reads_while_writing(p: &Plan) -> bool {
-    let of_modify = |m: &Modify| {
-        let mut exprs: Vec<&Expr> = m.returning.iter().flatten().collect();
-        if let ModifyAction::Insert { source, on_conflict } = &m.action {
-            match source {
-                InsertSource::Rows(rows) if rows.len() == 1 => {}
-                InsertSource::Rows(rows) => exprs.extend(rows.iter().flatten()),
-                InsertSource::Query { row, .. } => exprs.extend(row),
-            }
-            if let Some(ConflictAction::Update { assignments, filter, .. }) =
-                on_conflict.as_ref().map(|c| &c.action)
-            {
-                exprs.extend(assignments.iter().map(|(_, e)| e).chain(filter));
-            }
-        }
-        exprs.into_iter().any(Expr::has_subquery)
-    };
-    !all(p, &|op| !matches!(op, Operator::Modify(m) if of_modify(m)))
-}
-
-/// `true` if all tables that a tree writes or locks are temporary.
-pub(crate) fn writes_only_temporary(p: &Plan) -> bool {
-    all(p, &|op| match op {
-        Operator::Scan(s) => !s.for_update || s.table.id.is_temporary(),
-        Operator::InvertedScan(s) => !s.whole.for_update || s.whole.table.id.is_temporary(),
-        Operator::IndexJoin(j) => !j.for_update || j.table.id.is_temporary(),
-        Operator::LookupJoin(j) => !j.for_update || j.table.id.is_temporary(),
-        Operator::TableFunction(f) => !changes(&f.function),
-        Operator::LockRows(lock) => lock.tables.iter().all(|table| table.id.is_temporary()),
-        Operator::Modify(modify) => modify.table.id.is_temporary(),
-        _ => true,
-    })
-}
-
-/// Whether a plan only reads, without locks.
-fn is_read(p: &Plan) -> bool {
-    all(p, &|op| match op {
-        Operator::Scan(s) => !s.for_update,
-        Operator::InvertedScan(s) => !s.whole.for_update,
-        Operator::IndexJoin(j) => !j.for_update,
-        Operator::LookupJoin(j) => !j.for_update,
-        Operator::TableFunction(f) => !changes(&f.function),
-        Operator::Modify(_) | Operator::LockRows(_) => false,
-        _ => true,
-    })
-}
-
-/// Whether an operator of the tree is a function that changes the cluster.
-pub(crate) fn changes_cluster(p: &Plan) -> bool {
-    !all(p, &|op| !matches!(op, Operator::TableFunction(f) if changes(&f.function)))
-}
-
-fn changes(function: &SetFunction) -> bool {
-    function.any(&|f| matches!(f, SetFunction::Cluster(f) if *f != ClusterFunction::CheckTable))
-}
-
-/// Whether something holds of every operator of a tree, as far as it yields rows to the one above.
-fn all(p: &Plan, holds: &dyn Fn(&Operator) -> bool) -> bool {
-    let below = match &p.op {
-        Operator::IndexJoin(j) => all(&j.input, holds),
-        Operator::LookupJoin(j) => all(&j.input, holds),
-        Operator::HashJoin(j) => all(&j.left, holds) && all(&j.right, holds),
-        Operator::MergeJoin(j) => all(&j.left, holds) && all(&j.right, holds),
-        Operator::NestedLoopJoin(j) => all(&j.left, holds) && all(&j.right, holds),
-        Operator::Apply(a) => all(&a.left, holds) && all(&a.right, holds),
-        Operator::Filter { input, .. }
-        | Operator::Project { input, .. }
-        | Operator::Distinct { input }
-        | Operator::DistinctOn { input, .. }
-        | Operator::Sort { input, .. }
-        | Operator::TopN { input, .. }
-        | Operator::Head { input, .. }
-        | Operator::Limit { input, .. } => all(input, holds),
-        Operator::Aggregate(a) => all(&a.input, holds),
-        Operator::LockRows(lock) => all(&lock.input, holds),
-        Operator::Window(w) => all(&w.input, holds),
-        Operator::SetOp { left, right, .. } => all(left, holds) && all(right, holds),
-        Operator::RecursiveUnion(u) => all(&u.base, holds) && all(&u.step, holds),
-        Operator::Scan(_)
-        | Operator::InvertedScan(_)
-        | Operator::TableFunction(_)
-        | Operator::Values { .. }
-        | Operator::VirtualScan { .. }
-        | Operator::CteScan { .. }
-        | Operator::WorkScan { .. }
-        | Operator::Modify(_) => true,
-    };
-    below && holds(&p.op)
 }
 
 /// The error for a statement that there is no plan for.

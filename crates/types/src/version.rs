@@ -119,7 +119,7 @@ pub struct Spoken {
 }
 
 impl Spoken {
-    /// What this build speaks. Version 2 stays, because the folders of every release must open.
+    /// The versions of this build. Version 2 stays, because the folders of every release must open.
     pub const BUILD: Spoken = Spoken { oldest: Gate::Versions.version(), newest: Gate::Catalog4.version() };
 
     /// What simulated nodes of a build after this one speak.

@@ -291,7 +291,7 @@ impl Estimate {
 #[derive(Debug)]
 pub struct Query {
     distance: Distance,
-    /// Of length 1 for the cosine, which then has the order of the Euclidean distance.
+    /// The vector has length 1 for the cosine, which then has the order of the Euclidean distance.
     values: Vec<f32>,
     /// The most that rounding to steps of size 1 changes a distance.
     rounding: f32,

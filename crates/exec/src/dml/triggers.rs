@@ -62,7 +62,7 @@ impl Triggers {
         Self::among(stmt, table, |t| table.partitioning.is_none() || !t.is_of_rows)
     }
 
-    /// Those of a relation whose triggers are all disabled in this session.
+    /// No triggers, for a relation whose triggers are all disabled in this session.
     pub(super) fn none(table: &TableRef) -> Triggers {
         Triggers { table: table.clone(), all: Vec::new(), generated: OnceLock::new() }
     }

@@ -22,7 +22,7 @@ impl Call {
     /// Applies the SET clauses of a routine that `caller` calls. `None` if the routine runs in the caller's context.
     ///
     /// # Errors
-    /// Those of SET. A SECURITY DEFINER routine sets with the privileges of its owner.
+    /// A setting is refused, as by SET. A SECURITY DEFINER routine sets with the privileges of its owner.
     pub fn enter(caller: &Statement, desc: &RoutineDesc) -> Result<Option<Call>> {
         if !desc.is_definer && desc.settings.is_empty() {
             return Ok(None);

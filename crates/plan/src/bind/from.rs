@@ -1,20 +1,18 @@
-//! FROM: tables, joins, subqueries, functions.
+//! FROM: tables, subqueries, functions.
 
 use std::sync::Arc;
 
 use meridian_catalog::{Mark, Object, Relation, SEQUENCE_COLUMNS, SequenceDesc, TableRef, VirtualTable};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
-use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor, TableWithJoins};
+use sqlparser::ast::{self, TableFactor, TableWithJoins};
 
-use super::expr::{Clause, Cx};
 use super::scope::{CteSource, FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder, name_of, names_of, pos, position_of, undefined_table};
 use crate::expr::Expr;
 use crate::logical::{ColId, Get, Rel};
 use crate::needs::Need;
-use crate::parse::markers::join_alias;
-use crate::physical::{JoinKind, SetFunction};
+use crate::physical::SetFunction;
 use crate::routine::Variables;
 
 /// A bound FROM item: its plan and the names that it makes visible.
@@ -40,158 +38,6 @@ impl Binder<'_> {
             });
         }
         Ok(all.unwrap_or_else(|| FromItem { rel: Rel::single_row(), scope: FromScope::default() }))
-    }
-
-    fn cross(&mut self, left: FromItem, right: FromItem) -> Result<FromItem> {
-        self.draft.size.join()?;
-        cross(left, right)
-    }
-
-    /// A table and the joins after it. `left` are the items before it, which LATERAL items may see.
-    pub(super) fn table_with_joins(
-        &mut self,
-        item: &TableWithJoins,
-        left: &FromScope,
-        parent: &Scope<'_>,
-    ) -> Result<FromItem> {
-        let mut acc = self.table_factor(&item.relation, left, parent)?;
-        for join in &item.joins {
-            let visible = left.clone().beside(acc.scope.clone());
-            let right = self.table_factor(&join.relation, &visible, parent)?;
-            acc = self.join(acc, right, &join.join_operator, left, parent)?;
-        }
-        Ok(acc)
-    }
-
-    fn join(
-        &mut self,
-        left: FromItem,
-        right: FromItem,
-        operator: &JoinOperator,
-        outside: &FromScope,
-        parent: &Scope<'_>,
-    ) -> Result<FromItem> {
-        use JoinOperator as J;
-        self.draft.size.join()?;
-        let (kind, constraint) = match operator {
-            J::Join(c) | J::Inner(c) => (JoinKind::Inner, c),
-            J::Left(c) | J::LeftOuter(c) => (JoinKind::Left, c),
-            J::Right(c) | J::RightOuter(c) => (JoinKind::Right, c),
-            J::FullOuter(c) => (JoinKind::Full, c),
-            J::CrossJoin(_) => return cross(left, right),
-            other => return Err(SqlError::unsupported(format!("join {other:?}"))),
-        };
-        let lateral = is_lateral(&left.rel, &right.rel);
-        if lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
-            let message = "invalid reference to FROM-clause entry";
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
-                .with_detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference."));
-        }
-        let left_tables = left.scope.tables.len();
-        let (on, mut scope) = match constraint {
-            JoinConstraint::On(e) => {
-                let both = left.scope.clone().join(right.scope.clone())?;
-                let mut scope = Scope::child(parent);
-                scope.from = hide(outside.clone()).join(both.clone())?;
-                let condition = self.condition(e, &mut Cx::new(&scope, Clause::JoinOn))?;
-                (conjuncts(condition), both)
-            }
-            JoinConstraint::Using(names) => {
-                let mut names = names
-                    .iter()
-                    .map(|n| Ok((names_of(n)?.pop().unwrap_or_default(), position_of(n))))
-                    .collect::<Result<Vec<_>>>()?;
-                let alias = names.last().and_then(|(name, _)| Some(join_alias(name)?.into()));
-                names.pop_if(|_| alias.is_some());
-                let (on, mut scope) = self.using(&left.scope, &right.scope, &names, kind)?;
-                if let Some(alias) = alias {
-                    // The alias of USING exposes only the merged columns, which come first in the scope.
-                    let columns = scope.columns[..names.len()].iter().map(|(c, _)| c.clone()).collect();
-                    let table =
-                        ScopeTable { alias, schema: None, columns, invisible: false, is_optional: false };
-                    scope = scope.join(FromScope { tables: vec![table], columns: Vec::new() })?;
-                }
-                (on, scope)
-            }
-            JoinConstraint::Natural => {
-                let mut names = Vec::new();
-                for (c, _) in left.scope.columns.iter().filter(|(c, _)| !c.hidden) {
-                    if right.scope.columns.iter().any(|(r, _)| !r.hidden && r.name == c.name) {
-                        names.push((c.name.to_string(), 0));
-                    }
-                }
-                self.using(&left.scope, &right.scope, &names, kind)?
-            }
-            JoinConstraint::None => {
-                let message = "syntax error: a join needs ON, USING or NATURAL";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
-        };
-        for (at, table) in scope.tables.iter_mut().enumerate() {
-            let other_side = if at < left_tables { JoinKind::Right } else { JoinKind::Left };
-            table.is_optional |= kind == other_side || kind == JoinKind::Full;
-        }
-        let rel = Rel::Join { kind, left: Box::new(left.rel), right: Box::new(right.rel), on, lateral };
-        Ok(FromItem { rel, scope })
-    }
-
-    /// The left and right names of a USING column. In stored SQL they can differ after a rename.
-    fn using_names(&self, name: &str) -> (String, String) {
-        match Mark::of(name) {
-            Some(Mark::Merged(left, right)) => {
-                (self.resolver.side_name(left), self.resolver.side_name(right))
-            }
-            _ => (name.to_owned(), name.to_owned()),
-        }
-    }
-
-    /// `USING (names)`: the condition, and the scope in which the columns are merged.
-    fn using(
-        &mut self,
-        left: &FromScope,
-        right: &FromScope,
-        names: &[(String, u32)],
-        kind: JoinKind,
-    ) -> Result<(Vec<Expr>, FromScope)> {
-        let mut pairs = Vec::with_capacity(names.len());
-        let mut merged = Vec::with_capacity(names.len());
-        let sides: Vec<(String, String)> = names.iter().map(|(name, _)| self.using_names(name)).collect();
-        for ((on_left, on_right), (written, at)) in sides.iter().zip(names) {
-            let origins = match Mark::of(written) {
-                Some(Mark::Merged(l, r)) => [l, r].map(|side| self.resolver.side_origin(side)),
-                _ => [None, None],
-            };
-            let l = using_column(left, on_left, origins[0], "left").at(*at)?;
-            let r = using_column(right, on_right, origins[1], "right").at(*at)?;
-            l.0.expr.collect_cols(&mut self.effects.accesses.read);
-            r.0.expr.collect_cols(&mut self.effects.accesses.read);
-            pairs.push((l.0.expr.clone(), r.0.expr.clone()));
-            let mut both = [(l.0.expr.clone(), *at), (r.0.expr.clone(), *at)];
-            let ty = self.unify("JOIN/USING", &mut both)?;
-            let [(left_value, _), (right_value, _)] = both;
-            let is_cast = |side: &ScopeColumn| !side.expr.ty().same_type(&ty);
-            let origin = |side: &ScopeColumn| if is_cast(side) { (0, 0) } else { side.origin };
-            let (expr, origin) = match kind {
-                JoinKind::Full => (Expr::Coalesce { args: vec![left_value, right_value], ty }, (0, 0)),
-                JoinKind::Right => (right_value, origin(&r.0)),
-                // Both sides are equal here. Like PostgreSQL, prefer the one that needs no cast.
-                JoinKind::Inner if is_cast(&l.0) && !is_cast(&r.0) => (right_value, r.0.origin),
-                _ => (left_value, origin(&l.0)),
-            };
-            merged.push((ScopeColumn { name: l.0.name.clone(), expr, hidden: false, origin }, l.1));
-        }
-        let condition = self.equal_pairs(pairs, names.first().map_or(0, |n| n.1))?;
-        let is_merged = |place: usize, c: &ScopeColumn| {
-            sides
-                .iter()
-                .any(|(l, r)| if place < left.columns.len() { **l == *c.name } else { **r == *c.name })
-        };
-        let mut scope = left.clone().join(right.clone())?;
-        let all = scope.columns.drain(..).enumerate();
-        let rest: Vec<_> = all.filter(|(at, (c, _))| !is_merged(*at, c)).map(|(_, column)| column).collect();
-        scope.columns = merged;
-        scope.columns.extend(rest);
-        Ok((conjuncts(condition), scope))
     }
 
     pub(super) fn table_factor(
@@ -673,53 +519,11 @@ pub(super) fn named(
     })
 }
 
-fn cross(left: FromItem, right: FromItem) -> Result<FromItem> {
-    let lateral = is_lateral(&left.rel, &right.rel);
-    let scope = left.scope.join(right.scope)?;
-    let rel = Rel::Join {
-        kind: JoinKind::Inner,
-        left: Box::new(left.rel),
-        right: Box::new(right.rel),
-        on: Vec::new(),
-        lateral,
-    };
-    Ok(FromItem { rel, scope })
-}
-
-/// Whether the right side reads columns of the left.
-fn is_lateral(left: &Rel, right: &Rel) -> bool {
-    let free = right.free_cols();
-    !free.is_empty() && free.intersects(&left.all_cols())
-}
-
-fn hide(mut scope: FromScope) -> FromScope {
+pub(super) fn hide(mut scope: FromScope) -> FromScope {
     for t in &mut scope.tables {
         t.invisible = true;
     }
     scope
-}
-
-/// The column of one side that USING names. `origin` is the column that stored SQL means.
-fn using_column<'s>(
-    scope: &'s FromScope,
-    name: &str,
-    origin: Option<(u32, i16)>,
-    side: &str,
-) -> Result<&'s (ScopeColumn, usize)> {
-    let named = scope.columns.iter().filter(|(c, _)| *c.name == *name && !c.hidden);
-    let has_origin = named.clone().any(|(c, _)| Some(c.origin) == origin);
-    let mut found = None;
-    for c in named.filter(|(c, _)| !has_origin || Some(c.origin) == origin) {
-        if found.is_some() {
-            let message = format!("common column name \"{name}\" appears more than once in {side} table");
-            return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message));
-        }
-        found = Some(c);
-    }
-    found.ok_or_else(|| {
-        let message = format!("column \"{name}\" specified in USING clause does not exist in {side} table");
-        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-    })
 }
 
 /// Splits a condition at AND.

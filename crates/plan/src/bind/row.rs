@@ -71,7 +71,7 @@ pub(crate) fn is_expanded(e: &ast::Expr) -> bool {
 /// The hidden column whose type is that of a function's rows.
 const ROW_TYPE: &str = "\0row type";
 
-/// That column, if the function returns a row type or a composite type.
+/// The hidden column of the row type, if the function returns a row type or a composite type.
 pub(super) fn type_column(ty: &DataType) -> Option<ScopeColumn> {
     let column =
         || ScopeColumn { name: ROW_TYPE.into(), expr: Expr::null(ty.clone()), hidden: true, origin: (0, 0) };

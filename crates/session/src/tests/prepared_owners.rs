@@ -1,4 +1,4 @@
-//! What belongs to a prepared transaction once its session has gone: its owner's identity, and its advisory locks.
+//! A prepared transaction keeps its owner's identity and its advisory locks once its session has gone.
 
 use super::{World, run_block};
 use crate::session::Session;

@@ -1,4 +1,4 @@
-//! What needs the columns of a table: views, routines, triggers and policies, as far as they name them.
+//! The objects that need columns of a table: views, routines, triggers and policies, as far as they name them.
 
 use std::collections::BTreeSet;
 
