@@ -104,9 +104,12 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<Option<Routine>> {
         let chosen = match is_call {
-            true => self.resolver.chosen_procedure(name, given, is_variadic),
-            false => self.resolver.chosen_routine(name, given, is_variadic),
+            true => self.resolver.chosen_procedure(name, given, is_variadic).transpose(),
+            false => None,
         };
+        // Earlier releases also took a CALL without arguments for its OUT parameters.
+        let chosen =
+            chosen.or_else(|| self.resolver.chosen_routine(name, given, is_variadic).transpose()).transpose();
         let Some(desc) = chosen.at(at)? else { return Ok(None) };
         let shown = || shown_call(name, given);
         if desc.is_procedure != is_call {
@@ -296,10 +299,14 @@ impl Binder<'_> {
                 )
                 .at(call.position));
         };
-        let called = Routine { desc: with_placeholders(&routine.desc), ..routine.clone() };
+        let has_placeholders = self.resolver.chosen_procedure(&call.name, &given, call.variadic)?.is_some();
+        let desc = if has_placeholders { with_placeholders(&routine.desc) } else { routine.desc.clone() };
+        let called = Routine { desc, ..routine.clone() };
         let args = self.routine_arguments(&called, args, call.variadic, call.position)?;
         let routine = Routine { collation: self.collation_of_call(&args)?, ..routine };
-        let args = args.iter().zip(&routine.desc.parameters).filter(|(_, p)| p.mode != Mode::Out);
+        let takes_argument = |p: &&Parameter| has_placeholders || p.mode != Mode::Out;
+        let args = args.iter().zip(routine.desc.parameters.iter().filter(takes_argument));
+        let args = args.filter(|(_, p)| p.mode != Mode::Out);
         let lowerer = crate::lower::Lowerer::new;
         let args = args.map(|(a, _)| lowerer(self.ctx.snapshot).expr_alone(a)).collect::<Result<_>>()?;
         let target = |(place, parameter): (usize, &Parameter)| {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use futures::poll;
 use meridian_datum::{Batch, EvalContext, SqlError};
 use meridian_kv_api::{KvError, RetryReason};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 use super::{TextSink, World, error_text};
 use crate::{
@@ -22,12 +22,14 @@ const NO_PARAMS: BindParams<'static> =
 struct Gate {
     text: TextSink,
     permits: Arc<Semaphore>,
+    /// Notified when rows are about to be sent.
+    reached: Arc<Notify>,
 }
 
 impl Gate {
     fn new() -> (Gate, Arc<Semaphore>) {
         let permits = Arc::new(Semaphore::new(0));
-        (Gate { text: TextSink::default(), permits: permits.clone() }, permits)
+        (Gate { text: TextSink::default(), permits: permits.clone(), reached: Arc::default() }, permits)
     }
 }
 
@@ -96,8 +98,17 @@ impl ResultSink for Gate {
     }
 
     async fn flush(&mut self) -> Result<(), SinkClosed> {
+        self.reached.notify_one();
         self.permits.acquire().await.expect("the gate is open for ever").forget();
         self.text.flush().await
+    }
+}
+
+/// Drives a message until its first rows wait at the gate. One poll may end earlier: a slow statement changes threads.
+async fn until_sending(running: &mut (impl Future + Unpin), reached: &Notify) {
+    tokio::select! {
+        _ = running => panic!("the message has passed a closed gate"),
+        () = reached.notified() => {}
     }
 }
 
@@ -214,9 +225,10 @@ async fn a_write_that_was_not_foreseen_runs_the_reads_again_under_locks() {
     let message = "select b from t where b < 2 order by b; deallocate p; \
                    prepare p as update t set b = 0 where a = 2 returning a; execute p";
     let (mut sink, permits) = Gate::new();
+    let reached = sink.reached.clone();
     {
         let mut running = pin!(a.simple_query(message, &mut sink));
-        assert!(poll!(&mut running).is_pending(), "the rows of the first one are being sent");
+        until_sending(&mut running, &reached).await;
         run(&mut b, "insert into t values (11, 11)").await;
         permits.add_permits(9);
         running.await.expect("what was read is as it was");
@@ -226,8 +238,9 @@ async fn a_write_that_was_not_foreseen_runs_the_reads_again_under_locks() {
     // The same, where what was read has changed.
     run(&mut a, "deallocate p; prepare p as select b from t where a = 2").await;
     let (mut sink, permits) = Gate::new();
+    let reached = sink.reached.clone();
     let mut running = pin!(a.simple_query(message, &mut sink));
-    assert!(poll!(&mut running).is_pending(), "the rows of the first one are being sent");
+    until_sending(&mut running, &reached).await;
     run(&mut b, "update t set b = 0 where a = 1").await;
     permits.add_permits(9);
     assert_eq!(running.await.expect_err("the first row was 1 and is 0").state.code(), "40001");
