@@ -49,7 +49,7 @@ impl Replica {
             let descriptor = self.state.descriptor.clone();
             return cx.reply(id, Err(ShardError::WrongShard { descriptor }));
         }
-        if cx.now.tt.is_some_and(|tt| at > tt.latest() + FUTURE_MAX) {
+        if cx.now.tt.is_none_or(|tt| at > tt.latest() + FUTURE_MAX) {
             return cx.reply(id, Err(ShardError::InFuture { at }));
         }
         if !self.can_propose() || self.leader_mut().is_draining() || !self.raise_floor(at, cx.now) {

@@ -319,8 +319,8 @@ impl Replica {
     }
 
     pub(crate) fn close_for_reader(&mut self, id: RequestId, at: Timestamp, cx: &mut Step<'_>) {
-        // An unsure clock can't tell the future. It closes nothing either, so the reader asks again.
-        if cx.now.tt.is_some_and(|tt| at > tt.latest() + FUTURE_MAX) {
+        let latest = cx.now.tt.map_or(Timestamp::ZERO, |tt| tt.latest());
+        if at > latest + FUTURE_MAX {
             return cx.reply(id, Err(ShardError::InFuture { at }));
         }
         match self.close(at, cx.now) {

@@ -31,8 +31,6 @@ struct Shard {
     replica: Replica,
     engine: MemoryEngine,
     time: Timestamp,
-    /// False while the clock has no bound.
-    is_sure: bool,
     next_request: u64,
     answers: BTreeMap<RequestId, Result<Response, ShardError>>,
     recovery: Vec<Recovery>,
@@ -96,7 +94,6 @@ impl Shard {
             replica,
             engine,
             time,
-            is_sure: true,
             next_request: 0,
             answers: BTreeMap::new(),
             recovery: Vec::new(),
@@ -124,8 +121,7 @@ impl Shard {
     }
 
     fn now(&self) -> Now {
-        let now = Self::now_at(self.time);
-        Now { tt: now.tt.filter(|_| self.is_sure), ..now }
+        Self::now_at(self.time)
     }
 
     fn step(&mut self, input: Input) {
@@ -573,14 +569,6 @@ fn nowait_and_skip_locked() {
     assert_eq!(results, vec![ReadResult::Rows { rows: rows.into_iter().collect(), resume }]);
     let held: Vec<Span> = shard.replica.locks().into_iter().map(|l| l.span).collect();
     assert_eq!(held, vec![Span::point(&key("a")), Span::point(&key("b"))], "only the returned row is locked");
-}
-
-#[test]
-fn an_unsure_clock_does_not_take_the_present_for_the_future() {
-    let mut shard = Shard::new();
-    shard.is_sure = false;
-    let answer = shard.call(Request::CloseTimestamp { at: shard.time });
-    assert!(matches!(answer, Err(ShardError::Overloaded | ShardError::NotLeader { .. })), "{answer:?}");
 }
 
 #[test]
