@@ -53,6 +53,11 @@ async fn clean(url: &str) {
         let schema: String = row.get(0);
         client.batch_execute(&format!("DROP SCHEMA {schema} CASCADE")).await.unwrap();
     }
+    let extensions = "SELECT quote_ident(extname) FROM pg_extension WHERE extname <> 'plpgsql'";
+    for row in client.query(extensions, &[]).await.unwrap() {
+        let extension: String = row.get(0);
+        client.batch_execute(&format!("DROP EXTENSION {extension}")).await.unwrap();
+    }
     client.batch_execute("CREATE SCHEMA public").await.unwrap();
 }
 
