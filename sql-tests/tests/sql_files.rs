@@ -53,7 +53,8 @@ async fn clean(url: &str) {
         let schema: String = row.get(0);
         client.batch_execute(&format!("DROP SCHEMA {schema} CASCADE")).await.unwrap();
     }
-    let extensions = "SELECT quote_ident(extname) FROM pg_extension WHERE extname <> 'plpgsql'";
+    let extensions =
+        "SELECT quote_ident(extname) FROM pg_extension WHERE extname NOT IN ('plpgsql', 'meridian')";
     for row in client.query(extensions, &[]).await.unwrap() {
         let extension: String = row.get(0);
         client.batch_execute(&format!("DROP EXTENSION {extension}")).await.unwrap();
