@@ -60,12 +60,12 @@ chaos: release
 	./deploy/differential scripts 1 100
 	./deploy/differential dumps 1 40
 	./deploy/differential fuzz 3600
-	./deploy/differential surroundings 1 1000
 	for seed in 1 2 3 4 5; do ./deploy/drills/operators $$seed 14 || exit; done
 	./deploy/drills/growth
 	./deploy/drills/memory
 	./deploy/drills/streams 1 100
 	./deploy/drills/joins 2 3000
+	./deploy/differential surroundings 1 1000
 
 # On demand: the time without writes after SIGKILL of a leader.
 failover: release

@@ -6,7 +6,7 @@ The seed shuffles the files of sql-tests/sql and one script of each grammar, and
 chooses a file, a grammar or a function of surroundings.py. deploy/differential starts the two servers.
 
 A script first runs as it is. A statement that both servers answer alike there must be answered alike in each
-surrounding, unless Meridian says 0A000. The status is 1 where there is a fault that surrounded.known does not list.
+surrounding, unless a server says 0A000. The status is 1 where there is a fault that surrounded.known does not list.
 """
 
 import hashlib
@@ -121,6 +121,8 @@ def differences(
             theirs = surrounding.run(oracle, statement) if ours and ours.state != "0A000" else None
             if ours and theirs:
                 counts["compared"] += 1
+                if theirs.state == "0A000" and statement.is_query and ours.state != "XX000":
+                    continue
                 if not are_alike(theirs, ours, is_ordered and surrounding.keeps_order):
                     yield statement.sql, theirs, ours
                     if not statement.is_query:
