@@ -53,7 +53,9 @@ impl Session {
                 args.len()
             )));
         }
-        let refused = types.iter().zip(&wanted).position(|(from, to)| {
+        // The plan checks a parameter's domain, so its value needs only the base type.
+        let bases: Vec<DataType> = wanted.iter().map(DataType::base).collect();
+        let refused = types.iter().zip(&bases).position(|(from, to)| {
             *from != DataType::Unknown && !can_cast(from, to, CastContext::Assignment)
         });
         if let Some(at) = refused {
@@ -66,7 +68,7 @@ impl Session {
         let mut params = Vec::with_capacity(args.len());
         if !args.is_empty() {
             let statement = self.statement(&plan.planned, Vec::new())?;
-            for ((arg, from), to) in args.iter().zip(types).zip(&wanted) {
+            for ((arg, from), to) in args.iter().zip(types).zip(&bases) {
                 let ctx = statement.ctx();
                 let value = self.serve(std::pin::pin!(ctx.constant(arg))).await?;
                 params.push(cast(&statement.eval, value, from, to, CastContext::Assignment)?);
