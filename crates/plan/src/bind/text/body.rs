@@ -53,6 +53,8 @@ pub(in crate::bind) fn bound_body(
         let findings = binder.findings.take().unwrap_or_default();
         let mut writer = Writer::new(&binder, &findings);
         writer.body = Some(Body { routine, clauses: &statement.clauses });
+        // PostgreSQL indents the statements of a block by one space.
+        writer.indent = i32::from(!is_return);
         writer.refs = std::mem::take(&mut sql.refs);
         let has_names = routine.inputs().any(|p| !p.name.is_empty());
         writer.levels.push(Level::of_routine(has_names.then_some(routine.head.name.as_str())));
