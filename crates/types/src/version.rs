@@ -65,6 +65,10 @@ pub enum Gate {
     Jobs4,
     /// The additions of version 4 to tentative writes: their intent, their author and their types.
     Available4,
+    /// The additions of version 4 to migrations: scaffolds, carried transactions, jobs over rows, and stored statistics.
+    Migrations4,
+    /// The additions of version 4 between nodes: a log link for each turn, the delays of disks, and extensions of votes.
+    Replication4,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -72,7 +76,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 12] = [
+    pub const ALL: [Gate; 14] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
@@ -84,6 +88,8 @@ impl Gate {
         Gate::History,
         Gate::Jobs4,
         Gate::Available4,
+        Gate::Migrations4,
+        Gate::Replication4,
         Gate::Rehearsal,
     ];
 
@@ -97,7 +103,12 @@ impl Gate {
             | Gate::Standby
             | Gate::Reads3
             | Gate::Replication3 => 3,
-            Gate::Catalog4 | Gate::History | Gate::Jobs4 | Gate::Available4 => 4,
+            Gate::Catalog4
+            | Gate::History
+            | Gate::Jobs4
+            | Gate::Available4
+            | Gate::Migrations4
+            | Gate::Replication4 => 4,
             Gate::Rehearsal => 1_000_000,
         })
     }
