@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_shard::{Census, Request, Response};
 use meridian_types::{GroupId, Span, Timestamp};
 
-use crate::cell::Phase;
 use crate::inner::Inner;
+use crate::replicas::cell::Phase;
 
 /// The leaders at rest. Their spans and last commits cannot change before they wake.
 #[derive(Default)]

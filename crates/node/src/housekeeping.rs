@@ -10,9 +10,9 @@ use meridian_storage::StorageError;
 use meridian_types::{Duration, NodeId, Slot};
 use parking_lot::{Condvar, Mutex};
 
-use crate::cell::{Cell, Phase, Waiter};
 use crate::inner::Inner;
 use crate::log_shares::{Log, Shares};
+use crate::replicas::cell::{Cell, Phase, Waiter};
 
 /// How often leaders tell followers what is closed: the age of a follower's data where it is not asked for fresher.
 pub(crate) const CLOSE_INTERVAL: Duration = Duration::from_millis(100);

@@ -13,29 +13,29 @@ use meridian_storage::{Durability, Engine, Gaps, PageCache, StorageError, WriteB
 use meridian_types::{GroupId, NodeId, ReadMostly, Span};
 use parking_lot::{Mutex, RwLock};
 
-use crate::applies::ApplyJob;
 use crate::background::Starter;
-use crate::backlog::Backlog;
 use crate::bell::{Bell, Driving};
-use crate::calls::Calls;
-use crate::cell::{Cell, Phase};
 use crate::clock::NodeClock;
-use crate::contacts::Contacts;
 use crate::counters::Counters;
-use crate::early::Early;
-use crate::garbage::Horizons;
+use crate::disk::log_store;
+use crate::disk::room::Rooms;
+use crate::disk::row_cache::RowCache;
 use crate::housekeeping::REPLICAS_A_LOOK;
-use crate::log_store;
-use crate::log_thread::LogThread;
-use crate::log_writer::{Done, Inbox, LogObserver, LogWriter};
-use crate::marks::Marks;
 use crate::node::NodeOptions;
-use crate::resting::Resting;
-use crate::room::Rooms;
-use crate::round_trips::RoundTrips;
-use crate::row_cache::RowCache;
+use crate::peers::calls::Calls;
+use crate::peers::contacts::Contacts;
+use crate::peers::marks::Marks;
+use crate::peers::round_trips::RoundTrips;
+use crate::replicas::cell::{Cell, Phase};
+use crate::replicas::early::Early;
+use crate::replicas::resting::Resting;
 use crate::snapshots::Snapshots;
-use crate::timer::Timer;
+use crate::turn::applies::ApplyJob;
+use crate::turn::backlog::Backlog;
+use crate::turn::log_thread::LogThread;
+use crate::turn::log_writer::{Done, Inbox, LogObserver, LogWriter};
+use crate::turn::timer::Timer;
+use crate::upkeep::garbage::Horizons;
 
 /// The most memory for spans of deleted rows.
 const GAP_BYTES_MAX: usize = 16 << 20;
@@ -338,7 +338,7 @@ impl Inner {
     pub(crate) fn tick(self: &Arc<Self>, due: &mut Vec<(u64, GroupId)>) {
         for (at, group) in due.drain(..) {
             if let Some(cell) = self.cell(group)
-                && crate::timer::take_schedule(&cell, at)
+                && crate::turn::timer::take_schedule(&cell, at)
                 && self.is_due(&cell)
             {
                 self.counters.ticks.add(1);

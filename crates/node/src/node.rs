@@ -16,18 +16,18 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use crate::bell::Driving;
-use crate::cell::{Cell, Phase};
 use crate::clock::NodeClock;
 use crate::counters::Counters;
+use crate::disk::log_store::{self, LogState};
 use crate::driven::DiskModel;
-use crate::garbage::Horizons;
 use crate::heat::{LOOKS, Remedy};
 use crate::housekeeping::Stop;
 use crate::inner::{Inner, RecoveryHandler};
-use crate::log_store::{self, LogState};
-use crate::log_thread::LogThread;
 use crate::peers::Handler;
-use crate::{driven, removal, snapshot_rows};
+use crate::replicas::cell::{Cell, Phase};
+use crate::turn::log_thread::LogThread;
+use crate::upkeep::garbage::Horizons;
+use crate::{driven, replicas::removal, snapshot_rows};
 
 /// What a node is made of.
 pub struct NodeConfig {

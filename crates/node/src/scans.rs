@@ -24,10 +24,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::Node;
 use crate::background::Hurry;
 use crate::bell::Driving;
-use crate::calls::OnReply;
-use crate::cell::Phase;
 use crate::inner::Inner;
+use crate::peers::calls::OnReply;
 use crate::planted::Planted;
+use crate::replicas::cell::Phase;
 
 /// Requests in one queue. Half as many keep second requests out, so that ties add nothing to an overload.
 const WAITING_MAX: usize = 512;

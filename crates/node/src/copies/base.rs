@@ -15,8 +15,8 @@ use meridian_types::{GroupId, NodeId, Slot, Span, Timestamp};
 
 use super::CopyStore;
 use crate::bell::Driving;
-use crate::cell::{Cell, Core, Phase};
 use crate::planted::Planted;
+use crate::replicas::cell::{Cell, Core, Phase};
 
 /// True if a shard has the first keys of `keys`, or the last ones with `reverse`.
 fn begins(shard: &Span, keys: &Span, reverse: bool) -> bool {

@@ -11,8 +11,8 @@ use meridian_types::{NodeId, Span};
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::cell::Cell;
 use crate::inner::Inner;
+use crate::replicas::cell::Cell;
 
 pub(crate) use log::Records;
 

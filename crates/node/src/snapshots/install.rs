@@ -9,9 +9,9 @@ use meridian_storage::{Durability, StorageError, WriteBatch};
 use meridian_types::{GroupId, Slot, Span};
 
 use super::Receiving;
-use crate::cell::{Cell, Phase};
 use crate::inner::Inner;
-use crate::{log_store, snapshot_rows};
+use crate::replicas::cell::{Cell, Phase};
+use crate::{disk::log_store, snapshot_rows};
 
 /// Reserves a snapshot's spans during its installation. Dropping it lets other installations, or the node's shutdown,
 /// proceed.

@@ -10,10 +10,10 @@ use meridian_types::{GroupId, NodeId};
 
 use super::{Receiving, STREAM_TIMEOUT};
 use crate::background::Hurry;
-use crate::cell::{Cell, Core};
 use crate::inner::Inner;
-use crate::merges::ABSORBED;
-use crate::{log_store, snapshot_rows};
+use crate::replicas::cell::{Cell, Core};
+use crate::replicas::merges::ABSORBED;
+use crate::{disk::log_store, snapshot_rows};
 
 /// Least time between two reports of the same unknown group.
 const REPORT_INTERVAL_NS: u64 = 1_000_000_000;

@@ -11,7 +11,7 @@ use meridian_types::{Ballot, Duration, Slot, Span, TxnId};
 
 use super::cluster::*;
 use super::troubled::Troubled;
-use crate::backlog::lighten;
+use crate::turn::backlog::lighten;
 use crate::{LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, machine_time};
 
 #[test]

@@ -14,7 +14,9 @@ use meridian_shard::{
 use meridian_storage::{CrashPoint, Engine, MemoryEngine};
 use meridian_types::{Duration, GroupId, Key, NodeId, Span, Timestamp, TxnId};
 
-use crate::{Horizons, LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, log_store, machine_time};
+use crate::{
+    Horizons, LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, disk::log_store, machine_time,
+};
 
 /// Longer than any of this takes on a busy machine.
 const PATIENCE: StdDuration = StdDuration::from_secs(60);

@@ -155,7 +155,7 @@ fn logs_are_cut_when_together_they_take_more_than_the_node_gives_them() {
         cluster.await_caught_up(i, GROUP);
         eventually("the log is cut", || {
             cluster.node(i).truncate_logs();
-            let truncated = crate::log_store::truncated(&*cluster.engines[i].log, GROUP).unwrap();
+            let truncated = crate::disk::log_store::truncated(&*cluster.engines[i].log, GROUP).unwrap();
             (truncated.get() + 10 >= applied).then_some(())
         });
     }

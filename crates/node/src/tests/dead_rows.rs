@@ -16,7 +16,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::cluster::*;
-use crate::row_cache::RowCache;
+use crate::disk::row_cache::RowCache;
 use crate::{FillBound, NodeOptions, machine_time};
 
 fn ts(n: u64) -> Timestamp {

@@ -14,8 +14,8 @@ use meridian_types::{Slot, Timestamp};
 
 use super::cluster::*;
 use super::troubled::Troubled;
-use crate::damage::{self, Damage, verify};
-use crate::{Counter, Counters, NodeOptions, log_store};
+use crate::disk::damage::{self, Damage, verify};
+use crate::{Counter, Counters, NodeOptions, disk::log_store};
 
 fn text(n: usize) -> Option<Bytes> {
     Some(Bytes::from(n.to_string()))

@@ -13,7 +13,7 @@ use meridian_storage::{Family, MemoryEngine, Reader};
 use meridian_types::{Duration, GroupId, Key, NodeId};
 
 use super::cluster::*;
-use crate::{NodeOptions, log_store};
+use crate::{NodeOptions, disk::log_store};
 
 fn text(s: &'static str) -> Option<Bytes> {
     Some(Bytes::from_static(s.as_bytes()))

@@ -16,9 +16,9 @@ use std::sync::Arc;
 use meridian_shard::{Input, ShardDescriptor, ShardError};
 use meridian_types::GroupId;
 
-use crate::cell::{Cell, Core, Phase, Reply};
+use crate::disk::log_store;
 use crate::inner::Inner;
-use crate::log_store;
+use crate::replicas::cell::{Cell, Core, Phase, Reply};
 
 /// In the place of the generation by which a node has left a group: the group itself is gone.
 pub(crate) const ABSORBED: u64 = u64::MAX;

@@ -16,9 +16,9 @@ use meridian_types::{Duration, Span, Timestamp};
 use tokio::sync::oneshot;
 
 use crate::background::Hurry;
-use crate::cell::{Cell, Core, Phase, Waiter};
-use crate::driver::RequestState;
 use crate::inner::Inner;
+use crate::replicas::cell::{Cell, Core, Phase, Waiter};
+use crate::replicas::driver::RequestState;
 
 /// Versions that one step looks at, and the pause after it.
 const STEP_VERSIONS: usize = 4_096;

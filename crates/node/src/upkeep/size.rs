@@ -8,8 +8,8 @@ use meridian_keys::{KeyError, root_row, user_span, version};
 use meridian_storage::{Engine, Family, StorageError};
 use meridian_types::{Duration, Key, Slot, Span, Timestamp};
 
-use crate::cell::{Cell, Phase};
 use crate::inner::Inner;
+use crate::replicas::cell::{Cell, Phase};
 
 /// A size is looked up again after this time, if anything was written since.
 const STALE_AFTER: Duration = Duration::from_secs(1);

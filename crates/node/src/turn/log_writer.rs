@@ -4,7 +4,7 @@
 //!   steps --LogJob--> queue --everything that waits--> one batch, one fsync --> release messages --> Persisted
 //! ```
 //! A batch holds the jobs that were queued during the previous write. Batches thus grow under load, and an idle writer
-//! adds no delay. [`crate::log_thread`] drives it.
+//! adds no delay. [`crate::turn::log_thread`] drives it.
 //!
 //! **I-3**: `after` of a job is released only when the job's writes, and all before it, are durable. After an error
 //! nothing is written or released any more.
@@ -17,9 +17,9 @@ use meridian_storage::WriteBatch;
 use parking_lot::Mutex;
 
 use crate::bell::Bell;
-use crate::cell::Cell;
 use crate::copies::Records;
-use crate::log_store;
+use crate::disk::log_store;
+use crate::replicas::cell::Cell;
 
 /// A batch takes no more jobs once it has this size.
 const BATCH_BYTES: usize = 4 << 20;

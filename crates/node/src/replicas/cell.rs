@@ -16,14 +16,14 @@ use meridian_types::{GroupId, NodeId, Slot, Timestamp};
 use parking_lot::RwLock;
 use tokio::sync::oneshot;
 
-use crate::applies::ApplyJob;
-use crate::core_lock::{CoreLock, Traffic};
 use crate::demand::Demand;
 use crate::heat::Heat;
-use crate::resting::{NEVER_IDLE, Rest};
-use crate::size::Size;
-use crate::stalled::Stall;
-use crate::vacuum::Vacuumed;
+use crate::replicas::core_lock::{CoreLock, Traffic};
+use crate::replicas::resting::{NEVER_IDLE, Rest};
+use crate::turn::applies::ApplyJob;
+use crate::turn::stalled::Stall;
+use crate::upkeep::size::Size;
+use crate::upkeep::vacuum::Vacuumed;
 
 /// The recipient of a reply.
 #[derive(Debug)]

@@ -14,9 +14,9 @@ use meridian_shard::{CreateReplica, Input};
 use meridian_storage::{Durability, StorageError, WriteBatch};
 use meridian_types::{GroupId, Slot};
 
-use crate::cell::{Cell, Core, Phase};
-use crate::driver::Effects;
 use crate::inner::Inner;
+use crate::replicas::cell::{Cell, Core, Phase};
+use crate::replicas::driver::Effects;
 
 /// A larger batch goes to the apply thread, since it takes milliseconds.
 const SMALL_BYTES: usize = 256 << 10;

@@ -20,9 +20,9 @@ use meridian_shard::beats::{Beat, BeatAnswer, Following, Leading, Standing};
 use meridian_types::{Duration, GroupId, NodeId, Slot, Timestamp, limits};
 use parking_lot::Mutex;
 
-use crate::cell::{Cell, Core, Phase};
 use crate::census::Sleepers;
 use crate::inner::Inner;
+use crate::replicas::cell::{Cell, Core, Phase};
 
 /// A group rests after this time without a command: long enough that a trickle of commits does not make it join and
 /// leave all the time.
@@ -202,7 +202,7 @@ impl Inner {
         cell.rests.store(true, Ordering::Release);
     }
 
-    /// Sends the beats that are [due](crate::contacts).
+    /// Sends the beats that are [due](crate::peers::contacts).
     pub(crate) fn send_beats(self: &Arc<Self>, round: u64, awaited: &BTreeSet<NodeId>) {
         self.counters.beat_rounds.add(1);
         let now = self.clock.now();

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant as RuntimeInstant;
 
 use crate::bell::Bell;
-use crate::cell::Cell;
+use crate::replicas::cell::Cell;
 
 #[derive(Default)]
 struct State {

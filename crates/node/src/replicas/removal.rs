@@ -27,10 +27,10 @@ use meridian_storage::{Durability, Family, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Span};
 
 use crate::background::Hurry;
-use crate::cell::{Cell, Phase};
+use crate::disk::log_store;
 use crate::inner::Inner;
-use crate::log_store;
-use crate::merges::ABSORBED;
+use crate::replicas::cell::{Cell, Phase};
+use crate::replicas::merges::ABSORBED;
 
 impl Inner {
     /// True for what a replica sends that does not know that it was removed; it is taught or told.

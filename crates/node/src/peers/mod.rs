@@ -1,5 +1,10 @@
 //! Calls to local and remote replicas, and the dispatch of incoming messages.
 
+pub(crate) mod calls;
+pub(crate) mod contacts;
+pub(crate) mod marks;
+pub(crate) mod round_trips;
+
 use std::sync::Arc;
 
 use meridian_paxos::Message;
@@ -9,11 +14,11 @@ use meridian_shard::{ClosedTimestamp, Input, Request, Response, ShardError};
 use meridian_types::{Ballot, GroupId, NodeId, Timestamp};
 use tokio::sync::oneshot;
 
-use crate::backlog::lighten;
-use crate::calls::OnReply;
-use crate::cell::{Cell, Waiter};
-use crate::driver::RequestState;
 use crate::inner::Inner;
+use crate::peers::calls::OnReply;
+use crate::replicas::cell::{Cell, Waiter};
+use crate::replicas::driver::RequestState;
+use crate::turn::backlog::lighten;
 
 impl Inner {
     /// A call to a replica on this node: a step on the caller's thread.

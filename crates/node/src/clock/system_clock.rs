@@ -9,8 +9,8 @@ use meridian_truetime::{ChronyReport, SystemClock};
 use meridian_types::{Duration, TtInterval};
 
 use crate::TimeMaster;
-use crate::chronyd::Chronyd;
-use crate::oscillator::Breaks;
+use crate::clock::chronyd::Chronyd;
+use crate::clock::oscillator::Breaks;
 
 /// A report of chronyd is used for this long: its bound still holds then, since the clock only gets closer meanwhile.
 const REPORT_REUSE: StdDuration = StdDuration::from_millis(150);

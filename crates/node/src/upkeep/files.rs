@@ -19,8 +19,8 @@ use meridian_types::{KeyVersion, SortedKeyValues, Timestamp};
 use tokio::sync::mpsc;
 
 use crate::background::Hurry;
-use crate::cell::{Cell, Phase};
 use crate::inner::Inner;
+use crate::replicas::cell::{Cell, Phase};
 
 /// Bytes of a file of a fill, about: few files for many rows, and little enough that a commit behind one in the log is not
 /// held up noticeably.

@@ -17,10 +17,10 @@ use meridian_rpc::peer::{Links, become_log_thread};
 use meridian_types::GroupId;
 use parking_lot::{Condvar, Mutex};
 
-use crate::cell::Cell;
 use crate::inner::{Inner, Observer};
-use crate::log_writer::{Done, LogJob, LogObserver};
 use crate::peers::Handler;
+use crate::replicas::cell::Cell;
+use crate::turn::log_writer::{Done, LogJob, LogObserver};
 
 /// While most writes take longer than this, the deputy is called before each.
 const SLOW_WRITE: Duration = Duration::from_millis(2);

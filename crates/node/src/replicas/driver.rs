@@ -20,16 +20,16 @@ use parking_lot::RwLockReadGuard;
 use smallvec::SmallVec;
 
 use crate::background::Hurry;
-use crate::backlog::persist_bytes;
-use crate::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
-use crate::core_lock::CoreGuard;
-use crate::damage;
 use crate::demand::Demand;
+use crate::disk::damage;
+use crate::disk::room::adds_rows;
 use crate::heat::Heat;
 use crate::inner::Inner;
-use crate::log_writer::LogJob;
-use crate::resting::Rest;
-use crate::room::adds_rows;
+use crate::replicas::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
+use crate::replicas::core_lock::CoreGuard;
+use crate::replicas::resting::Rest;
+use crate::turn::backlog::persist_bytes;
+use crate::turn::log_writer::LogJob;
 
 /// Requests that may wait at one replica; further ones are refused as overload.
 const WAITERS_MAX: usize = 65_536;

@@ -6,6 +6,10 @@
 //! A poll reads the oscillator before it asks and after it is answered; everything that follows from that is
 //! `meridian-truetime`'s business. Reading the clock takes no lock.
 
+pub(crate) mod chronyd;
+pub(crate) mod oscillator;
+pub(crate) mod system_clock;
+
 use std::sync::Arc;
 use std::time::{Duration as StdDuration, Instant, SystemTime};
 

@@ -20,10 +20,10 @@ use meridian_types::{NodeId, Slot, Span};
 use tokio::sync::oneshot;
 
 use crate::background::Hurry;
-use crate::cell::{Cell, Phase, Waiter};
+use crate::disk::log_store;
+use crate::disk::room::Saving;
 use crate::inner::Inner;
-use crate::log_store;
-use crate::room::Saving;
+use crate::replicas::cell::{Cell, Phase, Waiter};
 
 /// How many rounds of housekeeping lie between two attempts to give leadership away.
 const GIVE_AWAY_EVERY: u64 = 5;

@@ -9,9 +9,9 @@
 use meridian_keys::local::NODE_DAMAGED;
 use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
 
-use crate::log_store;
-use crate::marks;
+use crate::disk::log_store;
 use crate::node::groups;
+use crate::peers::marks;
 
 /// What is damaged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

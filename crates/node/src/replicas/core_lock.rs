@@ -10,8 +10,8 @@ use meridian_shard::{Published, ReadMode, Request, RequestId, Response, Serve, S
 use meridian_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::cell::{Cell, Core, Phase};
 use crate::inner::Inner;
+use crate::replicas::cell::{Cell, Core, Phase};
 
 /// One read in so many through the window takes the lock afterwards, and counts for all of them.
 const COUNTED_TOGETHER: u64 = 64;
