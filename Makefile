@@ -41,7 +41,7 @@ slt: setup
 	MERIDIAN_BIN=$(TARGET)/debug/meridian $(TARGET)/debug/slt demo $(F)
 
 test: setup
-	@CARGO=$(CARGO) $(PHASE) "make test" ./deploy/test
+	@CARGO=$(CARGO) $(PHASE) "make test" ./sql-tests/test
 
 # On demand: more seeds of the simulations, every workload under every fault on real processes and on the network
 # between them, the drills of backups and of a standby, and a cluster that grows to 5 GB (needs 30 GB of disk).
@@ -57,15 +57,15 @@ chaos: release
 	$(TARGET)/release/chaos standby
 	$(TARGET)/release/chaos available
 	$(TARGET)/release/chaos growth
-	./deploy/differential scripts 1 100
-	./deploy/differential dumps 1 40
-	./deploy/differential fuzz 3600
-	for seed in 1 2 3 4 5; do ./deploy/drills/operators $$seed 14 || exit; done
-	./deploy/drills/growth
-	./deploy/drills/memory
-	./deploy/drills/streams 1 100
-	./deploy/drills/joins 2 3000
-	./deploy/differential surroundings 1 1000
+	./sql-tests/differential scripts 1 100
+	./sql-tests/differential dumps 1 40
+	./sql-tests/differential fuzz 3600
+	for seed in 1 2 3 4 5; do ./sql-tests/drills/operators $$seed 14 || exit; done
+	./sql-tests/drills/growth
+	./sql-tests/drills/memory
+	./sql-tests/drills/streams 1 100
+	./sql-tests/drills/joins 2 3000
+	./sql-tests/differential surroundings 1 1000
 
 # On demand: the time without writes after SIGKILL of a leader.
 failover: release
@@ -78,33 +78,33 @@ failover: release
 # Compose and Kubernetes (docs/checking.md says what they need), the console in a browser (needs chromium), and an upgrade from
 # the release before.
 drills: release
-	./deploy/drills/manual
-	./deploy/drills/postgres
-	./deploy/drills/psycopg2
-	./deploy/drills/polars
-	./deploy/drills/embeddings
-	./deploy/drills/debezium
-	./deploy/drills/s3
-	./deploy/drills/gs
-	./deploy/drills/azure key
-	./deploy/drills/azure signature
-	./deploy/drills/compose
-	./deploy/drills/kubernetes
-	./deploy/drills/console
-	./deploy/drills/upgrade "$$(./deploy/release-before)"
+	./sql-tests/drills/manual
+	./sql-tests/drills/postgres
+	./sql-tests/drills/psycopg2
+	./sql-tests/drills/polars
+	./sql-tests/drills/embeddings
+	./sql-tests/drills/debezium
+	./sql-tests/drills/s3
+	./sql-tests/drills/gs
+	./sql-tests/drills/azure key
+	./sql-tests/drills/azure signature
+	./sql-tests/drills/compose
+	./sql-tests/drills/kubernetes
+	./sql-tests/drills/console
+	./sql-tests/drills/upgrade "$$(./sql-tests/release-before)"
 
 # On demand: migration tools as they come, on a cluster and on PostgreSQL. Needs python3 with pip, and npm, and fetches the tools.
 migrations: release
-	./deploy/migrations/run
+	./sql-tests/migrations/run
 
 # On demand: real programs as they come, which it installs. A has names and options: see docs/applications.md.
 applications: $(if $(MERIDIAN_BIN),,release)
-	./deploy/applications/run $(A)
+	./sql-tests/applications/run $(A)
 
 # On demand: random statements, new ones for a minute, whose answers have to be PostgreSQL's.
 differential: release
 	$(CARGO) build --release $(CRATES) --bin differential
-	./deploy/differential
+	./sql-tests/differential
 
 check:
 	@./deploy/setup check

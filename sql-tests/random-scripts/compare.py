@@ -1,4 +1,4 @@
-"""Runs random scripts on PostgreSQL and on Meridian, message by message. deploy/differential starts the two servers.
+"""Runs random scripts on PostgreSQL and on Meridian, message by message. sql-tests/differential starts the two servers.
 
 usage: compare.py POSTGRESQL_PORT MERIDIAN_PORT [SEED [SEEDS [GRAMMAR...]]]
 

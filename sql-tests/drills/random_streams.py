@@ -1,4 +1,4 @@
-"""One seed of deploy/drills/streams. usage: random_streams.py SEED POSTGRES_PORT NODE_PORT VICTIM_PORT VICTIM_PID
+"""One seed of sql-tests/drills/streams. usage: random_streams.py SEED POSTGRES_PORT NODE_PORT VICTIM_PORT VICTIM_PID
 
     Meridian's source --subscription--> PostgreSQL's copy
     PostgreSQL's source --subscription--> Meridian's copy

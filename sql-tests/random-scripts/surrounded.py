@@ -3,7 +3,7 @@
 usage: surrounded.py POSTGRESQL_PORT MERIDIAN_PORT [SEED [SCRIPTS [NAME...]]]
 
 The seed shuffles the files of sql-tests/sql and one script of each grammar, and the first SCRIPTS of them run. A NAME
-chooses a file, a grammar or a function of surroundings.py. deploy/differential starts the two servers.
+chooses a file, a grammar or a function of surroundings.py. sql-tests/differential starts the two servers.
 
 A script first runs as it is. A statement that both servers answer alike there must be answered alike in each
 surrounding, unless a server says 0A000. The status is 1 where there is a fault that surrounded.known does not list.
@@ -25,7 +25,7 @@ from grammar import script
 from surroundings import OWN, QUERY, SURROUNDINGS, Side, Statement, Surrounding
 
 HERE = Path(__file__).resolve().parent
-CORPUS = HERE.parent.parent / "sql-tests" / "sql"
+CORPUS = HERE.parent / "sql"
 GRAMMARS = ["queries", "routines", "families"]
 RECORD = re.compile(r"^(?:statement|query)\b.*\n((?:(?!----$).+\n?)+)", re.M)
 # These statements would change the server for the scripts after them, or mean nothing to PostgreSQL.

@@ -1,4 +1,4 @@
-"""Makes the moves of operators in an order that the seed chooses. deploy/drills/operators runs this.
+"""Makes the moves of operators in an order that the seed chooses. sql-tests/drills/operators runs this.
 
 usage: run.py BINARY PORT [SEED [MOVES [NAME...]]]
 

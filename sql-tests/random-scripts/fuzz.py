@@ -1,6 +1,6 @@
 """Runs random DDL and sqlsmith's statements as an ordinary role that owns the tables.
 
-usage: fuzz.py POSTGRESQL_PORT MERIDIAN_PORT LOG [SECONDS [SEED [SEEDS]]]; deploy/differential starts the two servers.
+usage: fuzz.py POSTGRESQL_PORT MERIDIAN_PORT LOG [SECONDS [SEED [SEEDS]]]; sql-tests/differential starts the two servers.
 
 Each seed has a database of its own. Internal errors are listed by the place of their panic, which LOG has, or else by
 their message. The status is 1 if there is one, or if the node ends, drops a connection or stays silent.
