@@ -90,8 +90,8 @@ impl Kept {
     fn decode(&self, column: &ColumnDesc) -> Option<&ColumnStatistics> {
         let (of, decoded) = self
             .decoded
-            .get_or_init(|| (column.ty.oid(), decode_column(&column.ty, &self.record).map(Box::new)));
-        decoded.as_deref().filter(|_| *of == column.ty.oid())
+            .get_or_init(|| (family(column.ty.oid()), decode_column(&column.ty, &self.record).map(Box::new)));
+        decoded.as_deref().filter(|_| *of == family(column.ty.oid()))
     }
 }
 
@@ -298,9 +298,22 @@ fn encode_column(ty: &DataType, found: &ColumnStatistics) -> Bytes {
     record.encode_to_vec().into()
 }
 
+/// One oid for the types that have the same values, so that the statistics of a widened column stay in use.
+fn family(oid: u32) -> u32 {
+    let is = |ty: DataType| ty.oid() == oid;
+    if is(DataType::Int2) || is(DataType::Int4) {
+        DataType::Int8.oid()
+    } else if is(DataType::Varchar(None)) {
+        DataType::Text.oid()
+    } else {
+        oid
+    }
+}
+
 /// A record that can't be read is none: statistics are a help.
 fn decode_column(ty: &DataType, bytes: &[u8]) -> Option<ColumnStatistics> {
-    let record = ColumnRecord::decode(bytes).ok().filter(|record| record.type_oid == ty.oid())?;
+    let record =
+        ColumnRecord::decode(bytes).ok().filter(|record| family(record.type_oid) == family(ty.oid()))?;
     let decoded = |bytes: &Bytes, count: usize| decode_values(bytes, &vec![ty.base(); count]).ok();
     let common = decoded(&record.common, record.frequencies.len())?;
     Some(ColumnStatistics {

@@ -2,6 +2,7 @@
 
 use meridian_datum::Datum;
 
+use crate::ddl::{behave_alike, keeps_values};
 use crate::expr::Expr;
 
 /// Whether two values are one and the same, not only equal: `0` and `0.0`, or a month and 30 days, print differently.
@@ -41,16 +42,73 @@ pub(crate) fn same_item(a: &Expr, b: &Expr) -> bool {
     alike(a, b, Also::Subqueries)
 }
 
+/// `true` if `new` has the value of `old` wherever that had one. Both are bound from one text, `new` with wider columns.
+pub(crate) fn same_when_widened(old: &Expr, new: &Expr) -> bool {
+    alike(old, new, Also::WiderTypes)
+}
+
+/// Operators and functions whose result for integers does not depend on their width, unless it overflows.
+const WIDTH_FREE: [&str; 13] = ["=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "abs", "mod"];
+
+fn without_widening(mut e: &Expr) -> &Expr {
+    while let Expr::Cast { input, to, .. } = e
+        && keeps_values(&input.ty(), to, false)
+    {
+        e = input;
+    }
+    e
+}
+
+/// Compares the expressions whose types may differ after a widening. `None` leaves them to the usual rules.
+fn alike_but_for_width(a: &Expr, b: &Expr) -> Option<bool> {
+    use Expr as E;
+    let pairs = |x: &[Expr], y: &[Expr], is: fn(&Expr, &Expr) -> bool| {
+        x.len() == y.len() && x.iter().zip(y).all(|(p, q)| is(p, q))
+    };
+    let are_integers: fn(&Expr, &Expr) -> bool = |p, q| p.ty().is_integer() && q.ty().is_integer();
+    let are_typed_alike: fn(&Expr, &Expr) -> bool = |p, q| behave_alike(&p.ty(), &q.ty());
+    match (a, b) {
+        (E::Const(v, _), E::Const(w, _)) => Some(same_value(v, w)),
+        (E::Call { function: f, args: x }, E::Call { function: g, args: y })
+            if f.def.name == g.def.name && WIDTH_FREE.contains(&f.def.name) && pairs(x, y, are_integers) =>
+        {
+            Some(pairs(x, y, same_when_widened))
+        }
+        // A polymorphic function may look at the types of its arguments.
+        (E::Call { args: x, .. }, E::Call { args: y, .. })
+        | (E::Session { args: x, .. }, E::Session { args: y, .. })
+        | (E::Routine { args: x, .. }, E::Routine { args: y, .. })
+        | (E::Row(x), E::Row(y)) => (!pairs(x, y, are_typed_alike)).then_some(false),
+        (E::Cast { input: x, to: t, .. }, E::Cast { input: y, to: u, .. }) => {
+            let is_width_free = are_integers(x, y) && (t.is_number() || t.is_string());
+            Some(t == u && (is_width_free || are_typed_alike(x, y)) && same_when_widened(x, y))
+        }
+        (
+            E::AnyAll { all: p, function: f, left: l, array: r },
+            E::AnyAll { all: q, function: g, left: m, array: s },
+        ) if are_integers(l, m) => {
+            Some(p == q && f.def.name == g.def.name && same_when_widened(l, m) && same_when_widened(r, s))
+        }
+        _ => None,
+    }
+}
+
 /// What counts as alike although its value may differ.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Also {
     Nothing,
     VolatileCalls,
     Subqueries,
+    WiderTypes,
 }
 
 fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
     use Expr as E;
+    let widens = also == Also::WiderTypes;
+    let (a, b) = if widens { (without_widening(a), without_widening(b)) } else { (a, b) };
+    if widens && let Some(is_alike) = alike_but_for_width(a, b) {
+        return is_alike;
+    }
     let volatile = also == Also::VolatileCalls;
     let same_expr = |a: &Expr, b: &Expr| alike(a, b, also);
     let list = |x: &[Expr], y: &[Expr]| x.len() == y.len() && x.iter().zip(y).all(|(p, q)| same_expr(p, q));

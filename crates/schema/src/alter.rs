@@ -9,16 +9,18 @@ use meridian_catalog::{
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError, SqlState};
 use meridian_exec::{Ctx, Statement};
 use meridian_plan::ddl::{
-    AlterAction, Dropped, NewColumn, RenamedText, needs_transaction, only_unique, writers_wait,
+    AlterAction, Dropped, NewColumn, RenamedText, needs_transaction, only_unique, relabelled, writers_wait,
 };
 use meridian_plan::partition::{DEFAULT_PARTITION_CHECK, PARTITION_CHECK, UNREFERENCED_CHECK};
 use meridian_plan::{Expr, PlannedStatement};
 
+use crate::failed_row::naming_row;
 use crate::{DdlServices, constrain, create, foreign_key, index, replace, rewrite, sequence};
 
 /// The combined effect of the actions of one ALTER TABLE.
 #[derive(Clone, Debug)]
 pub(crate) struct Alteration {
+    old: TableRef,
     /// The next version of the descriptor.
     pub(crate) table: TableDesc,
     /// All old columns, dropped ones included, and then the added ones. Expressions refer to columns by slot.
@@ -133,6 +135,10 @@ impl Alteration {
 
     /// Converts rows of the old table to the new one, and checks the new NOT NULL and CHECK constraints.
     pub(crate) async fn map(&self, ctx: Ctx<'_>, old: Batch) -> Result<Batch> {
+        naming_row(ctx.stmt, &self.old, &old, |rows| self.convert(ctx, rows)).await
+    }
+
+    async fn convert(&self, ctx: Ctx<'_>, old: Batch) -> Result<Batch> {
         let len = old.len();
         let mut columns: Vec<Column> = old.into_columns();
         for slot in self.slots.iter().filter(|s| s.is_added) {
@@ -265,6 +271,7 @@ pub(crate) async fn plan(
 ) -> Result<Alteration> {
     let slot = |c: &ColumnDesc| Slot { column: Some(c.clone()), default: None, is_added: false, using: None };
     let mut a = Alteration {
+        old: table.clone(),
         table: table.next(),
         slots: table.columns.iter().map(slot).collect(),
         rewrites: false,
@@ -472,12 +479,13 @@ impl Alteration {
                 self.table.indexes.retain(|i| i.id != *index);
                 self.dropped_indexes.push(*index);
             }
-            AlterAction::SetType { column, ty, using, text } => {
+            AlterAction::SetType { column, ty, using, text, is_relabel } => {
                 let desc = self.column_mut(*column)?;
-                (desc.ty, desc.missing) = (ty.clone(), None);
+                let missing = desc.missing.take().filter(|_| *is_relabel);
+                (desc.ty, desc.missing) = (ty.clone(), missing.map(|v| relabelled(v, ty)).transpose()?);
                 let id = desc.id;
                 self.table.set_collation(id, None);
-                self.slots[*column].using = Some((using.clone(), text.clone()));
+                self.slots[*column].using = (!is_relabel).then(|| (using.clone(), text.clone()));
             }
             AlterAction::SetCollation { column, collation } => {
                 let id = self.column_mut(*column)?.id;
@@ -493,9 +501,9 @@ impl Alteration {
                 let expressions = self.table.indexes.iter_mut().flat_map(|i| &mut i.expressions);
                 expressions.filter(|e| e.id == *expression).for_each(|e| e.ty = ty.clone());
             }
-            AlterAction::SetNullable { column, nullable } => {
+            AlterAction::SetNullable { column, nullable, is_proven } => {
                 let was = std::mem::replace(&mut self.column_mut(*column)?.nullable, *nullable);
-                if was && !nullable {
+                if was && !nullable && !is_proven {
                     self.not_null.push(*column);
                 }
             }

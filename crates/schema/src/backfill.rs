@@ -149,7 +149,14 @@ pub(crate) async fn fill(
             try_join_all(settled).await.map_err(sql_error)?;
             unsettled = 0;
         }
-        unsettled += round::run(services, running, &encoder, &mut spans).await?;
+        unsettled += match round::run(services, running, &encoder, &mut spans).await {
+            Ok(bytes) => bytes,
+            Err(error) => {
+                let Some((error, row)) = encoder.failed.get().cloned() else { return Err(error) };
+                let statement = services.reading(&Arc::new(crate::placeholder())).await?;
+                return Err(statement.name_row(error, table, &row));
+            }
+        };
     }
     // The user may take a pause back at any moment, and an incomplete index must not count as filled then.
     let stop = if spans.is_empty() { Directive::Go } else { Directive::Pause };
@@ -192,6 +199,8 @@ pub(crate) struct Encoder {
     /// Ordinals of the columns that are decoded. `width` is the number of the table's columns.
     columns: Vec<usize>,
     width: usize,
+    /// The first row that could not be converted for the successor, with its error.
+    failed: std::sync::OnceLock<(SqlError, Vec<Datum>)>,
 }
 
 impl Encoder {
@@ -208,7 +217,7 @@ impl Encoder {
         let width = table.columns.len();
         let columns: Vec<usize> = (0..width).filter(|column| needs(*column)).collect();
         let reader = IndexReader::new(catalog, table, &table.primary, &columns)?;
-        Ok(Encoder { indexes, reader, columns, width })
+        Ok(Encoder { indexes, reader, columns, width, failed: Default::default() })
     }
 
     /// The number of the table's rows in a page, and their entries.
@@ -226,7 +235,11 @@ impl Encoder {
             }
             // The indexes all belong to the table or all to its successor, so one conversion serves them all.
             let Some(first) = self.indexes.first() else { continue };
-            let row = first.convert(&row)?;
+            let row = first.convert(&row).inspect_err(|error| {
+                if crate::failed_row::is_of_row(error) {
+                    self.failed.get_or_init(|| (error.clone(), row.clone()));
+                }
+            })?;
             for index in &self.indexes {
                 index.push_entries(&row, &mut entries)?;
             }
@@ -292,7 +305,11 @@ pub(crate) async fn validate(
     }
     match found? {
         None => Ok(Directive::Go),
-        Some((index, Disagreement::NoEntry(row))) => Err(duplicated(statement, &index, &row)),
+        Some((index, Disagreement::NoEntry(row))) => {
+            // The row has only the columns of its entries, which name it if it has a key.
+            let error = duplicated(statement, &index, &row);
+            Err(if table.key_index().is_some() { statement.name_row(error, table, &row) } else { error })
+        }
         Some((_, Disagreement::NoRow(entry))) => {
             Err(SqlError::internal(format!("a backfill has left an entry without a row: {entry:?}")))
         }

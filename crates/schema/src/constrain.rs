@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::alter::{Alteration, has_nulls, is_violated};
+use crate::failed_row::naming_row;
 use crate::foreign_key::Parents;
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::rows::RowPages;
@@ -149,7 +150,7 @@ async fn check_rows(services: &DdlServices, running: &Running, transition: &Tran
             since = tokio::time::Instant::now();
         }
         let (batch, left) = read(&statement, &table, &reader, rest[0].clone()).await?;
-        conditions.check(&statement, &batch).await?;
+        naming_row(&statement, &table, &batch, |rows| conditions.check(&statement, rows)).await?;
         conditions.parents.check(&statement, &batch).await?;
         match left {
             Some(left) => rest[0] = left,
@@ -227,7 +228,7 @@ impl<'a> Conditions<'a> {
         self.not_null.is_empty() && self.checks.is_empty() && self.parents.is_empty()
     }
 
-    async fn check(&self, statement: &Statement, rows: &Batch) -> Result<()> {
+    async fn check(&self, statement: &Statement, rows: Batch) -> Result<()> {
         for &at in &self.not_null {
             let column = rows.column(at);
             if (0..rows.len()).any(|r| column.is_null(r)) {
@@ -235,7 +236,7 @@ impl<'a> Conditions<'a> {
             }
         }
         for (name, condition) in &self.checks {
-            let result = statement.ctx().column(condition, rows).await?;
+            let result = statement.ctx().column(condition, &rows).await?;
             if (0..rows.len()).any(|r| result.get(r).as_bool() == Some(false)) {
                 return Err(is_violated(statement, self.table, name));
             }

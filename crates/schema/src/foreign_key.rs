@@ -18,6 +18,7 @@ use meridian_plan::ddl::{NewForeignKey, NewIndex};
 
 use crate::DdlServices;
 use crate::alter::Alteration;
+use crate::failed_row::naming_row;
 use crate::rows::RowPages;
 
 /// The descriptor of a foreign key to be made, of a table whose columns have these ids by ordinal.
@@ -303,7 +304,8 @@ impl Parents {
     /// 23503 for a row without parent.
     pub(crate) async fn check(&self, statement: &Statement, rows: &Batch) -> Result<()> {
         for link in &self.0 {
-            link.check(statement, (0..rows.len()).map(|r| rows.row(r))).await?;
+            let check = |rows: Batch| link.check(statement, (0..rows.len()).map(move |r| rows.row(r)));
+            naming_row(statement, link.child(), rows, check).await?;
         }
         Ok(())
     }

@@ -222,10 +222,11 @@ impl<'a> Backfill<'a> {
     #[cold]
     fn duplicated(&self, statement: &Statement, row: &[Datum]) -> SqlError {
         let message = format!("could not create unique index \"{}\"", self.writer.name);
-        SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
             .with_detail(format!("{} is duplicated.", key_text(statement, self.table, &self.writer, row)))
             .with_table(statement.catalog.schema_name(self.table), self.table.name.clone())
-            .with_constraint(self.writer.name.clone())
+            .with_constraint(self.writer.name.clone());
+        statement.name_row(error, self.table, row)
     }
 }
 

@@ -41,6 +41,7 @@ mod create;
 mod descriptors;
 mod domain;
 mod elements;
+mod failed_row;
 mod foreign_key;
 mod index;
 mod jobs;

@@ -87,7 +87,10 @@ async fn check_first_page(statement: &Statement, replaced: &TableDesc) -> Result
             let row = batch.row(row);
             for index in &indexes {
                 entries.clear();
-                index.writer.entries(&row, &mut entries)?;
+                index
+                    .writer
+                    .entries(&row, &mut entries)
+                    .map_err(|e| statement.name_row(e, replaced, &row))?;
             }
         }
     }

@@ -312,10 +312,11 @@ impl<'a> Copier<'a> {
     #[cold]
     fn duplicated(&self, statement: &Statement, index: &IndexWriter, row: &[Datum]) -> SqlError {
         let message = format!("could not create unique index \"{}\"", index.name);
-        SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
             .with_detail(format!("{} is duplicated.", key_text(statement, self.table, index, row)))
             .with_table(statement.catalog.schema_name(self.table), self.table.name.clone())
-            .with_constraint(index.name.clone())
+            .with_constraint(index.name.clone());
+        statement.name_row(error, self.table, row)
     }
 
     /// Commits rows in a transaction of their own.

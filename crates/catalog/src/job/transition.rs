@@ -12,8 +12,9 @@ use crate::successor::Successor;
 ///                       └──> before    a row is invalid, or the change was cancelled
 /// ```
 ///
-/// Invariant: if both descriptors use the same storage, columns keep their names and types. Otherwise writers maintain
-/// a converted copy of each row in the new storage meanwhile ([`Successor`]).
+/// Invariant: if both descriptors use the same storage, columns keep their names, and their values are stored alike
+/// under both types. Otherwise writers maintain a converted copy of each row in the new storage meanwhile
+/// ([`Successor`]).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transition {
     /// The descriptor before the change.
@@ -26,11 +27,9 @@ impl Transition {
     /// Describes the violation if the two descriptors break the invariant above.
     pub fn fault(&self) -> Option<String> {
         let Transition { before, after } = self;
-        let is_kept = |old: &ColumnDesc| {
-            after.columns.iter().all(|c| c.id != old.id || c.name == old.name && c.ty == old.ty)
-        };
+        let is_kept = |old: &ColumnDesc| after.columns.iter().all(|c| c.id != old.id || c.name == old.name);
         let changed = before.columns.iter().find(|old| !self.moves() && !is_kept(old));
-        changed.map(|column| format!("column {} keeps its name and its type", column.name))
+        changed.map(|column| format!("column {} keeps its name", column.name))
     }
 
     /// `true` if the rows move to another storage.

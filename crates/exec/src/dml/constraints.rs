@@ -108,6 +108,29 @@ fn with_row(error: SqlError, stmt: &Statement, table: &TableDesc, row: &[Datum])
     }
 }
 
+impl Statement {
+    /// Names an existing row that has failed a validation, as far as the role may read it: by its primary key, or by all
+    /// values if it has none. If the error has a detail already, the row goes into its context.
+    #[cold]
+    pub fn name_row(&self, error: SqlError, table: &TableDesc, row: &[Datum]) -> SqlError {
+        let blank = SqlError::new(error.state, "");
+        let named = match table.key_index().map(|key| table.index_ordinals(key)) {
+            Some(key) => self.with_values(blank, table, key.iter().copied(), || {
+                let names: Vec<&str> = key.iter().map(|at| table.columns[*at].name.as_str()).collect();
+                let value = |at: &usize| to_text(&self.eval, &row[*at], &table.columns[*at].ty);
+                let values: Vec<String> = key.iter().map(value).collect();
+                format!("Failing row has key ({})=({}).", names.join(", "), values.join(", "))
+            }),
+            None => with_row(blank, self, table, row),
+        };
+        match named.detail.clone() {
+            Some(text) if error.detail.is_none() => error.with_detail(text),
+            Some(text) => error.with_context(|| text.into_owned()),
+            None => error,
+        }
+    }
+}
+
 fn schema_name<'s>(stmt: &'s Statement, table: &TableDesc) -> &'s str {
     stmt.catalog.schema_name(table)
 }

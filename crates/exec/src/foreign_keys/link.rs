@@ -67,7 +67,7 @@ impl Link {
         &self.key
     }
 
-    pub(crate) fn child(&self) -> &TableRef {
+    pub fn child(&self) -> &TableRef {
         &self.child
     }
 

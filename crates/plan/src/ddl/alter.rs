@@ -160,8 +160,10 @@ pub enum AlterAction {
         column: usize,
         /// Whether NULL is allowed.
         nullable: bool,
+        /// The table's constraints show that no row has NULL there, so none is read.
+        is_proven: bool,
     },
-    /// `ALTER COLUMN TYPE`: every row is rewritten. These come before all other actions.
+    /// `ALTER COLUMN TYPE`. These come before all other actions.
     SetType {
         /// Which.
         column: usize,
@@ -171,6 +173,8 @@ pub enum AlterAction {
         using: Expr,
         /// The same as SQL text, for the table's writers. `None` if only the session can bind it, so that they must wait.
         text: Option<String>,
+        /// Rows and index entries stay as they are. Otherwise every row is rewritten. Never set if another action rewrites.
+        is_relabel: bool,
     },
     /// A part of an index follows its column to another collation.
     SetKeyCollation {
@@ -246,7 +250,7 @@ impl AlterAction {
         match self {
             AlterAction::AddColumn { column, default } if default.is_none() && !column.nullable => true,
             AlterAction::AddCheck(check) => !check.not_valid,
-            AlterAction::SetNullable { nullable, .. } => !nullable,
+            AlterAction::SetNullable { nullable, is_proven, .. } => !nullable && !is_proven,
             AlterAction::AddUnique { .. }
             | AlterAction::AddForeignKey(_)
             | AlterAction::ValidateCheck { .. }
@@ -262,10 +266,10 @@ impl AlterAction {
             AlterAction::AddColumn { column, default } => {
                 column.generated || default.as_ref().is_some_and(|e| e.is_volatile() || e.is_refused_null())
             }
-            AlterAction::AddPrimaryKey { .. }
-            | AlterAction::DropPrimaryKey { .. }
-            | AlterAction::Reindex
-            | AlterAction::SetType { .. } => true,
+            AlterAction::AddPrimaryKey { .. } | AlterAction::DropPrimaryKey { .. } | AlterAction::Reindex => {
+                true
+            }
+            AlterAction::SetType { is_relabel, .. } => !is_relabel,
             _ => false,
         }
     }

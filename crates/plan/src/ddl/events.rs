@@ -101,7 +101,12 @@ impl Ddl {
             let Ddl::AlterTable { table, actions } = change else { return None };
             let reasons = actions.iter().fold(0, |reasons, action| match action {
                 AlterAction::AddColumn { .. } if action.rewrites() => reasons | 2,
-                AlterAction::SetType { .. } => reasons | 4,
+                // Triggers are told where PostgreSQL tells them, also if the rows can stay here.
+                AlterAction::SetType { column, ty, is_relabel, .. }
+                    if !is_relabel || super::relabel::postgresql_rewrites(&table.columns[*column].ty, ty) =>
+                {
+                    reasons | 4
+                }
                 _ => reasons,
             });
             (reasons != 0 && table.partitioning.is_none()).then_some((table.id, reasons))

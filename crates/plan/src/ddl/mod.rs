@@ -7,10 +7,13 @@ mod alter;
 mod copy;
 pub mod events;
 mod guards;
+mod relabel;
 mod table;
 
 pub use alter::{AlterAction, RenamedText, needs_transaction, only_unique, writers_wait};
 pub use copy::{Copy, CopyDirection, CopyFormat, CopyHeader, CopyKind};
+pub use relabel::relabelled;
+pub(crate) use relabel::{behave_alike, keeps_values};
 pub use table::{
     CreateTable, KeyPart, NewCheck, NewColumn, NewExpression, NewForeignKey, NewIndex, NewInterleave,
     NewNear, NewPartitionKey, NewPartitioning,

@@ -187,7 +187,7 @@ impl Explainer<'_> {
                     self.unique(index);
                 }
                 AlterAction::AddPrimaryKey { index } => self.unique(index),
-                AlterAction::SetType { column, .. } => {
+                AlterAction::SetType { column, is_relabel: false, .. } => {
                     let id = table.columns[*column].id;
                     let is_in = |i: &&IndexDesc| i.unique && i.columns.iter().any(|c| c.column == id);
                     for index in table.all_indexes().filter(is_in) {
@@ -222,9 +222,9 @@ fn conditions(table: &TableDesc, actions: &[AlterAction]) -> Vec<String> {
                 }
             }
             AlterAction::DropPrimaryKey { row_id, .. } => columns.push((row_id.name.as_str(), false)),
-            AlterAction::SetNullable { column, nullable } => {
+            AlterAction::SetNullable { column, nullable, is_proven } => {
                 let was = std::mem::replace(&mut columns[*column].1, *nullable);
-                if was && !nullable {
+                if was && !nullable && !is_proven {
                     found.push(not_null(columns[*column].0));
                 }
             }

@@ -117,7 +117,7 @@ async fn writers_on_the_old_schema_do_not_miss_a_rewrite_of_a_block() {
 async fn what_is_rewritten_twice_in_a_block_leaves_one_storage() {
     let (world, mut a, _) = world().await;
     let before = table(&world, "t").await.storage;
-    run(&mut a, "begin; alter table t alter a type bigint; update t set n = 3 where id = 1").await;
+    run(&mut a, "begin; alter table t alter a type numeric; update t set n = 3 where id = 1").await;
     run(&mut a, "alter table t alter a type text; commit").await;
     settle(&world).await;
     let after = table(&world, "t").await.storage;

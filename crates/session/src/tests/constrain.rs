@@ -144,14 +144,20 @@ async fn a_violation_restores_the_old_schema() {
         (
             "null",
             "alter table t alter b set not null",
-            "ERROR 23502: column \"b\" of relation \"t\" contains null values\n",
+            "ERROR 23502: column \"b\" of relation \"t\" contains null values\n\
+             DETAIL: Failing row has key (id)=(6000).\n",
         ),
         (
             "-1",
             "alter table t add constraint k check (b > 0)",
-            "ERROR 23514: check constraint \"k\" of relation \"t\" is violated by some row\n",
+            "ERROR 23514: check constraint \"k\" of relation \"t\" is violated by some row\n\
+             DETAIL: Failing row has key (id)=(6000).\n",
         ),
-        ("0", "alter table t add check (1 / b > -5)", "ERROR 22012: division by zero\n"),
+        (
+            "0",
+            "alter table t add check (1 / b > -5)",
+            "ERROR 22012: division by zero\nDETAIL: Failing row has key (id)=(6000).\n",
+        ),
         (
             "1",
             "alter table t add check (b > 0), add unique (b)",

@@ -126,7 +126,8 @@ async fn a_row_that_cannot_move_restores_the_old_schema() {
         (
             "'x'",
             "alter table t alter c type int using c::int",
-            "ERROR 22P02: invalid input syntax for type integer: \"x\"\n",
+            "ERROR 22P02: invalid input syntax for type integer: \"x\"\n\
+             DETAIL: Failing row contains (0, 1, x).\n",
         ),
         (
             "'1'",
@@ -136,12 +137,14 @@ async fn a_row_that_cannot_move_restores_the_old_schema() {
         (
             "null",
             "alter table t add primary key (id, c)",
-            "ERROR 23502: column \"c\" of relation \"t\" contains null values\n",
+            "ERROR 23502: column \"c\" of relation \"t\" contains null values\n\
+             DETAIL: Failing row contains (0, 1, null).\n",
         ),
         (
             "'7'",
             "alter table t alter c type int using c::int, add constraint k check (c < 7)",
-            "ERROR 23514: check constraint \"k\" of relation \"t\" is violated by some row\n",
+            "ERROR 23514: check constraint \"k\" of relation \"t\" is violated by some row\n\
+             DETAIL: Failing row contains (0, 1, 7).\n",
         ),
         (
             "'01'",

@@ -32,7 +32,7 @@ async fn a_table_below_the_setting_needs_no_job() {
         "CREATE UNIQUE INDEX ON t (a)",
         "ALTER TABLE t ADD CHECK (a > 0), ALTER b SET NOT NULL",
         "ALTER TABLE t ADD FOREIGN KEY (b) REFERENCES t",
-        "ALTER TABLE t ALTER a TYPE bigint",
+        "ALTER TABLE t ALTER a TYPE numeric",
     ] {
         run(&mut session, change).await;
         run(&mut session, "SELECT meridian.check_table('t')").await;

@@ -65,7 +65,9 @@ impl DdlBinder<'_> {
             self.alter_action(table, op, &mut d, &mut actions)?;
         }
         super::users::drop_users_once(actions.iter_mut());
+        super::alter_skip::keep_primary_key(table, &mut actions);
         self.read_again(table, &d, &mut actions)?;
+        self.skip_needless_work(table, &d, &mut actions)?;
         self.check_row_type(table, &actions)?;
         Ok(actions)
     }
@@ -479,7 +481,7 @@ impl DdlBinder<'_> {
         match op {
             ColumnChange::SetNotNull => {
                 d.columns[column].nullable = false;
-                out.push(AlterAction::SetNullable { column, nullable: false });
+                out.push(AlterAction::SetNullable { column, nullable: false, is_proven: false });
             }
             ColumnChange::DropNotNull => {
                 if d.columns[column].identity.is_some() {
@@ -493,7 +495,7 @@ impl DdlBinder<'_> {
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
                 }
                 d.columns[column].nullable = true;
-                out.push(AlterAction::SetNullable { column, nullable: true });
+                out.push(AlterAction::SetNullable { column, nullable: true, is_proven: false });
             }
             ColumnChange::SetDefault(_) | ColumnChange::DropDefault | ColumnChange::Identity(_)
                 if out.iter().any(|action| action.gives_each_row_its_own(&d.columns[column].name)) =>

@@ -34,7 +34,11 @@ impl DdlBinder<'_> {
             let message = format!("cannot alter type of column \"{}\" twice", desc.name);
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        self.keep_keys(table, desc, &ty, using.is_some())?;
+        let own = ast::Expr::Identifier(plain_ident(&desc.name));
+        let value = using.unwrap_or(&own);
+        let bound = self.with_binder(|b| b.transformed(table, value, &ty));
+        let is_relabel = bound.as_ref().is_ok_and(|bound| self.only_relabels(table, column, bound, &ty));
+        self.keep_keys(table, desc, &ty, using.is_some() && !is_relabel)?;
         self.refuse_new_type(table, desc)?;
         if let Some((_, reader)) = generated_over(self.ctx.snapshot, table, &desc.name)?.first() {
             let message = "cannot alter type of a column used by a generated column";
@@ -46,9 +50,7 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
                 .with_detail(format!("Column \"{}\" is a generated column.", desc.name)));
         }
-        let own = ast::Expr::Identifier(plain_ident(&desc.name));
-        let value = using.unwrap_or(&own);
-        let bound = self.with_binder(|b| b.transformed(table, value, &ty)).map_err(|e| {
+        let bound = bound.map_err(|e| {
             if e.state != SqlState::CANNOT_COERCE {
                 return e;
             }
@@ -60,7 +62,7 @@ impl DdlBinder<'_> {
         self.check_default_as(&d.columns[column], &ty)?;
         (d.columns[column].ty, d.columns[column].collation) = (ty.clone(), None);
         let text = self.text_for_writers(table, &unqualified(value), &bound, &ty);
-        Ok(AlterAction::SetType { column, ty, using: bound, text })
+        Ok(AlterAction::SetType { column, ty, using: bound, text, is_relabel })
     }
 
     /// A text of USING that means `bound` without the session's search path, if there is one.

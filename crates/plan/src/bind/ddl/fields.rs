@@ -151,7 +151,8 @@ impl DdlBinder<'_> {
                 let using = self.with_binder(|b| {
                     b.bind_stored(&crate::parse::parse_expression(&text)?, &d, Clause::IndexExpression)
                 })?;
-                actions.push(AlterAction::SetType { column, ty: desc.ty.clone(), using, text: Some(text) });
+                let (ty, text) = (desc.ty.clone(), Some(text));
+                actions.push(AlterAction::SetType { column, ty, using, text, is_relabel: false });
             }
             rewrites.push(Ddl::AlterTable { table: table.clone(), actions });
         }

@@ -15,6 +15,7 @@ mod alter;
 mod alter_order;
 mod alter_other;
 mod alter_rename;
+mod alter_skip;
 mod alter_type;
 mod available;
 mod cast;

@@ -86,6 +86,7 @@ ALTER TABLE
 alter table t add check (a > 5)
 ----
 ERROR 23514: check constraint "t_a_check" of relation "t" is violated by some row
+DETAIL: Failing row has key (a)=(1).
 
 insert into t (a, b) values (-1, 'neg')
 ----
