@@ -143,7 +143,7 @@ impl<'a> TableTurn<'a> {
         column.generated || seen.columns.get(&column.id.0) != stamps.columns.get(&column.id.0)
     }
 
-    /// A deletion wins over an update, and a second deletion does nothing, unless the rest of the write depends on it.
+    /// Lists a change whose row was deleted or has another key, or rejects a write whose other parts depend on it.
     fn miss(&mut self, row: &RowRecord) -> Result<()> {
         let table = self.merger.table();
         if row.has_triggered {
@@ -153,11 +153,9 @@ impl<'a> TableTurn<'a> {
             let ways = self.directions(&row.old, &row.new)?;
             self.findings.lost.extend(ways.into_iter().map(|way| (way, table.name.clone())));
         }
-        let has_other_effects =
-            || self.write.tables.iter().flat_map(|table| &table.rows).any(|row| !row.deletes);
-        if !row.deletes || !row.inserts && has_other_effects() {
-            self.list(DELETED, row);
-        }
+        // A deletion is listed too: its row may live on under another key.
+        let missed = Conflict::new(DELETED, table, &row.key, Legend::of_table(table).change_json(row));
+        self.findings.conflicts.push(Conflict { is_missed: true, ..missed });
         Ok(())
     }
 
