@@ -1,19 +1,23 @@
 //! Rights that lie in rows, in a read of the past.
 //!
-//! A policy decides on rights alone, so its subqueries and functions read the present. A view mixes rights with data:
-//! it is refused where it might let a role in by rows of the past. `Need::check_definer` does that for functions.
+//! A policy decides on rights alone, so its subqueries and functions read the present, and it must also show the present
+//! version of the row. A view mixes rights with data: it is refused where it might let a role in by rows of the past.
+//! `Need::check_definer` does that for functions.
 
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CatalogFunction, CatalogSnapshot, Part, Privileges, RoutineVolatility, Sql, TableId, TableRef, ViewDesc,
-    permission_denied,
+    Authority, CatalogFunction, CatalogSnapshot, Part, PolicyCommand, Privileges, RoutineVolatility, Sql,
+    TableId, TableRef, ViewDesc, permission_denied,
 };
-use meridian_datum::Result;
+use meridian_datum::{DataType, Result, lookup_operator};
+use meridian_kv_api::Locking;
 use sqlparser::ast;
 
+use super::expr::negate;
 use super::from::FromItem;
 use super::moment::still_fits;
+use super::partition::row_id;
 use super::query::OutCol;
 use super::subquery::unplanned;
 use super::{At, Binder, BoundQuery};
@@ -53,6 +57,75 @@ impl Binder<'_> {
             b.detach_reads(&mut condition, &moment)?;
             Ok(Some(condition))
         })
+    }
+
+    /// The condition that the policies do not hide the present version of a row of the past, as they do after it has got
+    /// another owner. A row that is gone passes. `None` if the policies read no column that an update can change.
+    pub(super) fn is_not_hidden_today(
+        &mut self,
+        present: &Arc<CatalogSnapshot>,
+        table: &TableRef,
+        who: &Authority,
+        cols: &[ColId],
+    ) -> Result<Option<Expr>> {
+        let Some(today) = present.table(table.id) else { return Ok(None) };
+        let (moment, has_tables_below) = (Moment::present(present.clone()), cols.len() > table.columns.len());
+        self.at_moment(&moment, self.clauses, |b| {
+            let (rel, own) = if has_tables_below {
+                b.all_partition_rows(today, Locking::PLAIN, false)?
+            } else {
+                let get = b.get(today, Locking::PLAIN);
+                let own = get.cols.clone();
+                (Rel::Get(Box::new(get)), own)
+            };
+            b.note_collations(today, &own);
+            let shown = b.policies(today, who, PolicyCommand::Select, false, &own)?;
+            let (read, key) = (shown.cols(), today.key_ordinals());
+            if (0..today.columns.len()).all(|ordinal| key.contains(&ordinal) || !read.contains(own[ordinal])) {
+                return Ok(None);
+            }
+            let lost_key = || {
+                permission_denied("table", &table.name).with_detail(
+                    "The table has got another key since, so its policies cannot find the old rows' present versions.",
+                )
+            };
+            // The rows of partitions and descendants have their table and their hidden key behind the columns.
+            let extra = |at: usize, ty: DataType| {
+                let column = |col: ColId| Expr::column(col, ty.clone());
+                (column(own[today.columns.len() + at]), column(cols[table.columns.len() + at]))
+            };
+            let mut pairs = Vec::new();
+            if has_tables_below && today.partitioning.is_none() {
+                pairs.push(extra(0, DataType::Oid));
+            }
+            for &ordinal in key.iter() {
+                if has_tables_below && row_id(today) == Some(ordinal) {
+                    pairs.push(extra(1, DataType::Int8));
+                    continue;
+                }
+                let column = &today.columns[ordinal];
+                let then = table.columns.iter().position(|then| then.id == column.id).ok_or_else(lost_key)?;
+                let old = Expr::column(cols[then], table.columns[then].ty.of_values());
+                pairs.push((Expr::column(own[ordinal], column.ty.of_values()), old));
+            }
+            let mut conds = vec![Expr::IsBool { input: Box::new(shown), value: true, negated: true }];
+            for (new, old) in pairs {
+                let equals = lookup_operator("=", Some(&new.ty()), &old.ty()).map_err(|_| lost_key())?;
+                conds.push(b.call(equals, vec![new, old], 0)?);
+            }
+            let hidden = BoundQuery { rel: rel.filter(conds), columns: Vec::new() };
+            let mut is_hidden = unplanned(UnplannedKind::Exists, hidden, DataType::Bool, None);
+            b.detach_reads(&mut is_hidden, &moment)?;
+            Ok(Some(negate(is_hidden)))
+        })
+    }
+
+    /// Notes a call that is not inlined. The function's statements may look rights up in rows, and they get the snapshot
+    /// that this statement chooses.
+    pub(super) fn note_unseen_reads(&mut self, routine: &Routine) {
+        if may_read(routine) && !self.resolver.authority().is_superuser() {
+            self.effects.needs.push(Need::Lookup);
+        }
     }
 
     /// Makes each part of an expression that may read rows a query at `moment`. The rest can still choose an index.
@@ -99,7 +172,7 @@ impl Binder<'_> {
             lends |= !is_open && access.owner.as_ref().is_some_and(|owner| !who.is(owner));
             tables += 1;
         }
-        if !lends || !calls.may_read && tables == 1 {
+        if !lends {
             return Ok(item);
         }
         if snapshot.present().is_some() {
@@ -108,7 +181,9 @@ impl Binder<'_> {
                 .with_hint("Read it in the present, or use row-level security in its place.")
                 .at(at));
         }
-        self.effects.needs.push(Need::Lookup);
+        if calls.may_read || tables > 1 {
+            self.effects.needs.push(Need::Lookup);
+        }
         Ok(item)
     }
 }

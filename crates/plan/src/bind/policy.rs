@@ -75,7 +75,7 @@ impl Binder<'_> {
     }
 
     /// What the policies for a command say of a row with these identities. `written`: of rows that are written.
-    fn policies(
+    pub(super) fn policies(
         &mut self,
         table: &TableRef,
         who: &Authority,
@@ -132,6 +132,10 @@ impl Binder<'_> {
         let mut conds = Vec::new();
         for command in commands {
             conds.extend(conjuncts(self.policies(table, &who, *command, false, cols)?));
+        }
+        let snapshot = self.ctx.snapshot;
+        if let Some(present) = snapshot.present() {
+            conds.extend(self.is_not_hidden_today(present, table, &who, cols)?);
         }
         Ok(Rel::Guard { input: Box::new(rel.filter(conds)) })
     }

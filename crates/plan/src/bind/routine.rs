@@ -242,7 +242,10 @@ impl Binder<'_> {
         self.declare_result(&result);
         match self.inlined(&routine, &args) {
             Some(body) => self.collated_result(body, &result, &args).map(Some),
-            None => self.collated_as(Expr::Routine { routine: Arc::new(routine), args }, &result).map(Some),
+            None => {
+                self.note_unseen_reads(&routine);
+                self.collated_as(Expr::Routine { routine: Arc::new(routine), args }, &result).map(Some)
+            }
         }
     }
 

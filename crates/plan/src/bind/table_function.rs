@@ -214,6 +214,9 @@ impl Binder<'_> {
             }
             _ => None,
         };
+        if let (SetFunction::Routine(routine), None) = (&function, &inlined) {
+            self.note_unseen_reads(routine);
+        }
         let rel = match function {
             SetFunction::JsonRecords { .. } if outputs.iter().any(|(_, ty)| ty.user_type().is_some()) => {
                 // Values from JSON have met no check of a domain yet.

@@ -222,6 +222,39 @@ async fn policies_look_members_up_in_the_present() {
 }
 
 #[tokio::test]
+async fn a_former_owner_of_a_row_does_not_read_its_old_versions() {
+    for tables in [
+        "create table paper (id int primary key, owner name, body text)",
+        "create table paper (id int, owner name, body text)",
+        "create table paper (id int primary key, owner name, body text) partition by hash (id);
+         create table part partition of paper for values with (modulus 1, remainder 0)",
+        "create table paper (id int, owner name, body text) partition by range (id);
+         create table low partition of paper for values from (0) to (2); create table high partition of paper default",
+        "create table paper (id int, owner name, body text); create table heir () inherits (paper)",
+    ] {
+        let world = World::new().await;
+        let mut root = world.session().await;
+        let mut eve = user(&world, &mut root, "eve").await;
+        run(&mut root, tables).await;
+        let setup = "alter table paper enable row level security; create policy p on paper using (owner = current_user);
+            create view mine as select body from paper where owner = current_user; grant select on paper, mine to eve";
+        run(&mut root, setup).await;
+        let old = "(1, 'eve', 'given away'), (2, 'eve', 'kept'), (3, 'eve', 'lost'), (4, 'bob', 'received')";
+        run(&mut root, &format!("insert into paper values {old}")).await;
+        let then = committed(&mut root).await;
+        let changes = "update paper set body = 'new', owner = case id when 1 then 'bob' else 'eve' end;
+            delete from paper where id = 3";
+        run(&mut root, changes).await;
+        for sql in ways(&mut root, &then, "select body from paper").await {
+            let mut found = rows(&mut eve, &sql).await;
+            found.sort();
+            assert_eq!(found, ["kept", "lost"], "{tables}: {sql}");
+        }
+        fails(&mut eve, &format!("table mine as of system time '{then}'"), "42501").await;
+    }
+}
+
+#[tokio::test]
 async fn a_cached_plan_does_not_carry_its_policies_into_the_past() {
     let world = World::new().await;
     let mut root = world.session().await;
@@ -303,11 +336,13 @@ async fn a_bounded_staleness_does_not_apply_to_rights() {
         alter table paper enable row level security; create policy p on paper using (current_user in (table member));
         create view mine as select body from paper, member where who = current_user; grant select on mine to eve;
         create function papers() returns setof text language sql stable security definer
-            as 'select body from paper, member where who = session_user'";
+            as 'select body from paper, member where who = session_user';
+        create function within() returns setof text language plpgsql stable as 'begin return query table paper; end'";
     run(&mut root, setup).await;
     run(&mut root, "insert into member values ('eve'); insert into paper values ('old')").await;
     run(&mut eve, "set read_staleness = 'max 1h'").await;
-    let queries = ["table paper", "table mine", "select papers()"];
+    let queries =
+        ["table paper", "table mine", "select papers()", "select within()", "select * from within()"];
     for query in queries {
         assert_eq!(rows(&mut eve, query).await, ["old"], "{query}");
     }
