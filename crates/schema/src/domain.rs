@@ -1,14 +1,15 @@
 //! ALTER DOMAIN with a new constraint: writers enforce it first, and then all columns of the domain are checked.
 //!
-//! No job completes this if the node dies, so a CHECK is `NOT VALID` until the end. The last step changes only this
-//! constraint, because other statements may have altered the domain in between.
+//! No job completes this if the node dies, so a CHECK is `NOT VALID` until the end, and such a CHECK stands in for NOT
+//! NULL. The last step changes only this constraint, because other statements may have altered the domain in between.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use meridian_catalog::{CatalogChange, DomainCheck, DomainDesc, Object, TypeKind};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::Row;
-use meridian_exec::{Statement, is_retry, sql_error};
+use meridian_exec::{Statement, is_retry, outdated_plan, sql_error};
 use meridian_kv_api::Locking;
 use meridian_plan::ddl::AlteredDomain;
 use meridian_plan::{Expr, PlannedStatement};
@@ -17,12 +18,23 @@ use crate::activate::not_retryable;
 use crate::rows::RowPages;
 use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
 
+/// The check that refuses new NULLs while SET NOT NULL looks for old ones.
+fn not_null_check() -> DomainCheck {
+    DomainCheck {
+        name: "meridian_not_null".to_owned(),
+        expr: "(VALUE IS NOT NULL)".to_owned(),
+        validated: false,
+    }
+}
+
 /// Changes a domain outside of transaction blocks.
 pub(crate) async fn online(
     services: &DdlServices,
     altered: &AlteredDomain,
     planned: &Arc<PlannedStatement>,
 ) -> Result<()> {
+    let sets_not_null = is_not_null(&altered.after) && !is_not_null(&altered.before);
+    let stand_in = not_null_check();
     let was_valid = |check: &DomainCheck| checks_of(&altered.before).contains(check);
     let new = checks_of(&altered.after).iter().find(|check| check.validated && !was_valid(check));
     let is_new =
@@ -30,7 +42,15 @@ pub(crate) async fn online(
     let set_valid = |domain: &mut DomainDesc, is_valid: bool| {
         domain.checks.iter_mut().filter(|check| is_new(check)).for_each(|check| check.validated = is_valid);
     };
-    let enforced = changed(&altered.after, |domain| set_valid(domain, false));
+    let enforced = changed(&altered.after, |domain| {
+        set_valid(domain, false);
+        if sets_not_null {
+            domain.not_null = false;
+            // An attempt whose node died has left its check behind.
+            domain.checks.retain(|check| check.name != stand_in.name);
+            domain.checks.push(stand_in.clone());
+        }
+    });
     services.change(vec![CatalogChange::ReplaceObject(enforced)]).await?;
     let checked = async {
         let statement = services.reading(planned).await?;
@@ -38,14 +58,27 @@ pub(crate) async fn online(
     };
     let checked = checked.await;
     let (is_met, is_added) = (checked.is_ok(), !checks_of(&altered.before).iter().any(is_new));
-    let end = |domain: &mut DomainDesc| match new {
-        _ if is_met => set_valid(domain, true),
-        Some(_) => domain.checks.retain(|check| !(is_added && is_new(check))),
-        None => domain.not_null = false,
+    // If the check is gone, NULLs may have come in behind the search.
+    let was_enforced = AtomicBool::new(true);
+    let end = |domain: &mut DomainDesc| {
+        if sets_not_null {
+            was_enforced.store(domain.not_null || domain.checks.contains(&stand_in), Ordering::Relaxed);
+            domain.not_null |= is_met && domain.checks.contains(&stand_in);
+            domain.checks.retain(|check| *check != stand_in);
+        } else if is_met {
+            set_valid(domain, true);
+        } else {
+            domain.checks.retain(|check| !(is_added && is_new(check)));
+        }
     };
     // The change must be taken back even if the statement was cancelled.
     update(&services.detached(), &altered.after, end).await.map_err(not_retryable)?;
-    checked
+    checked?;
+    if was_enforced.into_inner() { Ok(()) } else { Err(outdated_plan()) }
+}
+
+fn is_not_null(domain: &Object) -> bool {
+    matches!(domain, Object::Type(ty) if ty.domain().is_some_and(|domain| domain.not_null))
 }
 
 fn checks_of(domain: &Object) -> &[DomainCheck] {
