@@ -135,7 +135,9 @@ pub use store::{
     CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, Claims, DEFAULT_DATABASE, Draft,
     ObjectKind, POSTGRES_DATABASE,
 };
-pub use subscription::{FOLLOW_LEASE, FORKED, Followed, FollowedTable, Follower, INHERITED, Subscription};
+pub use subscription::{
+    FOLLOW_LEASE, FORKED, Followed, FollowedTable, Follower, INHERITED, LastCommit, Subscription,
+};
 pub use successor::{Source, Successor};
 pub use temporary::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, OnCommit, Temporary};
 pub use transfer::{Carried, Landed, Landing, Wanted};

@@ -94,6 +94,24 @@ pub struct Followed {
     pub lineage: Option<u128>,
     /// The publisher's system identifier; `None` until it was asked at cluster version 4.
     pub system: Option<u64>,
+    /// The timeline of a PostgreSQL publisher; `None` until it was asked at cluster version 4.
+    pub timeline: Option<u32>,
+    /// The last transaction that a PostgreSQL publisher has sent.
+    pub last: Option<LastCommit>,
+}
+
+/// A transaction by which a subscription recognises the history of a PostgreSQL publisher.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct LastCommit {
+    /// The place of its commit record.
+    #[prost(fixed64, tag = "1")]
+    pub place: u64,
+    /// Its commit time, in microseconds.
+    #[prost(fixed64, tag = "2")]
+    pub time: u64,
+    /// The publications that were followed. Others need not have the transaction.
+    #[prost(string, repeated, tag = "3")]
+    pub publications: Vec<String>,
 }
 
 impl Subscription {
@@ -218,6 +236,7 @@ impl Followed {
             }
         }
         (self.place, self.lineage, self.system) = (place, None, None);
+        (self.timeline, self.last) = (None, None);
     }
 
     /// Brings ids and names of the tables up to date. A table that was dropped keeps what it had.
@@ -249,6 +268,8 @@ impl Followed {
             token: record.token,
             lineage: record.lineage.try_into().ok().map(u128::from_be_bytes),
             system: record.system,
+            timeline: record.timeline,
+            last: record.last,
             tables: record.tables.into_iter().map(table).collect(),
         })
     }
@@ -263,7 +284,8 @@ impl Followed {
         };
         let tables = self.tables.iter().map(table).collect();
         let lineage = self.lineage.map(|id| id.to_be_bytes().to_vec()).unwrap_or_default();
-        FollowedRecord { place: self.place, token: self.token, tables, lineage, system: self.system }
+        let Followed { place, token, system, timeline, .. } = *self;
+        FollowedRecord { place, token, tables, lineage, system, timeline, last: self.last.clone() }
             .encode_to_vec()
             .into()
     }
@@ -327,6 +349,10 @@ struct FollowedRecord {
     token: u64,
     #[prost(message, repeated, tag = "3")]
     tables: Vec<TableRecord>,
+    #[prost(uint32, optional, tag = "105")]
+    timeline: Option<u32>,
+    #[prost(message, optional, tag = "106")]
+    last: Option<LastCommit>,
     #[prost(fixed64, optional, tag = "120")]
     system: Option<u64>,
     #[prost(bytes = "vec", tag = "200")]
@@ -363,7 +389,7 @@ mod tests {
         assert_eq!(hex(&bytes), golden);
         assert_eq!(Subscription::decode(DatabaseId(2), "s", &bytes).unwrap(), subscription);
         let table = FollowedTable { id: None, schema: "s".into(), name: "t".into(), copied: Some(4) };
-        let mut followed = Followed { place: 6, token: 5, tables: vec![table], lineage: None, system: None };
+        let mut followed = Followed { place: 6, token: 5, tables: vec![table], ..Followed::default() };
         let bytes = followed.encode();
         assert_eq!(
             hex(&bytes),

@@ -70,6 +70,12 @@ pub enum Change {
 
 type Result<T> = std::result::Result<T, PublisherError>;
 
+/// The commit time in the message of a [`Change::Begin`], in microseconds; `None` for other messages.
+pub fn commit_time(message: &[u8]) -> Option<u64> {
+    let time = message.strip_prefix(b"B")?.get(8..16)?;
+    time.try_into().ok().map(u64::from_be_bytes)
+}
+
 struct Reader(Bytes);
 
 fn cut_off() -> PublisherError {

@@ -16,7 +16,7 @@ mod target;
 mod tests;
 mod tls;
 
-pub use changes::{Change, Column, Remote, Row, Value, decode};
+pub use changes::{Change, Column, Remote, Row, Value, commit_time, decode};
 pub use connection::{Connection, Stream, Streamed};
 pub use error::PublisherError;
 pub use target::{Keepalive, ServerKind, Target, TlsMode};

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_catalog::{
-    Followed, FollowedTable, Identity, ReplicaIdentity, Subscription, TableDesc, quote_ident,
+    Followed, FollowedTable, Identity, LastCommit, ReplicaIdentity, Subscription, TableDesc, quote_ident,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_publisher::{Change, Remote, Row, Value};
 use meridian_stream::Lsn;
 
-use super::identity::{Publisher, forked};
+use super::identity::{Publisher, check_log, forked};
 use crate::api::{BindParams, Flow};
 use crate::jobs::NoSink;
 use crate::session::Session;
@@ -174,12 +174,52 @@ impl Applier {
         if is_other && self.followed.needs_from().is_some() {
             return Err(forked("it has another lineage or system identifier than before"));
         }
+        if is_other {
+            (self.followed.timeline, self.followed.last) = (None, None);
+        }
         self.followed.lineage = Some(publisher.lineage);
         self.followed.system = publisher.system.filter(|_| self.session.shared.kv.site().stamp().is_some());
         if (self.followed.lineage, self.followed.system) != (lineage, system) {
             store.pass(&self.subscription, &self.followed).await?;
         }
         Ok(())
+    }
+
+    /// `true` for a publisher that vouches for no history, once the cluster's version lets its marks be stored.
+    fn follows_postgresql(&self) -> bool {
+        self.followed.lineage == Some(0) && self.followed.system.is_some()
+    }
+
+    /// Refuses a PostgreSQL publisher whose log lacks a place that the tables have reached. Stores its timeline.
+    pub(super) async fn check_log(
+        &mut self,
+        publisher: &mut meridian_publisher::Connection,
+        store: &Subscriptions,
+    ) -> Result<()> {
+        if !self.follows_postgresql() {
+            return Ok(());
+        }
+        let newest_copy = self.followed.tables.iter().filter_map(|table| table.copied).max();
+        let reached = newest_copy.map_or(0, |copy| copy.max(self.followed.place));
+        let timeline = check_log(publisher, self.followed.timeline, reached).await?;
+        if std::mem::replace(&mut self.followed.timeline, timeline) != timeline {
+            store.pass(&self.subscription, &self.followed).await?;
+        }
+        Ok(())
+    }
+
+    /// The last transaction of a PostgreSQL publisher, if the same publications are still followed.
+    pub(super) fn last_commit(&self) -> Option<LastCommit> {
+        let last = self.followed.last.clone().filter(|_| self.follows_postgresql());
+        last.filter(|last| last.publications == self.subscription.publications)
+    }
+
+    /// Notes the commit time of the transaction that has just begun. It is stored with that transaction's place.
+    pub(super) fn note_commit_time(&mut self, time: u64) {
+        if let Some(place) = self.open.filter(|_| self.follows_postgresql()) {
+            let publications = self.subscription.publications.clone();
+            self.followed.last = Some(LastCommit { place, time, publications });
+        }
     }
 
     /// Refuses a slot that has moved past changes which the tables lack: another client has consumed them, or this

@@ -6,13 +6,14 @@ use meridian_catalog::{FOLLOW_LEASE, Followed, Subscription, quote_ident};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_kv_api::Kv;
-use meridian_publisher::{Connection, Streamed, Target, decode};
+use meridian_publisher::{Connection, Streamed, Target, commit_time, decode};
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::apply::{Applier, OpenCopy};
 use super::confirm::Confirmed;
 use super::identity::{confirmed_place, identify, start_error};
+use super::resent::Resent;
 use super::{publisher_error, quoted_list};
 use crate::api::SessionParams;
 use crate::factory::SessionFactory;
@@ -143,7 +144,8 @@ async fn run(
     }
     let Some(slot) = &subscription.slot else { return Ok(()) };
     let publisher = connect(target, applier, store).await?;
-    let place = applier.place();
+    let last = applier.last_commit();
+    let place = last.as_ref().map_or(applier.place(), |last| last.place);
     let command = format!(
         "START_REPLICATION SLOT \"{slot}\" LOGICAL {:X}/{:X} (proto_version '1', publication_names '{}')",
         place >> 32,
@@ -151,7 +153,11 @@ async fn run(
         quoted_list(&subscription.publications, '"').replace('\'', "''")
     );
     let mut stream = publisher.stream(&command).await.map_err(start_error)?;
-    applier.check_slot(confirmed_place(target, subscription).await?, store).await?;
+    let slot_place = confirmed_place(target, subscription).await?;
+    applier.check_slot(slot_place, store).await?;
+    let mut resent = last.map(|last| Resent::new(&last, slot_place, applier.place())).unwrap_or_default();
+    let safe_place =
+        |applier: &Applier, resent: &Resent| if resent.is_verified() { applier.place() } else { slot_place };
     let mut confirmed = Confirmed::default();
     let mut report = tokio::time::interval(REPORT);
     // The time that a change has taken here is no silence of the publisher.
@@ -161,7 +167,7 @@ async fn run(
             biased;
             _ = report.tick() => {
                 applier.keep(store).await?;
-                stream.report(confirmed.of(kv, applier.place()), SILENT_REPORTS).await.map_err(publisher_error)?;
+                stream.report(confirmed.of(kv, safe_place(applier, &resent)), SILENT_REPORTS).await.map_err(publisher_error)?;
                 continue;
             }
             streamed = stream.next() => streamed.map_err(publisher_error)?,
@@ -169,14 +175,22 @@ async fn run(
         *is_of_changes = true;
         match streamed {
             Streamed::Message(message) => {
+                let time = commit_time(&message);
                 let change = decode(message).map_err(publisher_error)?;
-                applier.apply(change, stream.has_more()).await?;
+                if resent.is_new(&change, time).inspect_err(|_| *is_of_changes = false)? {
+                    applier.apply(change, stream.has_more()).await?;
+                    time.into_iter().for_each(|time| applier.note_commit_time(time));
+                }
             }
             Streamed::Alive { end, asks } => {
+                resent.reach(end).inspect_err(|_| *is_of_changes = false)?;
                 applier.settle().await?;
                 applier.pass(end);
                 if asks {
-                    stream.confirm(confirmed.of(kv, applier.place())).await.map_err(publisher_error)?;
+                    stream
+                        .confirm(confirmed.of(kv, safe_place(applier, &resent)))
+                        .await
+                        .map_err(publisher_error)?;
                 }
             }
         }
@@ -188,6 +202,7 @@ async fn run(
 async fn connect(target: &Target, applier: &mut Applier, store: &Subscriptions) -> Result<Connection> {
     let mut publisher = Connection::open(target, true).await.map_err(publisher_error)?;
     applier.check_publisher(identify(&mut publisher).await?, store).await?;
+    applier.check_log(&mut publisher, store).await?;
     Ok(publisher)
 }
 

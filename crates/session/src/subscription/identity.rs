@@ -46,6 +46,44 @@ pub(super) async fn identify(publisher: &mut Connection) -> Result<Publisher> {
     })
 }
 
+/// Refuses a PostgreSQL server whose log ends before `place`, or whose timeline has left `timeline` before it. Returns
+/// its present timeline.
+pub(super) async fn check_log(
+    publisher: &mut Connection,
+    timeline: Option<u32>,
+    place: u64,
+) -> Result<Option<u32>> {
+    let identity = publisher.query("IDENTIFY_SYSTEM").await.map_err(publisher_error)?;
+    let field = |at: usize| identity.first()?.get(at)?.as_deref();
+    let present = field(1).and_then(|text| text.parse::<u32>().ok());
+    if let Some(end) = field(2).and_then(|text| text.parse::<Lsn>().ok()).filter(|end| end.0 < place) {
+        return Err(forked(format!("its log ends at {end}, but the tables stand at {}", Lsn(place))));
+    }
+    if let (Some(known), Some(present)) = (timeline, present)
+        && known != present
+        && place > 0
+    {
+        let mut rows = Vec::new();
+        if known < present {
+            rows = publisher.query(&format!("TIMELINE_HISTORY {present}")).await.map_err(publisher_error)?;
+        }
+        let history = rows.first().and_then(|row| row.get(1)?.as_deref()).unwrap_or_default();
+        if end_of_timeline(history, known).is_none_or(|end| end < place) {
+            return Err(forked(format!("its timeline {present} lacks changes of timeline {known}")));
+        }
+    }
+    Ok(present)
+}
+
+/// The place at which a history file leaves a timeline. Each line has a timeline, that place and a reason.
+pub(super) fn end_of_timeline(history: &str, timeline: u32) -> Option<u64> {
+    history.lines().find_map(|line| {
+        let mut words = line.split_whitespace();
+        words.next()?.parse().ok().filter(|own: &u32| *own == timeline)?;
+        words.next()?.parse::<Lsn>().ok().map(|end| end.0)
+    })
+}
+
 /// The place up to which the slot is confirmed. The caller must hold the slot, so that no other client moves it.
 pub(super) async fn confirmed_place(target: &Target, subscription: &Subscription) -> Result<u64> {
     let mut publisher = Connection::open(target, false).await.map_err(publisher_error)?;

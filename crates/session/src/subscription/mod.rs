@@ -4,6 +4,7 @@
 //!   statements   CREATE, ALTER and DROP SUBSCRIPTION
 //!   follow       one node follows each subscription: copies tables, then takes in changes
 //!   identity     whether the publisher still has the history that was followed
+//!   resent       the same for PostgreSQL, by the transactions that it sends again
 //!   apply        changes as statements of a session, with the place that they end at
 //! ```
 //! The rows of a transaction and its place are committed together (see [`Subscription`](meridian_catalog::Subscription)).
@@ -12,6 +13,7 @@ mod apply;
 mod confirm;
 mod follow;
 mod identity;
+mod resent;
 mod statements;
 #[cfg(test)]
 mod tests;

@@ -208,3 +208,10 @@ async fn an_operator_can_accept_another_place_and_publisher() {
     f.applier.check_publisher(Publisher { lineage: 8, system: None }, &store).await.unwrap();
     f.applier.check_slot(0xff, &store).await.unwrap();
 }
+
+#[test]
+fn a_history_file_tells_where_each_timeline_ends() {
+    let history = "1\t0/3000158\tno recovery target specified\n\n3\t1/0\tbefore 2026-01-01\n";
+    let ends = [1, 2, 3].map(|timeline| super::identity::end_of_timeline(history, timeline));
+    assert_eq!(ends, [Some(0x300_0158), None, Some(1 << 32)]);
+}
