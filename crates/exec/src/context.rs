@@ -83,6 +83,9 @@ pub struct Statement {
     pub(crate) apart: WritesApart,
     /// Detects rows that a called function changes before this statement writes them.
     pub(crate) nested_writes: crate::dml::NestedWrites,
+    /// Hides the writes of volatile functions from the stable functions of the same statement.
+    pub(crate) visibility: crate::routine::Visibility,
+    pub(crate) later_formats: crate::later_formats::LaterFormats,
     /// Foreign key work and AFTER triggers, queued until the end of the statement.
     pub(crate) events: Events,
     /// Operator statistics; `Some` under EXPLAIN ANALYZE.
@@ -136,6 +139,8 @@ impl Statement {
             new_sequences: Mutex::default(),
             apart: WritesApart::default(),
             nested_writes: Default::default(),
+            visibility: Default::default(),
+            later_formats: Default::default(),
             events: Events::default(),
             stats: None,
             shared: OnceLock::new(),
@@ -169,7 +174,8 @@ impl Statement {
     /// A statement of a function that this one calls.
     pub(crate) fn nested(&self, planned: Arc<PlannedStatement>, env: Environment, depth: u32) -> Self {
         let mut enclosing = self.enclosing.clone();
-        if !Arc::ptr_eq(&planned, &self.planned) {
+        let is_copy = Arc::ptr_eq(&planned, &self.planned);
+        if !is_copy {
             enclosing = Some(Arc::new(Enclosing { planned: self.planned.clone(), outer: enclosing }));
         }
         Statement {
@@ -179,6 +185,7 @@ impl Statement {
             turn: self.turn.clone(),
             trigger_depth: self.trigger_depth,
             nested_writes: self.nested_writes.within(),
+            visibility: self.visibility.within(is_copy),
             ..Statement::new(planned, env)
         }
     }
@@ -226,6 +233,7 @@ impl Statement {
         (self.depth, self.trigger_depth) = (command.depth, command.trigger_depth);
         self.enclosing.clone_from(&command.enclosing);
         self.nested_writes = command.nested_writes.within();
+        self.visibility = command.visibility.within(false);
         self.env.memory = command.memory.clone();
         self.drawing_from(command)
     }

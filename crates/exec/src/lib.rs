@@ -57,6 +57,7 @@ mod fragment;
 mod kv_error;
 mod large;
 pub mod large_object;
+mod later_formats;
 mod locking;
 mod majority;
 mod memory;

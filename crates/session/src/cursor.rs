@@ -289,7 +289,7 @@ impl Session {
             }
             taken += batch.len() as u64;
             if let Some(rows) = rows {
-                sink.batch(rows, &batch, &running.statement.eval)?;
+                sink.batch(rows, &batch, running.statement.present_eval())?;
                 drain(sink).await?;
             }
         }

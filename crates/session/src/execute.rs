@@ -261,7 +261,7 @@ impl Session {
                 let mut sent = 0;
                 if let (Some(batch), Some(rows)) = (&batch, &rows) {
                     sent = batch.len() as u64;
-                    sink.batch(rows, batch, &statement.eval)?;
+                    sink.batch(rows, batch, statement.present_eval())?;
                 }
                 self.complete(sink, command_tag(&planned.tag, sent, affected));
             }
@@ -419,7 +419,7 @@ impl Session {
             if let Some(rows) = &rows {
                 sent += batch.len() as u64;
                 let start = sink.position();
-                sink.batch(rows, &batch, &statement.eval)?;
+                sink.batch(rows, &batch, statement.present_eval())?;
                 let is_kept = fill.as_mut().is_some_and(|fill| fill.collect(sink.appended(start)));
                 if !is_kept {
                     self.drain(sink).await?;
@@ -455,7 +455,7 @@ impl Session {
         for line in &lines {
             batch.push_row(&[Datum::from(line.as_str())]);
         }
-        sink.batch(&rows, &batch, &statement.eval)?;
+        sink.batch(&rows, &batch, statement.present_eval())?;
         sink.complete(CommandTag::Plain("EXPLAIN"));
         Ok(())
     }
@@ -513,7 +513,9 @@ impl Session {
                 self.check_read()?;
             }
             for row in 0..batch.len() {
-                statement.eval.interruptible(|| writer.row(&statement.eval, &batch, row, &mut lines))?;
+                statement
+                    .eval
+                    .interruptible(|| writer.row(statement.present_eval(), &batch, row, &mut lines))?;
                 sink.copy_data(&lines);
                 lines.clear();
             }

@@ -467,7 +467,7 @@ impl Session {
             let Some(batch) = batch else { break };
             left -= batch.len();
             sent += batch.len() as u64;
-            sink.batch(&rows, &batch, &running.statement.eval)?;
+            sink.batch(&rows, &batch, running.statement.present_eval())?;
             self.drain(sink).await?;
             if left == 0 {
                 self.clock.row_count = sent;

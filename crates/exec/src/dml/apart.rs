@@ -45,6 +45,9 @@ impl Statement {
     /// Writes, now or when the statement has read everything.
     pub(crate) async fn write(&self, writes: Vec<KvWrite>) -> Result<()> {
         self.nested_writes.record(&writes);
+        if self.visibility.keeps_rows() {
+            Box::pin(self.keep_before(&writes)).await?;
+        }
         if !self.writes_apart() {
             return self.wait(self.txn.write(writes)).await;
         }

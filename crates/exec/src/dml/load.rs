@@ -65,6 +65,7 @@ impl Target<'_> {
                 .all(|index| index.state == IndexState::Public && !index.is_of_successor())
             && table.foreign_keys.iter().all(|key| key.parent != table.id)
             && !stmt.planned.writes_apart
+            && !stmt.visibility.keeps_rows()
             && !stmt.planned.uses.iter().copied().any(is_routine)
     }
 }

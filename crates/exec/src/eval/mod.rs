@@ -45,7 +45,12 @@ static NOTHING_RESOLVED: Resolved = Resolved::none();
 impl<'a> Ctx<'a> {
     /// The scope of expressions without subqueries.
     pub fn scope(&self) -> Scope<'a> {
-        Scope { eval: &self.stmt.eval, stmt: Some(self.stmt), outer: self.outer, resolved: &NOTHING_RESOLVED }
+        Scope {
+            eval: self.stmt.present_eval(),
+            stmt: Some(self.stmt),
+            outer: self.outer,
+            resolved: &NOTHING_RESOLVED,
+        }
     }
 
     /// The scope of expressions whose subqueries were resolved.
@@ -53,7 +58,7 @@ impl<'a> Ctx<'a> {
     where
         'a: 'b,
     {
-        Scope { eval: &self.stmt.eval, stmt: Some(self.stmt), outer: self.outer, resolved }
+        Scope { eval: self.stmt.present_eval(), stmt: Some(self.stmt), outer: self.outer, resolved }
     }
 
     /// The value of an expression for a row, with what its subqueries and functions answer.
@@ -101,6 +106,12 @@ impl<'a> Scope<'a> {
     /// When the scope is that of expressions of a row alone.
     fn stmt(&self) -> &'a Statement {
         self.stmt.expect("an expression that depends on more than its row runs in a statement")
+    }
+
+    /// [`Self::eval`], or its successor if an earlier operand has just changed a setting.
+    #[inline]
+    fn present_eval(&self) -> &'a EvalContext {
+        self.stmt.map_or(self.eval, Statement::present_eval)
     }
 
     fn param(&self, index: usize) -> Datum {

@@ -76,7 +76,7 @@ impl Scope<'_> {
                 meridian_budget::tick(8);
                 (function.def.eval)(self.eval, &args)
             }
-            _ => function.call(self.eval, &args),
+            _ => function.call(self.present_eval(), &args),
         }
     }
 
@@ -87,15 +87,15 @@ impl Scope<'_> {
             Expr::Param { index, .. } => Ok(self.param(*index)),
             Expr::Outer { index, .. } => Ok(self.outer[*index].clone()),
             Expr::Call { function, args } => match &args[..] {
-                [only] => function.call(self.eval, &[self.scalar(only, row)?]),
-                _ => function.call(self.eval, &self.datums(args, row)?),
+                [only] => function.call(self.present_eval(), &[self.scalar(only, row)?]),
+                _ => function.call(self.present_eval(), &self.datums(args, row)?),
             },
             Expr::Session { .. } => self.session_value(e, row),
             Expr::Routine { routine, args } => self
                 .answer(super::subquery::address(e), row)
                 .unwrap_or_else(|| self.run_program(routine, self.datums(args, row)?.to_vec())),
             Expr::Cast { input, from, to, context } => {
-                cast(self.eval, self.scalar(input, row)?, from, to, *context)
+                cast(self.present_eval(), self.scalar(input, row)?, from, to, *context)
             }
             Expr::Domain { input, rules } => {
                 // Where its checks call functions, they were looked at before.
@@ -302,13 +302,17 @@ impl Scope<'_> {
         let catalog = present.as_ref().map_or(&self.stmt().catalog, |present| &present.catalog);
         // Some of these functions change the session.
         meridian_budget::shielded(|| {
-            meridian_catalog::evaluate(
+            let value = meridian_catalog::evaluate(
                 *function,
                 &args,
                 catalog,
                 &*self.stmt().session,
                 meridian_plan::pretty,
-            )
+            );
+            if crate::later_formats::is_set_config(e) {
+                self.stmt().follow_settings();
+            }
+            value
         })
     }
 }

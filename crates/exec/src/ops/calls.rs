@@ -372,7 +372,9 @@ impl<'a> CallState<'a> {
         match &self.states {
             States::BuiltIn(function, states) => {
                 for state in states {
-                    out.push(ctx.stmt.eval.interruptible(|| function.finish(&ctx.stmt.eval, state))?);
+                    out.push(
+                        ctx.stmt.eval.interruptible(|| function.finish(ctx.stmt.present_eval(), state))?,
+                    );
                 }
             }
             States::Defined(folding, states, _) => {

@@ -10,6 +10,7 @@ use super::{BoxOperator, JoinFilter, Next, Operator};
 use super::{Pieces, rows_like};
 use crate::context::Ctx;
 use crate::eval::{Resolved, Row};
+use crate::later_formats::{depend_on_order, is_set_config};
 
 /// An input whose batches are cut to the number of rows that are wanted at a time.
 struct Paced<'a> {
@@ -149,6 +150,8 @@ pub(super) struct ProjectOp<'a> {
     rows_max: usize,
     ctx: Ctx<'a>,
     exprs: &'a [Expr],
+    /// The expressions may change settings that they read.
+    is_ordered: bool,
     /// A partial aggregate below has taken the expressions over.
     is_idle: bool,
     out: Pieces,
@@ -164,6 +167,7 @@ impl<'a> ProjectOp<'a> {
             rows_max,
             ctx,
             exprs,
+            is_ordered: depend_on_order(exprs),
             is_idle: false,
             out: Pieces::default(),
             wide: None,
@@ -172,6 +176,14 @@ impl<'a> ProjectOp<'a> {
 
     /// The results for the next rows of the input.
     async fn compute(&mut self) -> Result<Option<Batch>> {
+        if self.is_ordered {
+            // A row is sent under the settings that it has left, so it is a batch of its own.
+            let sets = self.exprs.iter().any(|e| e.any(&mut is_set_config));
+            let Some(batch) = self.input.next(if sets { 1 } else { self.rows_max }).await? else {
+                return Ok(None);
+            };
+            return Box::pin(rows_in_order(self.ctx, self.exprs, Some(&batch))).await.map(Some);
+        }
         let (batch, resolved, mut row) = match self.wide.take() {
             Some(wide) => wide,
             None => {
@@ -203,6 +215,23 @@ impl<'a> ProjectOp<'a> {
         self.wide = (row < batch.len()).then_some((batch, resolved, row));
         Ok(Some(out))
     }
+}
+
+/// Computes values row by row and from left to right, each with its own calls. Without an input there is one row.
+pub(super) async fn rows_in_order(ctx: Ctx<'_>, exprs: &[Expr], input: Option<&Batch>) -> Result<Batch> {
+    let types: Vec<_> = exprs.iter().map(Expr::ty).collect();
+    let rows = input.map_or(1, Batch::len);
+    let mut out = Batch::with_capacity(&types, rows);
+    for at in 0..rows {
+        ctx.stmt.checkpoint().await?;
+        ctx.stmt.expect_rows((rows - at - 1) as u64);
+        let mut values = Vec::with_capacity(exprs.len());
+        for e in exprs {
+            values.push(ctx.value(e, input.map_or(Row::None, |batch| Row::Batch(batch, at))).await?);
+        }
+        out.push_row(&values);
+    }
+    Ok(out)
 }
 
 /// The columns of expressions over a batch.

@@ -28,6 +28,12 @@ impl Operator for ValuesOp<'_> {
             if chunk.is_empty() {
                 return Ok(None);
             }
+            if let [only] = chunk
+                && crate::later_formats::depend_on_order(only)
+            {
+                self.rows = &self.rows[1..];
+                return Box::pin(super::filter::rows_in_order(self.ctx, only, None)).await.map(Some);
+            }
             let mut out = Batch::with_capacity(self.types, chunk.len());
             let mut bytes = 0;
             for row in chunk {

@@ -156,7 +156,7 @@ impl<'a> TableFunctionOp<'a> {
     }
 
     async fn call(&self, function: &SetFunction, args: &[Datum], types: &[DataType]) -> Result<Rows> {
-        let eval = &self.ctx.stmt.eval;
+        let eval = self.ctx.stmt.present_eval();
         if !is_self_contained(function) {
             eval.note(meridian_datum::Input::VirtualTable);
         }

@@ -169,7 +169,7 @@ impl Statement {
 
     /// A copy of this statement that evaluates under `profile`; `None` if this one does.
     pub(super) fn under(&self, profile: &RunProfile) -> Option<Statement> {
-        if profile.governs(&self.eval) {
+        if profile.governs(&self.eval) && !self.later_formats.are_in_force() {
             return None;
         }
         let environment = self.within(Vec::new());

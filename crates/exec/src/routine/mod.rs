@@ -30,6 +30,7 @@ mod stack;
 mod steps;
 mod trigger;
 mod variables;
+mod visibility;
 mod within;
 
 use std::sync::Arc;
@@ -43,6 +44,7 @@ use meridian_plan::routine::syntax::{Block, Kept, Level};
 
 use crate::context::Statement;
 pub(crate) use definer::AsOwner;
+pub(crate) use visibility::Visibility;
 pub use within::run_statement;
 pub(crate) use within::{Within, name_of};
 
@@ -173,7 +175,14 @@ async fn run(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Datum>) -> Resu
         return Ok(Vec::new());
     }
     check_depth(stmt.depth + 1)?;
+    let only_reads = only_reads(&routine.desc);
+    if !only_reads {
+        stmt.keep_overwritten_rows();
+    }
     let mut host = Within::new(stmt, &routine.desc)?;
+    if let Some(own) = stmt.visibility.for_call(host.statement(), only_reads) {
+        host.adopt(own);
+    }
     stack::grown(std::pin::pin!(call(&mut host, routine, args))).await
 }
 

@@ -147,7 +147,11 @@ impl<'h, 'b> Run<'h, 'b> {
             last = Some(self.statement(sql, wanted).await.map_err(of)?);
         }
         if is_void(routine) {
-            return Ok(vec![vec![Datum::Null]]);
+            // As in PostgreSQL, the result is NULL unless the last statement gives a `void` itself.
+            let own = last.filter(|last| matches!(&*last.fields, [(_, DataType::Void)]));
+            return Ok(vec![
+                own.and_then(|last| last.rows.into_iter().next()).unwrap_or_else(|| vec![Datum::Null]),
+            ]);
         }
         let mismatch = |detail: String| {
             let message = format!("return type mismatch in function declared to return {}", routine.result);

@@ -74,6 +74,16 @@ impl<'s> Within<'s> {
     }
 }
 
+impl Drop for Within<'_> {
+    /// Settings that the function has changed hold for the rest of the calling statement.
+    fn drop(&mut self) {
+        self.call = None;
+        if !self.only_reads || self.outer.later_formats.are_in_force() {
+            self.outer.follow_settings();
+        }
+    }
+}
+
 /// Runs a statement that needs no session: its rows.
 pub async fn run_statement(statement: Arc<Statement>, query: &Query, wanted: Wanted) -> Result<Outcome> {
     let planned = &query.planned;
@@ -259,7 +269,7 @@ impl Statement {
             session: self.session.clone(),
             cancel: self.cancel.clone(),
             memory: self.memory.clone(),
-            eval: self.eval.within(),
+            eval: self.present_eval().within(),
             params,
             deferred: self.deferred.clone(),
         }

@@ -162,7 +162,7 @@ impl Call<'_> {
     /// Computes the value of the rows fed so far.
     fn settle(&mut self, ctx: Ctx<'_>) -> Result<()> {
         if let Kind::Aggregate { function, state, value, .. } = &mut self.kind {
-            *value = ctx.stmt.eval.interruptible(|| function.finish(&ctx.stmt.eval, state))?;
+            *value = ctx.stmt.eval.interruptible(|| function.finish(ctx.stmt.present_eval(), state))?;
         }
         Ok(())
     }
