@@ -35,6 +35,8 @@ const SUBSCRIPTION: u8 = 0x14;
 const FOLLOWED: u8 = 0x15;
 const APPLIED: u8 = 0x16;
 const CONFLICT: u8 = 0x17;
+const CHECKPOINT: u8 = 0x18;
+const MOVED: u8 = 0x19;
 const TURN: u8 = 0x30;
 const HISTORY: u8 = 0x6b;
 const FILLED: u8 = 0x6c;
@@ -205,6 +207,10 @@ pub enum SystemKey {
     Copies(DescriptorId),
     /// The lease of the copy that commits a database's tentative writes.
     Committer(DescriptorId),
+    /// The keys that a job of partitioned DML has yet to visit: written together with the rows.
+    Checkpoint(JobId),
+    /// The key of a row that a writer has moved across that checkpoint.
+    Moved { job: JobId, key: Key },
 }
 
 /// The span of the whole system keyspace.
@@ -270,7 +276,11 @@ impl SystemKey {
             SystemKey::History(view) => key.push_id(*view),
             SystemKey::Filled(start) | SystemKey::Abandoned(start) => key.push_raw(start.as_bytes()),
             SystemKey::Folder(folder) => key.push_raw(&folder.get().to_be_bytes()),
-            SystemKey::Job(id) => key.push_id(id.get()),
+            SystemKey::Job(id) | SystemKey::Checkpoint(id) => key.push_id(id.get()),
+            SystemKey::Moved { job, key: row } => {
+                key.push_id(job.get());
+                key.push_raw(row.as_bytes());
+            }
             SystemKey::Setting(name)
             | SystemKey::Placement(name)
             | SystemKey::Role(name)
@@ -377,6 +387,11 @@ impl SystemKey {
             VIEW => SystemKey::View(read_text(&mut r)?),
             TURN => SystemKey::Turn(read_u32(&mut r)?),
             JOB => SystemKey::Job(JobId::new(r.read_id()?)),
+            CHECKPOINT => SystemKey::Checkpoint(JobId::new(r.read_id()?)),
+            MOVED => SystemKey::Moved {
+                job: JobId::new(r.read_id()?),
+                key: Key::copy_from(r.take(r.rest().len())?),
+            },
             SETTING => SystemKey::Setting(read_text(&mut r)?),
             COUNTER => SystemKey::Counter(read_counter(&mut r)?),
             PLACEMENT => SystemKey::Placement(read_text(&mut r)?),
@@ -582,6 +597,8 @@ impl SystemKey {
             SystemKey::Conflict { .. } => CONFLICT,
             SystemKey::Copies(_) => COPIES,
             SystemKey::Committer(_) => COMMITTER,
+            SystemKey::Checkpoint(_) => CHECKPOINT,
+            SystemKey::Moved { .. } => MOVED,
         }
     }
 }

@@ -51,6 +51,8 @@ impl SystemKey {
             | SystemKey::Name { .. }
             | SystemKey::CatalogVersion
             | SystemKey::Job(_)
+            | SystemKey::Checkpoint(_)
+            | SystemKey::Moved { .. }
             | SystemKey::Setting(_)
             | SystemKey::Counter(Counter::Descriptor | Counter::Job)
             | SystemKey::Role(_)
