@@ -129,6 +129,15 @@ impl CatalogSnapshot {
         found
     }
 
+    /// The table and, if a write `goes_below`, its partitions or descendants.
+    pub fn written_tables<'a>(&'a self, table: &'a TableRef, goes_below: bool) -> Vec<&'a TableRef> {
+        let mut tables = vec![table];
+        if goes_below {
+            tables.extend(self.partition_tree(table.id).into_iter().chain(self.descendants(table.id)));
+        }
+        tables
+    }
+
     /// The tables from which this one inherits directly.
     pub fn parents_of<'a>(&'a self, table: &'a TableDesc) -> impl Iterator<Item = &'a TableRef> {
         table.notes.lineage.parents.iter().filter_map(|id| self.table(*id))

@@ -90,6 +90,7 @@ pub use functions::{
 pub use hint::{Hint, hint_pairs, index_parameters_text, settings_in};
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};
 pub use inheritance::{Lineage, NamedPart};
+pub use job::{Checkpoint, WalkParameter, WalkPlan};
 pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
 pub use memo::Memo;
 pub use notes::{Notes, Part};

@@ -55,6 +55,8 @@ pub struct Notes {
     pub switched: BTreeMap<u32, Enabled>,
     /// Of a table: `DISABLE TRIGGER ALL`. Foreign keys, which are triggers in PostgreSQL, do not look at writes to it.
     pub skips_keys: bool,
+    /// Of a table: the jobs of partitioned DML for which writers must note changed keys.
+    pub walks: std::collections::BTreeSet<meridian_keys::JobId>,
     /// A table's parents and type. Only ALTER TABLE changes them, because plans depend on them.
     pub lineage: Lineage,
     /// Of a database: the extensions that were made in it, and in which schema.
@@ -238,6 +240,8 @@ pub(crate) struct NotesRecord {
     locality: Option<LocalityRecord>,
     #[prost(message, repeated, tag = "11")]
     placements: Vec<PlacementRecord>,
+    #[prost(uint64, repeated, tag = "85")]
+    walks: Vec<u64>,
     #[prost(bool, tag = "12")]
     skips_keys: bool,
     #[prost(message, repeated, tag = "13")]
@@ -339,6 +343,7 @@ impl NotesRecord {
             defaults: notes.defaults.iter().map(default).collect(),
             revocations: notes.revocations,
             skips_keys: notes.skips_keys,
+            walks: notes.walks.iter().map(|job| job.get()).collect(),
             lineage: LineageRecord::of(&notes.lineage),
             security: SecurityRecord::of(&notes.security),
             regions: notes.regions.as_ref().map(RegionsRecord::of),
@@ -370,6 +375,7 @@ impl NotesRecord {
             defaults: defaults.into_iter().map(default).collect::<Result<_, CodecError>>()?,
             revocations,
             skips_keys,
+            walks: record.walks.into_iter().map(meridian_keys::JobId::new).collect(),
             hints: hints.into_iter().map(HintRecord::hint).collect::<Result<_, CodecError>>()?,
             extensions: extensions.into_iter().map(|e| (e.name, SchemaId(e.schema))).collect(),
             triggers: triggers.into_iter().map(TriggerRecord::trigger).collect::<Result<_, _>>()?,

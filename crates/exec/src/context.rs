@@ -62,6 +62,8 @@ pub struct Statement {
     pub(crate) enclosing: Option<Arc<Enclosing>>,
     /// `Some` while the write of an available transaction is merged.
     pub(crate) turn: Option<Arc<crate::available::Turn>>,
+    /// `Some` for a batch of partitioned DML.
+    pub(crate) window: Option<Box<crate::walk::Window>>,
     /// How many commands of functions the catalog and the settings reflect.
     pub(crate) commands_seen: u64,
     env: Environment,
@@ -125,6 +127,7 @@ impl Statement {
             trigger_depth: 0,
             enclosing: None,
             turn: None,
+            window: None,
             commands_seen: env.deferred.commands().count(),
             env,
             subqueries: SubqueryCache::default(),

@@ -81,6 +81,7 @@ mod supervisor;
 pub mod table;
 pub mod two_phase;
 mod usage;
+pub mod walk;
 
 pub use cancel::CancelHandle;
 pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};

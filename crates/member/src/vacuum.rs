@@ -39,6 +39,9 @@ async fn fill_bound(gateway: &Gateway) -> Result<FillBound, CatalogError> {
 
 fn may_fill(job: &Job) -> bool {
     let has_begun = job.state != JobState::Queued || job.started.is_some();
-    let never_fills = matches!(job.work, JobWork::Backup | JobWork::Schedule | JobWork::Clean { .. });
+    let never_fills = matches!(
+        job.work,
+        JobWork::Backup | JobWork::Schedule | JobWork::Clean { .. } | JobWork::PartitionedDml { .. }
+    );
     has_begun && !job.state.is_over() && !never_fills
 }

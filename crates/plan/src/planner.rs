@@ -262,7 +262,10 @@ fn query_statement(
     binder.name_objects(&mut bound)?;
     failing_constants::check(ctx.eval, &bound.rel)?;
     let wire_types = WireTypes::of_result(&bound);
-    let guide = Guide::new(ctx.steering, parsed.hints.as_deref(), ctx.eval, binder.draft.next_col);
+    let mut guide = Guide::new(ctx.steering, parsed.hints.as_deref(), ctx.eval, binder.draft.next_col);
+    if parsed.is_batched {
+        guide.walked = binder.walked_tables(&bound)?;
+    }
     binder
         .effects
         .notices
@@ -274,6 +277,9 @@ fn query_statement(
     }
     let cols: Vec<_> = bound.columns.iter().map(|c| c.col).collect();
     let plan = lowerer.query_for(bound.rel, &cols, parsed.keeps_keys)?;
+    if parsed.is_batched {
+        crate::batched::check(&plan, &ctes, &guide.walked)?;
+    }
     let is_write = !matches!(tag, CommandTag::Select);
     let columns: Option<Arc<[OutputColumn]>> = if is_write && bound.columns.is_empty() {
         None
@@ -298,7 +304,7 @@ fn query_statement(
     let is_read_only = !is_write && !lowerer.has_locks && is_read(&plan) && ctes.iter().all(is_read);
     let writes_apart = ctes.iter().any(has_write) || reads_while_writing(&plan);
     // Only operator trees can leave the thread of their session.
-    let plan = if binder.effects.is_costly || parsed.only_defines {
+    let plan = if binder.effects.is_costly || parsed.only_defines || parsed.is_batched {
         StatementPlan::Query(plan)
     } else {
         shorten(plan)

@@ -66,7 +66,7 @@ fn changes(function: &SetFunction) -> bool {
 }
 
 /// Whether something holds of every operator of a tree, as far as it yields rows to the one above.
-fn all(p: &Plan, holds: &dyn Fn(&Operator) -> bool) -> bool {
+pub(crate) fn all(p: &Plan, holds: &dyn Fn(&Operator) -> bool) -> bool {
     let below = match &p.op {
         Operator::IndexJoin(j) => all(&j.input, holds),
         Operator::LookupJoin(j) => all(&j.input, holds),

@@ -61,7 +61,7 @@ pub mod stored;
 mod truncate;
 
 pub use backup::Names;
-pub use jobs::{Directive, Running, is_outage};
+pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
 pub use pace::Pace;
 
 use std::collections::BTreeSet;

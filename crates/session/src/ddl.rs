@@ -55,7 +55,7 @@ impl Session {
         let effective = self.settings.lock().effective().clone();
         let (statement_job, activate_at) = match &self.origin {
             Origin::Job { job, activate_at } => (Some(job.clone()), *activate_at),
-            Origin::Client | Origin::Node => (None, None),
+            Origin::Client | Origin::Node | Origin::Runner(_) => (None, None),
         };
         DdlServices {
             kv: self.shared.kv.clone(),

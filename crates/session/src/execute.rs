@@ -222,6 +222,9 @@ impl Session {
             }
             return self.run_command((s, params), describes, rows.as_ref(), sink).await;
         }
+        if crate::walk::applies(self, plan) {
+            return crate::walk::run(self, plan, params, sink).await.map(|()| Flow::Done);
+        }
         if let Some(defer) = &plan.defer {
             Box::pin(self.defer_ddl(defer, plan, rows.as_ref(), describes, sink)).await?;
             return Ok(Flow::Done);

@@ -359,7 +359,7 @@ impl Session {
             }
             portal.plan = self.plan_for(self.current_plan(&portal.prepared)?, &portal.params)?;
             let can_suspend = max_rows > 0 && matches!(portal.plan.planned.plan, StatementPlan::Query(_));
-            if !can_suspend {
+            if !can_suspend || crate::walk::applies(self, &portal.plan) {
                 return self.execute_whole(name, portal, sink).await;
             }
             self.check_failed(&portal.plan.planned)?;

@@ -8,10 +8,12 @@ use meridian_catalog::{Job, JobSession, JobWish, JobWork, ROOT};
 use meridian_datum::{Batch, Clock, EvalContext, SqlError};
 use meridian_exec::{CancelHandle, NO_LOGIN, Owner, RunClock, RunContext};
 use meridian_keys::JobId;
+use meridian_kv_api::KvTxn;
 use meridian_plan::session::JobAction;
 use meridian_schema::{DdlServices, Directive, Running, is_outage};
 use meridian_types::Gate;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use crate::advisory::SessionLocks;
@@ -22,11 +24,14 @@ use crate::sequences::SessionSequences;
 use crate::session::{Origin, Session};
 use crate::settings::{Setter, Settings};
 use crate::view::View;
+use crate::walk::walker::Walker;
 
 /// How often a node looks for jobs that nobody runs.
 const LOOK: Duration = Duration::from_secs(1);
 /// Removals of unreachable rows that a node runs at a time: they are in no hurry.
 const CLEANS_MAX: usize = 4;
+/// More buffered bytes than this may take a good part of a lease to replicate.
+const BUFFERED_BYTES_MAX: usize = 4 << 20;
 
 impl SessionFactory {
     /// Runs jobs that nobody runs, until `shutdown` resolves. The server spawns it once per node.
@@ -53,10 +58,12 @@ impl SessionFactory {
             match adopted {
                 Ok(jobs) => {
                     for job in jobs {
-                        tasks.spawn_on(
-                            self.clone().run_adopted(services.clone(), job),
-                            &services.pace.threads(),
-                        );
+                        // Writers may wait for the locks of users' statements, so these get no low priority.
+                        let threads = match job.work {
+                            JobWork::PartitionedDml { .. } | JobWork::Schedule => Handle::current(),
+                            _ => services.pace.threads(),
+                        };
+                        tasks.spawn_on(self.clone().run_adopted(services.clone(), job), &threads);
                     }
                 }
                 Err(error) => tracing::debug!(%error, "jobs could not be looked at"),
@@ -69,6 +76,7 @@ impl SessionFactory {
         let id = job.id.get();
         let ran = match job.work {
             JobWork::Statement => self.run_statement(&services, job).await,
+            JobWork::PartitionedDml { .. } => Walker::run(self, job).await,
             JobWork::Alter | JobWork::AddIndexes { .. } => self.run_change(job).await,
             JobWork::Schedule => self.run_schedule(&services, job).await,
             JobWork::Rewrite { .. } | JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore => {
@@ -81,7 +89,7 @@ impl SessionFactory {
     }
 
     /// A session of the role that has made the job, with its settings.
-    fn open_for(&self, job: &Job) -> Result<Session, SqlError> {
+    pub(crate) fn open_for(&self, job: &Job) -> Result<Session, SqlError> {
         let JobSession { user, is_listed, database, .. } = job.session.clone();
         let login = Login { is_unlisted: !is_listed, settings: settings_of(&job.session) };
         self.open_as(SessionParams { user, database, ..SessionParams::default() }, login)
@@ -254,6 +262,25 @@ impl SessionFactory {
     }
 }
 
+/// Cancels a session's statements from the time that its job is cancelled.
+pub(crate) async fn heed_cancellation(running: &Running, cancel: &CancelHandle) -> std::convert::Infallible {
+    loop {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        if running.directive() == Directive::Cancel {
+            cancel.cancel();
+        }
+    }
+}
+
+/// Bounds a commit by its runner's lease, so that it precedes all work of a later runner.
+pub(crate) async fn commit_within_lease(running: &Running, kv: &dyn KvTxn) -> Result<(), SqlError> {
+    if kv.written_bytes() > BUFFERED_BYTES_MAX {
+        kv.send_buffer().await.map_err(meridian_exec::sql_error)?;
+    }
+    kv.limit_commit_timestamp(running.lease_end());
+    Ok(())
+}
+
 /// The settings in a job's record, by name.
 fn settings_of(job: &JobSession) -> Vec<(String, String)> {
     // Only the jobs of sessions have these three, and a time zone is never empty.
@@ -267,6 +294,9 @@ impl Session {
     /// The context that another node needs to continue this session's job.
     pub(crate) fn job_session(&self) -> JobSession {
         let has_settings = self.shared.server.cluster.has(Gate::Jobs4);
+        let parent = self.origin.runner().map(Running::job).filter(|job| job.work == JobWork::Schedule);
+        let schedule =
+            parent.filter(|_| self.shared.catalog.latest().has(Gate::Migrations4)).map(|job| job.id);
         let settings = self.settings.lock();
         let show = |name| settings.show(name).map_or_else(|_| String::new(), |(_, value)| value.to_string());
         JobSession {
@@ -277,6 +307,7 @@ impl Session {
             time_zone: show("timezone"),
             date_style: show("datestyle"),
             settings: if has_settings { settings.for_job() } else { Default::default() },
+            schedule,
         }
     }
 

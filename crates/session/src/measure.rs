@@ -77,6 +77,9 @@ impl Session {
     pub(crate) async fn commit_measured(&mut self, kv: &dyn KvTxn) -> Result<Option<Timestamp>, SqlError> {
         let is_block = self.transaction.as_ref().is_some_and(|t| t.is_explicit);
         let begun = Instant::now();
+        if let Some(running) = self.origin.runner() {
+            Box::pin(crate::jobs::commit_within_lease(running, kv)).await?;
+        }
         self.info.lock().awaits = Awaited::Commit;
         let committed = self.commit_planned(kv).await;
         self.info.lock().awaits = Awaited::Nothing;

@@ -84,11 +84,17 @@ pub(crate) enum Origin {
         job: Arc<Mutex<Option<Job>>>,
         activate_at: Option<Timestamp>,
     },
+    /// A schedule's run, or the batches of partitioned DML. The session commits only within the job's lease.
+    Runner(Arc<meridian_schema::Running>),
 }
 
 impl Origin {
     pub(crate) fn is_node(&self) -> bool {
         matches!(self, Origin::Node)
+    }
+
+    pub(crate) fn runner(&self) -> Option<&meridian_schema::Running> {
+        if let Origin::Runner(running) = self { Some(running) } else { None }
     }
 }
 

@@ -48,7 +48,8 @@ impl Session {
         if let Some((parsed, plan)) = self.cached(&text, &[]) {
             return Ok(Query::One(Simple { parsed, plan, params: Vec::new(), text: None }));
         }
-        let template = Template::of(sql);
+        // A job stores the text of its statement, and a template has that of an earlier one.
+        let template = Template::of(sql).filter(|_| !self.settings.lock().effective().partitions_dml);
         if let Some(template) = &template
             && let Some(found) = self.by_template(template, &text)
         {

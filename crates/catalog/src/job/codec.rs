@@ -85,6 +85,8 @@ struct JobRecord {
     date_style: String,
     #[prost(btree_map = "string, string", tag = "105")]
     settings: std::collections::BTreeMap<String, String>,
+    #[prost(uint64, optional, tag = "85")]
+    schedule: Option<u64>,
     /// Indexes from `index` on besides the first one.
     #[prost(uint32, tag = "28")]
     more_indexes: u32,
@@ -103,11 +105,21 @@ struct JobRecord {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct SpanRecord {
+pub(super) struct SpanRecord {
     #[prost(bytes = "bytes", tag = "1")]
     start: Bytes,
     #[prost(bytes = "bytes", optional, tag = "2")]
     end: Option<Bytes>,
+}
+
+impl SpanRecord {
+    pub(super) fn of(span: &Span) -> Self {
+        SpanRecord { start: span.start.clone().into_bytes(), end: span.end.clone().map(Key::into_bytes) }
+    }
+
+    pub(super) fn span(self) -> Span {
+        Span::new(Key::new(self.start), self.end.map(Key::new))
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -131,6 +143,7 @@ struct ErrorRecord {
 pub(super) fn encode(job: &Job) -> Bytes {
     let (work, index, storage, new_storage, forget) = match job.work {
         JobWork::Statement => (1, None, 0, 0, false),
+        JobWork::PartitionedDml { is_expiry } => (85 + u32::from(is_expiry), None, 0, 0, false),
         JobWork::AddIndexes { first, .. } => (2, Some(first.0), 0, 0, false),
         JobWork::Rewrite { old, new, first_index } => (3, Some(first_index.0), old.0, new.0, false),
         JobWork::Clean { storage, index, forget, .. } => (4, index.map(|i| i.0), storage.0, 0, forget),
@@ -154,6 +167,7 @@ pub(super) fn encode(job: &Job) -> Bytes {
     };
     let phase = match job.phase {
         JobPhase::Waiting => 1,
+        JobPhase::Batches => 85,
         JobPhase::Backfill => 2,
         JobPhase::Validation => 3,
         JobPhase::Rewrite => 4,
@@ -162,8 +176,6 @@ pub(super) fn encode(job: &Job) -> Bytes {
         JobPhase::Backup => 7,
         JobPhase::Restore => 8,
     };
-    let bytes = |key: &Key| Bytes::copy_from_slice(key.as_bytes());
-    let span = |s: &Span| SpanRecord { start: bytes(&s.start), end: s.end.as_ref().map(bytes) };
     let table = |t: &TableDesc| Descriptor::Table(Box::new(t.clone())).encode(0);
     let record = JobRecord {
         work,
@@ -189,12 +201,13 @@ pub(super) fn encode(job: &Job) -> Bytes {
         runner: job.runner.get(),
         claim: job.claim,
         lease_end: job.lease_end.as_nanos(),
-        rest: job.rest.iter().map(span).collect(),
+        rest: job.rest.iter().map(SpanRecord::of).collect(),
         error: job.error.clone().map(error_record),
         is_listed: job.session.is_listed,
         time_zone: job.session.time_zone.clone(),
         date_style: job.session.date_style.clone(),
         settings: job.session.settings.clone(),
+        schedule: job.session.schedule.map(JobId::get),
         more_indexes: match job.work {
             JobWork::AddIndexes { count, .. } => count - 1,
             _ => 0,
@@ -223,6 +236,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
     let r = JobRecord::decode(bytes)?;
     let work = match r.work {
         1 => JobWork::Statement,
+        85 | 86 => JobWork::PartitionedDml { is_expiry: r.work == 86 },
         2 => JobWork::AddIndexes {
             first: IndexId(r.index.unwrap_or_default()),
             count: r.more_indexes.saturating_add(1),
@@ -261,6 +275,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
     };
     let phase = match r.phase {
         1 => JobPhase::Waiting,
+        85 => JobPhase::Batches,
         2 => JobPhase::Backfill,
         3 => JobPhase::Validation,
         4 => JobPhase::Rewrite,
@@ -286,6 +301,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
             time_zone: r.time_zone,
             date_style: r.date_style,
             settings: r.settings,
+            schedule: r.schedule.map(JobId::new),
         },
         state,
         wish,
@@ -299,7 +315,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
         runner: NodeId::new(r.runner),
         claim: r.claim,
         lease_end: time(r.lease_end),
-        rest: r.rest.into_iter().map(|s| Span::new(Key::new(s.start), s.end.map(Key::new))).collect(),
+        rest: r.rest.into_iter().map(SpanRecord::span).collect(),
         error: r.error.map(error),
         plan: r.plan,
     })

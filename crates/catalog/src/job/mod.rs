@@ -19,8 +19,10 @@ mod codec;
 #[cfg(test)]
 mod tests;
 mod transition;
+mod walk;
 
 pub use transition::Transition;
+pub use walk::{Checkpoint, WalkParameter, WalkPlan};
 
 use bytes::Bytes;
 use meridian_datum::{SqlError, SqlState};
@@ -40,6 +42,11 @@ const START_AHEAD: Duration = Duration::from_secs(3);
 pub enum JobWork {
     /// Plans and runs its statement.
     Statement,
+    /// Runs its UPDATE or DELETE in batches, along the primary key.
+    PartitionedDml {
+        /// The statement is that of a row TTL.
+        is_expiry: bool,
+    },
     /// Writes the entries of indexes with one read of the table, and makes them readable together.
     AddIndexes {
         /// The first of them.
@@ -83,6 +90,8 @@ impl JobWork {
     pub fn name(self) -> &'static str {
         match self {
             JobWork::Statement => "statement",
+            JobWork::PartitionedDml { is_expiry: false } => "partitioned dml",
+            JobWork::PartitionedDml { is_expiry: true } => "expiry",
             JobWork::AddIndexes { .. } => "add index",
             JobWork::Alter => "alter table",
             JobWork::Rewrite { .. } => "rewrite",
@@ -140,6 +149,8 @@ impl JobState {
 pub enum JobPhase {
     /// Nothing is done yet.
     Waiting,
+    /// Rows are updated or deleted in batches.
+    Batches,
     /// Entries of existing rows are written.
     Backfill,
     /// Existing rows are checked against new constraints.
@@ -161,6 +172,7 @@ impl JobPhase {
     pub fn name(self) -> &'static str {
         match self {
             JobPhase::Waiting => "waiting",
+            JobPhase::Batches => "batches",
             JobPhase::Backfill => "backfill",
             JobPhase::Constraints => "constraints",
             JobPhase::Validation => "validation",
@@ -251,6 +263,8 @@ pub struct JobSession {
     pub date_style: String,
     /// The other settings that the statement's values may depend on, by name. Empty until `Gate::Jobs4` opens.
     pub settings: std::collections::BTreeMap<String, String>,
+    /// The schedule whose run has started the job. `None` until `Gate::Migrations4` opens.
+    pub schedule: Option<JobId>,
 }
 
 /// A job.
@@ -298,7 +312,7 @@ pub struct Job {
     pub rest: Vec<Span>,
     /// Why it failed.
     pub error: Option<JobError>,
-    /// What a backup or a restore has to know besides; empty for other work.
+    /// What a backup, a restore, a schedule or partitioned DML has to know besides; empty for other work.
     pub plan: Bytes,
 }
 
@@ -320,6 +334,7 @@ impl Job {
         match self.work {
             JobWork::Statement => self.state != JobState::Running,
             JobWork::AddIndexes { .. }
+            | JobWork::PartitionedDml { .. }
             | JobWork::Alter
             | JobWork::Clean { .. }
             | JobWork::Backup
@@ -330,7 +345,9 @@ impl Job {
 
     /// It is unfinished, and other changes of its table must wait for it.
     pub fn changes_table(&self) -> bool {
-        self.table.is_some() && !self.state.is_over() && !matches!(self.work, JobWork::Clean { .. })
+        let lets_pass =
+            matches!(self.work, JobWork::Clean { .. } | JobWork::PartitionedDml { .. } | JobWork::Schedule);
+        self.table.is_some() && !self.state.is_over() && !lets_pass
     }
 
     /// One job.

@@ -20,6 +20,7 @@ fn job() -> Job {
             time_zone: "UTC".into(),
             date_style: "ISO, MDY".into(),
             settings: Default::default(),
+            schedule: None,
         },
         state: JobState::Running,
         wish: JobWish::Run,

@@ -94,6 +94,7 @@ impl CatalogSnapshot {
 /// A table as it is while no schema change is made to it.
 fn unchanging(mut table: TableDesc) -> TableDesc {
     table.successor = None;
+    table.notes.walks.clear();
     table.foreign_keys = table.foreign_keys.iter().filter(|key| !table.is_unfinished(key)).cloned().collect();
     table.storage_parameters.retain(|(name, _)| !name.starts_with(OWN_PARAMETERS));
     let in_key: BTreeSet<_> = table.primary.columns.iter().map(|c| c.column).collect();

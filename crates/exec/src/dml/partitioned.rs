@@ -20,6 +20,7 @@ use super::upsert::{self, Touched};
 use super::{Inserter, TableRow, Target, Triggers};
 use crate::context::Ctx;
 use crate::eval::Row;
+use crate::walk::Moves;
 
 /// The partitions of a table that is written.
 pub(crate) struct Parts<'a> {
@@ -291,18 +292,22 @@ pub(super) async fn change(
         }
     }
     // Who leaves makes room for who stays, and both for who comes.
+    let mut moves = Vec::with_capacity(moving.len());
     for (&(from, _), (old, ..)) in &moving {
-        super::delete::remove_quietly(parts.target(from)?, old).await?;
+        let target = parts.target(from)?;
+        super::delete::remove_quietly(target, old).await?;
+        moves.push(Moves::leave(target.ctx.stmt, target.plan.table.id, &target.writer.primary, old).await?);
     }
     for (leaf, (old, new)) in &stay {
         let target = parts.target(*leaf)?;
         target.constraints.check(target.ctx, new).await.map_err(|(_, e)| e)?;
         super::write(target, old, new, &target.writer.changed(parts.lower_columns(*leaf, changed))).await?;
     }
-    for (&(_, to), (_, new, _)) in &moving {
+    for ((&(_, to), (_, new, _)), moves) in moving.iter().zip(moves) {
         let target = parts.target(to)?;
         target.constraints.check(target.ctx, new).await.map_err(|(_, e)| e)?;
         insert_without_events(target, new).await?;
+        moves.arrive(target.ctx.stmt, &target.writer.primary, new).await?;
     }
     for (&(from, to), (old, there, here)) in &moving {
         // Foreign keys see a row with another key, not one that goes and one that comes.

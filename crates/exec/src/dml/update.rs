@@ -287,6 +287,8 @@ pub(crate) async fn write(
     if moves {
         check_parents(target, new).await?;
         super::delete::refuse_children(target, old, new).await?;
+        let table = (target.plan.table.id, &target.writer.primary);
+        Box::pin(crate::walk::note_moves(target.ctx.stmt, table, old, new)).await?;
     }
     let stmt = target.ctx.stmt;
     target.note_rows(Written::Updated(old, new)).await?;

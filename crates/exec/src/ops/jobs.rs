@@ -63,6 +63,7 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
     let jobs = jobs(stmt).await?;
     let is_change = |job: &&Job| {
         !matches!(job.work, JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore | JobWork::Schedule)
+            && !matches!(job.work, JobWork::PartitionedDml { .. })
     };
     Ok(jobs.iter().filter(is_change).map(row).collect())
 }

@@ -91,7 +91,12 @@ impl<'a> ScanOp<'a> {
         } else {
             None
         };
-        let locking = scan.locking;
+        let wait = ctx
+            .stmt
+            .window_of(scan)
+            .filter(|_| scan.for_update)
+            .map_or(scan.locking.wait, |window| window.wait);
+        let locking = Locking { wait, ..scan.locking };
         let locks_matches = scan.for_update && locking.lock != ReadLock::None;
         let (state, wanted) = (State::New, u64::MAX);
         let (joins, bytes) = (Vec::new(), ctx.stmt.stats.as_ref().map(|_| Arc::default()));
@@ -130,6 +135,10 @@ impl<'a> ScanOp<'a> {
                 evaluate_spans(self.ctx, &self.ctx.stmt.catalog, &self.scan.table, index, &self.scan.spans)
                     .await?
             }
+        };
+        let spans = match self.ctx.stmt.window_of(self.scan) {
+            Some(window) => window.narrow(spans),
+            None => spans,
         };
         let prefix = Prefix::of(&self.ctx.stmt.catalog, &self.scan.table, index)?;
         let is_merged = self.scan.ordered && prefix.buckets() > 0;

@@ -28,6 +28,7 @@ mod agg;
 mod arbiter;
 mod arguments;
 pub(crate) mod available;
+mod batched;
 mod builtin;
 mod cast;
 mod cluster_function;

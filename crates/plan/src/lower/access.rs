@@ -143,7 +143,8 @@ impl Lowerer<'_> {
         let virtuals = partial::virtuals(self.snapshot, get)?;
         let mut paths = Vec::new();
         for index in get.table.all_indexes().filter(|i| i.state == IndexState::Public) {
-            if index.id != get.table.primary.id && !collated::is_searchable(get, index) {
+            let is_walked = self.est.guide.walked.contains(&get.table.id);
+            if index.id != get.table.primary.id && (is_walked || !collated::is_searchable(get, index)) {
                 continue;
             }
             let predicate = partial::predicate(self.snapshot, Row::of(get), index)?;

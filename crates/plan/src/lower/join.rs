@@ -374,6 +374,9 @@ impl Lowerer<'_> {
             return Ok(None);
         }
         let Some((get, conds)) = right.as_table() else { return Ok(None) };
+        if self.est.guide.walked.contains(&get.table.id) {
+            return Ok(None);
+        }
         let own = right.col_set();
         // A lookup locks all that it finds, and a scan only what meets its conditions.
         if get.for_update && conds.iter().any(|cond| cond.has_subquery() || !cond.cols().is_subset(&own)) {

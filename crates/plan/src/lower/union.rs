@@ -83,6 +83,9 @@ impl Lowerer<'_> {
         demand: &Demand,
         found: IndexUnion<'_>,
     ) -> Result<Option<Lowered>> {
+        if self.est.guide.walked.contains(&get.table.id) {
+            return Ok(None);
+        }
         // Only the rows that meet all conditions may be locked.
         if get.for_update {
             return self.lock_above(Rel::Get(Box::new(get.clone())).filter(conds.to_vec()), demand);

@@ -31,7 +31,8 @@ pub(crate) struct Estimator<'a> {
 impl Estimator<'_> {
     /// Rows of a table.
     pub(crate) fn table_rows(&self, table: &TableDesc) -> f64 {
-        self.snapshot.statistics(table.id).map_or(UNKNOWN_ROWS, |s| s.rows.max(1.0))
+        let rows = self.snapshot.statistics(table.id).map_or(UNKNOWN_ROWS, |s| s.rows.max(1.0));
+        if self.guide.walked.contains(&table.id) { rows.min(crate::batched::BATCH_ROWS) } else { rows }
     }
 
     /// Rows that an operator yields.

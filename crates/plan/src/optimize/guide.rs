@@ -16,6 +16,8 @@ use crate::steering::{EnabledMethods, PlanMethod, Steering};
 pub(crate) struct Guide {
     pub(crate) enabled: EnabledMethods,
     pub(crate) hints: Hints,
+    /// The tables of which partitioned DML scans one window at a time.
+    pub(crate) walked: Vec<meridian_catalog::TableId>,
     pub(super) values: Vec<Datum>,
     /// The time and the time zone, for estimates only.
     pub(super) eval: Arc<EvalContext>,
@@ -55,6 +57,7 @@ impl Guide {
         Guide {
             enabled: steering.enabled,
             hints,
+            walked: Vec::new(),
             values: steering.values.to_vec(),
             eval: Arc::new(EvalContext::new(eval.time_zone.clone(), eval.transaction_timestamp, 0)),
             notes: Some(Mutex::new(Notes { new_cols: next_col..next_col, ..Notes::default() })),

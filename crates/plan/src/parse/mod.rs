@@ -138,6 +138,8 @@ pub struct ParsedStatement {
     pub(crate) hints: Option<Arc<str>>,
     /// See [`Self::with_keys`].
     pub(crate) keeps_keys: bool,
+    /// See [`Self::in_batches`].
+    pub(crate) is_batched: bool,
     /// The statement belongs to a routine that is being created, and its plan will not run.
     pub(crate) only_defines: bool,
     /// Derived from `syntax`. Every execution reads it, and the copy saves a cache miss.
@@ -379,6 +381,7 @@ fn parse_statement(
         is_deep: true,
         hints: None,
         keeps_keys: false,
+        is_batched: false,
         only_defines: false,
     };
     let Some(options) = explain else { return Ok(parsed(syntax)) };

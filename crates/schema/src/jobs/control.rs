@@ -255,7 +255,7 @@ impl DdlServices {
                 }
                 JobWork::Backup => backup::write(self, running).await,
                 JobWork::Restore => backup::load(self, running).await,
-                JobWork::Statement | JobWork::Schedule => {
+                JobWork::Statement | JobWork::Schedule | JobWork::PartitionedDml { .. } => {
                     Err(SqlError::internal("a statement is run by a session"))
                 }
             }
@@ -368,6 +368,12 @@ impl DdlServices {
             let of_kind = kept.entry((job.work.name(), is_drop)).or_default();
             *of_kind += 1;
             if *of_kind > KEEP_MAX || job.finished.is_some_and(|end| end + KEEP < now.earliest()) {
+                // A writer's open transaction may still hold the checkpoint's lock.
+                if matches!(job.work, JobWork::PartitionedDml { .. })
+                    && self.walks().forget(job.id).await.is_err()
+                {
+                    continue;
+                }
                 self.forget_job(job.id).await?;
             }
         }

@@ -9,6 +9,7 @@
 //! add index     continues from the last checkpoint
 //! alter table   continues from the last checkpoint
 //! rewrite       is rolled back: the table is unlocked, and the statement fails
+//! partitioned   continues from its checkpoint, which each batch commits with its rows
 //! clean         starts again; data that is already deleted costs nothing
 //! backup        continues after the last complete file
 //! restore       starts again, and deletes what the dead node had loaded
@@ -28,9 +29,11 @@
 //! waiting, PAUSE, RESUME and CANCEL.
 
 mod control;
+mod walk;
 mod writes;
 
 pub use control::is_outage;
+pub use walk::{WALK_PATIENCE, Walks};
 
 use std::sync::Arc;
 
@@ -114,7 +117,7 @@ impl Running {
     }
 
     /// The runner's row writes must not take effect above this timestamp.
-    pub(crate) fn lease_end(&self) -> Timestamp {
+    pub fn lease_end(&self) -> Timestamp {
         self.state.lock().job.lease_end
     }
 

@@ -67,12 +67,16 @@ impl Session {
         }
         let mut params = Vec::with_capacity(args.len());
         if !args.is_empty() {
+            let had_run = self.transaction.as_ref().is_some_and(|t| t.has_run);
             let statement = self.statement(&plan.planned, Vec::new())?;
             for ((arg, from), to) in args.iter().zip(types).zip(&bases) {
                 let ctx = statement.ctx();
                 let value = self.serve(std::pin::pin!(ctx.constant(arg))).await?;
                 params.push(cast(&statement.eval, value, from, to, CastContext::Assignment)?);
             }
+            // The arguments are no earlier statement, which partitioned DML would refuse.
+            let is_walk = crate::walk::applies(self, &plan);
+            self.transaction.iter_mut().filter(|_| is_walk).for_each(|t| t.has_run = had_run);
         }
         // In the formats that Bind has asked for, where it knew the result.
         let is_asked = |own: &RowDescription, asked: &RowDescription| {

@@ -119,6 +119,8 @@ pub(crate) struct Effective {
     pub(crate) shards_per_table: usize,
     /// `schema_change_mode` is `async`.
     pub(crate) defers_schema_changes: bool,
+    /// `autocommit_dml_mode` is `partitioned_non_atomic`, under either of its names.
+    pub(crate) partitions_dml: bool,
     /// `plan_cache_mode`
     pub(crate) plan_choice: crate::custom::Choice,
     /// `client_min_messages` lets NOTICE through.
@@ -472,6 +474,9 @@ impl Settings {
             available: self.available(),
             shards_per_table: self.value("shards_per_table").parse().unwrap_or(0),
             defers_schema_changes: &*self.value("schema_change_mode") == "async",
+            partitions_dml: ["autocommit_dml_mode", "spanner.autocommit_dml_mode"]
+                .into_iter()
+                .any(|name| &*self.value(name) == "partitioned_non_atomic"),
             plan_choice: crate::custom::Choice::named(&self.value("plan_cache_mode")),
             sends_notices: !matches!(&*level, "warning" | "error" | "fatal" | "panic"),
             sends_warnings: !matches!(&*level, "error" | "fatal" | "panic"),
@@ -516,6 +521,7 @@ impl Effective {
             available: Default::default(),
             shards_per_table: 0,
             defers_schema_changes: false,
+            partitions_dml: false,
             plan_choice: crate::custom::Choice::Auto,
             sends_notices: true,
             sends_warnings: true,

@@ -118,6 +118,7 @@ const LEVELS: Kind = Kind::Enum(&[
 ]);
 /// Data lies in one place, which has two names.
 const TABLESPACE: Kind = Kind::Object("Tablespace", &["", "pg_default"]);
+const DML_MODE: Kind = Kind::Enum(&["transactional", "partitioned_non_atomic"]);
 const LOCALE: Kind = Kind::Locale { english: false };
 const ISOLATION: Kind =
     Kind::Enum(&["serializable", "repeatable read", "read committed", "read uncommitted"]);
@@ -132,6 +133,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     guarded("allow_system_table_mods", "off", B),
     reported("application_name", "", T),
     user("array_nulls", "on", B),
+    user("autocommit_dml_mode", "transactional", DML_MODE),
     user("backend_flush_after", "0", pages(0, 256)),
     fixed("backslash_quote", "safe_encoding", Kind::Enum(&["safe_encoding", "on", "off"])),
     user("bytea_output", "hex", Kind::Enum(&["escape", "hex"])),
@@ -327,6 +329,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("shards_per_table", "0", Kind::Int { min: 0, max: 1024, unit: Unit::None }),
     server("shared_preload_libraries", ""),
     user("sloppy_quorum", "on", B),
+    user("spanner.autocommit_dml_mode", "transactional", DML_MODE),
     user("spanner.read_only_staleness", "STRONG", Kind::SpannerStaleness),
     reported("standard_conforming_strings", "on", B),
     user("statement_memory_limit", "256MB", kilobytes(0)),

@@ -344,6 +344,7 @@ fn writers_wait(table: &TableDesc) -> SqlError {
     SqlError::new(SqlState::SUCCESSFUL_COMPLETION, message)
         .with_detail("The transaction has changed the table's schema, and reads rows.")
         .with_hint(
-            "To keep writers going, commit the schema change first, and then update the rows in batches.",
+            "To keep writers going, commit the schema change first, and then update the rows with \
+             SET autocommit_dml_mode = 'partitioned_non_atomic'.",
         )
 }

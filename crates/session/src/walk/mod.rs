@@ -1,0 +1,167 @@
+//! Partitioned DML: an UPDATE or DELETE as a job that walks the primary key in short transactions
+//! (docs/decisions/0119).
+//!
+//! This file turns a client's statement into a job. `walker` runs the batches in a session of their own, and `size`
+//! chooses their length. `meridian_schema::Walks` starts and ends the job.
+
+mod size;
+pub(crate) mod walker;
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{CatalogSnapshot, Job, JobWork, TableId, WalkParameter, WalkPlan};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, write_binary};
+use meridian_plan::PlannedStatement;
+use meridian_plan::batched::refused;
+use meridian_plan::needs::Need;
+use meridian_plan::planned::CommandTag;
+use meridian_schema::DdlServices;
+use meridian_types::Gate;
+
+use crate::api::{ResultSink, Severity};
+use crate::cache::CachedPlan;
+use crate::control::not_in_block;
+use crate::execute::command_tag;
+use crate::factory::SessionFactory;
+use crate::session::Session;
+use crate::transaction::read_only_violation;
+use walker::Walker;
+
+/// Settings that the batches take from the client, besides those of every job.
+const OF_BATCHES: [&str; 4] =
+    ["application_name", "session_replication_role", "statement_memory_limit", "temp_file_limit"];
+
+/// `true` if the statement runs as partitioned DML. A routine's statements never do, and a temporary table has no other
+/// writers to make room for.
+pub(crate) fn applies(session: &Session, plan: &CachedPlan) -> bool {
+    matches!(plan.planned.tag, CommandTag::Update | CommandTag::Delete)
+        && session.settings.lock().effective().partitions_dml
+        && session.transaction.as_ref().is_some_and(|t| !t.calls.is_nested())
+        && !plan.planned.changed_table().is_some_and(|table| table.id.is_temporary())
+}
+
+/// Runs a client's statement as a job, and waits for its end.
+pub(crate) fn run<'a>(
+    session: &'a mut Session,
+    plan: &'a CachedPlan,
+    params: Vec<Datum>,
+    sink: &'a mut dyn ResultSink,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let job = submit(session, plan, &params).await?;
+        let (id, factory) = (job.id, SessionFactory { shared: session.shared.clone() });
+        let task = tokio::spawn(Walker::run(factory, job));
+        let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
+        let services = DdlServices { notices: Some(notices), ..session.ddl_services() };
+        let walks = services.walks();
+        let mut ended = walks.follow(id, task);
+        let rows = loop {
+            tokio::select! {
+                biased;
+                rows = &mut ended => break rows,
+                Some(text) = progress.recv() => {
+                    session.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text));
+                    // The job continues if the client has disconnected.
+                    let _ = sink.flush().await;
+                }
+            }
+        };
+        // The session's receipt covers the batches, also those of a job that has failed.
+        if let Ok(now) = session.shared.kv.now() {
+            session.info.lock().causes.note(session.shared.kv.site().view, now.latest());
+        }
+        session.complete(sink, command_tag(&plan.planned.tag, 0, rows?));
+        Ok(())
+    })
+}
+
+/// Checks the statement, ends the session's implicit transaction, and stores the job.
+pub(crate) async fn submit(session: &mut Session, plan: &CachedPlan, params: &[Datum]) -> Result<Job> {
+    session.adopt_read_only();
+    let t = session.transaction.as_ref().expect("every statement runs in a transaction of the session");
+    if t.is_explicit || t.has_run || (t.is_implicit_block && t.has_more) {
+        return Err(not_in_block("partitioned DML")
+            .with_hint("Send the statement alone, or SET autocommit_dml_mode = 'transactional'."));
+    }
+    if t.modes.read_only {
+        return Err(read_only_violation(if plan.planned.tag == CommandTag::Update {
+            "UPDATE"
+        } else {
+            "DELETE"
+        }));
+    }
+    let (role, catalog) = (session.role(), session.snapshot());
+    if !catalog.has(Gate::Migrations4) {
+        return Err(SqlError::unsupported("partitioned DML below cluster version 4")
+            .with_hint("Upgrade all nodes, then run SET CLUSTER SETTING version = 4."));
+    }
+    let (parsed, _) = plan.source.as_ref().ok_or_else(|| refused("this statement"))?;
+    let types = &plan.planned.param_types;
+    let planned = session.plan(&Arc::new(parsed.in_batches()?), types)?.planned;
+    session.authorize(&planned, &role, &catalog)?;
+    if planned.uses.iter().any(|id| id.is_temporary()) {
+        return Err(refused("a temporary object"));
+    }
+    let (write, _) = planned.batched_write().ok_or_else(|| refused("this statement"))?;
+    let tables = catalog.written_tables(&write.table, write.routing.is_some());
+    let lock_timeout = session.settings.lock().effective().lock_timeout.unwrap_or_default();
+    let walk = WalkPlan {
+        parameters: types
+            .iter()
+            .zip(params)
+            .map(|(ty, value)| parameter(&catalog, ty, value))
+            .collect::<Result<_>>()?,
+        signature: signature(&planned, &catalog),
+        storages: tables.iter().map(|table| (table.id.0, table.storage.0)).collect(),
+        lock_timeout: lock_timeout.as_millis() as u64,
+    };
+    let mut services = DdlServices { statement_text: parsed.text.clone(), ..session.ddl_services() };
+    for name in OF_BATCHES {
+        let (name, value) = session.settings.lock().show(name)?;
+        services.job_session.settings.insert(name, value.to_string());
+    }
+    // From here on no retry may repeat the statement, so it is no part of any transaction.
+    session.commit().await?;
+    let parent = session.origin.runner();
+    let work =
+        JobWork::PartitionedDml { is_expiry: parent.is_some_and(|parent| parent.job().table.is_some()) };
+    services.walks().create(&write.table, work, &walk, parent).await
+}
+
+fn parameter_type(catalog: &CatalogSnapshot, oid: u32) -> Result<DataType> {
+    DataType::from_oid(oid, -1).or_else(|| catalog.user_type(oid)).ok_or_else(|| {
+        SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist"))
+    })
+}
+
+fn parameter(catalog: &CatalogSnapshot, ty: &DataType, value: &Datum) -> Result<WalkParameter> {
+    parameter_type(catalog, ty.oid()).map_err(|_| refused(format_args!("a parameter of type {ty}")))?;
+    let encoded = (!value.is_null()).then(|| {
+        let mut bytes = Vec::new();
+        write_binary(value, &ty.base(), &mut bytes);
+        bytes
+    });
+    Ok(WalkParameter { oid: ty.oid(), value: encoded })
+}
+
+/// The objects and columns that the statement's names stand for. A job stops if its text comes to mean others.
+fn signature(planned: &PlannedStatement, catalog: &CatalogSnapshot) -> String {
+    let mut text = String::new();
+    let target = planned.changed_table().map(|table| table.id);
+    for need in planned.needs.all() {
+        let Need::Rows(access) = need else { continue };
+        let Some(table) = catalog.table(TableId(access.object.0)).filter(|t| Some(t.id) == target) else {
+            continue;
+        };
+        write!(text, "{}", table.id.0).expect("a string takes any text");
+        for (verb, ids) in [("reads", &access.select), ("writes", &access.update)] {
+            for column in table.columns.iter().filter(|c| ids.iter().flatten().any(|id| *id == c.id)) {
+                write!(text, " {verb} {} {} {}", column.id.0, column.ty.oid(), column.name)
+                    .expect("a string takes any text");
+            }
+        }
+    }
+    text
+}

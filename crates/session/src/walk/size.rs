@@ -1,0 +1,67 @@
+//! Chooses the number of rows in a batch, so that it holds its locks for about 50 ms.
+
+use std::time::Duration;
+
+/// The time that a batch spends on its rows.
+const WORK: Duration = Duration::from_millis(50);
+const ROWS_MAX: usize = 16_384;
+
+/// Grows fast until the first setback and slowly afterwards, as TCP's window does.
+pub(super) struct BatchSize {
+    rows: usize,
+    /// The duration of a batch with hardly any rows. Fewer rows would not shorten that part.
+    overhead: Duration,
+    had_setback: bool,
+}
+
+impl BatchSize {
+    pub(super) fn new() -> Self {
+        BatchSize { rows: 1, overhead: Duration::ZERO, had_setback: false }
+    }
+
+    pub(super) fn rows(&self) -> usize {
+        self.rows
+    }
+
+    fn target(&self) -> Duration {
+        self.overhead + self.overhead.max(WORK)
+    }
+
+    /// The time after which a batch gives up, because its rows cost much more than earlier ones.
+    pub(super) fn time_limit(&self) -> Option<Duration> {
+        (self.rows > 1).then(|| 2 * self.target() + WORK)
+    }
+
+    /// A batch has committed.
+    pub(super) fn succeed(&mut self, took: Duration) {
+        self.overhead = if self.rows == 1 { took } else { self.overhead.min(took) };
+        let most = if self.had_setback { self.rows + self.rows / 4 + 1 } else { self.rows * 8 };
+        let fitting = self.rows as f64 * self.target().as_secs_f64() / took.as_secs_f64().max(1e-6);
+        self.rows = (fitting as usize).clamp(self.rows.div_ceil(2), most).min(ROWS_MAX);
+    }
+
+    /// A batch of `rows` has met a lock, an error or its time limit.
+    pub(super) fn halve(&mut self, rows: usize) {
+        (self.rows, self.had_setback) = ((self.rows.min(rows) / 2).max(1), true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settled(overhead_ms: u64, micros_per_row: u64) -> usize {
+        let mut size = BatchSize::new();
+        for _ in 0..40 {
+            size.succeed(Duration::from_micros(overhead_ms * 1_000 + micros_per_row * size.rows() as u64));
+        }
+        size.rows()
+    }
+
+    #[test]
+    fn batches_settle_at_the_time_for_work_whatever_a_commit_takes() {
+        assert!((4_900..5_100).contains(&settled(2, 10)));
+        assert!((9_900..10_100).contains(&settled(100, 10)));
+        assert_eq!(settled(2, 0), ROWS_MAX);
+    }
+}

@@ -1,0 +1,337 @@
+//! Runs the batches of one job of partitioned DML, in a session of the job's role.
+//!
+//! Invariant (J-1): each row that was there at the start is changed once, through any crash, and a later row at most
+//! once. A batch is a serializable transaction that locks the checkpoint, and commits it with its rows.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{Checkpoint, Job, TableId, WalkPlan};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, parse_binary};
+use meridian_exec::walk::{Window, spans_to_walk};
+use meridian_exec::{Statement, is_retry, sql_error};
+use meridian_keys::JobId;
+use meridian_kv_api::{KvTxn, LockWait, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_plan::ParsedStatement;
+use meridian_schema::{DdlServices, Directive, Running, WALK_PATIENCE, Walks, is_outage};
+use meridian_types::{Key, Span, limits};
+use tokio::time::Instant;
+
+use super::size::BatchSize;
+use super::{parameter_type, signature};
+use crate::cache::CachedPlan;
+use crate::factory::SessionFactory;
+use crate::jobs::{NoSink, heed_cancellation};
+use crate::planted::{Bug, has};
+use crate::session::{Origin, Session};
+
+/// A batch ends with the page that brings its rows to so many bytes.
+const BYTES_MAX: usize = 4 << 20;
+/// Most spans of the checkpoint in one batch. Each takes its own requests.
+const SPANS_MAX: usize = 16;
+/// After so many conflicts in a row, a batch reads under locks, which no writer can invalidate.
+const OPTIMISTIC_ATTEMPTS: u32 = 3;
+
+/// The runner of one job.
+pub(crate) struct Walker {
+    session: Session,
+    id: JobId,
+    walk: WalkPlan,
+    parsed: Arc<ParsedStatement>,
+    types: Vec<DataType>,
+    params: Vec<Datum>,
+    tables: BTreeSet<TableId>,
+    plan: Option<Arc<CachedPlan>>,
+    size: BatchSize,
+    /// Failed attempts since the last commit.
+    setbacks: u32,
+}
+
+/// The keys that the next batch takes from the checkpoint.
+#[derive(Default)]
+struct Stretch {
+    spans: Vec<Span>,
+    /// The keys in it, as of a recent snapshot.
+    rows: usize,
+    /// The spans that stay ahead.
+    rest: Vec<Span>,
+}
+
+/// The outcome of an attempt at a batch.
+enum Attempt {
+    /// The batch has committed this checkpoint. The last batch finds neither keys ahead nor notes.
+    Committed { checkpoint: Checkpoint, is_last: bool },
+    /// The stored checkpoint is further than expected: a commit with an unknown outcome has succeeded.
+    Outdated(Checkpoint),
+    /// The statement or its commit has failed. `key` names the row of a batch of one.
+    Failed { error: SqlError, key: Option<String> },
+}
+
+impl Walker {
+    /// Runs a job that this node has claimed, until it ends, is paused, or is lost to another node.
+    pub(crate) fn run(factory: SessionFactory, job: Job) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            let services = factory.job_services()?;
+            let (running, walks) = (Running::new(&services, job.clone()), services.walks());
+            let batches = async {
+                let mut walker = Walker::open(&factory, &running, job).await?;
+                let cancel = walker.session.cancel_handle();
+                let services = DdlServices { cancel: cancel.clone(), ..services.clone() };
+                let walks = services.walks();
+                let walked = tokio::select! {
+                    biased;
+                    walked = walker.walk(&walks, &running) => walked,
+                    never = heed_cancellation(&running, &cancel) => match never {},
+                };
+                walker.session.terminate().await;
+                walked
+            };
+            walks.drive(&running, Box::pin(batches)).await
+        })
+    }
+
+    async fn open(factory: &SessionFactory, running: &Arc<Running>, mut job: Job) -> Result<Walker> {
+        let walk = WalkPlan::of(&job).map_err(|e| e.into_sql(sql_error))?;
+        let patience = WALK_PATIENCE.as_millis().to_string();
+        let own = [
+            ("consistency", "strict"),
+            ("default_transaction_isolation", "serializable"),
+            ("default_transaction_read_only", "off"),
+            ("lock_timeout", &patience),
+        ];
+        job.session.settings.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let catalog = factory.shared.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+        let (mut types, mut params) = (Vec::new(), Vec::new());
+        for parameter in &walk.parameters {
+            let ty = parameter_type(&catalog, parameter.oid)?;
+            params.push(parameter.value.as_ref().map_or(Ok(Datum::Null), |v| parse_binary(v, &ty.base()))?);
+            types.push(ty);
+        }
+        let parsed = meridian_plan::parse(&job.statement)?.pop();
+        let parsed = parsed.ok_or_else(|| SqlError::internal("a job has no statement"))?.in_batches()?;
+        let mut session = factory.open_for(&job)?;
+        session.origin = Origin::Runner(running.clone());
+        Ok(Walker {
+            session,
+            id: job.id,
+            tables: walk.storages.keys().copied().map(TableId).collect(),
+            walk,
+            parsed: Arc::new(parsed),
+            types,
+            params,
+            plan: None,
+            size: BatchSize::new(),
+            setbacks: 0,
+        })
+    }
+
+    async fn walk(&mut self, walks: &Walks<'_>, running: &Running) -> Result<Directive> {
+        let statement = self.begin().await?;
+        let spans = self.session.serve(Box::pin(spans_to_walk(&statement, &self.tables)).as_mut()).await?;
+        drop(statement);
+        self.session.roll_back().await;
+        let mut checkpoint = walks.start(running, &self.tables, &spans).await?;
+        let mut last_commit = Instant::now();
+        while running.directive() == Directive::Go {
+            let begun = Instant::now();
+            let stretch = self.look_ahead(&checkpoint).await?;
+            let rows = if checkpoint.ahead.is_empty() { self.size.rows() } else { stretch.rows };
+            let supervisor = self.session.supervisor();
+            let attempt = supervisor.request(Box::pin(self.try_batch(&checkpoint, stretch)).as_mut()).await;
+            self.session.roll_back().await;
+            let next = match attempt? {
+                Attempt::Committed { is_last: true, .. } => return Ok(Directive::Go),
+                Attempt::Committed { checkpoint, .. } => {
+                    self.size.succeed(begun.elapsed());
+                    checkpoint
+                }
+                Attempt::Outdated(stored) => stored,
+                Attempt::Failed { error, key } => {
+                    self.recover(error, key, rows, last_commit.elapsed()).await?;
+                    continue;
+                }
+            };
+            walks.progress(running, next.rows_seen.saturating_sub(checkpoint.rows_seen)).await;
+            (checkpoint, last_commit, self.setbacks) = (next, Instant::now(), 0);
+        }
+        Ok(running.directive())
+    }
+
+    /// Prepares another attempt after a batch of `rows` has failed. Halving also finds the row behind an error.
+    ///
+    /// # Errors
+    /// The batch's error, if it is that of a single row and would come again.
+    async fn recover(
+        &mut self,
+        error: SqlError,
+        key: Option<String>,
+        rows: usize,
+        stalled: Duration,
+    ) -> Result<()> {
+        if self.session.cancel.is_terminated() {
+            return Err(SqlError::new(SqlState::SYSTEM_ERROR, "the job's session was terminated"));
+        }
+        let is_locked = error.state == SqlState::LOCK_NOT_AVAILABLE;
+        let is_overdue =
+            self.walk.lock_timeout > 0 && stalled >= Duration::from_millis(self.walk.lock_timeout);
+        let is_passing = is_outage(&error) || (is_locked && !is_overdue);
+        if self.size.rows() == 1 && !is_passing {
+            let Some(key) = key else { return Err(error) };
+            let at = format!("{key} has stopped the job.");
+            let detail = error.detail.as_ref().map_or_else(|| at.clone(), |own| format!("{own} {at}"));
+            return Err(error.with_detail(detail));
+        }
+        self.setbacks += 1;
+        if self.size.rows() == 1 && (!is_retry(&error) || self.setbacks > 2 * OPTIMISTIC_ATTEMPTS) {
+            // Writers that have queued behind the checkpoint's lock get their turn.
+            tokio::time::sleep(WALK_PATIENCE / 4).await;
+        }
+        self.size.halve(rows);
+        Ok(())
+    }
+
+    /// Finds the end of the next batch. The snapshot only decides its length, so it may be outdated.
+    async fn look_ahead(&mut self, checkpoint: &Checkpoint) -> Result<Stretch> {
+        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
+        let snapshot = self.session.shared.kv.begin_read_only(options);
+        let (mut stretch, mut bytes) = (Stretch::default(), 0);
+        for span in &checkpoint.ahead {
+            let mut rest = Some(span.clone());
+            let is_taken = stretch.rest.is_empty() && stretch.spans.len() < SPANS_MAX;
+            while is_taken
+                && stretch.rows < self.size.rows()
+                && bytes < BYTES_MAX
+                && let Some(part) = rest.take()
+            {
+                let limit = (self.size.rows() - stretch.rows).min(limits::SCAN_PAGE_ROWS);
+                let request = ScanRequest { span: part, reverse: false, limit, locking: Locking::SHARED };
+                let page = snapshot.scan(request).await.map_err(sql_error)?;
+                (stretch.rows, bytes) = (stretch.rows + page.rows.len(), bytes + page.rows.bytes());
+                rest = page.resume.filter(|rest| !rest.is_empty());
+            }
+            let end = rest.as_ref().map_or_else(|| span.end.clone(), |rest| Some(rest.start.clone()));
+            stretch.spans.extend(Some(Span::new(span.start.clone(), end)).filter(|taken| !taken.is_empty()));
+            stretch.rest.extend(rest);
+        }
+        Ok(stretch)
+    }
+
+    /// Begins a transaction, and the statement in it. Privileges are checked as they are now.
+    async fn begin(&mut self) -> Result<Statement> {
+        let session = &mut self.session;
+        session.begin_statement(self.parsed.text.clone());
+        session.begin(false);
+        if let Some(t) = session.transaction.as_mut().filter(|_| self.setbacks >= OPTIMISTIC_ATTEMPTS) {
+            t.continue_routine(None, 1);
+        }
+        session.lease().await?;
+        let plan = match self.plan.take().filter(|plan| self.session.is_current(plan)) {
+            Some(plan) => plan,
+            None => self.plan_again()?,
+        };
+        self.session.statement(&self.plan.insert(plan).planned, self.params.clone())
+    }
+
+    fn plan_again(&self) -> Result<Arc<CachedPlan>> {
+        let (plan, catalog) = (self.session.plan(&self.parsed, &self.types)?, self.session.snapshot());
+        let has_moved = |(table, storage): (&u32, &u32)| {
+            catalog.table(TableId(*table)).is_some_and(|table| table.storage.0 != *storage)
+        };
+        let message = if self.walk.storages.iter().any(has_moved) {
+            "the table was rewritten or truncated during partitioned DML"
+        } else if signature(&plan.planned, &catalog) != self.walk.signature {
+            "the table, or a column that the statement uses, was changed during partitioned DML"
+        } else {
+            return Ok(Arc::new(plan));
+        };
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+    }
+
+    /// # Errors
+    /// The statement cannot be planned or may not run, whatever its rows.
+    async fn try_batch(&mut self, expected: &Checkpoint, stretch: Stretch) -> Result<Attempt> {
+        let statement = self.begin().await?;
+        let mut key = None;
+        Ok(match self.run_batch(statement, expected, stretch, &mut key).await {
+            Ok(attempt) => attempt,
+            Err(error) => {
+                self.session.cancel.set_timeout(None);
+                Attempt::Failed { error: self.session.confirm_error(error).await, key }
+            }
+        })
+    }
+
+    async fn run_batch(
+        &mut self,
+        statement: Statement,
+        expected: &Checkpoint,
+        stretch: Stretch,
+        key: &mut Option<String>,
+    ) -> Result<Attempt> {
+        let txn = statement.txn.clone();
+        let stored =
+            Checkpoint::get(&*txn, self.id, Locking::EXCLUSIVE).await.map_err(|e| e.into_sql(sql_error))?;
+        let stored = stored.ok_or_else(|| SqlError::internal("a running job has no checkpoint"))?;
+        if stored != *expected && !has(Bug::CheckpointIsNotCompared) {
+            return Ok(Attempt::Outdated(stored));
+        }
+        let (spans, mut checkpoint) = self.advance(&*txn, stored, stretch).await?;
+        let is_last = spans.is_empty() && expected.ahead.is_empty();
+        if !is_last {
+            let is_single = self.size.rows() == 1;
+            let wait = if is_single { LockWait::Wait } else { LockWait::NoWait };
+            let window = Window { tables: self.tables.clone(), spans, wait };
+            if is_single {
+                *key = window.first_key(&statement).await?;
+            }
+            let (plan, mut sink) = (self.plan.clone().expect("the statement has a plan"), NoSink::default());
+            self.session.cancel.set_timeout(self.size.time_limit());
+            self.session.run_query(&plan, statement.on_window(window), None, false, None, &mut sink).await?;
+            self.session.cancel.set_timeout(None);
+            checkpoint.rows_changed += sink.rows;
+            txn.write(vec![checkpoint.write(self.id)]).await.map_err(sql_error)?;
+        }
+        self.session.commit().await?;
+        Ok(Attempt::Committed { checkpoint, is_last })
+    }
+
+    /// Writes the checkpoint as it is after the batch, and returns it with the batch's keys. This comes before the
+    /// statement, whose triggers may move rows that are done by then.
+    async fn advance(
+        &mut self,
+        txn: &dyn KvTxn,
+        stored: Checkpoint,
+        stretch: Stretch,
+    ) -> Result<(Vec<Span>, Checkpoint)> {
+        let (id, mut spans, mut noted) = (self.id, Vec::new(), Vec::new());
+        let mut rows = stretch.rows;
+        if stored.ahead.is_empty() {
+            // All keys are behind now, so the noted ones are due.
+            noted = Checkpoint::noted_keys(txn, id, None, self.size.rows())
+                .await
+                .map_err(|e| e.into_sql(sql_error))?;
+            noted.retain(|_| !has(Bug::DueKeysAreLeft));
+            spans.extend(noted.iter().map(Span::point));
+            rows = noted.len();
+        }
+        for span in stretch.spans {
+            let done = Checkpoint::noted_keys(txn, id, Some(&span), usize::MAX).await;
+            let done = done.map_err(|e| e.into_sql(sql_error))?;
+            spans.extend(without(span, if has(Bug::DoneKeysAreNotSkipped) { &[] } else { &done }));
+            noted.extend(done);
+        }
+        let next = Checkpoint { ahead: stretch.rest, rows_seen: stored.rows_seen + rows as u64, ..stored };
+        let writes = noted.iter().map(|key| Checkpoint::note(id, key, false)).chain([next.write(id)]);
+        txn.write(writes.collect()).await.map_err(sql_error)?;
+        Ok((spans, next))
+    }
+}
+
+/// The parts of a span between some of its keys, which ascend.
+fn without(span: Span, keys: &[Key]) -> Vec<Span> {
+    let starts = std::iter::once(span.start).chain(keys.iter().map(Key::next));
+    let ends = keys.iter().cloned().map(Some).chain([span.end]);
+    starts.zip(ends).map(|(start, end)| Span::new(start, end)).filter(|part| !part.is_empty()).collect()
+}
