@@ -19,6 +19,7 @@ use crate::notes::{Notes, Part};
 use crate::object::Materialized;
 use crate::objects::{is_derived, is_listed};
 use crate::partition::{PartitionOf, Partitioning};
+use crate::scaffold::Scaffold;
 use crate::successor::Successor;
 
 /// A database.
@@ -321,6 +322,8 @@ pub struct TableDesc {
     pub interleave: Option<Interleave>,
     /// Where its rows are on their way to.
     pub successor: Option<Box<Successor>>,
+    /// The parts that an open transaction block is building.
+    pub scaffold: Option<Box<Scaffold>>,
     /// `WITH (...)` storage parameters, kept for the catalog's listings.
     pub storage_parameters: Vec<(String, String)>,
     /// What makes it a materialized view.

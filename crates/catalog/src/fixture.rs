@@ -94,6 +94,7 @@ pub(crate) fn table(
         valid_from: Timestamp::from_nanos(7),
         dropped_at: None,
         successor: None,
+        scaffold: None,
         notes: Default::default(),
         quiet_changes: 0,
         materialized: None,

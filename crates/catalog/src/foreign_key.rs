@@ -136,7 +136,8 @@ impl TableDesc {
 
     /// `true` if the key's actions must not run, because the change that adds it may still fail.
     pub fn is_unfinished(&self, key: &ForeignKeyDesc) -> bool {
-        self.storage_parameters.iter().any(|(name, oid)| name == UNFINISHED_KEY && oid.parse() == Ok(key.oid))
+        let names_it = |(name, oid): &(String, String)| name == UNFINISHED_KEY && oid.parse() == Ok(key.oid);
+        self.is_scaffold_constraint(key.oid) || self.storage_parameters.iter().any(names_it)
     }
 
     /// The index by which rows are found that have given values in a foreign key's columns; the smallest.
@@ -148,7 +149,8 @@ impl TableDesc {
         let is_new = self.columns.iter().any(|c| c.hidden && columns.contains(&c.id));
         let is_ready = |i: &&IndexDesc| match i.state {
             IndexState::Public => true,
-            IndexState::WriteOnly => is_new,
+            IndexState::WriteOnly if self.is_scaffold_constraint(key.oid) => self.is_filled(i),
+            IndexState::WriteOnly => is_new && !self.is_scaffold_index(i.id),
             IndexState::DeleteOnly => false,
         };
         // Where keys begin with a bucket, the rows of some columns have no place of their own.
@@ -163,8 +165,7 @@ impl TableDesc {
 
     /// The unique index of just these columns, which a foreign key can refer to.
     pub fn unique_on(&self, columns: &[ColumnId]) -> Option<&IndexDesc> {
-        let is_key =
-            |i: &&IndexDesc| i.unique && i.state == IndexState::Public && i.columns.len() == columns.len();
+        let is_key = |i: &&IndexDesc| i.unique && self.is_filled(i) && i.columns.len() == columns.len();
         let has_own_collations =
             |i: &&IndexDesc| i.columns.iter().all(|c| c.collation.is_none_or(|c| !c.is_named));
         self.all_indexes().filter(is_key).filter(has_own_collations).find(|i| begins_with(i, columns))

@@ -53,6 +53,7 @@ mod region;
 mod replica_identity;
 mod role;
 mod row_type;
+mod scaffold;
 mod search_path;
 mod slot;
 mod snapshot;
@@ -127,6 +128,7 @@ pub use replica_identity::ReplicaIdentity;
 pub use role::{
     Attributes, DATABASE_OWNER, Membership, PUBLIC_OWNER, ROOT, RoleDesc, RoleId, RoleSetting, Roles,
 };
+pub use scaffold::Scaffold;
 pub use slot::{
     PGOUTPUT, SLOT_LEASE, Slot, SlotHold, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };

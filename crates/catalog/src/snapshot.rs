@@ -79,6 +79,8 @@ pub struct CatalogSnapshot {
     tables: RedBlackTreeMapSync<TableId, TableRef>,
     /// Parents with the tables interleaved in them, dropped ones included: each read of a table asks for them.
     interleaved: RedBlackTreeSetSync<(TableId, TableId)>,
+    /// The tables that have a scaffold.
+    pub(crate) scaffolded: BTreeSet<TableId>,
     objects: RedBlackTreeMapSync<ObjectId, Object>,
     /// The ids of event triggers, which each schema change asks for.
     event_triggers: BTreeSet<ObjectId>,
@@ -255,6 +257,7 @@ impl CatalogSnapshot {
                 if let Some(interleave) = t.interleave {
                     self.interleaved.insert_mut((interleave.parent, t.id));
                 }
+                self.scaffolded.extend(t.scaffold.as_ref().map(|_| t.id));
                 self.tables.insert_mut(t.id, Arc::new(*t));
             }
             Descriptor::Object(o) => {
@@ -300,6 +303,7 @@ impl CatalogSnapshot {
         self.statistics.remove_mut(&TableId(id));
         if let Some(table) = self.tables.get(&TableId(id)).cloned() {
             self.tables.remove_mut(&table.id);
+            self.scaffolded.remove(&table.id);
             if let Some(interleave) = table.interleave {
                 self.interleaved.remove_mut(&(interleave.parent, table.id));
             }

@@ -329,13 +329,14 @@ impl Exclusion {
             ),
         };
         let is_unique = matches!(self.excluded, Excluded::Duplicate(_));
-        SqlError::new(
+        let error = SqlError::new(
             if is_unique { SqlState::UNIQUE_VIOLATION } else { SqlState::EXCLUSION_VIOLATION },
             message,
         )
         .with_detail(detail)
         .with_table(stmt.catalog.schema_name(table), table.name.clone())
-        .with_constraint(self.writer.name.clone())
+        .with_constraint(self.writer.name.clone());
+        self.writer.refusal(error)
     }
 }
 

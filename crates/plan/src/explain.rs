@@ -55,6 +55,23 @@ pub fn explain_with_stats(
     lines.iter().map(|line| meridian_catalog::readable(line, snapshot)).collect()
 }
 
+/// The lines of EXPLAIN for a schema change that stops writers until its transaction ends, for these reasons.
+pub fn explain_locking(
+    ddl: &crate::ddl::Ddl,
+    form: Form,
+    snapshot: &CatalogSnapshot,
+    reasons: &[String],
+) -> Vec<String> {
+    let mut e = Explainer { locks: true, ..Explainer::new(form.costs, snapshot, None) };
+    e.ddl(ddl);
+    reasons.iter().for_each(|reason| e.detail(0, &format!("Locking: {reason}")));
+    let lines = match form.json {
+        true => vec![lines::json(&e.lines, form.costs, None, None)],
+        false => lines::text(&e.lines, form.costs, None, None),
+    };
+    lines.iter().map(|line| meridian_catalog::readable(line, snapshot)).collect()
+}
+
 fn marked_lines(
     statement: &PlannedStatement,
     form: Form,
@@ -80,7 +97,7 @@ fn plan_lines(
     snapshot: &CatalogSnapshot,
     stats: Option<&PlanStats>,
 ) -> Vec<Line> {
-    let mut e = Explainer { lines: Vec::new(), costs, eval: EvalContext::default(), snapshot, stats };
+    let mut e = Explainer::new(costs, snapshot, stats);
     match &statement.plan {
         StatementPlan::Query(p) => {
             e.plan(p, 0);
@@ -118,6 +135,14 @@ pub(super) struct Explainer<'a> {
     pub(super) eval: EvalContext,
     snapshot: &'a CatalogSnapshot,
     stats: Option<&'a PlanStats>,
+    /// The schema change stops writers until its transaction ends.
+    locks: bool,
+}
+
+impl<'a> Explainer<'a> {
+    fn new(costs: bool, snapshot: &'a CatalogSnapshot, stats: Option<&'a PlanStats>) -> Self {
+        Explainer { lines: Vec::new(), costs, eval: EvalContext::default(), snapshot, stats, locks: false }
+    }
 }
 
 impl Explainer<'_> {

@@ -56,9 +56,9 @@ pub use bind::available::{PlannedPolicies, plan_merge, plan_policies};
 pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
 };
-pub use bind::{VariableType, plan_type, plan_type_collation, trigger_rows};
+pub use bind::{VariableType, plan_type, plan_type_collation, trigger_rows, with_columns_replaced};
 pub use bounds::text_after;
-pub use explain::{Form, OperatorStats, Outcome, PlanStats, explain_with_stats};
+pub use explain::{Form, OperatorStats, Outcome, PlanStats, explain_locking, explain_with_stats};
 pub use expr::{DomainRules, Expr};
 pub use logical::Unplanned;
 pub use optimize::Probe;

@@ -11,6 +11,7 @@ use crate::explain::Form;
 use crate::lower::{Lowerer, is_single_operation, shorten};
 use crate::needs::Needs;
 use crate::optimize::{Estimator, Guide};
+use crate::parse::ddl::{DdlStatement, TableBody};
 use crate::parse::{Command, ExplainOption, ParsedStatement, Syntax};
 use crate::physical::Plan;
 use crate::planned::{AsOf, CommandTag, Explain, OutputColumn, PlannedStatement, StatementPlan};
@@ -82,9 +83,11 @@ fn plan_command(
             | Command::Backup(_)
             | Command::Copy(_)
     );
-    let mut binder = DdlBinder::new(ctx, statement);
+    let plain = ctx.snapshot.without_scaffolds();
+    let of_ddl = &PlanContext { snapshot: plain.as_deref().unwrap_or(ctx.snapshot), ..ctx.clone() };
+    let mut binder = DdlBinder::new(of_ddl, statement);
     let planned = match binder.command(c, as_of)? {
-        Some(bound) => ddl_statement(ctx, binder, bound)?,
+        Some(bound) => ddl_statement(of_ddl, binder, bound)?,
         None => {
             let mut binder = Binder::for_statement(ctx, statement);
             let planned = session_statement(binder.command(c, as_of)?);
@@ -197,6 +200,10 @@ fn plan_explainable(
     match syntax {
         Syntax::Ast(statement) => plan_ast(ctx, parsed, statement),
         Syntax::Ddl(statement) => {
+            // Schema changes know no scaffolds. But the query of CREATE TABLE AS may write, and must maintain them.
+            let has_query = matches!(statement, DdlStatement::CreateTable(t) if matches!(t.body, TableBody::Query { .. }));
+            let plain = ctx.snapshot.without_scaffolds().filter(|_| !has_query);
+            let ctx = &PlanContext { snapshot: plain.as_deref().unwrap_or(ctx.snapshot), ..ctx.clone() };
             let mut binder = DdlBinder::new(ctx, parsed);
             let bound = binder.statement(statement)?;
             ddl_statement(ctx, binder, bound)

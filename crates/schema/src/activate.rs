@@ -21,7 +21,7 @@ use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptio
 use meridian_types::{Duration, Gate, Timestamp};
 
 use crate::pace::Activation;
-use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
+use crate::{ATTEMPTS_MAX, DdlServices, catalog_error, scaffold};
 
 /// Least lead time for a long transaction block, whose whole commit must fit in before the activation.
 const AHEAD_OF_BLOCK: Duration = Duration::from_millis(150);
@@ -157,7 +157,7 @@ impl DdlServices {
                 txn.rollback().await;
             }
             match attempt {
-                Err(error) if is_retry(&error) => {}
+                Err(error) if is_retry(&error) && !meridian_exec::table::awaits_schema_change(&error) => {}
                 Err(error) => return Err(error),
                 Ok(Err(CatalogError::Kv(KvError::Retry { .. }) | CatalogError::Fenced { .. })) => {}
                 Ok(verdict) => {
@@ -186,6 +186,7 @@ impl DdlServices {
     ) -> Result<Result<(CatalogVersion, Timestamp), CatalogError>> {
         let claims = Claims::of(changes, before);
         self.lock_claims(txn, &claims).await?;
+        scaffold::wait_for_others(scaffold::replaced_tables(changes), before, self.scaffolding.job)?;
         let CatalogVersion { version: found, valid_from: previous, .. } = self.lock_version(txn).await?;
         // A job is not planned again: the version of its table is its only precondition.
         if self.planned_on.is_some()

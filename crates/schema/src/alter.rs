@@ -6,15 +6,16 @@ use meridian_catalog::{
     CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexDesc, IndexId,
     IndexState, Part, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
 };
-use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError};
 use meridian_exec::{Ctx, Statement};
 use meridian_plan::ddl::{
     AlterAction, Dropped, NewColumn, RenamedText, needs_transaction, only_unique, relabelled, writers_wait,
 };
-use meridian_plan::partition::{DEFAULT_PARTITION_CHECK, PARTITION_CHECK, UNREFERENCED_CHECK};
 use meridian_plan::{Expr, PlannedStatement};
 
 use crate::failed_row::naming_row;
+use crate::scaffold::Obstacle;
+use crate::violations::{has_nulls, is_violated};
 use crate::{DdlServices, constrain, create, foreign_key, index, replace, rewrite, sequence};
 
 /// The combined effect of the actions of one ALTER TABLE.
@@ -28,7 +29,7 @@ pub(crate) struct Alteration {
     /// Rows move to another storage.
     pub(crate) rewrites: bool,
     /// Conditions that every row must meet.
-    checks: Vec<(String, Expr)>,
+    pub(crate) checks: Vec<(String, Expr)>,
     /// Slots that must not be NULL in any row.
     not_null: Vec<usize>,
     /// Indexes to backfill. Empty if the table is rewritten.
@@ -91,7 +92,7 @@ impl Alteration {
     }
 
     /// The expressions that compute new values of existing rows.
-    fn conversions(&self) -> impl Iterator<Item = &Expr> {
+    pub(crate) fn conversions(&self) -> impl Iterator<Item = &Expr> {
         self.slots.iter().flat_map(|slot| slot.using.iter().map(|(e, _)| e).chain(&slot.default))
     }
 
@@ -126,6 +127,11 @@ impl Alteration {
     /// Lets `statement` evaluate defaults that use the new sequences.
     pub(crate) fn register_sequences(&self, statement: &Statement) {
         statement.add_sequences(&self.new_sequences);
+    }
+
+    /// The columns that must be shown to have no NULL.
+    pub(crate) fn not_null_columns(&self) -> impl Iterator<Item = ColumnId> + '_ {
+        self.not_null.iter().filter_map(|slot| Some(self.slots[*slot].column.as_ref()?.id))
     }
 
     /// `true` if rows are checked or rewritten, for which a transaction block must lock them.
@@ -216,50 +222,6 @@ impl Alteration {
         }
         Ok(())
     }
-}
-
-/// 23502: an existing row violates a new NOT NULL.
-#[cold]
-pub(crate) fn has_nulls(stmt: &Statement, table: &TableDesc, column: &str) -> SqlError {
-    let message = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
-    SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
-        .with_table(stmt.catalog.schema_name(table), table.name.clone())
-        .with_column(column)
-}
-
-/// An existing row violates a new CHECK or partition bound (23514), or refers to a partition being removed (23503).
-#[cold]
-pub(crate) fn is_violated(stmt: &Statement, table: &TableDesc, check: &str) -> SqlError {
-    if let Some((partition, key)) = check.strip_prefix(UNREFERENCED_CHECK).and_then(|c| c.split_once('\0')) {
-        let message = format!("removing partition \"{partition}\" violates foreign key constraint \"{key}\"");
-        return SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
-            .with_detail(format!("A key in it is still referenced from table \"{}\".", table.name))
-            .with_table(stmt.catalog.schema_name(table), table.name.clone())
-            .with_constraint(key);
-    }
-    if check == meridian_plan::partition::EMPTY_CHECK {
-        let message = format!("could not convert table \"{}\" to a view because it is not empty", table.name);
-        return SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
-    }
-    let own = match check {
-        PARTITION_CHECK => {
-            Some(format!("partition constraint of relation \"{}\" is violated by some row", table.name))
-        }
-        DEFAULT_PARTITION_CHECK => Some(format!(
-            "updated partition constraint for default partition \"{}\" would be violated by some row",
-            table.name
-        )),
-        _ => None,
-    };
-    if let Some(message) = own {
-        return SqlError::new(SqlState::CHECK_VIOLATION, message)
-            .with_table(stmt.catalog.schema_name(table), table.name.clone());
-    }
-    let message =
-        format!("check constraint \"{check}\" of relation \"{}\" is violated by some row", table.name);
-    SqlError::new(SqlState::CHECK_VIOLATION, message)
-        .with_table(stmt.catalog.schema_name(table), table.name.clone())
-        .with_constraint(check)
 }
 
 /// Computes the effect of the actions. A default of a new column that is the same for all rows is evaluated here, once.
@@ -673,6 +635,8 @@ pub(crate) async fn online(
     if writers_wait(table, actions)
         || alteration.rewrites && replace::needs_formats(services, alteration.conversions())
     {
+        services.refuse_locking(table, &Obstacle::OfSession)?;
+        services.announce_locking(table, &Obstacle::OfSession).await?;
         return rewrite::online(services, table, alteration, planned).await;
     }
     if alteration.rewrites {

@@ -255,6 +255,11 @@ pub(crate) async fn fence_writers(
     running: &Running,
     ids: &[IndexId],
 ) -> Result<Directive> {
+    let total = running.job().rows_total;
+    if services.scaffolding.job.is_some() {
+        running.begin_phase(JobPhase::Validation, total, Vec::new());
+        return crate::scaffold::fence_writers(services, running).await.map(|()| Directive::Go);
+    }
     loop {
         let desc = services.current(running.table()).await?;
         let Some(desc) = desc.filter(|t| has_all(t, ids)) else { return running.abandon().await };
@@ -265,7 +270,6 @@ pub(crate) async fn fence_writers(
             Err(e) => return Err(e),
         }
     }
-    let total = running.job().rows_total;
     running.begin_phase(JobPhase::Validation, total, Vec::new());
     Ok(Directive::Go)
 }

@@ -1,5 +1,7 @@
 //! Schema changes as a part of a transaction, and its commit (docs/decisions/0022).
 
+use std::collections::BTreeSet;
+
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -7,12 +9,12 @@ use meridian_exec::for_schema::fill_table;
 use meridian_exec::table::check_writable;
 use meridian_exec::{Statement, is_ambiguous, outdated_plan, sql_error};
 use meridian_kv_api::KvTxn;
-use meridian_plan::ddl::{AlterAction, CreateTable, Ddl, NewIndex};
+use meridian_plan::ddl::{AlterAction, CreateTable, Ddl};
 use meridian_types::Timestamp;
 
+use crate::scaffold::{self, Obstacle};
 use crate::{
-    DdlOutcome, DdlServices, activate, alter, catalog_error, check_changes, create, domain, index, roles,
-    rows,
+    DdlOutcome, DdlServices, activate, catalog_error, check_changes, create, domain, index, roles, rows,
 };
 
 /// A block with more buffered writes sends them before it announces its activation, which then need not allow for them.
@@ -37,6 +39,11 @@ impl DdlServices {
         mut caution: u32,
     ) -> BoxFuture<'a, Result<Option<Timestamp>>> {
         Box::pin(async move {
+            let mut draft = draft.clone();
+            if let Some(scaffolds) = &self.scaffolding.block {
+                scaffolds.end_with(&mut draft).await?;
+            }
+            let draft = &draft;
             if draft.concerns_plans && txn.written_bytes() > BUFFERED_BYTES_MAX {
                 self.cancel.guard(txn.send_buffer()).await?.map_err(sql_error)?;
                 caution = caution.max(CAUTION_OF_LARGE);
@@ -66,6 +73,7 @@ impl DdlServices {
                 permit.end();
             }
             let committed = committed?;
+            self.scaffolding.block.iter().for_each(|scaffolds| scaffolds.forget());
             self.pace.note_no_new_job(stored.version);
             self.in_force(stored.version, at.unwrap_or(stored.valid_from))
                 .await
@@ -90,7 +98,7 @@ impl DdlServices {
                 .await?
                 .map_err(catalog_error)?;
         }
-        self.cancel.guard(draft.store(txn)).await?.map_err(catalog_error)
+        self.cancel.guard(draft.store(txn, &newest)).await?.map_err(catalog_error)
     }
 
     /// Runs a change as a part of an open transaction. `committed` is the catalog without the transaction's changes.
@@ -115,6 +123,8 @@ impl DdlServices {
                         .await?;
                 }
                 Ddl::Truncate { tables, restart } => {
+                    // It may delete rows one by one, and its descriptors lack the indexes of scaffolds.
+                    scaffold::wait_for_others(tables.iter().map(|table| table.id), &statement.catalog, None)?;
                     let changes =
                         self.truncate(statement, tables, restart, &mut outcome.split_points).await?;
                     if !changes.is_empty() {
@@ -164,16 +174,10 @@ impl DdlServices {
                                 .await?;
                     }
                 }
-                Ddl::CreateIndex { table, index, more, .. } => {
-                    check_writable(table)?;
-                    let indexes: Vec<&NewIndex> = std::iter::once(index).chain(more).collect();
-                    let (mut desc, ids) = index::add_public(self, table, &indexes).await?;
-                    let mut changes = crate::foreign_key::drop_replaced_finders(self, &mut desc).await?;
-                    changes.push(CatalogChange::ReplaceTable(Box::new(desc.clone())));
-                    self.apply(statement, committed, changes, &mut outcome).await?;
-                    let snapshot = outcome.catalog();
-                    let filled = index::backfill_in_transaction(statement, &snapshot, &desc, &ids).await;
-                    filled.map_err(hint_at_limit)?;
+                Ddl::CreateIndex { table, .. } | Ddl::AlterTable { table, .. } => {
+                    return Box::pin(self.change_table(ddl, table, statement, committed))
+                        .await
+                        .map_err(hint_at_limit);
                 }
                 Ddl::DropIndex { indexes } => {
                     // ALTER TABLE builds the replacement that a foreign key needs. Of several indexes, any may be the
@@ -195,19 +199,12 @@ impl DdlServices {
                 Ddl::AlterDomain(altered) => {
                     let changes = vec![CatalogChange::ReplaceObject(altered.after.clone())];
                     self.apply(statement, committed, changes, &mut outcome).await?;
-                    domain::check(statement, altered).await?;
-                }
-                Ddl::AlterTable { table, actions } => {
-                    check_writable(table)?;
-                    let alteration = alter::plan(self, statement, table, actions).await?;
-                    let changes = alteration.changes(self, table).await?;
-                    self.apply(statement, committed, changes, &mut outcome).await?;
-                    let snapshot = outcome.catalog();
-                    let rows = alter::rows_in_transaction(statement, snapshot, table, &alteration).await;
-                    rows.map_err(hint_at_limit)?;
-                    if table.id.is_temporary() && alteration.rewrites {
-                        rows::truncate(statement, table).await?;
+                    let tables: BTreeSet<TableId> = altered.columns.iter().map(|of| of.table.id).collect();
+                    for table in tables.into_iter().filter_map(|id| committed.table(id)) {
+                        self.refuse_locking(table, &Obstacle::Domain)?;
+                        self.announce_locking(table, &Obstacle::Domain).await?;
                     }
+                    domain::check(statement, altered).await?;
                 }
                 _ => {
                     if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
@@ -250,7 +247,7 @@ impl DdlServices {
     }
 
     /// Locks what the changes rely on, and adds them to the transaction's draft.
-    async fn apply(
+    pub(crate) async fn apply(
         &self,
         statement: &Statement,
         committed: &CatalogSnapshot,
@@ -265,8 +262,9 @@ impl DdlServices {
         if !changes.is_empty() {
             let claims = Claims::of(&changes, block.lock().catalog());
             self.lock_claims(&*statement.txn, &claims).await?;
-            self.check_claims(&claims, committed).await?;
+            let newest = self.check_claims(&claims, committed).await?;
             let mut draft = block.lock();
+            scaffold::wait_for_others(scaffold::replaced_tables(&changes), &newest, draft.scaffold_job())?;
             draft.concerns_plans |= changes.iter().any(|c| activate::concerns_plans(c, committed));
             draft.apply(changes, &claims).map_err(catalog_error)?;
         }

@@ -17,11 +17,12 @@ use std::sync::Arc;
 
 use std::time::Duration;
 
-use crate::alter::{Alteration, has_nulls, is_violated};
+use crate::alter::Alteration;
 use crate::failed_row::naming_row;
 use crate::foreign_key::Parents;
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::rows::RowPages;
+use crate::violations::{has_nulls, is_violated};
 use crate::{DdlServices, backfill, index, replace, rewrite};
 use meridian_catalog::{CatalogChange, Job, JobPhase, JobWork, TableRef, Transition};
 use meridian_datum::{Batch, Result, SqlError};
@@ -111,7 +112,11 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
 
 /// Validates the constraints, and then builds the new indexes, starting from the job's checkpoint. Between the two the
 /// phase is `Waiting` again, so a node that adopts the job just then repeats the validation.
-async fn validate(services: &DdlServices, running: &Running, transition: &Transition) -> Result<Directive> {
+pub(crate) async fn validate(
+    services: &DdlServices,
+    running: &Running,
+    transition: &Transition,
+) -> Result<Directive> {
     let new_indexes = transition.new_indexes();
     if matches!(running.job().phase, JobPhase::Waiting | JobPhase::Constraints) {
         let checked = check_rows(services, running, transition).await?;

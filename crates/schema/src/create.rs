@@ -146,6 +146,7 @@ pub(crate) async fn table(
         valid_from: services.timestamp()?,
         dropped_at: None,
         successor: None,
+        scaffold: None,
         notes,
         quiet_changes: 0,
         materialized: new.materialized.clone().map(Box::new),

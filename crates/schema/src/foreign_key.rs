@@ -136,7 +136,7 @@ pub(crate) async fn drop_replaced_finders(
     Ok(changes)
 }
 
-fn replaced_finders(table: &TableDesc) -> Vec<IndexId> {
+pub(crate) fn replaced_finders(table: &TableDesc) -> Vec<IndexId> {
     if !table.indexes.iter().any(|index| index.is_internal) {
         return Vec::new();
     }

@@ -21,11 +21,12 @@
 //!
 //! # Changes in one transaction
 //! In a transaction block (`block`), a change is part of the block's transaction, and later statements are planned on a
-//! catalog that includes it. The change reads the table under shared locks, which the block holds until just below the
-//! activation (docs/decisions/0022). Writers need exclusive locks, so none can write with the old schema after that
-//! read.
+//! catalog that includes it. Its work on rows is done by the jobs above, on a *scaffold* that is committed outside the
+//! block (`scaffold`, docs/decisions/0117).
 //!
-//! A small table is changed the same way even outside a block, because that is quicker than a job (`small`).
+//! If a job could not see what the change needs, the change reads the table under shared locks instead, which the block
+//! holds until just below the activation (docs/decisions/0022). Writers need exclusive locks, so none can write with the
+//! old schema after that read. A small table is changed under such locks outside a block, because that is quicker than a job (`small`).
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -55,14 +56,17 @@ mod replace;
 mod rewrite;
 mod roles;
 mod rows;
+mod scaffold;
 mod sequence;
 mod small;
 pub mod stored;
 mod truncate;
+mod violations;
 
 pub use backup::Names;
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
 pub use pace::Pace;
+pub use scaffold::{Scaffolding, Scaffolds};
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -135,6 +139,8 @@ pub struct DdlServices {
     pub is_last: bool,
     /// The session's `lock_timeout`.
     pub lock_timeout: Option<std::time::Duration>,
+    /// The scaffolds of the change's transaction, or of the job that this is.
+    pub scaffolding: Scaffolding,
 }
 
 /// The uncommitted catalog changes of a transaction. They are shared, because a function that one change calls may add
@@ -287,7 +293,8 @@ impl DdlServices {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
         let txn = Arc::from(self.kv.begin_read_only(options));
-        Ok(self.statement(txn, guard.snapshot().clone(), planned))
+        let catalog = self.scaffolding.subject.as_ref().map_or(guard.snapshot(), |(catalog, _)| catalog);
+        Ok(self.statement(txn, catalog.clone(), planned))
     }
 
     /// Splits new storage into shards. Call it after the commit.

@@ -27,8 +27,11 @@ const COMMIT_USUAL: Duration = Duration::from_secs(1);
 const UNCONTENDED: Duration = Duration::from_millis(100);
 
 impl DdlServices {
-    /// Locks the objects and names of a change until `txn` ends.
+    /// Locks the objects and names of a change until `txn` ends. A block's job relies on the locks of its block.
     pub(crate) async fn lock_claims(&self, txn: &dyn KvTxn, claims: &Claims) -> Result<()> {
+        if self.scaffolding.job.is_some() {
+            return Ok(());
+        }
         let begun = Instant::now();
         if let (Some(claimants), Some(id)) = (&self.claimants, txn.id()) {
             // A job outlives its client.
@@ -88,13 +91,17 @@ impl DdlServices {
         Err(outdated_plan())
     }
 
-    /// Checks locked claims against the changes that have committed since `base`.
-    pub(crate) async fn check_claims(&self, claims: &Claims, base: &CatalogSnapshot) -> Result<()> {
+    /// Checks locked claims against the changes that have committed since `base`, and returns the stored catalog.
+    pub(crate) async fn check_claims(
+        &self,
+        claims: &Claims,
+        base: &CatalogSnapshot,
+    ) -> Result<Arc<CatalogSnapshot>> {
         let txn =
             self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
         let stored = self.cancel.guard(CatalogStore::version(&*txn)).await?.map_err(catalog_error)?;
         let newest = self.stored_catalog(stored.version).await?;
-        self.unless_refused(claims.check(base, &newest)).await
+        self.unless_refused(claims.check(base, &newest)).await.map(|()| newest)
     }
 
     /// Converts the error of a change. After a conflict with another change it first refreshes the catalog, so that the

@@ -100,7 +100,11 @@ impl DdlServices {
 
     /// `true` if the table has fewer rows than the setting allows. Counts them in a snapshot, without locks.
     async fn is_small(&self, table: &TableDesc) -> Result<bool> {
-        let limit = self.pace.small_table_rows();
+        self.has_fewer_rows(table, self.pace.small_table_rows()).await
+    }
+
+    /// `true` if the table is known to have fewer rows than `limit`.
+    pub(crate) async fn has_fewer_rows(&self, table: &TableDesc, limit: usize) -> Result<bool> {
         // These have no span of their own to count: their rows are in the parent's span or in the partitions.
         if limit == 0 || table.interleave.is_some() || table.partitioning.is_some() {
             return Ok(false);

@@ -167,6 +167,11 @@ impl Lease {
         self.guarded.as_ref().and_then(|guarded| guarded.catalog.as_ref()).unwrap_or(self.guard.snapshot())
     }
 
+    /// Stops comparing these objects with newer versions of the catalog.
+    pub(crate) fn forget_used(&mut self, objects: &[ObjectId]) {
+        self.used.retain(|id| !objects.contains(id));
+    }
+
     /// Records the objects that a statement's plan depends on.
     pub(crate) fn note_used(&mut self, uses: &[ObjectId]) {
         for id in uses {
@@ -205,6 +210,9 @@ impl Txn {
         }
         let of_answers = if would_fail { 2 } else { u32::from(steps.iter().any(has_rows)) };
         let of_age = AGES_MICROS.iter().filter(|age| now - self.started > **age).count();
+        // A retry reuses the scaffolds, so the time of their jobs is not lost.
+        let has_scaffolds = self.scaffolds.as_ref().is_some_and(|scaffolds| scaffolds.job().is_some());
+        let of_age = if has_scaffolds { of_age.min(2) } else { of_age };
         self.retries() + of_answers.max(of_age as u32)
     }
 
@@ -224,6 +232,7 @@ impl Txn {
         if let (Some(draft), Some(lease)) = (&self.changed_catalog, &self.lease) {
             let mut earlier = earlier.unwrap_or_else(|| Draft::new(lease.base().clone()));
             earlier.rebase(lease.base());
+            draft.lock().scaffold_job().into_iter().for_each(|job| earlier.own_scaffolds(job));
             *draft.lock() = earlier;
         }
     }
@@ -251,8 +260,9 @@ impl Session {
         }
         let catalog = &self.shared.catalog;
         let snapshot = t.snapshot_timestamp();
+        t.lease.iter_mut().for_each(|lease| lease.note_used(&t.deferred.take_used()));
+        t.hide_scaffolds();
         if let Some(lease) = &mut t.lease {
-            lease.note_used(&t.deferred.take_used());
             if catalog.version() != lease.guard.snapshot().version()
                 && let Some(newer) = catalog.advance(&lease.guard, &lease.used)
                 && t.changed_catalog
@@ -289,7 +299,9 @@ impl Session {
             _ => Box::pin(self.await_catalog()).await?,
         };
         self.identity.follow_roles(guard.snapshot().shared_roles(), &self.settings);
-        self.transaction.as_mut().expect("the transaction is open").lease = Some(Lease::new(guard));
+        let t = self.transaction.as_mut().expect("the transaction is open");
+        t.lease = Some(Lease::new(guard));
+        t.hide_scaffolds();
         if self.shared.catalog.was_paired() {
             self.heed_role()?;
         }
@@ -446,6 +458,7 @@ impl Session {
         if let Some(lease) = &mut t.lease {
             lease.note_used(&t.deferred.take_used());
         }
+        t.hide_scaffolds();
         let t = self.transaction.as_ref().expect("the transaction is open");
         if let Some(log) = t.deferred.log() {
             let seal = log.seal(&*self.shared.kv, kv, self.shared.server.cluster.gc_ttl());
@@ -454,7 +467,8 @@ impl Session {
         let Some(lease) = &t.lease else { return self.cancel.commit(kv).await };
         if let Some(draft) = t.draft() {
             t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
-            let services = self.ddl_services();
+            let mut services = self.ddl_services();
+            services.scaffolding.block.clone_from(&t.scaffolds);
             let caution = t.caution(self.now(), self.settings.lock().effective().transparent_retries);
             return services.commit_block(kv, &draft, &lease.guard, &lease.used, caution).await;
         }

@@ -468,7 +468,7 @@ impl Session {
         for table in tables {
             meridian_exec::lock_table(&statement, table, locking).await?;
         }
-        self.transaction.iter_mut().for_each(|t| t.guards.has_table_locks = true);
+        self.transaction.iter_mut().for_each(|t| t.guards.note_lock_table(tables));
         Ok("LOCK TABLE")
     }
 }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use meridian_catalog::{ColumnId, Draft, TableId, TableRef};
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
+use meridian_exec::Statement;
 use meridian_plan::ddl::{Ddl, needs_transaction};
-use meridian_plan::planned::{CommandTag as Tag, OutputColumn};
+use meridian_plan::planned::{CommandTag as Tag, Explain, OutputColumn};
 use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
-use meridian_schema::{BlockChange, DdlOutcome, DdlServices, Unsplit};
+use meridian_schema::{BlockChange, DdlOutcome, DdlServices, Scaffolding, Unsplit};
 
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::cache::{CachedPlan, Defer};
@@ -24,21 +25,40 @@ impl Txn {
         match ddl {
             // These are refused after other statements. Later statements of a pipeline commit separately.
             Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. } => false,
-            Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => true,
-            Ddl::Several(_) if !ddl.is_made_in_steps() => true,
-            Ddl::AlterTable { table, actions } if needs_transaction(table, actions) => true,
-            // These change large objects too, which are rows.
-            Ddl::DropOwned { .. } => true,
-            Ddl::ChangeOwner { from, .. } if !from.is_empty() => true,
-            _ if ddl.is_temporary() => true,
-            _ => self.is_explicit || self.has_run || self.has_more,
+            _ => is_never_alone(ddl) || self.is_explicit || self.has_run || self.has_more,
         }
+    }
+
+    /// Gives a schema change the transaction's draft and scaffolds.
+    fn share_with(&mut self, services: DdlServices) -> DdlServices {
+        let lease = self.lease.as_ref().expect("the catalog is leased");
+        let begin = || BlockChange::new(Draft::new(lease.base().clone()).into());
+        let scaffolding = Scaffolding {
+            block: Some(self.scaffolds.get_or_insert_default().clone()),
+            locked: self.guards.locked_tables(),
+            ..services.scaffolding
+        };
+        let block = Some(self.changed_catalog.get_or_insert_with(begin).clone());
+        DdlServices { planned_on: Some(lease.committed().version()), block, scaffolding, ..services }
     }
 
     /// Refuses a statement that can't be a part of a larger transaction.
     pub(crate) fn check_alone(&self, statement: &ParsedStatement) -> Result<(), SqlError> {
         let alone = if self.is_block() || self.has_run { statement.stands_alone() } else { None };
         alone.map_or(Ok(()), |what| Err(not_in_block(what)))
+    }
+}
+
+/// `true` for a change that runs in the session's transaction even if it is the only statement.
+fn is_never_alone(ddl: &Ddl) -> bool {
+    match ddl {
+        Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => true,
+        Ddl::Several(_) if !ddl.is_made_in_steps() => true,
+        Ddl::AlterTable { table, actions } if needs_transaction(table, actions) => true,
+        // These change large objects too, which are rows.
+        Ddl::DropOwned { .. } => true,
+        Ddl::ChangeOwner { from, .. } if !from.is_empty() => true,
+        _ => ddl.is_temporary(),
     }
 }
 
@@ -79,6 +99,7 @@ impl Session {
             block: None,
             is_last: false,
             lock_timeout: effective.lock_timeout,
+            scaffolding: Scaffolding { refuses_locking: effective.refuses_locking, ..Default::default() },
             temporary: self.temporary.as_ref().map(|temporary| temporary.objects.clone()),
         }
     }
@@ -199,7 +220,7 @@ impl Session {
         self.locks.bound()?;
         Box::pin(self.include_large_objects(ddl, planned, is_part)).await?;
         let outcome = if is_part {
-            self.run_ddl_in_block(ddl, plan).await?
+            self.run_ddl_in_block(ddl, plan, sink).await?
         } else {
             self.release_lease().await;
             self.run_ddl_online(ddl, plan, sink).await?
@@ -227,6 +248,9 @@ impl Session {
         let t = self.transaction.as_mut().expect("every statement runs in a transaction of the session");
         assert!(!t.has_run, "a transaction that has done something has the change as its part");
         t.lease = None;
+        // An earlier attempt may have run the statement as a part of the transaction.
+        t.undo_scaffolds().await;
+        t.changed_catalog = None;
         if let Some(kv) = t.kv.take() {
             kv.rollback().await;
         }
@@ -288,7 +312,12 @@ impl Session {
         }
     }
 
-    async fn run_ddl_in_block(&mut self, ddl: &Ddl, plan: &CachedPlan) -> Result<DdlOutcome, SqlError> {
+    async fn run_ddl_in_block(
+        &mut self,
+        ddl: &Ddl,
+        plan: &CachedPlan,
+        sink: &mut dyn ResultSink,
+    ) -> Result<DdlOutcome, SqlError> {
         let planned = &plan.planned;
         let t = self.transaction.as_ref().expect("a transaction is open");
         if !t.is_explicit && !t.has_run {
@@ -300,6 +329,7 @@ impl Session {
         }
         let params = self.transaction.as_mut().map(|t| std::mem::take(&mut t.calls.params));
         let mut statement = self.statement(planned, params.unwrap_or_default())?;
+        let services = self.ddl_services();
         let t = self.transaction.as_mut().expect("a transaction is open");
         if !ddl.is_temporary() {
             statement.txn.take_precedence();
@@ -317,16 +347,37 @@ impl Session {
             lease.note_used(&[meridian_catalog::SchemaId::TEMPORARY.into()]);
         }
         t.calls.has_effects |= !matches!(ddl, Ddl::Truncate { .. });
-        let lease = t.lease.as_ref().expect("the catalog is leased");
-        let committed = lease.committed().clone();
-        let begin = || BlockChange::new(Draft::new(lease.base().clone()).into());
-        let block = Some(t.changed_catalog.get_or_insert_with(begin).clone());
-        let (statement_text, planned_on) = (plan.text(), Some(committed.version()));
+        t.guards.refuse_locks(services.scaffolding.refuses_locking);
+        let committed = t.lease.as_ref().expect("the catalog is leased").committed().clone();
         let is_last = !t.is_explicit && !t.has_more && !t.calls.is_nested();
-        let services = DdlServices { statement_text, planned_on, block, is_last, ..self.ddl_services() };
-        let change = std::pin::pin!(services.run_in_transaction(ddl, &statement, &committed));
+        let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
+        let (statement_text, notices) = (plan.text(), Some(notices));
+        let services = DdlServices { statement_text, is_last, notices, ..t.share_with(services) };
+        let mut change = services.run_in_transaction(ddl, &statement, &committed);
         let begun = tokio::time::Instant::now();
-        let outcome = self.serve(change).await?;
+        let outcome = loop {
+            let next = std::pin::pin!(async {
+                tokio::select! {
+                    biased;
+                    outcome = &mut change => Ok(outcome),
+                    Some(text) = progress.recv() => Err(text),
+                }
+            });
+            match self.serve(next).await {
+                Ok(outcome) => break outcome,
+                Err(text) => {
+                    self.notice(
+                        sink,
+                        Severity::Notice,
+                        &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text),
+                    );
+                    // The change notices by itself that the client has left.
+                    let _ = sink.flush().await;
+                }
+            }
+        };
+        let mut outcome = outcome?;
+        outcome.notices.extend(std::iter::from_fn(|| progress.try_recv().ok()));
         if let Some(guarded) = guarded {
             statement.wait(guarded.lock_tables_read()).await?;
         }
@@ -344,6 +395,28 @@ impl Session {
         Ok(outcome)
     }
 
+    /// The lines of EXPLAIN for a schema change. In a transaction they depend on the statements before.
+    pub(crate) async fn explain_ddl(
+        &mut self,
+        ddl: &Ddl,
+        explain: &Explain,
+        statement: &Statement,
+    ) -> Result<Vec<String>, SqlError> {
+        let services = self.ddl_services();
+        let t = self.transaction.as_mut().expect("a transaction is open");
+        if t.modes.read_only || ddl.is_temporary() || !(t.is_block() || is_never_alone(ddl)) {
+            return Ok(explain.lines.clone());
+        }
+        let committed = t.lease.as_ref().expect("the catalog is leased").committed().clone();
+        let services = t.share_with(services);
+        let reasons =
+            self.serve(std::pin::pin!(services.locking_reasons(ddl, statement, &committed))).await?;
+        Ok(match reasons.is_empty() {
+            true => explain.lines.clone(),
+            false => meridian_plan::explain_locking(ddl, explain.form, &statement.catalog, &reasons),
+        })
+    }
+
     /// ANALYZE of the named tables, or of all. It reads committed rows, so a table that this transaction has created or
     /// altered is left to the background.
     pub(crate) async fn analyze_tables(
@@ -352,6 +425,7 @@ impl Session {
         columns: &[(TableId, Vec<ColumnId>)],
     ) -> Result<(), SqlError> {
         let (own, shared) = (self.snapshot(), self.shared.catalog.latest());
+        let shared = shared.without_scaffolds().unwrap_or(shared);
         let is_committed =
             |table: &&TableRef| shared.table(table.id).is_some_and(|t| t.version >= table.version);
         let all: Vec<&TableRef> =

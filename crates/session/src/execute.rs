@@ -339,6 +339,8 @@ impl Session {
         t.has_run = true;
         t.available.check(planned)?;
         t.deferred.check_tentative(planned)?;
+        t.check_scaffolds()?;
+        t.guards.refuse_locks(effective.refuses_locking);
         if let Some(kv) = &t.kv
             && effective.lock_timeout != t.lock_timeout
         {
@@ -446,6 +448,8 @@ impl Session {
         let StatementPlan::Explain(explain) = &plan.planned.plan else { panic!("EXPLAIN is explained") };
         let lines = if explain.analyze {
             self.analyze(plan, explain, &statement).await?
+        } else if let StatementPlan::Ddl(ddl) = &explain.statement.plan {
+            self.explain_ddl(ddl, explain, &statement).await?
         } else {
             self.explain_without_running(plan, explain, &statement)
         };

@@ -79,6 +79,7 @@ impl SessionFactory {
             JobWork::PartitionedDml { .. } => Walker::run(self, job).await,
             JobWork::Alter | JobWork::AddIndexes { .. } => self.run_change(job).await,
             JobWork::Schedule => self.run_schedule(&services, job).await,
+            JobWork::Scaffold => services.run_job(job).await,
             JobWork::Rewrite { .. } | JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore => {
                 services.run_job(job).await
             }
@@ -258,6 +259,7 @@ impl SessionFactory {
             lock_timeout: None,
             claimants: None,
             temporary: None,
+            scaffolding: Default::default(),
         })
     }
 }

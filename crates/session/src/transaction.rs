@@ -179,13 +179,15 @@ impl Session {
     /// Rolls back the open transaction, if there is one.
     pub(crate) async fn roll_back(&mut self) {
         self.note_reads();
-        let Some(t) = self.transaction.take() else { return };
+        let Some(mut t) = self.transaction.take() else { return };
         self.info.lock().tally.rollbacks += 1;
         self.close_portals(false);
         self.copy = None;
-        if let Some(kv) = t.kv {
+        if let Some(kv) = t.kv.take() {
             kv.rollback().await;
         }
+        // A commit that has failed holds the catalog's version until the store's rollback.
+        t.undo_scaffolds().await;
         if let Some(temporary) = &mut self.temporary {
             temporary.restore(t.temporary);
         }
@@ -203,6 +205,7 @@ impl Session {
     /// checks instead.
     pub(crate) fn confirm_error(&mut self, e: SqlError) -> BoxFuture<'_, SqlError> {
         Box::pin(async move {
+            let e = self.transaction.as_ref().and_then(|t| t.guards.take_refusal()).unwrap_or(e);
             if is_transient(&e) {
                 return e;
             }
@@ -244,6 +247,7 @@ impl Session {
                     kv.rollback().await;
                 }
                 if is_over {
+                    t.undo_scaffolds().await;
                     self.close_portals(false);
                     self.locks.end_transaction().await;
                 }

@@ -79,6 +79,8 @@ pub fn evaluate(
     if function.is_strict() && args.iter().any(Datum::is_null) {
         return Ok(Datum::Null);
     }
+    let plain = snapshot.without_scaffolds();
+    let snapshot = plain.as_deref().unwrap_or(snapshot);
     let scope = Scope { snapshot, session };
     use CatalogFunction as F;
     let is_definition =

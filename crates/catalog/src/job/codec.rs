@@ -54,7 +54,7 @@ struct JobRecord {
     /// 1 run, 2 pause, 3 cancel.
     #[prost(uint32, tag = "13")]
     wish: u32,
-    /// 1 waiting, 2 backfill, 3 validation, 4 rewrite, 5 removal, 6 constraints, 7 backup, 8 restore.
+    /// 1 waiting, 2 backfill, 3 validation, 4 rewrite, 5 removal, 6 constraints, 7 backup, 8 restore, 70 ready.
     #[prost(uint32, tag = "14")]
     phase: u32,
     #[prost(uint64, tag = "15")]
@@ -151,6 +151,7 @@ pub(super) fn encode(job: &Job) -> Bytes {
         JobWork::Backup => (6, None, 0, 0, false),
         JobWork::Restore => (7, None, 0, 0, false),
         JobWork::Schedule => (8, None, 0, 0, false),
+        JobWork::Scaffold => (70, None, 0, 0, false),
     };
     let state = match job.state {
         JobState::Queued => 1,
@@ -175,6 +176,7 @@ pub(super) fn encode(job: &Job) -> Bytes {
         JobPhase::Constraints => 6,
         JobPhase::Backup => 7,
         JobPhase::Restore => 8,
+        JobPhase::Ready => 70,
     };
     let table = |t: &TableDesc| Descriptor::Table(Box::new(t.clone())).encode(0);
     let record = JobRecord {
@@ -256,6 +258,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
         6 => JobWork::Backup,
         7 => JobWork::Restore,
         8 => JobWork::Schedule,
+        70 => JobWork::Scaffold,
         value => return Err(JobCodecError::Unknown { field: "work", value }),
     };
     let state = match r.state {
@@ -283,6 +286,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
         6 => JobPhase::Constraints,
         7 => JobPhase::Backup,
         8 => JobPhase::Restore,
+        70 => JobPhase::Ready,
         value => return Err(JobCodecError::Unknown { field: "phase", value }),
     };
     let time = Timestamp::from_nanos;

@@ -83,6 +83,8 @@ pub enum JobWork {
     Restore,
     /// Runs its statement again and again.
     Schedule,
+    /// Builds and keeps the [scaffolds](crate::Scaffold) of an open transaction block. A node that adopts it undoes them.
+    Scaffold,
 }
 
 impl JobWork {
@@ -99,6 +101,7 @@ impl JobWork {
             JobWork::Backup => "backup",
             JobWork::Restore => "restore",
             JobWork::Schedule => "schedule",
+            JobWork::Scaffold => "scaffold",
         }
     }
 
@@ -165,6 +168,8 @@ pub enum JobPhase {
     Backup,
     /// Rows are read from one.
     Restore,
+    /// The work is done, and waits for the commit of its transaction block.
+    Ready,
 }
 
 impl JobPhase {
@@ -180,6 +185,7 @@ impl JobPhase {
             JobPhase::Removal => "removal",
             JobPhase::Backup => "backup",
             JobPhase::Restore => "restore",
+            JobPhase::Ready => "ready",
         }
     }
 }
@@ -339,14 +345,16 @@ impl Job {
             | JobWork::Clean { .. }
             | JobWork::Backup
             | JobWork::Schedule => true,
-            JobWork::Rewrite { .. } | JobWork::Restore => false,
+            JobWork::Rewrite { .. } | JobWork::Restore | JobWork::Scaffold => false,
         }
     }
 
-    /// It is unfinished, and other changes of its table must wait for it.
+    /// It is unfinished, and other changes of its table must wait for it. They wait for a block by its claims instead.
     pub fn changes_table(&self) -> bool {
-        let lets_pass =
-            matches!(self.work, JobWork::Clean { .. } | JobWork::PartitionedDml { .. } | JobWork::Schedule);
+        let lets_pass = matches!(
+            self.work,
+            JobWork::Clean { .. } | JobWork::PartitionedDml { .. } | JobWork::Schedule | JobWork::Scaffold
+        );
         self.table.is_some() && !self.state.is_over() && !lets_pass
     }
 

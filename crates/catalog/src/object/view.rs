@@ -139,6 +139,7 @@ impl ViewDesc {
             foreign_keys: Vec::new(),
             interleave: None,
             successor: None,
+            scaffold: None,
             storage_parameters: Vec::new(),
             materialized: None,
             partition: None,

@@ -52,6 +52,8 @@ pub fn virtual_rows_with(
     session: &dyn SessionInfo,
 ) -> Option<Rows> {
     let key = table.columns[column].key.filter(|_| table.is_key(column))?;
+    let plain = snapshot.without_scaffolds();
+    let snapshot = plain.as_deref().unwrap_or(snapshot);
     let mut focus =
         Focus { column, oids: BTreeSet::new(), names: HashSet::new(), descriptors: BTreeSet::new() };
     for value in values {

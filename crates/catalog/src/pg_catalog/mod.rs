@@ -131,6 +131,8 @@ pub fn virtual_rows(
     if table.source != VirtualSource::Catalog {
         return Err(SqlError::internal(format!("{} is not made from the catalog", table.name)));
     }
+    let plain = snapshot.without_scaffolds();
+    let snapshot = plain.as_deref().unwrap_or(snapshot);
     Ok(rows_in(table, Scope { snapshot, session }, None))
 }
 

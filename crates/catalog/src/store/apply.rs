@@ -79,7 +79,9 @@ pub(super) fn names_of(descriptor: &Descriptor) -> Vec<NameEntry> {
         Descriptor::Table(t) => {
             let mut names = one(ObjectKind::Relation, t.schema.0, &t.name);
             // During a rewrite, the names of the successor's indexes are reserved too.
-            for table in std::iter::once(&**t).chain(t.successor.as_deref().map(|s| &s.table)) {
+            let is_of_block = t.scaffold.as_ref().is_some_and(|scaffold| scaffold.has_successor);
+            let successor = t.successor.as_deref().filter(|_| !is_of_block);
+            for table in std::iter::once(&**t).chain(successor.map(|s| &s.table)) {
                 let indexes = table.all_indexes().filter(|i| table.is_named(i));
                 for index in indexes {
                     let is_listed = names.iter().any(|n| n.name == index.name);

@@ -106,6 +106,9 @@ impl Claims {
         if base.version() == newest.version() || self.is_empty() {
             return Ok(());
         }
+        // A scaffold is no change yet. Its block holds the claims, and the table's version refuses other changes.
+        let plain = (base.without_scaffolds(), newest.without_scaffolds());
+        let (base, newest) = (plain.0.as_deref().unwrap_or(base), plain.1.as_deref().unwrap_or(newest));
         let has = |claim| self.0.contains(&claim);
         let conflicts = |other: Claim| match other {
             Claim::Changes(id) => {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_keys::SystemKey;
+use meridian_keys::{JobId, SystemKey};
 use meridian_kv_api::{KvTxn, Locking};
 use meridian_types::Gate;
 use rpds::{RedBlackTreeMapSync, VectorSync};
@@ -16,7 +16,9 @@ use super::{
     CatalogChange, CatalogError, CatalogStore, CatalogVersion, Descriptor, ObjectKind, corrupt,
     descriptor_key,
 };
+use crate::descriptor::TableDesc;
 use crate::ids::{DatabaseId, SchemaId, TableId};
+use crate::job::JobWork;
 use crate::role::{RoleDesc, Roles};
 use crate::snapshot::{CatalogSnapshot, Relation};
 
@@ -33,6 +35,10 @@ pub struct Draft {
     claims: Claims,
     /// A change can invalidate plans of other sessions, so the commit needs an announced activation.
     pub concerns_plans: bool,
+    /// The job of the transaction's scaffolds, which the transaction itself does not see.
+    scaffold_job: Option<JobId>,
+    /// Counts the transaction's changes of tables that may have scaffolds. A savepoint returns to its count.
+    pub table_changes: usize,
 }
 
 impl Draft {
@@ -46,12 +52,33 @@ impl Draft {
             roles: RedBlackTreeMapSync::new_sync(),
             claims: Claims::default(),
             concerns_plans: false,
+            scaffold_job: None,
+            table_changes: 0,
         }
     }
 
     /// `true` if there is nothing to store.
     pub fn is_empty(&self) -> bool {
-        self.steps.is_empty()
+        self.steps.is_empty() && self.scaffold_job.is_none()
+    }
+
+    /// The job of the transaction's scaffolds.
+    pub fn scaffold_job(&self) -> Option<JobId> {
+        self.scaffold_job
+    }
+
+    /// Makes the scaffolds of a job the transaction's own. They are hidden from it, and its commit removes them.
+    pub fn own_scaffolds(&mut self, job: JobId) {
+        if self.scaffold_job.replace(job) != Some(job) {
+            self.concerns_plans = true;
+            self.catalog = Arc::new(self.over(&self.base));
+        }
+    }
+
+    /// The tables of `base` that have an own scaffold and that no step has changed, without that scaffold.
+    fn bared(&self, base: &CatalogSnapshot) -> Vec<TableDesc> {
+        let tables = self.scaffold_job.into_iter().flat_map(|job| base.scaffolded_by(job));
+        tables.filter(|t| !self.descriptors.contains_key(&t.id.0)).map(|t| t.without_scaffold()).collect()
     }
 
     /// The catalog with the changes.
@@ -163,7 +190,9 @@ impl Draft {
     }
 
     fn over(&self, base: &CatalogSnapshot) -> CatalogSnapshot {
-        let catalog = changed(base, self.steps.len() as u64, self.descriptors.iter());
+        let bared: BTreeMap<u32, Option<Descriptor>> =
+            self.bared(base).into_iter().map(|t| (t.id.0, Some(Descriptor::Table(Box::new(t))))).collect();
+        let catalog = changed(base, self.steps.len() as u64, self.descriptors.iter().chain(&bared));
         if self.roles.is_empty() { catalog } else { self.with_roles(catalog) }
     }
 
@@ -183,6 +212,8 @@ impl Draft {
         if self.is_empty() || base.version() == newest.version() {
             return Ok(());
         }
+        let plain = (base.without_scaffolds(), newest.without_scaffolds());
+        let (base, newest) = (plain.0.as_deref().unwrap_or(base), plain.1.as_deref().unwrap_or(newest));
         self.claims.check(base, newest)?;
         // One side has dropped or renamed a role, and the other has given it something.
         let is_orphaning = base.roles().iter().any(|role| {
@@ -203,14 +234,45 @@ impl Draft {
         Ok(())
     }
 
+    /// The steps as they apply to `newest`, where the transaction's scaffolds have used up versions and numbers.
+    fn steps_on(&self, newest: &CatalogSnapshot) -> Vec<Vec<CatalogChange>> {
+        let mut steps: Vec<Vec<CatalogChange>> = self.steps.iter().cloned().collect();
+        let bared = self.bared(newest);
+        steps.push(bared.iter().map(|table| CatalogChange::ReplaceTable(Box::new(table.next()))).collect());
+        for change in steps.iter_mut().flatten() {
+            if let CatalogChange::ReplaceTable(table) = change
+                && let Some(stored) = newest.table(table.id)
+                && let Some(scaffold) = stored.scaffold.as_ref().filter(|s| Some(s.job) == self.scaffold_job)
+            {
+                (table.version, table.quiet_changes) = (table.version + scaffold.versions, 0);
+                table.next_column = table.next_column.max(stored.next_column);
+                table.next_index = table.next_index.max(stored.next_index);
+            }
+        }
+        steps.iter_mut().for_each(|step| step.retain(|change| !self.cleans_kept_index(change)));
+        steps
+    }
+
+    /// `true` for the clean-up of an index that one step has dropped, and that a later step has taken back.
+    fn cleans_kept_index(&self, change: &CatalogChange) -> bool {
+        let CatalogChange::SetJob(job) = change else { return false };
+        let JobWork::Clean { storage, index: Some(index), .. } = job.work else { return false };
+        let table = job.table.and_then(|id| self.catalog.table(id));
+        table.is_some_and(|table| table.storage == storage && table.index(index).is_some())
+    }
+
     /// Writes the changes as one version, and returns it. The caller has locked the version record, and has checked the
-    /// draft against that version.
-    pub async fn store(&self, txn: &dyn KvTxn) -> Result<CatalogVersion, CatalogError> {
+    /// draft against that version, which is `newest`.
+    pub async fn store(
+        &self,
+        txn: &dyn KvTxn,
+        newest: &CatalogSnapshot,
+    ) -> Result<CatalogVersion, CatalogError> {
         let (mut stored, mut log) = CatalogStore::read_version(txn, Locking::EXCLUSIVE).await?;
         stored.version += 1;
         let mut changed = BTreeSet::new();
-        for step in 0..self.steps.len() {
-            changed.extend(super::apply::apply(txn, stored.version, None, self.steps[step].clone()).await?);
+        for step in self.steps_on(newest) {
+            changed.extend(super::apply::apply(txn, stored.version, None, step).await?);
         }
         log.note(stored.version, changed.into_iter().collect());
         super::put(txn, SystemKey::CatalogVersion, super::codec::encode_version(stored, &log)).await?;

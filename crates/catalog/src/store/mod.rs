@@ -463,7 +463,10 @@ impl CatalogStore {
             let Some(bytes) = txn.get(key.clone(), Locking::SHARED).await? else { return Ok(false) };
             let (stored, changed) = Descriptor::decode_changed(&bytes).map_err(|e| corrupt(&key, &e))?;
             let is_same = match (stored, table) {
-                (Descriptor::Table(stored), Some(known)) => stored.meaning() == known.meaning(),
+                // A scaffold is undone without claims, so the undo would wait with the version's lock.
+                (Descriptor::Table(stored), Some(known)) => {
+                    stored.meaning() == known.meaning() && stored.scaffold.is_none()
+                }
                 _ => changed <= planned_on.version(),
             };
             if !is_same {

@@ -55,7 +55,7 @@ impl CatalogSnapshot {
         let schemas = self.schemas().filter(|s| databases.contains(&s.database));
         let schemas = schemas.map(|s| Descriptor::Schema((**s).clone()));
         let tables = self.tables().filter(|t| is_in(t.schema));
-        let tables = tables.map(|t| Descriptor::Table(Box::new(unchanging((**t).clone()))));
+        let tables = tables.map(|t| Descriptor::Table(Box::new(unchanging(t))));
         // Each kind is named, so that a new one does not compile until it is clear which database has it.
         let objects = self.objects().filter(|object| match object {
             Object::View(_)
@@ -92,7 +92,8 @@ impl CatalogSnapshot {
 }
 
 /// A table as it is while no schema change is made to it.
-fn unchanging(mut table: TableDesc) -> TableDesc {
+fn unchanging(table: &TableDesc) -> TableDesc {
+    let mut table = table.without_scaffold();
     table.successor = None;
     table.notes.walks.clear();
     table.foreign_keys = table.foreign_keys.iter().filter(|key| !table.is_unfinished(key)).cloned().collect();

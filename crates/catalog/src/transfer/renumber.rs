@@ -243,6 +243,7 @@ impl Renumber<'_> {
             foreign_keys,
             interleave,
             successor,
+            scaffold: _,
             storage_parameters,
             materialized,
             partition,
@@ -289,6 +290,7 @@ impl Renumber<'_> {
             foreign_keys: foreign_keys.into_iter().map(key).collect(),
             interleave: interleave.map(|i| Interleave { parent: self.of_table(i.parent), ..i }),
             successor: None,
+            scaffold: None,
             storage_parameters,
             materialized: materialized.map(|m| {
                 let Materialized { query, is_populated } = *m;

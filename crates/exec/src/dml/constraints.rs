@@ -8,7 +8,7 @@ use meridian_plan::partition::{PARTITION_CHECK, PARTITION_KEPT};
 use super::{TableRow, table_batch};
 use crate::context::{Ctx, Statement};
 use crate::eval::Row;
-use crate::table::IndexWriter;
+use crate::table::{IndexWriter, misfit, unfinished_change};
 
 /// The constraints of single rows.
 #[derive(Clone, Debug)]
@@ -32,7 +32,10 @@ impl<'a> Constraints<'a> {
 
     /// Checks rows, in their order. An error comes with the row that it is about.
     pub(crate) async fn check(&self, ctx: Ctx<'_>, rows: &[TableRow]) -> Result<(), (usize, SqlError)> {
-        let results = self.evaluate_checks(ctx, rows).await.map_err(|e| (0, e))?;
+        let results = self.evaluate_checks(ctx, rows).await.map_err(|error| {
+            let has_scaffold = self.checks.iter().any(|check| is_of_scaffold(self.table, &check.name));
+            (0, if has_scaffold { misfit(&self.table.name, error) } else { error })
+        })?;
         for (at, row) in rows.iter().enumerate() {
             if let Some(&column) = self.not_null.iter().find(|&&c| row[c].is_null()) {
                 let row = self.to_show(ctx.stmt, row).await.map_err(|e| (at, e))?;
@@ -135,8 +138,15 @@ fn schema_name<'s>(stmt: &'s Statement, table: &TableDesc) -> &'s str {
     stmt.catalog.schema_name(table)
 }
 
+fn is_of_scaffold(table: &TableDesc, check: &str) -> bool {
+    table.checks.iter().any(|own| own.name == check && table.is_scaffold_constraint(own.oid))
+}
+
 #[cold]
 fn not_null_violation(stmt: &Statement, table: &TableDesc, column: usize, row: &[Datum]) -> SqlError {
+    if table.scaffold.as_ref().is_some_and(|scaffold| scaffold.not_null.contains(&table.columns[column].id)) {
+        return unfinished_change(table);
+    }
     let name = &table.columns[column].name;
     let message = format!(
         "null value in column \"{name}\" of relation \"{}\" violates not-null constraint",
@@ -149,6 +159,9 @@ fn not_null_violation(stmt: &Statement, table: &TableDesc, column: usize, row: &
 
 #[cold]
 pub(super) fn check_violation(stmt: &Statement, table: &TableDesc, check: &str, row: &[Datum]) -> SqlError {
+    if is_of_scaffold(table, check) {
+        return unfinished_change(table);
+    }
     if check == POLICY_CHECK {
         // The row is not shown: it may have what the role must not see.
         let message = format!("new row violates row-level security policy for table \"{}\"", table.name);
@@ -206,8 +219,9 @@ pub(crate) fn duplicate_key(
     row: &[Datum],
 ) -> SqlError {
     let message = format!("duplicate key value violates unique constraint \"{}\"", index.name);
-    SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+    let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
         .with_detail(format!("{} already exists.", key_text(stmt, table, index, row)))
         .with_table(schema_name(stmt, table), table.name.clone())
-        .with_constraint(index.name.clone())
+        .with_constraint(index.name.clone());
+    index.refusal(error)
 }

@@ -320,6 +320,9 @@ pub(super) async fn broken_by(
 #[cold]
 pub(super) fn violation(stmt: &Statement, link: &Link, cause: Cause, key: &[Datum]) -> SqlError {
     let (child, parent) = (link.child(), link.parent());
+    if child.is_scaffold_constraint(link.key().oid) {
+        return unfinished_change(child);
+    }
     let text = link.text(stmt, cause.side(), key);
     if cause == Cause::Referring {
         let detail = format!("{text} is not present in table \"{}\".", parent.name);

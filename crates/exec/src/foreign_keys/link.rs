@@ -160,7 +160,7 @@ impl Link {
         // Columns that are about to be added: what rows from before read there has no entry yet.
         let is_unfilled =
             |o: &usize| self.child.columns[*o].hidden && self.child.columns[*o].missing.is_some();
-        if self.from.iter().any(is_unfilled) {
+        if self.from.iter().any(is_unfilled) && !self.child.is_scaffold_constraint(self.key.oid) {
             return Err(crate::table::outdated_plan());
         }
         self.child.check_collators()?;

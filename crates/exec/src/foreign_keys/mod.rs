@@ -260,6 +260,9 @@ impl Link {
     #[cold]
     fn refused(&self, stmt: &Statement) -> SqlError {
         let (child, key) = (self.child(), self.key());
+        if child.is_scaffold_constraint(key.oid) {
+            return crate::table::unfinished_change(child);
+        }
         let message = format!(
             "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
             child.name, key.name

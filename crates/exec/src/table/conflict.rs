@@ -1,7 +1,7 @@
 //! Conflicts between a statement and a concurrent schema change. The session retries all of them.
 
 use meridian_catalog::TableDesc;
-use meridian_datum::{Result, SqlError};
+use meridian_datum::{Result, SqlError, SqlState};
 
 /// The storage parameter that marks a table while a schema change copies its rows with writers locked out.
 pub const REWRITE_LOCK: &str = "meridian_rewriting";
@@ -20,9 +20,21 @@ pub fn check_writable(table: &TableDesc) -> Result<()> {
 
 /// The conflict of a write whose effect depends on a constraint that may still fail its validation.
 #[cold]
-pub(crate) fn unfinished_change(table: &TableDesc) -> SqlError {
-    SqlError::conflict(format!("relation \"{}\" {IS_UNFINISHED}", table.name))
+pub fn unfinished_change(table: &TableDesc) -> SqlError {
+    unfinished(&table.name)
+}
+
+fn unfinished(table: &str) -> SqlError {
+    SqlError::conflict(format!("relation \"{table}\" {IS_UNFINISHED}"))
         .with_hint("The statement might succeed if retried.")
+}
+
+/// Replaces the error of a row that does not fit a scaffold of `table`. The scaffold's block may still roll back, so
+/// the writer waits for its end and runs again.
+#[cold]
+pub(crate) fn misfit(table: &str, error: SqlError) -> SqlError {
+    let is_of_statement = error.is_conflict || error.state == SqlState::QUERY_CANCELED;
+    if is_of_statement { error } else { unfinished(table) }
 }
 
 /// `true` if a conflict lasts until a running schema change ends.

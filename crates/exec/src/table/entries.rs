@@ -33,6 +33,8 @@ pub fn all_entries<'a>(
     let entries = |index| {
         let mut entries = Entries::new(catalog, &successor.table, index)?;
         entries.writer.converter = Some((converter.clone(), occasion));
+        let is_of_block = table.scaffold.as_ref().is_some_and(|scaffold| scaffold.has_successor);
+        entries.writer.scaffold_of = is_of_block.then(|| table.name.as_str().into());
         Ok(entries)
     };
     successor.table.all_indexes().map(entries).collect()

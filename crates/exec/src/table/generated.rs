@@ -14,10 +14,18 @@ pub(super) struct Generated(Option<Arc<[(usize, Expr)]>>);
 
 impl Generated {
     pub(super) fn of(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Generated> {
-        if !table.columns.iter().any(|c| c.generated) {
-            return Ok(Generated::default());
+        let mut columns = Vec::new();
+        if table.columns.iter().any(|c| c.generated) {
+            columns = generated_columns(catalog, table)?;
         }
-        Ok(Generated(Some(generated_columns(catalog, table)?.into())))
+        // Rows that are written before a block commits read its new columns as their missing values.
+        for (ordinal, column) in
+            table.columns.iter().enumerate().filter(|(_, c)| table.is_scaffold_column(c.id))
+        {
+            columns
+                .extend(column.missing.clone().map(|value| (ordinal, Expr::Const(value, column.ty.clone()))));
+        }
+        Ok(Generated((!columns.is_empty()).then(|| columns.into())))
     }
 
     fn columns(&self) -> &[(usize, Expr)] {

@@ -35,8 +35,8 @@ mod stored;
 mod successor;
 mod writer;
 
-pub(crate) use conflict::unfinished_change;
-pub use conflict::{REWRITE_LOCK, awaits_schema_change, check_writable, outdated_plan};
+pub(crate) use conflict::misfit;
+pub use conflict::{REWRITE_LOCK, awaits_schema_change, check_writable, outdated_plan, unfinished_change};
 pub use entries::{Entries, all_entries};
 pub use key::{Prefix, pieces_span, push_datum};
 pub use reader::{Decoded, IndexReader};

@@ -68,6 +68,8 @@ pub struct IndexWriter {
     /// For an index of the table's successor: converts rows first. All other ordinals then refer to the converted row.
     pub(super) converter: Option<(RowConverter, Occasion)>,
     pub(crate) state: IndexState,
+    /// For an index of a scaffold: the name of its table.
+    pub(super) scaffold_of: Option<Arc<str>>,
     /// The name of the index, for error messages.
     pub name: String,
     pub(crate) id: IndexId,
@@ -122,9 +124,19 @@ impl IndexWriter {
                 .map(|near| (table.ordinal(index.columns[0].column), near.lists.clone())),
             converter: None,
             state: index.state,
+            scaffold_of: table.is_scaffold_index(index.id).then(|| table.name.as_str().into()),
             name: index.name.clone(),
             id: index.id,
         })
+    }
+
+    /// The error for a row that this index cannot take. A scaffold makes the writer wait instead.
+    #[cold]
+    pub(crate) fn refusal(&self, error: SqlError) -> SqlError {
+        match &self.scaffold_of {
+            Some(table) => super::misfit(table, error),
+            None => error,
+        }
     }
 
     /// Whether it is the table's own primary index, not the one of its successor.
@@ -149,7 +161,9 @@ impl IndexWriter {
     pub fn convert<'r>(&self, row: &'r [Datum]) -> Result<Cow<'r, [Datum]>> {
         match &self.converter {
             None => Ok(Cow::Borrowed(row)),
-            Some((converter, occasion)) => converter.make(row, *occasion).map(Cow::Owned),
+            Some((converter, occasion)) => {
+                converter.make(row, *occasion).map(Cow::Owned).map_err(|e| self.refusal(e))
+            }
         }
     }
 
@@ -181,7 +195,7 @@ impl IndexWriter {
     /// # Errors
     /// The index's condition raises an error, so the row cannot be written.
     fn covers(&self, row: &[Datum]) -> Result<bool> {
-        self.stored.covers(row)
+        self.stored.covers(row).map_err(|e| self.refusal(e))
     }
 
     /// The sorted keys of a stored row's entries.
@@ -223,7 +237,7 @@ impl IndexWriter {
     /// # Errors
     /// An expression raises an error, so the row cannot be written.
     pub(crate) fn full<'r>(&self, row: &'r [Datum]) -> Result<Cow<'r, [Datum]>> {
-        self.stored.full(row)
+        self.stored.full(row).map_err(|e| self.refusal(e))
     }
 
     /// `true` if uniqueness applies to the row, so that its key needs no suffix: the index is unique, and either it is

@@ -82,7 +82,7 @@ impl Binder<'_> {
         // A deferrable constraint is found, too, and refused for what it is.
         for index in table.all_indexes().filter(|i| i.is_shown_unique() && i.state != IndexState::DeleteOnly)
         {
-            if self.is_meant(row, index, &wanted)? {
+            if !table.is_scaffold_index(index.id) && self.is_meant(row, index, &wanted)? {
                 found.push(index.id);
             }
         }
@@ -159,7 +159,7 @@ pub(super) fn refuse_deferrable(
     arbiters: Option<&[meridian_catalog::IndexId]>,
 ) -> Result<()> {
     let mut deferrable = table.indexes.iter().filter(|i| i.timing() != meridian_catalog::Timing::Immediate);
-    if deferrable.any(|i| arbiters.is_none_or(|ids| ids.contains(&i.id))) {
+    if deferrable.any(|i| !table.is_scaffold_index(i.id) && arbiters.is_none_or(|ids| ids.contains(&i.id))) {
         let message =
             "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
         return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));

@@ -126,6 +126,7 @@ use resolver::Resolver;
 use text::Findings;
 use view_write::WrittenView;
 
+pub use ddl::with_columns_replaced;
 pub(crate) use ddl::{BoundDdl, DdlBinder};
 pub(crate) use expr::{conjunction, disjunction};
 pub(crate) use moment::check_past_queries;

@@ -311,7 +311,7 @@ impl AlterAction {
     }
 
     /// Whether it asks something of the session that runs it, so that other writers could not tell what becomes of a row.
-    fn is_of_session(&self) -> bool {
+    pub fn is_of_session(&self) -> bool {
         match self {
             AlterAction::AddColumn { default: Some(e), .. } => e.is_volatile() && is_of_session(e),
             AlterAction::SetType { using, text, .. } => text.is_none() || is_of_session(using),

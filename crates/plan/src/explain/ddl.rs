@@ -1,7 +1,7 @@
 //! Schema changes: whether descriptors alone change, or rows are looked at, given index entries, or rewritten.
 //!
-//! What is said here is what the executor does with the change outside of a transaction block. Both ask
-//! [`AlterAction::rewrites`] and [`writers_wait`]; whoever makes another action wait for rows adds it there.
+//! This file and the executor both ask [`AlterAction::rewrites`] and [`writers_wait`]. In a transaction block the answer
+//! also depends on the earlier statements, so the session asks the executor and calls [`super::explain_locking`].
 
 use meridian_catalog::{CatalogSnapshot, IndexDesc, Object, TableDesc};
 
@@ -39,7 +39,7 @@ impl Explainer<'_> {
             Ddl::AlterDomain(altered) => {
                 self.title(&titled("Alter", &altered.after));
                 for of in &altered.columns {
-                    self.work("Scan: every row is read; reads and writes go on", Some(&of.table));
+                    self.work(&format!("Scan: every row is read; {}", self.others()), Some(&of.table));
                 }
             }
             Ddl::AlterSequence { sequence, .. } => {
@@ -115,6 +115,15 @@ impl Explainer<'_> {
         self.detail(0, "Metadata only; entries are removed afterwards, in the background");
     }
 
+    /// How other sessions fare during the work on rows.
+    fn others(&self) -> &'static str {
+        if self.locks {
+            "reads go on, writes wait until the transaction ends"
+        } else {
+            "reads and writes go on"
+        }
+    }
+
     /// Something that is done to rows, with how many there may be.
     fn work(&mut self, text: &str, rows_of: Option<&TableDesc>) {
         let rows = rows_of.filter(|_| self.costs).map_or_else(String::new, |t| estimate(self.snapshot, t));
@@ -123,8 +132,7 @@ impl Explainer<'_> {
 
     fn create_index(&mut self, table: &TableDesc, index: &NewIndex) {
         self.title(&format!("Create Index {} on {}", index.name, table.name));
-        let text = "Backfill: an entry for every row; reads and writes go on";
-        self.work(text, Some(table));
+        self.work(&format!("Backfill: an entry for every row; {}", self.others()), Some(table));
         self.unique(index);
     }
 
@@ -153,8 +161,9 @@ impl Explainer<'_> {
         if let Some(indexes) = only_unique(actions) {
             let names: Vec<String> = indexes.iter().map(|i| format!("\"{}\"", i.name)).collect();
             let text = format!(
-                "Backfill: entries in {} for every row, with one read of the table; reads and writes go on",
-                names.join(", ")
+                "Backfill: entries in {} for every row, with one read of the table; {}",
+                names.join(", "),
+                self.others()
             );
             self.work(&text, Some(table));
             indexes.iter().for_each(|index| self.unique(index));
@@ -162,9 +171,9 @@ impl Explainer<'_> {
         }
         let rewrites = actions.iter().any(AlterAction::rewrites);
         let conditions = conditions(table, actions);
-        let others = match writers_wait(table, actions) {
+        let others = match writers_wait(table, actions) && !self.locks {
             true => "reads go on, writes wait until it is done",
-            false => "reads and writes go on",
+            false => self.others(),
         };
         if rewrites {
             self.work(&format!("Rewrite: every row and all its index entries; {others}"), Some(table));
@@ -197,10 +206,30 @@ impl Explainer<'_> {
                 _ => {}
             }
         }
+        for action in actions.iter().filter(|_| !rewrites) {
+            if let AlterAction::AddForeignKey(key) = action
+                && !has_finder(table, key)
+            {
+                has_indexes = true;
+                let text = format!("Backfill: a hidden index for foreign key \"{}\"; {others}", key.name);
+                self.work(&text, Some(table));
+            }
+        }
         if !rewrites && !has_indexes && conditions.is_empty() {
             self.detail(0, "Metadata only");
         }
     }
+}
+
+/// `true` if an index of the table begins with the columns of a new foreign key.
+fn has_finder(table: &TableDesc, key: &NewForeignKey) -> bool {
+    table.all_indexes().any(|index| {
+        let ordinals = table.index_ordinals(index);
+        let is_of_key =
+            |first: &[usize]| first.iter().all(|o| *o < table.columns.len() && key.columns.contains(o));
+        let is_ordered = index.predicate.is_none() && !index.is_inverted() && index.buckets == 0;
+        is_ordered && ordinals.get(..key.columns.len()).is_some_and(is_of_key)
+    })
 }
 
 /// What every row must meet, in the order of the actions.

@@ -96,6 +96,7 @@ fn table(id: u32, name: &str, columns: &str, key: &[u32], indexes: Vec<IndexDesc
         valid_from: Timestamp::from_nanos(1),
         dropped_at: None,
         successor: None,
+        scaffold: None,
         notes: Default::default(),
         quiet_changes: 0,
         materialized: None,

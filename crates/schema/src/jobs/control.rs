@@ -17,9 +17,9 @@ use super::{Directive, LEASE, Running};
 use crate::{ATTEMPTS_MAX, DdlServices, backup, catalog_error, clean, constrain, index, rewrite};
 
 /// How often a waiting statement checks its job.
-const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 /// How often a waiting client gets a progress notice.
-const NOTICE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
+pub(crate) const NOTICE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
 /// How long the records of finished jobs are kept.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
 /// Most finished jobs kept of each kind. Every search for a job reads all records.
@@ -253,6 +253,7 @@ impl DdlServices {
                 JobWork::Clean { storage, index, forget, unread } => {
                     clean::run(self, running, storage, index, forget, unread).await
                 }
+                JobWork::Scaffold => crate::scaffold::undo_abandoned(self, running).await,
                 JobWork::Backup => backup::write(self, running).await,
                 JobWork::Restore => backup::load(self, running).await,
                 JobWork::Statement | JobWork::Schedule | JobWork::PartitionedDml { .. } => {
@@ -430,8 +431,11 @@ impl DdlServices {
         Ok(guard.snapshot().children(table).next().is_some())
     }
 
-    /// The table's current descriptor, or `None` if it was dropped.
+    /// The table's current descriptor, or `None` if it was dropped. A block's job gets the block's descriptor.
     pub(crate) async fn current(&self, table: Option<TableId>) -> Result<Option<TableRef>> {
+        if let Some((_, subject)) = &self.scaffolding.subject {
+            return Ok(Some(subject.clone()));
+        }
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         Ok(table.and_then(|id| guard.snapshot().table(id).cloned()))
     }
@@ -468,7 +472,7 @@ fn past(state: JobState) -> &'static str {
 }
 
 /// The text of a progress notice.
-fn describe(job: &Job) -> String {
+pub(crate) fn describe(job: &Job) -> String {
     let (id, done) = (job.id, job.rows_done);
     match (job.state, job.rows_total) {
         (JobState::Paused, _) => format!("job {id}: paused"),

@@ -10,6 +10,7 @@
 //! alter table   continues from the last checkpoint
 //! rewrite       is rolled back: the table is unlocked, and the statement fails
 //! partitioned   continues from its checkpoint, which each batch commits with its rows
+//! scaffold      is undone, because its transaction block is gone
 //! clean         starts again; data that is already deleted costs nothing
 //! backup        continues after the last complete file
 //! restore       starts again, and deletes what the dead node had loaded
@@ -33,6 +34,7 @@ mod walk;
 mod writes;
 
 pub use control::is_outage;
+pub(crate) use control::{NOTICE_INTERVAL, POLL_INTERVAL, describe};
 pub use walk::{WALK_PATIENCE, Walks};
 
 use std::sync::Arc;
@@ -81,6 +83,8 @@ pub struct Running {
 struct State {
     job: Job,
     directive: Directive,
+    /// The runner's own statement has given up the work.
+    is_stopped: bool,
 }
 
 impl Running {
@@ -94,7 +98,8 @@ impl Running {
     pub fn new(services: &DdlServices, job: Job) -> Arc<Self> {
         let directive = directive(job.wish);
         let (term, is_stranded) = (services.catalog.term(), services.is_stranded(&job));
-        let (services, state) = (services.detached(), Mutex::new(State { job, directive }));
+        let (services, state) =
+            (services.detached(), Mutex::new(State { job, directive, is_stopped: false }));
         Arc::new(Running { services, state, beat: Default::default(), term, is_stranded })
     }
 
@@ -113,7 +118,30 @@ impl Running {
 
     /// The user's request as of the last heartbeat.
     pub fn directive(&self) -> Directive {
-        if self.is_stranded { Directive::Cancel } else { self.state.lock().directive }
+        let state = self.state.lock();
+        if self.is_stranded || state.is_stopped { Directive::Cancel } else { state.directive }
+    }
+
+    pub(crate) fn wish(&self) -> JobWish {
+        self.state.lock().job.wish
+    }
+
+    /// Makes the current work end as if it were cancelled. The job itself goes on.
+    pub(crate) fn stop(&self) {
+        self.state.lock().is_stopped = true;
+    }
+
+    /// Turns a block's job to the next statement.
+    pub(crate) fn begin_statement(&self, table: &TableDesc, statement: &str) {
+        let state = &mut *self.state.lock();
+        (state.job.table, state.job.table_name) = (Some(table.id), table.name.clone());
+        (state.job.statement, state.job.phase) = (statement.to_owned(), JobPhase::Waiting);
+        state.is_stopped = false;
+    }
+
+    /// Names the phase, and keeps the counts of the one before.
+    pub(crate) fn set_phase(&self, phase: JobPhase) {
+        self.state.lock().job.phase = phase;
     }
 
     /// The runner's row writes must not take effect above this timestamp.
@@ -312,6 +340,8 @@ impl DdlServices {
             statement_job,
             activate_at,
             planned_on,
+            // A job that held its block's scaffolds would keep them from being dropped.
+            scaffolding: crate::Scaffolding { job: self.scaffolding.job, ..Default::default() },
             ..self.clone()
         }
     }

@@ -100,6 +100,7 @@ impl Session {
         }
         t.is_failed = false;
         t.modes.read_only = mark.read_only;
+        Box::pin(t.trim_scaffolds()).await;
         self.note_modes();
         self.portals.retain(|portal| portal.is_held_over() || portal.serial <= portals);
         self.settings.lock().restore(&settings);

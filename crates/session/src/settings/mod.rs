@@ -121,6 +121,8 @@ pub(crate) struct Effective {
     pub(crate) defers_schema_changes: bool,
     /// `autocommit_dml_mode` is `partitioned_non_atomic`, under either of its names.
     pub(crate) partitions_dml: bool,
+    /// `schema_change_locking` is `refuse`.
+    pub(crate) refuses_locking: bool,
     /// `plan_cache_mode`
     pub(crate) plan_choice: crate::custom::Choice,
     /// `client_min_messages` lets NOTICE through.
@@ -477,6 +479,7 @@ impl Settings {
             partitions_dml: ["autocommit_dml_mode", "spanner.autocommit_dml_mode"]
                 .into_iter()
                 .any(|name| &*self.value(name) == "partitioned_non_atomic"),
+            refuses_locking: &*self.value("schema_change_locking") == "refuse",
             plan_choice: crate::custom::Choice::named(&self.value("plan_cache_mode")),
             sends_notices: !matches!(&*level, "warning" | "error" | "fatal" | "panic"),
             sends_warnings: !matches!(&*level, "error" | "fatal" | "panic"),
@@ -522,6 +525,7 @@ impl Effective {
             shards_per_table: 0,
             defers_schema_changes: false,
             partitions_dml: false,
+            refuses_locking: false,
             plan_choice: crate::custom::Choice::Auto,
             sends_notices: true,
             sends_warnings: true,

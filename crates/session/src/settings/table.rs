@@ -316,6 +316,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("result_cache", "auto", Kind::Enum(&["auto", "on", "off"])),
     user("role", "none", T),
     user("row_security", "on", B),
+    user("schema_change_locking", "allow", Kind::Enum(&["allow", "refuse"])),
     user("schema_change_mode", "sync", Kind::Enum(&["sync", "async"])),
     user("search_path", "\"$user\", public", Kind::List),
     fixed("seed", "unavailable", T),

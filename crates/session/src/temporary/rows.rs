@@ -191,6 +191,11 @@ impl KvTxn for Beside {
         self.kv.may_have_read(span)
     }
 
+    fn may_have_written(&self, span: &Span) -> bool {
+        let [first, last] = [FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID].map(|id| storage_span(TableId(id)));
+        self.kv.may_have_written(span) || !Span::new(first.start, last.end).intersect(span).is_empty()
+    }
+
     fn take_precedence(&self) {
         self.kv.take_precedence();
     }

@@ -20,6 +20,7 @@ pub(crate) mod guards;
 pub(crate) mod journal;
 pub(crate) mod modes;
 pub(crate) mod retry;
+mod scaffolds;
 pub(crate) mod store;
 pub(crate) mod turns;
 
@@ -31,7 +32,7 @@ use meridian_datum::{SqlError, SqlState};
 use meridian_exec::{Deferred, DeferredMark};
 use meridian_kv_api::{KvTxn, Reads, Savepoint};
 use meridian_plan::session::TransactionModes;
-use meridian_schema::{BlockChange, Unsplit};
+use meridian_schema::{BlockChange, Scaffolds, Unsplit};
 use meridian_types::{Timestamp, TxnId};
 
 use crate::api::TransactionStatus;
@@ -85,6 +86,8 @@ pub(crate) struct Txn {
     /// The schema changes that the commit must store. `None` until the first one begins; it may stay empty.
     pub(crate) changed_catalog: Option<BlockChange>,
     pub(crate) guards: Guards,
+    /// The online work of its schema changes, which outlasts a retry. `None` until the first change begins.
+    pub(crate) scaffolds: Option<Arc<Scaffolds>>,
     /// The temporary objects that a rollback restores.
     pub(crate) temporary: Option<Temporary>,
     /// The identifier of a PREPARE TRANSACTION, which takes the place of the commit.
@@ -166,6 +169,7 @@ impl Txn {
             calls: Default::default(),
             changed_catalog: None,
             guards: Guards::default(),
+            scaffolds: None,
             temporary,
             new_tables: Vec::new(),
             deferred: Deferred::default(),

@@ -17,6 +17,7 @@ use crate::ids::{ColumnId, IndexId, SchemaId, TableId};
 use crate::notes::NotesRecord;
 use crate::object::MaterializedRecord;
 use crate::partition::{PartitionRecord, PartitioningRecord};
+use crate::scaffold::ScaffoldRecord;
 use crate::successor::{Source, Successor};
 use crate::types::{kept_bytes, kept_value};
 
@@ -56,6 +57,8 @@ pub(super) struct TableRecord {
     dropped_at: Option<u64>,
     #[prost(message, optional, boxed, tag = "17")]
     successor: Option<Box<SuccessorRecord>>,
+    #[prost(message, optional, tag = "70")]
+    scaffold: Option<ScaffoldRecord>,
     #[prost(message, optional, tag = "18")]
     notes: Option<NotesRecord>,
     #[prost(uint64, tag = "19")]
@@ -274,6 +277,7 @@ pub(super) fn table_record(t: &TableDesc) -> TableRecord {
         valid_from: t.valid_from.as_nanos(),
         dropped_at: t.dropped_at.map(Timestamp::as_nanos),
         successor: t.successor.as_deref().map(|s| Box::new(successor_record(s))),
+        scaffold: t.scaffold.as_deref().map(ScaffoldRecord::of),
         notes: NotesRecord::of(&t.notes),
         quiet_changes: t.quiet_changes,
         foreign_keys: t.foreign_keys.iter().map(ForeignKeyRecord::of).collect(),
@@ -461,6 +465,7 @@ pub(super) fn table_desc(t: TableRecord) -> Result<TableDesc, CodecError> {
         valid_from: Timestamp::from_nanos(t.valid_from),
         dropped_at: t.dropped_at.map(Timestamp::from_nanos),
         successor: t.successor.map(|s| successor(*s).map(Box::new)).transpose()?,
+        scaffold: t.scaffold.map(|s| Box::new(s.scaffold())),
         notes: NotesRecord::notes(t.notes)?,
         quiet_changes: t.quiet_changes,
         materialized: t.materialized.map(|m| m.materialized().map(Box::new)).transpose()?,

@@ -61,6 +61,17 @@ pub(super) fn renamed_texts(table: &TableRef, from: &str, to: &str) -> Result<Ve
 
 /// An expression's text with a column's name replaced; `None` where it does not mention the column.
 fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
+    with_columns_replaced(text, &mut |name| (name == from).then(|| quote_ident(to)))
+}
+
+/// An expression's text in which each name is replaced by the text that `replace` gives for it; `None` if it gives none.
+///
+/// # Errors
+/// The text is no expression.
+pub fn with_columns_replaced(
+    text: &str,
+    replace: &mut dyn FnMut(&str) -> Option<String>,
+) -> Result<Option<String>> {
     let mut places = Vec::new();
     any_expr(&parse_expression(text)?, |e| {
         let ident = match e {
@@ -68,16 +79,20 @@ fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
             ast::Expr::CompoundIdentifier(parts) => parts.last(),
             _ => None,
         };
-        let spans = ident.filter(|i| name_of(i) == from).map(|i| [i.span.start, i.span.end]);
-        places.extend(spans.map(|span| span.map(|at| slice(text, 1, at.column).len())));
+        let place = |i: &ast::Ident| [i.span.start, i.span.end].map(|at| slice(text, 1, at.column).len());
+        places.extend(ident.map(|i| (place(i), name_of(i))));
         false
     });
     // `(value).name` is a field, and no column.
-    places.retain(|[start, _]| !text[..*start].ends_with(")."));
+    places.retain(|([start, _], _)| !text[..*start].ends_with(")."));
     places.sort_unstable();
     places.dedup();
     // Only the names are replaced: printing the tree would lose PostgreSQL's layout and the marks of operators.
-    let mut out = text.to_owned();
-    places.iter().rev().for_each(|[start, end]| out.replace_range(start..end, &quote_ident(to)));
-    Ok((!places.is_empty()).then_some(out))
+    let mut out = None;
+    for ([start, end], name) in places.into_iter().rev() {
+        if let Some(new) = replace(&name) {
+            out.get_or_insert_with(|| text.to_owned()).replace_range(start..end, &new);
+        }
+    }
+    Ok(out)
 }

@@ -70,6 +70,8 @@ mod users;
 mod view;
 mod view_rule;
 
+pub use alter_rename::with_columns_replaced;
+
 use std::mem::swap;
 
 use meridian_datum::Result;

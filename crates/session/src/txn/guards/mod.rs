@@ -41,6 +41,8 @@ pub(crate) struct Guards {
     earlier: Option<Box<Earlier>>,
     /// The client relies on a table's lock, so a replay must repeat every answer.
     pub(crate) has_table_locks: bool,
+    /// The tables of LOCK TABLE.
+    named: Vec<TableId>,
 }
 
 /// The claims and table locks of failed attempts. A retry takes them before anything else.
@@ -71,6 +73,10 @@ struct State {
     /// All table locks that were asked for, granted or not.
     asked: Vec<(Span, Locking)>,
     to_retake: Option<Earlier>,
+    /// `schema_change_locking` is `refuse`.
+    refuses_locks: bool,
+    /// The error of a lock that was refused for that reason. The store's errors cannot carry it.
+    refusal: Option<SqlError>,
 }
 
 impl State {
@@ -136,6 +142,8 @@ impl Txn {
             small: Vec::new(),
             asked: Vec::new(),
             to_retake: self.guards.earlier.as_deref().cloned(),
+            refuses_locks: false,
+            refusal: None,
         };
         let (store, notices, state) = (store.clone(), notices.clone(), Mutex::new(state));
         let guarded = Arc::new(Guarded { kv, store, notices, state, turn: Default::default() });
@@ -147,6 +155,7 @@ impl Txn {
     /// Ends an attempt, and remembers its claims and table locks for the next.
     pub(super) fn reset_guards(&mut self) {
         self.guards.has_table_locks = false;
+        self.guards.named.clear();
         let Some(guarded) = self.guards.current.take() else { return };
         let claims = self.draft().map(|draft| draft.claims().clone());
         let earlier = self.guards.earlier.get_or_insert_default();
@@ -166,13 +175,41 @@ impl Guards {
 
     /// `true` if the rows of a guarded table are locked.
     pub(crate) fn stop_writers(&self) -> bool {
-        let Some(guarded) = &self.current else { return false };
+        !self.locked_guards().is_empty()
+    }
+
+    /// The tables whose writers wait: for a guard, or for LOCK TABLE.
+    pub(crate) fn locked_tables(&self) -> Vec<TableId> {
+        [self.locked_guards(), self.named.clone()].concat()
+    }
+
+    /// Records a LOCK TABLE.
+    pub(crate) fn note_lock_table(&mut self, tables: &[TableRef]) {
+        self.has_table_locks = true;
+        self.named.extend(tables.iter().map(|table| table.id));
+    }
+
+    /// Makes the statement fail instead of locking a guarded table.
+    pub(crate) fn refuse_locks(&self, refuses: bool) {
+        if let Some(guarded) = &self.current {
+            let mut state = guarded.state.lock();
+            (state.refuses_locks, state.refusal) = (refuses, None);
+        }
+    }
+
+    /// The error of a statement that has failed for such a lock.
+    pub(crate) fn take_refusal(&self) -> Option<SqlError> {
+        self.current.as_ref()?.state.lock().refusal.take()
+    }
+
+    fn locked_guards(&self) -> Vec<TableId> {
+        let Some(guarded) = &self.current else { return Vec::new() };
         let state = guarded.state.lock();
-        let is_locked = |guard: &Guard| {
+        let is_locked = |guard: &&Guard| {
             let rows = row_span(&state.catalog, &guard.table);
             state.asked.iter().any(|(span, _)| *span == rows)
         };
-        state.guards.iter().any(is_locked)
+        state.guards.iter().filter(is_locked).map(|guard| guard.table.id).collect()
     }
 
     /// The number of guards, for [`Guards::restore`].
@@ -237,8 +274,10 @@ impl Guarded {
                 guard.unlocked.clone().filter(|rows| is_due(guard, rows)).map(|rows| (&guard.table, rows)),
             );
         }
-        if due.is_empty() {
-            return Ok(());
+        let Some((first, _)) = due.first() else { return Ok(()) };
+        if self.state.lock().refuses_locks {
+            self.state.lock().refusal = Some(refused(first));
+            return Err(KvError::LockNotAvailable);
         }
         for (table, rows) in &due {
             if self.lock(rows, Locking::SHARED).await? >= NOTICE_ROWS {
@@ -337,6 +376,13 @@ fn row_span(catalog: &CatalogSnapshot, table: &TableRef) -> Span {
     let root = std::iter::successors(Some(table), |table| catalog.table(table.interleave?.parent)).last();
     let root = root.unwrap_or(table);
     keys::index_span(keys::TableId::new(u64::from(root.storage.0)), keys::IndexId::PRIMARY)
+}
+
+fn refused(table: &TableDesc) -> SqlError {
+    let message = format!("the transaction would stop the writers of table \"{}\"", table.name);
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_detail("The transaction changes the table's schema, and reads rows.")
+        .with_hint("Commit the schema change by itself, or SET schema_change_locking = 'allow'.")
 }
 
 fn writers_wait(table: &TableDesc) -> SqlError {

@@ -168,6 +168,7 @@ impl Record {
             valid_from: self.valid_from,
             dropped_at: None,
             successor: None,
+            scaffold: None,
             notes: Default::default(),
             quiet_changes: 0,
             materialized: None,

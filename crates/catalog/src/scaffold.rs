@@ -1,0 +1,168 @@
+//! Scaffolds: the parts of a table that an open transaction block is building (docs/decisions/0117).
+//!
+//! A scaffold is the in-between state of an online change, committed outside the block. Its parts stand among the
+//! table's own, so writers maintain them like those of a lone statement. [`Scaffold`] lists them. Catalogs, backups and
+//! other schema changes see the table without them.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use meridian_keys::JobId;
+use prost::Message;
+
+use crate::descriptor::{IndexDesc, IndexState, TableDesc, TableRef};
+use crate::ids::{ColumnId, IndexId};
+use crate::snapshot::CatalogSnapshot;
+use crate::store::Descriptor;
+
+/// The parts of a table that belong to an open block.
+///
+/// Invariant: the parts only add to the table, and have no name that a user has chosen. The parent of a scaffold's
+/// foreign key has a scaffold too, which may be empty.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Scaffold {
+    /// The block's job.
+    pub job: JobId,
+    /// How many versions of the table the job has made.
+    pub versions: u64,
+    /// Hidden columns. Every row has their missing value.
+    pub columns: Vec<ColumnId>,
+    /// Columns that refuse NULL for the block's sake.
+    pub not_null: Vec<ColumnId>,
+    /// Write-only indexes.
+    pub indexes: Vec<IndexId>,
+    /// The indexes that may still lack entries.
+    pub unfilled: Vec<IndexId>,
+    /// The oids of checks and foreign keys.
+    pub constraints: Vec<u32>,
+    /// The table's successor is the block's.
+    pub has_successor: bool,
+}
+
+impl Scaffold {
+    /// A scaffold without parts.
+    pub fn new(job: JobId) -> Self {
+        ScaffoldRecord { job: job.get(), ..Default::default() }.scaffold()
+    }
+}
+
+impl TableDesc {
+    /// The job of the block that has a scaffold on the table.
+    pub fn scaffold_job(&self) -> Option<JobId> {
+        Some(self.scaffold.as_ref()?.job)
+    }
+
+    /// `true` for a hidden column of a scaffold.
+    pub fn is_scaffold_column(&self, id: ColumnId) -> bool {
+        self.scaffold.as_ref().is_some_and(|scaffold| scaffold.columns.contains(&id))
+    }
+
+    /// `true` for an index of a scaffold.
+    pub fn is_scaffold_index(&self, id: IndexId) -> bool {
+        self.scaffold.as_ref().is_some_and(|scaffold| scaffold.indexes.contains(&id))
+    }
+
+    /// `true` for a check or a foreign key of a scaffold.
+    pub fn is_scaffold_constraint(&self, oid: u32) -> bool {
+        self.scaffold.as_ref().is_some_and(|scaffold| scaffold.constraints.contains(&oid))
+    }
+
+    /// `true` if the index is public, or belongs to a scaffold and has the entries of all rows.
+    pub(crate) fn is_filled(&self, index: &IndexDesc) -> bool {
+        let is_ready = |s: &Scaffold| s.indexes.contains(&index.id) && !s.unfilled.contains(&index.id);
+        index.state == IndexState::Public || self.scaffold.as_deref().is_some_and(is_ready)
+    }
+
+    /// The table as it is without its scaffold, with the version that it would have. The numbers of the scaffold's
+    /// columns and indexes stay used up, because stored rows and entries may carry them.
+    pub fn without_scaffold(&self) -> TableDesc {
+        let mut table = self.clone();
+        let Some(scaffold) = table.scaffold.take() else { return table };
+        table.columns.retain(|column| !scaffold.columns.contains(&column.id));
+        for column in table.columns.iter_mut().filter(|column| scaffold.not_null.contains(&column.id)) {
+            column.refuses_null = false;
+        }
+        table.indexes.retain(|index| !scaffold.indexes.contains(&index.id));
+        table.checks.retain(|check| !scaffold.constraints.contains(&check.oid));
+        table.foreign_keys.retain(|key| !scaffold.constraints.contains(&key.oid));
+        table.successor.take_if(|_| scaffold.has_successor);
+        (table.version, table.quiet_changes) = (table.version - scaffold.versions, 0);
+        let mut notes = std::mem::take(&mut table.notes);
+        notes.retain(&table);
+        TableDesc { notes, ..table }
+    }
+}
+
+impl CatalogSnapshot {
+    /// The tables that have a scaffold of this job.
+    pub fn scaffolded_by(&self, job: JobId) -> impl Iterator<Item = &TableRef> {
+        let tables = self.scaffolded.iter().filter_map(|id| self.table(*id));
+        tables.filter(move |table| table.scaffold_job() == Some(job))
+    }
+
+    /// This catalog without scaffolds, or `None` if it has none. Never write rows by it.
+    pub fn without_scaffolds(&self) -> Option<Arc<CatalogSnapshot>> {
+        if self.scaffolded.is_empty() {
+            return None;
+        }
+        let Ok(plain) = self.derived.get_or_make((0, 0), || {
+            let bare = |table: &TableRef| {
+                let descriptor = Descriptor::Table(Box::new(table.without_scaffold()));
+                (table.id.0, Some(descriptor), self.shared_statistics(table.id))
+            };
+            let tables = self.scaffolded.iter().filter_map(|id| self.table(*id)).map(bare).collect();
+            let mut plain = self.changed(self.version(), self.read_at(), tables);
+            plain.recent.clone_from(&self.recent);
+            Ok::<_, Infallible>(plain)
+        });
+        Some(plain)
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ScaffoldRecord {
+    #[prost(uint64, tag = "1")]
+    job: u64,
+    #[prost(uint64, tag = "2")]
+    versions: u64,
+    #[prost(uint32, repeated, tag = "3")]
+    columns: Vec<u32>,
+    #[prost(uint32, repeated, tag = "4")]
+    not_null: Vec<u32>,
+    #[prost(uint32, repeated, tag = "5")]
+    indexes: Vec<u32>,
+    #[prost(uint32, repeated, tag = "6")]
+    unfilled: Vec<u32>,
+    #[prost(uint32, repeated, tag = "7")]
+    constraints: Vec<u32>,
+    #[prost(bool, tag = "8")]
+    has_successor: bool,
+}
+
+impl ScaffoldRecord {
+    pub(crate) fn of(scaffold: &Scaffold) -> Self {
+        ScaffoldRecord {
+            job: scaffold.job.get(),
+            versions: scaffold.versions,
+            columns: scaffold.columns.iter().map(|id| id.0).collect(),
+            not_null: scaffold.not_null.iter().map(|id| id.0).collect(),
+            indexes: scaffold.indexes.iter().map(|id| id.0).collect(),
+            unfilled: scaffold.unfilled.iter().map(|id| id.0).collect(),
+            constraints: scaffold.constraints.clone(),
+            has_successor: scaffold.has_successor,
+        }
+    }
+
+    pub(crate) fn scaffold(self) -> Scaffold {
+        Scaffold {
+            job: JobId::new(self.job),
+            versions: self.versions,
+            columns: self.columns.into_iter().map(ColumnId).collect(),
+            not_null: self.not_null.into_iter().map(ColumnId).collect(),
+            indexes: self.indexes.into_iter().map(IndexId).collect(),
+            unfilled: self.unfilled.into_iter().map(IndexId).collect(),
+            constraints: self.constraints,
+            has_successor: self.has_successor,
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Leaves out the work on rows whose outcome the committed catalog already proves.
+//!
+//! Constraints and indexes that a block drops stay in force for other sessions until it commits. So a block that has not
+//! written their tables can take them back without reading a row.
+
+use meridian_catalog::{ColumnId, ForeignKeyDesc, IndexDesc, IndexState, Matching, Part, TableDesc};
+
+use super::design::compare_alike;
+use super::method::Site;
+use crate::alter::Alteration;
+
+/// Takes needless validations and index builds out of a change of `before`, whose rows are the committed ones.
+pub(super) fn skip(site: &Site<'_>, before: &TableDesc, alteration: &mut Alteration) {
+    if alteration.rewrites {
+        return;
+    }
+    let stored = site.host.without_scaffold();
+    let Alteration { table, keys, new_indexes, .. } = alteration;
+    keys.retain(|oid| {
+        let key = table.foreign_keys.iter().find(|key| key.oid == *oid);
+        !key.is_some_and(|key| {
+            refers_to_nothing(&stored, table, key) || is_enforced(site, &stored, table, key)
+        })
+    });
+    new_indexes.retain(|id| {
+        let has_notes = table.notes.hints.keys().any(|(part, _)| *part == Part::Index(*id));
+        let is_dropped = |old: &&IndexDesc| before.index(old.id).is_none() && table.index(old.id).is_none();
+        let new = table.index(*id).filter(|new| !has_notes && (new.is_internal || new.unique));
+        let old = new
+            .and_then(|new| stored.indexes.iter().filter(is_dropped).find(|old| has_same_entries(old, new)));
+        let Some(old) = old else { return true };
+        table.indexes.iter_mut().filter(|new| new.id == *id).for_each(|new| new.id = old.id);
+        false
+    });
+}
+
+/// `true` if the key has columns that the block has added, and that are NULL in every row.
+fn refers_to_nothing(stored: &TableDesc, table: &TableDesc, key: &ForeignKeyDesc) -> bool {
+    let is_null = |id: &ColumnId| {
+        stored.columns.iter().all(|c| c.id != *id) && table.columns[table.ordinal(*id)].missing.is_none()
+    };
+    match key.matching {
+        Matching::Simple => key.columns.iter().any(is_null),
+        Matching::Full => key.columns.iter().all(is_null),
+    }
+}
+
+/// `true` if a valid, committed key asks the same of the same rows.
+fn is_enforced(site: &Site<'_>, stored: &TableDesc, table: &TableDesc, key: &ForeignKeyDesc) -> bool {
+    let is_same = |old: &ForeignKeyDesc| {
+        old.validated
+            && (old.parent, old.matching) == (key.parent, key.matching)
+            && (&old.columns, &old.referenced, &old.equalities)
+                == (&key.columns, &key.referenced, &key.equalities)
+    };
+    let parent = if key.parent == table.id {
+        Some(table)
+    } else {
+        site.statement.catalog.table(key.parent).map(|t| &**t)
+    };
+    let (Some(parent), Some(stored_parent)) = (parent, site.committed.table(key.parent)) else {
+        return false;
+    };
+    stored.foreign_keys.iter().any(is_same)
+        && site.is_unchanged(parent)
+        && compare_alike(stored, table, &key.columns)
+        && compare_alike(stored_parent, parent, &key.referenced)
+}
+
+fn has_same_entries(old: &IndexDesc, new: &IndexDesc) -> bool {
+    let is_plain = |i: &IndexDesc| {
+        i.predicate.is_none() && i.expressions.is_empty() && i.excluded.is_none() && i.near.is_none()
+    };
+    old.state == IndexState::Public
+        && is_plain(old)
+        && is_plain(new)
+        && (old.method, old.unique, old.nulls_equal, old.buckets)
+            == (new.method, new.unique, new.nulls_equal, new.buckets)
+        && (&old.columns, &old.storing) == (&new.columns, &new.storing)
+}
