@@ -1,6 +1,7 @@
 """Meridian as one process for each node, or as the demo."""
 
 import http.client
+import os
 import subprocess
 from pathlib import Path
 
@@ -14,34 +15,42 @@ SQL, HTTP, PEERS, TIME = 0, 10, 20, 30
 
 
 class Meridian(Group):
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, binary: str = BINARY) -> None:
         super().__init__()
-        self.port = port
+        self.port, self.binary = port, binary
+        self.size = 0
         self.urls: list[str] = []
 
     def at(self, kind: int, node: int) -> str:
         return f"127.0.0.1:{self.port + kind + node}"
 
     def start(self, nodes: int) -> None:
-        masters = [self.at(TIME, master) for master in range(3)]
-        for master in masters:
-            self.spawn(master, BINARY, "time-master", "--listen", master)
-        peers = ",".join(self.at(PEERS, node) for node in range(nodes))
+        self.size = nodes
+        for master in self.masters():
+            self.spawn(master, self.binary, "time-master", "--listen", master)
         for node in range(nodes):
-            self.spawn(f"node{node}", BINARY, "start", "--insecure", "--data", f"node{node}", "--join", peers,
-                       "--pg", self.at(SQL, node), "--http", self.at(HTTP, node), "--listen", self.at(PEERS, node),
-                       "--time-masters", ",".join(masters))
-        init = [BINARY, "init", "--host", self.at(PEERS, 0)]
+            self.start_node(node)
+        init = [self.binary, "init", "--host", self.at(PEERS, 0)]
         until("init", lambda: subprocess.run(init, capture_output=True, check=False).returncode == 0)
         self.await_nodes(nodes)
 
+    def masters(self) -> list[str]:
+        return [self.at(TIME, master) for master in range(3)]
+
+    def start_node(self, node: int, **variables: str) -> None:
+        """Also starts a node again that has ended. The variables are added to its environment."""
+        peers = ",".join(self.at(PEERS, peer) for peer in range(self.size))
+        self.spawn(f"node{node}", self.binary, "start", "--insecure", "--data", f"node{node}", "--join", peers,
+                   "--pg", self.at(SQL, node), "--http", self.at(HTTP, node), "--listen", self.at(PEERS, node),
+                   "--time-masters", ",".join(self.masters()), env=os.environ | variables)
+
     def start_world(self, nodes: int) -> None:
-        self.spawn("demo", BINARY, "demo", "--latency", "world", "--nodes", str(nodes), "--data", "demo",
+        self.spawn("demo", self.binary, "demo", "--latency", "world", "--nodes", str(nodes), "--data", "demo",
                    "--pg-port", str(self.port + SQL), "--http-port", str(self.port + HTTP))
         self.await_nodes(nodes)
 
     def demo(self, *command: str) -> None:
-        run(BINARY, "demo", *command, "--http-port", str(self.port + HTTP))
+        run(self.binary, "demo", *command, "--http-port", str(self.port + HTTP))
 
     def await_nodes(self, nodes: int) -> None:
         self.urls = [f"postgresql://root@{self.at(SQL, node)}/defaultdb" for node in range(nodes)]

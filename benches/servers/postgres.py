@@ -29,12 +29,12 @@ class Postgres(Group):
         self.tool("initdb", "-D", str(port), "-U", "root", "-A", "trust", "-E", "UTF8", "--locale=C")
         return self.serve(port, *settings)
 
-    def start_quorum(self, port: int) -> str:
+    def start_quorum(self, port: int, *settings: str) -> str:
         """A primary whose commits wait for one of two standbys."""
-        url = self.start(port, "synchronous_standby_names=ANY 1 (*)")
+        url = self.start(port, "synchronous_standby_names=ANY 1 (*)", *settings)
         for standby in (port + 1, port + 2):
             self.tool("pg_basebackup", "-D", str(standby), "-R", "-c", "fast", "-d", url)
-            self.serve(standby)
+            self.serve(standby, *settings)
         until("two standbys", lambda: sql(url, "SELECT count(*) = 2 FROM pg_stat_replication WHERE sync_state = 'quorum'"))
         return url
 
