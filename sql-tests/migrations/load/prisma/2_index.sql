@@ -1,0 +1,2 @@
+-- CreateIndex
+CREATE INDEX "orders_total_idx" ON "orders"("total");

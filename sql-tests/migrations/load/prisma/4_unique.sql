@@ -1,0 +1,2 @@
+-- CreateIndex
+CREATE UNIQUE INDEX "orders_code_key" ON "orders"("code");
