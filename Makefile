@@ -61,6 +61,8 @@ chaos: release
 	./sql-tests/differential dumps 1 40
 	./sql-tests/differential fuzz 3600
 	for seed in 1 2 3 4 5; do ./sql-tests/drills/operators $$seed 14 || exit; done
+	./sql-tests/drills/power --losses 30
+	./sql-tests/drills/blocks 1 500
 	./sql-tests/drills/growth
 	./sql-tests/drills/memory
 	./sql-tests/drills/streams 1 100
@@ -93,7 +95,8 @@ drills: release
 	./sql-tests/drills/console
 	./sql-tests/drills/upgrade "$$(./sql-tests/release-before)"
 
-# On demand: migration tools as they come, on a cluster and on PostgreSQL. Needs python3 with pip, and npm, and fetches the tools.
+# On demand: migration tools as they come, on a cluster and on PostgreSQL, also under load. Needs python3 with pip, and
+# npm, and fetches the tools.
 migrations: release
 	./sql-tests/migrations/run
 

@@ -1,0 +1,176 @@
+"""One migration beside three writers, step by step, and the rules for what each session may be told."""
+
+import time
+from collections.abc import Callable, Iterator
+from random import Random
+
+import psycopg
+import statements
+from replay import Database, reset, schema_of
+from sessions import LOST, SUCCESS, Session, Statement, Transaction
+
+# The other sessions go on if a statement takes longer than this.
+PATIENCE_SECONDS = 0.04
+ENDINGS = ["commit"] * 7 + ["rollback", "cancel", "terminate"]
+DEADLOCK, SERIALIZATION = "40P01", "40001"
+
+
+def migration(random: Random, oracle: Database, schema: list[str]) -> list[str]:
+    """Statements that PostgreSQL runs one after the other without an error."""
+    reset(oracle, schema)
+    chosen: list[str] = []
+    wanted = random.randint(1, 5)
+    with oracle.transaction(force_rollback=True):
+        while wanted:
+            recipe = statements.change(random)
+            if random.random() < 0.12:
+                recipe = ["SAVEPOINT s", *recipe, "ROLLBACK TO s"]
+            try:
+                with oracle.transaction():
+                    oracle.execute(";".join(recipe))
+            except psycopg.Error:
+                continue
+            chosen += recipe
+            wanted -= 1
+    return chosen
+
+
+class Play:
+    """The migration runs at the last URL. `kill` ends that node and starts it again."""
+
+    def __init__(self, random: Random, urls: list[str], kill: Callable[[], None] | None) -> None:
+        self.random, self.kill = random, kill
+        self.ending = "kill" if kill else random.choice(ENDINGS)
+        self.observer = psycopg.connect(urls[0], autocommit=True, prepare_threshold=None)
+        self.old_schema = schema_of(self.observer)
+        self.tool = Session(urls[-1])
+        self.writers = [Session(random.choice(urls[:-1] if kill else urls)) for _ in range(statements.OWNERS - 1)]
+        self.levels = [random.choice(statements.LEVELS) for _ in self.writers]
+        for writer, level in zip(self.writers, self.levels, strict=True):
+            writer.db.execute(f"SET default_transaction_isolation = '{level}'")
+        self.block = Transaction("migration")
+        self.tool.transactions.append(self.block)
+        self.faults: list[str] = []
+
+    def step_of_a_writer(self, owner: int, may_begin: bool = True) -> None:
+        writer = self.writers[owner]
+        if writer.is_busy():
+            return
+        if writer.has_failed():
+            writer.send("ROLLBACK")
+        elif writer.is_in_block():
+            sent = [statement.text for statement in writer.transactions[-1].statements]
+            if sent[-1].startswith("INSERT INTO done"):
+                writer.send("COMMIT")
+            elif len(sent) > 4 or not may_begin or self.random.random() < 0.2:
+                # Every transaction that commits writes, and so has a timestamp.
+                writer.send(f"INSERT INTO done VALUES ('{writer.transactions[-1].name}')")
+            elif self.random.random() < 0.15:
+                writer.send("ROLLBACK TO s" if "SAVEPOINT s" in sent else "SAVEPOINT s")
+            else:
+                writer.send(statements.request(self.random, owner))
+        elif may_begin:
+            writer.transactions.append(Transaction(f"writer {owner}.{len(writer.transactions)}"))
+            writer.send("BEGIN" if self.random.random() < 0.6 else statements.request(self.random, owner))
+        writer.is_busy(PATIENCE_SECONDS)
+
+    def others_write(self, most: int = 4) -> None:
+        for _ in range(self.random.randint(0, most)):
+            self.step_of_a_writer(self.random.randrange(len(self.writers)))
+
+    def await_tool(self) -> None:
+        """Writers go on, and end their transactions if the tool waits for long."""
+        steps = 0
+        while self.tool.is_busy(PATIENCE_SECONDS):
+            steps += 1
+            self.step_of_a_writer(self.random.randrange(len(self.writers)), may_begin=steps < 12)
+
+    def interrupt(self, process: int) -> None:
+        time.sleep(self.random.random() ** 2 * 0.3)
+        if self.kill:
+            self.kill()
+        else:
+            self.observer.execute(f"SELECT pg_{self.ending}_backend({process})")
+
+    def run(self, changes: list[str]) -> None:
+        process = self.tool.db.execute("SELECT pg_backend_pid()").fetchall()[0][0]
+        begin = f"BEGIN ISOLATION LEVEL {self.random.choice(statements.LEVELS)}"
+        steps = [begin, *changes, "INSERT INTO done VALUES ('migration')"]
+        steps.append("ROLLBACK" if self.ending == "rollback" else "COMMIT")
+        interrupted = self.random.randrange(1, len(steps)) if self.ending in ("cancel", "terminate", "kill") else None
+        self.others_write(8)
+        for number, text in enumerate(steps):
+            if self.tool.db.broken:
+                break
+            if (seen := schema_of(self.observer)) != self.old_schema:
+                self.faults.append(f"M-3: before {text}, others see {seen ^ self.old_schema}")
+            has_failed = self.tool.has_failed()
+            if text == "COMMIT" and not self.may_lock():
+                self.check_that_writers_go_on()
+            self.tool.send("ROLLBACK" if has_failed else text)
+            if number == interrupted:
+                self.interrupt(process)
+            self.await_tool()
+            if has_failed:
+                break
+            self.others_write()
+        self.others_write(8)
+        while any(writer.is_busy() or writer.is_in_block() for writer in self.writers):
+            self.step_of_a_writer(self.random.randrange(len(self.writers)), may_begin=False)
+        self.block.is_committed = bool(self.observer.execute("SELECT FROM done WHERE name = 'migration'").fetchall())
+
+    def close(self) -> None:
+        for session in (self.tool, *self.writers):
+            session.db.close()
+        self.observer.close()
+
+    def committed_writers(self) -> list[Transaction]:
+        return [each for writer in self.writers for each in writer.transactions if each.is_committed]
+
+    def wrong_errors(self) -> Iterator[str]:
+        for statement in self.block.statements:
+            allowed = [SUCCESS, DEADLOCK, *{"cancel": ["57014"], "terminate": ["57P01", LOST]}.get(self.ending, [])]
+            # Writers may have added rows that the change can't take.
+            if not self.kill and statement.state not in allowed and not statement.state.startswith("23"):
+                yield f"the migration gets {statement.state} at {statement.text}"
+        for writer, level in zip(self.writers, self.levels, strict=True):
+            for transaction in writer.transactions:
+                for statement in transaction.statements:
+                    if rule := self.rule_against(statement, transaction, level):
+                        yield f"{rule}: a writer at {level} gets {statement.state} at {statement.text}"
+
+    def rule_against(self, statement: Statement, transaction: Transaction, level: str) -> str | None:
+        is_after_commit = self.block.is_committed and (statement.answered or 0) > self.block.statements[-1].sent
+        if statement.state.startswith("23"):
+            is_new = statement.constraint in statements.NEW_CONSTRAINTS or statement.state == "23502"
+            return "M-3" if is_new and not is_after_commit else None
+        if statement.state == SERIALIZATION:
+            may_not_fit = any(statements.ODD in each.text for each in transaction.statements)
+            return "M-2" if level == "READ COMMITTED" and not (self.kill or may_not_fit or self.may_lock()) else None
+        return None if statement.state in (SUCCESS, DEADLOCK) else "M-2"
+
+    def may_lock(self) -> bool:
+        """Whether the block has copied rows, or has been told that writers will wait."""
+        copies = ("UPDATE t SET x", "UPDATE t SET y", "INSERT INTO c")
+        has_copied = any(each.text.startswith(copies) for each in self.block.statements)
+        return has_copied or any("wait" in notice for notice in self.tool.notices)
+
+    def check_that_writers_go_on(self) -> None:
+        """The locks of a block stay until its end, so this does not depend on the speed of the machine."""
+        try:
+            with self.observer.transaction(force_rollback=True):
+                self.observer.execute("SET LOCAL lock_timeout = '10s'")
+                self.observer.execute(f"UPDATE t SET b = b WHERE id = {statements.ROWS}")
+        except psycopg.errors.LockNotAvailable:
+            self.faults.append("the block stops writers, and has not said so")
+
+    def history(self) -> Iterator[str]:
+        events = []
+        for session in (self.tool, *self.writers):
+            for each in session.transactions:
+                for statement in each.statements:
+                    end = f" at {each.timestamp}" if statement is each.statements[-1] and each.timestamp else ""
+                    events.append((statement, f"{each.name}: {statement.text} -> {statement.answer}{end}"))
+        for statement, line in sorted(events, key=lambda event: event[0].sent):
+            yield f"{statement.sent}..{statement.answered} {line}"
+        yield f"the writers' levels are {self.levels}, and the migration's notices {self.tool.notices}"
