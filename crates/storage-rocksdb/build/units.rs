@@ -34,6 +34,7 @@ const LEFT_OUT: &[&str] = &[
 ];
 
 const CRC32C: &str = "util/crc32c.cc";
+const CRC32C_ARM: &str = "util/crc32c_arm64.cc";
 
 /// One run of the compiler.
 #[derive(Hash)]
@@ -53,12 +54,16 @@ impl Unit {
 /// The units for a processor architecture, in the order in which they are linked. `sources` is the folder of
 /// `librocksdb-sys`.
 pub(crate) fn of(sources: &Path, architecture: &str) -> Result<Vec<Unit>> {
-    let chooses_crc32c = architecture == "x86_64";
+    let (crc32c, own_files): (Vec<Unit>, &[&str]) = match architecture {
+        "x86_64" => (crc32c_units().into(), &[CRC32C]),
+        "aarch64" => (vec![arm_crc32c_unit()], &[CRC32C, CRC32C_ARM]),
+        _ => (Vec::new(), &[]),
+    };
     let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
     let files: Vec<&str> = list
         .split_whitespace()
         .filter(|file| !LEFT_OUT.iter().any(|part| file.starts_with(part)))
-        .filter(|file| !(chooses_crc32c && *file == CRC32C))
+        .filter(|file| !own_files.contains(file))
         // RocksDB's own build generates this file. The crate ships it beside the sources.
         .map(|file| if file == "util/build_version.cc" { "build_version.cc" } else { file })
         .collect();
@@ -71,10 +76,8 @@ pub(crate) fn of(sources: &Path, architecture: &str) -> Result<Vec<Unit>> {
             flags: &[],
         })
         .collect();
-    if chooses_crc32c {
-        // These come last: the linker keeps the first copy of an inline function, which any processor can then run.
-        units.extend(crc32c_units());
-    }
+    // These come last: the linker keeps the first copy of an inline function, which any processor can then run.
+    units.extend(crc32c);
     Ok(units)
 }
 
@@ -92,4 +95,13 @@ fn crc32c_units() -> [Unit; 4] {
         variant("crc32c_sse42", &["-msse4.2"]),
         variant("crc32c_pclmul", &["-msse4.2", "-mpclmul"]),
     ]
+}
+
+/// On ARM, RocksDB asks the kernel for the processor's instructions, if it was compiled with them and with `getauxval`.
+fn arm_crc32c_unit() -> Unit {
+    Unit {
+        name: "crc32c".to_owned(),
+        text: format!("#include \"{CRC32C}\"\n#include \"{CRC32C_ARM}\"\n"),
+        flags: &["-march=armv8-a+crc+crypto", "-DROCKSDB_AUXV_GETAUXVAL_PRESENT"],
+    }
 }
