@@ -216,6 +216,8 @@ pub struct ClockInfo {
     pub parts: Option<EpsilonInfo>,
     /// How often what the masters agreed on contradicted what they had agreed on before.
     pub drift_faults: u64,
+    /// Whether it notices a live migration of its machine; `None` if the node does not say.
+    pub detects_migrations: Option<bool>,
     /// What it hears.
     pub sources: Vec<ClockSourceInfo>,
 }

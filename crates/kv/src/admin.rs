@@ -485,6 +485,7 @@ impl Cluster for ClusterAdmin {
             unsure: "node is unreachable".into(),
             parts: None,
             drift_faults: 0,
+            detects_migrations: None,
             sources: Vec::new(),
         };
         Ok(nodes

@@ -136,6 +136,8 @@ pub struct ClockStatus {
     /// How often what the masters agreed on contradicted what they had agreed on before: a step of the clock, or a drift
     /// beyond the bound.
     pub drift_faults: u64,
+    /// Whether it notices a live migration of its machine; `None` if the node does not say.
+    pub detects_migrations: Option<bool>,
     /// What it hears.
     pub sources: Vec<ClockSourceStatus>,
 }

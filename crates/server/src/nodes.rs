@@ -164,6 +164,7 @@ impl NodeAdmin for PeerNodes {
                 drift_ns: p.drift_ns,
             }),
             drift_faults: clock.drift_faults,
+            detects_migrations: clock.detects_migrations,
             sources: clock.sources.into_iter().map(source).collect(),
         })
     }

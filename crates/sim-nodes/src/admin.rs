@@ -120,6 +120,7 @@ impl NodeAdmin for WorldAdmin {
                     unsure: status.unsure,
                     parts: None,
                     drift_faults: status.drift_faults,
+                    detects_migrations: None,
                     sources: Vec::new(),
                 }
             })

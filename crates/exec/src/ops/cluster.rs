@@ -106,7 +106,7 @@ fn clock_rows(c: ClockInfo) -> Vec<Vec<Datum>> {
         Some(parts) => vec![int(parts.masters_ns), int(parts.network_ns), int(parts.drift_ns)],
         None => vec![Datum::Null; 3],
     };
-    tail.push(int(c.drift_faults));
+    tail.extend([int(c.drift_faults), c.detects_migrations.into()]);
     if c.sources.is_empty() {
         head.extend(vec![Datum::Null; 9]);
         head.extend(tail);

@@ -109,6 +109,7 @@ impl Cluster for MemoryKv {
             unsure: String::new(),
             parts: Some(EpsilonInfo::default()),
             drift_faults: 0,
+            detects_migrations: None,
             sources: Vec::new(),
         }])
     }

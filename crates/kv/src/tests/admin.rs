@@ -96,7 +96,15 @@ impl NodeAdmin for Nodes {
     async fn clock(&self, node: NodeId) -> Result<ClockInfo, KvError> {
         self.check(node)?;
         let (unsure, sources) = (String::new(), Vec::new());
-        Ok(ClockInfo { node, interval: None, unsure, parts: None, drift_faults: 0, sources })
+        Ok(ClockInfo {
+            node,
+            interval: None,
+            unsure,
+            parts: None,
+            drift_faults: 0,
+            detects_migrations: None,
+            sources,
+        })
     }
 
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {

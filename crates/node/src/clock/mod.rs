@@ -308,7 +308,7 @@ impl NodeClock {
     pub fn status(&self) -> ClockStatus {
         let Some(disciplined) = &self.disciplined else {
             let interval = self.now().tt.map(|tt| (tt.earliest(), tt.latest()));
-            return ClockStatus { interval, ..ClockStatus::default() };
+            return ClockStatus { interval, detects_migrations: Some(false), ..ClockStatus::default() };
         };
         let clock = disciplined.lock();
         let status = clock.status(self.oscillator.now());
@@ -322,6 +322,7 @@ impl NodeClock {
             unsure: unsure.unwrap_or_default(),
             parts: parts(&status),
             drift_faults: status.drift_faults,
+            detects_migrations: Some(oscillator::detects_migrations()),
             sources,
         }
     }

@@ -164,6 +164,7 @@ impl From<ClockStatus> for proto::Clock {
                 drift_ns: p.drift_ns,
             }),
             drift_faults: c.drift_faults,
+            detects_migrations: c.detects_migrations,
         }
     }
 }
@@ -182,7 +183,14 @@ impl TryFrom<proto::Clock> for ClockStatus {
             drift_ns: p.drift_ns,
         });
         let (drift_faults, sources) = (c.drift_faults, each(c.sources));
-        Ok(ClockStatus { interval, unsure: c.unsure, parts, drift_faults, sources })
+        Ok(ClockStatus {
+            interval,
+            unsure: c.unsure,
+            parts,
+            drift_faults,
+            detects_migrations: c.detects_migrations,
+            sources,
+        })
     }
 }
 
