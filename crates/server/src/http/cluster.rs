@@ -132,6 +132,20 @@ fn shard_row(replica: &ReplicaStatus) -> Value {
     })
 }
 
+/// Cuts the bounds of shards behind their table and index, for a reader without a login. The rest are values of rows.
+pub(super) fn hide_key_values(shards: &mut Value) {
+    for shard in shards.as_array_mut().into_iter().flatten() {
+        for side in ["start", "end"] {
+            let Value::String(path) = &mut shard[side] else { continue };
+            let is_of_table = path.trim_start_matches('/').starts_with(|c: char| c.is_ascii_digit());
+            let cut = path.match_indices('/').nth(if is_of_table { 2 } else { 1 }).map(|(at, _)| at + 1);
+            if let Some(cut) = cut.filter(|cut| *cut < path.len()) {
+                path.replace_range(cut.., "...");
+            }
+        }
+    }
+}
+
 /// Free space below which an operator is told, unless it is a tenth of the disk and more.
 const FREE_BYTES_LOW: u64 = 32 << 30;
 
@@ -246,6 +260,22 @@ pub(super) mod tests {
                 .then(|| NodeStatus { replicas: vec![led_by_one(voters)], ..NodeStatus::default() }),
         };
         view(&(1..=nodes).map(seen).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn bounds_without_a_login_name_no_value() {
+        let mut shards = json!([
+            { "start": "/raw/", "end": "/meta/300/1/\"ann\"" },
+            { "start": "/300/1", "end": "/300/1/\"ann\"/7" },
+            { "start": "/system/Role(\"ann\")", "end": null },
+        ]);
+        hide_key_values(&mut shards);
+        let hidden = json!([
+            { "start": "/raw/", "end": "/meta/..." },
+            { "start": "/300/1", "end": "/300/1/..." },
+            { "start": "/system/...", "end": null },
+        ]);
+        assert_eq!(shards, hidden);
     }
 
     #[test]

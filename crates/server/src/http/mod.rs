@@ -176,12 +176,14 @@ async fn cluster_view(
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
 ) -> Response {
-    if pages.logins.asks_always()
-        && let Err(refusal) = pages.logins.admit(&peer, &headers, pages.sessions.get()).await
-    {
-        return refusal;
-    }
+    let is_known = match pages.logins.admit(&peer, &headers, pages.sessions.get()).await {
+        Err(refusal) if pages.logins.asks_always() => return refusal,
+        admitted => admitted.is_ok(),
+    };
     let mut view = cluster::view(&pages.peers.all_statuses(Span::ALL).await);
+    if !is_known {
+        cluster::hide_key_values(&mut view["shards"]);
+    }
     if let Some(site) = SiteSeen::of(&pages.site) {
         view["site"] = site.json();
         if let Some(alerts) = view["alerts"].as_array_mut() {
@@ -201,13 +203,18 @@ async fn node_view(
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
 ) -> Response {
-    if pages.logins.asks_always()
-        && let Err(refusal) = pages.logins.admit(&peer, &headers, pages.sessions.get()).await
-    {
-        return refusal;
-    }
+    let is_known = match pages.logins.admit(&peer, &headers, pages.sessions.get()).await {
+        Err(refusal) if pages.logins.asks_always() => return refusal,
+        admitted => admitted.is_ok(),
+    };
     match pages.peers.local_status().await {
-        Ok(status) => Json(cluster::node(&status)).into_response(),
+        Ok(status) => {
+            let mut view = cluster::node(&status);
+            if !is_known {
+                cluster::hide_key_values(&mut view["replicas"]);
+            }
+            Json(view).into_response()
+        }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
     }
 }
