@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use meridian_catalog::{CatalogSnapshot, CatalogStore};
+use meridian_keys::SystemKey;
 use meridian_kv::Gateway;
 use meridian_kv_api::{Kv, KvError, ReadBound, ReadOnlyOptions};
-use meridian_schema::stored::{StoredRows, TextRow, public_spans};
+use meridian_schema::stored::{StoredRows, TextRow, public_spans, table_change};
 use meridian_site::{Describe, NamedSpan, SqlLayer};
 use meridian_types::{KeyVersion, Timestamp};
 use serde_json::{Map, Value};
@@ -47,7 +48,12 @@ impl SqlLayer for StoredSql {
     async fn describer(&self, after: Timestamp, until: Timestamp) -> Result<Box<dyn Describe>, KvError> {
         let moments = CatalogStore::moments(&self.gateway, after, until).await.map_err(kv_error)?;
         let moments = moments.into_iter().chain([after]).collect();
-        Ok(Box::new(Describer { gateway: self.gateway.clone(), moments, catalogs: BTreeMap::new() }))
+        Ok(Box::new(Describer {
+            gateway: self.gateway.clone(),
+            moments,
+            catalogs: BTreeMap::new(),
+            around: None,
+        }))
     }
 
     async fn tentative_writes(&self) -> Result<Vec<Value>, KvError> {
@@ -81,11 +87,43 @@ struct Describer {
     /// Rows from each of these timestamps on belong to the catalog that is in force just after it.
     moments: BTreeSet<Timestamp>,
     catalogs: BTreeMap<Timestamp, StoredRows>,
+    /// The timestamp of the last descriptor, and the stored catalogs before and after its commit.
+    around: Option<(Timestamp, [CatalogSnapshot; 2])>,
+}
+
+impl Describer {
+    async fn stored_catalog(&self, at: Timestamp) -> Result<CatalogSnapshot, KvError> {
+        let options = ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false };
+        CatalogStore::load(&*self.gateway.begin_read_only(options)).await.map_err(kv_error)
+    }
+
+    /// Names the table of a descriptor, and its change.
+    async fn schema_change(&mut self, id: u32, at: Timestamp) -> Result<Option<Map<String, Value>>, KvError> {
+        if self.around.as_ref().is_none_or(|(known, _)| *known != at) {
+            let before = match self.stored_catalog(at.prev()).await {
+                // The descriptor is still worth its bytes.
+                Err(KvError::SnapshotTooOld { .. }) => return Ok(None),
+                before => before?,
+            };
+            self.around = Some((at, [before, self.stored_catalog(at).await?]));
+        }
+        let change = self.around.as_ref().and_then(|(_, [before, after])| table_change(before, after, id));
+        Ok(change.map(|(table, change)| {
+            Map::from_iter([
+                ("table".to_owned(), Value::from(table)),
+                ("schema_change".to_owned(), Value::from(change)),
+            ])
+        }))
+    }
 }
 
 #[async_trait]
 impl Describe for Describer {
     async fn describe(&mut self, version: &KeyVersion) -> Result<Option<Map<String, Value>>, KvError> {
+        if let Ok(SystemKey::Descriptor(id)) = SystemKey::decode(version.key.as_bytes()) {
+            let Ok(id) = u32::try_from(id.get()) else { return Ok(None) };
+            return self.schema_change(id, version.at).await;
+        }
         let moment = self.moments.range(..=version.at).next_back().or(self.moments.first());
         let moment = moment.copied().unwrap_or(version.at);
         if !self.catalogs.contains_key(&moment) {

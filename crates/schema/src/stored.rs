@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{CatalogSnapshot, IndexState, TableDesc, TableRef, quote_ident};
+use meridian_catalog::{CatalogSnapshot, IndexState, TableDesc, TableId, TableRef, quote_ident};
 use meridian_datum::{Datum, EvalContext, Result, to_text};
 use meridian_exec::for_schema::inline_page;
 use meridian_exec::sql_error;
@@ -54,6 +54,28 @@ pub struct TextRow {
     pub table: String,
     /// Names and values. A deletion has those of the deleted row, if there was one.
     pub columns: Vec<(String, Option<String>)>,
+}
+
+/// The name of the table with this id, and what a commit has done to it: `create`, `drop`, `truncate` or `alter`.
+pub fn table_change(
+    before: &CatalogSnapshot,
+    after: &CatalogSnapshot,
+    id: u32,
+) -> Option<(String, &'static str)> {
+    Some(match (before.table(TableId(id)), after.table(TableId(id))) {
+        (None, None) => return None,
+        (None, Some(new)) => (full_name(after, new), "create"),
+        (Some(old), None) => (full_name(before, old), "drop"),
+        (Some(old), Some(new)) => {
+            // A rewrite takes a new storage too, but brings its rows along.
+            let is_rewritten =
+                old.successor.is_some() || old.columns != new.columns || old.primary != new.primary;
+            (
+                full_name(after, new),
+                if old.storage != new.storage && !is_rewritten { "truncate" } else { "alter" },
+            )
+        }
+    })
 }
 
 /// Decodes rows of any table of one catalog.

@@ -110,3 +110,19 @@ async fn a_job_checks_a_new_column_with_its_collation() {
     run(&mut session, "ALTER TABLE t ADD c text COLLATE \"de-x-icu\" DEFAULT 'ä' CHECK (c < 'b')").await;
     assert_eq!(long_changes(&world).await, 1);
 }
+
+#[tokio::test]
+async fn a_lost_change_of_a_table_is_named() {
+    let world = World::new().await;
+    let mut session = with_table(&world, 1200).await;
+    let id = jobs::table(&world, "t").await.id.0;
+    for (sql, expected) in
+        [("TRUNCATE t", "truncate"), ("ALTER TABLE t ADD c int", "alter"), ("DROP TABLE t", "drop")]
+    {
+        let before = world.factory.shared.catalog.latest();
+        run(&mut session, sql).await;
+        let change =
+            meridian_schema::stored::table_change(&before, &world.factory.shared.catalog.latest(), id);
+        assert_eq!(change, Some(("defaultdb.public.t".to_owned(), expected)));
+    }
+}

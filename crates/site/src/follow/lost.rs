@@ -77,10 +77,10 @@ async fn write_files(
             if version.at <= cut || is_derived(version.key.as_bytes()) {
                 continue;
             }
-            let row = match is_system_key(version.key.as_bytes()) {
-                true => None,
-                false => describer.describe(version).await?,
-            };
+            let key = version.key.as_bytes();
+            let is_described =
+                !is_system_key(key) || matches!(SystemKey::decode(key), Ok(SystemKey::Descriptor(_)));
+            let row = if is_described { describer.describe(version).await? } else { None };
             if text.len() >= FILE_BYTES {
                 lost.put(site, url, stem, std::mem::take(&mut text)).await?;
             }
@@ -128,7 +128,7 @@ fn is_derived(key: &[u8]) -> bool {
 fn line(version: &KeyVersion, row: Option<Map<String, Value>>) -> Value {
     let key = version.key.as_bytes();
     let is_secret = matches!(SystemKey::decode(key), Ok(SystemKey::Role(_) | SystemKey::Subscription { .. }));
-    let stored = version.value.as_ref().filter(|_| row.is_none() && !is_secret);
+    let stored = version.value.as_ref().filter(|_| (row.is_none() || is_system_key(key)) && !is_secret);
     let mut fields = row.unwrap_or_default();
     fields.insert("at".into(), version.at.to_string().into());
     fields.insert("change".into(), if version.value.is_some() { "write" } else { "delete" }.into());
