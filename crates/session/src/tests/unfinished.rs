@@ -135,3 +135,35 @@ async fn an_index_stays_if_an_event_trigger_refuses_its_concurrent_drop() {
     run(&mut s, "drop index concurrently c_p_idx").await;
     assert!(run_block(&mut s, "select 'c_p_idx'::regclass").await.contains("42P01"));
 }
+
+#[tokio::test]
+async fn a_domain_is_nullable_until_its_columns_are_checked() {
+    let (world, mut s) = world().await;
+    run(
+        &mut s,
+        "reset lock_timeout; create domain d as int; create table v (x d); insert into v values (null)",
+    )
+    .await;
+    let state =
+        "select typnotnull, (select count(*) from pg_constraint where contypid = t.oid and not convalidated)
+        from pg_type t where typname = 'd'";
+    let mut altering = world.session().await;
+    let mut alter = Box::pin(run_block(&mut altering, "alter domain d set not null"));
+    let before = run(&mut s, state).await;
+    let catalog = &world.factory.shared.catalog;
+    let version = catalog.latest().version();
+    while catalog.latest().version() == version {
+        assert!(futures::poll!(&mut alter).is_pending());
+        tokio::task::yield_now().await;
+    }
+    // The statement stops after its first step, as if its node had died.
+    drop(alter);
+    let between = run(&mut s, state).await;
+    assert!(before.contains("f | 0") && between.contains("f | 1"), "{before}{between}");
+    assert!(run_block(&mut s, "insert into v values (null)").await.contains("ERROR 23514"));
+    assert!(run_block(&mut s, "alter domain d set not null").await.contains("ERROR 23502"));
+    assert_eq!(run(&mut s, state).await, before);
+    run(&mut s, "delete from v").await;
+    run(&mut s, "alter domain d set not null").await;
+    assert!(run(&mut s, state).await.contains("t | 0"));
+}
