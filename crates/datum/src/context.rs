@@ -37,6 +37,18 @@ pub trait Budget: std::fmt::Debug + Send + Sync {
     fn limit(&self) -> usize;
 }
 
+/// The catalog, for the text of `regclass` and its like within arrays and rows.
+pub trait ObjectNames: std::fmt::Debug + Send + Sync {
+    /// The name of an object, or else its number.
+    fn name(&self, oid: u32, ty: &crate::DataType) -> String;
+
+    /// The object that a text names.
+    ///
+    /// # Errors
+    /// There is none.
+    fn oid(&self, name: &str, ty: &crate::DataType) -> crate::Result<u32>;
+}
+
 /// An input of a statement besides its text, its parameters, the catalog and stored rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Input<'a> {
@@ -89,6 +101,8 @@ pub struct EvalContext {
     pub row_ids: Option<Arc<AtomicU64>>,
     /// The running statement's limits; `None` where there is no statement.
     pub budget: Option<Arc<dyn Budget>>,
+    /// `None` where there is no statement. Objects then have numbers for names.
+    pub names: Option<Arc<dyn ObjectNames>>,
     /// `Some` while the statement's result may be cached.
     pub observer: Option<Arc<dyn Observer>>,
     has_told_time: AtomicBool,
@@ -178,6 +192,7 @@ impl EvalContext {
             key: SecretKey::of_seed(seed, 0),
             row_ids: None,
             budget: None,
+            names: None,
             observer: None,
             has_told_time: AtomicBool::new(false),
             secrets: AtomicU64::new(0),
@@ -213,6 +228,7 @@ impl EvalContext {
             key,
             row_ids: self.row_ids.clone(),
             budget: self.budget.clone(),
+            names: self.names.clone(),
             observer: self.observer.clone(),
             has_told_time: AtomicBool::new(false),
             secrets: AtomicU64::new(0),

@@ -38,7 +38,7 @@ pub use array::{ArrayValue, Dimension};
 pub use cast::{CastContext, can_cast, cast, cast_column};
 pub use column::{Batch, Column, IntKind, Nulls, TextVector, TypeTable, Vector};
 pub use context::Budget;
-pub use context::{Clock, EvalContext, Input, Observer, SecretKey};
+pub use context::{Clock, EvalContext, Input, ObjectNames, Observer, SecretKey};
 pub use date_style::{DateFormat, DateOrder, DateStyle};
 pub use datum::Datum;
 pub use decimal::Decimal;

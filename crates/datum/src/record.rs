@@ -25,7 +25,10 @@ impl RecordValue {
     /// A row that knows the name and the type of each field.
     pub fn described(values: Vec<Datum>, fields: &[(Arc<str>, DataType)]) -> RecordValue {
         let field = |(name, ty): &(Arc<str>, DataType)| Field::new(&**name, ty.of_values());
-        let ty = DataType::record_of(fields.iter().map(field).collect());
+        RecordValue::of_type(values, DataType::record_of(fields.iter().map(field).collect()))
+    }
+
+    pub(crate) fn of_type(values: Vec<Datum>, ty: DataType) -> RecordValue {
         RecordValue(Form::Described(Arc::new((values, ty))))
     }
 

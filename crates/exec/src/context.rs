@@ -117,9 +117,7 @@ impl Statement {
 
     /// Prepares an execution of `planned`. Nothing is read yet.
     pub fn new(planned: Arc<PlannedStatement>, mut env: Environment) -> Self {
-        env.eval.budget.get_or_insert_with(|| {
-            Arc::new(crate::memory::Limits { memory: env.memory.clone(), cancel: env.cancel.clone() })
-        });
+        env.lend();
         let ctes = planned.ctes.iter().map(|_| OnceCell::new()).collect();
         Statement {
             planned,

@@ -58,6 +58,7 @@ mod kv_error;
 mod large;
 pub mod large_object;
 mod later_formats;
+mod lent;
 mod locking;
 mod majority;
 mod memory;

@@ -227,6 +227,12 @@ impl DdlServices {
             changes.push(CatalogChange::ReplaceTable(Box::new(next)));
             parts = others;
         }
+        let is_dropped = |schema: &SchemaId| dropped.schemas.contains(schema);
+        for database in catalog.databases().filter(|d| d.notes.extensions.values().any(is_dropped)) {
+            let mut notes = database.notes.clone();
+            notes.extensions.retain(|_, schema| !is_dropped(schema));
+            changes.extend(catalog.annotated(database.id.into(), notes));
+        }
         changes.extend(dropped.schemas.iter().copied().map(CatalogChange::DropSchema));
         Ok(changes)
     }

@@ -10,7 +10,9 @@ use super::{CatalogFunction, Scope, quote_ident};
 use crate::descriptor::TableDesc;
 use crate::ids::{ObjectId, TableId};
 use crate::notes::Part;
-use crate::object::{ColumnList, Materialized, Object, Piece, Side, Sql, ViewDesc, pieces};
+use crate::object::{
+    ColumnList, Listed, Materialized, Object, Piece, Side, Sql, ViewDesc, pieces, unique_names,
+};
 use crate::objects::{self, RelationRef, derived_oid};
 
 /// The oid of the rule that PostgreSQL would have behind a view.
@@ -73,6 +75,24 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
     let mut is_qualifier = false;
     let pieces = pieces(&sql.text);
     let aliases = JoinAliases::of(sql, &pieces, scope.snapshot);
+    let object = |number: usize| sql.refs.get(number).copied();
+    let own_name = |id, name: &str| aliases.name(id, name).to_owned();
+    let list_of = |mark: &str| ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
+    // The columns of joins that get another name in their list, each behind the text that ends with the join's alias.
+    let mut renamed = Vec::new();
+    for pair in pieces.windows(2) {
+        if let [Piece::Text(before), Piece::Columns(mark)] = pair
+            && let list = list_of(mark)
+            && list.0.first() == Some(&Listed::IfRepeated)
+        {
+            let entries = list.entries(scope.snapshot, &object, &own_name);
+            let qualifier = format!("{}.", before.rsplit_once(") ").map_or(*before, |(_, alias)| alias));
+            let names = unique_names(&entries).into_iter().zip(&entries);
+            renamed.extend(
+                names.filter_map(|(name, (_, column, _))| Some((qualifier.clone(), (*column)?, name))),
+            );
+        }
+    }
     for (at, piece) in pieces.iter().enumerate() {
         match piece {
             Piece::Text(text) => {
@@ -92,7 +112,17 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
                 // FOR UPDATE OF names an item of FROM, too.
                 is_qualifier = out.ends_with(" OF ")
                     || matches!(pieces.get(at + 1), Some(Piece::Text(text)) if text.starts_with('.'));
-                out.push_str(&reference(sql, *number, &aliases, scope, is_qualifier));
+                let is_behind = |qualifier: &str| {
+                    out.strip_suffix(qualifier)
+                        .is_some_and(|rest| !rest.ends_with(|c: char| c.is_alphanumeric() || c == '_'))
+                };
+                let listed = renamed.iter().find(|(qualifier, (id, column), _)| {
+                    sql.refs[*number] == (*id, Part::Column(*column)) && is_behind(qualifier)
+                });
+                out.push_str(&match listed {
+                    Some((.., name)) => quote_ident(name),
+                    None => reference(sql, *number, &aliases, scope, is_qualifier),
+                });
             }
             Piece::Constant(number) => {
                 let name = relation_name(sql.refs[*number].0, scope, false);
@@ -100,11 +130,23 @@ pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool
             }
             Piece::Own(number) => out.push_str(own.get(number - 1).map_or("\"?column?\"", String::as_str)),
             Piece::Columns(mark) => {
-                let list = ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
-                let object = |number: usize| Some(sql.refs.get(number)?.0);
-                let names =
-                    list.names(scope.snapshot, &object, &|id, name| aliases.name(id, name).to_owned());
-                out.push_str(&names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", "));
+                let list = list_of(mark);
+                let entries = list.entries(scope.snapshot, &object, &own_name);
+                let names = unique_names(&entries);
+                let text = names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
+                match list.0.first() {
+                    Some(Listed::Padding) => {
+                        for _ in &names {
+                            out.insert_str(
+                                out.len() - 1,
+                                if out.ends_with("ROW()") { "NULL" } else { ", NULL" },
+                            );
+                        }
+                    }
+                    Some(Listed::IfRepeated) if names.iter().eq(entries.iter().map(|(name, ..)| name)) => {}
+                    Some(Listed::IfRepeated) => out.push_str(&format!("({text})")),
+                    _ => out.push_str(&text),
+                }
             }
             Piece::Merged(Side::Reference(number), _) => {
                 out.push_str(&reference(sql, *number, &aliases, scope, true))

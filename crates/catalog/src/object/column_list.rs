@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::fmt::Write;
 
 use crate::ids::{ColumnId, ObjectId};
+use crate::notes::Part;
 use crate::snapshot::CatalogSnapshot;
 
 /// The start of each entry in the mark.
@@ -26,7 +27,16 @@ pub enum Listed {
     },
     /// The list stops behind its last alias, unless a later column needs one. PostgreSQL prints a function's so.
     End,
+    /// Begins a list that is no alias: it follows a `ROW(...)`, which is shown with a NULL for each listed column.
+    Padding,
+    /// Begins the list of a join that has an alias but no list. It is shown only if the join's names repeat.
+    IfRepeated,
+    /// One column that a join has merged, under the present name of `refs[n]`.
+    Merged(usize),
 }
+
+/// A column of a list, with the stored column that it is, and whether its name is an alias.
+type Entry = (String, Option<(ObjectId, ColumnId)>, bool);
 
 /// The columns of an item of FROM, in order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -40,6 +50,9 @@ impl ColumnList {
             match listed {
                 Listed::Name(name) => mark.extend([ENTRY, "=", name]),
                 Listed::End => mark.push_str(ENTRY),
+                Listed::Padding => mark.extend([ENTRY, "+"]),
+                Listed::IfRepeated => mark.extend([ENTRY, "?"]),
+                Listed::Merged(reference) => mark.push_str(&format!("{ENTRY}&{reference}")),
                 Listed::Row { reference, aliases } => {
                     let _ = write!(mark, "{ENTRY} {reference}");
                     for (column, alias) in aliases {
@@ -58,6 +71,12 @@ impl ColumnList {
         for entry in name.strip_prefix(ENTRY)?.split(ENTRY) {
             if entry.is_empty() {
                 list.push(Listed::End);
+            } else if entry == "+" {
+                list.push(Listed::Padding);
+            } else if entry == "?" {
+                list.push(Listed::IfRepeated);
+            } else if let Some(reference) = entry.strip_prefix('&') {
+                list.push(Listed::Merged(reference.parse().ok()?));
             } else if let Some(name) = entry.strip_prefix('=') {
                 list.push(Listed::Name(name.to_owned()));
             } else if let Some(reference) = entry.strip_prefix(' ') {
@@ -76,42 +95,63 @@ impl ColumnList {
     pub fn names(
         &self,
         snapshot: &CatalogSnapshot,
-        object: &dyn Fn(usize) -> Option<ObjectId>,
+        object: &dyn Fn(usize) -> Option<(ObjectId, Part)>,
         own: &dyn Fn(ObjectId, &str) -> String,
     ) -> Vec<String> {
-        let mut names: Vec<(String, bool)> = Vec::new();
+        unique_names(&self.entries(snapshot, object, own))
+    }
+
+    /// The columns in order, under names that may repeat.
+    pub(crate) fn entries(
+        &self,
+        snapshot: &CatalogSnapshot,
+        object: &dyn Fn(usize) -> Option<(ObjectId, Part)>,
+        own: &dyn Fn(ObjectId, &str) -> String,
+    ) -> Vec<Entry> {
+        let mut names: Vec<Entry> = Vec::new();
         for listed in &self.0 {
             match listed {
-                Listed::Name(name) => names.push((name.clone(), true)),
+                Listed::Padding | Listed::IfRepeated => {}
+                Listed::Name(name) => names.push((name.clone(), None, true)),
+                Listed::Merged(reference) => {
+                    let Some((id, Part::Column(column))) = object(*reference) else { continue };
+                    let name = snapshot.column_name(id, column).unwrap_or_default();
+                    names.push((own(id, name), Some((id, column)), false));
+                }
                 Listed::End => {
                     let is_taken =
-                        |name: &String| names.iter().filter(|(other, _)| other == name).count() > 1;
-                    let last = names.iter().rposition(|(name, is_alias)| *is_alias || is_taken(name));
+                        |name: &String| names.iter().filter(|(other, ..)| other == name).count() > 1;
+                    let last = names.iter().rposition(|(name, _, is_alias)| *is_alias || is_taken(name));
                     names.truncate(last.map_or(names.len(), |last| last + 1));
                 }
                 Listed::Row { reference, aliases } => {
-                    let Some(id) = object(*reference) else { continue };
+                    let Some((id, _)) = object(*reference) else { continue };
                     for (column, name) in snapshot.row_columns(id) {
                         match aliases.iter().find(|(aliased, _)| *aliased == column) {
-                            Some((_, alias)) => names.extend(alias.clone().map(|alias| (alias, true))),
-                            None => names.push((own(id, name), false)),
+                            Some((_, alias)) => names.extend(alias.clone().map(|alias| (alias, None, true))),
+                            None => names.push((own(id, name), Some((id, column)), false)),
                         }
                     }
                 }
             }
         }
-        let mut taken: HashSet<String> =
-            names.iter().filter(|(_, is_alias)| *is_alias).map(|(name, _)| name.clone()).collect();
-        let unique = |(name, is_alias): (String, bool)| {
-            // The suffix must survive the limit of 63 bytes.
-            let stem: String = name.char_indices().take_while(|(at, _)| *at < 52).map(|(_, c)| c).collect();
-            let (mut free, mut count) = (name.clone(), 0);
-            while !is_alias && !taken.insert(free.clone()) {
-                count += 1;
-                free = format!("{stem}_{count}");
-            }
-            free
-        };
-        names.into_iter().map(unique).collect()
+        names
     }
+}
+
+/// Gives each name that is no alias a suffix if it is taken.
+pub(crate) fn unique_names(names: &[Entry]) -> Vec<String> {
+    let mut taken: HashSet<String> =
+        names.iter().filter(|(.., is_alias)| *is_alias).map(|(name, ..)| name.clone()).collect();
+    let unique = |(name, _, is_alias): &Entry| {
+        // The suffix must survive the limit of 63 bytes.
+        let stem: String = name.char_indices().take_while(|(at, _)| *at < 52).map(|(_, c)| c).collect();
+        let (mut free, mut count) = (name.clone(), 0);
+        while !is_alias && !taken.insert(free.clone()) {
+            count += 1;
+            free = format!("{stem}_{count}");
+        }
+        free
+    };
+    names.iter().map(unique).collect()
 }

@@ -28,6 +28,7 @@ pub use aggregate::{AggregateDesc, Fold};
 pub(crate) use callee::routines_in;
 pub use callee::{Callee, ROUTINE_MARK};
 pub use cast::CastDesc;
+pub(crate) use column_list::unique_names;
 pub use column_list::{ColumnList, Listed};
 pub use counter::{Counter, Run};
 pub use event_trigger::{DdlEvent, EventTriggerDesc};

@@ -11,6 +11,7 @@
 //! | `"\0:2"` | the second column of the view that keeps the text; in a body, see [`Sql::parameter`] |
 //! | `"\0& 3\0&=b"` | a column in USING: `refs[3]` on the left, `b` on the right |
 //! | `"\0# 3\0#1=a"` | a list of aliases by the numbers of columns: [`super::ColumnList`] |
+//! | `"\0#+..."`, `"\0#?..."` | such lists that only people get to see: NULLs for a `ROW`, and the names of a join |
 //! | `\0(` `\0)` | parentheses of the plain form |
 //! | `\0[` `\0]` | parentheses of the pretty form |
 //! | `\0~` `\0=` `\0;` | between the first two a column, between the last two its alias, which shows where it differs |
@@ -219,6 +220,11 @@ impl Sql {
     /// The text that the parser reads, in which names are marks.
     pub fn for_parser(&self) -> String {
         let mut text = self.text.clone();
+        for start in ["\"\0#+", "\"\0#?"] {
+            while let Some(at) = text.find(start) {
+                text.replace_range(at..=at + 1 + closing(&text[at + 1..], '"'), "");
+            }
+        }
         for (control, shown) in
             [("\0(", "("), ("\0)", ")"), ("\0[", ""), ("\0]", ""), ("\0~", ""), ("\0=", ""), ("\0;", "")]
         {

@@ -303,14 +303,16 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 
 /// The columns that tables had: numbers go on behind them, and dumps count on having a row for each.
 fn dropped_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "attrelid attname attnum attcacheoff atttypmod attalign attisdropped");
+    let mut rows =
+        Maker::new(table, "attrelid attname attnum attlen attcacheoff atttypmod attalign attisdropped");
     for (t, _) in ctx.tables() {
         let mut numbers: Vec<u32> = columns(t).map(|c| t.attnum(c.id)).collect();
         numbers.sort_unstable();
         let last = numbers.last().copied().unwrap_or(0);
         for number in (1..last).filter(|n| numbers.binary_search(n).is_err()) {
             let name = text(format!("........pg.dropped.{number}........"));
-            rows.push([oid(t.id.oid()), name, int(number), int(-1), int(-1), text("i"), flag(true)]);
+            // The type is not kept, so the column counts as one of variable length.
+            rows.push([oid(t.id.oid()), name, int(number), int(-1), int(-1), int(-1), text("i"), flag(true)]);
         }
     }
     rows.finish()

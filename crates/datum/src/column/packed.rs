@@ -23,6 +23,7 @@ use crate::decimal::Decimal;
 use crate::error::Result;
 use crate::interval::Interval;
 use crate::jsonb::Jsonb;
+use crate::record::RecordValue;
 use crate::row::{Cursor, corrupt, varint, write_bytes, zigzag};
 use crate::types::DataType;
 
@@ -32,7 +33,7 @@ pub struct TypeTable(Vec<DataType>);
 
 impl TypeTable {
     fn number(&mut self, ty: &DataType) -> u64 {
-        let known = self.0.iter().position(|t| t == ty);
+        let known = self.0.iter().position(|t| t == ty && t.fields() == ty.fields());
         let at = known.unwrap_or_else(|| {
             self.0.push(ty.clone());
             self.0.len() - 1
@@ -83,6 +84,8 @@ const PLAIN: u8 = 21;
 const ARRAY: u8 = 22;
 const RECORD: u8 = 23;
 const ENUM: u8 = 24;
+/// A record that knows its fields. Only temporary files have such values.
+const DESCRIBED_RECORD: u8 = 25;
 
 impl Batch {
     /// Appends the batch to `out`.
@@ -336,7 +339,13 @@ fn pack_value(value: &Datum, types: &mut TypeTable, out: &mut Vec<u8>) {
             }
             values(ARRAY, a.elements(), types, out)
         }
-        Datum::Record(fields) => values(RECORD, fields, types, out),
+        Datum::Record(fields) => match fields.type_within(&DataType::Record) {
+            DataType::Record => values(RECORD, fields, types, out),
+            own => {
+                varint(types.number(own), out);
+                values(DESCRIBED_RECORD, fields, types, out)
+            }
+        },
     };
     out[start] = tag;
 }
@@ -430,6 +439,10 @@ fn unpack_value(cursor: &mut Cursor<'_>, types: &TypeTable) -> Result<Datum> {
             Datum::Array(Arc::new(ArrayValue::with_dimensions(element, dimensions, elements)))
         }
         RECORD => Datum::Record(unpack_values(cursor, types)?.into()),
+        DESCRIBED_RECORD => {
+            let ty = types.named(cursor)?.clone();
+            Datum::Record(RecordValue::of_type(unpack_values(cursor, types)?, ty))
+        }
         _ => return Err(corrupt("a tag is unknown")),
     })
 }

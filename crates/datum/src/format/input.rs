@@ -66,7 +66,10 @@ pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result
         | DataType::RegOper
         | DataType::RegOperator
         | DataType::RegCollation
-        | DataType::RegType => parse_reg(text, data_type)?,
+        | DataType::RegType => match &ctx.names {
+            Some(names) => Datum::Int(names.oid(text, data_type)?.into()),
+            None => parse_reg(text, data_type)?,
+        },
         DataType::Int2Vector => Datum::Array(parse_vector(ctx, text, DataType::Int2)?),
         DataType::OidVector => Datum::Array(parse_vector(ctx, text, DataType::Oid)?),
         DataType::Array(e) => Datum::Array(Arc::new(parse_array(ctx, text, e)?)),

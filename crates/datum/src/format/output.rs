@@ -16,6 +16,9 @@ pub fn write_text<B: BufMut>(ctx: &EvalContext, value: &Datum, data_type: &DataT
     meridian_budget::reserve(value.shallow_size());
     match value {
         Datum::Null => {}
+        Datum::Int(v) if data_type.names_objects() && ctx.names.is_some() => {
+            ctx.names.iter().for_each(|names| out.put_slice(names.name(*v as u32, data_type).as_bytes()));
+        }
         Datum::Int(v) => match data_type {
             DataType::RegType => write_regtype(*v, out),
             DataType::Oid | DataType::RegOper | DataType::RegOperator => write_i64(*v, out),

@@ -353,6 +353,20 @@ impl DataType {
         )
     }
 
+    /// `true` for `regclass` and its like, whose text is an object's name.
+    pub fn names_objects(&self) -> bool {
+        self.is_oid_like() && !matches!(self, DataType::Oid)
+    }
+
+    /// `true` for an array or a row that holds such names at any depth.
+    pub fn holds_names(&self) -> bool {
+        let has_names = |ty: &DataType| ty.base().names_objects() || ty.holds_names();
+        match self.base() {
+            DataType::Array(element) => has_names(&element),
+            row => row.fields().iter().any(|field| has_names(&field.ty)),
+        }
+    }
+
     /// Whether values can be compared: `json`, `jsonpath` and shapes have neither equality nor order, nor has an array of them.
     pub fn is_comparable(&self) -> bool {
         match self {

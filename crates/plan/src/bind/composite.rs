@@ -21,6 +21,10 @@ impl Binder<'_> {
         let fields = to.fields();
         if to.category() == TypeCategory::String {
             let row = self.settle(row)?;
+            let row = self.with_object_names(row, at)?;
+            if row.ty().holds_names() {
+                return self.coerce(row, to, CastContext::Explicit, at);
+            }
             let function = ResolvedFunction {
                 def: &TEXT,
                 arg_types: vec![DataType::Record],
@@ -45,7 +49,8 @@ impl Binder<'_> {
             row => return Err(SqlError::cannot_cast(&row.ty().to_string(), &to.to_string()).at(at)),
         };
         // The type may have got more fields since the row was stored.
-        if self.resolver.stored.is_some() && items.len() < fields.len() {
+        // Only stored text, such as a routine's body or a default, has marks.
+        if (self.resolver.stored.is_some() || self.source.contains('\0')) && items.len() < fields.len() {
             items.resize(fields.len(), Expr::null(DataType::Unknown));
         }
         if items.len() != fields.len() {
@@ -59,6 +64,29 @@ impl Binder<'_> {
             cast.push(self.coerce(item, &field.ty, context, at)?);
         }
         Ok(Expr::Cast { input: Box::new(Expr::Row(cast)), from: DataType::Record, to: to.clone(), context })
+    }
+
+    /// Prepares an anonymous row for its text or JSON. Its values do not tell a `regclass` from a number.
+    pub(super) fn with_object_names(&mut self, row: Expr, at: u32) -> Result<Expr> {
+        match row {
+            _ if self.verbatim || row.ty() != DataType::Record => Ok(row),
+            Expr::Row(items) => {
+                let named = |item: Expr| match item.ty().names_objects() {
+                    true => self.coerce(item, &DataType::Text, CastContext::Explicit, at),
+                    false => self.with_object_names(item, at),
+                };
+                items.into_iter().map(named).collect::<Result<_>>().map(Expr::Row)
+            }
+            row => Ok(match self.record_fields(&row)?.map(row::anonymous).filter(DataType::holds_names) {
+                Some(to) => Expr::Cast {
+                    input: Box::new(row),
+                    from: DataType::Record,
+                    to,
+                    context: CastContext::Implicit,
+                },
+                None => row,
+            }),
+        }
     }
 
     /// `(value).name`

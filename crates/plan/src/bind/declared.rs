@@ -157,6 +157,14 @@ impl Binder<'_> {
         };
     }
 
+    /// The type of a value whose syntax is not at hand, with its domain as far as the value shows it.
+    pub(super) fn declared_type_of(&self, value: &Expr) -> DataType {
+        match value {
+            Expr::Domain { rules, .. } => rules.ty.clone(),
+            _ => self.domain_of_value(value).unwrap_or_else(|| value.ty()),
+        }
+    }
+
     /// The domain of a column, a variable or a subquery.
     fn domain_of_value(&self, value: &Expr) -> Option<DataType> {
         match as_label(value).map_or(value, |(text, ..)| text) {

@@ -1,8 +1,11 @@
 //! Decides whether the types, functions and operators of an extension are visible.
 
+use crate::expr::Expr;
 use meridian_catalog::{EXTENSIONS, Extension, extension_of_type};
 use meridian_datum::func::{SetDef, all_set_functions, extension_of_function};
-use meridian_datum::{DataType, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, lookup_operator};
+use meridian_datum::{
+    CastContext, DataType, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, lookup_operator,
+};
 
 use super::{Binder, Resolver};
 
@@ -44,6 +47,19 @@ impl Binder<'_> {
         def.extension.is_empty()
             || self.resolver.stored.is_some()
             || EXTENSIONS.iter().find(is_its).is_some_and(|e| self.resolver.has_extension(e))
+    }
+
+    /// `set_limit` of `pg_trgm`, which changes a setting.
+    pub(super) fn set_limit(&mut self, mut args: Vec<Expr>, at: u32) -> Result<Expr> {
+        let limit = self.coerce(args.swap_remove(0), &DataType::Float4, CastContext::Implicit, at)?;
+        let value = self.coerce(limit.clone(), &DataType::Text, CastContext::Explicit, at)?;
+        let name = Expr::Const("pg_trgm.similarity_threshold".into(), DataType::Text);
+        let set = self.call_named("set_config", vec![name, value, Expr::bool(false)], at)?;
+        let set = self.coerce(set, &DataType::Float4, CastContext::Explicit, at)?;
+        // The function is strict, whereas `set_config` takes NULL for RESET.
+        let is_given = Expr::IsNull { input: Box::new(limit), negated: true };
+        let otherwise = Box::new(Expr::null(DataType::Float4));
+        Ok(Expr::Case { branches: vec![(is_given, set)], otherwise, ty: DataType::Float4 })
     }
 
     /// Refuses an operator that does not lie in the schema that is named: those of extensions lie where these were made.

@@ -311,6 +311,9 @@ impl Binder<'_> {
             return self.coerce(literal.clone(), &to, CastContext::Explicit, at);
         }
         match lookup_function(name, &types) {
+            Ok(function) if name == "set_limit" && self.has_function(function.def) => {
+                self.set_limit(args, at)
+            }
             Ok(function) => self.call(function, args, at),
             Err(e) => {
                 if let Some(call) = self.operator_function(name, &args, at)? {

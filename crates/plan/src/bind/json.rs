@@ -60,6 +60,7 @@ impl Binder<'_> {
     /// A value as JSON.
     pub(super) fn json_of(&mut self, value: Expr, at: u32) -> Result<Expr> {
         let value = self.settle(value)?;
+        let value = self.with_object_names(value, at)?;
         let from = value.ty();
         let value = if from.is_oid_like() {
             self.coerce(value, &DataType::Text, CastContext::Explicit, at)?

@@ -101,7 +101,7 @@ impl<'a> Resolver<'a> {
     /// The alias with its columns by position, if stored SQL lists them by number.
     pub(super) fn positional(&self, alias: &ast::TableAlias) -> Option<ast::TableAlias> {
         let list = ColumnList::of(&alias.columns.first()?.name.value)?;
-        let object = |number| Some(self.referenced(number)?.0);
+        let object = |number| self.referenced(number);
         let names = list.names(self.ctx.snapshot, &object, &|_, name| name.to_owned());
         let column =
             |name| ast::TableAliasColumnDef { name: ast::Ident::with_quote('"', name), data_type: None };

@@ -80,6 +80,9 @@ struct Fit {
     is_exact: bool,
     /// Whether every argument is of its type, or a literal that goes to a text.
     is_uncast: bool,
+    /// Decides between parameters of one base type: whether each argument has the very domain or type of its parameter,
+    /// and then the number of parameters that are no domains.
+    domains: (bool, usize),
 }
 
 impl Binder<'_> {
@@ -216,7 +219,8 @@ impl Binder<'_> {
             return Ok(None);
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (call.name_of_argument(i), a.clone()));
-        self.user_function(&call.name, given.collect(), call.variadic, call.position)
+        let domains: Vec<_> = call.args.iter().map(|arg| self.domain_of(arg)).collect();
+        self.function_over_domains(&call.name, given.collect(), &domains, call.variadic, call.position)
     }
 
     /// The call of the user's function that has this name and takes these arguments, if there is one.
@@ -227,7 +231,22 @@ impl Binder<'_> {
         is_variadic: bool,
         at: u32,
     ) -> Result<Option<Expr>> {
-        let types: Vec<_> = given.iter().map(|(name, a)| (name.clone(), a.ty())).collect();
+        self.function_over_domains(name, given, &[], is_variadic, at)
+    }
+
+    /// The same for arguments whose domains are known.
+    fn function_over_domains(
+        &mut self,
+        name: &str,
+        given: Vec<(Option<String>, Expr)>,
+        domains: &[Option<DataType>],
+        is_variadic: bool,
+        at: u32,
+    ) -> Result<Option<Expr>> {
+        let declared = |(place, (name, a)): (usize, &(Option<String>, Expr))| {
+            (name.clone(), domains.get(place).cloned().flatten().unwrap_or_else(|| a.ty()))
+        };
+        let types: Vec<_> = given.iter().enumerate().map(declared).collect();
         let Some(routine) = self.find_routine(name, &types, is_variadic, false, at)? else {
             // Stored SQL names its function by id, and no other one can stand in for it.
             let marked = Callee::marked(name).and_then(|id| self.ctx.snapshot.object(id));
@@ -258,7 +277,8 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<Option<(SetFunction, Vec<Expr>, Vec<(Arc<str>, DataType)>)>> {
         let name_of = |i: usize| names.get(i).cloned().flatten();
-        let given: Vec<_> = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), a.ty())).collect();
+        let given: Vec<_> =
+            args.iter().enumerate().map(|(i, (a, _))| (name_of(i), self.declared_type_of(a))).collect();
         let Some(mut routine) = self.find_routine(name, &given, false, false, at)? else { return Ok(None) };
         refuse_aggregate(&routine, at)?;
         if routine.columns.is_empty() && routine.result == DataType::Record {
@@ -291,7 +311,11 @@ impl Binder<'_> {
         for (at, a) in call.args.iter().enumerate() {
             args.push((call.name_of_argument(at), self.expr(a, &mut cx)?));
         }
-        let given: Vec<_> = args.iter().map(|(name, a)| (name.clone(), a.ty())).collect();
+        let declared = args
+            .iter()
+            .zip(&call.args)
+            .map(|((name, a), written)| (name.clone(), self.domain_of(written).unwrap_or_else(|| a.ty())));
+        let given: Vec<_> = declared.collect();
         let found = self.find_routine(&call.name, &given, call.variadic, true, call.position)?;
         let Some(routine) = found else {
             let types: Vec<String> = given.iter().map(|(_, ty)| ty.without_modifier().to_string()).collect();
@@ -421,8 +445,11 @@ impl Resolver<'_> {
         }
         dotted::split(name).0.map_or(Ok(()), |schema| self.check_schema(&schema))?;
         let (mut fits, mut undetermined) = (Vec::new(), None);
+        let declared = given;
+        let beneath = |ty: &DataType| if ty.is_domain() { ty.of_values() } else { ty.clone() };
+        let given: &[_] = &declared.iter().map(|(name, ty)| (name.clone(), beneath(ty))).collect::<Vec<_>>();
         for routine in named {
-            match fit(self.ctx.snapshot, routine, given, is_variadic) {
+            match fit(self.ctx.snapshot, routine, (given, declared), is_variadic) {
                 Ok(found) => fits.extend(found),
                 Err(e) => undetermined = Some(e),
             }
@@ -433,6 +460,8 @@ impl Resolver<'_> {
         let best = fits.iter().map(|f| f.score).max();
         fits.retain(|f| Some(f.score) == best);
         prefer_for_literals(&mut fits);
+        let best = fits.iter().map(|f| f.domains).max();
+        fits.retain(|f| Some(f.domains) == best);
         // What is built in comes first, unless it fits worse.
         let types: Vec<DataType> = given.iter().map(|(_, ty)| ty.clone()).collect();
         if lookup_function(name, &types).is_ok() && !self.is_free_name(name)
@@ -566,7 +595,7 @@ pub fn plan_type_collation(ctx: &PlanContext<'_>, name: &TypeName) -> Option<u32
 fn fit(
     snapshot: &meridian_catalog::CatalogSnapshot,
     desc: Arc<RoutineDesc>,
-    given: &[(Option<String>, DataType)],
+    (given, with_domains): (&[(Option<String>, DataType)], &[(Option<String>, DataType)]),
     is_variadic: bool,
 ) -> Result<Option<Fit>> {
     let Some(places) = places(&desc, given, is_variadic) else { return Ok(None) };
@@ -582,12 +611,15 @@ fn fit(
     let takes_rest = inputs.last().is_some_and(|p| p.mode == Mode::Variadic) && !is_variadic;
     let (mut exact, mut texts, mut is_uncast) = (0, 0, true);
     let (mut preferred, mut literals) = (0, Vec::new());
-    for (place, (_, ty)) in places.iter().zip(given) {
+    let mut domains = (true, 0);
+    for ((place, (_, ty)), (_, own)) in places.iter().zip(given).zip(with_domains) {
         let is_rest = takes_rest && *place == inputs.len() - 1;
         let wanted = match inputs[*place].ty.element() {
             Some(element) if is_rest => element,
             _ => inputs[*place].ty.clone(),
         };
+        domains.0 &= own.oid() == wanted.oid();
+        domains.1 += usize::from(*ty != DataType::Unknown && ty.same_type(&wanted) && !wanted.is_domain());
         is_uncast &=
             ty.same_type(&wanted) || *ty == DataType::Unknown && wanted.category() == TypeCategory::String;
         // A type that was declared comes before one that was found.
@@ -615,6 +647,7 @@ fn fit(
         literals,
         is_exact,
         is_uncast,
+        domains,
     }))
 }
 

@@ -10,6 +10,7 @@ use meridian_datum::{
 };
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
+use super::collation::without_collations;
 use super::expr::{Clause, Cx, position};
 use super::from::{FromItem, named};
 use super::json::JsonRows;
@@ -141,6 +142,8 @@ impl Binder<'_> {
         if name == "pg_get_keywords" && args.is_empty() && !ordinality {
             return self.key_words(alias);
         }
+        let (plain, collations) = without_collations(alias);
+        let alias = plain.as_ref().or(alias);
         let earlier = self.findings.as_ref().map_or(0, |findings| findings.pending_results());
         let (function, args, mut outputs) = match name {
             _ if is_rows_from(name) => self.side_by_side(args, &mut cx)?,
@@ -165,6 +168,7 @@ impl Binder<'_> {
             findings.note_function_item(cols.first().copied(), earlier);
         }
         self.note_function(&function, &args, &cols)?;
+        self.note_defined_collations(&collations, &cols, &outputs).at(at)?;
         // A function's only column takes the alias of the table.
         let is_named = matches!(&function, SetFunction::Rows(def) if def.columns[0].0 != def.name)
             || matches!(&function, SetFunction::Routine(r) if r.output_name().is_some());

@@ -192,7 +192,19 @@ impl Binder<'_> {
         let base = to.without_modifier();
         // The fields of an interval tell what its numbers count.
         let read_as = if matches!(to, DataType::Rounded(..)) { to } else { &base };
-        let value = parse_text(self.ctx.eval, text, read_as).at(position)?;
+        let value = match parse_text(self.ctx.eval, text, read_as) {
+            // The names within an array or a row are looked up when the statement runs.
+            Err(e) if base.holds_names() && e.state != SqlState::INVALID_TEXT_REPRESENTATION => {
+                let input = Box::new(Expr::Const(Datum::text(text), DataType::Text));
+                return Ok(Expr::Cast {
+                    input,
+                    from: DataType::Text,
+                    to: to.clone(),
+                    context: CastContext::Explicit,
+                });
+            }
+            value => value.at(position)?,
+        };
         if depends_on_time(&base, text) {
             self.effects.time_dependent = true;
         }
@@ -480,6 +492,15 @@ pub(super) fn is_immutable_cast(from: &DataType, to: &DataType) -> bool {
                 | DataType::Interval
         )
     };
+    if from.holds_names()
+        && !to.holds_names()
+        && !to.element().is_some_and(|e| e.is_integer() || e.is_oid_like())
+    {
+        return false;
+    }
+    if to.holds_names() && (textual(from) || from.element().is_some_and(|e| textual(&e))) {
+        return false;
+    }
     !(depends(from) != depends(to) || textual(from) && temporal(to) || depends(from) && textual(to))
 }
 

@@ -124,11 +124,14 @@ impl Binder<'_> {
         for a in args.iter_mut().filter(|a| !has_rows(&a.ty())) {
             unlabel(a);
         }
+        let cases =
+            (derived, matches!(name, "lower" | "upper" | "initcap") && self.names_ascii(derived, &args));
         let call = match (name, args.as_slice()) {
             (_, [first, ..]) if !has_keys(&first.ty()) => self.folded(function, args),
-            ("lower", [_]) => self.cased(&LOWER, function, args, derived)?,
-            ("upper", [_]) => self.cased(&UPPER, function, args, derived)?,
-            ("initcap", [_]) => self.cased(&INITCAP, function, args, derived)?,
+            ("lower", [_]) => self.cased(&LOWER, function, args, cases)?,
+            ("upper", [_]) => self.cased(&UPPER, function, args, cases)?,
+            ("initcap", [_]) => self.cased(&INITCAP, function, args, cases)?,
+            ("=", [_, _]) => self.equality(function, args)?,
             ("~~*" | "!~~*", [_, _]) => self.ilike(function, args, derived)?,
             // Without a delimiter, nothing is searched for.
             ("string_to_array", [_, Expr::Const(Datum::Null, _)]) => self.folded(function, args),
@@ -173,10 +176,14 @@ impl Binder<'_> {
         Ok(if gives_keys { collated::text(call, function.result_type.clone()) } else { call })
     }
 
-    /// `true` if COLLATE has named a collation in which only ASCII has cases and classes. Definitions and implicit
-    /// collations have Unicode's, because stored indexes on `lower(x)` hold those.
-    fn names_ascii(&self, derived: Derived) -> bool {
-        let Derived::Explicit(oid) = derived else { return false };
+    /// `true` if COLLATE, or a column among `args`, has a collation in which only ASCII has cases and classes. Definitions
+    /// and the variables of routines have Unicode's, because stored indexes on `lower(x)` and `f(x)` hold those.
+    fn names_ascii(&self, derived: Derived, args: &[Expr]) -> bool {
+        let oid = match derived {
+            Derived::Explicit(oid) => oid,
+            Derived::Implicit(oid) if oid != DEFAULT && args.iter().any(|a| !a.cols().is_empty()) => oid,
+            _ => return false,
+        };
         let is_c = |(_, locale): (&str, &Locale)| matches!(locale.ctype.as_str(), "C" | "POSIX");
         !self.draft.collations.in_definition && self.ctx.snapshot.collation(oid).is_some_and(is_c)
     }
@@ -184,10 +191,11 @@ impl Binder<'_> {
     /// Gives the regular expression among a call's arguments the cases and classes of a collation.
     pub(in crate::bind) fn collate_pattern(&self, name: &str, args: &mut [Expr], derived: Derived) {
         let is_regular = search_of(name) == Some("regular expressions") || name == "substring";
-        let Some(pattern) = args.get_mut(1).filter(|p| is_regular && p.ty().is_string()) else { return };
+        let is_ascii = is_regular && self.names_ascii(derived, args);
+        let Some(pattern) = args.get_mut(1).filter(|p| is_ascii && p.ty().is_string()) else { return };
         // A constant without classes stays one, so that indexes can serve it.
         let is_plain = |text: &str| text.is_ascii() && !text.contains('\\') && !text.contains("[:");
-        if self.names_ascii(derived) && !pattern.as_const().and_then(Datum::as_str).is_some_and(is_plain) {
+        if !pattern.as_const().and_then(Datum::as_str).is_some_and(is_plain) {
             *pattern = collated::call(&ASCII_PATTERN, vec![pattern.clone()], DataType::Text);
         }
     }
@@ -207,11 +215,11 @@ impl Binder<'_> {
         def: &'static FunctionDef,
         mut function: ResolvedFunction,
         mut args: Vec<Expr>,
-        derived: Derived,
+        (derived, is_ascii): (Derived, bool),
     ) -> Result<Expr> {
         let conflict = |_, _| indeterminate(&format!("{}() function", def.name));
         let cases = self.agreed(derived, |rules| rules.cases, conflict)?;
-        if let Some(cases) = cases.or(self.names_ascii(derived).then_some(ASCII)) {
+        if let Some(cases) = cases.or(is_ascii.then_some(ASCII)) {
             args.push(Expr::Const(Datum::text(cases), DataType::Text));
             function =
                 ResolvedFunction { def, arg_types: vec![DataType::Text; 2], result_type: DataType::Text };
@@ -219,16 +227,40 @@ impl Binder<'_> {
         Ok(self.folded(function, args))
     }
 
+    /// An index on `lower(x)` holds Unicode's cases. If `lower(x) = value` holds in those of ASCII, both sides are also
+    /// equal in Unicode's, so that condition is added for the index.
+    fn equality(&mut self, function: ResolvedFunction, args: Vec<Expr>) -> Result<Expr> {
+        let implied = [(&args[0], &args[1]), (&args[1], &args[0])].into_iter().find_map(|(cased, value)| {
+            let Expr::Call { function, args } = cased else { return None };
+            let [text, cases] = args.as_slice() else { return None };
+            let is_cased = [&LOWER, &UPPER].into_iter().any(|def| std::ptr::eq(def, function.def));
+            let is_plain = matches!(text, Expr::Column { .. } | Expr::Cast { .. })
+                && !text.cols().is_empty()
+                && value.cols().is_empty()
+                && [text, value].iter().all(|e| !e.is_volatile() && !e.has_subquery());
+            (is_cased && is_plain && cases.as_const().and_then(Datum::as_str) == Some(ASCII))
+                .then(|| (function.def.name, [text.clone(), value.clone()]))
+        });
+        // A database whose own cases are those of ASCII has them in its indexes too.
+        let Some((name, sides)) = implied.filter(|_| self.default_collation().cases != Some(ASCII)) else {
+            return Ok(self.folded(function, args));
+        };
+        let unicode = lookup_function(name, &[DataType::Text])?;
+        let sides = sides.map(|side| self.folded(unicode.clone(), vec![side]));
+        Ok(conjunction(vec![self.folded(function.clone(), sides.into()), self.folded(function, args)]))
+    }
+
     /// ILIKE is LIKE over lower case. The operator stays where it agrees with that, because indexes serve it.
     fn ilike(&mut self, function: ResolvedFunction, args: Vec<Expr>, derived: Derived) -> Result<Expr> {
         self.check_search(function.def.name, derived)?;
         let rules = derived.oid().map(|oid| self.collation_rules(oid)).transpose()?.unwrap_or_default();
-        let is_ascii = rules.cases == Some(ASCII) || self.names_ascii(derived);
+        let is_ascii = rules.cases == Some(ASCII) || self.names_ascii(derived, &args);
         if !is_ascii && !rules.collator.is_some_and(|c| c.has_own_cases()) {
             return Ok(self.folded(function, args));
         }
         let lower = lookup_function("lower", &[DataType::Text])?;
-        let lowered = args.iter().map(|a| self.cased(&LOWER, lower.clone(), vec![a.clone()], derived));
+        let lowered =
+            args.iter().map(|a| self.cased(&LOWER, lower.clone(), vec![a.clone()], (derived, is_ascii)));
         let lowered = lowered.collect::<Result<Vec<_>>>()?;
         let like =
             lookup_operator(function.def.name.trim_end_matches('*'), Some(&DataType::Text), &DataType::Text)?;

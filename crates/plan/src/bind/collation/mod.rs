@@ -99,6 +99,19 @@ pub(super) fn indeterminate(what: &str) -> SqlError {
     SqlError::new(SqlState::INDETERMINATE_COLLATION, message).with_hint(HINT_TO_NAME)
 }
 
+/// The alias without the COLLATE clauses of its column definitions, if it has any, and the name in each column's clause.
+pub(super) fn without_collations(
+    alias: Option<&ast::TableAlias>,
+) -> (Option<ast::TableAlias>, Vec<Vec<String>>) {
+    let split = |c: &ast::TableAliasColumnDef| {
+        let (name, collation) = crate::parse::markers::defined_column(&c.name);
+        (ast::TableAliasColumnDef { name, ..c.clone() }, collation)
+    };
+    let (columns, names): (Vec<_>, Vec<_>) = alias.iter().flat_map(|alias| &alias.columns).map(split).unzip();
+    let alias = alias.filter(|_| names.iter().any(|name| !name.is_empty()));
+    (alias.map(|alias| ast::TableAlias { columns, ..alias.clone() }), names)
+}
+
 impl Resolver<'_> {
     /// Looks up a collation, or fails with 42704.
     pub(super) fn collation(&self, name: &[String]) -> Result<u32> {
@@ -182,6 +195,22 @@ impl Binder<'_> {
         } else {
             columns.remove(&col);
         }
+    }
+
+    /// Records the collations that a column definition list names.
+    pub(super) fn note_defined_collations(
+        &self,
+        names: &[Vec<String>],
+        cols: &[ColId],
+        outputs: &[(std::sync::Arc<str>, DataType)],
+    ) -> Result<()> {
+        for ((name, col), (_, ty)) in
+            names.iter().zip(cols).zip(outputs).filter(|((name, _), _)| !name.is_empty())
+        {
+            check_collatable(ty)?;
+            self.note_collation(*col, ty, Derived::Implicit(self.resolver.collation(name)?));
+        }
+        Ok(())
     }
 
     /// Records the collations and the domains of a table's columns.

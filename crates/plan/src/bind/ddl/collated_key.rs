@@ -116,6 +116,26 @@ impl DdlBinder<'_> {
         self.key_collation(&ty, own, named)
     }
 
+    /// Refuses a key of range partitions that a language orders, but whose bounds have no sort keys.
+    fn refuse_bounds_by_bytes(
+        &mut self,
+        part: &ast::Expr,
+        own: Option<KeyCollation>,
+        d: &Definition,
+    ) -> Result<()> {
+        let (ty, _) = self.own_collation(part, d)?;
+        let oid = own.map(|own| own.oid).or((ty.base() == DataType::Jsonb).then_some(DEFAULT));
+        if let Some(oid) = oid
+            && self.with_binder(|b| b.collation_rules(oid))?.collator.is_some()
+        {
+            return Err(SqlError::unsupported(format!(
+                "a range partition key of type {ty} in a language's order"
+            ))
+            .with_hint("Partition by a text expression, or give the key COLLATE \"C\"."));
+        }
+        Ok(())
+    }
+
     /// Sets the collations of the parts of a new index.
     pub(super) fn collate_parts(
         &mut self,
@@ -186,6 +206,9 @@ impl DdlBinder<'_> {
         let mut all = Vec::with_capacity(keys.len());
         for (part, name) in keys.iter().map(split) {
             let mut own = self.written_collation(part, name, d)?;
+            if strategy == Strategy::Range && own.is_none_or(|own| own.collator.is_none()) {
+                self.refuse_bounds_by_bytes(part, own, d)?;
+            }
             if let Some(own) = &mut own {
                 own.collator.take_if(|c| c.is_deterministic() && strategy != Strategy::Range);
             }

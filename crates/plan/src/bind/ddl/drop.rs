@@ -170,7 +170,7 @@ impl DdlBinder<'_> {
     ) -> Result<Ddl> {
         let snapshot = self.ctx.snapshot;
         let mut schemas: Vec<SchemaId> = Vec::new();
-        let mut roots = Vec::new();
+        let (mut roots, mut extensions) = (Vec::new(), Vec::new());
         for n in names {
             let name = n.last();
             let found = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, name));
@@ -192,6 +192,15 @@ impl DdlBinder<'_> {
                     .with_detail(format!("{} depends on schema {name}", self.describe((first, Part::Whole))))
                     .with_hint(CASCADE_HINT));
             }
+            for extension in self.extensions_in(schema.id) {
+                if !cascade {
+                    let message = format!("cannot drop schema {name} because other objects depend on it");
+                    return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                        .with_detail(format!("extension {} depends on schema {name}", extension.name))
+                        .with_hint(CASCADE_HINT));
+                }
+                extensions.push(extension);
+            }
             roots.extend(inside);
             // A publication may depend on the schema itself.
             roots.push(schema.id.into());
@@ -203,6 +212,7 @@ impl DdlBinder<'_> {
         // One notice covers the schemas' contents and what depends on them.
         let earlier = self.effects.notices.len();
         let dropped = self.with_users(&roots, cascade)?;
+        self.refuse_other_users(&extensions, &dropped)?;
         let tables = dropped.tables.iter().filter(|t| t.partition.is_none()).map(|t| ObjectId::from(t.id));
         let objects =
             dropped.objects.iter().filter(|o| o.references().iter().all(|r| r.bond == Bond::Normal));
@@ -211,10 +221,14 @@ impl DdlBinder<'_> {
             .chain(dropped.parts.iter().copied().filter(|(_, part)| !matches!(part, Part::Member(_))))
             .collect();
         self.effects.notices.truncate(earlier);
-        match gone.as_slice() {
-            [] => {}
-            [one] => self.effects.notices.push(format!("drop cascades to {}", self.describe(*one))),
-            several => self.effects.notices.push(format!("drop cascades to {} other objects", several.len())),
+        match (gone.as_slice(), extensions.as_slice()) {
+            ([], []) => {}
+            ([one], []) => self.effects.notices.push(format!("drop cascades to {}", self.describe(*one))),
+            ([], [one]) => self.effects.notices.push(format!("drop cascades to extension {}", one.name)),
+            _ => self
+                .effects
+                .notices
+                .push(format!("drop cascades to {} other objects", gone.len() + extensions.len())),
         }
         Ok(Ddl::Drop(Dropped { schemas, ..dropped }))
     }

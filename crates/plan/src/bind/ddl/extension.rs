@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_catalog::{AccessMethod, EXTENSIONS, ObjectId, SchemaId, TableId};
+use meridian_catalog::{AccessMethod, EXTENSIONS, Extension, ObjectId, SchemaId, TableId};
 use meridian_datum::inverted::Class;
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
@@ -12,7 +12,7 @@ use sqlparser::ast;
 use super::DdlBinder;
 use crate::bind::resolver::undefined_schema;
 use crate::bind::{At, name_of, pos};
-use crate::ddl::Ddl;
+use crate::ddl::{Ddl, Dropped};
 use crate::parse::ddl::{CreateExtension, DropObjects};
 
 const DROP_HINT: &str = "Drop the objects first. DROP EXTENSION without CASCADE lists them.";
@@ -78,6 +78,27 @@ impl DdlBinder<'_> {
     fn made_extensions(&self) -> BTreeMap<String, SchemaId> {
         let database = self.ctx.snapshot.database(self.ctx.database);
         database.map(|d| d.notes.extensions.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn extensions_in(&self, schema: SchemaId) -> Vec<&'static Extension> {
+        let made = self.made_extensions();
+        EXTENSIONS.iter().filter(|e| made.get(e.name) == Some(&schema)).collect()
+    }
+
+    /// Refuses to drop extensions with their schemas while they have users that do not go anyway.
+    pub(super) fn refuse_other_users(&mut self, extensions: &[&Extension], dropped: &Dropped) -> Result<()> {
+        let size = |of: &Dropped| (of.tables.len(), of.objects.len(), of.parts.len());
+        for extension in extensions {
+            let roots = [dropped.roots.as_slice(), &[ObjectId(extension.object)]].concat();
+            if !self.with_users(&roots, true).is_ok_and(|all| size(&all) == size(dropped)) {
+                let what = format!(
+                    "DROP SCHEMA ... CASCADE of the extension {}, which other schemas use,",
+                    extension.name
+                );
+                return Err(SqlError::unsupported(what).with_hint(DROP_HINT));
+            }
+        }
+        Ok(())
     }
 
     fn have_extensions(&self, extensions: BTreeMap<String, SchemaId>) -> Result<Ddl> {

@@ -1,6 +1,6 @@
 //! Fields and subscripts: `(value).name`, `array[1]`, `array[1:2]`.
 
-use meridian_catalog::{ObjectId, Part, quote_ident};
+use meridian_catalog::{ColumnList, Listed, ObjectId, Part, quote_ident};
 use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast;
 
@@ -30,6 +30,18 @@ impl<'q> Writer<'_, 'q> {
         for (column, _) in self.b.ctx.snapshot.row_columns(id) {
             self.reference(id, Part::Column(column));
         }
+    }
+
+    /// The mark behind a `ROW(...)` of this type, which shows a NULL for each field that the type gets later.
+    pub(super) fn later_fields(&mut self, ty: &DataType) -> String {
+        if !self.numbers_fields() {
+            return String::new();
+        }
+        let id = ObjectId(ty.oid());
+        let aliases =
+            self.b.ctx.snapshot.row_columns(id).into_iter().map(|(column, _)| (column, None)).collect();
+        ColumnList(vec![Listed::Padding, Listed::Row { reference: self.reference(id, Part::Whole), aliases }])
+            .mark()
     }
 
     /// One of the fields that `(value).*` stands for.

@@ -139,6 +139,26 @@ impl<'q> Writer<'_, 'q> {
         Ok(layout)
     }
 
+    /// The list of a join that has an alias but no list, whose `columns` are called as on its sides.
+    pub(super) fn list_if_repeated(&mut self, layout: &Layout, columns: &[Column]) -> ColumnList {
+        let (mut list, mut texts) = (vec![Listed::IfRepeated], columns.iter().map(|column| &column.text));
+        for Run { row, columns } in &layout.runs {
+            let mut aliases = Vec::new();
+            for (number, name) in columns {
+                match (row, name.as_ref().and_then(|_| texts.next())) {
+                    (Some(_), Some(Text::Marked(..))) | (None, None) => {}
+                    (Some(_), _) => aliases.push((*number, name.clone())),
+                    (None, Some(Text::Marked(id, part))) => {
+                        list.push(Listed::Merged(self.reference(*id, *part)))
+                    }
+                    (None, Some(_)) => list.extend(name.clone().map(Listed::Name)),
+                }
+            }
+            list.extend(row.map(|row| Listed::Row { reference: self.reference(row, Part::Whole), aliases }));
+        }
+        ColumnList(list)
+    }
+
     pub(super) fn column_list(&mut self, layout: &Layout) -> ColumnList {
         let mut list = Vec::new();
         for Run { row, columns } in &layout.runs {

@@ -16,8 +16,9 @@ impl<'q> Writer<'_, 'q> {
         names: &[Option<String>],
         is_variadic: bool,
     ) -> Result<Option<(String, Vec<Node<'q>>)>> {
+        let declared = |e: &ast::Expr| self.b.domain_of(e).unwrap_or_else(|| self.ty(e));
         let given: Vec<_> =
-            args.iter().enumerate().map(|(at, a)| (names.get(at).cloned().flatten(), self.ty(a))).collect();
+            args.iter().enumerate().map(|(at, a)| (names.get(at).cloned().flatten(), declared(a))).collect();
         let Some(routine) = self.b.resolver.chosen_routine(name, &given, is_variadic)? else {
             return Ok(None);
         };
@@ -97,6 +98,8 @@ impl<'q> Writer<'_, 'q> {
 
     fn argument(&mut self, e: &'q ast::Expr, ty: Option<DataType>) -> Result<Node<'q>> {
         match ty.filter(|ty| ty.polymorphic().is_none() && !self.ty(e).is_composite()) {
+            // A cast to the base type would choose another overload when the text is read from a dump.
+            Some(ty) if self.b.domain_of(e).is_some_and(|own| own.oid() == ty.oid()) => self.expr(e),
             Some(ty) => self.coerced(e, &ty),
             None => self.settled(e),
         }

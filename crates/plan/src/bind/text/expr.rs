@@ -109,7 +109,9 @@ impl<'q> Writer<'_, 'q> {
             .map(|(i, arg)| match types.get(i) {
                 // An argument of any type stays untyped.
                 Some(DataType::Unknown) => self.expr(arg),
-                Some(to) if *to != DataType::Record => self.coerced(arg, to),
+                Some(to) if *to != DataType::Record || self.ty(arg) == DataType::Unknown => {
+                    self.coerced(arg, to)
+                }
                 _ => self.settled(arg),
             })
             .collect()
@@ -122,6 +124,9 @@ impl<'q> Writer<'_, 'q> {
         let (l, r) = (self.ty(left), self.ty(right));
         if let Some(node) = self.user_operator(None, symbol, &[left, right])? {
             return Ok(node);
+        }
+        if let Some(hstore) = DataType::from_name("hstore").filter(|_| symbol == "#=") {
+            return Ok(binary(symbol, self.expr(left)?, self.coerced(right, &hstore)?));
         }
         if l.is_composite() || r.is_composite() {
             // Rows are compared as they are, and a literal is read as the other row's type.
@@ -467,7 +472,7 @@ impl<'q> Writer<'_, 'q> {
         if let Some(row) = self.typed_row(e, &to)? {
             return Ok(Node::Syntax(vec![
                 Piece::Node(row),
-                Piece::Text(format!("::{}", self.type_name(&to))),
+                Piece::Text(format!("{}::{}", self.later_fields(&to), self.type_name(&to))),
             ]));
         }
         if let ast::Expr::Array(a) = strip_nested(e)
@@ -625,6 +630,11 @@ pub(super) fn operand_types(symbol: &str, l: &DataType, r: &DataType) -> Result<
 pub(super) fn argument_types(name: &str, types: &[DataType]) -> Vec<DataType> {
     if let Some((_, types)) = lookup_catalog_function(name, types) {
         return types;
+    }
+    match (name, DataType::from_name("hstore")) {
+        ("pg_partition_ancestors" | "pg_partition_tree", _) => return vec![DataType::RegClass],
+        ("populate_record", Some(hstore)) => return vec![DataType::Unknown, hstore],
+        _ => {}
     }
     if name == "generate_series" {
         let is_time =

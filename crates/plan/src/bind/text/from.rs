@@ -9,7 +9,7 @@ use super::names::{factors, fixed_name};
 use super::node::{JOIN, Node, STEP};
 use crate::bind::from::alias_of;
 use crate::bind::{name_of, names_of};
-use crate::parse::markers::{is_rows_from, join_alias};
+use crate::parse::markers::{defined_column, is_rows_from, join_alias};
 
 impl<'q> Writer<'_, 'q> {
     /// An item of FROM with its joins.
@@ -190,18 +190,22 @@ impl<'q> Writer<'_, 'q> {
             self.texts(&[" ", &quote_ident(&name)]);
             if let Some(alias) = alias.filter(|a| a.columns.iter().any(|c| c.data_type.is_some())) {
                 let mut columns = Vec::new();
-                for (name, ty) in
-                    alias.columns.iter().filter_map(|c| Some((name_of(&c.name), c.data_type.as_ref()?)))
+                for (name, ty) in alias.columns.iter().filter_map(|c| Some((&c.name, c.data_type.as_ref()?)))
                 {
+                    let (name, collation) = defined_column(name);
+                    let ty = self.type_name(&self.b.resolver.data_type(ty)?);
                     columns.push(format!(
-                        "{} {}",
-                        quote_ident(&name),
-                        self.type_name(&self.b.resolver.data_type(ty)?)
+                        "{} {ty}{}",
+                        quote_ident(&name_of(&name)),
+                        self.collate_clause(&collation)?
                     ));
                 }
                 self.texts(&["(", &columns.join(", "), ")"]);
             } else if has_columns {
                 let names = self.column_names(factor);
+                self.text(&names);
+            } else if matches!(factor, TableFactor::NestedJoin { .. }) {
+                let names = self.names_if_repeated(factor);
                 self.text(&names);
             }
         }
@@ -209,6 +213,20 @@ impl<'q> Writer<'_, 'q> {
             TableFactor::Table { sample: Some(sample), .. } => self.sample(sample),
             _ => Ok(()),
         }
+    }
+
+    /// The COLLATE clause of a column definition, if it has one.
+    fn collate_clause(&mut self, name: &[String]) -> Result<String> {
+        if name.is_empty() {
+            return Ok(String::new());
+        }
+        if !self.b.ctx.snapshot.has(meridian_types::Gate::Catalog4) {
+            return Err(SqlError::unsupported(
+                "COLLATE in a stored column definition list before cluster version 4",
+            ));
+        }
+        let stored = meridian_catalog::collation::stored_name(self.b.resolver.collation(name)?);
+        Ok(format!(" COLLATE {}", quote_ident(&stored)))
     }
 
     fn sample(&mut self, sample: &'q ast::TableSampleKind) -> Result<()> {

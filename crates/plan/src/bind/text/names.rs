@@ -458,6 +458,14 @@ impl<'q> Writer<'_, 'q> {
         text
     }
 
+    /// The mark behind the alias of a join without a list. A later column may repeat a name that the query uses.
+    pub(super) fn names_if_repeated(&mut self, factor: &TableFactor) -> String {
+        let Some(item) = self.item(factor).filter(|_| self.numbers_fields()).cloned() else {
+            return String::new();
+        };
+        self.list_if_repeated(&item.layout, &item.columns).mark()
+    }
+
     /// The column names behind an alias.
     pub(super) fn column_names(&mut self, factor: &TableFactor) -> String {
         let Some(item) = self.item(factor) else { return String::new() };

@@ -571,6 +571,14 @@ impl<'q> Writer<'_, 'q> {
         }
         let text = match value {
             Datum::Enum(label) => label.stored_text(),
+            // Stored text is bound without a search path, so it would not find an extension's type by name.
+            Datum::Int(oid)
+                if *ty == DataType::RegType
+                    && DataType::from_oid(*oid as u32, -1)
+                        .is_some_and(|named| named.element().unwrap_or(named).extension().is_some()) =>
+            {
+                oid.to_string()
+            }
             _ => printed(value, ty),
         };
         let is_bare = match ty {

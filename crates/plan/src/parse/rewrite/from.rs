@@ -143,3 +143,35 @@ pub(super) fn drop_stars(tokens: &mut Vec<TokenWithSpan>) {
     let mut indexes = 0..;
     tokens.retain(|_| indexes.next().is_some_and(|at| stars.binary_search(&at).is_err()));
 }
+
+/// Moves the COLLATE clause at `at` into its column's name, if it stands in a column definition list.
+pub(super) fn take_collation(tokens: &mut Vec<TokenWithSpan>, at: usize) {
+    use super::{enclosing, has_at, is_at, name_end};
+    let Some(open) = enclosing(tokens, at).filter(|open| *open >= 3) else { return };
+    let Token::Word(alias) = &tokens[open - 1].token else { return };
+    let has_as = is_at(tokens, open - 2, "AS");
+    let call = open - 2 - usize::from(has_as);
+    let is_alias =
+        if has_as { alias.keyword != Keyword::MATERIALIZED } else { alias.keyword == Keyword::NoKeyword };
+    if !is_alias || !has_at(tokens, call, &Token::RParen) {
+        return;
+    }
+    let begins_item =
+        |i: &usize| *i == open || has_at(tokens, *i, &Token::Comma) && enclosing(tokens, *i) == Some(open);
+    let column = (open..at).rev().find(begins_item).unwrap_or(open) + 1;
+    // A name and a type stand before the clause. No expression begins with two words and ends with a collation here.
+    let has_type = column + 1 < at && matches!(tokens[column + 1].token, Token::Word(_));
+    let (Token::Word(name), Some(end), true) = (&tokens[column].token, name_end(tokens, at + 1), has_type)
+    else {
+        return;
+    };
+    let mut marked = crate::parse::cursor::folded(name).to_string();
+    for part in &tokens[at + 1..end] {
+        if let Token::Word(part) = &part.token {
+            marked.push_str(super::markers::COLLATED);
+            marked.push_str(&crate::parse::cursor::folded(part));
+        }
+    }
+    tokens[column].token = Token::make_word(&marked, Some('"'));
+    tokens.drain(at..end);
+}

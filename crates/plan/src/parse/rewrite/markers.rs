@@ -33,6 +33,15 @@ pub(super) const WHOLE_ROW: &str = "\0row *";
 pub(super) const CONFLICT_TARGET: &str = "\0target";
 pub(super) const COLUMN_PART: &str = "\0part";
 
+/// Follows the name of a column in a definition list, before each part of the name of its collation.
+pub(super) const COLLATED: &str = "\0collate ";
+
+/// The name of a column in a definition list, and the parts of the name in its COLLATE clause.
+pub(crate) fn defined_column(name: &Ident) -> (Ident, Vec<String>) {
+    let mut parts = name.value.split(COLLATED).map(str::to_owned);
+    (Ident { value: parts.next().unwrap_or_default(), ..name.clone() }, parts.collect())
+}
+
 /// The last part of the name after OF, for the word KEY of `FOR KEY SHARE` and `FOR NO KEY UPDATE`.
 pub(super) const KEY_LOCK: &str = "\0key";
 

@@ -22,6 +22,7 @@
 //! | | `ROWS FROM (f(), g())` | `#(f(), g())` |
 //! | | `USING (a) AS j` | `USING (a, #j)` |
 //! | | `f() AS (a int)` | `f() AS f (a int)` |
+//! | | `f() AS t (a text COLLATE "C")` | `f() AS t (a#C text)` |
 //! | [`grouping`] | `GROUP BY DISTINCT a`, `GROUP BY ALL a` | `GROUP BY #, a`, `GROUP BY a` |
 //! | | `GROUPING SETS (GROUPING SETS (a), CUBE (b))` | `GROUPING SETS (a, #(b))` |
 //! | [`expressions`] | `int ARRAY` | `int[]` |
@@ -122,6 +123,7 @@ fn at_token(tokens: &mut Vec<TokenWithSpan>, at: usize, clauses: &mut ExtraClaus
     match word.keyword {
         Keyword::ARRAY => expressions::bracket_array(tokens, at),
         Keyword::AS => from::name_definitions(tokens, at),
+        Keyword::COLLATE => from::take_collation(tokens, at),
         Keyword::EXCLUDE => exclusion::take(tokens, at),
         Keyword::FETCH => select::fetch(tokens, at),
         Keyword::FOR => select::shorten_lock(tokens, at),

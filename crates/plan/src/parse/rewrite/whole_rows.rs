@@ -18,7 +18,10 @@ pub(super) fn mark(tokens: &mut [TokenWithSpan]) {
             && matches!(tokens[at - 2].token, Token::RParen | Token::RBracket | Token::Placeholder(_));
         if is_of_value
             || is_star
-                && (compares(tokens, at + 1) || is_compared(tokens, at - 2) || stands_alone(tokens, at))
+                && (compares(tokens, at + 1)
+                    || is_compared(tokens, at - 2)
+                    || stands_alone(tokens, at)
+                    || is_key(tokens, at))
         {
             let word =
                 Word { value: WHOLE_ROW.to_owned(), quote_style: Some('"'), keyword: Keyword::NoKeyword };
@@ -56,6 +59,25 @@ fn stands_alone(tokens: &[TokenWithSpan], star: usize) -> bool {
         && is(star + 1, &Token::RParen)
         && !open.checked_sub(1).is_some_and(is_function)
         && tokens.get(star + 2).is_some_and(|t| is_operator(&t.token) || t.token == Token::Period)
+}
+
+/// `true` for an item of ORDER BY, GROUP BY or PARTITION BY.
+fn is_key(tokens: &[TokenWithSpan], star: usize) -> bool {
+    let mut depth = 0;
+    for pair in tokens[..star].windows(2).rev() {
+        let (before, token) = (&pair[0].token, &pair[1].token);
+        depth += i32::from(*token == Token::RParen) - i32::from(*token == Token::LParen);
+        if depth < 0 || depth == 0 && ["SELECT", "RETURNING"].iter().any(|word| is_word(token, word)) {
+            return false;
+        }
+        if depth == 0
+            && is_word(token, "BY")
+            && ["ORDER", "GROUP", "PARTITION"].iter().any(|w| is_word(before, w))
+        {
+            return true;
+        }
+    }
+    false
 }
 
 /// The index of the first part of the qualified name that has a part at `at`.

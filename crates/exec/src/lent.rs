@@ -1,0 +1,57 @@
+//! The services that a statement lends to built-in functions: its limits, and the names of objects.
+
+use std::sync::Arc;
+
+use meridian_catalog::{CatalogSnapshot, parse_reg, reg_text};
+use meridian_datum::{Budget, DataType, ObjectNames, Result};
+
+use crate::context::Environment;
+use crate::memory::Limits;
+use crate::session_view::SessionView;
+
+/// One allocation serves both, because each statement makes it.
+struct Lent {
+    limits: Limits,
+    catalog: Arc<CatalogSnapshot>,
+    session: Arc<dyn SessionView>,
+}
+
+impl std::fmt::Debug for Lent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.limits.fmt(f)
+    }
+}
+
+impl Environment {
+    /// Gives the evaluation context these services, unless it has those of an enclosing statement.
+    pub(crate) fn lend(&mut self) {
+        if self.eval.budget.is_none() {
+            let limits = Limits { memory: self.memory.clone(), cancel: self.cancel.clone() };
+            let lent =
+                Arc::new(Lent { limits, catalog: self.catalog.clone(), session: self.session.clone() });
+            self.eval.budget = Some(lent.clone());
+            self.eval.names = Some(lent);
+        }
+    }
+}
+
+impl Budget for Lent {
+    fn allow(&self, bytes: usize) -> Result<()> {
+        self.limits.allow(bytes)
+    }
+
+    fn limit(&self) -> usize {
+        self.limits.limit()
+    }
+}
+
+impl ObjectNames for Lent {
+    fn name(&self, oid: u32, ty: &DataType) -> String {
+        reg_text(oid, ty, &self.catalog, &*self.session)
+    }
+
+    fn oid(&self, name: &str, ty: &DataType) -> Result<u32> {
+        let session = &*self.session;
+        parse_reg(&self.catalog, session.database(), &session.search_path(), &session.user(), name, ty)
+    }
+}
