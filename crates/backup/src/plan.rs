@@ -129,7 +129,7 @@ pub struct RestorePlan {
     pub shared_storages: Vec<u32>,
 }
 
-/// Backups that are made again and again.
+/// A statement that runs again and again: a backup, an expiry or a job of pg_cron.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct SchedulePlan {
     /// The address of the folder.
@@ -147,6 +147,21 @@ pub struct SchedulePlan {
     /// A time at which a backup was due, so that one that is made up for does not shift the later ones; 0 before the first.
     #[prost(fixed64, tag = "4")]
     pub due: u64,
+    /// The times of a row TTL or of a job of pg_cron, whose `every` is 0.
+    #[prost(string, tag = "85")]
+    pub times: String,
+    /// The table `cron.job` that declares the schedule; 0 for none.
+    #[prost(uint32, tag = "86")]
+    pub cron_table: u32,
+    /// The `jobid` of its row there.
+    #[prost(int64, tag = "87")]
+    pub cron_job: i64,
+    /// A run has begun, and its end is not recorded. `false` below cluster version 4.
+    #[prost(bool, tag = "88")]
+    pub is_running: bool,
+    /// The end of the last successful run; 0 before the first, and below cluster version 4.
+    #[prost(fixed64, tag = "89")]
+    pub succeeded: u64,
 }
 
 /// Why the record of a job can't be understood.

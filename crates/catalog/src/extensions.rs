@@ -55,6 +55,7 @@ pub const EXTENSIONS: &[Extension] = &[
     extension("lo", "1.1", 16_270, "Large Object maintenance"),
     extension("ltree", "1.2", 16_230, "data type for hierarchical tree-like structures"),
     Extension { oid: Some(OWN), ..extension("meridian", "1.0", 16_320, "what the cluster tells of itself") },
+    extension(crate::cron::PG_CRON, "1.6", 16_190, "Job scheduler for PostgreSQL"),
     extension(
         "pg_stat_statements",
         "1.10",

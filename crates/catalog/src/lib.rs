@@ -22,6 +22,7 @@ mod attnum;
 mod available;
 mod cache;
 pub mod collation;
+mod cron;
 pub mod derived;
 mod descriptor;
 mod directory;
@@ -66,6 +67,7 @@ mod temporary;
 mod transfer;
 mod trigger;
 mod trigger_function;
+mod ttl;
 mod types;
 mod virtual_table;
 
@@ -75,6 +77,7 @@ pub use available::{
     WriteQuorum,
 };
 pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Refresh, Reinstate, SchemaLease};
+pub use cron::{Cron, PG_CRON};
 pub use descriptor::{
     CheckDesc, ColumnDesc, DatabaseDesc, Direction, Excluded, ExpressionDesc, Identity, IndexColumn,
     IndexDesc, IndexState, Interleave, SchemaDesc, TableDesc, TableRef,
@@ -91,7 +94,7 @@ pub use functions::{
 pub use hint::{Hint, hint_pairs, index_parameters_text, settings_in};
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};
 pub use inheritance::{Lineage, NamedPart};
-pub use job::{Checkpoint, WalkParameter, WalkPlan};
+pub use job::{Checkpoint, Times, WalkParameter, WalkPlan};
 pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
 pub use memo::Memo;
 pub use notes::{Notes, Part};
@@ -146,6 +149,7 @@ pub use temporary::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, OnCommit, Temporary
 pub use transfer::{Carried, Landed, Landing, Wanted};
 pub use trigger::{Enabled, TriggerDesc, TriggerEvent, TriggerTime};
 pub use trigger_function::{LO_MANAGE, trigger_arguments_min, trigger_function, trigger_function_named};
+pub use ttl::Ttl;
 pub use types::{readable, stored_constant};
 pub use virtual_table::Readers;
 pub use virtual_table::{

@@ -64,6 +64,7 @@ mod truncate;
 mod violations;
 
 pub use backup::Names;
+pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
 pub use pace::Pace;
 pub use scaffold::{Scaffolding, Scaffolds};

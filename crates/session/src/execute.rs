@@ -238,6 +238,9 @@ impl Session {
                 t.calls.params = params;
             }
             self.adopt_read_only();
+            if crate::schedules::extension::is_concerned(self, ddl) {
+                return crate::schedules::extension::change(self, ddl, plan, sink).await.map(|()| Flow::Done);
+            }
             Box::pin(self.run_ddl_with_triggers(ddl, plan, sink)).await?;
             return Ok(Flow::Done);
         }

@@ -78,7 +78,7 @@ impl SessionFactory {
             JobWork::Statement => self.run_statement(&services, job).await,
             JobWork::PartitionedDml { .. } => Walker::run(self, job).await,
             JobWork::Alter | JobWork::AddIndexes { .. } => self.run_change(job).await,
-            JobWork::Schedule => self.run_schedule(&services, job).await,
+            JobWork::Schedule => crate::Scheduler::of(&self).run(services, job).await,
             JobWork::Scaffold => services.run_job(job).await,
             JobWork::Rewrite { .. } | JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore => {
                 services.run_job(job).await
@@ -143,28 +143,6 @@ impl SessionFactory {
                 running.end(Some(&e)).await?;
                 Err(e)
             }
-        }
-    }
-
-    /// Runs the statement of a schedule once, as whoever has made it.
-    async fn run_schedule(&self, services: &DdlServices, job: Job) -> Result<(), SqlError> {
-        let running = Running::new(services, job.clone());
-        let run = async {
-            services.wait_for_start(&job).await?;
-            let mut session = self.open_for(&job)?;
-            let ran = session.simple_query(&job.statement, &mut NoSink::default()).await.map(drop);
-            session.terminate().await;
-            ran
-        };
-        let ran = tokio::select! {
-            biased;
-            ran = run => ran,
-            lost = running.keep() => return Err(lost),
-        };
-        match ran {
-            // The lease runs out, and another node runs it.
-            Err(e) if is_outage(&e) => Err(e),
-            ran => services.end_run(&running, ran.as_ref().err()).await,
         }
     }
 
@@ -334,18 +312,25 @@ impl Session {
 pub(crate) struct NoSink {
     /// How many rows the last statement was about.
     pub(crate) rows: u64,
+    /// The tag of the last statement.
+    pub(crate) tag: Option<CommandTag>,
+    /// The rows of all results, for a caller that asks for them with `Some`.
+    pub(crate) kept: Option<Vec<Vec<meridian_datum::Datum>>>,
 }
 
 #[async_trait]
 impl ResultSink for NoSink {
     fn describe(&mut self, _: &RowDescription) {}
 
-    fn batch(&mut self, _: &RowDescription, _: &Batch, _: &EvalContext) -> Result<(), SqlError> {
+    fn batch(&mut self, _: &RowDescription, batch: &Batch, _: &EvalContext) -> Result<(), SqlError> {
+        if let Some(kept) = &mut self.kept {
+            kept.extend((0..batch.len()).map(|row| batch.row(row)));
+        }
         Ok(())
     }
 
     fn complete(&mut self, tag: CommandTag) {
-        self.rows = tag.rows();
+        (self.rows, self.tag) = (tag.rows(), Some(tag));
     }
 
     fn empty_query(&mut self) {}
@@ -367,10 +352,11 @@ impl ResultSink for NoSink {
     fn copy_out_done(&mut self) {}
 
     fn position(&self) -> u64 {
-        0
+        self.kept.as_ref().map_or(0, |kept| kept.len() as u64)
     }
 
-    fn rewind(&mut self, _: u64) -> bool {
+    fn rewind(&mut self, position: u64) -> bool {
+        self.kept.iter_mut().for_each(|kept| kept.truncate(position as usize));
         true
     }
 

@@ -6,6 +6,9 @@ pub(crate) enum Bug {
     CheckpointIsNotCompared,
     DoneKeysAreNotSkipped,
     DueKeysAreLeft,
+    InterruptedRunIsRepeated,
+    /// A schedule's statement may commit after the end of its runner's lease.
+    RunIsNotFenced,
 }
 
 #[cfg(test)]

@@ -47,6 +47,7 @@ impl SessionFactory {
             }
             if site.role.writes() && workers.is_empty() {
                 workers.spawn(self.clone().run_jobs(pending()));
+                workers.spawn(crate::Scheduler::of(&self).keep());
                 workers.spawn(self.clone().run_subscriptions(pending()));
                 workers.spawn(self.clone().watch_forks());
                 workers.spawn(self.clone().keep_change_log(pending()));

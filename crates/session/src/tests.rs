@@ -44,6 +44,7 @@ mod retry;
 mod rights;
 mod routine_work;
 mod rows_read;
+mod schedules;
 mod schema_time;
 mod sequences;
 mod setting_rights;
@@ -55,6 +56,7 @@ mod streams;
 mod tokens;
 mod unfinished;
 mod usage;
+mod walks;
 mod watching;
 
 use std::collections::BTreeMap;

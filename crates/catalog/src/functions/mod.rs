@@ -228,6 +228,9 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::GetStatisticsDef
         | F::GetStatisticsColumns
         | F::GetTriggerDef => Ok(routine::evaluate(function, args, scope, pretty)),
+        F::CheckSchedule => {
+            crate::Times::parse(args[0].as_str().unwrap_or_default()).map(|_| Datum::Bool(true))
+        }
         F::PublishedTables | F::PublishedColumns | F::PublishedRows | F::IsPublishable | F::ReplicaIndex => {
             publication::evaluate(function, args, scope)
         }

@@ -256,6 +256,8 @@ catalog_functions! {
     ReceiptOutcome -> Text: "meridian.outcome"(Text);
     /// A receipt for the commits of two others.
     MergeReceipts -> Text: "meridian.merge_receipts"(Text, Text);
+    /// Refuses a text that is no schedule of pg_cron.
+    CheckSchedule -> Bool: "meridian_check_schedule"(Text);
     /// How much of the queue of notifications is taken.
     NotificationQueueUsage -> Float8: "pg_notification_queue_usage"();
     /// The name under which other transactions read this one's snapshot.

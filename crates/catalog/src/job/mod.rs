@@ -18,9 +18,11 @@
 mod codec;
 #[cfg(test)]
 mod tests;
+mod times;
 mod transition;
 mod walk;
 
+pub use times::Times;
 pub use transition::Transition;
 pub use walk::{Checkpoint, WalkParameter, WalkPlan};
 

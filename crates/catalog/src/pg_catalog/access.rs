@@ -5,7 +5,7 @@
 
 use meridian_datum::Datum;
 
-use super::maker::{Maker, oid, text, texts};
+use super::maker::{Maker, int, oid, text, texts};
 use super::{Context, NAMESPACE, Rows, roles};
 use crate::hint::Hint;
 use crate::ids::{DatabaseId, ObjectId, SchemaId};
@@ -122,9 +122,18 @@ fn of_virtual_schema() -> AccessList {
 
 /// The privileges that a new database has, which dumps leave out.
 pub(super) fn pg_init_privs(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "objoid classoid privtype initprivs");
+    let mut rows = Maker::new(table, "objoid classoid objsubid privtype initprivs");
+    for (class, id) in super::databases::cron_members(ctx) {
+        for (part, list) in ctx.scope.snapshot.notes(id).iter().flat_map(|notes| &notes.grants) {
+            // The extension's script grants to PUBLIC alone. Grants to roles came later, and belong into a dump.
+            let is_initial = |grant: &&Grant| grant.to == RoleId::PUBLIC || grant.to == grant.by;
+            let initial = AccessList(list.0.iter().filter(is_initial).cloned().collect());
+            let column = if let Part::Column(column) = part { column.0 } else { 0 };
+            rows.push([oid(id.0), oid(class), int(column), text("e"), items(ctx, &initial)]);
+        }
+    }
     for (_, id) in VIRTUAL_SCHEMAS {
-        rows.push([oid(*id), oid(NAMESPACE), text("i"), items(ctx, &of_virtual_schema())]);
+        rows.push([oid(*id), oid(NAMESPACE), int(0), text("i"), items(ctx, &of_virtual_schema())]);
     }
     rows.finish()
 }

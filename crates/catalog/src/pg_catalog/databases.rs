@@ -1,10 +1,11 @@
 //! Databases, schemas, tablespaces and extensions.
 
-use meridian_datum::Datum;
+use meridian_datum::{DataType, Datum};
 
-use super::maker::{Maker, flag, int, oid, text};
+use super::maker::{Maker, flag, int, ints, oid, text, texts};
 use super::types::encoding;
 use super::{Context, PG_CATALOG, ROOT_OID, Rows, schema_oid};
+use crate::cron::PG_CRON;
 use crate::extensions::{EXTENSIONS, Extension, OWN};
 use crate::objects::derived_oid;
 use crate::snapshot::VIRTUAL_SCHEMAS;
@@ -86,10 +87,25 @@ pub(super) fn extension_oid(extension: &Extension) -> u32 {
     extension.oid.unwrap_or_else(|| derived_oid("extension", &[extension.name.as_bytes()]))
 }
 
+/// The objects of pg_cron, each with the oid of its catalog.
+pub(super) fn cron_members(ctx: Context<'_>) -> Vec<(u32, crate::ObjectId)> {
+    let Some(cron) = ctx.scope.snapshot.cron(ctx.scope.session.database()) else { return Vec::new() };
+    let relations = cron.relations().map(|id| (super::CLASS_OID, id));
+    let routines = cron.routines().map(|id| (super::descriptions::PROC, id));
+    relations.chain(routines).chain([(super::NAMESPACE, cron.schema.id.into())]).collect()
+}
+
 pub(super) fn pg_extension(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "oid extname extowner extnamespace extrelocatable extversion");
     for (e, id, schema) in extensions(ctx) {
         rows.push([oid(id), text(e.name), oid(ROOT_OID), oid(schema), flag(false), text(e.version)]);
+        if let Some(cron) =
+            ctx.scope.snapshot.cron(ctx.scope.session.database()).filter(|_| e.name == PG_CRON)
+        {
+            let relations = ints(DataType::Oid, cron.with_data().map(|id| i64::from(id.0)));
+            let conditions = texts(cron.with_data().map(|_| String::new()));
+            rows.fill(table, "extconfig extcondition", [relations, conditions]);
+        }
     }
     rows.finish()
 }

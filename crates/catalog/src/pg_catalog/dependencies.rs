@@ -263,6 +263,11 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         rows.push([oid(class), oid(id), int(0), oid(EXTENSION), oid(extension), int(0), text("e")]);
     };
     for (extension, id, _) in extensions(ctx) {
+        if extension.name == crate::PG_CRON {
+            super::databases::cron_members(ctx)
+                .into_iter()
+                .for_each(|(class, own)| belongs_to(id, class, own.0));
+        }
         types_of(extension).for_each(|ty| belongs_to(id, TYPE, ty.oid()));
         procs::of_extension(Some(extension.object))
             .for_each(|p| belongs_to(id, super::descriptions::PROC, p.oid));

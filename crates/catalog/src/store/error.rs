@@ -222,8 +222,12 @@ impl CatalogError {
             CatalogError::Outdated { .. } | CatalogError::Overtaken { .. } | CatalogError::Fenced { .. } => {
                 SqlError::conflict(message)
             }
-            CatalogError::Gated { .. } => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_hint("Upgrade all nodes, then run SET CLUSTER SETTING version = 3."),
+            CatalogError::Gated { .. } => {
+                SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(format!(
+                    "Upgrade all nodes, then run SET CLUSTER SETTING version = {}.",
+                    meridian_types::Spoken::BUILD.newest
+                ))
+            }
             CatalogError::Corrupt { .. } => SqlError::internal(message),
         }
     }

@@ -43,6 +43,21 @@ pub(super) fn refuse_numbered_definitions(changes: &[CatalogChange]) -> Result<(
     }
 }
 
+/// Refuses row TTL and pg_cron, whose schedules nodes below version 4 would take for those of backups.
+pub(super) fn refuse_schedules(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    let feature = |change: &CatalogChange| match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => {
+            table.ttl().map(|_| "row TTL")
+        }
+        CatalogChange::SetJob(job) => job.transition.as_ref()?.after.ttl().map(|_| "row TTL"),
+        CatalogChange::CreateDatabase(database) | CatalogChange::ReplaceDatabase(database) => {
+            database.notes.extensions.contains_key(crate::PG_CRON).then_some("pg_cron")
+        }
+        _ => None,
+    };
+    changes.iter().find_map(feature).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
+}
+
 fn in_change(change: &CatalogChange) -> Option<&'static str> {
     if let CatalogChange::SetJob(job) = change {
         return in_table(&job.transition.as_ref()?.after);

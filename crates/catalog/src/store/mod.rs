@@ -431,6 +431,9 @@ impl CatalogStore {
         if stored.cluster < meridian_types::Gate::Catalog4.version() {
             gated::refuse_numbered_definitions(&changes)?;
         }
+        if stored.cluster < meridian_types::Gate::Migrations4.version() {
+            gated::refuse_schedules(&changes)?;
+        }
         if !stored.logs_changes {
             gated::refuse_later_features(&changes)?;
         }

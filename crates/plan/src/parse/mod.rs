@@ -310,6 +310,16 @@ pub(crate) fn parse_expression(sql: &str) -> Result<sqlparser::ast::Expr> {
     parser.parse_expr().map_err(|e| error::syntax(e, sql, &parser))
 }
 
+/// Refuses a client's text unless it is one expression and nothing more.
+pub(crate) fn check_whole_expression(sql: &str) -> Result<()> {
+    let tokens = lexer::tokens(sql)?;
+    limits::check(&tokens)?;
+    let mut parser = parser(tokens);
+    parser.parse_expr().map_err(|e| error::syntax(e, sql, &parser))?;
+    let rest = parser.peek_token();
+    if rest.token == Token::EOF { Ok(()) } else { Err(error::near(&rest, sql)) }
+}
+
 /// Parses the name of a type.
 pub(crate) fn parse_type(sql: &str) -> Result<sqlparser::ast::DataType> {
     let mut parser = parser(lexer::tokens(sql)?);

@@ -29,7 +29,7 @@ impl DdlServices {
     }
 
     /// The value of [`SchedulePlan::lineage`] for a schedule of this cluster.
-    pub(super) fn lineage_stamp(&self) -> Vec<u8> {
+    pub(crate) fn lineage_stamp(&self) -> Vec<u8> {
         self.kv.site().stamp().map(|lineage| lineage.to_be_bytes().to_vec()).unwrap_or_default()
     }
 

@@ -46,6 +46,7 @@ mod write;
 
 pub(crate) use load::{cancelled, run as load};
 pub use names::Names;
+pub(crate) use patience::is_away;
 pub(crate) use write::{remove_failed, run as write};
 
 use std::sync::Arc;

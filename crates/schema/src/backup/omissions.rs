@@ -2,12 +2,13 @@
 //! would harm the original. So these are only named, and people decide.
 
 use meridian_backup::{BackupPlan, Manifest, Omission, Omissions, RestorePlan, Scope};
+use meridian_catalog::Job;
 use meridian_datum::Result;
 use meridian_keys::SystemKey;
 use meridian_types::Timestamp;
 
 use super::source::Rows;
-use crate::DdlServices;
+use crate::{DdlServices, ScheduleSource};
 
 /// What the cluster has beside the contents of a backup.
 pub(super) async fn find(services: &DdlServices, plan: &BackupPlan) -> Result<Omissions> {
@@ -33,7 +34,15 @@ pub(super) async fn find(services: &DdlServices, plan: &BackupPlan) -> Result<Om
         }
     }
     if is_cluster {
-        services.schedules().await?.into_iter().for_each(|job| add("schedule", job.table_name, 0));
+        // The other schedules follow from tables, which the backup has.
+        let of_backups = |job: &Job| ScheduleSource::of(job) == ScheduleSource::Backup;
+        services
+            .schedules()
+            .all()
+            .await?
+            .into_iter()
+            .filter(of_backups)
+            .for_each(|job| add("schedule", job.table_name, 0));
     }
     Ok(Omissions { all })
 }

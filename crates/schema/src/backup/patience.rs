@@ -21,7 +21,7 @@ pub(super) fn away(message: String) -> SqlError {
 }
 
 /// Whether an error is that one.
-pub(super) fn is_away(error: &SqlError) -> bool {
+pub(crate) fn is_away(error: &SqlError) -> bool {
     error.hint.as_deref() == Some(HINT)
 }
 

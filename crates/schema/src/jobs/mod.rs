@@ -30,11 +30,13 @@
 //! waiting, PAUSE, RESUME and CANCEL.
 
 mod control;
+mod schedule;
 mod walk;
 mod writes;
 
 pub use control::is_outage;
 pub(crate) use control::{NOTICE_INTERVAL, POLL_INTERVAL, describe};
+pub use schedule::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use walk::{WALK_PATIENCE, Walks};
 
 use std::sync::Arc;

@@ -17,6 +17,7 @@ mod forks;
 mod login;
 mod metrics;
 mod ready;
+mod schedules;
 mod site;
 mod views;
 
@@ -162,6 +163,9 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
                     pages.sessions.get().map(SessionFactory::prepared_transactions).unwrap_or_default(),
                 )
                 + &metrics::result_cache(pages.sessions.get().map_or(0, SessionFactory::result_cache_bytes));
+            let all =
+                pages.sessions.get().map(|sessions| meridian_session::Scheduler::of(sessions).statuses());
+            let resources = resources + &schedules::metrics(&all.unwrap_or_default());
             let site = SiteSeen::of(&pages.site).map(|site| site.metrics()).unwrap_or_default();
             let copies =
                 copies::metrics(pages.sessions.get().map(SessionFactory::copies_status).unwrap_or_default());

@@ -69,6 +69,7 @@ impl DdlBinder<'_> {
         self.read_again(table, &d, &mut actions)?;
         self.skip_needless_work(table, &d, &mut actions)?;
         self.check_row_type(table, &actions)?;
+        self.alter_ttl(table, &d, &mut actions)?;
         Ok(actions)
     }
 
@@ -106,7 +107,9 @@ impl DdlBinder<'_> {
                 for (n, v) in list {
                     check_parameter(n, v.as_deref())?;
                 }
-                AlterAction::SetStorageParameters(list.clone())
+                let mut actions = vec![AlterAction::SetStorageParameters(list.clone())];
+                self.alter_ttl(&table, &definition_of(self.ctx.snapshot, &table), &mut actions)?;
+                return Ok(Ddl::AlterTable { table, actions });
             }
             AlterSyntax::SetSchema(name) => {
                 let snapshot = self.ctx.snapshot;

@@ -60,7 +60,7 @@ pub(super) fn renamed_texts(table: &TableRef, from: &str, to: &str) -> Result<Ve
 }
 
 /// An expression's text with a column's name replaced; `None` where it does not mention the column.
-fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
+pub(super) fn renamed(text: &str, from: &str, to: &str) -> Result<Option<String>> {
     with_columns_replaced(text, &mut |name| (name == from).then(|| quote_ident(to)))
 }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_catalog::{AccessMethod, EXTENSIONS, Extension, ObjectId, SchemaId, TableId};
+use meridian_catalog::{AccessMethod, EXTENSIONS, Extension, ObjectId, PG_CRON, SchemaId, TableId};
 use meridian_datum::inverted::Class;
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
@@ -38,8 +38,41 @@ impl DdlBinder<'_> {
             self.effects.tell(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
             return Ok(Ddl::Nothing);
         }
-        made.insert(name, self.extension_schema(c.schema.as_ref())?);
+        let schema = match &c.schema {
+            // Its objects lie in the schema `cron` wherever it is made, and newer dumps make it in `pg_catalog`.
+            Some(schema) if name == PG_CRON && name_of(schema) == "pg_catalog" => {
+                Some(ast::Ident::new("public"))
+            }
+            schema => schema.clone(),
+        };
+        self.may_change_cron(&name)?;
+        made.insert(name, self.extension_schema(schema.as_ref())?);
         self.have_extensions(made)
+    }
+
+    /// The owner of pg_cron's tables can run statements as any role.
+    fn may_change_cron(&self, extension: &str) -> Result<()> {
+        if extension != PG_CRON || self.resolver.authority().is_superuser() {
+            return Ok(());
+        }
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, "permission denied for extension \"pg_cron\"")
+            .with_hint("Must be superuser to create or drop this extension."))
+    }
+
+    /// Refuses to drop an object of pg_cron without the extension.
+    pub(super) fn keep_cron_objects(&self, dropped: &Dropped) -> Result<()> {
+        let snapshot = self.ctx.snapshot;
+        let is_dropped = |id: &ObjectId| {
+            dropped.schemas.iter().any(|schema| schema.0 == id.0)
+                || dropped.tables.iter().any(|table| table.id.0 == id.0)
+                || dropped.objects.iter().any(|object| object.id() == *id)
+        };
+        let member = snapshot.cron(self.ctx.database).and_then(|cron| cron.members().find(is_dropped));
+        let Some((kind, name, _)) = member.and_then(|id| snapshot.owned(id)) else { return Ok(()) };
+        let schema = if name == "cron" { "" } else { "cron." };
+        let message = format!("cannot drop {kind} {schema}{name} because extension pg_cron requires it");
+        Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+            .with_hint("You can drop extension pg_cron instead."))
     }
 
     fn extension_schema(&self, named: Option<&ast::Ident>) -> Result<SchemaId> {
@@ -117,6 +150,7 @@ impl DdlBinder<'_> {
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
             if made.remove(&name).is_some() {
+                self.may_change_cron(&name)?;
                 let extension = EXTENSIONS.iter().find(|e| e.name == name);
                 gone.extend(extension.map(|e| ObjectId(e.object)));
                 continue;

@@ -21,6 +21,9 @@ impl DdlBinder<'_> {
             return self.already_exists(&name, m.if_not_exists);
         }
         for (name, value) in &v.options {
+            if super::ttl::is_ttl_parameter(name) {
+                return Err(SqlError::unsupported("row TTL of a materialized view"));
+            }
             check_parameter(name, Some(value))?;
         }
         let (columns, query, collations) = self.view_query(v)?;

@@ -63,6 +63,7 @@ mod subject;
 mod table;
 mod trigger;
 mod truncate;
+mod ttl;
 mod typed_table;
 mod unnumbered;
 mod user_type;
@@ -114,6 +115,10 @@ impl<'a> DdlBinder<'a> {
     /// Checks that the current role may make the change, and ends binding.
     pub(crate) fn finish(self, ddl: &Ddl) -> Result<Byproducts> {
         self.permit(ddl)?;
+        if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
+            self.keep_cron_objects(dropped)?;
+            self.keep_ttl_columns(dropped)?;
+        }
         // Older nodes could not bind the stored text.
         if self.draft.collations.names_language && !self.ctx.snapshot.has(Gate::Catalog3) {
             return Err(meridian_datum::SqlError::unsupported(

@@ -33,9 +33,12 @@ pub(super) fn storage_parameters(list: &[Parameter]) -> Result<Vec<(String, Stri
     Ok(out)
 }
 
-/// Checks one table parameter. `value` is `None` for RESET.
+/// Checks one table parameter, except for those of row TTL, which `ttl` checks. `value` is `None` for RESET.
 pub(super) fn check_parameter(name: &str, value: Option<&str>) -> Result<()> {
     let Some(value) = value else { return Ok(()) };
+    if super::ttl::is_ttl_parameter(name) {
+        return Ok(());
+    }
     let own = name.strip_prefix("toast.").filter(|own| own.contains("vacuum")).unwrap_or(name);
     let is_switch = || {
         matches!(

@@ -127,6 +127,8 @@ impl DdlBinder<'_> {
             return Err(SqlError::unsupported(format!("REGIONAL BY ROW for {what}")));
         }
         let primary = if is_by_row { lie_by_region(primary, &mut d) } else { primary };
+        let storage_parameters = storage_parameters(&options.parameters)?;
+        super::ttl::check_ttl(self.ctx.snapshot, &d, &storage_parameters)?;
         let table = Box::new(CreateTable {
             schema,
             name,
@@ -139,7 +141,7 @@ impl DdlBinder<'_> {
             lineage: d.lineage,
             hints: d.hints,
             interleave,
-            storage_parameters: storage_parameters(&options.parameters)?,
+            storage_parameters,
             materialized: None,
             if_not_exists: c.if_not_exists,
             unlogged: c.unlogged,

@@ -11,6 +11,9 @@ const SCHEDULES = [
   { name: 'next run', of: schedule => schedule.next_run && h('span', { title: moment(schedule.next_run) }, since(schedule.next_run)) },
 ];
 
+// Row TTL and pg_cron have schedules too, which make no backup.
+const ofBackups = schedule => /^\s*backup\b/i.test(schedule.statement);
+
 function newest(rows) {
   const done = rows.filter(job => job.kind === 'backup' && job.state === 'succeeded' && job.finished);
   const last = done.map(job => job.finished).sort().at(-1);
@@ -24,7 +27,7 @@ export const backups = {
   views: ['schedules', 'jobs'],
   show: ({ schedules, jobs }) => [
     section('Newest backup', null, shown(jobs, 'Backups', newest)),
-    section('Schedules', null, shown(schedules, 'Schedules', rows => table(SCHEDULES, rows,
+    section('Schedules', null, shown(schedules, 'Schedules', rows => table(SCHEDULES, rows.filter(ofBackups),
       'There is no schedule: without one, nobody makes backups. CREATE SCHEDULE name FOR BACKUP INTO … EVERY … makes one.'))),
     section('Backups and restores', 'SHOW BACKUPS IN … lists what a store has.',
       shown(jobs, 'Backups', rows => table(JOBS, rows.filter(job => ['backup', 'restore'].includes(job.kind)), 'There were none in the last day.'))),

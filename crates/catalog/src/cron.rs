@@ -1,0 +1,78 @@
+//! The objects of the extension pg_cron. They are ordinary objects in the schema `cron`, made by its script.
+
+use crate::descriptor::{DatabaseDesc, SchemaDesc, TableRef};
+use crate::ids::ObjectId;
+use crate::privilege::Authority;
+use crate::snapshot::{CatalogSnapshot, Relation};
+
+/// The extension's name.
+pub const PG_CRON: &str = "pg_cron";
+
+/// The relations whose contents belong to the user, so that dumps have them.
+const WITH_DATA: [&str; 4] = ["job", "jobid_seq", "job_run_details", "runid_seq"];
+const VIEWS: [&str; 2] = ["own_jobs", "writable_jobs"];
+const ROUTINES: [&str; 6] =
+    ["schedule", "schedule_in_database", "unschedule", "alter_job", "database_name", "store_job"];
+
+/// The extension in one database.
+#[derive(Clone, Copy)]
+pub struct Cron<'a> {
+    catalog: &'a CatalogSnapshot,
+    database: &'a DatabaseDesc,
+    /// The schema `cron`.
+    pub schema: &'a SchemaDesc,
+}
+
+impl CatalogSnapshot {
+    /// The extension pg_cron, if the database has it.
+    pub fn cron(&self, database: &str) -> Option<Cron<'_>> {
+        let database =
+            self.database(database).filter(|database| database.notes.extensions.contains_key(PG_CRON))?;
+        Some(Cron { catalog: self, database, schema: self.schema(database.id, "cron")? })
+    }
+}
+
+impl<'a> Cron<'a> {
+    /// `cron.job`, if a superuser owns the extension's objects. Its rows run as any role, and the scheduler reads them
+    /// as `root`.
+    pub fn jobs(self) -> Option<TableRef> {
+        let is_trusted = |id: ObjectId| {
+            let is_superuser =
+                |owner| Authority::of(self.catalog, owner, &self.database.name, true).is_superuser();
+            self.catalog.owned(id).is_some_and(|(.., owner)| is_superuser(owner))
+        };
+        match self.catalog.relation_in(self.schema.id, "job")? {
+            Relation::Table(table) if self.members().all(is_trusted) => Some(table),
+            _ => None,
+        }
+    }
+
+    fn relation(self, name: &str) -> Option<ObjectId> {
+        match self.catalog.relation_in(self.schema.id, name)? {
+            Relation::Table(table) => Some(table.id.into()),
+            Relation::Object(object) => Some(object.id()),
+            Relation::Virtual(_) | Relation::Index(..) => None,
+        }
+    }
+
+    /// The value of `pg_extension.extconfig`.
+    pub(crate) fn with_data(self) -> impl Iterator<Item = ObjectId> + 'a {
+        WITH_DATA.into_iter().filter_map(move |name| self.relation(name))
+    }
+
+    /// Its tables, sequences and views.
+    pub(crate) fn relations(self) -> impl Iterator<Item = ObjectId> + 'a {
+        self.with_data().chain(VIEWS.into_iter().filter_map(move |name| self.relation(name)))
+    }
+
+    /// Its functions.
+    pub(crate) fn routines(self) -> impl Iterator<Item = ObjectId> + 'a {
+        let named = move |name| self.catalog.routines_in(self.schema.id, name).map(|routine| routine.head.id);
+        ROUTINES.into_iter().flat_map(named)
+    }
+
+    /// All its objects. Only DROP EXTENSION drops them.
+    pub fn members(self) -> impl Iterator<Item = ObjectId> + 'a {
+        std::iter::once(self.schema.id.into()).chain(self.relations()).chain(self.routines())
+    }
+}

@@ -1,0 +1,57 @@
+//! Row TTL: a schedule of a partitioned DELETE, as the table's owner.
+
+use meridian_catalog::{CatalogSnapshot, TableDesc, quote_ident, settings_in};
+use meridian_datum::Result;
+use meridian_schema::{Declaration, ScheduleSource};
+
+use crate::api::SessionParams;
+use crate::factory::SessionFactory;
+use crate::roles::Login;
+use crate::session::Session;
+
+/// These override the database's settings. The expression must mean what it meant when it was checked.
+const SETTINGS: [(&str, &str); 7] = [
+    ("application_name", "row ttl"),
+    ("autocommit_dml_mode", "partitioned_non_atomic"),
+    ("datestyle", "ISO, MDY"),
+    ("role", "none"),
+    ("standard_conforming_strings", "on"),
+    ("statement_timeout", "0"),
+    ("timezone", "UTC"),
+];
+
+/// The schedule that a table declares, if its rows expire.
+pub(super) fn declaration(catalog: &CatalogSnapshot, table: &TableDesc) -> Option<Declaration> {
+    let ttl = table.ttl().filter(|_| table.dropped_at.is_none())?;
+    let schema = catalog.schema_by_id(table.schema)?;
+    let database = catalog.database_by_id(schema.database)?.name.clone();
+    let name = format!("{}.{}", quote_ident(&schema.name), quote_ident(&table.name));
+    // A partition's rows are its parent's, but a child table has its own rule.
+    let only = if table.partitioning.is_some() { "" } else { "ONLY " };
+    let end_of_comment = if ttl.expression.contains("--") { "\n" } else { "" };
+    Some(Declaration {
+        source: ScheduleSource::Expiry(table.id),
+        name: format!("ttl {}.{name}", quote_ident(&database)),
+        times: ttl.times.to_owned(),
+        statement: format!(
+            "DELETE FROM {only}{name} WHERE ({}{end_of_comment}) <= pg_catalog.now()",
+            ttl.expression
+        ),
+        user: table.owner.clone(),
+        database,
+    })
+}
+
+/// A session of the table's owner, who need not be able to log in.
+pub(super) fn open(
+    factory: &SessionFactory,
+    catalog: &CatalogSnapshot,
+    declaration: &Declaration,
+) -> Result<Session> {
+    let (user, database) = (declaration.user.clone(), declaration.database.clone());
+    let mut settings = catalog.database(&database).map(|d| settings_in(&d.notes.hints)).unwrap_or_default();
+    settings.extend(SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    // An owner cannot be dropped, so one without a role has never had one.
+    let login = Login { is_unlisted: catalog.roles().named(&user).is_none(), settings };
+    factory.open_as(SessionParams { user, database, ..SessionParams::default() }, login)
+}

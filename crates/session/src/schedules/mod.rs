@@ -1,0 +1,185 @@
+//! Runs schedules, and keeps their records in step with the tables and rows that declare them.
+//!
+//! `meridian_schema::Schedules` has the records and the invariant J-2. `expiry` declares the schedules of row TTL, `cron`
+//! those of pg_cron, and `extension` creates and drops pg_cron's objects.
+
+mod cron;
+mod expiry;
+pub(crate) mod extension;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{CatalogSnapshot, Job};
+use meridian_datum::{Result, SqlError};
+use meridian_exec::sql_error;
+use meridian_schema::{
+    DdlServices, Declaration, RunOutcome, Running, ScheduleSource, ScheduleStatus, is_outage,
+};
+use meridian_types::{Gate, Timestamp};
+
+use crate::api::{CommandTag, Flow};
+use crate::factory::SessionFactory;
+use crate::jobs::{NoSink, heed_cancellation};
+use crate::planted::{Bug, has};
+use crate::session::{Origin, Session};
+use cron::CronTables;
+
+/// How often a node compares the schedules with their declarations.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// A node's part in the cluster's schedules. It runs only at a site that writes.
+pub struct Scheduler {
+    factory: SessionFactory,
+}
+
+impl Scheduler {
+    /// The scheduler of the factory's node.
+    pub fn of(factory: &SessionFactory) -> Self {
+        Scheduler { factory: factory.clone() }
+    }
+
+    /// The state of all schedules at the last look; none on a standby.
+    pub fn statuses(&self) -> Vec<ScheduleStatus> {
+        let shared = &self.factory.shared;
+        if shared.kv.site_role().writes() { shared.schedules.lock().clone() } else { Vec::new() }
+    }
+
+    /// Follows the declarations for ever.
+    pub(crate) async fn keep(self) {
+        loop {
+            tokio::time::sleep(LOOK_EVERY).await;
+            if let Err(error) = self.look().await {
+                tracing::debug!(%error, "the schedules could not be looked at");
+            }
+        }
+    }
+
+    fn now(&self) -> Result<Timestamp> {
+        Ok(self.factory.shared.kv.now().map_err(sql_error)?.latest())
+    }
+
+    async fn catalog(&self) -> Result<Arc<CatalogSnapshot>> {
+        Ok(self.factory.shared.catalog.acquire().await.map_err(sql_error)?.snapshot().clone())
+    }
+
+    /// Creates, changes and drops the declared schedules once.
+    pub(crate) async fn look(&self) -> Result<()> {
+        let services = self.factory.job_services()?;
+        let (schedules, now) = (services.schedules(), self.now()?);
+        let mut known = schedules.all().await?;
+        *self.factory.shared.schedules.lock() =
+            known.iter().map(|job| ScheduleStatus::of(job, now)).collect();
+        let catalog = self.catalog().await?;
+        if !catalog.has(Gate::Migrations4) {
+            return Ok(());
+        }
+        let mut declared: Vec<Declaration> =
+            catalog.tables().filter_map(|t| expiry::declaration(&catalog, t)).collect();
+        for tables in CronTables::all(&self.factory, &catalog) {
+            match tables.declarations(None).await {
+                Ok(rows) => declared.extend(rows),
+                Err(error) => {
+                    tracing::warn!(%error, "cron.job could not be read");
+                    known.retain(|job| !tables.declares(ScheduleSource::of(job)));
+                }
+            }
+        }
+        schedules.follow(&known, &declared).await
+    }
+
+    /// Takes one turn of a schedule that this node has claimed.
+    pub(crate) fn run(self, services: DdlServices, job: Job) -> BoxFuture<'static, Result<()>> {
+        Box::pin(async move {
+            let running = Running::new(&services, job);
+            let (begun, outcome, declaration) = tokio::select! {
+                biased;
+                turn = self.take_turn(&services, &running) => turn?,
+                lost = running.keep() => return Err(lost),
+            };
+            services.schedules().end_run(&running, begun, outcome, declaration.as_ref()).await
+        })
+    }
+
+    /// # Errors
+    /// An outage. The lease then runs out, and the next runner settles the turn.
+    async fn take_turn(
+        &self,
+        services: &DdlServices,
+        running: &Arc<Running>,
+    ) -> Result<(Timestamp, RunOutcome, Option<Declaration>)> {
+        let (schedules, job) = (services.schedules(), running.job());
+        let is_interrupted = schedules.await_turn(running).await? && !has(Bug::InterruptedRunIsRepeated);
+        let (begun, catalog, source) = (self.now()?, self.catalog().await?, ScheduleSource::of(&job));
+        let tables =
+            CronTables::all(&self.factory, &catalog).into_iter().find(|tables| tables.declares(source));
+        // The declaration is read again, so that a change counts from its commit.
+        let declaration = match (source, &tables) {
+            (ScheduleSource::Expiry(table), _) => {
+                catalog.table(table).and_then(|t| expiry::declaration(&catalog, t))
+            }
+            (ScheduleSource::Cron(_, id), Some(tables)) => {
+                if is_interrupted {
+                    tables.end_interrupted(id).await?;
+                }
+                tables.declarations(Some(id)).await?.pop()
+            }
+            (ScheduleSource::Cron(..), None) | (ScheduleSource::Backup, _) => None,
+        };
+        let is_due =
+            source == ScheduleSource::Backup || declaration.as_ref().is_some_and(|d| d.has_times_of(&job));
+        if is_interrupted {
+            return Ok((begun, RunOutcome::Interrupted, declaration));
+        }
+        if !is_due || !schedules.begin_run(running).await? {
+            return Ok((begun, RunOutcome::Skipped, declaration));
+        }
+        let ran = match (&declaration, &tables) {
+            (Some(declaration), Some(tables)) => tables.run(running, declaration).await?,
+            (Some(declaration), None) => {
+                let session = expiry::open(&self.factory, &catalog, declaration);
+                unless_outage(run_statement(session, running, &declaration.statement, true).await)?
+            }
+            // A backup that is under way is completed.
+            (None, _) => unless_outage(
+                run_statement(self.factory.open_for(&job), running, &job.statement, false).await,
+            )?,
+        };
+        Ok((begun, RunOutcome::Ran(ran), declaration))
+    }
+}
+
+fn unless_outage<T>(ran: Result<T>) -> Result<Result<()>> {
+    match ran {
+        Err(error) if is_outage(&error) => Err(error),
+        ran => Ok(ran.map(drop)),
+    }
+}
+
+/// Runs a schedule's statement, and ends the session. Returns the last command tag.
+async fn run_statement(
+    session: Result<Session>,
+    running: &Arc<Running>,
+    statement: &str,
+    can_cancel: bool,
+) -> Result<Option<CommandTag>> {
+    let (mut session, mut sink) = (session?, NoSink::default());
+    if !has(Bug::RunIsNotFenced) {
+        session.origin = Origin::Runner(running.clone());
+    }
+    let (cancel, supervisor) = (session.cancel_handle(), session.supervisor());
+    let ran = {
+        let mut query = Box::pin(session.simple_query(statement, &mut sink));
+        tokio::select! {
+            biased;
+            ran = supervisor.request(query.as_mut()) => ran,
+            never = heed_cancellation(running, &cancel), if can_cancel => match never {},
+        }
+    };
+    session.terminate().await;
+    match ran? {
+        Flow::Done => Ok(sink.tag),
+        _ => Err(SqlError::unsupported("COPY FROM STDIN in a schedule")),
+    }
+}

@@ -1,0 +1,166 @@
+//! Schedules through crashes and pauses of their nodes (J-2), and the runs of row TTL and pg_cron.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use meridian_kv_api::Kv;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use super::walks::{run, value};
+use super::{World, run_block};
+use crate::Scheduler;
+use crate::planted::{Bug, PLANTED};
+
+/// Moves the clock to the first second of a later minute. It then stands still, since it is far ahead of the machine's.
+fn pass_minutes(world: &World, minutes: u64) {
+    let into_minute = world.kv.now().unwrap().latest().as_nanos() % 60_000_000_000;
+    world.kv.advance(meridian_types::Duration::from_nanos((minutes * 60 + 1) * 1_000_000_000 - into_minute));
+}
+
+/// A node looks at the declarations, and takes the jobs that are due.
+async fn adopt(world: &World) -> BoxFuture<'static, ()> {
+    Scheduler::of(&world.factory).look().await.unwrap();
+    let services = world.factory.job_services().unwrap();
+    let jobs = services.adopt_jobs(0).await.unwrap();
+    let runs: Vec<_> =
+        jobs.into_iter().map(|job| world.factory.clone().run_adopted(services.clone(), job)).collect();
+    Box::pin(async move { drop(futures::future::join_all(runs).await) })
+}
+
+/// Runs a schedule for some minutes. Returns `true` if J-2 has held.
+async fn each_time_starts_one_run(seed: u64) -> bool {
+    let (world, mut rng) = (World::new().await, StdRng::seed_from_u64(seed));
+    let mut session = world.session().await;
+    run(
+        &mut session,
+        "create extension pg_cron; create table log (n serial, event text, minute timestamptz)",
+    )
+    .await;
+    let log = |event| {
+        format!("insert into log (event, minute) values (''{event}'', date_trunc(''minute'', now()))")
+    };
+    let command = format!(
+        "select pg_sleep(0.01); commit; {}; commit; select pg_sleep(0.01); commit; {}",
+        log("start"),
+        log("end")
+    );
+    pass_minutes(&world, 600);
+    run(&mut session, &format!("select cron.schedule('* * * * *', '{command}')")).await;
+    adopt(&world).await.await;
+    let (mut frozen, mut undisturbed) = (None, 0);
+    for _ in 0..8 {
+        pass_minutes(&world, 1);
+        let mut turn = adopt(&world).await;
+        let has_ended =
+            tokio::time::timeout(Duration::from_millis(rng.random_range(1..35)), &mut turn).await.is_ok();
+        undisturbed += usize::from(has_ended);
+        // A node that was only stopped wakes up, long after its lease has ended.
+        if let Some(earlier) = frozen.take() {
+            earlier.await;
+        }
+        if !has_ended {
+            frozen = rng.random_bool(0.5).then_some(turn);
+            world.kv.advance(meridian_types::Duration::from_secs(10));
+            adopt(&world).await.await;
+        }
+    }
+    let ends = value(&mut session, "select count(*) from log where event = 'end'").await;
+    assert!(ends.parse::<usize>().unwrap() >= undisturbed, "seed {seed}: a time was left out");
+    let open = "select count(*) from cron.job_run_details where status = 'running'";
+    assert!(PLANTED.get().is_some() || value(&mut session, open).await == "0", "seed {seed}");
+    let twice = "select minute from log where event = 'start' group by 1 having count(*) > 1";
+    let overlapping = "select a.minute from log a, log b where a.n < b.n and a.minute > b.minute";
+    value(&mut session, &format!("select count(*) from ({twice} union all {overlapping}) wrong")).await == "0"
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_time_starts_at_most_one_run_and_runs_do_not_overlap() {
+    for seed in 0..8 {
+        assert!(each_time_starts_one_run(seed).await, "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_check_of_j2_finds_planted_bugs() {
+    'bugs: for bug in [Bug::InterruptedRunIsRepeated, Bug::RunIsNotFenced] {
+        PLANTED.set(Some(bug));
+        for seed in 0..30 {
+            if !each_time_starts_one_run(seed).await {
+                continue 'bugs;
+            }
+        }
+        panic!("{bug:?} was not found");
+    }
+}
+
+/// Lets a minute pass, with all runs in it.
+async fn next_minute(world: &World) {
+    adopt(world).await.await;
+    pass_minutes(world, 1);
+    adopt(world).await.await;
+    Scheduler::of(&world.factory).look().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_rows_are_deleted_as_the_owner() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    for sql in [
+        "create role keeper; create table gone (id int, who name); grant insert on gone to keeper",
+        "create table login (id int primary key, at timestamptz)
+            with (ttl_expiration_expression = $$at + interval '1 day'$$, ttl_job_cron = '* * * * *')",
+        "create function note() returns trigger language plpgsql
+            as 'begin insert into gone values (old.id, current_user); return old; end'",
+        "create trigger note after delete on login for each row execute function note()",
+        "insert into login values (1, now() - interval '2 days'), (2, now()), (3, null)",
+        "alter table login owner to keeper",
+        "alter table login rename at to seen",
+        "alter table login rename to logins",
+    ] {
+        run(&mut session, sql).await;
+    }
+    pass_minutes(&world, 600);
+    next_minute(&world).await;
+    assert_eq!(value(&mut session, "select array_agg((id, who)) from gone").await, r#"{"(1,keeper)"}"#);
+    assert_eq!(value(&mut session, "select array_agg(id order by id) from logins").await, "{2,3}");
+    let statuses = Scheduler::of(&world.factory).statuses();
+    assert!(
+        matches!(&statuses[..], [s] if s.kind == "expiry" && s.succeeded > 0.0 && !s.has_failed),
+        "{statuses:?}"
+    );
+    assert!(run_block(&mut session, "drop schedule \"ttl defaultdb.public.logins\"").await.contains("2BP01"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_of_cron_has_the_present_rights_of_its_role_and_is_logged() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    for sql in [
+        "create extension pg_cron; create table t (who name)",
+        "create role ann login; create role bob login; grant insert on t to ann; create role eve login",
+        "select cron.schedule_in_database(r, '* * * * *', 'insert into t values (current_user)', 'defaultdb', r)
+            from unnest(array['ann', 'bob', 'eve']) r",
+        "drop role eve",
+    ] {
+        run(&mut session, sql).await;
+    }
+    pass_minutes(&world, 600);
+    next_minute(&world).await;
+    let log = "select username, status, rtrim(return_message, e'\\n') from cron.job_run_details order by 1";
+    let log = run(&mut session, log).await;
+    let wanted = "ann | succeeded | INSERT 0 1\nbob | failed | ERROR:  permission denied for table t\n\
+        eve | failed | ERROR:  role \"eve\" does not exist\n";
+    assert!(log.contains(wanted), "{log}");
+    let failed: Vec<bool> = Scheduler::of(&world.factory).statuses().iter().map(|s| s.has_failed).collect();
+    assert_eq!(failed, [false, true, true]);
+    run(
+        &mut session,
+        "select cron.alter_job(1, schedule => '0 0 30 2 *'), cron.alter_job(2, active => false)",
+    )
+    .await;
+    run(&mut session, "select cron.unschedule(3)").await;
+    next_minute(&world).await;
+    assert_eq!(value(&mut session, "select count(*) from cron.job_run_details").await, "3");
+    assert_eq!(Scheduler::of(&world.factory).statuses().len(), 1);
+}
