@@ -4,6 +4,16 @@ evaluation_interval: 10s
 tests:
   - interval: 10s
     input_series:
+      - {series: 'meridian_schedule_failed{kind="cron", id="1"}', values: 0 1 1 0x60}
+      - {series: 'meridian_schedule_overdue_seconds{kind="cron", id="1"}', values: 30x60}
+      - {series: 'meridian_schedule_failed{kind="backup", id="2"}', values: 1x60}
+      - {series: 'meridian_schedule_overdue_seconds{kind="backup", id="2"}', values: 900x60}
+    promql_expr_test:
+      - expr: count by (kind) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{kind="backup"}', value: 2}]
+  - interval: 10s
+    input_series:
       - {series: 'up{job="meridian", instance="well"}', values: 1x60}
       - {series: 'meridian_replicas_without_leader{instance="well"}', values: 0 3 0x60}
       - {series: 'meridian_shards_short_of_voters{instance="well"}', values: 0 1 1 0x60}

@@ -138,6 +138,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a {{ $labels.follower }} has met another history"
           action: "`meridian status` says where to look, and docs/forks.md what to do."
+      - alert: MeridianScheduleFails
+        expr: max by (job, kind, id) (meridian_schedule_failed) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last run of {{ $labels.kind }} schedule {{ $labels.id }} has failed"
+          action: SHOW SCHEDULES has the error, and meridian.jobs the schedule's number.
+      - alert: MeridianScheduleIsLate
+        expr: max by (job, kind, id) (meridian_schedule_overdue_seconds) > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "A run of {{ $labels.kind }} schedule {{ $labels.id }} holds up the next one"
+          action: meridian.jobs and pg_stat_activity show what the run waits for.
       - alert: MeridianViewLeaseEnds
         expr: meridian_site_lease_seconds < 4
         labels: {severity: critical}
