@@ -137,6 +137,7 @@ pub use slot::{
 };
 pub use snapshot::{CatalogSnapshot, Relation, RelationNames, VIRTUAL_SCHEMAS};
 pub use statistics::{ColumnStatistics, GroupStatistics, TableStatistics};
+pub use store::SchemaChange;
 pub use store::{
     CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, Claims, DEFAULT_DATABASE, Draft,
     ObjectKind, POSTGRES_DATABASE,

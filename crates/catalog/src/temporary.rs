@@ -219,6 +219,7 @@ impl CatalogChange {
             | CatalogChange::ReplaceRole(_)
             | CatalogChange::DropRole(_)
             | CatalogChange::Upgrade(_)
+            | CatalogChange::Record(_)
             | CatalogChange::BeginChangeLog => false,
         }
     }

@@ -77,6 +77,7 @@ mod run_context;
 mod session_view;
 mod slots;
 mod spill;
+pub mod statements;
 mod subscriptions;
 mod supervisor;
 pub mod table;

@@ -121,6 +121,16 @@ pub trait SessionView: SessionInfo + Send + Sync {
         Vec::new()
     }
 
+    /// The statistics of the statements of all nodes.
+    async fn statements(&self) -> crate::statements::StatementReport {
+        Default::default()
+    }
+
+    /// The node's latest catalog, without the changes of the session's open transaction.
+    fn committed_catalog(&self) -> Option<Arc<CatalogSnapshot>> {
+        None
+    }
+
     /// Resets the counts of a database or a relation, on all nodes.
     async fn reset_usage(&self, oid: u32) -> Result<()>;
 

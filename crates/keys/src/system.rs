@@ -48,6 +48,8 @@ const INGEST_LEASE: u8 = 0x72;
 const SITE_NOTE: u8 = 0x73;
 const VIEW: u8 = 0x74;
 const HOLD: u8 = 0x75;
+const SCHEMA_CHANGE: u8 = 0x40;
+const STATEMENT: u8 = 0x41;
 const COPIES: u8 = 0x76;
 const COMMITTER: u8 = 0x77;
 
@@ -136,6 +138,10 @@ pub enum SystemKey {
         /// The column.
         column: ColumnId,
     },
+    /// A change that a version of the catalog has made; with id 0, the version's time.
+    SchemaChange { version: u64, id: u64 },
+    /// A node's counts of one statement.
+    Statement { node: NodeId, id: u64 },
     /// A SQL sequence's state.
     Sequence(DescriptorId),
     /// When the next version of the catalog shall take effect: nothing planned on an earlier one commits from then on.
@@ -319,6 +325,14 @@ impl SystemKey {
                 key.push_raw(&[QUEUE_ENTRY]);
                 key.push_raw(&number.to_be_bytes());
             }
+            SystemKey::SchemaChange { version, id } => {
+                key.push_id(*version);
+                key.push_id(*id);
+            }
+            SystemKey::Statement { node, id } => {
+                key.push_id(u64::from(node.get()));
+                key.push_id(*id);
+            }
             SystemKey::Truncation(table) => key.push_id(table.get()),
             SystemKey::Counter(counter) => key.push_id(*counter as u64),
             SystemKey::Statistics { table, column } => {
@@ -359,6 +373,8 @@ impl SystemKey {
             NOTIFICATIONS => read_notification(&mut r)?,
             PREPARED => SystemKey::Prepared(read_u32(&mut r)?),
             PREPARED_WRITES => SystemKey::PreparedWrites(read_text(&mut r)?),
+            SCHEMA_CHANGE => SystemKey::SchemaChange { version: r.read_id()?, id: r.read_id()? },
+            STATEMENT => SystemKey::Statement { node: NodeId::new(read_u32(&mut r)?), id: r.read_id()? },
             SLOT => SystemKey::Slot(read_text(&mut r)?),
             TRUNCATION => SystemKey::Truncation(TableId::new(r.read_id()?)),
             SUBSCRIPTION => SystemKey::Subscription {
@@ -486,6 +502,23 @@ impl SystemKey {
         kind_span(ROLE)
     }
 
+    /// The span of the history of schema changes.
+    pub fn schema_changes() -> Span {
+        kind_span(SCHEMA_CHANGE)
+    }
+
+    /// The span of all nodes' counts of statements.
+    pub fn all_statements() -> Span {
+        kind_span(STATEMENT)
+    }
+
+    /// The span of one node's counts of statements.
+    pub fn statements_of(node: NodeId) -> Span {
+        let mut key = KeyBuilder::from_prefix(&[SYSTEM, STATEMENT]);
+        key.push_id(u64::from(node.get()));
+        Span::prefix(&key.finish())
+    }
+
     /// The span of all advisory locks.
     pub fn advisory_locks() -> Span {
         kind_span(ADVISORY_LOCK)
@@ -574,6 +607,8 @@ impl SystemKey {
             SystemKey::CatalogFence => CATALOG_FENCE,
             SystemKey::Folder(_) => FOLDER,
             SystemKey::Turn(_) => TURN,
+            SystemKey::SchemaChange { .. } => SCHEMA_CHANGE,
+            SystemKey::Statement { .. } => STATEMENT,
             SystemKey::AdvisoryLock(_) => ADVISORY_LOCK,
             SystemKey::LockHolder { .. } => LOCK_HOLDER,
             SystemKey::NotificationQueue(_) | SystemKey::Notification { .. } => NOTIFICATIONS,

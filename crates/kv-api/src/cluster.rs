@@ -282,6 +282,11 @@ pub trait Cluster: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// The statistics of statements of the other nodes that answer, in a form that only SQL reads.
+    async fn other_statements(&self) -> Result<Vec<(NodeId, bytes::Bytes)>, KvError> {
+        Ok(Vec::new())
+    }
+
     /// Interrupts a session of another node: whether there is one with this number.
     async fn signal_session(&self, node: NodeId, session: u64, signal: Signal) -> Result<bool, KvError>;
 

@@ -113,6 +113,11 @@ pub trait NodeAdmin: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// A node's statistics of statements. Simulated nodes tell nothing.
+    async fn statements(&self, _node: NodeId) -> Result<Bytes, KvError> {
+        Ok(Bytes::new())
+    }
+
     /// Has a node run a fragment.
     async fn run_fragment(&self, _node: NodeId, _request: FragmentRequest) -> Result<FragmentPage, KvError> {
         Err(KvError::Unavailable { detail: "nodes run no fragments here".into() })
@@ -459,6 +464,16 @@ impl Cluster for ClusterAdmin {
         let asked = others.map(|info| self.nodes.sessions(info.node));
         // A node that has just gone has no sessions.
         Ok(join_all(asked).await.into_iter().flatten().flatten().collect())
+    }
+
+    async fn other_statements(&self) -> Result<Vec<(NodeId, Bytes)>, KvError> {
+        const REPORT_WITHIN: std::time::Duration = std::time::Duration::from_secs(2);
+        let here = self.gateway.core.node;
+        let others = self.nodes.nodes().await?.into_iter().filter(|info| info.is_live && info.node != here);
+        let ask = |node| async move {
+            Some((node, tokio::time::timeout(REPORT_WITHIN, self.nodes.statements(node)).await.ok()?.ok()?))
+        };
+        Ok(join_all(others.map(|info| ask(info.node))).await.into_iter().flatten().collect())
     }
 
     async fn other_usage(&self) -> Result<Vec<meridian_kv_api::Usage>, KvError> {

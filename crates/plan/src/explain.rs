@@ -681,6 +681,7 @@ fn function_name(f: &SetFunction) -> String {
         SetFunction::DdlReport(report) => report.name().into(),
         SetFunction::Counter(_) => "sequence".into(),
         SetFunction::Given(_) => "given rows".into(),
+        SetFunction::BrokenStatements => "broken_statements".into(),
         SetFunction::Partitions => "partitions".into(),
         SetFunction::AccessItems => "aclexplode".into(),
         SetFunction::Virtual(v) => v.name.into(),

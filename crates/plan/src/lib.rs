@@ -15,6 +15,7 @@
 //! [`StatementPlan::PointSelect`].
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod accesses;
 pub mod backup;
 pub mod batched;
 mod bind;
@@ -52,6 +53,7 @@ use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, EvalContext};
 use routine::Variables;
 
+pub use accesses::{Accesses, IndexRead};
 pub use bind::available::{PlannedPolicies, plan_merge, plan_policies};
 pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
@@ -62,7 +64,7 @@ pub use explain::{Form, OperatorStats, Outcome, PlanStats, explain_locking, expl
 pub use expr::{DomainRules, Expr};
 pub use logical::Unplanned;
 pub use optimize::Probe;
-pub use parse::with_escape_strings;
+pub use parse::{Generalized, with_escape_strings, without_literals};
 pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse, pretty, without_passwords};
 pub use physical::{Operator, Plan};
 pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};

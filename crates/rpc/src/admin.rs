@@ -316,6 +316,11 @@ pub trait AdminHandler: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// This node's statistics of statements: nothing, where it serves no SQL.
+    fn statements(&self) -> bytes::Bytes {
+        bytes::Bytes::new()
+    }
+
     /// Runs a fragment of another node's query.
     async fn run_fragment(&self, _request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         Err(AdminError::Failed { detail: "this node serves no SQL".into() })

@@ -199,6 +199,11 @@ impl AdminClient {
         Ok(reply.entries.into_iter().map(usage).collect())
     }
 
+    /// The node's statistics of statements.
+    pub async fn statements(&self) -> Result<bytes::Bytes, AdminError> {
+        Ok(self.ask(self.client.get().statements(proto::StatementsRequest {})).await?.report)
+    }
+
     /// Has the node run a fragment of a query.
     pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         let FragmentRequest { at, span, reverse, fragment, tie } = request;

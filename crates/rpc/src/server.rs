@@ -273,6 +273,10 @@ impl Admin for AdminService {
         Ok(Response::new(proto::SetIsolationReply {}))
     }
 
+    async fn statements(&self, _: Request<proto::StatementsRequest>) -> Answer<proto::StatementsReply> {
+        Ok(Response::new(proto::StatementsReply { report: self.0.statements() }))
+    }
+
     async fn usage(&self, _: Request<proto::UsageRequest>) -> Answer<proto::UsageReply> {
         let entry = |u: crate::admin::Usage| proto::usage_reply::Entry {
             table: u.table,

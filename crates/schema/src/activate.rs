@@ -54,6 +54,7 @@ pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -
         | CatalogChange::SetStatistics(..)
         | CatalogChange::SetJob(_)
         | CatalogChange::Upgrade(_)
+        | CatalogChange::Record(_)
         | CatalogChange::RemoveTable(_) => false,
         // A DELETE on the parent that was planned earlier would ignore the new child table.
         CatalogChange::CreateTable(table) => table.interleave.is_some(),
@@ -119,7 +120,7 @@ impl DdlServices {
         crate::check_changes(&changes)?;
         let before = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
         let changes = crate::roles::with_default_privileges(changes, &before);
-        let changes = self.with_statement_job(changes)?;
+        let changes = self.recorded(self.with_statement_job(changes)?).await?;
         let at = Box::pin(self.commit_changes(&changes, &before)).await?;
         if let Some(job) = &self.statement_job {
             *job.lock() = None;

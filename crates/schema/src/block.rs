@@ -98,7 +98,11 @@ impl DdlServices {
                 .await?
                 .map_err(catalog_error)?;
         }
-        self.cancel.guard(draft.store(txn, &newest)).await?.map_err(catalog_error)
+        let stored = self.cancel.guard(draft.store(txn, &newest)).await?.map_err(catalog_error)?;
+        if !draft.concerns_plans {
+            self.date_records(txn, stored.version).await?;
+        }
+        Ok(stored)
     }
 
     /// Runs a change as a part of an open transaction. `committed` is the catalog without the transaction's changes.
@@ -260,6 +264,7 @@ impl DdlServices {
             changes.into_iter().partition(CatalogChange::is_temporary);
         let block = self.block.as_ref().expect("a change in a transaction has a draft");
         if !changes.is_empty() {
+            let changes = self.recorded(changes).await?;
             let claims = Claims::of(&changes, block.lock().catalog());
             self.lock_claims(&*statement.txn, &claims).await?;
             let newest = self.check_claims(&claims, committed).await?;

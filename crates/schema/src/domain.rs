@@ -51,7 +51,7 @@ pub(crate) async fn online(
             domain.checks.push(stand_in.clone());
         }
     });
-    services.change(vec![CatalogChange::ReplaceObject(enforced)]).await?;
+    services.unrecorded().change(vec![CatalogChange::ReplaceObject(enforced)]).await?;
     let checked = async {
         let statement = services.reading(planned).await?;
         check(&statement, altered).await
@@ -72,7 +72,8 @@ pub(crate) async fn online(
         }
     };
     // The change must be taken back even if the statement was cancelled.
-    update(&services.detached(), &altered.after, end).await.map_err(not_retryable)?;
+    let last = if is_met { services.detached() } else { services.unrecorded().detached() };
+    update(&last, &altered.after, end).await.map_err(not_retryable)?;
     checked?;
     if was_enforced.into_inner() { Ok(()) } else { Err(outdated_plan()) }
 }
@@ -105,7 +106,8 @@ async fn update(services: &DdlServices, domain: &Object, change: impl Fn(&mut Do
         let catalog = services.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
         let Some(current) = catalog.object(domain.id()) else { return Ok(()) };
         let next = changed(current, &change);
-        if next == *current {
+        // A change that has succeeded gets its row in the history even so.
+        if next == *current && services.statement_text.is_empty() {
             return Ok(());
         }
         let planned = DdlServices { planned_on: Some(catalog.version()), ..services.clone() };

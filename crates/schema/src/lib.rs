@@ -44,6 +44,7 @@ mod domain;
 mod elements;
 mod failed_row;
 mod foreign_key;
+mod history;
 mod index;
 mod jobs;
 mod locks;
@@ -63,8 +64,9 @@ pub mod stored;
 mod truncate;
 mod violations;
 
-pub use backup::Names;
 pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
+pub use backup::{LostPart, Names};
+pub use history::trim_history;
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
 pub use pace::Pace;
 pub use scaffold::{Scaffolding, Scaffolds};

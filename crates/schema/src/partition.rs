@@ -28,7 +28,7 @@ pub(crate) async fn in_steps(
     for change in changes {
         if let Err(error) = step(services, change, planned).await {
             for (table, name) in made.iter().rev() {
-                drop_index(services, *table, name).await?;
+                drop_index(&services.unrecorded(), *table, name).await?;
             }
             return Err(error);
         }
@@ -109,7 +109,7 @@ async fn attach(
     match outcome.await {
         Ok(()) => Ok(()),
         Err(error) => {
-            finish(services, table.id, None).await?;
+            finish(&services.unrecorded(), table.id, None).await?;
             Err(error)
         }
     }

@@ -42,6 +42,9 @@ pub(crate) trait Running: Send + Sync {
     fn cancel(&self, pid: i32, secret: i32);
     fn sessions(&self) -> Vec<SessionStatus>;
     fn usage(&self) -> Vec<Usage>;
+    fn statements(&self) -> bytes::Bytes {
+        bytes::Bytes::new()
+    }
     async fn set_isolation(&self, level: &str) -> Result<(), AdminError>;
     fn waits_for(&self) -> Vec<(TxnId, TxnId)>;
     async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError>;
@@ -324,6 +327,10 @@ impl AdminHandler for Admin {
 
     async fn set_isolation(&self, level: &str) -> Result<(), AdminError> {
         self.running()?.set_isolation(level).await
+    }
+
+    fn statements(&self) -> bytes::Bytes {
+        self.running().map(|running| running.statements()).unwrap_or_default()
     }
 
     fn usage(&self) -> Vec<Usage> {

@@ -14,7 +14,7 @@ use meridian_rpc::admin::{
     Signal, TransactionStatus, Usage,
 };
 use meridian_rpc::peer::Transport;
-use meridian_session::SessionFactory;
+use meridian_session::{SessionFactory, StatementStore};
 use meridian_shard::LockStatus;
 use meridian_storage::Space;
 use meridian_types::{NodeId, Span, TxnId};
@@ -210,10 +210,15 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
 
     let (closing, served) = (CancellationToken::new(), CancellationToken::new());
     let elsewhere = cancel_elsewhere(peers, admin.me().node);
+    let idle = CancellationToken::new();
+    let storing = tokio::spawn(StatementStore::new(&sessions).run(idle.clone().cancelled_owned()));
     let serving = pg.serve(sessions, elsewhere, closing.clone());
     let done = served.clone().drop_guard();
     tokio::spawn(async move {
         serving.await;
+        idle.cancel();
+        // A panic of the task has been logged.
+        let _ = storing.await;
         drop(done);
     });
     Ok(Member { store, admin, ready, closing, served })
@@ -370,6 +375,10 @@ impl Running for RunningMember {
         let sessions = self.sessions.get().ok_or(AdminError::NotInitialised)?;
         let statement = format!("SET CLUSTER SETTING isolation.default = '{}'", level.replace('\'', "''"));
         sessions.ask(&statement).await.map(drop).map_err(|e| AdminError::Failed { detail: e.to_string() })
+    }
+
+    fn statements(&self) -> bytes::Bytes {
+        self.sessions.get().map(StatementStore::report).unwrap_or_default()
     }
 
     fn usage(&self) -> Vec<Usage> {

@@ -129,6 +129,10 @@ impl NodeAdmin for PeerNodes {
         self.peer(node)?.waits_for().await.map_err(unavailable)
     }
 
+    async fn statements(&self, node: NodeId) -> Result<bytes::Bytes, KvError> {
+        self.peer(node)?.statements().await.map_err(unavailable)
+    }
+
     async fn usage(&self, node: NodeId) -> Result<Vec<Usage>, KvError> {
         self.peer(node)?.usage().await.map_err(unavailable)
     }

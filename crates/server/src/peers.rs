@@ -208,6 +208,13 @@ impl Peer {
         }
     }
 
+    pub(crate) async fn statements(&self) -> Result<bytes::Bytes, AdminError> {
+        match self {
+            Peer::Local(handler) => Ok(handler.upgrade().ok_or_else(gone)?.statements()),
+            Peer::Remote(client) => client.statements().await,
+        }
+    }
+
     pub(crate) async fn usage(&self) -> Result<Vec<Usage>, AdminError> {
         match self {
             Peer::Local(handler) => Ok(handler.upgrade().ok_or_else(gone)?.usage()),

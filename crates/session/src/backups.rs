@@ -11,6 +11,7 @@ use meridian_types::{Duration, Timestamp};
 
 use crate::api::{ResultSink, RowDescription, Severity};
 use crate::control::not_in_block;
+use crate::factory::SessionFactory;
 use crate::session::Session;
 use crate::settings::staleness::parse_duration;
 use crate::transaction::read_only_violation;
@@ -51,7 +52,8 @@ impl Session {
             let database = self.database.clone();
             let names =
                 Names { database: &database, search_path: &effective.search_path, user: &effective.role };
-            let work = run(&services, statement, at, &names);
+            let sessions = SessionFactory { shared: self.shared.clone() };
+            let work = run(&sessions, &services, statement, at, &names);
             tokio::pin!(work);
             loop {
                 tokio::select! {
@@ -103,6 +105,7 @@ fn duration(text: &str) -> Result<Duration, SqlError> {
 }
 
 async fn run(
+    sessions: &SessionFactory,
     services: &DdlServices,
     statement: &BackupStatement,
     at: Option<Timestamp>,
@@ -116,7 +119,9 @@ async fn run(
             Ok(vec![services.restore(things, from, at, name.as_deref(), names).await?])
         }
         BackupAction::Undrop { table, name } => {
-            Ok(vec![services.undrop(table, name.as_deref(), names).await?])
+            let (row, parts) = services.undrop(table, name.as_deref(), names).await?;
+            crate::undrop::add_parts(sessions, services, &parts).await?;
+            Ok(vec![row])
         }
         BackupAction::Schedule { name, things, every, keep } => {
             let every = duration(every)?;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use meridian_catalog::{CatalogSnapshot, Object, TableId};
 use meridian_datum::DataType;
+use meridian_exec::statements::Sample;
 use meridian_exec::{CompiledPoint, RunProfile};
 use meridian_plan::ddl::{Ddl, NewIndex};
 use meridian_plan::planned::CommandTag;
@@ -16,7 +17,7 @@ use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::api::{Field, Format, RowDescription};
-use crate::statistics::{Class, Shape, Statistics};
+use crate::statistics::{Class, Sender, Shape, Statistics};
 
 /// Plans that one session keeps.
 const PLANS_MAX: usize = 512;
@@ -150,15 +151,21 @@ impl CachedPlan {
         CachedPlan { planned: Arc::new(planned), following: following.to_vec(), ..self }
     }
 
-    /// Attaches the statement's statistics entry. Session commands have none.
-    pub(crate) fn counted(self, statistics: &Statistics) -> Self {
+    /// Attaches the statement's statistics entry. Session commands have none. Only a plan on a committed catalog gives a
+    /// sample, so that a migration's own statements are not rehearsed.
+    pub(crate) fn counted(self, statistics: &Statistics, sender: &Sender<'_>, is_committed: bool) -> Self {
         let shape = match &self.planned.plan {
             StatementPlan::Session(_) => None,
             _ => {
                 let class = Class::of(&self.planned);
-                self.source.as_ref().map(|(parsed, _)| statistics.shape(&parsed.text, class))
+                self.source.as_ref().map(|(parsed, _)| statistics.shape(&parsed.text, class, sender))
             }
         };
+        if let (Some(shape), Some((parsed, types)), true) = (&shape, &self.source, is_committed) {
+            let sample = || Sample::of(&parsed.text, types, &self.planned, sender.catalog).map(Arc::new);
+            // Version 0 is that of restored samples.
+            statistics.note_sample(shape, self.plans_version + 1, sample);
+        }
         // A point query does not pass the cache at all, unless it reads stale.
         if let (Some(shape), StatementPlan::PointSelect(_)) = (&shape, &self.planned.plan) {
             shape.results.set_reason(Some(crate::results::Reason::Point));

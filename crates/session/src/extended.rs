@@ -368,6 +368,8 @@ impl Session {
         let begun = self.clock.begin_run();
         let result = Box::pin(self.fetch_journaled(name, portal, max_rows, sink)).await;
         if let Some(shape) = &plan.shape {
+            let other = self.shared.statistics.of_other_application(shape, &self.clock.application);
+            let shape = other.as_ref().unwrap_or(shape);
             let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
             shape.note(&result, begins, self.clock.row_count, took);
             shape.results.set_reason(Some(crate::results::Reason::Portal));

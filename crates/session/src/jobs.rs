@@ -277,9 +277,11 @@ impl Session {
         let parent = self.origin.runner().map(Running::job).filter(|job| job.work == JobWork::Schedule);
         let schedule =
             parent.filter(|_| self.shared.catalog.latest().has(Gate::Migrations4)).map(|job| job.id);
+        let pid = if has_settings { self.info.lock().pid } else { 0 };
         let settings = self.settings.lock();
         let show = |name| settings.show(name).map_or_else(|_| String::new(), |(_, value)| value.to_string());
         JobSession {
+            pid,
             user: settings.effective().role.to_string(),
             is_listed: !settings.effective().is_unlisted,
             database: self.database.to_string(),

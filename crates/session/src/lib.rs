@@ -90,6 +90,7 @@ mod temporary;
 mod transaction;
 mod transaction_timeout;
 mod txn;
+mod undrop;
 mod usage;
 mod view;
 mod volatile;
@@ -114,7 +115,7 @@ pub use schedules::Scheduler;
 pub use session::Session;
 pub use settings::SERVER_VERSION;
 pub use settings::network::NetworkSettings;
-pub use statistics::{Distribution, Part};
+pub use statistics::{Distribution, Part, StatementStore};
 
 #[cfg(test)]
 mod tests;

@@ -20,6 +20,8 @@ use crate::watch::Watch;
 pub(crate) struct StatementClock {
     /// Arrival of the current request, in microseconds of the PostgreSQL epoch: `statement_timestamp()`.
     pub(crate) started: i64,
+    /// The `application_name` that statements are counted under.
+    pub(crate) application: Arc<str>,
     /// Nanoseconds spent parsing the statement that is planned next.
     parsing: AtomicU64,
     /// Time spent waiting for the client to take rows.
@@ -37,8 +39,8 @@ pub(crate) struct StatementClock {
 }
 
 impl StatementClock {
-    pub(crate) fn new(started: i64) -> Self {
-        StatementClock { started, ..Self::default() }
+    pub(crate) fn new(started: i64, application: Arc<str>) -> Self {
+        StatementClock { started, application, ..Self::default() }
     }
 
     pub(crate) fn note_parse(&self, took: Duration) {

@@ -76,8 +76,16 @@ impl Session {
             self.clock.last_shape = None;
             let result = self.run_planned(plan, params, rows, describes, sink).await;
             self.audit(&plan.planned, || plan.text(), &result);
+            // Other changes of the name count from the next request on.
+            if matches!(plan.planned.tag, meridian_plan::CommandTag::Plain("SET" | "RESET"))
+                && let Ok((_, name)) = self.settings.lock().show("application_name")
+            {
+                self.clock.application = name;
+            }
             return result;
         };
+        let other = self.shared.statistics.of_other_application(shape, &self.clock.application);
+        let shape = other.as_ref().unwrap_or(shape);
         let begun = self.clock.begin_run();
         let result = self.run_planned(plan, params, rows, describes, sink).await;
         let took = self.clock.end_run(begun, shape, self.transaction.as_ref());

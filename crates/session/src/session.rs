@@ -134,7 +134,7 @@ impl Session {
             user: params.user.clone(),
             database: params.database.clone(),
             client: params.client_address,
-            application,
+            application: application.clone(),
             state: "idle",
             query: "".into(),
             started: now,
@@ -181,7 +181,7 @@ impl Session {
             info,
             locks,
             sequences,
-            clock: StatementClock::new(now),
+            clock: StatementClock::new(now, application),
             volatile: VolatileSources::new(seed, Clock::new(move || clock.now())),
             transaction: None,
             temporary: None,
@@ -381,7 +381,7 @@ impl Session {
         let point = CompiledPoint::new(&planned.plan, &snapshot)?;
         let source = Some((parsed.clone(), types.to_vec()));
         let mut plan = CachedPlan::new(planned, source, point, &snapshot, self.private_catalog().as_ref());
-        plan.profile = Some(context.profile);
+        plan.profile = Some(context.profile.clone());
         plan.has_read_clock = has_read_clock;
         if let StatementPlan::Session(s) = &plan.planned.plan {
             match s.as_ref() {
@@ -400,7 +400,11 @@ impl Session {
         if self.origin.is_node() {
             return Ok(plan);
         }
-        let plan = plan.counted(&self.shared.statistics);
+        let (profile, application) = (&*context.profile, &*self.clock.application);
+        let sender =
+            crate::statistics::Sender { catalog: &snapshot, database: &self.database, profile, application };
+        let is_committed = !self.has_private_catalog() && !parsed.has_past_queries();
+        let plan = plan.counted(&self.shared.statistics, &sender, is_committed);
         self.clock.note_plan(begun.elapsed(), plan.shape.as_deref());
         Ok(plan)
     }
@@ -555,6 +559,7 @@ impl Session {
             sink.parameter_status(name, value);
             if *name == "application_name" {
                 self.info.lock().application = value.clone();
+                self.clock.application = value.clone();
             }
         }
     }

@@ -36,6 +36,7 @@ mod pruning;
 mod random_alter;
 mod random_backups;
 mod receipts;
+mod rehearsal;
 mod relabel;
 mod replace;
 mod replay;

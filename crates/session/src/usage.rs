@@ -203,9 +203,7 @@ impl Shared {
         } else if let Some((table, index)) = catalog.index_by_oid(id) {
             let entry = self.usage.0.write().remove(&(table.id.0, index.id.0));
             self.usage.add(entry.and_then(|entry| entry.share(index.id.0)));
-        } else if meridian_catalog::virtual_table("pg_catalog", "pg_stat_statements")
-            .is_some_and(|view| view.oid == id)
-        {
+        } else if crate::statistics::is_view(id) {
             self.statistics.reset();
         }
         self.usage.remove(|of| of == id);

@@ -241,6 +241,14 @@ impl SessionView for View {
         self.shared.counted()
     }
 
+    async fn statements(&self) -> meridian_exec::statements::StatementReport {
+        crate::statistics::of_cluster(&self.shared).await
+    }
+
+    fn committed_catalog(&self) -> Option<Arc<CatalogSnapshot>> {
+        Some(self.shared.catalog.latest())
+    }
+
     async fn reset_usage(&self, oid: u32) -> Result<(), SqlError> {
         self.shared.reset_usage(oid);
         let cluster = &self.shared.cluster;
@@ -251,6 +259,9 @@ impl SessionView for View {
                     .await
                     .map_err(sql_error)?;
             }
+        }
+        if crate::statistics::is_view(oid) {
+            crate::statistics::delete_all(&self.shared).await.map_err(sql_error)?;
         }
         Ok(())
     }
@@ -396,7 +407,6 @@ impl SessionView for View {
             }
             ClusterTable::Copies => self.shared.copies_rows(),
             ClusterTable::Conflicts => self.shared.conflicts.rows(),
-            ClusterTable::Statements => self.shared.statistics.rows(),
             ClusterTable::StatStatements => self.shared.statistics.pg_rows(),
             _ => Vec::new(),
         }

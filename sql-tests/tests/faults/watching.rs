@@ -129,3 +129,36 @@ async fn traces_conflicts_and_counts_cross_nodes() {
     eventually("the prepare is traced", Duration::from_secs(60), || async { has(9, "UPDATE/call Prepare") })
         .await;
 }
+
+/// The executions of the statement that reads `note`, as a node sums them.
+async fn executions(cluster: &Cluster, node: usize) -> Option<i64> {
+    let sum = "SELECT sum(executions)::int8 FROM meridian.statements WHERE statement LIKE 'SELECT note%'";
+    connect(&cluster.url(node)).await.ok()?.query_one(sum, &[]).await.ok()?.get(0)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn statements_cover_all_nodes_and_outlive_a_restart() {
+    let mut cluster = Cluster::start_with("statements", &[]).await;
+    let first = connect(&cluster.url(0)).await.unwrap();
+    first.batch_execute("CREATE TABLE t (id int PRIMARY KEY, note text)").await.unwrap();
+    for node in [1, 2, 2] {
+        let client = connect(&cluster.url(node)).await.unwrap();
+        client.batch_execute(&format!("SELECT note FROM t WHERE id = {node}")).await.unwrap();
+    }
+    let limit = Duration::from_secs(30);
+    eventually("three executions", limit, || async { executions(&cluster, 0).await == Some(3) }).await;
+
+    cluster.signal(2, "TERM");
+    eventually("the node stops", limit, || std::future::ready(cluster.ended(2).is_some())).await;
+    eventually("its records count", limit, || async { executions(&cluster, 0).await == Some(3) }).await;
+    cluster.restart(2);
+    cluster.wait_ready(2).await;
+    for node in [2, 0] {
+        eventually("they count once", limit, || async { executions(&cluster, node).await == Some(3) }).await;
+    }
+
+    first.batch_execute("BEGIN; ALTER TABLE t DROP note").await.unwrap();
+    let broken =
+        first.query_one("SELECT executions, sqlstate FROM meridian.broken_statements()", &[]).await.unwrap();
+    assert_eq!((broken.get::<_, i64>(0), broken.get::<_, &str>(1)), (3, "42703"));
+}

@@ -95,6 +95,8 @@ struct JobRecord {
     before: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "30")]
     after: Option<Bytes>,
+    #[prost(int32, tag = "95")]
+    pid: i32,
     /// `JobSession::is_listed`.
     #[prost(bool, tag = "33")]
     is_listed: bool,
@@ -205,6 +207,7 @@ pub(super) fn encode(job: &Job) -> Bytes {
         lease_end: job.lease_end.as_nanos(),
         rest: job.rest.iter().map(SpanRecord::of).collect(),
         error: job.error.clone().map(error_record),
+        pid: job.session.pid,
         is_listed: job.session.is_listed,
         time_zone: job.session.time_zone.clone(),
         date_style: job.session.date_style.clone(),
@@ -298,6 +301,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
         table_name: r.table_name,
         statement: r.statement,
         session: JobSession {
+            pid: r.pid,
             user: r.user,
             is_listed: r.is_listed,
             database: r.database,

@@ -257,6 +257,8 @@ impl JobError {
 /// Where and as whom a job's statement is planned.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JobSession {
+    /// The process id of the session that began the job; 0 if that is unknown, and until `Gate::Jobs4` opens.
+    pub pid: i32,
     /// The role.
     pub user: String,
     /// There was such a role when the job was made: what has been dropped since may do nothing.

@@ -13,6 +13,7 @@ fn job() -> Job {
         table_name: "t".into(),
         statement: "create index on t (a)".into(),
         session: JobSession {
+            pid: 0,
             user: "root".into(),
             is_listed: true,
             database: "defaultdb".into(),

@@ -176,6 +176,7 @@ impl Applier<'_> {
                 Err(error) => Err(error),
             },
             CatalogChange::SetJob(job) => job.put(self.txn).await,
+            CatalogChange::Record(change) => change.put(self.txn, self.version).await,
             CatalogChange::CreateRole(role) => {
                 if self.role(&role.name).await?.is_some() {
                     return Err(CatalogError::Duplicate { kind: ObjectKind::Role, name: role.name });

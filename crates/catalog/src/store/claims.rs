@@ -201,6 +201,7 @@ impl CatalogChange {
             | C::ReplaceRole(_)
             | C::DropRole(_)
             | C::Upgrade(_)
+            | C::Record(_)
             | C::BeginChangeLog => return None,
         };
         Some((new.id(), Some(new)))

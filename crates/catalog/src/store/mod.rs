@@ -30,6 +30,7 @@ mod codec;
 mod draft;
 mod error;
 mod gated;
+mod history;
 #[cfg(test)]
 mod tests;
 
@@ -47,6 +48,7 @@ pub use claims::Claims;
 pub(crate) use codec::{Changes, CodecError, Descriptor, data_type};
 pub use draft::Draft;
 pub use error::{CatalogError, ObjectKind};
+pub use history::SchemaChange;
 
 use crate::descriptor::{DatabaseDesc, SchemaDesc, TableDesc};
 use crate::ids::{ColumnId, DatabaseId, FIRST_USER_OID, ObjectId, SchemaId, TableId};
@@ -107,6 +109,8 @@ pub enum CatalogChange {
     SetStatistics(TableId, TableStatistics),
     /// Creates or updates a job's record.
     SetJob(Box<Job>),
+    /// Adds a row to the history of schema changes. The gate `Migrations4` must be open.
+    Record(Box<SchemaChange>),
     /// A new role.
     CreateRole(Box<RoleDesc>),
     /// Replaces the role that has the same name.
@@ -257,6 +261,9 @@ impl CatalogStore {
     ) -> Result<(), CatalogError> {
         let (written, changes) = Self::read_version(txn, Locking::EXCLUSIVE).await?;
         assert!(written.valid_from <= before, "a version is replaced before it took effect");
+        if written.cluster >= meridian_types::Gate::Migrations4.version() {
+            SchemaChange::set_time(txn, written.version, at).await?;
+        }
         let stored = CatalogVersion { valid_from: at, before, ..written };
         put(txn, SystemKey::CatalogVersion, codec::encode_version(stored, &changes)).await
     }

@@ -28,7 +28,7 @@ pub enum Wanted {
     },
     /// Tables, into a database that is there.
     Tables {
-        /// The tables in the backup.
+        /// The tables in the backup, followed by any objects that need them.
         tables: Vec<TableId>,
         /// The database.
         database: DatabaseId,
@@ -215,6 +215,10 @@ impl<'a> Chooser<'a> {
                 self.choice.made.extend(own.map(|sequence| sequence.head.id.0));
             }
         }
+        // UNDROP also asks for the views and other objects that went with a table.
+        self.choice
+            .made
+            .extend(tables.iter().map(|id| id.0).filter(|id| self.old.object(ObjectId(*id)).is_some()));
         let mut open: Vec<u32> = self.choice.made.iter().copied().collect();
         while let Some(id) = open.pop() {
             self.schema_of(id, into);

@@ -85,6 +85,8 @@ pub enum ClusterTable {
     Statements,
     /// `meridian.schema_changes`
     SchemaChanges,
+    /// `pg_catalog.pg_stat_progress_create_index`
+    IndexProgress,
     /// `meridian.jobs`
     Jobs,
     /// `meridian.clock`
@@ -274,6 +276,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("pg_catalog", "pg_stat_subscription") => Cluster(C::SubscriptionProgress),
         ("pg_catalog", "pg_sequences") => Cluster(C::Sequences),
         ("pg_catalog", "pg_stat_statements") => Cluster(C::StatStatements),
+        ("pg_catalog", "pg_stat_progress_create_index") => Cluster(C::IndexProgress),
         ("pg_catalog", "pg_prepared_xacts") => Cluster(C::PreparedXacts),
         ("pg_catalog", "pg_replication_slots") => Cluster(C::ReplicationSlots),
         ("pg_catalog", "pg_stat_replication") => Cluster(C::SlotReaders),

@@ -241,10 +241,11 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::Subscriptions => super::subscriptions::rows(stmt).await?,
         ClusterTable::SubscribedTables => super::subscriptions::table_rows(stmt).await?,
         ClusterTable::SubscriptionStates => super::subscriptions::state_rows(stmt).await?,
-        ClusterTable::Statements
-        | ClusterTable::Copies
-        | ClusterTable::Conflicts
-        | ClusterTable::Settings => stmt.session.cluster_table(table),
+        ClusterTable::Statements => crate::statements::rows(stmt).await?,
+        ClusterTable::IndexProgress => super::index_progress::rows(stmt).await?,
+        ClusterTable::Copies | ClusterTable::Conflicts | ClusterTable::Settings => {
+            stmt.session.cluster_table(table)
+        }
     })
 }
 

@@ -1,6 +1,6 @@
 //! `meridian.jobs` and `meridian.schema_changes`.
 
-use meridian_catalog::{Job, JobState, JobWork};
+use meridian_catalog::{Job, JobState, JobWork, SchemaChange};
 use meridian_datum::{Datum, Result};
 use meridian_kv_api::{ReadBound, ReadOnlyOptions};
 use meridian_types::{Duration, Timestamp};
@@ -11,7 +11,7 @@ use crate::kv_error::sql_error;
 
 /// All jobs. One that is on record as over runs until what it has changed takes effect: whoever waits for its end wants to use
 /// that.
-async fn jobs(stmt: &Statement) -> Result<Vec<Job>> {
+pub(super) async fn jobs(stmt: &Statement) -> Result<Vec<Job>> {
     let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
     let txn = stmt.kv.begin_read_only(options);
     let mut jobs = Job::all(&*txn).await.map_err(|e| e.into_sql(sql_error))?;
@@ -43,7 +43,7 @@ pub(super) async fn job_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     Ok(jobs(stmt).await?.iter().map(row).collect())
 }
 
-/// The rows of `meridian.schema_changes`: the same without what only tidies up, and without backups.
+/// The rows of `meridian.schema_changes`: the history of changes, and the jobs that change schemas.
 pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     let now = stmt.kv.now().map_err(sql_error)?.latest();
     let row = |job: &Job| {
@@ -58,6 +58,7 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
             opt_time(job.finished),
         ];
         row.extend(tail(job, now));
+        row.extend([text(&job.session.database), text(&job.session.user)]);
         row
     };
     let jobs = jobs(stmt).await?;
@@ -65,7 +66,32 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
         !matches!(job.work, JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore | JobWork::Schedule)
             && !matches!(job.work, JobWork::PartitionedDml { .. })
     };
-    Ok(jobs.iter().filter(is_change).map(row).collect())
+    let listed: std::collections::HashSet<u64> =
+        jobs.iter().filter(is_change).map(|job| job.id.get()).collect();
+    let txn = stmt.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+    let history = SchemaChange::all(&*txn, now).await.map_err(|e| e.into_sql(sql_error))?;
+    let history =
+        history.iter().filter(|change| !listed.contains(&change.id)).map(|change| past_row(change, now));
+    Ok(history.chain(jobs.iter().filter(is_change).map(row)).collect())
+}
+
+/// The row of a change that had no job, or whose job is forgotten. Like a job, it runs until it takes effect.
+fn past_row(change: &SchemaChange, now: Timestamp) -> Vec<Datum> {
+    let finished = Some(Timestamp::from_nanos(change.finished)).filter(|at| *at <= now);
+    let state = if finished.is_some() { JobState::Succeeded } else { JobState::Running };
+    let mut row = vec![
+        int(change.id),
+        text(&change.table_name),
+        text(&change.statement),
+        text(state.name()),
+        Datum::Float8(1.0),
+        Datum::Null,
+        timestamptz(Timestamp::from_nanos(change.started)),
+        opt_time(finished),
+    ];
+    row.extend(std::iter::repeat_n(Datum::Null, 6));
+    row.extend([text(&change.database), text(&change.user)]);
+    row
 }
 
 fn opt_time(t: Option<Timestamp>) -> Datum {

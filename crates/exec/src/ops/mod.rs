@@ -16,6 +16,7 @@ mod groups;
 mod hash_join;
 mod head;
 mod hot;
+mod index_progress;
 mod inverted;
 mod jobs;
 mod join;

@@ -216,6 +216,9 @@ impl<'a> TableFunctionOp<'a> {
                 entries.map(row).collect()
             }
             SetFunction::Partitions => Box::pin(super::partitions::rows(self.ctx.stmt, &args[0])).await?,
+            SetFunction::BrokenStatements => {
+                Box::pin(crate::statements::broken_rows(self.ctx.stmt, args.first())).await?
+            }
             SetFunction::Virtual(table) => virtual_rows(self.ctx.stmt, table).await?,
             SetFunction::Cluster(function) => {
                 vec![vec![cluster_function(self.ctx.stmt, *function, args, types).await?]]

@@ -168,6 +168,14 @@ impl SessionView for AsOwner {
         self.session.usage()
     }
 
+    async fn statements(&self) -> crate::statements::StatementReport {
+        self.session.statements().await
+    }
+
+    fn committed_catalog(&self) -> Option<Arc<CatalogSnapshot>> {
+        self.session.committed_catalog()
+    }
+
     async fn reset_usage(&self, oid: u32) -> Result<()> {
         self.session.reset_usage(oid).await
     }

@@ -6,7 +6,8 @@ use meridian_types::{Key, Span, SpanSet};
 
 use super::{
     ADVISORY_LOCK, COMMITTER, COPIES, Counter, FOLDER, FRONTIER, HOLD, INGEST_LEASE, LOCK_HOLDER, META, NODE,
-    NOTIFICATIONS, PLACEMENT, SETTING, SITE, SITE_NOTE, SYSTEM, SystemKey, VIEW, is_system_key, kind_span,
+    NOTIFICATIONS, PLACEMENT, SETTING, SITE, SITE_NOTE, STATEMENT, SYSTEM, SystemKey, VIEW, is_system_key,
+    kind_span,
 };
 use crate::KeyBuilder;
 
@@ -40,6 +41,7 @@ impl SystemKey {
             | SystemKey::NotificationQueue(_)
             | SystemKey::Notification { .. }
             | SystemKey::Site
+            | SystemKey::Statement { .. }
             | SystemKey::Frontier
             | SystemKey::IngestLease
             | SystemKey::SiteNote(_)
@@ -69,6 +71,7 @@ impl SystemKey {
             | SystemKey::Followed(_)
             | SystemKey::Applied { .. }
             | SystemKey::Conflict { .. }
+            | SystemKey::SchemaChange { .. }
             | SystemKey::History(_)
             | SystemKey::Filled(_)
             | SystemKey::Abandoned(_) => Scope::Shared,
@@ -78,7 +81,7 @@ impl SystemKey {
 
 static SITE_SPANS: LazyLock<Vec<Span>> = LazyLock::new(|| {
     let mut spans = SpanSet::default();
-    let cluster = [META, NODE, PLACEMENT, FOLDER, ADVISORY_LOCK, LOCK_HOLDER, NOTIFICATIONS];
+    let cluster = [META, NODE, PLACEMENT, FOLDER, ADVISORY_LOCK, LOCK_HOLDER, NOTIFICATIONS, STATEMENT];
     for kind in
         cluster.into_iter().chain([SITE, FRONTIER, INGEST_LEASE, SITE_NOTE, VIEW, HOLD, COPIES, COMMITTER])
     {

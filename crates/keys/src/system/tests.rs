@@ -101,3 +101,16 @@ fn the_first_meta_entry_from_a_key_is_its_shard() {
     assert_eq!(lookup(b"\x80\x10\x00"), Some(3));
     assert_eq!(lookup(b"\xff\xff"), Some(3));
 }
+
+#[test]
+fn a_standby_copies_schema_changes_and_counts_its_own_statements() {
+    let cases: [(SystemKey, &[u8], scope::Scope); 2] = [
+        (SystemKey::SchemaChange { version: 5, id: 9 }, b"\x08\x40\x05\x09", scope::Scope::Shared),
+        (SystemKey::Statement { node: NodeId::new(3), id: 9 }, b"\x08\x41\x03\x09", scope::Scope::Site),
+    ];
+    for (key, golden, right) in cases {
+        assert_eq!(key.encode().as_bytes(), golden);
+        assert_eq!((key.scope(), scope::scope_of(golden)), (right, right));
+        assert_eq!(SystemKey::decode(golden), Ok(key));
+    }
+}

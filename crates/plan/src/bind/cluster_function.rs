@@ -29,6 +29,13 @@ impl Binder<'_> {
             let outputs = SetFunction::PARTITION_COLUMNS.map(|(name, ty)| (name.into(), ty)).to_vec();
             return Ok((SetFunction::Partitions, vec![table], outputs));
         }
+        if name == "broken_statements" && args.len() <= 1 {
+            self.effects.needs.push(crate::needs::Need::Member("all statements", &["pg_read_all_stats"]));
+            let database =
+                args.into_iter().map(|(a, p)| self.coerce(a, &DataType::Text, CastContext::Implicit, p));
+            let outputs = SetFunction::BROKEN_COLUMNS.map(|(name, ty)| (name.into(), ty)).to_vec();
+            return Ok((SetFunction::BrokenStatements, database.collect::<Result<_>>()?, outputs));
+        }
         let Some(&(_, function)) = ClusterFunction::ALL.iter().find(|(known, _)| *known == name) else {
             let message = format!("function meridian.{name}() does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at));

@@ -29,6 +29,17 @@ pub(super) fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>> {
     }
 }
 
+/// The tokens of a text with their bytes, one at a time. They end at a lexical error.
+pub(super) fn places(sql: &str) -> impl Iterator<Item = (Token, std::ops::Range<usize>)> {
+    let mut lexer = Lexer { sql, bytes: sql.as_bytes(), at: 0, known: (0, 1) };
+    std::iter::from_fn(move || {
+        lexer.skip_blanks().ok()?;
+        let start = Some(lexer.at).filter(|at| *at < sql.len())?;
+        Some((lexer.token().ok()?, start..lexer.at))
+    })
+    .fuse()
+}
+
 /// A query string of a session with `standard_conforming_strings = off`, spelled so that it means the same with `on`:
 /// plain strings with a backslash get an `E`. Also returns the character behind the first backslash of each.
 ///

@@ -59,6 +59,8 @@ pub enum SetFunction {
     AccessItems,
     /// `meridian.partitions(table)`: a query for each shard.
     Partitions,
+    /// `meridian.broken_statements([database])`
+    BrokenStatements,
     /// `meridian.truetime()` and the like: a virtual table in the guise of a function.
     Virtual(Arc<VirtualTable>),
     /// `meridian.split_at`, `merge_at`, `move_replica`, `transfer_leader`.
@@ -77,6 +79,15 @@ pub(crate) const ACCESS_COLUMNS: [(&str, DataType); 4] = [
 ];
 
 impl SetFunction {
+    /// The columns of `meridian.broken_statements`.
+    pub(crate) const BROKEN_COLUMNS: [(&'static str, DataType); 5] = [
+        ("statement", DataType::Text),
+        ("application_name", DataType::Text),
+        ("executions", DataType::Int8),
+        ("sqlstate", DataType::Text),
+        ("message", DataType::Text),
+    ];
+
     /// The columns of `meridian.partitions`.
     pub(crate) const PARTITION_COLUMNS: [(&'static str, DataType); 8] = [
         ("number", DataType::Int4),
@@ -126,6 +137,7 @@ impl SetFunction {
             SetFunction::Given(types) => types.to_vec(),
             SetFunction::AccessItems => ACCESS_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Partitions => Self::PARTITION_COLUMNS.map(|(_, ty)| ty).to_vec(),
+            SetFunction::BrokenStatements => Self::BROKEN_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Virtual(v) => v.columns.iter().map(|c| c.ty.clone()).collect(),
             SetFunction::Cluster(function) => vec![function.result_type()],
             SetFunction::Lockstep(_) => {

@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `mod.rs` | `BACKUP`, `RESTORE`, `UNDROP TABLE`: choosing, and waiting for the job |
 //! | `names.rs` | what names mean, here and in a backup |
+//! | `dependents.rs` | the objects that CASCADE took along with a table |
 //! | `pick.rs` | which backup of a folder a statement means |
 //! | `omissions.rs` | what is in no backup, so that a restore can say so |
 //! | `patience.rs` | how jobs wait for a store that is away |
@@ -27,6 +28,7 @@
 //! | `inherited.rs` | schedules and backup jobs in a detached copy |
 //! | `look.rs` | `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP` |
 
+mod dependents;
 mod history;
 mod inherited;
 mod large_objects;
@@ -44,6 +46,7 @@ mod template;
 mod versions;
 mod write;
 
+pub use dependents::LostPart;
 pub(crate) use load::{cancelled, run as load};
 pub use names::Names;
 pub(crate) use patience::is_away;
@@ -54,8 +57,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_backup::{
-    BASE_EVERY, BackupError, BackupPlan, Manifest, Scope, Step, Survey, backup_name, chain_of, check_sizes,
-    next_step, open,
+    BASE_EVERY, BackupError, BackupPlan, Manifest, RestorePlan, Scope, Step, Survey, backup_name, chain_of,
+    check_sizes, next_step, open,
 };
 use meridian_catalog::{CatalogSnapshot, Job, JobPhase, JobState, JobWork, Landing, TableId};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
@@ -228,7 +231,7 @@ impl DdlServices {
     ) -> BoxFuture<'a, Result<Vec<Datum>>> {
         Box::pin(async move {
             let now = self.committed().await?;
-            let (manifest, mut plan) = match (place, at) {
+            let (manifest, plan) = match (place, at) {
                 (Some(place), _) => {
                     let folder = open(place).await.map_err(file_error)?;
                     let mut survey = Survey::list(&*folder, "").await.map_err(file_error)?;
@@ -256,28 +259,39 @@ impl DdlServices {
                         .with_hint("Add AS OF SYSTEM TIME '...'."));
                 }
             };
-            let carried = load::carried(&manifest)?;
-            (plan.place, plan.backup) = (place.unwrap_or_default().to_owned(), manifest.folder());
-            (plan.owner, plan.moment) = (self.owner.to_string(), manifest.until);
-            // What is wrong with names is said before there is a job.
-            let landing = Landing::new(&carried, &load::wanted(&plan), &now, &self.owner)?;
-            landing.notices().iter().for_each(|notice| self.note(notice.clone()));
-            omissions::notices(&manifest, &plan).into_iter().for_each(|notice| self.note(notice));
-            let queued = self.queued(JobWork::Restore, None, "", &self.statement_text).await?;
-            let id = self.run_apart(queued, JobPhase::Restore, plan.to_bytes()).await?;
-            let rows = self.job(id).await?.map_or(0, |job| job.rows_done);
-            let moment = timestamptz(manifest.moment());
-            Ok(vec![count(id.get()), Datum::from(manifest.name.as_str()), moment, count(rows)])
+            self.run_restore(&manifest, plan, place, &now).await
         })
     }
 
-    /// `UNDROP TABLE`: makes the table as it was when it was dropped.
+    async fn run_restore(
+        &self,
+        manifest: &Manifest,
+        mut plan: RestorePlan,
+        place: Option<&str>,
+        now: &CatalogSnapshot,
+    ) -> Result<Vec<Datum>> {
+        let carried = load::carried(manifest)?;
+        (plan.place, plan.backup) = (place.unwrap_or_default().to_owned(), manifest.folder());
+        (plan.owner, plan.moment) = (self.owner.to_string(), manifest.until);
+        // What is wrong with names is said before there is a job.
+        let landing = Landing::new(&carried, &load::wanted(&plan), now, &self.owner)?;
+        landing.notices().iter().for_each(|notice| self.note(notice.clone()));
+        omissions::notices(manifest, &plan).into_iter().for_each(|notice| self.note(notice));
+        let queued = self.queued(JobWork::Restore, None, "", &self.statement_text).await?;
+        let id = self.run_apart(queued, JobPhase::Restore, plan.to_bytes()).await?;
+        let rows = self.job(id).await?.map_or(0, |job| job.rows_done);
+        let moment = timestamptz(manifest.moment());
+        Ok(vec![count(id.get()), Datum::from(manifest.name.as_str()), moment, count(rows)])
+    }
+
+    /// `UNDROP TABLE`: makes the table as it was when it was dropped, with the objects that went with it. Returns the row
+    /// for the client, and the parts that other tables have yet to get back.
     pub fn undrop<'a>(
         &'a self,
         table: &'a [String],
         name: Option<&'a [String]>,
         names: &'a Names<'_>,
-    ) -> BoxFuture<'a, Result<Vec<Datum>>> {
+    ) -> BoxFuture<'a, Result<(Vec<Datum>, Vec<LostPart>)>> {
         Box::pin(async move {
             let things = Things::Tables(vec![table.to_vec()]);
             // The removal of a dropped table is a job, whose record is from just before the table was gone.
@@ -296,8 +310,18 @@ impl DdlServices {
                     names.of_cluster(&things, &then).is_ok_and(|(_, _, tables)| tables.contains(&id.0));
                 if found {
                     let last = self.last_of(id, job.created).await?;
-                    let restored = self.restore(&things, None, Some(last), name, names).await;
-                    return restored.map_err(|e| {
+                    let restored = async {
+                        let (manifest, now) = (write::past(self, last).await?, self.committed().await?);
+                        let mut plan = names.of_backup(&things, name, &manifest, names.database, &now)?;
+                        plan.owner = self.owner.to_string();
+                        let carried = load::carried(&manifest)?;
+                        let (.., tables) = names.of_cluster(&things, carried.snapshot())?;
+                        let dependents =
+                            dependents::Dependents { services: self, carried: &carried, now: &now };
+                        let parts = dependents.choose(&tables, &mut plan)?;
+                        Ok((self.run_restore(&manifest, plan, None, &now).await?, parts))
+                    };
+                    return restored.await.map_err(|e: SqlError| {
                         if e.state == SqlState::SNAPSHOT_TOO_OLD { forgotten(table) } else { e }
                     });
                 }

@@ -26,7 +26,7 @@ pub(super) const VIEWS: &[(&str, &str)] = &[
     ("regions", "SELECT * FROM meridian.regions ORDER BY region"),
     ("replicas", "SELECT * FROM meridian.replicas ORDER BY shard, node_id LIMIT 3000"),
     ("schedules", "SHOW SCHEDULES"),
-    ("schema_changes", "SELECT * FROM meridian.schema_changes ORDER BY job_id DESC LIMIT 200"),
+    ("schema_changes", "SELECT * FROM meridian.schema_changes ORDER BY finished DESC, job_id DESC LIMIT 200"),
     ("scrubs", "SELECT * FROM meridian.scrubs ORDER BY differed DESC NULLS LAST, shard LIMIT 500"),
     (
         "sessions",

@@ -28,8 +28,19 @@ impl SessionFactory {
                     tracing::debug!(%error, "the change log could not be begun");
                 }
             }
+            let mut trimmed = 0;
             loop {
                 tokio::time::sleep(LOOK_FOR_TRIM).await;
+                // The history of schema changes grows only with the catalog's version.
+                let version = shared.catalog.version();
+                if version != trimmed {
+                    match meridian_schema::trim_history(&*shared.kv).await {
+                        Ok(()) => trimmed = version,
+                        Err(error) => {
+                            tracing::debug!(%error, "the history of schema changes was not trimmed")
+                        }
+                    }
+                }
                 if let Err(error) = trim_change_log(&*shared.kv, shared.server.cluster.gc_ttl()).await {
                     tracing::debug!(%error, "the change log could not be trimmed");
                 }

@@ -15,7 +15,7 @@ use super::{COSTLY, Mode, Reason};
 use crate::cache::CachedPlan;
 use crate::control::timestamp_text;
 use crate::session::Session;
-use crate::statistics::Class;
+use crate::statistics::{Class, Sender};
 
 /// Gives the line once the query has run.
 type Verdict = Box<dyn FnOnce() -> Option<String> + Send>;
@@ -52,7 +52,9 @@ impl Session {
     /// The result of the explained query, or why the last execution of its shape has left none.
     fn kept_result(&self, plan: &CachedPlan, statement: &Statement) -> Result<Arc<Entry>, Reason> {
         let (parsed, _) = plan.source.as_ref().ok_or(Reason::Parameters)?;
-        let habits = &self.shared.statistics.shape(parsed.identity()[0], Class::Select).results;
+        let (profile, application) = (&*self.context().profile, &*self.clock.application);
+        let sender = Sender { catalog: &statement.catalog, database: &self.database, profile, application };
+        let habits = &self.shared.statistics.shape(parsed.identity()[0], Class::Select, &sender).results;
         let (key, _) = self.result_key(plan, statement, None, habits).ok_or(Reason::Parameters)?;
         self.shared.results.peek(&key).ok_or_else(|| habits.reason().unwrap_or(Reason::New))
     }

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use meridian_datum::Datum;
 use parking_lot::RwLock;
 
 use super::store::Eagerness;
@@ -121,12 +120,13 @@ impl Habits {
         self.counts.iter().for_each(|count| count.store(0, Relaxed));
     }
 
-    /// `hits`, `misses`, `shared` and `not_cached_because`.
-    pub(crate) fn columns(&self) -> impl Iterator<Item = Datum> {
-        let reason = self.reason().map(|reason| Datum::from(reason.text()));
-        self.counts
-            .iter()
-            .map(|count| Datum::Int(count.load(Relaxed) as i64))
-            .chain([reason.unwrap_or_default()])
+    /// `hits`, `misses` and `shared`, and `not_cached_because`.
+    pub(crate) fn counted(&self) -> (Vec<u64>, Option<&'static str>) {
+        (self.counts.iter().map(|count| count.load(Relaxed)).collect(), self.reason().map(Reason::text))
+    }
+
+    /// Adds counts from before the node's start.
+    pub(crate) fn add_counts(&self, counts: &[u64]) {
+        self.counts.iter().zip(counts).for_each(|(count, more)| _ = count.fetch_add(*more, Relaxed));
     }
 }

@@ -26,6 +26,8 @@ function progress(job) {
 
 const CHANGES = [
   { name: 'job', of: job => job.job_id, kind: 'key' },
+  { name: 'database', of: job => job.database },
+  { name: 'user', of: job => job.user_name },
   { name: 'table', of: job => job.table_name },
   { name: 'statement', of: job => statement(job.statement), kind: 'wide' },
   { name: 'state', of: state },
@@ -47,8 +49,8 @@ export const jobs = {
   title: 'Jobs',
   views: ['schema_changes', 'jobs'],
   show: ({ schema_changes, jobs }) => [
-    section('Schema changes', 'Of the last day. PAUSE JOB, RESUME JOB and CANCEL JOB take the number.',
-      shown(schema_changes, 'Schema changes', rows => table(CHANGES, rows, 'No schema was changed in the last day.'))),
+    section('Schema changes', 'Running changes, and then the latest. PAUSE JOB, RESUME JOB and CANCEL JOB take the number.',
+      shown(schema_changes, 'Schema changes', rows => table(CHANGES, rows, 'No schema was changed in the last 30 days.'))),
     section('All jobs', null, shown(jobs, 'Jobs', rows => table(JOBS, rows, 'There are no jobs.'))),
   ],
 };

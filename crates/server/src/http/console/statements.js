@@ -1,4 +1,4 @@
-// What statements cost on this node, and what their latency is made of.
+// What statements cost on all nodes, and what their latency is made of.
 
 import { h, section, shown, statement, table } from './dom.js';
 import { count, seconds } from './format.js';
@@ -49,6 +49,8 @@ function list(rows, redraw) {
   const longest = Math.max(1e-9, ...found.map(mean));
   const columns = [
     { name: 'statement', of: row => statement(row.statement), kind: 'wide' },
+    { name: 'database', of: row => row.database ?? '' },
+    { name: 'application', of: row => h('span', { title: row.user_name ?? '' }, row.application_name ?? '') },
     { name: 'executions', of: row => count(row.executions), kind: 'num' },
     { name: 'mean', of: row => seconds(mean(row)), kind: 'num' },
     { name: 'slowest run', of: row => seconds(row.max_seconds), kind: 'num' },
@@ -67,7 +69,7 @@ function list(rows, redraw) {
     h('ul', { class: 'legend' },
       PARTS.map(([, name, words]) => h('li', null, h('i', { class: name }), words)),
       h('li', null, h('i', { class: 'beside' }), 'commit wait that replication hides')),
-    table(columns, found, wanted ? 'No statement has this in its text.' : 'No statement has run on this node yet.'),
+    table(columns, found, wanted ? 'No statement has this in its text.' : 'No statement has run yet.'),
   ];
 }
 
@@ -75,7 +77,7 @@ export const statements = {
   title: 'Statements',
   views: ['statements'],
   show: ({ statements }, redraw) => [
-    section('Statements of this node', 'Those that differ only in their literals are counted together, since the node started. A bar opens to the numbers behind it.',
+    section('Statements of all nodes', 'Statements that differ only in their literals are counted together, for each database, role and application. A bar opens to the numbers behind it.',
       shown(statements, 'Statements', rows => list(rows, redraw))),
   ],
 };

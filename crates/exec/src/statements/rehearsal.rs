@@ -1,0 +1,176 @@
+//! `meridian.broken_statements`: plans the last day's statements against the catalog that the session sees.
+//!
+//! Nothing is executed. A statement with parameters for its literals may fail to plan although the original does not.
+//! So its error counts only if no parameter can have caused it, or if the statement plans on the committed catalog of
+//! its own database.
+
+use std::sync::Arc;
+
+use meridian_catalog::{Authority, CatalogSnapshot, IndexId, IndexState, TableDesc};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_plan::{Accesses, EnabledMethods, PlanContext, PlanMethod, PlannedStatement, plan_statement};
+
+use super::sample::{Sample, UsedIndex, definition};
+use super::{StatementSource, count, of_cluster};
+use crate::context::Statement;
+use crate::run_context::{RunClock, RunContext, RunProfile};
+
+/// Statements that have not run for so many microseconds are left out.
+const LAST_DAY: i64 = 24 * 3600 * 1_000_000;
+
+/// Errors about names, types and privileges, which a literal would meet as its parameter does.
+const OF_THE_SCHEMA: [SqlState; 11] = [
+    SqlState::UNDEFINED_TABLE,
+    SqlState::UNDEFINED_COLUMN,
+    SqlState::UNDEFINED_FUNCTION,
+    SqlState::UNDEFINED_OBJECT,
+    SqlState::INVALID_SCHEMA_NAME,
+    SqlState::AMBIGUOUS_COLUMN,
+    SqlState::WRONG_OBJECT_TYPE,
+    SqlState::DATATYPE_MISMATCH,
+    SqlState::GENERATED_ALWAYS,
+    SqlState::NOT_NULL_VIOLATION,
+    SqlState::INSUFFICIENT_PRIVILEGE,
+];
+
+enum Verdict {
+    Works,
+    /// The error of the statement, or a warning about its index.
+    Broken(SqlError),
+    /// The statement is too long, or cannot be planned without its literals.
+    Unknown,
+}
+
+/// The rows of `meridian.broken_statements(database)`, the most executed statement first.
+pub(crate) async fn broken_rows(stmt: &Statement, database: Option<&Datum>) -> Result<Vec<Vec<Datum>>> {
+    let name = match database {
+        None => stmt.session.database(),
+        Some(name) => {
+            name.as_str().ok_or_else(|| SqlError::invalid_parameter("a database's name is needed"))?
+        }
+    };
+    let Some(database) = stmt.catalog.database(name) else {
+        return Err(SqlError::new(
+            SqlState::INVALID_CATALOG_NAME,
+            format!("database \"{name}\" does not exist"),
+        ));
+    };
+    let mut records = of_cluster(stmt).await?;
+    // A statement that has never worked is not broken by a migration.
+    records
+        .retain(|r| r.last_seen >= stmt.eval.statement_timestamp - LAST_DAY && r.executions() > r.failures());
+    records.sort_by(|a, b| (b.executions(), &a.statement).cmp(&(a.executions(), &b.statement)));
+    let committed = stmt.session.committed_catalog().unwrap_or_else(|| stmt.catalog.clone());
+    let (mut rows, mut unknown) = (Vec::new(), Vec::new());
+    for record in &records {
+        let source = record.source.as_ref().filter(|source| source.database_id == database.id.0);
+        let Some((source, sample)) = source.zip(record.sample.as_ref()) else { continue };
+        let rehearsal = Rehearsal { source, sample, clock: RunClock::of(&stmt.eval) };
+        let verdict = rehearsal.judge((&stmt.catalog, stmt.session.database()), (&committed, name));
+        // A cancelled planning must not pass for a broken statement.
+        stmt.cancel.check()?;
+        stmt.checkpoint().await?;
+        match verdict {
+            Verdict::Works => {}
+            Verdict::Unknown => unknown.push(record.statement.as_str()),
+            Verdict::Broken(error) => rows.push(vec![
+                Datum::from(&*record.statement),
+                Datum::from(&*source.application),
+                count(record.executions()),
+                Datum::from(error.state.code()),
+                Datum::from(&*error.message),
+            ]),
+        }
+    }
+    if !unknown.is_empty() {
+        let message =
+            format!("{} of the statements could not be planned without their literals", unknown.len());
+        let first: Vec<&str> = unknown.into_iter().take(10).collect();
+        stmt.session.warn(SqlError::new(SqlState::WARNING, message).with_detail(first.join("\n")));
+    }
+    Ok(rows)
+}
+
+/// A catalog, and the name of a database in it.
+type Target<'a> = (&'a CatalogSnapshot, &'a str);
+
+struct Rehearsal<'a> {
+    source: &'a StatementSource,
+    sample: &'a Sample,
+    clock: RunClock,
+}
+
+impl Rehearsal<'_> {
+    fn judge(&self, new: Target<'_>, committed: Target<'_>) -> Verdict {
+        if self.sample.text.is_empty() {
+            return Verdict::Unknown;
+        }
+        match self.plan(new) {
+            Ok(planned) => self.lost_index(&planned, new.0).map_or(Verdict::Works, Verdict::Broken),
+            Err(error)
+                if !self.sample.had_literals
+                    || OF_THE_SCHEMA.contains(&error.state)
+                    || self.plan(committed).is_ok() =>
+            {
+                Verdict::Broken(error)
+            }
+            Err(_) => Verdict::Unknown,
+        }
+    }
+
+    /// Plans the statement as its own sessions would, and makes the checks that precede its execution.
+    fn plan(&self, (catalog, database): Target<'_>) -> Result<PlannedStatement> {
+        let StatementSource { role, is_unlisted, search_path, .. } = self.source;
+        if !is_unlisted && catalog.roles().named(role).is_none() {
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{role}\" does not exist")));
+        }
+        let profile = RunProfile {
+            session_user: role.as_str().into(),
+            role: role.as_str().into(),
+            is_unlisted: *is_unlisted,
+            search_path: search_path.as_slice().into(),
+            // Any usable index is chosen, whatever the statistics of a copy say.
+            plan_methods: EnabledMethods::all_except([PlanMethod::SeqScan]),
+            ..RunProfile::default()
+        };
+        let parsed = meridian_plan::parse(&self.sample.text)?.pop();
+        let parsed = parsed.ok_or_else(|| SqlError::internal("a sample has no statement"))?;
+        let types =
+            self.sample.declared.iter().map(|oid| DataType::from_oid(*oid, -1).unwrap_or(DataType::Unknown));
+        let types: Vec<DataType> = types.collect();
+        let context = RunContext { profile: Arc::new(profile), clock: self.clock.clone() };
+        let planned = context.plan(catalog, database, |ctx| {
+            plan_statement(&PlanContext { param_types: &types, ..ctx }, &parsed)
+        })?;
+        planned.needs.check(&Authority::of(catalog, role, database, *is_unlisted), 1, catalog, database)?;
+        if let Some((table, column)) = Accesses::of(&planned).missing_value() {
+            let message = format!(
+                "null value in column \"{}\" of relation \"{}\" violates not-null constraint",
+                table.columns[column].name, table.name
+            );
+            return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message));
+        }
+        Ok(planned)
+    }
+
+    /// Finds an index that the statement has used and that is gone, if the plan reads all of its table instead. An index
+    /// that is still there counts as usable, since a partial one may be chosen only for particular literals.
+    fn lost_index(&self, planned: &PlannedStatement, catalog: &CatalogSnapshot) -> Option<SqlError> {
+        let reads = Accesses::of(planned).reads;
+        let is_gone = |used: &UsedIndex, table: &TableDesc| {
+            let mut indexes = table.all_indexes().filter(|index| index.state == IndexState::Public);
+            !indexes.any(|index| definition(table, index, catalog) == used.definition)
+        };
+        let lost = self.sample.indexes.iter().find(|used| {
+            reads.iter().any(|read| {
+                let is_whole = !read.is_narrowed && (used.is_narrowed || read.index == IndexId::PRIMARY);
+                is_whole
+                    && read.table.name == used.table
+                    && catalog.schema_name(read.table) == used.schema
+                    && is_gone(used, read.table)
+            })
+        })?;
+        let message = format!("loses index \"{}\", and reads all of table \"{}\"", lost.name, lost.table);
+        Some(SqlError::new(SqlState::WARNING, message))
+    }
+}

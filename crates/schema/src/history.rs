@@ -1,0 +1,113 @@
+//! Adds each schema change to the history that `meridian.schema_changes` shows, and trims that history.
+
+use meridian_catalog::{CatalogChange, JobState, JobWork, SchemaChange};
+use meridian_datum::Result;
+use meridian_exec::sql_error;
+use meridian_kv_api::{Kv, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_types::{Gate, Timestamp};
+
+use crate::{DdlServices, catalog_error};
+
+/// Bytes of a statement that are kept.
+const STATEMENT_BYTES_MAX: usize = 1024;
+/// Rows that one transaction deletes.
+const TRIMMED_ROWS: usize = 1_000;
+
+impl DdlServices {
+    /// Adds their record to changes that complete a statement or its job. The other steps of a job get none.
+    pub(crate) async fn recorded(&self, mut changes: Vec<CatalogChange>) -> Result<Vec<CatalogChange>> {
+        if !self.keeps_history() || !changes.iter().any(changes_schema) {
+            return Ok(changes);
+        }
+        let job = changes.iter().find_map(|change| match change {
+            CatalogChange::SetJob(job) if !matches!(job.work, JobWork::Clean { .. }) => Some(job),
+            _ => None,
+        });
+        let now = self.timestamp()?;
+        let (id, text, started, session) = match job {
+            Some(job) if job.state == JobState::Succeeded => {
+                (job.id.get(), job.statement.as_str().into(), job.started.unwrap_or(now), &job.session)
+            }
+            None if self.planned_on.is_some() => {
+                // A statement in a routine has no text of its own.
+                let of_client = || self.block.as_ref().and_then(|_| self.session.current_query());
+                let own = Some(self.statement_text.clone()).filter(|text| !text.is_empty());
+                let Some(text) = own.or_else(of_client) else { return Ok(changes) };
+                let id = self.cluster.allocate_id("job").await.map_err(sql_error)?;
+                (id, text, self.kv.now().map_err(sql_error)?.earliest(), &self.job_session)
+            }
+            _ => return Ok(changes),
+        };
+        let text: std::sync::Arc<str> = text;
+        let statement = meridian_plan::without_passwords(&text);
+        let table_name = changes.iter().find_map(|change| match change {
+            CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => Some(&table.name),
+            _ => None,
+        });
+        let dropped = changes.iter().find_map(|change| match change {
+            CatalogChange::ReplaceTable(table) if table.dropped_at.is_some() => Some(&table.name),
+            _ => None,
+        });
+        let record = SchemaChange {
+            id,
+            statement: statement[..statement.floor_char_boundary(STATEMENT_BYTES_MAX)].to_owned(),
+            table_name: dropped.or(table_name).cloned().unwrap_or_default(),
+            user: session.user.clone(),
+            database: session.database.clone(),
+            started: started.as_nanos(),
+            finished: now.as_nanos(),
+        };
+        changes.push(CatalogChange::Record(Box::new(record)));
+        Ok(changes)
+    }
+
+    /// The services for a step that only prepares a statement's change, or takes it back.
+    pub(crate) fn unrecorded(&self) -> DdlServices {
+        DdlServices { statement_text: "".into(), ..self.clone() }
+    }
+
+    /// Dates the records of a block that needs no activation, and so takes effect with its commit.
+    pub(crate) async fn date_records(&self, txn: &dyn KvTxn, version: u64) -> Result<()> {
+        if !self.keeps_history() {
+            return Ok(());
+        }
+        SchemaChange::set_time(txn, version, self.timestamp()?).await.map_err(catalog_error)
+    }
+
+    fn keeps_history(&self) -> bool {
+        self.catalog.latest().has(Gate::Migrations4)
+    }
+}
+
+fn changes_schema(change: &CatalogChange) -> bool {
+    !matches!(
+        change,
+        CatalogChange::RemoveTable(_)
+            | CatalogChange::SetStatistics(..)
+            | CatalogChange::SetJob(_)
+            | CatalogChange::BeginChangeLog
+            | CatalogChange::Upgrade(_)
+    )
+}
+
+/// Deletes the changes that are beyond the retention.
+///
+/// # Errors
+/// Those of the store.
+pub async fn trim_history(kv: &dyn Kv) -> Result<()> {
+    let now: Timestamp = kv.now().map_err(sql_error)?.earliest();
+    let snapshot = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+    let expired = SchemaChange::expired(&*snapshot, now).await.map_err(catalog_error)?;
+    for some in expired.chunks(TRIMMED_ROWS) {
+        let txn = kv.begin(ReadWriteOptions::default());
+        let deleted = async {
+            txn.write(some.to_vec()).await?;
+            txn.commit().await
+        };
+        if let Err(error) = deleted.await {
+            txn.rollback().await;
+            return Err(sql_error(error));
+        }
+    }
+    Ok(())
+}
