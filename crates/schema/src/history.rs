@@ -25,7 +25,11 @@ impl DdlServices {
         });
         let now = self.timestamp()?;
         let (id, text, started, session) = match job {
-            Some(job) if job.state == JobState::Succeeded => {
+            // Partitioned DML only marks its table.
+            Some(job)
+                if job.state == JobState::Succeeded
+                    && !matches!(job.work, JobWork::PartitionedDml { .. }) =>
+            {
                 (job.id.get(), job.statement.as_str().into(), job.started.unwrap_or(now), &job.session)
             }
             None if self.planned_on.is_some() => {

@@ -15,14 +15,19 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     let jobs = super::jobs::jobs(stmt).await?;
     let is_at_work = |job: &&Job| {
         matches!(job.state, JobState::Running | JobState::Paused)
-            && !matches!(job.work, JobWork::Clean { .. })
+            && matches!(job.work, JobWork::AddIndexes { .. } | JobWork::Alter | JobWork::Scaffold)
     };
     for job in jobs.iter().filter(is_at_work) {
         let (Some(table), Some(phase)) = (job.table.and_then(|id| catalog.table(id)), phase(job)) else {
             continue;
         };
         let database = catalog.schema_by_id(table.schema).and_then(|s| catalog.database_by_id(s.database));
-        for index in table.indexes.iter().filter(|index| index.state == IndexState::WriteOnly) {
+        // The finished indexes of a block stay write-only until its commit.
+        let is_unfilled = |index: &&IndexDesc| {
+            index.state == IndexState::WriteOnly
+                && table.scaffold.as_ref().is_none_or(|scaffold| scaffold.unfilled.contains(&index.id))
+        };
+        for index in table.indexes.iter().filter(is_unfilled) {
             let mut row = vec![
                 if job.session.pid == 0 { Datum::Null } else { Datum::Int(job.session.pid.into()) },
                 database.map_or(Datum::Null, |database| int(database.id.0.into())),

@@ -65,6 +65,8 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
     let is_change = |job: &&Job| {
         !matches!(job.work, JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore | JobWork::Schedule)
             && !matches!(job.work, JobWork::PartitionedDml { .. })
+            // The statements of a committed block have rows of their own.
+            && (job.work, job.state) != (JobWork::Scaffold, JobState::Succeeded)
     };
     let listed: std::collections::HashSet<u64> =
         jobs.iter().filter(is_change).map(|job| job.id.get()).collect();

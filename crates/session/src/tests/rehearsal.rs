@@ -157,22 +157,30 @@ async fn every_change_has_one_row_with_the_time_of_its_effect() {
 
 #[tokio::test]
 async fn an_index_build_shows_its_progress() {
-    let world = World::new().await;
-    let (mut builder, mut watcher) = (world.session().await, world.session().await);
-    run(&mut builder, "create table t (id int primary key, a int)").await;
-    run(&mut builder, "insert into t select g, g from generate_series(1, 100) g").await;
-    run(&mut watcher, "set cluster setting schema_changes.rest = '300ms'").await;
-    let build = tokio::spawn(async move { run(&mut builder, "create index concurrently on t (a)").await });
-    let progress = "select datname, relid::regclass, command, tuples_total from pg_stat_progress_create_index \
-                    where phase like 'building index%'";
-    let mut seen = Vec::new();
-    while seen.is_empty() && !build.is_finished() {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        seen = rows(&mut watcher, progress).await;
+    for (sql, command) in [
+        ("create index concurrently on t (a)", "CREATE INDEX CONCURRENTLY"),
+        ("begin; create index on t (a); commit", "CREATE INDEX"),
+    ] {
+        let world = World::new().await;
+        let (mut builder, mut watcher) = (world.session().await, world.session().await);
+        run(&mut builder, "create table t (id int primary key, a int)").await;
+        run(&mut builder, "insert into t select g, g from generate_series(1, 100) g").await;
+        // The job rests after each write, for longer than its heartbeat.
+        run(&mut watcher, "set cluster setting schema_changes.rest = '1s'").await;
+        let build = tokio::spawn(async move { run(&mut builder, sql).await });
+        let progress = "select datname, relid::regclass::text, command, tuples_total \
+                        from pg_stat_progress_create_index where phase like 'building index%'";
+        let mut seen = Vec::new();
+        while seen.is_empty() && !build.is_finished() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            seen = rows(&mut watcher, progress).await;
+        }
+        assert_eq!(seen, [format!("defaultdb | t | {command} | 100")]);
+        build.await.unwrap();
+        assert_eq!(rows(&mut watcher, progress).await, [""; 0]);
+        let listed = "select state from meridian.schema_changes where statement like 'create index%'";
+        assert_eq!(rows(&mut watcher, listed).await, ["succeeded"]);
     }
-    assert_eq!(seen, ["defaultdb | t | CREATE INDEX CONCURRENTLY | 100"]);
-    build.await.unwrap();
-    assert_eq!(rows(&mut watcher, progress).await, [""; 0]);
 }
 
 /// A table `p` with dependents of each kind, dropped with CASCADE.
