@@ -104,7 +104,8 @@ async fn a_failed_validation_names_a_row_that_the_role_may_read() {
     let world = world().await;
     let mut s = world.session().await;
     run(&mut s, "update t set price = null where id = 37; create role o; alter table t owner to o").await;
-    for action in ["alter price set not null", "add check (id <> 37)", "alter n type int using 1 / (n - 37)"]
+    for action in
+        ["alter price set not null", "add check (id <> 37)", "alter n type int using abs(1 / (n - 37))"]
     {
         for begin in ["", "begin; "] {
             let out = run_block(&mut s, &format!("{begin}alter table t {action}")).await;
