@@ -64,9 +64,9 @@ pub mod stored;
 mod truncate;
 mod violations;
 
-pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use backup::{LostPart, Names};
 pub use history::trim_history;
+pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
 pub use pace::Pace;
 pub use scaffold::{Scaffolding, Scaffolds};
