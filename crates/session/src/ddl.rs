@@ -14,6 +14,7 @@ use meridian_schema::{BlockChange, DdlOutcome, DdlServices, Scaffolding, Unsplit
 use crate::api::{CommandTag, ResultSink, RowDescription, Severity};
 use crate::cache::{CachedPlan, Defer};
 use crate::control::not_in_block;
+use crate::planted::{self, Bug};
 use crate::session::{Origin, Session};
 use crate::transaction::read_only_violation;
 use crate::txn::Txn;
@@ -25,6 +26,7 @@ impl Txn {
         match ddl {
             // These are refused after other statements. Later statements of a pipeline commit separately.
             Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. } => false,
+            _ if planted::has(Bug::ChangeRunsAlone) && !self.has_run => false,
             _ => is_never_alone(ddl) || self.is_explicit || self.has_run || self.has_more,
         }
     }

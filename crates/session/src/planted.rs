@@ -2,6 +2,10 @@
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Bug {
+    /// The first schema change of a block commits by itself (M-3).
+    ChangeRunsAlone,
+    /// A rollback leaves the block's scaffolds, and their lease is renewed for ever (M-4).
+    ScaffoldsAreKept,
     /// A batch is repeated after a commit whose outcome was unknown.
     CheckpointIsNotCompared,
     DoneKeysAreNotSkipped,

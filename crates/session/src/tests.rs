@@ -46,6 +46,7 @@ mod rights;
 mod routine_work;
 mod rows_read;
 mod schedules;
+mod scaffolds;
 mod schema_time;
 mod sequences;
 mod setting_rights;

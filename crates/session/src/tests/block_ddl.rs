@@ -1,5 +1,7 @@
 //! Schema changes in transaction blocks on tables with rows, beside writers that know nothing of them.
 
+use meridian_catalog::TableDesc;
+
 use super::jobs::{forget_past, keys, settle, table, versions};
 use super::{World, run_block};
 use crate::session::Session;
@@ -158,7 +160,10 @@ async fn a_failed_change_in_a_block_leaves_the_old_schema() {
         let told = run_block(&mut a, &format!("begin; savepoint s; {change}")).await;
         assert!(told.contains(state) && told.contains(says), "{change}: {told}");
         run(&mut a, "rollback to s; update t set n = n + 1 where id = 1; commit").await;
-        assert_eq!(table(&world, "t").await, before, "{change}");
+        // A scaffold uses up versions and numbers.
+        let after = table(&world, "t").await;
+        let TableDesc { version, next_column, next_index, valid_from, .. } = before;
+        assert_eq!(TableDesc { version, next_column, next_index, valid_from, ..after }, before, "{change}");
     }
     run(&mut a, "select meridian.check_table('t')").await;
     assert_eq!(run(&mut b, "select n from t where id = 1").await, "[n]\n6\nSELECT 1\n");
@@ -199,7 +204,7 @@ async fn a_change_beyond_the_limit_of_a_transaction_is_refused_with_the_way_out(
     for change in
         ["create index on wide (id) include (a)", "alter table wide alter a type text using a || 'x'"]
     {
-        let told = run_block(&mut a, &format!("begin; {change}")).await;
+        let told = run_block(&mut a, &format!("begin; lock wide; {change}")).await;
         assert!(told.contains("54000") && told.contains("outside of a transaction block"), "{told}");
         run(&mut a, "rollback").await;
         assert_eq!(table(&world, "wide").await, before);

@@ -5,6 +5,7 @@ use meridian_datum::SqlError;
 use meridian_schema::BlockChange;
 
 use super::Txn;
+use crate::planted::{self, Bug};
 
 impl Txn {
     /// Hides the transaction's own scaffolds from it. Their activations are no change of the tables that it has used,
@@ -39,6 +40,9 @@ impl Txn {
 
     /// Undoes all scaffolds. Their tables are as before when this returns, unless the store is unavailable.
     pub(crate) async fn undo_scaffolds(&mut self) {
+        if planted::has(Bug::ScaffoldsAreKept) {
+            std::mem::forget(self.scaffolds.take());
+        }
         if let Some(scaffolds) = self.scaffolds.take() {
             Box::pin(scaffolds.undo()).await;
         }
