@@ -27,6 +27,15 @@ impl Txn {
             // These are refused after other statements. Later statements of a pipeline commit separately.
             Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. } => false,
             _ if planted::has(Bug::ChangeRunsAlone) && !self.has_run => false,
+            // Scaffolds build all of its parts online, and the commit publishes them together.
+            _ if ddl.is_unique_across_partitions()
+                && self
+                    .lease
+                    .as_ref()
+                    .is_some_and(|lease| lease.committed().has(meridian_types::Gate::Migrations4)) =>
+            {
+                true
+            }
             _ => is_never_alone(ddl) || self.is_explicit || self.has_run || self.has_more,
         }
     }

@@ -555,7 +555,12 @@ impl Binder<'_> {
             (declared, _) => declared.filter(DataType::is_domain),
         };
         let before = exprs.len();
-        let mut col = self.project_expr(exprs, e, made);
+        // An earlier item may have changed a setting, so an equal item before that one need not have the same value.
+        let is_shared = matches!(e, Expr::Column { .. } | Expr::Const(..));
+        let settled = exprs.iter().rposition(|(_, known)| !is_shared && known.is_volatile()).unwrap_or(0);
+        let mut later = exprs.split_off(settled);
+        let mut col = self.project_expr(&mut later, e, made);
+        exprs.append(&mut later);
         if self.domain_of_column(col) == domain {
             return col;
         }

@@ -303,6 +303,14 @@ impl Ddl {
         is_attached && before.iter().all(is_index)
     }
 
+    /// `true` for a unique index of several partitions. Made in steps, one partition's index would serve ON CONFLICT
+    /// while another's can still fail.
+    pub fn is_unique_across_partitions(&self) -> bool {
+        let Ddl::Several(changes) = self else { return false };
+        let is_unique = |change: &Ddl| matches!(change, Ddl::CreateIndex { index, .. } if index.unique);
+        changes.len() > 2 && changes.iter().all(is_unique)
+    }
+
     /// The same change on a catalog in which those before it are made: its tables have other versions there, and nothing else that
     /// it speaks of.
     pub fn on(&self, catalog: &CatalogSnapshot) -> Ddl {

@@ -167,3 +167,23 @@ async fn a_domain_is_nullable_until_its_columns_are_checked() {
     run(&mut s, "alter domain d set not null").await;
     assert!(run(&mut s, state).await.contains("t | 0"));
 }
+
+#[tokio::test]
+async fn no_partition_has_a_unique_index_that_another_one_fails() {
+    let (world, mut s) = world().await;
+    let setup = "reset lock_timeout; create table whole (k int, v int) partition by list (k);
+        create table good partition of whole for values in (1); create table bad partition of whole for values in (2);
+        insert into whole values (1, 1), (2, 2), (2, 2)";
+    run(&mut s, setup).await;
+    let (good, catalog) = (table(&world, "good").await.id, &world.factory.shared.catalog);
+    let mut build = Box::pin(run_block(&mut s, "create unique index on whole (k, v)"));
+    let told = loop {
+        let indexes = catalog.latest().table(good).unwrap().indexes.clone();
+        assert!(indexes.iter().all(|index| index.state != meridian_catalog::IndexState::Public));
+        if let std::task::Poll::Ready(told) = futures::poll!(&mut build) {
+            break told;
+        }
+        tokio::task::yield_now().await;
+    };
+    assert!(told.contains("ERROR 23505"), "{told}");
+}
