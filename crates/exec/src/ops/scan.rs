@@ -21,6 +21,9 @@ use crate::context::Ctx;
 use crate::large::{self, Unread};
 use crate::table::{Decoded, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
 
+/// A batch of partitioned DML locks fewer rows than this one by one.
+const DENSE_ROWS_MIN: usize = 64;
+
 pub(super) struct ScanOp<'a> {
     ctx: Ctx<'a>,
     scan: &'a Scan,
@@ -352,9 +355,13 @@ impl<'a> ScanOp<'a> {
     /// Locks and returns the rows of a page that pass the filter. After many rows it locks ranges instead of keys.
     async fn lock_matching(&mut self, rows: &KeyValues) -> Result<Batch> {
         let (batch, keys) = self.matching(rows).await?;
+        // A batch of partitioned DML soon commits, and one lock is much cheaper than one for most rows of a page.
+        let is_dense =
+            keys.len() >= DENSE_ROWS_MIN.max(rows.len() / 2) && self.ctx.stmt.window_of(self.scan).is_some();
         // A page of short spans leaves out much that lies between its rows.
-        let is_many =
-            self.found >= ROWS_MAX && self.primary.is_none() && !matches!(self.state, State::Short(..));
+        let is_many = (self.found >= ROWS_MAX || is_dense)
+            && self.primary.is_none()
+            && !matches!(self.state, State::Short(..));
         self.found += keys.len();
         if is_many && self.locking.wait != LockWait::SkipLocked {
             lock_between(self.ctx.stmt, &keys, self.locking).await?;
