@@ -21,6 +21,7 @@ pub mod advisory;
 mod attnum;
 mod available;
 mod cache;
+mod carry;
 pub mod collation;
 mod cron;
 pub mod derived;

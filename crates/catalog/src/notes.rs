@@ -71,6 +71,8 @@ pub struct Notes {
     pub placements: BTreeMap<Part, Placement>,
     /// Counts what was taken from roles. Transactions under way must not go on past that as if they still had it.
     pub revocations: u64,
+    /// Of a table: counts the changes over which no uncommitted row may be carried (docs/decisions/0118).
+    pub barriers: u64,
 }
 
 /// Applies to `current` the removals and replacements that lead from `before` to `after`.
@@ -224,6 +226,8 @@ pub(crate) struct NotesRecord {
     defaults: Vec<DefaultsRecord>,
     #[prost(uint64, tag = "4")]
     revocations: u64,
+    #[prost(uint64, tag = "80")]
+    barriers: u64,
     #[prost(message, optional, tag = "5")]
     security: Option<SecurityRecord>,
     #[prost(message, optional, tag = "120")]
@@ -342,6 +346,7 @@ impl NotesRecord {
             grants: notes.grants.iter().map(grant).collect(),
             defaults: notes.defaults.iter().map(default).collect(),
             revocations: notes.revocations,
+            barriers: notes.barriers,
             skips_keys: notes.skips_keys,
             walks: notes.walks.iter().map(|job| job.get()).collect(),
             lineage: LineageRecord::of(&notes.lineage),
@@ -374,6 +379,7 @@ impl NotesRecord {
             grants: grants.into_iter().map(grant).collect::<Result<_, CodecError>>()?,
             defaults: defaults.into_iter().map(default).collect::<Result<_, CodecError>>()?,
             revocations,
+            barriers: record.barriers,
             skips_keys,
             walks: record.walks.into_iter().map(meridian_keys::JobId::new).collect(),
             hints: hints.into_iter().map(HintRecord::hint).collect::<Result<_, CodecError>>()?,

@@ -40,6 +40,7 @@
 
 pub mod available;
 mod cancel;
+mod carry;
 mod changes;
 mod check;
 mod context;
@@ -86,6 +87,7 @@ mod usage;
 pub mod walk;
 
 pub use cancel::CancelHandle;
+pub use carry::{Carry, Footprint};
 pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};
 pub use context::{Ctx, Environment, Statement};
 pub use ddl_event::Firing;

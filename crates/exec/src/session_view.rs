@@ -166,6 +166,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// The sessions of all nodes.
     async fn sessions(&self) -> Result<Vec<SessionStatus>>;
 
+    /// Shows the sessions whose transactions this one waits for without a lock, by their pids.
+    fn note_waits_for(&self, _pids: &[i32]) {}
+
     /// Interrupts a session: whether it was there still.
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool>;
 

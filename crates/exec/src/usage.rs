@@ -35,7 +35,7 @@ impl Statement {
         self.session.note_use(table.id, Usage::WHOLE, &[(what, rows as u64)]);
         if rows > 0 {
             // A cascade may reach tables that the plan does not name.
-            self.deferred.note_used(&[table.id.into()]);
+            self.deferred.footprint(|footprint| footprint.note_written(table.id));
             self.deferred.note_written(&self.catalog, table);
         }
     }

@@ -19,6 +19,9 @@ use crate::{KvError, KvWrite, Savepoint, ScanPage};
 /// transaction in memory.
 pub const TXN_BYTES_MAX: usize = 16 << 40;
 
+/// A transaction with more buffered bytes is about to become a load, and is no longer carried over schema changes.
+pub const LARGE_TXN_BYTES: usize = 8 << 20;
+
 /// What a buffered write costs beside its key and value: map node, undo record, message framing.
 const WRITE_OVERHEAD: usize = 64;
 
@@ -121,6 +124,31 @@ impl WriteBuffer {
         }
     }
 
+    /// Takes the writes in a span back, as if they had not been made. A savepoint brings them back.
+    pub fn discard(&mut self, span: &Span) {
+        let keys: Vec<Key> = self.range(span).map(|(key, _)| key.clone()).collect();
+        for key in keys {
+            let old = self.map.remove(&key).expect("the key was just found");
+            let bytes = write_bytes(&key, old.as_ref());
+            self.bytes -= bytes;
+            if self.has_marks {
+                self.undo_bytes += bytes;
+                self.undo.push((key, Some(old)));
+            }
+        }
+    }
+
+    /// Copies of the writes in a span, in ascending order.
+    pub fn writes_in(&self, span: &Span) -> Vec<KvWrite> {
+        self.range(span).map(|(key, value)| KvWrite { key: key.clone(), value: value.clone() }).collect()
+    }
+
+    /// Drops the undo log once no savepoint is left.
+    pub fn forget_marks(&mut self) {
+        self.undo.clear();
+        (self.undo_bytes, self.has_marks) = (0, false);
+    }
+
     /// A mark to which [`WriteBuffer::rollback_to`] returns.
     pub fn savepoint(&mut self) -> Savepoint {
         self.has_marks = true;
@@ -142,8 +170,7 @@ impl WriteBuffer {
             let (key, old) = self.undo.pop().expect("the log is longer than the mark");
             self.undo_bytes -= write_bytes(&key, old.as_ref().and_then(Option::as_ref));
             let size = |v: &Option<Bytes>| write_bytes(&key, v.as_ref());
-            let written = self.map.get(&key).expect("an undo record names a buffered key");
-            self.bytes -= size(written);
+            self.bytes -= self.map.get(&key).map_or(0, size);
             match old {
                 Some(value) => {
                     self.bytes += size(&value);
@@ -177,9 +204,10 @@ impl WriteBuffer {
                     None => below.remove(key),
                 };
                 // Only the last write of a key counts, which comes first here.
-                layer.entry(key.clone()).or_insert(written.expect("an undo record names a buffered key"));
+                layer.entry(key.clone()).or_insert(written);
             }
-            layers.push(writes(layer));
+            // A discarded write is in no layer of its own.
+            layers.push(writes(layer.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()));
             end = mark.0;
         }
         layers.push(writes(below));

@@ -29,7 +29,7 @@ mod tie;
 mod usage;
 mod view;
 
-pub use buffer::{TXN_BYTES_MAX, WriteBuffer, write_bytes};
+pub use buffer::{LARGE_TXN_BYTES, TXN_BYTES_MAX, WriteBuffer, write_bytes};
 pub use cluster::{
     ClockInfo, ClockSourceInfo, Cluster, EpsilonInfo, HotRange, LeaseInfo, LoadShape, LockInfo, MoveInfo,
     NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo, txn_name,
@@ -611,6 +611,19 @@ pub trait KvTxn: Send + Sync {
     /// `false` if the transaction has certainly written no key of the span.
     fn may_have_written(&self, _span: &Span) -> bool {
         true
+    }
+
+    /// The transaction's writes in a span, in ascending order. `None` if some writes have left the buffer.
+    fn buffered(&self, _span: &Span) -> Option<Vec<KvWrite>> {
+        None
+    }
+
+    /// Takes back the [buffered](KvTxn::buffered) writes in a span. A savepoint brings them back.
+    fn discard_writes(&self, _span: &Span) {}
+
+    /// `true` if the transaction is a load, or has buffered more than [`LARGE_TXN_BYTES`].
+    fn is_large(&self) -> bool {
+        self.written_bytes() > LARGE_TXN_BYTES
     }
 
     /// Takes back the promise of [`ReadOnlyOptions::single_operation`], before the first read.

@@ -40,6 +40,10 @@ pub struct SessionStatus {
     pub txn: Option<String>,
     /// What it waits for, beside locks.
     pub awaits: Awaited,
+    /// The tables that its open transaction has written, each with the catalog version of the first write.
+    pub written: Vec<(u32, u64)>,
+    /// The pids of the sessions whose transactions its schema change waits for, without asking for a lock.
+    pub waits_for: Vec<i32>,
 }
 
 /// What a busy session waits for, as far as it knows by itself.

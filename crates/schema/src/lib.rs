@@ -49,6 +49,7 @@ mod index;
 mod jobs;
 mod locks;
 mod near;
+mod older;
 mod pace;
 mod partition;
 mod pieces;
@@ -320,7 +321,9 @@ impl DdlServices {
         Box::pin(async move {
             let mut outcome = DdlOutcome::default();
             self.wait_turn(&self.tables_of(ddl).await?).await?;
+            let before = self.catalog.latest();
             if Box::pin(self.change_small_table(ddl, planned)).await? {
+                self.await_rows_carried_over(ddl, &before).await?;
                 return Ok(outcome);
             }
             match ddl {
@@ -376,6 +379,7 @@ impl DdlServices {
                     self.change(changes).await?;
                 }
             }
+            self.await_rows_carried_over(ddl, &before).await?;
             outcome.notices.clear();
             Ok(outcome)
         })

@@ -9,8 +9,8 @@
 //! ```
 //!
 //! The catalog may change while a block is open. If the change touches nothing that the block has used, later
-//! statements use the new version. Otherwise the commit is a conflict. A read-only block keeps the version of its
-//! snapshot, because a newer index may be incomplete at that timestamp.
+//! statements use the new version. Otherwise the block is [carried](crate::carry), or its commit is a conflict. A
+//! read-only block keeps the version of its snapshot, because a newer index may be incomplete at that timestamp.
 
 use std::sync::Arc;
 
@@ -162,6 +162,11 @@ impl Lease {
         &self.guard
     }
 
+    /// Replaces the leased version.
+    pub(crate) fn move_to(&mut self, guard: CatalogGuard) {
+        (self.guard, self.guarded) = (guard, None);
+    }
+
     /// The catalog that the transaction plans on, without its own changes.
     pub(crate) fn base(&self) -> &Arc<CatalogSnapshot> {
         self.guarded.as_ref().and_then(|guarded| guarded.catalog.as_ref()).unwrap_or(self.guard.snapshot())
@@ -216,6 +221,12 @@ impl Txn {
         self.retries() + of_answers.max(of_age as u32)
     }
 
+    /// Completes the lease's list of used objects, before it is compared with another version of the catalog.
+    pub(crate) fn gather_used(&mut self) {
+        self.lease.iter_mut().for_each(|lease| lease.note_used(&self.deferred.take_used()));
+        self.hide_scaffolds();
+    }
+
     /// `true` if the transaction has changed stored descriptors.
     pub(crate) fn has_draft(&self) -> bool {
         self.changed_catalog.as_ref().is_some_and(|draft| !draft.lock().is_empty())
@@ -246,6 +257,9 @@ impl Session {
         if self.shared.copies.is_used() && Box::pin(self.lease_at_base()).await? {
             return Ok(());
         }
+        if !self.is_failed() {
+            crate::carry::before_statement(self).await;
+        }
         self.lease_strictly().await
     }
 
@@ -260,8 +274,7 @@ impl Session {
         }
         let catalog = &self.shared.catalog;
         let snapshot = t.snapshot_timestamp();
-        t.lease.iter_mut().for_each(|lease| lease.note_used(&t.deferred.take_used()));
-        t.hide_scaffolds();
+        t.gather_used();
         if let Some(lease) = &mut t.lease {
             if catalog.version() != lease.guard.snapshot().version()
                 && let Some(newer) = catalog.advance(&lease.guard, &lease.used)
@@ -455,33 +468,41 @@ impl Session {
             kv.limit_commit_timestamp(until);
         }
         let t = self.transaction.as_mut().expect("the transaction is open");
-        if let Some(lease) = &mut t.lease {
-            lease.note_used(&t.deferred.take_used());
-        }
-        t.hide_scaffolds();
+        t.gather_used();
         let t = self.transaction.as_ref().expect("the transaction is open");
         if let Some(log) = t.deferred.log() {
             let seal = log.seal(&*self.shared.kv, kv, self.shared.server.cluster.gc_ttl());
             Box::pin(self.cancel.guard(seal)).await??;
         }
+        let permit =
+            if t.carry.is_on { Box::pin(crate::carry::before_commit(self, kv)).await? } else { None };
+        let t = self.transaction.as_ref().expect("the transaction is open");
         let Some(lease) = &t.lease else { return self.cancel.commit(kv).await };
-        if let Some(draft) = t.draft() {
+        if let Some(mut draft) = t.draft() {
+            crate::carry::add_barriers(t, &mut draft, lease.committed())?;
             t.deferred.check_published(lease.guard.snapshot(), &self.snapshot())?;
             let mut services = self.ddl_services();
             services.scaffolding.block.clone_from(&t.scaffolds);
             let caution = t.caution(self.now(), self.settings.lock().effective().transparent_retries);
             return services.commit_block(kv, &draft, &lease.guard, &lease.used, caution).await;
         }
-        // Large writes are sent first, because the permit expires with the schema lease.
-        self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;
-        if t.is_explicit && t.journal.lost().is_some() {
-            // The block cannot be retried, so it does not race with a change that may not concern it.
-            let passed =
-                Box::pin(self.cancel.guard(self.shared.catalog.pass_fence(Duration::from_millis(100))));
-            passed.await?.map_err(|e| e.into_sql(sql_error))?;
-        }
-        let permit = self.cancel.guard(self.shared.catalog.commit_permit(&lease.guard, &lease.used)).await?;
-        let permit = permit.map_err(sql_error)?.ok_or_else(outdated_plan)?;
+        let permit = match permit {
+            Some(permit) => permit,
+            None => {
+                // Large writes are sent first, because the permit expires with the schema lease.
+                self.cancel.guard(kv.send_ahead()).await?.map_err(sql_error)?;
+                if t.is_explicit && t.journal.lost().is_some() {
+                    // The block cannot be retried, so it does not race with a change that may not concern it.
+                    let passed = Box::pin(
+                        self.cancel.guard(self.shared.catalog.pass_fence(Duration::from_millis(100))),
+                    );
+                    passed.await?.map_err(|e| e.into_sql(sql_error))?;
+                }
+                let permit =
+                    self.cancel.guard(self.shared.catalog.commit_permit(&lease.guard, &lease.used)).await?;
+                permit.map_err(sql_error)?.ok_or_else(outdated_plan)?
+            }
+        };
         kv.limit_commit_timestamp(permit.limit());
         let committed = self.cancel.commit_unless(kv, permit.unwanted()).await;
         if !is_ambiguous(&committed) {

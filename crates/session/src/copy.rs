@@ -92,7 +92,9 @@ impl Session {
 
     /// Writes the last rows, and returns the number of all rows.
     pub(crate) async fn finish_copy(&mut self, input: CopyIn) -> Result<u64, SqlError> {
-        match self.serve(std::pin::pin!(input.finish())).await {
+        let finished = self.serve(std::pin::pin!(input.finish())).await;
+        crate::carry::end_work(self).await;
+        match finished {
             Err(e) => Err(self.confirm_error(e).await),
             rows => rows,
         }

@@ -16,6 +16,7 @@ use meridian_plan::{PlannedStatement, StatementPlan};
 
 use crate::api::{CommandTag, CopyHeader, Flow, ResultSink, RowDescription, Severity};
 use crate::cache::CachedPlan;
+use crate::carry::{self, Redo};
 use crate::portal::Portal;
 use crate::results::{Fill, Reason};
 use crate::routines::is_routine;
@@ -123,6 +124,7 @@ impl Session {
         let (mut params, mut rows) = (params, rows);
         self.note_commits_apart(&plan.planned);
         let is_outermost = self.begin_late_locks();
+        let redo = if is_outermost { Redo::prepare(self, plan, (&params, &rows), describes) } else { None };
         let mut outcome = loop {
             // Point statements read the newest row, and a routine restarts its statements one by one.
             let runs_again = plan.point.is_none() && !is_routine(&plan.planned);
@@ -139,6 +141,12 @@ impl Session {
         };
         if is_outermost {
             outcome = self.end_late_locks(outcome, sink).await;
+            if !carry::end_statement(self)
+                && let Some(again) =
+                    carry::after_activation(self, redo, (outcome.as_ref().err(), start), sink).await
+            {
+                return again;
+            }
         }
         match outcome {
             Err(e) => Err(self.confirm_error(e).await),
@@ -368,6 +376,12 @@ impl Session {
                 kv.leave_locks(writes && effective.staleness != Staleness::Strong);
             }
             None => {}
+        }
+        if t.calls.command.is_none() && !t.kv_read_only {
+            t.begin_carried_statement();
+        }
+        if planned.locks_rows {
+            t.deferred.footprint(|footprint| footprint.note_locked(&planned.uses));
         }
         t.lease.as_mut().expect("the catalog is leased").note_used(&planned.uses);
         let environment = Environment {

@@ -159,6 +159,10 @@ pub struct SessionInfo {
     pub(crate) txn: Option<TxnId>,
     /// What it waits for, beside locks.
     pub(crate) awaits: Awaited,
+    /// The tables that its transaction has written. The list ends with the attempt.
+    pub(crate) written: std::sync::Weak<crate::txn::carry::Written>,
+    /// The sessions whose transactions its schema change waits for.
+    pub(crate) waits_for: Vec<i32>,
     /// Interrupts the session.
     pub(crate) cancel: CancelHandle,
     /// The [term](CatalogCache::term) in which the session began.
@@ -184,6 +188,7 @@ pub struct SessionInfo {
 impl SessionInfo {
     fn status(&self, node: NodeId) -> SessionStatus {
         let query = meridian_plan::without_passwords(&self.query);
+        let written = self.written.upgrade().map(|written| written.lock().clone()).unwrap_or_default();
         SessionStatus {
             node,
             id: self.id,
@@ -200,6 +205,8 @@ impl SessionInfo {
             state_changed: self.state_changed,
             txn: self.txn.map(txn_name),
             awaits: self.awaits,
+            written: written.into_iter().map(|(table, version)| (table.0, version)).collect(),
+            waits_for: self.waits_for.clone(),
         }
     }
 

@@ -193,6 +193,8 @@ impl SessionFactory {
             transaction_started: None,
             txn: None,
             awaits: meridian_kv_api::Awaited::Nothing,
+            written: Default::default(),
+            waits_for: Vec::new(),
             cancel: CancelHandle::default(),
             term: shared.catalog.term(),
             transactions: 0,

@@ -73,7 +73,7 @@ impl Session {
         if let Some((parsed, _)) = &call.plan.source {
             self.load_past_catalog(parsed).await?;
         }
-        call.plan = self.refresh(&call.plan)?;
+        call.refresh(self)?;
         self.volatile.pinned = Some(step.seed);
         let result = self.run_plan(&call.plan, call.params.clone(), call.rows.clone(), false, sink).await;
         self.volatile.pinned = None;

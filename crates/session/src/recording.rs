@@ -189,6 +189,7 @@ impl Session {
         }
         if !portal.reads() || !self.is_journaled() {
             let mut result = self.fetch(name, &mut portal, max_rows, sink).await;
+            crate::carry::end_work(self).await;
             if let Err(e) = result {
                 result = Err(self.confirm_error(e).await);
             }
@@ -219,6 +220,7 @@ impl Session {
         let mut recording = Digesting::recording(sink);
         self.volatile.pinned = Some(seed);
         let mut result = self.fetch(name, &mut portal, max_rows, &mut recording).await;
+        crate::carry::end_work(self).await;
         if let Err(e) = result {
             result = Err(self.confirm_error(e).await);
         }

@@ -111,9 +111,10 @@ impl Session {
         seed: Seed,
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
-        let plan = self.refresh(&call.plan)?;
+        let mut call = call.clone();
+        call.refresh(self)?;
         self.volatile.pinned = Some(seed);
-        let result = self.run_once(&plan, call.params.clone(), call.rows.clone(), call.describes, sink).await;
+        let result = self.run_once(&call.plan, call.params, call.rows, call.describes, sink).await;
         self.volatile.pinned = None;
         result.map(drop)
     }
@@ -213,7 +214,7 @@ impl Driver for Rerun<'_> {
             Work::Lone { step, commits } => session.rerun_lone(step, *commits, sink).await?,
             Work::Several { query, first } => return session.try_statements(query, *first, sink).await,
             Work::Step(call) => {
-                call.plan = session.refresh(&call.plan)?;
+                call.refresh(session)?;
                 return match session.try_step(call.clone(), sink).await {
                     Tried::Ended(result) => result,
                     Tried::Conflict(conflict, _) => Err(conflict),

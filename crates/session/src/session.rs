@@ -143,6 +143,8 @@ impl Session {
             transaction_started: None,
             txn: None,
             awaits: Awaited::Nothing,
+            written: Default::default(),
+            waits_for: Vec::new(),
             cancel: cancel.clone(),
             term: shared.catalog.term(),
             transactions: 0,
@@ -431,15 +433,9 @@ impl Session {
         if self.is_current(plan) {
             return Ok(plan.clone());
         }
-        let Some((parsed, types)) = &plan.source else { return Ok(plan.clone()) };
-        let (mut fresh, _) = self.merge_following_indexes(self.plan(parsed, types)?, &plan.following);
-        fresh.is_late = plan.is_late;
+        let Some(fresh) = crate::replan::plan_again(self, plan)? else { return Ok(plan.clone()) };
         if !fresh.has_same_types(plan) {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cached plan must not change result type",
-            )
-            .with_routine("RevalidateCachedQuery"));
+            return Err(crate::replan::changed_result_type());
         }
         Ok(Arc::new(fresh))
     }

@@ -115,8 +115,14 @@ impl Session {
 
     /// Makes one attempt to commit. If the store refuses, the transaction stays open for a retry or a rollback.
     pub(crate) async fn commit(&mut self) -> Result<(), SqlError> {
+        let tables = self.transaction.as_ref().map(crate::carry::tables_with_new_actions).unwrap_or_default();
+        // The transaction's own settings end with it.
+        let services = (!tables.is_empty()).then(|| Box::new(self.ddl_services()));
         self.commit_store().await?;
         self.locks.end_transaction().await;
+        if let Some(services) = services {
+            services.await_carried_rows(&tables).await?;
+        }
         Ok(())
     }
 
@@ -247,6 +253,7 @@ impl Session {
                     kv.rollback().await;
                 }
                 if is_over {
+                    t.carry = Default::default();
                     t.undo_scaffolds().await;
                     self.close_portals(false);
                     self.locks.end_transaction().await;

@@ -368,6 +368,10 @@ impl SessionView for View {
         Ok(sessions)
     }
 
+    fn note_waits_for(&self, pids: &[i32]) {
+        self.info.lock().waits_for = pids.to_vec();
+    }
+
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool, SqlError> {
         if session.node == self.shared.cluster.local_node() {
             return Ok(self.shared.signal(session.id, signal));

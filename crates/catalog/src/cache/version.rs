@@ -191,7 +191,7 @@ impl CommitPermit {
     }
 
     /// `true` if the version has a fence, so that extending the lease would not help.
-    pub(super) fn is_fenced(&self) -> bool {
+    pub fn is_fenced(&self) -> bool {
         self.version.fence().is_some()
     }
 

@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 
 use meridian_keys::{DescriptorId, SystemKey};
-use meridian_kv_api::{KvTxn, Locking};
+use meridian_kv_api::{Kv, KvError, KvTxn, LockWait, Locking, ReadBound, ReadOnlyOptions};
 use meridian_types::Key;
 use rpds::RedBlackTreeSetSync;
 
 use super::apply::names_of;
-use super::{CatalogChange, CatalogError, Descriptor};
+use super::{CatalogChange, CatalogError, CatalogStore, Descriptor, corrupt, descriptor_key};
 use crate::ids::{DatabaseId, ObjectId, SchemaId, TableId};
 use crate::role::RoleDesc;
 use crate::snapshot::CatalogSnapshot;
@@ -31,6 +31,10 @@ enum Claim {
     Name(u32, String),
     /// Creates, changes or drops a role.
     Role(String),
+    /// Changes how a table's rows are written.
+    Reshapes(u32),
+    /// Writes more rows of a table than can be carried over such a change.
+    Loads(u32),
 }
 
 impl Claim {
@@ -42,6 +46,7 @@ impl Claim {
             Claim::Closes(id) | Claim::Enters(id) => (2, *id, ""),
             Claim::Name(parent, name) => (3, *parent, name),
             Claim::Role(name) => (4, 0, name),
+            Claim::Reshapes(id) | Claim::Loads(id) => (5, *id, ""),
         };
         SystemKey::Name { parent: DescriptorId::new((space << 32) | u64::from(id)), name: name.to_owned() }
             .encode()
@@ -88,8 +93,10 @@ impl Claims {
     /// Waits for the transactions with conflicting claims, and keeps later ones waiting until `txn` ends.
     pub async fn lock(&self, txn: &dyn KvTxn) -> Result<(), CatalogError> {
         for (locking, is_shared) in [(Locking::EXCLUSIVE, false), (Locking::SHARED, true)] {
-            let claims =
-                self.0.iter().filter(|c| matches!(c, Claim::Needs(_) | Claim::Enters(_)) == is_shared);
+            let claims = self
+                .0
+                .iter()
+                .filter(|c| matches!(c, Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_)) == is_shared);
             let keys: Vec<Key> = claims.map(Claim::key).collect();
             if !keys.is_empty() {
                 txn.multi_get(keys, locking).await?;
@@ -118,6 +125,7 @@ impl Claims {
             Claim::Closes(id) => has(Claim::Enters(id)),
             Claim::Enters(id) => has(Claim::Closes(id)),
             Claim::Name(..) | Claim::Role(_) => has(other),
+            Claim::Reshapes(_) | Claim::Loads(_) => false,
         };
         let others = |id| claims_of(id, base.stored(id).as_ref(), newest.stored(id).as_ref());
         let has_other_role = |claim: &Claim| matches!(claim, Claim::Role(name) if base.roles().named(name) != newest.roles().named(name));
@@ -127,6 +135,34 @@ impl Claims {
             return Err(CatalogError::Overtaken { planned_on: base.version(), found: newest.version() });
         }
         Ok(())
+    }
+}
+
+impl CatalogStore {
+    /// Makes changes of these tables wait for `txn`, which loads them. Returns `false` if `txn` has had to wait for
+    /// such a change itself, so that `planned_on` is outdated.
+    pub async fn pin_tables(
+        kv: &dyn Kv,
+        txn: &dyn KvTxn,
+        planned_on: &CatalogSnapshot,
+        tables: &[TableId],
+    ) -> Result<bool, CatalogError> {
+        let keys: Vec<Key> = tables.iter().map(|id| Claim::Loads(id.0).key()).collect();
+        match txn.multi_get(keys.clone(), Locking { wait: LockWait::NoWait, ..Locking::SHARED }).await {
+            Err(KvError::LockNotAvailable) => txn.multi_get(keys, Locking::SHARED).await?,
+            locked => return Ok(locked.map(|_| true)?),
+        };
+        let stored =
+            kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
+        for known in tables.iter().filter_map(|id| planned_on.table(*id)) {
+            let key = descriptor_key(known.id.0).encode();
+            let Some(bytes) = stored.get(key.clone(), Locking::PLAIN).await? else { continue };
+            let descriptor = Descriptor::decode(&bytes).map_err(|e| corrupt(&key, &e))?;
+            if matches!(descriptor, Descriptor::Table(table) if table.meaning() > known.meaning()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 
@@ -146,6 +182,11 @@ fn claims_of(id: u32, old: Option<&Descriptor>, new: Option<&Descriptor>) -> Vec
     let home = new.and_then(Descriptor::home).filter(|home| old.and_then(Descriptor::home) != Some(*home));
     claims.extend(home.map(|(_, home)| Claim::Enters(home)));
     claims.extend(old.map(|_| Claim::Changes(id)));
+    if let (Some(Descriptor::Table(old)), Some(Descriptor::Table(new))) = (old, new)
+        && old.meaning() != new.meaning()
+    {
+        claims.push(Claim::Reshapes(id));
+    }
     if let (Some(Descriptor::Database(_) | Descriptor::Schema(_)), None) = (old, new) {
         claims.push(Claim::Closes(id));
     }

@@ -151,6 +151,7 @@ impl Renumber<'_> {
             extensions,
             hints,
             revocations,
+            barriers,
             skips_keys,
             walks: _,
             regions,
@@ -182,6 +183,7 @@ impl Renumber<'_> {
                 })
                 .collect(),
             revocations,
+            barriers,
             skips_keys,
             walks: Default::default(),
             regions,

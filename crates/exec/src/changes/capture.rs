@@ -70,6 +70,12 @@ impl Statement {
             Written::Updated(rows, _) => self.count_rows(table, Use::Updated, rows.len()),
             Written::Deleted(rows) => self.count_rows(table, Use::Deleted, rows.len()),
         }
+        if self.txn.is_large() {
+            Box::pin(self.pin_written_tables()).await?;
+        }
+        if let (Some(_), Written::Updated(old, _) | Written::Deleted(old)) = (&table.successor, rows) {
+            Box::pin(self.lock_successors(writer, old.iter().map(Vec::as_slice).collect())).await?;
+        }
         if let Some(stamping) = &writer.stamping {
             // At its turn, a write may replace a row by one with any values.
             if let (Written::Updated(old, new), None) = (rows, &self.turn) {

@@ -134,6 +134,8 @@ impl<T> Loader<T> {
             return Ok(back);
         };
         let stmt = target.ctx.stmt;
+        stmt.deferred.footprint(|footprint| footprint.note_written(target.plan.table.id));
+        stmt.pin_written_tables().await?;
         let loading = stmt.wait(stmt.txn.clone().begin_load(entries)).await?;
         let loading = meridian_trace::scope(meridian_trace::current(), loading);
         let threads = stmt.session.long_statements().cloned().unwrap_or_else(tokio::runtime::Handle::current);

@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use super::follow::{Cause, broken_by, violation};
 use super::link::Link;
 use crate::available::UsedRights;
+use crate::carry::Footprint;
 use crate::changes::{LogState, PendingLog, WrittenTables};
 use crate::context::Statement;
 use crate::ddl_event::Firing;
@@ -32,8 +33,7 @@ struct Shared {
     state: Mutex<Arc<State>>,
     /// Apart from `state`, because each statement marks the log, and a marked state is copied by its next change.
     log: Mutex<Log>,
-    /// The tables that were written, and the objects that statements of functions and triggers were planned on.
-    used: Mutex<SmallVec<[ObjectId; 4]>>,
+    footprint: Mutex<Footprint>,
     commands: Commands,
     /// Set in an available transaction.
     rights: OnceLock<Box<UsedRights>>,
@@ -56,7 +56,7 @@ impl Default for Deferred {
         Deferred(Arc::new(Shared {
             state,
             log: Mutex::default(),
-            used: Mutex::default(),
+            footprint: Mutex::default(),
             commands: Commands::default(),
             rights: OnceLock::new(),
         }))
@@ -280,17 +280,17 @@ impl Deferred {
 
     /// Notes objects that the plan of the client's statement may not name.
     pub(crate) fn note_used(&self, uses: &[ObjectId]) {
-        let mut used = self.0.used.lock();
-        for id in uses {
-            if !used.contains(id) {
-                used.push(*id);
-            }
-        }
+        self.0.footprint.lock().note_used(uses);
+    }
+
+    /// Looks at the objects that the transaction has touched, or adds to them.
+    pub fn footprint<T>(&self, look: impl FnOnce(&mut Footprint) -> T) -> T {
+        look(&mut self.0.footprint.lock())
     }
 
     /// Takes the noted objects. The transaction must not outlive a change to any of them.
     pub fn take_used(&self) -> SmallVec<[ObjectId; 4]> {
-        std::mem::take(&mut self.0.used.lock())
+        std::mem::take(&mut self.0.footprint.lock().used)
     }
 
     /// Notes that rows of a table are written, for [`Deferred::check_published`].
@@ -330,6 +330,20 @@ impl Deferred {
     /// How it is now.
     pub fn mark(&self) -> DeferredMark {
         DeferredMark(self.0.state.lock().clone(), self.log())
+    }
+
+    /// [`Deferred::mark`], unless so much is deferred that the copy at the next change would be costly.
+    pub fn cheap_mark(&self) -> Option<DeferredMark> {
+        const ITEMS_MAX: usize = 1024;
+        let mark = self.mark();
+        let keys: usize = mark.0.keys.values().map(BTreeSet::len).sum();
+        let suspects: usize = mark.0.suspects.iter().map(|(_, portions, _)| portions.len()).sum();
+        (keys + suspects + mark.0.calls.len() <= ITEMS_MAX).then_some(mark)
+    }
+
+    /// `true` if constraint triggers wait to be called.
+    pub fn has_calls(&self) -> bool {
+        !self.0.state.lock().calls.is_empty()
     }
 
     /// Brings back how it was.

@@ -11,6 +11,7 @@
 //! Parents that are missing, and keys that parents have lost, are looked at in batches when the statement has made all its
 //! writes. Where the constraint is deferred, those that break it are looked at again before the commit ([`Deferred`]).
 
+mod carried;
 mod deferred;
 mod follow;
 mod link;

@@ -197,6 +197,9 @@ impl Host for Within<'_> {
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
         }
         stmt.deferred.note_used(&planned.uses);
+        if planned.locks_rows {
+            stmt.deferred.footprint(|footprint| footprint.note_locked(&planned.uses));
+        }
         let statement = Arc::new(self.placed(stmt.nested(planned.clone(), stmt.within(params), stmt.depth)));
         if is_command {
             return stmt.deferred.commands().ask(name, Command::Run(text.clone(), statement)).await;

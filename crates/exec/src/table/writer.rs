@@ -357,6 +357,13 @@ impl IndexWriter {
         })
     }
 
+    /// Appends the removals of a stored row's entries, and of its pieces.
+    pub(crate) fn removals(&self, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
+        self.remove_pieces(row, out)?;
+        out.extend(self.existing_keys(row)?.into_iter().map(|key| KvWrite { key, value: None }));
+        Ok(())
+    }
+
     /// Appends the writes that replace the entries of `old` with those of `new`.
     fn change(&self, old: &[Datum], new: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
         let before = self.existing_keys(old)?;
@@ -529,6 +536,11 @@ impl TableWriter {
         self.generated.changed(assigned)
     }
 
+    /// The primary index of the table's successor, if it has one.
+    pub(crate) fn successor_primary(&self) -> Option<&IndexWriter> {
+        self.secondary.iter().find(|index| index.is_primary)
+    }
+
     /// The unique indexes in order of creation, the primary one first.
     pub fn unique_indexes(&self) -> impl Iterator<Item = &IndexWriter> {
         std::iter::once(&self.primary)
@@ -555,11 +567,7 @@ impl TableWriter {
             self.check_read(row, None)?;
             self.primary.remove_pieces(row, out)?;
         }
-        for index in &self.secondary {
-            index.remove_pieces(row, out)?;
-            out.extend(index.existing_keys(row)?.into_iter().map(|key| KvWrite { key, value: None }));
-        }
-        Ok(())
+        self.secondary.iter().try_for_each(|index| index.removals(row, out))
     }
 
     /// Appends the writes that update a row. Indexes that use none of the `changed` ordinals are skipped.

@@ -439,6 +439,14 @@ impl KvTxn for MemoryTxn {
         self.local.lock().buffer.range(span).next().is_some()
     }
 
+    fn buffered(&self, span: &Span) -> Option<Vec<KvWrite>> {
+        Some(self.local.lock().buffer.writes_in(span))
+    }
+
+    fn discard_writes(&self, span: &Span) {
+        self.local.lock().buffer.discard(span);
+    }
+
     fn written_bytes(&self) -> usize {
         self.local.lock().buffer.bytes()
     }

@@ -352,7 +352,11 @@ impl KvTxn for Txn {
     }
 
     fn release(&self, savepoint: Savepoint) {
-        self.live.state.lock().load.release(savepoint);
+        let mut state = self.live.state.lock();
+        state.load.release(savepoint);
+        if savepoint == Savepoint(0) {
+            state.buffer.forget_marks();
+        }
     }
 
     async fn rollback_to(&self, savepoint: Savepoint) -> Result<(), KvError> {
@@ -392,6 +396,20 @@ impl KvTxn for Txn {
     fn may_have_written(&self, span: &Span) -> bool {
         let state = self.live.state.lock();
         state.load.is_begun() || state.buffer.range(span).next().is_some()
+    }
+
+    fn buffered(&self, span: &Span) -> Option<Vec<KvWrite>> {
+        let state = self.live.state.lock();
+        (state.check_open().is_ok() && !state.load.is_begun()).then(|| state.buffer.writes_in(span))
+    }
+
+    fn discard_writes(&self, span: &Span) {
+        self.live.state.lock().buffer.discard(span);
+    }
+
+    fn is_large(&self) -> bool {
+        let state = self.live.state.lock();
+        state.load.is_begun() || state.buffer.bytes() > meridian_kv_api::LARGE_TXN_BYTES
     }
 
     fn written_bytes(&self) -> usize {

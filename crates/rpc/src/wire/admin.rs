@@ -401,6 +401,8 @@ impl From<SessionStatus> for proto::Session {
             state_changed: s.state_changed,
             txn: s.txn,
             awaits: s.awaits.number(),
+            written: s.written.into_iter().collect(),
+            waits_for: s.waits_for,
         }
     }
 }
@@ -425,6 +427,8 @@ impl TryFrom<proto::Session> for SessionStatus {
             state_changed: s.state_changed,
             txn: s.txn,
             awaits: Awaited::of_number(s.awaits),
+            written: s.written.into_iter().collect(),
+            waits_for: s.waits_for,
         })
     }
 }

@@ -28,6 +28,7 @@ impl Session {
         t.savepoints.push(Mark {
             name: name.to_owned(),
             kv,
+            origin: None,
             settings,
             portals,
             draft,
@@ -91,6 +92,10 @@ impl Session {
             (None, _) => Ok(()),
         };
         outcome.map_err(meridian_exec::sql_error)?;
+        // Without the store's savepoint no row is left, so the transaction keeps its catalog.
+        let has_rows = t.savepoints[at].kv.is_some();
+        let origin = t.savepoints[at].origin.take().filter(|_| has_rows);
+        t.return_to_origin(origin);
         let mark = &t.savepoints[at];
         t.restore_draft(mark.draft.clone());
         t.guards.restore(mark.guards);

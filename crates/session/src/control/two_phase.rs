@@ -41,6 +41,13 @@ impl Session {
 
     /// Makes one attempt to prepare. On success the session's transaction has nothing left to commit.
     pub(crate) async fn prepare_store(&mut self, gid: &str) -> Result<()> {
+        if self.transaction.as_ref().is_some_and(|t| t.carry.is_on && t.kv.is_some()) {
+            crate::carry::to_present(self).await?;
+        }
+        // A new trigger or default waits only for open transactions.
+        if self.transaction.as_ref().is_some_and(|t| t.carry.has_missed) {
+            return Err(outdated_plan());
+        }
         let (mut named, catalog) = (self.named(gid), self.snapshot());
         let advisory = self.locks.of_transaction()?;
         // Older nodes would drop the owner's oid from the record, and never release its advisory locks.

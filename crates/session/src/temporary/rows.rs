@@ -366,6 +366,18 @@ impl KvTxn for Beside {
         self.kv.held_bytes()
     }
 
+    fn buffered(&self, span: &Span) -> Option<Vec<KvWrite>> {
+        self.kv.buffered(span)
+    }
+
+    fn discard_writes(&self, span: &Span) {
+        self.kv.discard_writes(span);
+    }
+
+    fn is_large(&self) -> bool {
+        self.kv.is_large()
+    }
+
     fn written_bytes(&self) -> usize {
         self.kv.written_bytes()
     }

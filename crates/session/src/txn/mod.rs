@@ -14,6 +14,7 @@
 //! The store's transaction begins with the first statement that needs it, so `BEGIN` costs nothing and the snapshot is
 //! as recent as possible. A failed block keeps the store's transaction only while it has a savepoint.
 
+pub(crate) mod carry;
 pub(crate) mod copied;
 pub(crate) mod digest;
 pub(crate) mod guards;
@@ -39,6 +40,7 @@ use crate::api::TransactionStatus;
 use crate::catalog_access::Lease;
 use crate::settings::SettingsMark;
 use crate::transaction_timeout::Timer;
+use crate::txn::carry::{CarryState, Origin};
 use crate::txn::guards::Guards;
 use crate::txn::journal::{Journal, Lost};
 use crate::txn::modes::Modes;
@@ -71,6 +73,7 @@ pub(crate) struct Txn {
     pub(crate) outlook: Outlook,
     /// The catalog that its statements are planned on.
     pub(crate) lease: Option<Lease>,
+    pub(crate) carry: CarryState,
     pub(crate) available: crate::available::Availability,
     /// The settings that a rollback restores.
     pub(crate) settings: SettingsMark,
@@ -123,6 +126,8 @@ pub(crate) struct Mark {
     pub(crate) name: String,
     /// The store's savepoint; `None` if no read-write transaction had begun.
     pub(crate) kv: Option<Savepoint>,
+    /// `Some` once the transaction has been carried over a schema change since.
+    pub(crate) origin: Option<Origin>,
     pub(crate) settings: SettingsMark,
     /// The number of portals created before the savepoint.
     pub(crate) portals: u64,
@@ -160,6 +165,7 @@ impl Txn {
             began_stale: false,
             outlook: Outlook::Unknown,
             lease: None,
+            carry: CarryState::default(),
             available: Default::default(),
             settings,
             savepoints: Vec::new(),

@@ -265,6 +265,7 @@ impl Txn {
         self.has_run = false;
         self.savepoints.clear();
         self.lease = None;
+        self.carry = Default::default();
         self.available.reset();
         self.changed_catalog = None;
         self.new_tables.clear();

@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 use super::Txn;
 use crate::advisory::SessionLocks;
 use crate::api::Severity;
+use crate::planted::{Bug, has};
 
 /// An UPDATE or DELETE of a table with fewer rows locks that table instead of the guarded ones.
 const SMALL_ROWS: usize = 1_000;

@@ -174,6 +174,18 @@ impl KvTxn for Guarded {
         self.kv.raise_commit_timestamp(min);
     }
 
+    fn buffered(&self, span: &Span) -> Option<Vec<KvWrite>> {
+        self.kv.buffered(span)
+    }
+
+    fn discard_writes(&self, span: &Span) {
+        self.kv.discard_writes(span);
+    }
+
+    fn is_large(&self) -> bool {
+        self.kv.is_large()
+    }
+
     fn written_bytes(&self) -> usize {
         self.kv.written_bytes()
     }

@@ -1,0 +1,178 @@
+//! Which changes of the catalog an open transaction can outlive (docs/decisions/0118).
+//!
+//! Each function compares the version that the transaction was planned on with a later one.
+
+use std::sync::Arc;
+
+use crate::descriptor::{ColumnDesc, IndexDesc, IndexState, TableDesc, TableRef};
+use crate::ids::{ObjectId, TableId};
+use crate::object::Object;
+use crate::snapshot::CatalogSnapshot;
+use crate::store::{CatalogChange, CatalogError, Claims, Draft};
+use crate::trigger::{Enabled, TriggerDesc};
+
+impl TableDesc {
+    /// The readable indexes that writers of `next` no longer maintain.
+    pub fn indexes_lost_in<'t>(&'t self, next: &'t TableDesc) -> impl Iterator<Item = &'t IndexDesc> {
+        let is_lost = move |index: &&IndexDesc| {
+            next.storage != self.storage
+                || next.index(index.id).is_none_or(|kept| kept.state == IndexState::DeleteOnly)
+        };
+        self.all_indexes().filter(|index| index.state == IndexState::Public).filter(is_lost)
+    }
+
+    /// `true` if a plan of this version is right on rows that were written under `next`.
+    pub fn reads_rows_of(&self, next: &TableDesc) -> bool {
+        let has_column = |old: &ColumnDesc| {
+            next.columns
+                .iter()
+                .any(|new| new.id == old.id && new.ty == old.ty && (old.nullable || !new.nullable))
+        };
+        self.indexes_lost_in(next).next().is_none()
+            && self.columns.iter().all(has_column)
+            && self.checks.iter().all(|old| next.checks.iter().any(|new| new.oid == old.oid))
+            && self.foreign_keys.iter().all(|old| next.foreign_keys.iter().any(|new| new.oid == old.oid))
+    }
+
+    /// `true` if `next` has a default that rows written under this version lack.
+    fn gains_default(&self, next: &TableDesc) -> bool {
+        next.columns.iter().filter(|new| new.default.is_some() && !new.generated && !new.hidden).any(|new| {
+            match self.columns.iter().find(|old| old.id == new.id && !old.hidden) {
+                Some(old) => old.default != new.default,
+                // Older rows get the value of a new column as their missing value, or from the rewrite.
+                None => new.missing.is_none() && next.storage == self.storage,
+            }
+        })
+    }
+}
+
+impl CatalogSnapshot {
+    /// `true` if statements that have used an object here may commit under `next`, once their rows are carried.
+    pub fn can_carry(&self, next: &CatalogSnapshot, id: ObjectId) -> bool {
+        if self.means_the_same(next, id) {
+            return true;
+        }
+        if let Some(old) = self.table(TableId(id.0)) {
+            return next.table(old.id).is_some_and(|new| self.can_carry_table(next, old, new));
+        }
+        match (self.object(id), next.object(id)) {
+            // No row depends on these definitions.
+            (Some(Object::View(_) | Object::Routine(_) | Object::Sequence(_)), _) => {
+                self.keeps_rights(next, id)
+            }
+            (Some(Object::Type(old)), Some(Object::Type(new))) => {
+                let labels = old.labels().zip(new.labels());
+                labels.is_some_and(|(old, new)| old.iter().all(|label| new.contains(label)))
+                    && self.keeps_rights(next, id)
+            }
+            _ => false,
+        }
+    }
+
+    fn can_carry_table(&self, next: &CatalogSnapshot, old: &TableDesc, new: &TableDesc) -> bool {
+        // A column's type may be built on other types, any of which may have gained a constraint.
+        let keeps_types = || {
+            let mut types = self.objects().filter(|object| matches!(object, Object::Type(_)));
+            types.all(|ty| next.object(ty.id()).is_none() || self.can_carry(next, ty.id()))
+        };
+        self.keeps_rights(next, old.id.into())
+            && self.logs_the_same(next, old.id)
+            && old.partition == new.partition
+            && old.is_available() == new.is_available()
+            && self.relatives(old) == next.relatives(new)
+            && (old.columns.iter().all(|column| column.ty.user_type().is_none()) || keeps_types())
+    }
+
+    /// The tables that share rows or keys with a table: all partitions of its tree, its heirs and interleaved children.
+    fn relatives(&self, table: &TableDesc) -> Vec<TableId> {
+        let above = self.partition_ancestors(table).into_iter().map(|ancestor| ancestor.id);
+        let partitions = above.chain([table.id]).flat_map(|id| self.partition_tree(id));
+        let all = partitions.chain(self.descendants(table.id)).chain(self.children(table.id));
+        all.map(|relative| relative.id).collect()
+    }
+
+    /// `false` if a role may have lost a right to the object.
+    fn keeps_rights(&self, next: &CatalogSnapshot, id: ObjectId) -> bool {
+        let (Some(old), Some(new)) = (self.notes(id), next.notes(id)) else { return true };
+        let owners = [self, next].map(|catalog| catalog.owned(id).map(|(.., owner)| owner));
+        old.revocations == new.revocations
+            || (owners[0] == owners[1] && old.grants == new.grants && old.security == new.security)
+    }
+
+    /// `true` if writers of a table do something under `next` that the carry does not make up for: they fire another
+    /// trigger, fill in another default, or note changed keys for partitioned DML.
+    pub fn adds_actions(&self, next: &CatalogSnapshot, id: TableId) -> bool {
+        let (Some(old), Some(new)) = (self.table(id), next.table(id)) else { return false };
+        let known = self.triggers(old);
+        // A rename of the trigger or of a column changes its texts, and not when it fires.
+        let is_known = |trigger: &TriggerDesc| {
+            let name = trigger.name.clone();
+            let is_renamed = old.columns.iter().zip(&new.columns).any(|(old, new)| old.name != new.name);
+            known.iter().any(|known| {
+                let condition = if is_renamed { &trigger.condition } else { &known.condition }.clone();
+                TriggerDesc { name: name.clone(), condition, ..known.clone() } == *trigger
+            })
+        };
+        old.gains_default(new)
+            || !new.notes.walks.is_subset(&old.notes.walks)
+            || next
+                .triggers(new)
+                .iter()
+                .any(|trigger| trigger.enabled != Enabled::Never && !is_known(trigger))
+    }
+
+    /// The tables for which `next` [adds actions](Self::adds_actions).
+    pub fn tables_with_new_actions(&self, next: &CatalogSnapshot) -> Vec<TableId> {
+        // Partitions fire the triggers of the tables above them.
+        let tree = |table: &TableRef| {
+            next.partition_tree(table.id).into_iter().map(|partition| partition.id).chain([table.id])
+        };
+        let mut tables: Vec<TableId> = self.replaced_in(next).flat_map(tree).collect();
+        tables.sort_unstable();
+        tables.dedup();
+        tables.retain(|id| self.adds_actions(next, *id));
+        tables
+    }
+
+    /// The tables of `next` whose plans differ from those made here.
+    fn replaced_in<'c>(&'c self, next: &'c CatalogSnapshot) -> impl Iterator<Item = &'c TableRef> {
+        next.tables().filter(move |new| {
+            // A draft counts versions without those of its scaffolds.
+            let differs = |old: &TableRef| old.meaning() != new.meaning() || old.scaffold != new.scaffold;
+            self.table(new.id).is_some_and(|old| !Arc::ptr_eq(old, new) && differs(old))
+        })
+    }
+}
+
+impl TableDesc {
+    /// The next version, which no transaction with uncommitted rows of the table outlives.
+    pub fn behind_barrier(&self) -> CatalogChange {
+        let mut next = self.next();
+        next.notes.barriers += 1;
+        CatalogChange::ReplaceTable(Box::new(next))
+    }
+}
+
+impl Draft {
+    /// Records that the transaction has read under locks of these tables. Uncommitted rows of others that took no lock, such as
+    /// inserts without a key, were missing from those reads, so they must not be carried.
+    ///
+    /// # Errors
+    /// As for [`Draft::apply`].
+    pub fn add_barriers(
+        &mut self,
+        committed: &CatalogSnapshot,
+        locked: &[TableId],
+    ) -> Result<(), CatalogError> {
+        if locked.is_empty() {
+            return Ok(());
+        }
+        let changes: Vec<CatalogChange> = committed
+            .replaced_in(self.catalog())
+            .filter(|table| locked.contains(&table.id))
+            .map(|table| table.behind_barrier())
+            .collect();
+        // The steps that replaced these tables have claimed them.
+        if changes.is_empty() { Ok(()) } else { self.apply(changes, &Claims::default()) }
+    }
+}

@@ -1,0 +1,100 @@
+//! The tables that a transaction has written or locked, and the locks that let it outlive their schema changes.
+
+use meridian_catalog::{CatalogStore, ObjectId, TableId};
+use meridian_datum::{Datum, Result};
+use meridian_kv_api::Locking;
+use meridian_types::{Gate, Span};
+use smallvec::SmallVec;
+
+use crate::context::Statement;
+use crate::dml::WRITE_ROWS;
+use crate::kv_error::sql_error;
+use crate::table::{TableWriter, outdated_plan};
+
+/// The objects that a transaction has touched. A rollback to a savepoint takes nothing out.
+#[derive(Debug, Default)]
+pub struct Footprint {
+    /// Objects that the plans of the client's statements may not name, until the session takes them.
+    pub(crate) used: SmallVec<[ObjectId; 4]>,
+    /// In the order of their first writes.
+    written: SmallVec<[TableId; 4]>,
+    /// Schema changes wait for so many of `written`, because the transaction is a load.
+    pinned: usize,
+    /// The objects of statements that lock rows without writing them.
+    locked: Vec<ObjectId>,
+}
+
+impl Footprint {
+    /// Notes objects that the transaction depends on.
+    pub(crate) fn note_used(&mut self, uses: &[ObjectId]) {
+        for id in uses {
+            if !self.used.contains(id) {
+                self.used.push(*id);
+            }
+        }
+    }
+
+    pub(crate) fn note_written(&mut self, table: TableId) {
+        self.note_used(&[table.into()]);
+        if !self.has_written(table) && !table.is_temporary() {
+            self.written.push(table);
+        }
+    }
+
+    /// Notes the objects of a locking read, or of LOCK TABLE.
+    pub fn note_locked(&mut self, objects: &[ObjectId]) {
+        for id in objects {
+            if !self.locked.contains(id) {
+                self.locked.push(*id);
+            }
+        }
+    }
+
+    /// The tables with written rows, in the order of their first writes.
+    pub fn written(&self) -> &[TableId] {
+        &self.written
+    }
+
+    pub(crate) fn has_written(&self, table: TableId) -> bool {
+        self.written.contains(&table)
+    }
+
+    /// The objects with rows that may be locked and not written.
+    pub fn locked(&self) -> &[ObjectId] {
+        &self.locked
+    }
+}
+
+impl Statement {
+    /// Makes schema changes of the written tables wait for this transaction, which is too large to be carried.
+    ///
+    /// # Errors
+    /// A conflict if it has had to wait for such a change itself. Retrying now loses least work.
+    pub(crate) async fn pin_written_tables(&self) -> Result<()> {
+        let tables = self.deferred.footprint(|footprint| footprint.written[footprint.pinned..].to_vec());
+        if tables.is_empty() || !self.catalog.has(Gate::Migrations4) || self.deferred.is_tentative() {
+            return Ok(());
+        }
+        self.txn.leave_locks(false);
+        let pin = CatalogStore::pin_tables(&*self.kv, &*self.txn, &self.catalog, &tables);
+        if !self.cancel.guard(pin).await?.map_err(|error| error.into_sql(sql_error))? {
+            return Err(outdated_plan());
+        }
+        self.deferred.footprint(|footprint| footprint.pinned = footprint.written.len());
+        Ok(())
+    }
+
+    /// Locks the successors of committed rows, so that the rows stay locked when the successor becomes the table.
+    pub(crate) async fn lock_successors(&self, writer: &TableWriter, rows: Vec<&[Datum]>) -> Result<()> {
+        let Some(primary) = writer.successor_primary() else { return Ok(()) };
+        for rows in rows.chunks(WRITE_ROWS) {
+            // A read of a key that the transaction has written takes no lock, but a scan does.
+            let keys = rows.iter().filter_map(|row| primary.existing_constrained_key(row));
+            let spans: Vec<Span> = keys.map(|key| Span::point(&key)).collect();
+            if !spans.is_empty() {
+                self.wait(self.txn.scan_many(spans, Locking::EXCLUSIVE)).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,228 @@
+//! Takes the buffered rows of an open transaction through a schema change (docs/decisions/0118).
+//!
+//! ```text
+//!   buffered row + committed row --[converted, after a rewrite]--> entries of the new indexes, new constraints
+//! ```
+//! The transaction has locked the rows that it changes, so their committed versions are those that it replaces, and
+//! those from which a backfill has made its entries.
+//!
+//! Invariant: afterwards the buffer holds the writes that the same changes of rows make under the new descriptors, and
+//! no write to an index or a storage that these lack.
+
+mod footprint;
+mod rows;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{CatalogSnapshot, IndexDesc, IndexState, ObjectId, TableDesc, TableId, TableRef};
+use meridian_datum::Result;
+use meridian_keys as keys;
+use meridian_kv_api::Locking;
+use meridian_plan::modify::Check;
+use meridian_plan::plan_check;
+use meridian_types::{Key, Span, Timestamp};
+
+use crate::context::Statement;
+use crate::dml::{Constraints, TableRow, WRITE_ROWS, duplicate_key};
+use crate::foreign_keys::{Link, Watch, with_context};
+use crate::table::{IndexWriter, Prefix, TableWriter, check_writable, outdated_plan, pieces_span};
+pub use footprint::Footprint;
+pub(crate) use rows::RowChange;
+
+/// One carry of a transaction. The statement has the new catalog.
+pub struct Carry<'a> {
+    pub statement: &'a Statement,
+    /// The catalog for which the buffered rows were encoded.
+    pub old: &'a CatalogSnapshot,
+    /// A timestamp at which that catalog was still in force, and the transaction had locked its rows.
+    pub old_at: Timestamp,
+    /// The objects that the transaction has used.
+    pub used: &'a [ObjectId],
+    /// For each table that has moved to another storage, a catalog in which that storage is its successor's.
+    pub rewrites: &'a [(TableId, Arc<CatalogSnapshot>)],
+    /// The tables for whose rows a new trigger or default waits. Rows of other tables must not miss one.
+    pub awaited: &'a [TableId],
+}
+
+impl Carry<'_> {
+    /// Carries all tables. Returns `true` if some rows have missed a trigger or a default.
+    ///
+    /// # Errors
+    /// A conflict if the rows cannot be carried, or the violation of a new constraint. The caller undoes the writes.
+    pub fn run(&self) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let catalog = &self.statement.catalog;
+            let pair = |id: &ObjectId| self.old.table(TableId(id.0)).zip(catalog.table(TableId(id.0)));
+            let tables: Vec<(&TableRef, &TableRef)> = self.used.iter().filter_map(pair).collect();
+            // A lock on an entry that is no longer maintained protects no foreign key.
+            let has_lost_locks = tables.iter().any(|(old, new)| old.indexes_lost_in(new).next().is_some());
+            let (mut carried, mut has_missed) = (Vec::new(), false);
+            for (old, new) in tables.into_iter().filter(|(_, new)| new.partitioning.is_none()) {
+                let watch = Watch::new(catalog, new)?;
+                let is_changed = old.meaning() != new.meaning();
+                let misses = self.old.adds_actions(catalog, new.id);
+                if !is_changed && !misses && !watch.has_link(|link| has_lost_locks || self.is_new(link)) {
+                    continue;
+                }
+                let changes = rows::changes(self, old, new).await?;
+                if changes.is_empty() {
+                    continue;
+                }
+                check_writable(new)?;
+                if old.notes.barriers != new.notes.barriers || (misses && !self.awaited.contains(&new.id)) {
+                    return Err(outdated_plan());
+                }
+                has_missed |= misses;
+                if is_changed {
+                    self.carry_table(old, new, &changes).await?;
+                }
+                carried.push((watch, changes));
+            }
+            // Foreign keys come last, because they look into the indexes of other tables.
+            let concerns = |link: &Link| has_lost_locks || self.is_new(link);
+            for (watch, changes) in carried.iter().filter(|_| !self.statement.session.is_replica()) {
+                watch.check_carried(self.statement, changes, &concerns).await?;
+            }
+            Ok(has_missed)
+        })
+    }
+
+    fn is_new(&self, link: &Link) -> bool {
+        let child = self.old.table(link.child().id);
+        child.is_none_or(|child| child.foreign_keys.iter().all(|key| key.oid != link.key().oid))
+    }
+
+    async fn carry_table(&self, old: &TableDesc, new: &TableRef, changes: &[RowChange]) -> Result<()> {
+        let stmt = self.statement;
+        let has_moved = old.storage != new.storage;
+        self.discard_unused(old, new)?;
+        if has_moved {
+            rows::lock_moved(stmt, new, changes).await?;
+        }
+        let after: Vec<TableRow> = changes.iter().filter_map(|change| change.after.clone()).collect();
+        self.check_rows(old, new, &after).await?;
+
+        let writer = TableWriter::ignoring_lock(&stmt.catalog, new)?;
+        let known = |index: &IndexWriter| {
+            let storage = index.successor().map_or(new.storage, |successor| successor.storage);
+            let found = indexes(old).find(|(at, known)| (*at, known.id) == (storage, index.id));
+            found.filter(|_| !has_moved).map(|(_, known)| known)
+        };
+        // A backfill may have added entries since the transaction looked for conflicts.
+        let is_unproven = |index: &IndexWriter| {
+            index.state != IndexState::DeleteOnly
+                && known(index)
+                    .is_none_or(|known| known.state != IndexState::Public || index.is_of_successor())
+        };
+        for index in writer.unique_indexes().filter(|index| is_unproven(index)) {
+            check_unique(stmt, new, index, changes).await?;
+        }
+        for index in std::iter::once(&writer.primary).chain(&writer.secondary) {
+            if known(index).is_none() {
+                write_entries(stmt, index, changes).await?;
+            }
+        }
+        let before = changes.iter().filter_map(|change| change.before.as_deref()).collect();
+        stmt.lock_successors(&writer, before).await?;
+        for exclusion in writer.exclusions.iter().filter(|exclusion| is_unproven(exclusion.index())) {
+            exclusion.check(stmt, new, &after).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes back the writes to indexes and storages that are gone, whose keys may have been removed already.
+    fn discard_unused(&self, old: &TableDesc, new: &TableDesc) -> Result<()> {
+        let txn = &self.statement.txn;
+        let number = |storage: TableId| keys::TableId::new(u64::from(storage.0));
+        // After a rewrite all entries are made anew, so that they are checked against the stored ones.
+        let is_kept = |storage| old.storage == new.storage && indexes(new).any(|(at, _)| at == storage);
+        for (storage, index) in indexes(old) {
+            if !is_kept(storage) {
+                txn.discard_writes(&keys::table_span(number(storage)));
+            } else if indexes(new).all(|(at, kept)| (at, kept.id) != (storage, index.id)) {
+                txn.discard_writes(&keys::index_span(number(storage), keys::IndexId::new(index.id.0)));
+            }
+        }
+        // The job that removes the large values of a dropped column would miss buffered ones.
+        let loses_column = old.columns.iter().any(|gone| new.columns.iter().all(|kept| kept.id != gone.id));
+        let has_pieces =
+            || txn.buffered(&pieces_span(new)).is_none_or(|w| w.iter().any(|w| w.value.is_some()));
+        if loses_column && has_pieces() { Err(outdated_plan()) } else { Ok(()) }
+    }
+
+    /// Checks NOT NULL, and the CHECK constraints that are new.
+    async fn check_rows(&self, old: &TableDesc, new: &TableRef, rows: &[TableRow]) -> Result<()> {
+        let mut checks = Vec::new();
+        for check in new.checks.iter().filter(|check| old.checks.iter().all(|known| known.oid != check.oid)) {
+            let condition = with_context(self.statement, |ctx| plan_check(ctx, new, &check.expr))?;
+            checks.push(Check { name: check.name.clone(), condition, of_view: false });
+        }
+        let constraints = Constraints::new(new, &checks);
+        for rows in rows.chunks(WRITE_ROWS) {
+            self.statement.checkpoint().await?;
+            constraints.check(self.statement.ctx(), rows).await.map_err(|(_, error)| error)?;
+        }
+        Ok(())
+    }
+}
+
+/// The indexes that writers of a table maintain, each with its storage.
+fn indexes(table: &TableDesc) -> impl Iterator<Item = (TableId, &IndexDesc)> {
+    let tables = std::iter::once(table).chain(table.successor.as_deref().map(|successor| &successor.table));
+    tables.flat_map(|table| table.all_indexes().map(move |index| (table.storage, index)))
+}
+
+fn row_span(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Span> {
+    Ok(Span::prefix(&Prefix::of(catalog, table, &table.primary)?.start().finish()))
+}
+
+/// Locks the unique keys that the changes take, and checks that no other row has them.
+async fn check_unique(
+    stmt: &Statement,
+    table: &TableDesc,
+    index: &IndexWriter,
+    changes: &[RowChange],
+) -> Result<()> {
+    let before = changes.iter().filter_map(|change| change.before.as_ref());
+    let vacated: HashSet<Key> = before.filter_map(|row| index.existing_constrained_key(row)).collect();
+    let (mut seen, mut taken) = (HashSet::new(), Vec::new());
+    for row in changes.iter().filter_map(|change| change.after.as_ref()) {
+        let Some(key) = index.constrained_key(row)? else { continue };
+        if !seen.insert(key.clone()) {
+            return Err(duplicate_key(stmt, table, index, row));
+        }
+        if !vacated.contains(&key) {
+            taken.push((key, row));
+        }
+    }
+    for taken in taken.chunks(WRITE_ROWS) {
+        let keys: Vec<Key> = taken.iter().map(|(key, _)| key.clone()).collect();
+        stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
+        // The transaction's own entries would hide the committed ones.
+        let committed = stmt.wait(rows::snapshot(stmt, None).multi_get(keys, Locking::PLAIN)).await?;
+        if let Some(at) = committed.iter().position(Option::is_some) {
+            return Err(duplicate_key(stmt, table, index, taken[at].1));
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the entries of the committed rows. Removals come first, so that rows may trade keys.
+async fn write_entries(stmt: &Statement, index: &IndexWriter, changes: &[RowChange]) -> Result<()> {
+    let (mut removals, mut additions) = (Vec::new(), Vec::new());
+    for changes in changes.chunks(WRITE_ROWS) {
+        stmt.checkpoint().await?;
+        for RowChange { before, after } in changes {
+            if let Some(before) = before {
+                index.removals(before, &mut removals)?;
+            }
+            if let Some(after) = after.as_ref().filter(|_| index.state != IndexState::DeleteOnly) {
+                index.entries(after, &mut additions)?;
+            }
+        }
+    }
+    removals.append(&mut additions);
+    if removals.is_empty() { Ok(()) } else { stmt.write(removals).await }
+}

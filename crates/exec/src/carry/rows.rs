@@ -1,0 +1,160 @@
+//! Reads a transaction's changes of one table back from its write buffer.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meridian_catalog::{CatalogSnapshot, ColumnDesc, TableDesc};
+use meridian_datum::{Datum, Result};
+use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions};
+use meridian_plan::same_value;
+use meridian_types::{Key, Timestamp};
+
+use super::{Carry, row_span};
+use crate::context::{Environment, Statement};
+use crate::dml::{TableRow, WRITE_ROWS};
+use crate::large::{in_row, load_row};
+use crate::table::{IndexReader, IndexWriter, Occasion, all_entries, outdated_plan};
+
+/// The net change at one primary key, in the columns of the new descriptor.
+pub(crate) struct RowChange {
+    /// The committed row.
+    pub(crate) before: Option<TableRow>,
+    /// The transaction's row.
+    pub(crate) after: Option<TableRow>,
+}
+
+/// The committed rows at `at`, or at present.
+pub(super) fn snapshot(stmt: &Statement, at: Option<Timestamp>) -> Arc<dyn KvTxn> {
+    let bound = at.map_or(ReadBound::Strong, ReadBound::At);
+    stmt.kv.begin_read_only(ReadOnlyOptions { bound, single_operation: false }).into()
+}
+
+/// Decodes whole rows, with their large values.
+struct Rows<'a> {
+    table: &'a TableDesc,
+    reader: IndexReader,
+}
+
+impl<'a> Rows<'a> {
+    fn of(catalog: &CatalogSnapshot, table: &'a TableDesc) -> Result<Self> {
+        let all: Vec<usize> = (0..table.columns.len()).collect();
+        Ok(Rows { table, reader: IndexReader::new(catalog, table, &table.primary, &all)?.with_stand_ins() })
+    }
+
+    async fn read(&self, stmt: &Statement, key: &Key, value: Option<&Bytes>) -> Result<Option<TableRow>> {
+        let Some(value) = value else { return Ok(None) };
+        let mut row = self.reader.read_row(key.as_bytes(), value)?;
+        if in_row(&row) {
+            load_row(stmt, &self.table.columns, &mut row).await?;
+        }
+        Ok(Some(row))
+    }
+}
+
+/// The transaction's changes of a table.
+///
+/// # Errors
+/// A conflict if they cannot be told: the transaction is a load, or no successor leads to the table's new storage.
+pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc) -> Result<Vec<RowChange>> {
+    let stmt = carry.statement;
+    let Some(mut writes) = stmt.txn.buffered(&row_span(carry.old, old)?) else {
+        let has_written = stmt.deferred.footprint(|footprint| footprint.has_written(old.id));
+        return if has_written { Err(outdated_plan()) } else { Ok(Vec::new()) };
+    };
+    if writes.is_empty() {
+        return Ok(Vec::new());
+    }
+    // The last descriptor of the storage decodes them, as it does the stored rows.
+    let rewrite = carry.rewrites.iter().find(|(id, _)| *id == old.id).map(|(_, catalog)| catalog);
+    let catalog: &CatalogSnapshot = rewrite.unwrap_or(&stmt.catalog);
+    let table =
+        catalog.table(old.id).filter(|table| table.storage == old.storage).ok_or_else(outdated_plan)?;
+    let rows = Rows::of(catalog, table)?;
+    // Interleaved tables share the span.
+    writes.retain(|write| rows.reader.is_row(write.key.as_bytes()).unwrap_or(true));
+
+    let txn = snapshot(stmt, rewrite.map(|_| carry.old_at));
+    let committed = stmt.nested(stmt.planned.clone(), Environment { txn, ..stmt.within(Vec::new()) }, 0);
+    let is_added = |column: &ColumnDesc| old.columns.iter().all(|known| known.id != column.id);
+    let mut changes = Vec::with_capacity(writes.len());
+    for writes in writes.chunks(WRITE_ROWS) {
+        stmt.checkpoint().await?;
+        let keys = writes.iter().map(|write| write.key.clone()).collect();
+        let stored = stmt.wait(committed.txn.multi_get(keys, Locking::PLAIN)).await?;
+        for (write, stored) in writes.iter().zip(&stored) {
+            let before = rows.read(&committed, &write.key, stored.as_ref()).await?;
+            let after = rows.read(stmt, &write.key, write.value.as_ref()).await?;
+            // A row that was encoded without a new column would erase the value that another writer has given it.
+            let mut values = table.columns.iter().zip(before.iter().flatten());
+            if after.is_some() && values.any(|(c, value)| is_added(c) && !same_value(value, &missing(c))) {
+                return Err(outdated_plan());
+            }
+            changes.push(RowChange { before, after });
+        }
+    }
+    if rewrite.is_some() { convert(catalog, table, new, changes) } else { Ok(changes) }
+}
+
+fn missing(column: &ColumnDesc) -> Datum {
+    column.missing.clone().unwrap_or(Datum::Null)
+}
+
+/// Turns rows into their successors, and adds the columns that `new` has got since.
+fn convert(
+    catalog: &CatalogSnapshot,
+    table: &TableDesc,
+    new: &TableDesc,
+    changes: Vec<RowChange>,
+) -> Result<Vec<RowChange>> {
+    let successor = all_entries(catalog, table, Occasion::Written)?.into_iter().next();
+    let successor =
+        successor.filter(|entries| entries.table.storage == new.storage).ok_or_else(outdated_plan)?;
+    let mut sources = Vec::with_capacity(new.columns.len());
+    for column in &new.columns {
+        let source = successor.table.columns.iter().position(|source| source.id == column.id);
+        if source.is_some_and(|at| successor.table.columns[at].ty != column.ty) {
+            return Err(outdated_plan());
+        }
+        sources.push(source);
+    }
+    let convert = |row: TableRow| -> Result<TableRow> {
+        let row = successor.writer.convert(&row)?;
+        let value = |(source, column): (&Option<usize>, &ColumnDesc)| {
+            source.map_or_else(|| missing(column), |at| row[at].clone())
+        };
+        Ok(sources.iter().zip(&new.columns).map(value).collect())
+    };
+    let mut converted = Vec::with_capacity(changes.len());
+    for RowChange { before, after } in changes {
+        // A deletion without a committed row cannot be checked against the new storage.
+        if before.is_none() && after.is_none() {
+            return Err(outdated_plan());
+        }
+        converted.push(RowChange {
+            before: before.map(convert).transpose()?,
+            after: after.map(convert).transpose()?,
+        });
+    }
+    Ok(converted)
+}
+
+/// Locks the committed rows in the storage that they have moved to.
+///
+/// # Errors
+/// A conflict if one has changed there, which its lock in the old storage could not prevent.
+pub(super) async fn lock_moved(stmt: &Statement, table: &TableDesc, changes: &[RowChange]) -> Result<()> {
+    let rows = Rows::of(&stmt.catalog, table)?;
+    let primary = IndexWriter::new(&stmt.catalog, table, &table.primary)?;
+    let before: Vec<&TableRow> = changes.iter().filter_map(|change| change.before.as_ref()).collect();
+    for before in before.chunks(WRITE_ROWS) {
+        let keys = before.iter().map(|row| primary.key(row)).collect::<Result<Vec<Key>>>()?;
+        let stored = stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
+        for ((expected, key), stored) in before.iter().zip(&keys).zip(&stored) {
+            let found = rows.read(stmt, key, stored.as_ref()).await?;
+            if !found.is_some_and(|found| found.iter().zip(expected.iter()).all(|(a, b)| same_value(a, b))) {
+                return Err(outdated_plan());
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! Foreign keys of the rows that an open transaction carries over a schema change.
+
+use meridian_catalog::KeyAction;
+use meridian_datum::{Datum, Result};
+
+use super::follow::{Cause, broken_by, violation};
+use super::{Link, Watch, pick};
+use crate::carry::RowChange;
+use crate::context::Statement;
+
+impl Watch {
+    /// `true` if `concerns` selects one of the links.
+    pub(crate) fn has_link(&self, concerns: impl Fn(&Link) -> bool) -> bool {
+        self.own.iter().chain(&self.pointing).any(|link| concerns(link))
+    }
+
+    /// Checks and locks both ends of the links that `concerns` selects. No action runs: the statements have answered.
+    ///
+    /// # Errors
+    /// 23503 if the changes leave a row without its parent, and the constraint is not deferred.
+    pub(crate) async fn check_carried(
+        &self,
+        stmt: &Statement,
+        changes: &[RowChange],
+        concerns: &(dyn Fn(&Link) -> bool + Sync),
+    ) -> Result<()> {
+        for link in self.own.iter().filter(|link| concerns(link)) {
+            let mut keys = Vec::new();
+            for RowChange { before, after } in changes {
+                let Some(after) = after else { continue };
+                if before.as_ref().is_none_or(|before| pick(before, link.from()) != pick(after, link.from()))
+                {
+                    keys.extend(link.reference(stmt, after)?);
+                }
+            }
+            check_keys(stmt, link, Cause::Referring, keys).await?;
+        }
+        for link in self.pointing.iter().filter(|link| concerns(link)) {
+            let (mut removed, mut changed) = (Vec::new(), Vec::new());
+            for RowChange { before, after } in changes {
+                let key = before.as_ref().map(|before| pick(before, link.to()));
+                let Some(key) = key.filter(|key| !key.iter().any(Datum::is_null)) else { continue };
+                match after {
+                    None => removed.push(key),
+                    Some(after) if pick(after, link.to()) != key => changed.push(key),
+                    Some(_) => {}
+                }
+            }
+            check_keys(stmt, link, Cause::Removed, removed).await?;
+            check_keys(stmt, link, Cause::Changed, changed).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn check_keys(stmt: &Statement, link: &Link, cause: Cause, mut keys: Vec<Vec<Datum>>) -> Result<()> {
+    keys.sort_unstable();
+    keys.dedup();
+    let (key, broken) = (link.key(), broken_by(stmt, link, cause, keys).await?);
+    let action = match cause {
+        Cause::Referring => KeyAction::NoAction,
+        Cause::Removed => key.on_delete,
+        Cause::Changed => key.on_update,
+    };
+    match broken.first() {
+        None => Ok(()),
+        Some(_) if action == KeyAction::NoAction && stmt.deferred.waits((key.oid, key.timing)) => {
+            stmt.deferred.add(link, cause, broken);
+            Ok(())
+        }
+        Some(values) => Err(violation(stmt, link, cause, values)),
+    }
+}

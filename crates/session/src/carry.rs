@@ -1,0 +1,464 @@
+//! Carries an open transaction over schema changes (docs/decisions/0118).
+//!
+//! ```text
+//!   before a statement   the snapshot can move to the present: carry, and plan on the new catalog
+//!   after a statement    it has run past an activation: undo it, carry, and run it again
+//!   before the commit    let a near activation pass, and carry
+//! ```
+//! A transaction with a fixed snapshot keeps its catalog until the commit, because a newer index may be incomplete at
+//! that snapshot. A transaction that cannot be carried keeps its catalog too, and its commit is a conflict.
+//!
+//! Invariant (M-2): a change that leaves a transaction's statements valid does not make it fail, except for the
+//! retries that [`can_carry`] and `meridian_exec::Carry` name.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{
+    CatalogCache, CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, ObjectId, TableDesc, TableId,
+};
+use meridian_datum::{Datum, SqlError};
+use meridian_exec::{Carry, outdated_plan, sql_error};
+use meridian_keys as keys;
+use meridian_kv_api::{Batching, KvTxn, Reads};
+use meridian_plan::{PlannedStatement, StatementPlan};
+use meridian_types::{Duration, Gate, Timestamp};
+
+use crate::api::{Flow, ResultSink, RowDescription};
+use crate::cache::CachedPlan;
+use crate::execute::write_placeholder;
+use crate::planted::{Bug, has};
+use crate::portal::Portal;
+use crate::session::Session;
+use crate::txn::Txn;
+use crate::txn::carry::{Origin, StatementMark};
+use crate::txn::journal::{Call, is_transient};
+
+/// A commit waits for an activation that is nearer than this, because it might find no timestamp below it.
+const COMMIT_MARGIN: Duration = Duration::from_millis(100);
+/// The most activations that one commit lets pass.
+const ACTIVATIONS_MAX: u32 = 8;
+/// Larger writes may be sent ahead of the commit, which takes its permit only afterwards.
+const PERMIT_BYTES_MAX: usize = meridian_types::limits::ENTRY_BYTES_MAX / 2;
+/// How long the end of a statement waits for the outcome of an activation.
+const CATALOG_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+/// The most catalog versions that are searched for a table's successor.
+const VERSIONS_MAX: usize = 16;
+
+/// A statement that can be run again.
+pub(crate) struct Redo {
+    call: Call,
+    /// The sequence values that earlier statements have drawn.
+    drawn: usize,
+}
+
+impl Redo {
+    /// Prepares a client's statement for being undone. Commands and schema changes have effects beside their writes.
+    pub(crate) fn prepare(
+        session: &mut Session,
+        plan: &Arc<CachedPlan>,
+        (params, rows): (&[Datum], &Option<Arc<RowDescription>>),
+        describes: bool,
+    ) -> Option<Redo> {
+        let t = session.transaction.as_mut().filter(|t| t.may_be_carried() && !t.kv_read_only)?;
+        if plan.source.is_none()
+            || matches!(plan.planned.plan, StatementPlan::Session(_) | StatementPlan::Ddl(_))
+        {
+            return None;
+        }
+        t.carry.wants_mark = true;
+        let call = Call { plan: plan.clone(), params: params.to_vec(), rows: rows.clone(), describes };
+        Some(Redo { call, drawn: session.begin_restartable() })
+    }
+}
+
+/// Ends a statement. Returns `false` if an activation may have overtaken it, which [`after_activation`] finds out.
+pub(crate) fn end_statement(session: &mut Session) -> bool {
+    let Some(t) = &mut session.transaction else { return true };
+    t.carry.wants_mark = false;
+    if !t.carry.is_on || t.kv.is_none() {
+        t.carry.mark = None;
+        return true;
+    }
+    let Some(lease) = &t.lease else { return true };
+    // The tables are listed before the clock is read. A change that takes effect later therefore finds them.
+    let (version, carry) = (lease.committed().version(), &mut t.carry);
+    let tables = t.deferred.footprint(|footprint| footprint.written()[carry.listed..].to_vec());
+    if !tables.is_empty() {
+        let written = carry.written.get_or_insert_default();
+        written.lock().extend(tables.iter().map(|table| (*table, version)));
+        session.info.lock().written = Arc::downgrade(written);
+        carry.listed += tables.len();
+    }
+    let is_in_time = session.shared.kv.now().is_ok_and(|now| now.latest() <= lease.guard().limit());
+    if is_in_time {
+        (carry.is_running, carry.late_on, carry.awaited, carry.mark) = (false, None, carry.listed, None);
+    }
+    is_in_time
+}
+
+/// [`end_statement`] for work that cannot be undone.
+pub(crate) async fn end_work(session: &mut Session) {
+    if !end_statement(session) {
+        Box::pin(find_lateness(session)).await;
+    }
+}
+
+/// Finds out whether the last statement has used objects that had changed. If so, returns the catalog in force.
+async fn find_lateness(session: &mut Session) -> Option<CatalogGuard> {
+    let acquire = tokio::time::timeout(CATALOG_PATIENCE, session.shared.catalog.acquire());
+    let newest = acquire.await.ok().and_then(Result::ok);
+    let t = session.transaction.as_mut()?;
+    let snapshot = t.snapshot_timestamp();
+    t.gather_used();
+    let lease = t.lease.as_ref()?;
+    let old = lease.committed();
+    let is_same = |new: &CatalogGuard| is_unchanged(old, new.snapshot(), lease.used_objects());
+    // The old descriptors are right for an old snapshot.
+    let is_late =
+        snapshot.is_none_or(|at| at > lease.guard().limit()) && !newest.as_ref().is_some_and(is_same);
+    let unawaited = t.deferred.footprint(|footprint| footprint.written()[t.carry.awaited..].to_vec());
+    if newest.as_ref().is_some_and(|new| unawaited.iter().all(|id| !old.adds_actions(new.snapshot(), *id))) {
+        t.carry.awaited = t.carry.listed;
+    }
+    (t.carry.is_running, t.carry.late_on) = (false, is_late.then(|| old.version()));
+    newest.filter(|_| is_late)
+}
+
+fn is_unchanged(old: &CatalogSnapshot, new: &CatalogSnapshot, used: &[ObjectId]) -> bool {
+    used.iter().all(|id| old.means_the_same(new, *id))
+}
+
+/// Undoes a statement that has run past an activation, carries the transaction, and runs the statement again. Returns
+/// `None` if its first outcome stands. `start` is the position of its answer.
+pub(crate) fn after_activation<'a>(
+    session: &'a mut Session,
+    redo: Option<Redo>,
+    (error, start): (Option<&'a SqlError>, u64),
+    sink: &'a mut dyn ResultSink,
+) -> BoxFuture<'a, Option<Result<Flow, SqlError>>> {
+    Box::pin(async move {
+        let t = session.transaction.as_mut()?;
+        let (mark, late_before) = (t.carry.mark.take(), t.carry.late_on);
+        if error.is_some_and(is_transient) {
+            t.carry.is_running = true;
+            return None;
+        }
+        let newest = find_lateness(session).await?;
+        let (mark, Redo { mut call, drawn }) = mark.zip(redo)?;
+        let t = session.transaction.as_mut()?;
+        let was_late = late_before.is_some() && late_before == t.carry.late_on;
+        let is_worth_it = t.carry.refused != newest.snapshot().version() && can_carry(t, &newest, was_late);
+        let is_worth_it = is_worth_it && !has(Bug::StatementIsNotUndone);
+        if !is_worth_it || t.calls.has_effects || mark.kv.is_large() || !sink.rewind(start) {
+            return None;
+        }
+        t.carry.late_on = late_before;
+        Some(match undo(session, mark, drawn).await {
+            Ok(()) => match session.lease().await.and_then(|()| call.refresh(session)) {
+                Ok(()) => session.run_once(&call.plan, call.params, call.rows, call.describes, sink).await,
+                Err(error) => Err(error),
+            },
+            Err(error) => Err(error),
+        })
+    })
+}
+
+async fn undo(session: &mut Session, mark: StatementMark, drawn: usize) -> Result<(), SqlError> {
+    mark.kv.rollback_to(mark.savepoint).await.map_err(sql_error)?;
+    let t = session.transaction.as_mut().expect("the transaction is open");
+    t.deferred.restore(&mark.deferred);
+    // Without this, a carry that is refused from now on would be tried after each run.
+    t.carry.refused = session.shared.catalog.version();
+    session.locks.restart_statement();
+    session.sequences.run_again(drawn);
+    drop(mark);
+    if let Ok(Some(newest)) = session.shared.catalog.try_acquire() {
+        follow(session, newest).await;
+    }
+    Ok(())
+}
+
+/// Before a statement, carries the transaction if an object that it has used has changed.
+pub(crate) async fn before_statement(session: &mut Session) {
+    let Some(t) = session.transaction.as_ref().filter(|t| t.carry.is_on && !t.calls.is_nested()) else {
+        return;
+    };
+    let Some(lease) = &t.lease else { return };
+    // Every change that concerns plans limits the older versions.
+    if session.shared.kv.now().is_ok_and(|now| now.latest() > lease.guard().limit())
+        && let Ok(Some(newest)) = session.shared.catalog.try_acquire()
+        && newest.snapshot().version() != t.carry.refused
+    {
+        Box::pin(follow(session, newest)).await;
+    }
+}
+
+/// Carries the transaction if its snapshot can follow. After a failure it goes on with its catalog.
+async fn follow(session: &mut Session, newest: CatalogGuard) {
+    let Some(t) = &mut session.transaction else { return };
+    t.gather_used();
+    let (Some(lease), Some(kv)) = (&t.lease, t.kv.clone()) else { return };
+    if is_unchanged(lease.committed(), newest.snapshot(), lease.used_objects()) {
+        return;
+    }
+    t.carry.refused = newest.snapshot().version();
+    let fits = t.snapshot_timestamp().is_none_or(|at| newest.valid_from() <= at);
+    if !can_carry(t, &newest, is_late(t)) || finish_cursors(session).await.is_err() {
+        return;
+    }
+    if (fits || kv.refresh().await.unwrap_or(false))
+        && let Err(error) = carry(session, newest).await
+    {
+        tracing::debug!(%error, "a transaction was not carried over a schema change");
+    }
+}
+
+/// Lets open cursors read their remaining rows with the descriptors that they were planned on.
+async fn finish_cursors(session: &mut Session) -> Result<(), SqlError> {
+    if !session.portals.any(Portal::has_pending_reads) {
+        return Ok(());
+    }
+    session.materialize_cursors().await?;
+    let t = session.transaction.as_mut().expect("the transaction is open");
+    let (Some(kv), Some(lease)) = (&t.kv, &t.lease) else { return Ok(()) };
+    // At READ COMMITTED a cursor with rows to read has made the last statement's snapshot.
+    let at = kv.read_timestamp().or_else(|| {
+        let at = kv.swap_snapshot(None);
+        kv.swap_snapshot(at);
+        at
+    });
+    let locks_rows = t.deferred.footprint(|footprint| !footprint.locked().is_empty());
+    if locks_rows || at.is_none_or(|at| at > lease.guard().limit()) {
+        t.carry.late_on = Some(lease.committed().version());
+    }
+    Ok(())
+}
+
+/// `true` if the transaction may have read, or may yet read, newer rows with its old descriptors.
+fn is_late(t: &Txn) -> bool {
+    let version = t.lease.as_ref().map(|lease| lease.committed().version());
+    t.carry.is_running || t.carry.late_on == version || t.deferred.has_cursors()
+}
+
+/// `false` if the transaction must be retried, whatever rows it has written.
+fn can_carry(t: &Txn, newest: &CatalogGuard, is_late: bool) -> bool {
+    let (Some(lease), Some(kv)) = (&t.lease, &t.kv) else { return false };
+    let (old, new) = (lease.committed(), newest.snapshot());
+    let fits_table = |id: &ObjectId| {
+        let tables = old.table(TableId(id.0)).zip(new.table(TableId(id.0)));
+        tables.is_none_or(|(old, new)| {
+            old.meaning() == new.meaning()
+                || ((!is_late || old.reads_rows_of(new)) && keeps_state(t, &**kv, old, new))
+        })
+    };
+    lease.used_objects().iter().all(|id| old.can_carry(new, *id) && fits_table(id))
+        && t.draft().is_none_or(|draft| draft.check(old, new).is_ok())
+}
+
+/// `true` if the transaction's reads, locks and deferred work still hold for the next version of a table.
+fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> bool {
+    let reads = kv.reads();
+    // The commit cannot validate a read of an index that is no longer maintained. Nor is a look-up by key noted.
+    let was_read = |index: &IndexDesc| {
+        let storage = keys::TableId::new(u64::from(old.storage.0));
+        let entries = keys::index_span(storage, keys::IndexId::new(index.id.0));
+        reads == Reads::Locked || (reads == Reads::Proved && (index.unique || kv.may_have_read(&entries)))
+    };
+    let has_moved = old.storage != new.storage;
+    let is_locked = || t.deferred.footprint(|footprint| footprint.locked().contains(&old.id.into()));
+    let has_other_columns =
+        || !old.columns.iter().map(|c| (c.id, &c.ty)).eq(new.columns.iter().map(|c| (c.id, &c.ty)));
+    let loses_snapshot = reads != Reads::Statement && (has_moved || old.notes.barriers != new.notes.barriers);
+    let loses_locks = has_moved && (is_locked() || t.guards.has_table_locks || !t.deferred.is_empty());
+    // Deferred triggers hold rows of the old columns.
+    let loses_calls = t.deferred.has_calls() && has_other_columns();
+    !(loses_snapshot || loses_locks || loses_calls || old.indexes_lost_in(new).any(was_read))
+}
+
+/// Moves the transaction to `newest` with its rows. After an error it is as it was, but for more locks.
+async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlError> {
+    let t = session.transaction.as_mut().expect("the transaction is open");
+    let (Some(lease), Some(kv)) = (&t.lease, t.kv.clone()) else { return Err(outdated_plan()) };
+    if !can_carry(t, &newest, is_late(t)) {
+        return Err(outdated_plan());
+    }
+    let (origin, used) =
+        (Origin { guard: lease.guard().clone(), late_on: t.carry.late_on }, lease.used_objects().to_vec());
+    // The transaction's own schema changes are a part of both catalogs.
+    let old = t.draft().map_or_else(|| lease.committed().clone(), |draft| draft.catalog().clone());
+    let awaited = t.deferred.footprint(|footprint| footprint.written()[..t.carry.awaited].to_vec());
+    let rewrites = find_rewrites(&session.shared.catalog, &old, &newest, &used).await?;
+
+    let (savepoint, deferred, was_running) = (kv.savepoint(), t.deferred.mark(), t.carry.is_running);
+    t.move_to(newest);
+    let planned = Arc::new(PlannedStatement { is_read_only: true, ..write_placeholder() });
+    let carried = match session.statement(&planned, Vec::new()) {
+        Ok(statement) => {
+            kv.set_batching(Batching::default());
+            let (statement, old_at) = (&statement, origin.guard.limit());
+            let carry =
+                Carry { statement, old: &old, old_at, used: &used, rewrites: &rewrites, awaited: &awaited };
+            session.serve(std::pin::pin!(meridian_exec::contained(carry.run()))).await
+        }
+        Err(error) => Err(error),
+    };
+    if has(Bug::RowsAreNotCarried) {
+        kv.rollback_to(savepoint).await.map_err(sql_error)?;
+    }
+    let t = session.transaction.as_mut().expect("the transaction is open");
+    let undone = match &carried {
+        Ok(has_missed) => {
+            for mark in &mut t.savepoints {
+                mark.origin.get_or_insert_with(|| origin.clone());
+            }
+            (t.carry.is_running, t.carry.late_on) = (false, None);
+            t.carry.has_missed |= *has_missed;
+            Ok(())
+        }
+        Err(_) => {
+            t.move_to(origin.guard);
+            t.deferred.restore(&deferred);
+            t.carry.is_running = was_running;
+            kv.rollback_to(savepoint).await
+        }
+    };
+    kv.release(savepoint);
+    undone.map_err(sql_error)?;
+    carried?;
+    // The carry has read rows too, and may have waited for locks until the next activation.
+    end_work(session).await;
+    Ok(())
+}
+
+impl Txn {
+    /// Plans later statements on another version of the catalog.
+    fn move_to(&mut self, guard: CatalogGuard) {
+        let Some(lease) = &mut self.lease else { return };
+        lease.move_to(guard);
+        self.changed_catalog.iter().for_each(|draft| draft.lock().rebase(lease.base()));
+    }
+}
+
+/// For each used table that has moved to another storage, the last catalog in which that storage is its successor's.
+async fn find_rewrites(
+    cache: &CatalogCache,
+    old: &Arc<CatalogSnapshot>,
+    newest: &CatalogGuard,
+    used: &[ObjectId],
+) -> Result<Vec<(TableId, Arc<CatalogSnapshot>)>, SqlError> {
+    let mut rewrites = Vec::new();
+    for id in used.iter().map(|id| TableId(id.0)) {
+        let (Some(from), Some(to)) = (old.table(id), newest.snapshot().table(id)) else { continue };
+        // The transaction's own changes are not in `newest`.
+        if from.storage == to.storage || from.version > to.version {
+            continue;
+        }
+        let (mut catalog, mut since) = (old.clone(), newest.valid_from());
+        for searched in 0.. {
+            let table = catalog.table(id).ok_or_else(outdated_plan)?;
+            if table.successor.as_ref().is_some_and(|successor| successor.table.storage == to.storage) {
+                break;
+            }
+            if searched > 0 {
+                // TRUNCATE and rewrites under a lock have no successor.
+                if table.storage != to.storage || searched == VERSIONS_MAX {
+                    return Err(outdated_plan());
+                }
+                since = table.valid_from;
+            }
+            if since == Timestamp::ZERO {
+                return Err(outdated_plan());
+            }
+            catalog = cache.at(since.prev()).await.map_err(|_| outdated_plan())?;
+        }
+        rewrites.push((id, catalog));
+    }
+    Ok(rewrites)
+}
+
+/// Brings a transaction that is about to end to the catalog in force.
+///
+/// # Errors
+/// A conflict if it cannot be carried, or the violation of a deferred constraint.
+pub(crate) async fn to_present(session: &mut Session) -> Result<(), SqlError> {
+    let t = session.transaction.as_ref().expect("the transaction is open");
+    if t.carry.is_running {
+        end_work(session).await;
+    }
+    let (t, catalog) =
+        (session.transaction.as_mut().expect("the transaction is open"), &session.shared.catalog);
+    t.gather_used();
+    let Some(lease) = &t.lease else { return Ok(()) };
+    if session.shared.kv.now().map_err(sql_error)?.latest() <= lease.guard().limit() {
+        return Ok(());
+    }
+    let newest = session.cancel.guard(catalog.acquire()).await?.map_err(sql_error)?;
+    let (old, new) = (lease.committed().clone(), newest.snapshot());
+    if is_unchanged(&old, new, lease.used_objects()) {
+        // The commit of a draft checks it against the changes since its catalog.
+        if !t.has_draft() {
+            t.move_to(newest);
+        }
+        return Ok(());
+    }
+    // The statements that wrote the rows have answered, so a row that does not fit is an error of the retry.
+    let is_kept = |error: &SqlError| is_transient(error) || session_ends(error);
+    Box::pin(carry(session, newest)).await.map_err(|e| if is_kept(&e) { e } else { outdated_plan() })?;
+    Box::pin(session.check_deferred(true)).await?;
+    end_work(session).await;
+    Ok(())
+}
+
+/// Class 57 has the operator's interventions.
+fn session_ends(error: &SqlError) -> bool {
+    error.state.code().starts_with("57")
+}
+
+/// Carries a transaction for its commit. Returns the permit, unless the commit has slow steps that must come first.
+pub(crate) async fn before_commit(
+    session: &mut Session,
+    kv: &dyn KvTxn,
+) -> Result<Option<CommitPermit>, SqlError> {
+    for passed in 1..=ACTIVATIONS_MAX {
+        to_present(session).await?;
+        let (t, catalog) =
+            (session.transaction.as_ref().expect("the transaction is open"), &session.shared.catalog);
+        let (Some(lease), bytes) = (&t.lease, kv.written_bytes()) else { break };
+        if t.has_draft() || bytes > PERMIT_BYTES_MAX || kv.is_large() {
+            break;
+        }
+        let permit = session.cancel.guard(catalog.commit_permit(lease.guard(), lease.used_objects())).await?;
+        let Some(permit) = permit.map_err(sql_error)? else { continue };
+        let (limit, now) = (permit.limit(), session.shared.kv.now().map_err(sql_error)?);
+        if !permit.is_fenced()
+            || limit >= now.latest() + COMMIT_MARGIN
+            || bytes == 0
+            || passed == ACTIVATIONS_MAX
+        {
+            return Ok(Some(permit));
+        }
+        permit.end();
+        let left = limit.since(now.earliest().min(limit)) + Duration::from_micros(1);
+        session.cancel.guard(tokio::time::sleep(left.into())).await?;
+    }
+    Ok(None)
+}
+
+/// Adds barriers to the draft of a transaction that has read under table locks.
+pub(crate) fn add_barriers(t: &Txn, draft: &mut Draft, committed: &CatalogSnapshot) -> Result<(), SqlError> {
+    if committed.has(Gate::Migrations4) && !has(Bug::BlockLeavesNoBarrier) {
+        draft
+            .add_barriers(committed, &t.guards.locked_tables())
+            .map_err(|error| error.into_sql(sql_error))?;
+    }
+    Ok(())
+}
+
+/// The tables to which the transaction adds a trigger or a default.
+pub(crate) fn tables_with_new_actions(t: &Txn) -> Vec<TableId> {
+    match (t.draft(), &t.lease) {
+        (Some(draft), Some(lease)) => lease.committed().tables_with_new_actions(draft.catalog()),
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,91 @@
+//! A transaction's state for being [carried](crate::carry) over schema changes.
+
+use std::sync::Arc;
+
+use meridian_catalog::{CatalogGuard, TableId};
+use meridian_exec::DeferredMark;
+use meridian_kv_api::{KvTxn, Savepoint};
+use meridian_types::Gate;
+use parking_lot::Mutex;
+
+use super::Txn;
+
+/// The written tables, each with the catalog version of its first write. The session lists them for other nodes.
+pub(crate) type Written = Mutex<Vec<(TableId, u64)>>;
+
+/// Belongs to one attempt.
+#[derive(Default)]
+pub(crate) struct CarryState {
+    /// The transaction may write and has several statements. A lone statement is simply run again.
+    pub(crate) is_on: bool,
+    /// A statement has begun whose end has not been compared with the catalog's limit.
+    pub(crate) is_running: bool,
+    /// The catalog version on which a statement has run although a used object had changed.
+    pub(crate) late_on: Option<u64>,
+    /// The last catalog version to which a carry has failed. Only the commit tries again.
+    pub(crate) refused: u64,
+    /// The next statement can be run again, so it gets a [`StatementMark`].
+    pub(crate) wants_mark: bool,
+    pub(crate) mark: Option<StatementMark>,
+    pub(crate) written: Option<Arc<Written>>,
+    /// The length of `written`.
+    pub(crate) listed: usize,
+    /// So many of `written` were listed before any trigger or default that they miss took effect.
+    pub(crate) awaited: usize,
+    /// Carried rows have missed a trigger or a default.
+    pub(crate) has_missed: bool,
+}
+
+/// The state before a statement.
+pub(crate) struct StatementMark {
+    /// The statement may wrap the transaction, and a wrapper may number savepoints differently.
+    pub(crate) kv: Arc<dyn KvTxn>,
+    pub(crate) savepoint: Savepoint,
+    pub(crate) deferred: DeferredMark,
+}
+
+impl Drop for StatementMark {
+    fn drop(&mut self) {
+        self.kv.release(self.savepoint);
+    }
+}
+
+/// The catalog that the rows of a savepoint are encoded for, once the transaction has been carried beyond it.
+#[derive(Clone)]
+pub(crate) struct Origin {
+    pub(crate) guard: CatalogGuard,
+    pub(crate) late_on: Option<u64>,
+}
+
+impl Txn {
+    /// `true` if the transaction is carried, or will be once it writes.
+    pub(crate) fn may_be_carried(&self) -> bool {
+        self.carry.is_on || self.is_block() || self.has_more
+    }
+
+    /// Called when a statement of a read-write transaction begins.
+    pub(crate) fn begin_carried_statement(&mut self) {
+        let wants_mark = std::mem::take(&mut self.carry.wants_mark);
+        // Older nodes record no barriers, and wait for no carried rows.
+        self.carry.is_on = self.carry.is_on
+            || (self.may_be_carried()
+                && self.lease.as_ref().is_some_and(|lease| lease.committed().has(Gate::Migrations4))
+                && !self.deferred.is_tentative()
+                && !self.available.is_at_base());
+        self.carry.is_running = self.carry.is_on;
+        if let Some(kv) = self.kv.as_ref().filter(|kv| self.carry.is_on && wants_mark && !kv.is_large())
+            && let Some(deferred) = self.deferred.cheap_mark()
+        {
+            self.carry.mark = Some(StatementMark { kv: kv.clone(), savepoint: kv.savepoint(), deferred });
+        }
+    }
+
+    /// After ROLLBACK TO a savepoint from before a carry, returns to the catalog of its rows. The next statement
+    /// repeats the carry.
+    pub(crate) fn return_to_origin(&mut self, origin: Option<Origin>) {
+        if let (Some(origin), Some(lease)) = (origin, &mut self.lease) {
+            lease.move_to(origin.guard);
+            (self.carry.late_on, self.carry.refused) = (origin.late_on, 0);
+        }
+    }
+}
