@@ -1,4 +1,4 @@
-//! Bugs that only tests can switch on, to show that the checks of J-1 and J-2 find them.
+//! Bugs that only tests can switch on, to show that the checks of J-1, J-2, M-1 and M-2 find them.
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Bug {
@@ -13,6 +13,14 @@ pub(crate) enum Bug {
     InterruptedRunIsRepeated,
     /// A schedule's statement may commit after the end of its runner's lease.
     RunIsNotFenced,
+    /// A block reads rows without locking the tables that it guards.
+    GuardsLockNothing,
+    /// Rows that a block's locked reads have missed are carried over it.
+    BlockLeavesNoBarrier,
+    /// A transaction moves to the new catalog, and its rows get no new entries.
+    RowsAreNotCarried,
+    /// A statement that has run past an activation is not run again.
+    StatementIsNotUndone,
 }
 
 #[cfg(test)]

@@ -233,7 +233,8 @@ impl Walks<'_> {
         if !changes.is_empty() {
             services.change(changes).await?;
         }
-        Ok(())
+        // Rows that are carried over the mark have noted no keys.
+        services.await_older_writers(&tables.iter().copied().collect::<Vec<_>>()).await
     }
 
     /// Cuts each span off behind its last key, so that new rows cannot keep the job going for ever.

@@ -270,7 +270,7 @@ impl Guarded {
     async fn lock_guards(&self, is_due: impl Fn(&Guard, &Span) -> bool) -> Result<(), KvError> {
         let guards = self.state.lock().guards.clone();
         let mut due = Vec::new();
-        for guard in &guards {
+        for guard in guards.iter().filter(|_| !has(Bug::GuardsLockNothing)) {
             due.extend(
                 guard.unlocked.clone().filter(|rows| is_due(guard, rows)).map(|rows| (&guard.table, rows)),
             );
