@@ -3,7 +3,8 @@
 import re
 from random import Random
 
-ROWS = 120
+# Each table and partition has over 100 rows, from which on a change that locks it sends a notice.
+ROWS = 260
 # The block's session is the last of these. Each owns the rows whose key is its number, modulo this.
 OWNERS = 4
 LEVELS = ["READ COMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
@@ -15,14 +16,14 @@ def schema(random: Random) -> list[str]:
         "CREATE TABLE p (id int PRIMARY KEY, v int)",
         "CREATE TABLE t (id int PRIMARY KEY, a int, b varchar(20), u int, p int, old int DEFAULT 1)"
         + " PARTITION BY RANGE (id)" * is_partitioned,
-        *["CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (0) TO (60)", "CREATE TABLE t2 PARTITION OF t DEFAULT"]
+        *["CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (0) TO (130)", "CREATE TABLE t2 PARTITION OF t DEFAULT"]
         * is_partitioned,
         "CREATE TABLE c (id int PRIMARY KEY, t int CONSTRAINT old_key REFERENCES t ON DELETE CASCADE)",
         "CREATE TABLE done (name text PRIMARY KEY)",
         "CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.a := 5; RETURN NEW; END'",
         "INSERT INTO p SELECT n, 0 FROM generate_series(0, 11) n",
         f"INSERT INTO t (id, a, b, u, p) SELECT n, n % 7, n % 5, n, n % 8 FROM generate_series(1, {ROWS}) n",
-        "INSERT INTO c SELECT n, n FROM generate_series(1, 20) n",
+        "INSERT INTO c SELECT n, n % 20 + 1 FROM generate_series(1, 200) n",
         "CREATE INDEX old_index ON t (b)",
         "ALTER TABLE t ADD CONSTRAINT old_check CHECK (a < 1000) NOT VALID",
     ]
