@@ -8,6 +8,7 @@ mod audit;
 mod backup_choice;
 mod backups;
 mod block_ddl;
+mod carry;
 mod claims;
 mod collations;
 mod constrain;
