@@ -240,6 +240,11 @@ impl Binder<'_> {
                 cast.push(self.coerce(a, t, CastContext::Explicit, at)?);
                 continue;
             }
+            if function.def.name == "array_to_string" && a.ty().element().is_some_and(|e| e.names_objects()) {
+                *t = DataType::array(DataType::Text);
+                cast.push(self.coerce(a, t, CastContext::Explicit, at)?);
+                continue;
+            }
             // A literal that is compared with a row has the type of that row.
             if let (DataType::Record, Some(row_type)) = (&*t, &row_type)
                 && a.ty() == DataType::Unknown

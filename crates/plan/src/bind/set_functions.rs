@@ -108,6 +108,9 @@ impl Binder<'_> {
         let base = args.first().map(|(a, _)| a.ty()).filter(|_| JsonRows::named(&call.name).is_some());
         let (function, args, outputs) =
             self.function_rows(&call.written, args, &call.names, None, call.position)?;
+        if let SetFunction::Routine(routine) = &function {
+            self.note_unseen_reads(routine);
+        }
         let cols = self.draft.new_cols(outputs.len());
         self.note_function(&function, &args, &cols)?;
         let mut values: Vec<Expr> =

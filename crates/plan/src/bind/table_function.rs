@@ -366,6 +366,9 @@ impl Binder<'_> {
                     SqlError::unsupported("a function that yields no rows in ROWS FROM").at(call.position)
                 );
             }
+            if let SetFunction::Routine(routine) = &function {
+                self.note_unseen_reads(routine);
+            }
             each.push((function, args.len()));
             all_args.extend(args);
             all_outputs.extend(outputs);

@@ -139,24 +139,32 @@ async fn receipts_carry_contexts_and_tell_outcomes() {
     assert_eq!(ask(&mut far, outcome).await, "rejected");
 }
 
+/// Makes `write` on a copy that is cut off, while its row 2 gets another key.
+async fn races_a_change_of_key(write: &str) {
+    let nodes = Nodes::new().await;
+    nodes.split([0, 1, 0, 0]);
+    let (mut strict, mut far) = (nodes.node(1).session().await, nodes.session(2).await);
+    run(&mut far, write).await;
+    run(&mut strict, "UPDATE likes SET id = 3 WHERE id = 2").await;
+    nodes.split([0; 4]);
+    settle().await;
+    let outcome = "SELECT meridian.outcome(current_setting('receipt'))";
+    assert_eq!(ask(&mut far, outcome).await, "partial", "{write}");
+    let listed = "SELECT string_agg(kind || ' ' || (key->>'id'), ', ') FROM meridian.conflicts";
+    assert_eq!(ask(&mut strict, listed).await, "deleted 2", "{write}");
+    run(&mut far, LIKE).await;
+    settle().await;
+    assert_eq!(ask(&mut far, outcome).await, "committed", "{write}");
+}
+
 #[tokio::test]
-async fn a_write_that_misses_a_row_is_listed_and_partial() {
-    for write in ["DELETE FROM likes WHERE id = 2", "UPDATE likes SET n = n + 1"] {
-        let nodes = Nodes::new().await;
-        nodes.split([0, 1, 0, 0]);
-        let (mut strict, mut far) = (nodes.node(1).session().await, nodes.session(2).await);
-        run(&mut far, write).await;
-        run(&mut strict, "UPDATE likes SET id = 3 WHERE id = 2").await;
-        nodes.split([0; 4]);
-        settle().await;
-        let outcome = "SELECT meridian.outcome(current_setting('receipt'))";
-        assert_eq!(ask(&mut far, outcome).await, "partial", "{write}");
-        let listed = "SELECT string_agg(kind || ' ' || (key->>'id'), ', ') FROM meridian.conflicts";
-        assert_eq!(ask(&mut strict, listed).await, "deleted 2", "{write}");
-        run(&mut far, LIKE).await;
-        settle().await;
-        assert_eq!(ask(&mut far, outcome).await, "committed", "{write}");
-    }
+async fn a_deletion_that_misses_its_row_is_listed_and_partial() {
+    races_a_change_of_key("DELETE FROM likes WHERE id = 2").await;
+}
+
+#[tokio::test]
+async fn an_update_that_misses_one_of_its_rows_is_listed_and_partial() {
+    races_a_change_of_key("UPDATE likes SET n = n + 1").await;
 }
 
 #[tokio::test]

@@ -41,6 +41,7 @@ fn is_operator(token: &Token) -> bool {
 fn compares(tokens: &[TokenWithSpan], at: usize) -> bool {
     let Some(next) = tokens.get(at).map(|t| &t.token) else { return false };
     is_operator(next)
+        || matches!(next, Token::CustomBinaryOperator(_))
         || ["THEN", "ELSE", "END"].iter().any(|word| is_word(next, word))
         || next == &Token::RBracket
         || is_word(next, "IS")
