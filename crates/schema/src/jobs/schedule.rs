@@ -20,6 +20,9 @@ use crate::{DdlServices, backup, catalog_error};
 
 /// A missed backup or expiry is made up for after this time.
 const AGAIN: Duration = Duration::from_secs(60);
+/// The errors of an expiry whose table was rewritten or renamed meanwhile. Such an expiry counts as missed.
+const BY_SCHEMA_CHANGE: [SqlState; 3] =
+    [SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_COLUMN];
 /// The start of a schedule without a next time: the first day of the year 2200.
 const NEVER: Timestamp = Timestamp::from_nanos(7_258_118_400_000_000_000);
 /// How often a run looks whether the jobs of the run before have ended.
@@ -323,7 +326,11 @@ impl Schedules<'_> {
                 plan.succeeded = if has_fields { now.as_nanos() } else { 0 };
                 (None, false)
             }
-            RunOutcome::Ran(Err(error)) => (Some(JobError::from(&error)), backup::is_away(&error)),
+            RunOutcome::Ran(Err(error)) => {
+                let is_overtaken =
+                    matches!(source, ScheduleSource::Expiry(_)) && BY_SCHEMA_CHANGE.contains(&error.state);
+                (Some(JobError::from(&error)), is_overtaken || backup::is_away(&error))
+            }
             RunOutcome::Interrupted => {
                 let error =
                     SqlError::new(SqlState::ADMIN_SHUTDOWN, "the node that ran the schedule has stopped");

@@ -182,9 +182,7 @@ impl Walks<'_> {
         }
         let checkpoint = checkpoint.unwrap_or_default();
         let total = match job.rows_total {
-            None => {
-                self.estimate(tables, &checkpoint.ahead).await?.map(|rows| rows.max(checkpoint.rows_seen))
-            }
+            None => self.estimate(tables, spans).await?,
             known => known,
         };
         running.begin_phase(JobPhase::Batches, total, Vec::new());
@@ -257,13 +255,13 @@ impl Walks<'_> {
     }
 
     /// The rows to visit, for progress reports.
-    async fn estimate(&self, tables: &BTreeSet<TableId>, ahead: &[Span]) -> Result<Option<u64>> {
+    async fn estimate(&self, tables: &BTreeSet<TableId>, spans: &[Span]) -> Result<Option<u64>> {
         let statement = self.services.reading(&std::sync::Arc::new(crate::placeholder())).await?;
         let mut total = 0;
         for table in tables.iter().filter_map(|id| statement.catalog.table(*id)) {
             let whole =
                 Span::prefix(&Prefix::of(&statement.catalog, table, &table.primary)?.start().finish());
-            let own: Vec<Span> = ahead.iter().filter(|span| span.overlaps(&whole)).cloned().collect();
+            let own: Vec<Span> = spans.iter().filter(|span| span.overlaps(&whole)).cloned().collect();
             if !own.is_empty() {
                 let Some(rows) = backfill::count(self.services, &statement, table, &own).await? else {
                     return Ok(None);

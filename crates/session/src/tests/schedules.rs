@@ -148,7 +148,7 @@ async fn a_job_of_cron_has_the_present_rights_of_its_role_and_is_logged() {
     pass_minutes(&world, 600);
     next_minute(&world).await;
     let log = "select username, status, rtrim(return_message, e'\\n') from cron.job_run_details order by 1";
-    let log = run(&mut session, log).await;
+    let log = run_block(&mut session, log).await;
     let wanted = "ann | succeeded | INSERT 0 1\nbob | failed | ERROR:  permission denied for table t\n\
         eve | failed | ERROR:  role \"eve\" does not exist\n";
     assert!(log.contains(wanted), "{log}");

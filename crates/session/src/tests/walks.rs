@@ -37,14 +37,14 @@ async fn submit(world: &World, sql: &str) -> JobId {
     crate::walk::submit(&mut session, &plan, &[]).await.unwrap().id
 }
 
-/// Lets a new node take the job over from a dead one, and kills that node after `life`.
+/// Lets a new runner take the job over from a dead one, and kills it after `life`.
 async fn run_for(world: &World, id: JobId, life: Duration) {
     let (txn, stored) = (world.kv.begin(ReadWriteOptions::default()), job(world, id).await);
     let lease_end = world.kv.now().unwrap().latest() + meridian_types::Duration::from_secs(3_600);
     let claimed = Job { state: JobState::Running, claim: stored.claim + 1, lease_end, ..stored };
     Job { lease_end: Timestamp::ZERO, ..claimed.clone() }.put(&*txn).await.unwrap();
     if txn.commit().await.is_ok() {
-        let _ = tokio::time::timeout(life, Walker::run(world.another_node().await.factory, claimed)).await;
+        let _ = tokio::time::timeout(life, Walker::run(world.factory.clone(), claimed)).await;
     }
 }
 
@@ -98,7 +98,7 @@ async fn each_row_is_changed_once(seed: u64) -> bool {
     }
     assert_eq!(job(&world, id).await.state, JobState::Succeeded, "seed {seed}: {:?}", job(&world, id).await);
     let wrong = format!("select count(*) from t where n > 1 or (who <= {ROWS} and n = 0)");
-    value(&mut world.another_node().await.session().await, &wrong).await == "0"
+    value(&mut writer, &wrong).await == "0"
 }
 
 #[tokio::test(start_paused = true)]
@@ -185,6 +185,46 @@ async fn a_locked_row_holds_up_the_job_and_no_other_writer() {
     run(&mut holder, "commit").await;
     run_for(&world, id, FOR_EVER).await;
     assert_eq!(value(&mut session, "select count(*) from t where n = 1").await, "200");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_an_older_transaction_has_changed_is_not_missed() {
+    let world = World::new().await;
+    let (mut session, mut writer) = (world.session().await, world.session().await);
+    run(&mut session, "create table t (id int primary key, n int); insert into t values (1, 0), (2, 0)")
+        .await;
+    run(&mut writer, "begin; update t set id = 9 where id = 1").await;
+    let id = submit(&world, "update t set n = n + 1").await;
+    run_for(&world, id, Duration::from_secs(20)).await;
+    run(&mut writer, "commit").await;
+    run_for(&world, id, FOR_EVER).await;
+    assert_eq!(value(&mut session, "select array_agg(id + n order by id) from t").await, "{3,10}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_has_the_present_privileges_and_the_lock_timeout_of_its_client() {
+    let world = World::new().await;
+    let (mut admin, mut clerk) = (world.session().await, world.session().await);
+    run(&mut admin, "create table t (id int primary key, n int); insert into t values (1, 0), (2, 0)").await;
+    run(&mut admin, "create role clerk; grant all on t to clerk").await;
+    let mut holder = world.session().await;
+    run(&mut holder, "begin; select from t where id = 2 for update").await;
+    run(
+        &mut clerk,
+        "set role clerk; set autocommit_dml_mode = partitioned_non_atomic; set lock_timeout = '1s'",
+    )
+    .await;
+    let out = run_block(&mut clerk, "update t set n = 1").await;
+    assert!(out.contains("ERROR 55P03") && out.contains("has changed 1 rows"), "{out}");
+    run(&mut clerk, "reset lock_timeout").await;
+    let revoke = async {
+        while value(&mut admin, "select max(n) from t").await != "2" {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        run(&mut admin, "revoke update on t from clerk").await;
+    };
+    let (out, ()) = tokio::join!(run_block(&mut clerk, "update t set n = 2"), revoke);
+    assert!(out.contains("ERROR 42501") && out.contains("has changed 1 rows"), "{out}");
 }
 
 #[tokio::test]

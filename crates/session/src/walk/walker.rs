@@ -171,7 +171,10 @@ impl Walker {
         stalled: Duration,
     ) -> Result<()> {
         if self.session.cancel.is_terminated() {
-            return Err(SqlError::new(SqlState::SYSTEM_ERROR, "the job's session was terminated"));
+            // An administrator cancels the job this way. After a demotion, the new primary continues it.
+            let is_demoted = self.session.info.lock().term != self.session.shared.catalog.term();
+            let state = if is_demoted { SqlState::SYSTEM_ERROR } else { SqlState::QUERY_CANCELED };
+            return Err(SqlError::new(state, "the job's session was terminated"));
         }
         let is_locked = error.state == SqlState::LOCK_NOT_AVAILABLE;
         let is_overdue =
