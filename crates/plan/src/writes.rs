@@ -24,7 +24,11 @@ pub(crate) fn reads_while_writing(p: &Plan) -> bool {
                 exprs.extend(assignments.iter().map(|(_, e)| e).chain(filter));
             }
         }
+        // A BEFORE trigger must see the rows before its own, so they are not held back for a function's sake.
+        let has_before =
+            m.table.notes.triggers.iter().any(|t| t.time == meridian_catalog::TriggerTime::Before);
         exprs.into_iter().any(Expr::has_subquery)
+            || !has_before && m.returning.iter().flatten().any(Expr::calls_stable)
     };
     !all(p, &|op| !matches!(op, Operator::Modify(m) if of_modify(m)))
 }

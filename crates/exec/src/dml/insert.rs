@@ -31,7 +31,7 @@ pub(super) async fn run(
         }
         InsertSource::Query { input, row } => {
             let mut rows = ops::project_all(target.ctx, ops::build(target.ctx, input)?, row);
-            if reads_table(input, target) {
+            if reads_table(input, target) || row.iter().any(meridian_plan::Expr::calls_stable) {
                 rows = ops::gathered(target.ctx, rows);
             }
             return Box::pin(inserter.take_all(rows, out)).await;
@@ -45,6 +45,8 @@ fn reads_table(plan: &Plan, target: &Target<'_>) -> bool {
     match &plan.op {
         Op::Values { .. } | Op::VirtualScan { .. } | Op::TableFunction(_) => false,
         Op::Scan(scan) => scan.table.id == target.plan.table.id,
+        Op::Project { exprs, .. } if exprs.iter().any(meridian_plan::Expr::calls_stable) => true,
+        Op::Filter { condition, .. } if condition.calls_stable() => true,
         Op::Project { input, .. } | Op::Filter { input, .. } | Op::Limit { input, .. } => {
             reads_table(input, target)
         }

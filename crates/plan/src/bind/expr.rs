@@ -104,7 +104,10 @@ impl Binder<'_> {
         meridian_datum::tick(64);
         self.take_declared();
         let outer = std::mem::replace(&mut self.draft.collations.in_definition, cx.clause.is_definition());
+        let is_filter = matches!(cx.clause, Clause::Where | Clause::JoinOn | Clause::Policy);
+        let was_filter = std::mem::replace(&mut self.draft.collations.in_filter, is_filter);
         let bound = self.bind_expr(e, cx);
+        self.draft.collations.in_filter = was_filter;
         self.draft.collations.in_definition = outer;
         let bound = bound?;
         self.note_domain(e, &bound);

@@ -240,6 +240,7 @@ impl Binder<'_> {
                 cast.push(self.coerce(a, t, CastContext::Explicit, at)?);
                 continue;
             }
+            let a = if is_text && takes_any { self.with_object_names(a, at)? } else { a };
             if function.def.name == "array_to_string" && a.ty().element().is_some_and(|e| e.names_objects()) {
                 *t = DataType::array(DataType::Text);
                 cast.push(self.coerce(a, t, CastContext::Explicit, at)?);

@@ -131,7 +131,7 @@ impl Binder<'_> {
             ("lower", [_]) => self.cased(&LOWER, function, args, cases)?,
             ("upper", [_]) => self.cased(&UPPER, function, args, cases)?,
             ("initcap", [_]) => self.cased(&INITCAP, function, args, cases)?,
-            ("=", [_, _]) => self.equality(function, args)?,
+            ("=", [_, _]) if self.draft.collations.in_filter => self.equality(function, args)?,
             ("~~*" | "!~~*", [_, _]) => self.ilike(function, args, derived)?,
             // Without a delimiter, nothing is searched for.
             ("string_to_array", [_, Expr::Const(Datum::Null, _)]) => self.folded(function, args),

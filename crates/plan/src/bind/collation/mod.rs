@@ -81,6 +81,8 @@ pub(super) struct Collations {
     has_labels: bool,
     /// The expression that is being bound is part of a table's or a domain's definition.
     pub(super) in_definition: bool,
+    /// It is a condition on single rows, which an index may serve and GROUP BY does not have to match.
+    pub(super) in_filter: bool,
     /// COLLATE has named the order of a language.
     pub(super) names_language: bool,
 }
