@@ -278,7 +278,7 @@ impl Alteration {
     }
 
     /// Column ids by slot, for indexes; a dropped column's place is filled with an id that no index names.
-    fn ids(&self) -> Vec<ColumnId> {
+    pub(crate) fn ids(&self) -> Vec<ColumnId> {
         self.slots.iter().map(|s| s.column.as_ref().map_or(ColumnId(0), |c| c.id)).collect()
     }
 

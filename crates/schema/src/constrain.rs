@@ -23,7 +23,7 @@ use crate::foreign_key::Parents;
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::rows::RowPages;
 use crate::violations::{has_nulls, is_violated};
-use crate::{DdlServices, backfill, index, replace, rewrite};
+use crate::{DdlServices, backfill, index, null_columns, replace, rewrite};
 use meridian_catalog::{CatalogChange, Job, JobPhase, JobWork, TableRef, Transition};
 use meridian_datum::{Batch, Result, SqlError};
 use meridian_exec::table::{Decoded, IndexReader};
@@ -133,7 +133,13 @@ async fn check_rows(services: &DdlServices, running: &Running, transition: &Tran
     let planned = Arc::new(crate::placeholder());
     let mut statement = services.reading(&planned).await?;
     let Some(table) = services.current(running.table()).await? else { return running.abandon().await };
-    let conditions = Conditions::new(services, &statement, &table, transition)?;
+    let mut conditions = Conditions::new(services, &statement, &table, transition)?;
+    let ids: Vec<_> = table.columns.iter().map(|column| column.id).collect();
+    for (name, check) in std::mem::take(&mut conditions.checks) {
+        if !null_columns::meet(&statement, (&transition.before, &*table), &ids, &check).await {
+            conditions.checks.push((name, check));
+        }
+    }
     if conditions.is_empty() {
         return Ok(running.directive());
     }
@@ -220,7 +226,11 @@ impl<'a> Conditions<'a> {
         };
         let refused = table.columns.iter().enumerate().filter(|(_, c)| c.refuses_null);
         let check = |c: &meridian_catalog::CheckDesc| Ok((c.name.clone(), plan_check(&ctx, table, &c.expr)?));
-        let keys: Vec<u32> = transition.foreign_keys().map(|k| k.oid).collect();
+        let keys: Vec<u32> = transition
+            .foreign_keys()
+            .filter(|key| !null_columns::refers_to_nothing(&transition.before, table, key))
+            .map(|key| key.oid)
+            .collect();
         Ok(Conditions {
             table,
             not_null: refused.map(|(at, _)| at).collect(),

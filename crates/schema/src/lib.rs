@@ -49,6 +49,7 @@ mod index;
 mod jobs;
 mod locks;
 mod near;
+mod null_columns;
 mod older;
 mod pace;
 mod partition;

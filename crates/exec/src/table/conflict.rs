@@ -24,7 +24,8 @@ pub fn unfinished_change(table: &TableDesc) -> SqlError {
     unfinished(&table.name)
 }
 
-fn unfinished(table: &str) -> SqlError {
+#[cold]
+pub(super) fn unfinished(table: &str) -> SqlError {
     SqlError::conflict(format!("relation \"{table}\" {IS_UNFINISHED}"))
         .with_hint("The statement might succeed if retried.")
 }

@@ -13,6 +13,7 @@ use meridian_datum::plain::near::Lists;
 use meridian_datum::{Column, Datum, Result, SqlError, encode_row_with_nulls};
 use meridian_keys::KeyBuilder;
 use meridian_kv_api::KvWrite;
+use meridian_types::limits::KEY_BYTES_MAX;
 use meridian_types::{Gate, Key, KeyValues};
 use smallvec::SmallVec;
 
@@ -275,7 +276,12 @@ impl IndexWriter {
     fn key_of_full(&self, full: &[Datum], token: Option<&[u8]>) -> Result<Key> {
         let mut key = self.prefix.start();
         self.push_columns(&mut key, full, token)?;
-        Ok(key.finish())
+        let key = key.finish();
+        match &self.scaffold_of {
+            // The store would refuse the key, and with it the writer's row.
+            Some(table) if key.as_bytes().len() > KEY_BYTES_MAX => Err(super::conflict::unfinished(table)),
+            _ => Ok(key),
+        }
     }
 
     fn push_columns(&self, key: &mut KeyBuilder, full: &[Datum], token: Option<&[u8]>) -> Result<()> {

@@ -110,7 +110,7 @@ impl Site<'_> {
         let mut alteration = alteration(self.services, self.statement, ddl, &table).await?;
         rewrite::check_apart(&self.statement.catalog, &table, &alteration)?;
         if self.is_unchanged(&table) {
-            needless::skip(self, &table, &mut alteration);
+            needless::skip(self, &table, &mut alteration).await;
         }
         let has_writers = table.partitioning.is_none() && table.materialized.is_none();
         let method = if alteration.is_metadata_only() || !has_writers {

@@ -3,18 +3,25 @@
 //! Constraints and indexes that a block drops stay in force for other sessions until it commits. So a block that has not
 //! written their tables can take them back without reading a row.
 
-use meridian_catalog::{ColumnId, ForeignKeyDesc, IndexDesc, IndexState, Matching, Part, TableDesc};
+use meridian_catalog::{ForeignKeyDesc, IndexDesc, IndexState, Part, TableDesc};
 
 use super::design::compare_alike;
 use super::method::Site;
 use crate::alter::Alteration;
+use crate::null_columns::{self, refers_to_nothing};
 
 /// Takes needless validations and index builds out of a change of `before`, whose rows are the committed ones.
-pub(super) fn skip(site: &Site<'_>, before: &TableDesc, alteration: &mut Alteration) {
+pub(super) async fn skip(site: &Site<'_>, before: &TableDesc, alteration: &mut Alteration) {
     if alteration.rewrites {
         return;
     }
     let stored = site.host.without_scaffold();
+    let ids = alteration.ids();
+    for (name, check) in std::mem::take(&mut alteration.checks) {
+        if !null_columns::meet(site.statement, (&stored, &alteration.table), &ids, &check).await {
+            alteration.checks.push((name, check));
+        }
+    }
     let Alteration { table, keys, new_indexes, .. } = alteration;
     keys.retain(|oid| {
         let key = table.foreign_keys.iter().find(|key| key.oid == *oid);
@@ -32,17 +39,6 @@ pub(super) fn skip(site: &Site<'_>, before: &TableDesc, alteration: &mut Alterat
         table.indexes.iter_mut().filter(|new| new.id == *id).for_each(|new| new.id = old.id);
         false
     });
-}
-
-/// `true` if the key has columns that the block has added, and that are NULL in every row.
-fn refers_to_nothing(stored: &TableDesc, table: &TableDesc, key: &ForeignKeyDesc) -> bool {
-    let is_null = |id: &ColumnId| {
-        stored.columns.iter().all(|c| c.id != *id) && table.columns[table.ordinal(*id)].missing.is_none()
-    };
-    match key.matching {
-        Matching::Simple => key.columns.iter().any(is_null),
-        Matching::Full => key.columns.iter().all(is_null),
-    }
 }
 
 /// `true` if a valid, committed key asks the same of the same rows.

@@ -459,3 +459,58 @@ async fn below_the_gate_a_block_locks() {
     );
     assert!(block_job(&world).await.is_none());
 }
+
+#[tokio::test]
+async fn a_check_of_a_new_null_column_is_evaluated_once() {
+    let (world, mut tool, _) = world().await;
+    run(&mut tool, "begin; alter table t add c int; alter table t add d int check (c < d); commit").await;
+    assert!(block_job(&world).await.is_none());
+    for failing in
+        ["e int check (e is not null)", "e int default 0 check (e > 0)", "e int check (coalesce(e, a) > 1)"]
+    {
+        for block in ["", "begin;"] {
+            let told = run_block(&mut tool, &format!("{block} alter table t add {failing}")).await;
+            assert!(told.contains("23514"), "{block} {failing}: {told}");
+            run(&mut tool, "rollback").await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_is_too_long_for_a_scaffold_waits() {
+    let (_world, mut tool, mut app) = world().await;
+    run(&mut tool, "begin; create index on t (b)").await;
+    let write = "insert into t values (9, 9, repeat('x', 20000))";
+    assert!(run_block(&mut app, write).await.contains("55P03"));
+    run(&mut tool, "rollback").await;
+    run(&mut app, write).await;
+}
+
+#[tokio::test]
+async fn a_backup_has_no_scaffold() {
+    let (world, mut tool, mut app) = world().await;
+    let place = super::backups::Place::new("scaffolds");
+    run(
+        &mut tool,
+        "begin; alter table t add c int default 1; alter table t add unique (c, a), add check (a > 0)",
+    )
+    .await;
+    run(
+        &mut tool,
+        "alter table t add foreign key (p) references p; alter table t alter b type int using b::int",
+    )
+    .await;
+    run(&mut app, WRITES[0]).await;
+    run(&mut app, &format!("backup database defaultdb into {}", place.url())).await;
+    run(&mut app, &format!("restore database defaultdb from {} into copy", place.url())).await;
+    let params = crate::SessionParams { user: "root".into(), database: "copy".into(), ..Default::default() };
+    let mut copy = world.factory.open(params).await.unwrap();
+    assert_eq!(schema(&mut copy).await, schema(&mut app).await);
+    assert_eq!(run(&mut copy, "table t").await, run(&mut app, "table t").await);
+    run(
+        &mut copy,
+        "set lock_timeout = '20ms'; update t set a = -1, b = 'x', p = 9; alter table t add c text",
+    )
+    .await;
+    assert!(run(&mut copy, "select count(c), meridian.check_table('t') from t").await.contains("0 | t"));
+}
