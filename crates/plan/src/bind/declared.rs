@@ -192,7 +192,7 @@ impl Binder<'_> {
         match call.name.as_str() {
             "coalesce" | "greatest" | "least" => self.common_domain(call.args.iter().copied()),
             "lag" | "lead" => self.common_domain(call.args.iter().copied().step_by(2)),
-            "first_value" | "last_value" | "nth_value" => first(),
+            "first_value" | "last_value" | "nth_value" => self.common_domain(call.args.first().copied()),
             "mode" | "percentile_disc" => self.domain_of(&call.within_group.first()?.expr),
             "array_agg" | "array_fill" => first().map(array_over),
             "unnest" => element_of(&first()?),
@@ -210,6 +210,8 @@ impl Binder<'_> {
         let element = |e: &&ast::Expr| {
             self.domain_of(e).and_then(|ty| if ty.base().is_array() { element_of(&ty) } else { Some(ty) })
         };
-        common(operands.iter().map(element)).map(DataType::array)
+        let domain = common(operands.iter().map(element))?;
+        self.draft.domains.kept.borrow_mut().extend(operands.iter().map(|e| address(e)));
+        Some(DataType::array(domain))
     }
 }

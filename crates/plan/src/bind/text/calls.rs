@@ -1,6 +1,6 @@
 //! Calls of functions, aggregates and window functions, and what the grammar spells with key words.
 
-use meridian_datum::{DataType, Result, SqlError, lookup_aggregate};
+use meridian_datum::{DataType, Result, SqlError, lookup_aggregate, lookup_function};
 use sqlparser::ast;
 
 use super::Writer;
@@ -69,9 +69,27 @@ impl<'q> Writer<'_, 'q> {
             let args = self.arguments(&call.args, &function.arg_types[..types.len()])?;
             return Ok(Node::Call { name, args, variadic: false });
         }
+        if let ([arg], [from]) = (call.args.as_slice(), types.as_slice())
+            && let Some(to) = self.cast_by_name(&call.name, from)
+        {
+            let node = self.expr(arg)?;
+            return self.cast(node, from, &to, false);
+        }
         let types = argument_types(&call.name, &types);
         let args = self.arguments(&call.args, &types)?;
         Ok(Node::Call { name: call.name.clone(), args, variadic: call.variadic })
+    }
+
+    /// The type whose name a call has, if the call is a cast of a literal or to a user's type. Stored text has no search
+    /// path by which to find that name, and gives the literal a type.
+    fn cast_by_name(&self, name: &str, from: &DataType) -> Option<DataType> {
+        let of_literal =
+            DataType::from_name(name).filter(|ty| *from == DataType::Unknown && ty.pg_name() == name);
+        let is_function = lookup_function(name, std::slice::from_ref(from)).is_ok()
+            || meridian_catalog::lookup_catalog_function(name, std::slice::from_ref(from)).is_some();
+        let of_user = || self.b.resolver.user_type(&[name.to_owned()]).ok().flatten();
+        of_literal
+            .or_else(|| of_user().filter(|ty| !is_function && !ty.is_composite() && from.fields().is_empty()))
     }
 
     /// `ROW(...)` with the columns that its stars stand for now.

@@ -58,7 +58,13 @@ impl<'q> Writer<'_, 'q> {
         }
     }
 
-    fn cast(&self, node: Node<'q>, from: &DataType, to: &DataType, implicit: bool) -> Result<Node<'q>> {
+    pub(super) fn cast(
+        &self,
+        node: Node<'q>,
+        from: &DataType,
+        to: &DataType,
+        implicit: bool,
+    ) -> Result<Node<'q>> {
         let plain = to.without_modifier();
         if *from == DataType::Unknown {
             let ty = if *to == DataType::Unknown { DataType::Text } else { plain.clone() };
@@ -416,7 +422,8 @@ impl<'q> Writer<'_, 'q> {
         escape: Option<&'q ast::Expr>,
     ) -> Result<Node<'q>> {
         let Some(escape) = escape else { return self.operator(symbol, e, pattern) };
-        let args = self.arguments(&[pattern, escape], &[DataType::Text, DataType::Text])?;
+        let ty = if self.ty(e) == DataType::Bytea { DataType::Bytea } else { DataType::Text };
+        let args = self.arguments(&[pattern, escape], &[ty.clone(), ty])?;
         let pattern = Node::Call { name: "like_escape".to_owned(), args, variadic: false };
         let value = self.coerced(e, &pattern_type(&self.ty(e)))?;
         Ok(binary(symbol, value, pattern))
@@ -480,8 +487,8 @@ impl<'q> Writer<'_, 'q> {
         {
             let array = self.array(a, &to)?;
             // The elements alone do not tell a domain or a modifier.
-            if a.elem.is_empty() || !to.is_domain() && to.type_modifier() < 0 && !self.keeps_own_type(a, &to)
-            {
+            let is_plain = matches!(to, DataType::Array(_)) && !to.is_domain() && to.type_modifier() < 0;
+            if a.elem.is_empty() || is_plain && !self.keeps_own_type(a, &to) {
                 return Ok(array);
             }
             return Ok(Node::Cast { input: Box::new(array), to, implicit: false, by: By::Text });
