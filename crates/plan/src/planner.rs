@@ -200,7 +200,7 @@ fn plan_explainable(
     match syntax {
         Syntax::Ast(statement) => plan_ast(ctx, parsed, statement),
         Syntax::Ddl(statement) => {
-            // Schema changes know no scaffolds. But the query of CREATE TABLE AS may write, and must maintain them.
+            // Schema changes know no scaffolds. The query of CREATE TABLE AS is planned like any other.
             let has_query = matches!(statement, DdlStatement::CreateTable(t) if matches!(t.body, TableBody::Query { .. }));
             let plain = ctx.snapshot.without_scaffolds().filter(|_| !has_query);
             let ctx = &PlanContext { snapshot: plain.as_deref().unwrap_or(ctx.snapshot), ..ctx.clone() };

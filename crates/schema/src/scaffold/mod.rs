@@ -212,9 +212,10 @@ fn numbered(table: &TableDesc, (next_column, next_index): (u32, u32)) -> TableRe
     Arc::new(TableDesc { next_column, next_index, ..table.clone() })
 }
 
-/// The table without the ids that each attempt allocates anew.
+/// The table without the ids that each attempt allocates anew, and without the time of its last scaffold.
 fn shape(table: &TableDesc) -> TableDesc {
     let mut table = TableDesc { storage: table.id, notes: Default::default(), ..table.clone() };
+    table.valid_from = meridian_types::Timestamp::ZERO;
     for index in std::iter::once(&mut table.primary).chain(&mut table.indexes) {
         (index.oid, index.constraint_oid) = (0, index.constraint_oid.map(|_| 0));
     }

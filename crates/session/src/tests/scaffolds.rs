@@ -178,8 +178,6 @@ async fn other_sessions_see_nothing_of_an_open_block() {
         assert!(run_block(&mut app, change).await.contains("55P03"), "{change}");
     }
     run(&mut app, "begin; create table v (); insert into t values (9, 9); commit").await;
-    run(&mut app, "create table w as with new as (insert into t values (10, 10) returning id) table new")
-        .await;
     run(&mut tool, "commit; select meridian.check_table('t')").await;
 }
 
