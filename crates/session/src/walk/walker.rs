@@ -62,7 +62,7 @@ struct Stretch {
 /// The outcome of an attempt at a batch.
 enum Attempt {
     /// The batch has committed this checkpoint. The last batch finds neither keys ahead nor notes.
-    Committed { checkpoint: Checkpoint, is_last: bool },
+    Committed { checkpoint: Checkpoint, is_last: bool, worked: Duration },
     /// The stored checkpoint is further than expected: a commit with an unknown outcome has succeeded.
     Outdated(Checkpoint),
     /// The statement or its commit has failed. `key` names the row of a batch of one.
@@ -143,8 +143,8 @@ impl Walker {
             self.session.roll_back().await;
             let next = match attempt? {
                 Attempt::Committed { is_last: true, .. } => return Ok(Directive::Go),
-                Attempt::Committed { checkpoint, .. } => {
-                    self.size.succeed(begun.elapsed());
+                Attempt::Committed { checkpoint, worked, .. } => {
+                    self.size.succeed(worked, begun.elapsed());
                     checkpoint
                 }
                 Attempt::Outdated(stored) => stored,
@@ -282,6 +282,7 @@ impl Walker {
         }
         let (spans, mut checkpoint) = self.advance(&*txn, stored, stretch).await?;
         let is_last = spans.is_empty() && expected.ahead.is_empty();
+        let begun = Instant::now();
         if !is_last {
             let is_single = self.size.rows() == 1;
             let wait = if is_single { LockWait::Wait } else { LockWait::NoWait };
@@ -296,8 +297,9 @@ impl Walker {
             checkpoint.rows_changed += sink.rows;
             txn.write(vec![checkpoint.write(self.id)]).await.map_err(sql_error)?;
         }
+        let worked = begun.elapsed();
         self.session.commit().await?;
-        Ok(Attempt::Committed { checkpoint, is_last })
+        Ok(Attempt::Committed { checkpoint, is_last, worked })
     }
 
     /// Writes the checkpoint as it is after the batch, and returns it with the batch's keys. This comes before the
