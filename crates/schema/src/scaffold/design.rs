@@ -53,7 +53,7 @@ pub(super) fn stages(
         return Err(Obstacle::KeyOnRewritten);
     }
     // A successor is a function of its row alone.
-    if moves && actions.iter().any(|a| a.is_of_session() || matches!(a, AlterAction::LookAtRows { .. })) {
+    if moves && actions.iter().any(AlterAction::is_of_session) {
         return Err(Obstacle::OfSession);
     }
     let after = &alteration.table;
@@ -67,7 +67,8 @@ pub(super) fn stages(
         if writers_wait(before, actions) || replace::needs_formats(site.services, alteration.conversions()) {
             return Err(Obstacle::OfSession);
         }
-        let successor = alteration.successor(site.services);
+        let mut successor = alteration.successor(site.services);
+        add_conditions(&mut successor.table, actions);
         design.add_successor(before, successor.clone())?;
         let subject = Transition { before: before.clone(), after: after.clone() }.replaced(successor);
         vec![design.stage(Vec::new(), subject, None)]
@@ -76,6 +77,16 @@ pub(super) fn stages(
     };
     stages.iter().try_for_each(|stage| check_committed(site, &stage.host))?;
     Ok(stages)
+}
+
+/// Adds as checks the conditions that a change asks of all rows and does not keep, such as a partition's bound.
+fn add_conditions(table: &mut TableDesc, actions: &[AlterAction]) {
+    for action in actions {
+        if let AlterAction::LookAtRows { name, text, .. } = action {
+            let oid = u32::MAX - table.checks.len() as u32;
+            table.checks.push(CheckDesc { oid, name: name.clone(), expr: text.clone(), validated: true });
+        }
+    }
 }
 
 /// A stored descriptor while a scaffold is added to it.
@@ -118,17 +129,7 @@ impl Design {
             (column.nullable, column.refuses_null) = (true, true);
             self.refuse_null(after, id);
         }
-        for action in actions {
-            if let AlterAction::LookAtRows { name, text, .. } = action {
-                let oid = u32::MAX - subject.checks.len() as u32;
-                subject.checks.push(CheckDesc {
-                    oid,
-                    name: name.clone(),
-                    expr: text.clone(),
-                    validated: true,
-                });
-            }
-        }
+        add_conditions(&mut subject, actions);
         // The job validates and fills what `proven` lacks.
         let mut proven = subject.clone();
         for check in

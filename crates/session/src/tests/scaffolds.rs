@@ -512,3 +512,20 @@ async fn a_backup_has_no_scaffold() {
     .await;
     assert!(run(&mut copy, "select count(c), meridian.check_table('t') from t").await.contains("0 | t"));
 }
+
+#[tokio::test]
+async fn a_table_is_attached_online() {
+    for key in ["primary key", "not null"] {
+        let (_world, mut tool, mut app) = world().await;
+        run(&mut tool, "create table r (id int primary key) partition by range (id)").await;
+        run(&mut tool, &format!("create table n (id int {key}); insert into n values (1)")).await;
+        run(&mut tool, "set schema_change_locking = refuse").await;
+        let attach = "begin; alter table r attach partition n for values from";
+        assert!(run_block(&mut tool, &format!("{attach} (5) to (9)")).await.contains("23514"), "{key}");
+        run(&mut tool, &format!("rollback; {attach} (0) to (9)")).await;
+        run(&mut app, "insert into n values (2)").await;
+        assert!(run_block(&mut app, "insert into n values (9)").await.contains("55P03"), "{key}");
+        run(&mut tool, "commit").await;
+        assert!(run(&mut app, "select sum(id), meridian.check_table('r') from r").await.contains("3 | t"));
+    }
+}
