@@ -120,6 +120,14 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
         write_notice(&mut self.buffer, severity.name(), notice);
     }
 
+    /// The notice overtakes the buffer, so that a retry can still take back the answers in it.
+    async fn progress(&mut self, notice: &SqlError) {
+        let mut message = BytesMut::new();
+        write_notice(&mut message, Severity::Notice.name(), notice);
+        let recoded = self.page.map(|page| crate::recode::outgoing(page, &message));
+        let _gone = send(&mut self.writer, recoded.as_ref().unwrap_or(&message)).await;
+    }
+
     fn parameter_status(&mut self, name: &str, value: &str) {
         if name == "client_encoding" {
             self.page = Encoding::named(value).and_then(Encoding::page);

@@ -240,7 +240,7 @@ pub enum Flow {
 #[error("the client closed the connection")]
 pub struct SinkClosed;
 
-/// Receives results. All methods except `flush` work on a buffer of protocol messages and do not wait.
+/// Receives results. All methods except `flush` and `progress` work on a buffer of protocol messages and do not wait.
 #[async_trait]
 pub trait ResultSink: Send {
     /// RowDescription. Called in simple queries only; in the extended protocol the client asks with Describe.
@@ -272,6 +272,13 @@ pub trait ResultSink: Send {
 
     /// NoticeResponse with the fields of an error.
     fn notice(&mut self, severity: Severity, notice: &SqlError);
+
+    /// Sends a NOTICE about running work at once. It is no part of the statement's answer, so a retry need not repeat
+    /// it. The work goes on if the client has left.
+    async fn progress(&mut self, notice: &SqlError) {
+        self.notice(Severity::Notice, notice);
+        let _gone = self.flush().await;
+    }
 
     /// ParameterStatus.
     fn parameter_status(&mut self, name: &str, value: &str);

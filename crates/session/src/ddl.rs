@@ -302,6 +302,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<DdlOutcome, SqlError> {
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
+        let sends_notices = self.settings.lock().effective().sends_notices;
         let (claimants, mut claiming) = tokio::sync::mpsc::unbounded_channel();
         let (statement_text, planned_on) = (plan.text(), Some(plan.catalog_version()));
         let (notices, claimants) = (Some(notices), Some(claimants));
@@ -313,12 +314,7 @@ impl Session {
                 biased;
                 outcome = &mut change => return outcome,
                 Some(txn) = claiming.recv() => self.info.lock().txn = Some(txn),
-                Some(text) = progress.recv() => {
-                    let notice = SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text);
-                    self.notice(sink, Severity::Notice, &notice);
-                    // The change continues if the client has disconnected.
-                    let _ = sink.flush().await;
-                }
+                Some(text) = progress.recv() => send_progress(text, sends_notices, sink).await,
             }
         }
     }
@@ -362,6 +358,7 @@ impl Session {
         let committed = t.lease.as_ref().expect("the catalog is leased").committed().clone();
         let is_last = !t.is_explicit && !t.has_more && !t.calls.is_nested();
         let (notices, mut progress) = tokio::sync::mpsc::unbounded_channel();
+        let sends_notices = self.settings.lock().effective().sends_notices;
         let (statement_text, notices) = (plan.text(), Some(notices));
         let services = DdlServices { statement_text, is_last, notices, ..t.share_with(services) };
         let mut change = services.run_in_transaction(ddl, &statement, &committed);
@@ -376,19 +373,13 @@ impl Session {
             });
             match self.serve(next).await {
                 Ok(outcome) => break outcome,
-                Err(text) => {
-                    self.notice(
-                        sink,
-                        Severity::Notice,
-                        &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text),
-                    );
-                    // The change notices by itself that the client has left.
-                    let _ = sink.flush().await;
-                }
+                Err(text) => send_progress(text, sends_notices, sink).await,
             }
         };
-        let mut outcome = outcome?;
-        outcome.notices.extend(std::iter::from_fn(|| progress.try_recv().ok()));
+        while let Ok(text) = progress.try_recv() {
+            send_progress(text, sends_notices, sink).await;
+        }
+        let outcome = outcome?;
         if let Some(guarded) = guarded {
             statement.wait(guarded.lock_tables_read()).await?;
         }
@@ -460,6 +451,12 @@ impl Session {
                 tracing::warn!(%error, "a new or truncated table was not split");
             }
         }
+    }
+}
+
+async fn send_progress(text: String, is_wanted: bool, sink: &mut dyn ResultSink) {
+    if is_wanted {
+        sink.progress(&SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text)).await;
     }
 }
 

@@ -316,6 +316,13 @@ impl ResultSink for Answer<'_> {
         }
     }
 
+    async fn progress(&mut self, notice: &SqlError) {
+        // Within a query it would arrive after the work, as a part of the answer.
+        if let Some(inner) = &mut self.inner {
+            inner.progress(notice).await;
+        }
+    }
+
     fn parameter_status(&mut self, name: &str, value: &str) {
         if let Some(inner) = &mut self.inner {
             inner.parameter_status(name, value);

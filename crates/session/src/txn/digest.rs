@@ -94,6 +94,14 @@ impl ResultSink for Digesting<'_> {
         self.inner.notice(severity, notice);
     }
 
+    async fn progress(&mut self, notice: &SqlError) {
+        if !self.discards {
+            self.fold();
+            self.inner.progress(notice).await;
+            self.from = self.inner.position();
+        }
+    }
+
     fn parameter_status(&mut self, name: &str, value: &str) {
         self.inner.parameter_status(name, value);
     }
@@ -182,6 +190,18 @@ mod tests {
         }
         assert_eq!(replay.finish(&Ok(())), digest(usize::MAX).await);
         assert_eq!((sink.out, sink.flushed), (before, 0));
+    }
+
+    #[tokio::test]
+    async fn progress_is_no_part_of_an_answer() {
+        let mut sink = TextSink::default();
+        let mut digesting = Digesting::recording(&mut sink);
+        for n in 0..5 {
+            digesting.complete(CommandTag::Select(n));
+            digesting.progress(&SqlError::internal("half done")).await;
+        }
+        assert_eq!(digesting.finish(&Ok(())), digest(usize::MAX).await);
+        assert_eq!(sink.out.matches("half done").count(), 5);
     }
 
     #[tokio::test]
