@@ -14,6 +14,7 @@ impl DdlOutcome {
     pub(crate) fn absorb(&mut self, step: DdlOutcome, catalog: &mut Arc<CatalogSnapshot>) {
         self.notices.extend(step.notices);
         self.split_points.extend(step.split_points);
+        self.guarded.extend(step.guarded);
         self.made = step.made.or(self.made.take());
         if let Some(next) = step.after {
             *catalog = next.clone();
@@ -48,6 +49,7 @@ impl DdlServices {
                 return Err(SqlError::unsupported("a temporary object in CREATE SCHEMA"));
             }
             outcome.notices.extend(planned.notices.iter().map(|notice| notice.message.clone()));
+            outcome.guarded.extend(ddl.guarded_tables(&catalog));
             let step =
                 self.statement(statement.txn.clone(), catalog.clone(), &planned).deferring_to(statement);
             outcome.absorb(self.run_in_transaction(ddl, &step, committed).await?, &mut catalog);

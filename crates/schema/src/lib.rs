@@ -165,6 +165,8 @@ pub struct DdlOutcome {
     pub made: Option<Box<TableDesc>>,
     /// The split points of truncated tables, as keys of their new storages. Shards are split there after the commit.
     pub split_points: Vec<meridian_types::Key>,
+    /// The tables that the statements inside CREATE SCHEMA guard. They are planned only when they run.
+    pub guarded: BTreeSet<TableId>,
 }
 
 /// New storage whose shards are split after the commit.

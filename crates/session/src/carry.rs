@@ -18,7 +18,7 @@ use meridian_catalog::{
     CatalogCache, CatalogGuard, CatalogSnapshot, CommitPermit, Draft, IndexDesc, ObjectId, TableDesc, TableId,
 };
 use meridian_datum::{Datum, SqlError};
-use meridian_exec::{Carry, outdated_plan, sql_error};
+use meridian_exec::{Carry, Statement, outdated_plan, sql_error};
 use meridian_keys as keys;
 use meridian_kv_api::{Batching, KvTxn, Reads};
 use meridian_plan::{PlannedStatement, StatementPlan};
@@ -26,6 +26,7 @@ use meridian_types::{Duration, Gate, Timestamp};
 
 use crate::api::{Flow, ResultSink, RowDescription};
 use crate::cache::CachedPlan;
+use crate::catalog_access::Lease;
 use crate::execute::write_placeholder;
 use crate::planted::{Bug, has};
 use crate::portal::Portal;
@@ -50,6 +51,8 @@ pub(crate) struct Redo {
     call: Call,
     /// The sequence values that earlier statements have drawn.
     drawn: usize,
+    /// The rows that earlier statements have locked without writing them.
+    held: usize,
 }
 
 impl Redo {
@@ -67,8 +70,29 @@ impl Redo {
             return None;
         }
         t.carry.wants_mark = true;
+        let held = if plan.planned.locks_rows { t.deferred.footprint(|f| f.held().len()) } else { 0 };
         let call = Call { plan: plan.clone(), params: params.to_vec(), rows: rows.clone(), describes };
-        Some(Redo { call, drawn: session.begin_restartable() })
+        Some(Redo { call, held, drawn: session.begin_restartable() })
+    }
+
+    /// `true` if the statement has locked rows of a table that is being rewritten.
+    pub(crate) fn holds_moving_rows(&self, session: &Session) -> bool {
+        let planned = &self.call.plan.planned;
+        let is_moving = |lease: &Lease| {
+            let mut tables = planned.uses.iter().filter_map(|id| lease.committed().table(TableId(id.0)));
+            tables.any(|table| table.successor.is_some())
+        };
+        planned.locks_rows
+            && session
+                .transaction
+                .as_ref()
+                .is_some_and(|t| t.carry.is_on && t.lease.as_ref().is_some_and(is_moving))
+    }
+
+    /// Locks those rows in the new storage too, so that they stay locked when it becomes the table.
+    pub(crate) async fn lock_successors(&self, session: &mut Session) -> Result<(), SqlError> {
+        let statement = own_statement(session)?;
+        statement.lock_held_successors(&self.call.plan.planned.uses, self.held).await
     }
 }
 
@@ -76,7 +100,8 @@ impl Redo {
 pub(crate) fn end_statement(session: &mut Session) -> bool {
     let Some(t) = &mut session.transaction else { return true };
     t.carry.wants_mark = false;
-    if !t.carry.is_on || t.kv.is_none() {
+    // A command such as ROLLBACK TO has read nothing, however old its catalog is.
+    if !t.carry.is_running || t.kv.is_none() {
         t.carry.mark = None;
         return true;
     }
@@ -141,11 +166,12 @@ pub(crate) fn after_activation<'a>(
         let t = session.transaction.as_mut()?;
         let (mark, late_before) = (t.carry.mark.take(), t.carry.late_on);
         if error.is_some_and(is_transient) {
-            t.carry.is_running = true;
+            // Only a rollback or a retry can follow, which undoes the statement.
+            t.carry.is_running = false;
             return None;
         }
         let newest = find_lateness(session).await?;
-        let (mark, Redo { mut call, drawn }) = mark.zip(redo)?;
+        let (mark, Redo { mut call, drawn, .. }) = mark.zip(redo)?;
         let t = session.transaction.as_mut()?;
         let was_late = late_before.is_some() && late_before == t.carry.late_on;
         let is_worth_it = t.carry.refused != newest.snapshot().version() && can_carry(t, &newest, was_late);
@@ -204,7 +230,8 @@ async fn follow(session: &mut Session, newest: CatalogGuard) {
     }
     t.carry.refused = newest.snapshot().version();
     let fits = t.snapshot_timestamp().is_none_or(|at| newest.valid_from() <= at);
-    if !can_carry(t, &newest, is_late(t)) || finish_cursors(session).await.is_err() {
+    let may_move = fits || kv.reads() != Reads::Snapshot;
+    if !may_move || !can_carry(t, &newest, is_late(t)) || finish_cursors(session).await.is_err() {
         return;
     }
     if (fits || kv.refresh().await.unwrap_or(false))
@@ -219,8 +246,10 @@ async fn finish_cursors(session: &mut Session) -> Result<(), SqlError> {
     if !session.portals.any(Portal::has_pending_reads) {
         return Ok(());
     }
+    let was_running = session.transaction.as_ref().is_some_and(|t| t.carry.is_running);
     session.materialize_cursors().await?;
     let t = session.transaction.as_mut().expect("the transaction is open");
+    t.carry.is_running = was_running;
     let (Some(kv), Some(lease)) = (&t.kv, &t.lease) else { return Ok(()) };
     // At READ COMMITTED a cursor with rows to read has made the last statement's snapshot.
     let at = kv.read_timestamp().or_else(|| {
@@ -266,7 +295,11 @@ fn keeps_state(t: &Txn, kv: &dyn KvTxn, old: &TableDesc, new: &TableDesc) -> boo
         reads == Reads::Locked || (reads == Reads::Proved && (index.unique || kv.may_have_read(&entries)))
     };
     let has_moved = old.storage != new.storage;
-    let is_locked = || t.deferred.footprint(|footprint| footprint.locked().contains(&old.id.into()));
+    let is_locked = || {
+        t.deferred.footprint(|footprint| {
+            footprint.has_unlisted_locks && footprint.locked().contains(&old.id.into())
+        })
+    };
     let has_other_columns =
         || !old.columns.iter().map(|c| (c.id, &c.ty)).eq(new.columns.iter().map(|c| (c.id, &c.ty)));
     let loses_snapshot = reads != Reads::Statement && (has_moved || old.notes.barriers != new.notes.barriers);
@@ -292,10 +325,8 @@ async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlErr
 
     let (savepoint, deferred, was_running) = (kv.savepoint(), t.deferred.mark(), t.carry.is_running);
     t.move_to(newest);
-    let planned = Arc::new(PlannedStatement { is_read_only: true, ..write_placeholder() });
-    let carried = match session.statement(&planned, Vec::new()) {
+    let carried = match own_statement(session) {
         Ok(statement) => {
-            kv.set_batching(Batching::default());
             let (statement, old_at) = (&statement, origin.guard.limit());
             let carry =
                 Carry { statement, old: &old, old_at, used: &used, rewrites: &rewrites, awaited: &awaited };
@@ -329,6 +360,14 @@ async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlErr
     // The carry has read rows too, and may have waited for locks until the next activation.
     end_work(session).await;
     Ok(())
+}
+
+/// A context for reads and writes that belong to no statement of the client. Its locks are never late.
+fn own_statement(session: &mut Session) -> Result<Statement, SqlError> {
+    let planned = Arc::new(PlannedStatement { is_read_only: true, ..write_placeholder() });
+    let statement = session.statement(&planned, Vec::new())?;
+    statement.txn.set_batching(Batching::default());
+    Ok(statement)
 }
 
 impl Txn {

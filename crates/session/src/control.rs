@@ -159,6 +159,10 @@ impl Session {
                 if *analyze {
                     Box::pin(self.analyze_tables(tables, columns)).await?;
                 }
+                if matches!(*command, "REINDEX" | "CLUSTER") && !tables.is_empty() {
+                    Box::pin(crate::ddl::guard_tables(self, tables.iter().map(|table| table.id).collect()))
+                        .await?;
+                }
                 command
             }
             SessionStatement::Listen(change) => {

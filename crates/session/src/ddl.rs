@@ -383,6 +383,9 @@ impl Session {
         if let Some(guarded) = guarded {
             statement.wait(guarded.lock_tables_read()).await?;
         }
+        if !outcome.guarded.is_empty() {
+            Box::pin(guard_tables(self, outcome.guarded.clone())).await?;
+        }
         // It may have waited for rows.
         services.check_client_since(begun)?;
         if let (true, Some(temporary)) = (ddl.is_temporary(), &mut self.temporary) {
@@ -454,9 +457,23 @@ impl Session {
     }
 }
 
+<<<<<<< HEAD
 async fn send_progress(text: String, is_wanted: bool, sink: &mut dyn ResultSink) {
     if is_wanted {
         sink.progress(&SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text)).await;
+=======
+/// Guards tables of an open block that a statement's plan does not name as those of a schema change.
+pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId>) -> Result<(), SqlError> {
+    if session.transaction.as_ref().is_none_or(|t| !t.is_block() || t.modes.read_only) {
+        return Ok(());
+    }
+    let statement = session.statement(&Arc::new(crate::execute::write_placeholder()), Vec::new())?;
+    let t = session.transaction.as_mut().expect("a transaction is open");
+    t.guard(tables, (&session.shared.kv, &session.locks));
+    match t.guards.current() {
+        Some(guarded) => statement.wait(guarded.lock_tables_read()).await,
+        None => Ok(()),
+>>>>>>> f8d750f4 (Keep the locks of locking reads through a rewrite, and show what a change waits for)
     }
 }
 

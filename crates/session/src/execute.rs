@@ -23,6 +23,7 @@ use crate::routines::is_routine;
 use crate::session::{CopyState, Session};
 use crate::settings::staleness::Staleness;
 use crate::transaction::read_only_violation;
+use crate::txn::held::Holding;
 
 /// The tag of a statement that sent `rows` and wrote `affected` rows.
 pub(crate) fn command_tag(tag: &Tag, rows: u64, affected: u64) -> CommandTag {
@@ -141,6 +142,12 @@ impl Session {
         };
         if is_outermost {
             outcome = self.end_late_locks(outcome, sink).await;
+            if let Some(redo) = redo.as_ref().filter(|redo| outcome.is_ok() && redo.holds_moving_rows(self))
+                && let Err(error) = Box::pin(redo.lock_successors(self)).await
+            {
+                self.withdraw_tag(sink);
+                outcome = Err(error);
+            }
             if !carry::end_statement(self)
                 && let Some(again) =
                     carry::after_activation(self, redo, (outcome.as_ref().err(), start), sink).await
@@ -380,12 +387,14 @@ impl Session {
         if t.calls.command.is_none() && !t.kv_read_only {
             t.begin_carried_statement();
         }
-        if planned.locks_rows {
+        let mut txn = t.kv.clone().expect("the store's transaction has begun");
+        if planned.locks_rows && t.carry.is_on {
             t.deferred.footprint(|footprint| footprint.note_locked(&planned.uses));
+            txn = Arc::new(Holding { kv: txn, deferred: t.deferred.clone() });
         }
         t.lease.as_mut().expect("the catalog is leased").note_used(&planned.uses);
         let environment = Environment {
-            txn: t.kv.clone().expect("the store's transaction has begun"),
+            txn,
             kv: self.shared.kv.clone(),
             cluster: self.shared.cluster.clone(),
             catalog,

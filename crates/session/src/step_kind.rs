@@ -63,6 +63,7 @@ impl Kind {
             | SessionStatement::Listen(_)
             | SessionStatement::Notify { .. }
             | SessionStatement::LargeObjects { .. }
+            | SessionStatement::Maintenance { command: "REINDEX" | "CLUSTER", .. }
             | SessionStatement::LockTable { .. } => Kind::Step,
             SessionStatement::Empty
             | SessionStatement::Subscription(_)

@@ -80,6 +80,11 @@ impl Claims {
         Claims(objects.iter().map(|id| Claim::Needs(id.0)).collect())
     }
 
+    /// `true` for the key that a claim locks.
+    pub fn is_key(key: &Key) -> bool {
+        (Claim::Changes(0).key()..=Claim::Loads(u32::MAX).key()).contains(key)
+    }
+
     /// `true` if the changes can conflict with no other.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -3,13 +3,16 @@
 use meridian_catalog::{CatalogStore, ObjectId, TableId};
 use meridian_datum::{Datum, Result};
 use meridian_kv_api::Locking;
-use meridian_types::{Gate, Span};
+use meridian_types::{Gate, Key, Span};
 use smallvec::SmallVec;
 
 use crate::context::Statement;
 use crate::dml::WRITE_ROWS;
 use crate::kv_error::sql_error;
 use crate::table::{TableWriter, outdated_plan};
+
+/// The most rows of locking reads that are listed.
+const HELD_MAX: usize = 4096;
 
 /// The objects that a transaction has touched. A rollback to a savepoint takes nothing out.
 #[derive(Debug, Default)]
@@ -22,6 +25,10 @@ pub struct Footprint {
     pinned: usize,
     /// The objects of statements that lock rows without writing them.
     locked: Vec<ObjectId>,
+    /// The keys that those statements have locked exclusively.
+    held: Vec<Key>,
+    /// Those statements hold locks that `held` lacks.
+    pub has_unlisted_locks: bool,
 }
 
 impl Footprint {
@@ -41,7 +48,19 @@ impl Footprint {
         }
     }
 
-    /// Notes the objects of a locking read, or of LOCK TABLE.
+    /// Lists keys that a locking read has locked exclusively.
+    pub fn note_held(&mut self, mut keys: impl Iterator<Item = Key>) {
+        let room = HELD_MAX - self.held.len();
+        self.held.extend(keys.by_ref().take(room));
+        self.has_unlisted_locks |= keys.next().is_some();
+    }
+
+    /// The listed keys, in the order of their locks.
+    pub fn held(&self) -> &[Key] {
+        &self.held
+    }
+
+    /// Notes the objects of a locking read.
     pub fn note_locked(&mut self, objects: &[ObjectId]) {
         for id in objects {
             if !self.locked.contains(id) {

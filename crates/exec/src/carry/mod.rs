@@ -66,6 +66,7 @@ impl Carry<'_> {
                 if !is_changed && !misses && !watch.has_link(|link| has_lost_locks || self.is_new(link)) {
                     continue;
                 }
+                rows::keep_locks(self, old, new).await?;
                 let changes = rows::changes(self, old, new).await?;
                 if changes.is_empty() {
                     continue;

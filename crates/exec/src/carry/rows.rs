@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_catalog::{CatalogSnapshot, ColumnDesc, TableDesc};
+use futures::future::BoxFuture;
+use meridian_catalog::{CatalogSnapshot, ColumnDesc, ObjectId, TableDesc, TableId};
 use meridian_datum::{Datum, Result};
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions};
 use meridian_plan::same_value;
@@ -13,7 +14,7 @@ use super::{Carry, row_span};
 use crate::context::{Environment, Statement};
 use crate::dml::{TableRow, WRITE_ROWS};
 use crate::large::{in_row, load_row};
-use crate::table::{IndexReader, IndexWriter, Occasion, all_entries, outdated_plan};
+use crate::table::{IndexReader, IndexWriter, Occasion, TableWriter, all_entries, outdated_plan};
 
 /// The net change at one primary key, in the columns of the new descriptor.
 pub(crate) struct RowChange {
@@ -27,6 +28,11 @@ pub(crate) struct RowChange {
 pub(super) fn snapshot(stmt: &Statement, at: Option<Timestamp>) -> Arc<dyn KvTxn> {
     let bound = at.map_or(ReadBound::Strong, ReadBound::At);
     stmt.kv.begin_read_only(ReadOnlyOptions { bound, single_operation: false }).into()
+}
+
+/// A statement that reads a [`snapshot`].
+fn on_snapshot(stmt: &Statement, at: Option<Timestamp>) -> Statement {
+    stmt.nested(stmt.planned.clone(), Environment { txn: snapshot(stmt, at), ..stmt.within(Vec::new()) }, 0)
 }
 
 /// Decodes whole rows, with their large values.
@@ -73,8 +79,7 @@ pub(super) async fn changes(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc)
     // Interleaved tables share the span.
     writes.retain(|write| rows.reader.is_row(write.key.as_bytes()).unwrap_or(true));
 
-    let txn = snapshot(stmt, rewrite.map(|_| carry.old_at));
-    let committed = stmt.nested(stmt.planned.clone(), Environment { txn, ..stmt.within(Vec::new()) }, 0);
+    let committed = on_snapshot(stmt, rewrite.map(|_| carry.old_at));
     let is_added = |column: &ColumnDesc| old.columns.iter().all(|known| known.id != column.id);
     let mut changes = Vec::with_capacity(writes.len());
     for writes in writes.chunks(WRITE_ROWS) {
@@ -149,6 +154,7 @@ pub(super) async fn lock_moved(stmt: &Statement, table: &TableDesc, changes: &[R
     for before in before.chunks(WRITE_ROWS) {
         let keys = before.iter().map(|row| primary.key(row)).collect::<Result<Vec<Key>>>()?;
         let stored = stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
+        stmt.deferred.footprint(|footprint| footprint.note_held(keys.iter().cloned()));
         for ((expected, key), stored) in before.iter().zip(&keys).zip(&stored) {
             let found = rows.read(stmt, key, stored.as_ref()).await?;
             if !found.is_some_and(|found| found.iter().zip(expected.iter()).all(|(a, b)| same_value(a, b))) {
@@ -157,4 +163,69 @@ pub(super) async fn lock_moved(stmt: &Statement, table: &TableDesc, changes: &[R
         }
     }
     Ok(())
+}
+
+/// The committed rows that locking reads hold and that the transaction has not written, from the lock `first` on.
+async fn held_rows(
+    stmt: &Statement,
+    (catalog, table): (&CatalogSnapshot, &TableDesc),
+    first: usize,
+    at: Option<Timestamp>,
+) -> Result<Vec<TableRow>> {
+    let (span, rows) = (row_span(catalog, table)?, Rows::of(catalog, table)?);
+    let mut keys = stmt.deferred.footprint(|footprint| footprint.held()[first..].to_vec());
+    keys.retain(|key| {
+        span.contains(key.as_bytes())
+            && rows.reader.is_row(key.as_bytes()).unwrap_or(true)
+            && stmt.txn.buffered(&meridian_types::Span::point(key)).is_none_or(|writes| writes.is_empty())
+    });
+    let (committed, mut held) = (on_snapshot(stmt, at), Vec::with_capacity(keys.len()));
+    for keys in keys.chunks(WRITE_ROWS) {
+        let stored = stmt.wait(committed.txn.multi_get(keys.to_vec(), Locking::PLAIN)).await?;
+        for (key, stored) in keys.iter().zip(&stored) {
+            held.extend(rows.read(&committed, key, stored.as_ref()).await?);
+        }
+    }
+    Ok(held)
+}
+
+/// Makes the locks of locking reads follow their rows: to the table's new storage, or to its successor.
+pub(super) async fn keep_locks(carry: &Carry<'_>, old: &TableDesc, new: &TableDesc) -> Result<()> {
+    let stmt = carry.statement;
+    if !stmt.deferred.footprint(|footprint| footprint.locked().contains(&old.id.into())) {
+        return Ok(());
+    }
+    if let Some((_, catalog)) = carry.rewrites.iter().find(|(id, _)| *id == old.id) {
+        let table =
+            catalog.table(old.id).filter(|table| table.storage == old.storage).ok_or_else(outdated_plan)?;
+        let held = held_rows(stmt, (&**catalog, &**table), 0, Some(carry.old_at)).await?;
+        let changes = held.into_iter().map(|row| RowChange { before: Some(row), after: None }).collect();
+        lock_moved(stmt, new, &convert(catalog, table, new, changes)?).await?;
+    }
+    stmt.lock_held_successors(&[new.id.into()], 0).await
+}
+
+impl Statement {
+    /// Locks the successors of the rows that locking reads hold in these tables, from the lock `first` on.
+    ///
+    /// # Errors
+    /// The store's.
+    pub fn lock_held_successors<'a>(
+        &'a self,
+        tables: &'a [ObjectId],
+        first: usize,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            for id in tables {
+                let Some(table) = self.catalog.table(TableId(id.0)).filter(|table| table.successor.is_some())
+                else {
+                    continue;
+                };
+                let held = held_rows(self, (&*self.catalog, &**table), first, None).await?;
+                let writer = TableWriter::ignoring_lock(&self.catalog, table)?;
+                self.lock_successors(&writer, held.iter().map(Vec::as_slice).collect()).await?;
+            }
+            Ok(())
+        })
+    }
 }

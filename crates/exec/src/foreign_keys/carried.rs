@@ -1,6 +1,6 @@
 //! Foreign keys of the rows that an open transaction carries over a schema change.
 
-use meridian_catalog::KeyAction;
+use meridian_catalog::{KeyAction, ObjectId};
 use meridian_datum::{Datum, Result};
 
 use super::follow::{Cause, broken_by, violation};
@@ -54,6 +54,13 @@ impl Watch {
 }
 
 async fn check_keys(stmt: &Statement, link: &Link, cause: Cause, mut keys: Vec<Vec<Datum>>) -> Result<()> {
+    if keys.is_empty() {
+        return Ok(());
+    }
+    // No plan of the transaction may have named the parent, whose rows it locks now.
+    let parents = stmt.catalog.partition_tree(link.key().parent).into_iter().map(|table| table.id);
+    let parents: Vec<ObjectId> = parents.chain([link.key().parent]).map(ObjectId::from).collect();
+    stmt.deferred.note_used(&parents);
     keys.sort_unstable();
     keys.dedup();
     let (key, broken) = (link.key(), broken_by(stmt, link, cause, keys).await?);

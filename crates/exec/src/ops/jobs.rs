@@ -2,7 +2,7 @@
 
 use meridian_catalog::{Job, JobState, JobWork, SchemaChange};
 use meridian_datum::{Datum, Result};
-use meridian_kv_api::{ReadBound, ReadOnlyOptions};
+use meridian_kv_api::{ReadBound, ReadOnlyOptions, SessionStatus};
 use meridian_types::{Duration, Timestamp};
 
 use super::cluster::{int, text, timestamptz};
@@ -46,6 +46,9 @@ pub(super) async fn job_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
 /// The rows of `meridian.schema_changes`: the history of changes, and the jobs that change schemas.
 pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
     let now = stmt.kv.now().map_err(sql_error)?.latest();
+    let waiting = super::sessions::waiting_changes(stmt).await?;
+    let is_of =
+        |job: &Job, session: &SessionStatus| job.state == JobState::Running && job.session.pid == session.pid;
     let row = |job: &Job| {
         let mut row = vec![
             int(job.id.get()),
@@ -58,7 +61,8 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
             opt_time(job.finished),
         ];
         row.extend(tail(job, now));
-        row.extend([text(&job.session.database), text(&job.session.user)]);
+        let waits_for = waiting.iter().find(|(session, _)| is_of(job, session)).map(|(_, pids)| pids.clone());
+        row.extend([text(&job.session.database), text(&job.session.user), waits_for.unwrap_or(Datum::Null)]);
         row
     };
     let jobs = jobs(stmt).await?;
@@ -74,7 +78,20 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
     let history = SchemaChange::all(&*txn, now).await.map_err(|e| e.into_sql(sql_error))?;
     let history =
         history.iter().filter(|change| !listed.contains(&change.id)).map(|change| past_row(change, now));
-    Ok(history.chain(jobs.iter().filter(is_change).map(row)).collect())
+    let without_job =
+        waiting.iter().filter(|(session, _)| !jobs.iter().filter(is_change).any(|job| is_of(job, session)));
+    let without_job = without_job.map(|(session, pids)| waiting_row(session, pids));
+    Ok(history.chain(jobs.iter().filter(is_change).map(row)).chain(without_job).collect())
+}
+
+/// The row of a statement that waits for other transactions, and has no running job.
+fn waiting_row(session: &SessionStatus, pids: &Datum) -> Vec<Datum> {
+    let mut row =
+        vec![Datum::Null, Datum::Null, text(&session.query), text("waiting"), Datum::Null, Datum::Null];
+    row.push(Datum::TimestampTz(session.query_started));
+    row.extend(std::iter::repeat_n(Datum::Null, 7));
+    row.extend([text(&session.database), text(&session.user), pids.clone()]);
+    row
 }
 
 /// The row of a change that had no job, or whose job is forgotten. Like a job, it runs until it takes effect.
@@ -92,7 +109,7 @@ fn past_row(change: &SchemaChange, now: Timestamp) -> Vec<Datum> {
         opt_time(finished),
     ];
     row.extend(std::iter::repeat_n(Datum::Null, 6));
-    row.extend([text(&change.database), text(&change.user)]);
+    row.extend([text(&change.database), text(&change.user), Datum::Null]);
     row
 }
 

@@ -4,7 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{Authority, CatalogFunction, CatalogSnapshot, ClusterTable, DatabaseId, TableRef};
+use meridian_catalog::{
+    Authority, CatalogFunction, CatalogSnapshot, Claims, ClusterTable, DatabaseId, TableRef,
+};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_keys::IndexKey;
 use meridian_kv_api::{Awaited, LockInfo, SessionStatus, Signal};
@@ -74,7 +76,12 @@ impl Locks {
         });
         // As in PostgreSQL, 0 stands for a prepared transaction.
         let of_prepared = self.prepared.iter().any(|txn| holders.contains(txn.as_str())).then_some(0);
-        of_rows.map(|s| s.pid).chain(of_advisory).chain(of_prepared).collect()
+        of_rows
+            .map(|s| s.pid)
+            .chain(of_advisory)
+            .chain(of_prepared)
+            .chain(session.waits_for.iter().copied())
+            .collect()
     }
 
     /// What a session waits for, as `pg_stat_activity` names it.
@@ -82,6 +89,9 @@ impl Locks {
         let waits = |lock: &LockInfo| !lock.granted && Some(&lock.txn) == session.txn.as_ref();
         if let Some(lock) = self.rows.iter().find(|lock| waits(lock)) {
             return Some(kind(lock));
+        }
+        if !session.waits_for.is_empty() {
+            return Some("virtualxid");
         }
         self.advisory.iter().any(|lock| !lock.is_granted && lock.pid == session.pid).then_some("advisory")
     }
@@ -104,6 +114,27 @@ pub(super) fn client_address(stmt: &Statement, session: &SessionStatus) -> Datum
             meridian_datum::parse_text(&stmt.eval, &client.ip().to_string(), &inet).ok()
         })
         .unwrap_or_default()
+}
+
+/// The sessions whose schema changes wait for other transactions, each with the pids of those.
+pub(super) async fn waiting_changes(stmt: &Statement) -> Result<Vec<(SessionStatus, Datum)>> {
+    let (all, own) = (sessions(stmt).await?, stmt.session.backend_pid());
+    if all.iter().all(|s| s.state != "active" || s.pid == own) {
+        return Ok(Vec::new());
+    }
+    let locks = Locks::read(stmt).await?;
+    let is_claim =
+        |lock: &&LockInfo| !lock.granted && lock.mode == "exclusive" && Claims::is_key(&lock.start);
+    let claimants: BTreeSet<&String> = locks.rows.iter().filter(is_claim).map(|lock| &lock.txn).collect();
+    let waits = |s: &&SessionStatus| {
+        !s.waits_for.is_empty() || s.txn.as_ref().is_some_and(|txn| claimants.contains(txn))
+    };
+    let with_pids = |s: &SessionStatus| {
+        let pids: Vec<Datum> =
+            locks.blocking(s, &all).into_iter().map(|pid| Datum::Int(i64::from(pid))).collect();
+        (s.clone(), Datum::Array(Arc::new(ArrayValue::new(DataType::Int4, pids))))
+    };
+    Ok(all.iter().filter(waits).map(with_pids).collect())
 }
 
 /// Which session has which transaction open.

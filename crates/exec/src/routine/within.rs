@@ -198,7 +198,10 @@ impl Host for Within<'_> {
         }
         stmt.deferred.note_used(&planned.uses);
         if planned.locks_rows {
-            stmt.deferred.footprint(|footprint| footprint.note_locked(&planned.uses));
+            stmt.deferred.footprint(|footprint| {
+                footprint.note_locked(&planned.uses);
+                footprint.has_unlisted_locks = true;
+            });
         }
         let statement = Arc::new(self.placed(stmt.nested(planned.clone(), stmt.within(params), stmt.depth)));
         if is_command {

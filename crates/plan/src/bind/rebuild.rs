@@ -17,6 +17,7 @@ impl Binder<'_> {
             Rebuilt::Order { .. } | Rebuilt::Database(None) => "CLUSTER",
             _ => "REINDEX",
         };
+        let mut tables = Vec::new();
         match what {
             Rebuilt::Index(name) => {
                 let table = match self.resolver.find_relation(&name.parts)? {
@@ -25,6 +26,7 @@ impl Binder<'_> {
                     None => return Err(undefined_table(&name.parts).at(name.position)),
                 };
                 self.may_rebuild(&table, "index", name)?;
+                tables.push(table);
             }
             Rebuilt::Table(name) if matches!(self.resolver.find_relation(&name.parts)?, Some(Relation::Virtual(v)) if !v.is_view) =>
             {
@@ -33,6 +35,7 @@ impl Binder<'_> {
             Rebuilt::Table(name) => {
                 let table = self.rebuilt_table(name)?;
                 self.may_rebuild(&table, "table", name)?;
+                tables.push(table);
             }
             Rebuilt::Schema(name) => {
                 let last = name.parts.last().map_or("", String::as_str);
@@ -60,13 +63,14 @@ impl Binder<'_> {
                 let table = self.rebuilt_table(name)?;
                 self.may_rebuild(&table, "table", name)?;
                 check_order(&table, index.as_deref())?;
+                tables.push(table);
             }
         }
         Ok(SessionStatement::Maintenance {
             command,
             vacuum: false,
             analyze: false,
-            tables: Vec::new(),
+            tables,
             columns: Vec::new(),
         })
     }

@@ -63,7 +63,10 @@ struct SchemaMark {
 impl Session {
     /// Awaits work of the executor, and meanwhile runs the commands of the functions that it calls.
     pub(crate) async fn serve<F: Future>(&mut self, mut work: Pin<&mut F>) -> F::Output {
-        let Some(deferred) = self.transaction.as_ref().map(|t| t.deferred.clone()) else { return work.await };
+        let Some(t) = &mut self.transaction else { return work.await };
+        // A fetch or a COPY goes on with a statement that has begun earlier.
+        t.carry.is_running = t.carry.is_on;
+        let deferred = t.deferred.clone();
         let _served = deferred.commands().set_served(true);
         loop {
             let next = std::future::poll_fn(|cx| match work.as_mut().poll(cx) {

@@ -13,11 +13,14 @@ use bytes::Bytes;
 use meridian_catalog::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, TableId};
 use meridian_keys::{DescriptorId, SystemKey, table_span};
 use meridian_kv_api::{
-    KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, Traffic, Waits, write_bytes,
+    EarlierRead, KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, SpansRequest,
+    write_bytes,
 };
 use meridian_types::limits::SCAN_PAGE_BYTES;
-use meridian_types::{Key, Span, Timestamp, TxnId};
+use meridian_types::{Key, Span, Timestamp};
 use parking_lot::Mutex;
+
+use crate::txn::forward::forward;
 
 /// What the temporary tables of one session may take.
 const BYTES_MAX: usize = 256 << 20;
@@ -152,24 +155,9 @@ impl Drop for Beside {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl KvTxn for Beside {
-    fn id(&self) -> Option<TxnId> {
-        self.kv.id()
-    }
-
-    fn read_timestamp(&self) -> Option<Timestamp> {
-        self.kv.read_timestamp()
-    }
-
-    fn reads(&self) -> meridian_kv_api::Reads {
-        self.kv.reads()
-    }
-
-    fn swap_snapshot(&self, at: Option<Timestamp>) -> Option<Timestamp> {
-        self.kv.swap_snapshot(at)
-    }
-
     fn begin_statement(&self) {
         self.begun.store(self.undo.lock().len(), Ordering::Relaxed);
         self.kv.begin_statement();
@@ -179,25 +167,9 @@ impl KvTxn for Beside {
         self.begun.load(Ordering::Relaxed) == self.undo.lock().len() && self.kv.begin_again()
     }
 
-    async fn refresh(&self) -> Result<bool, KvError> {
-        self.kv.refresh().await
-    }
-
-    async fn catch_up(&self) -> Result<bool, KvError> {
-        self.kv.catch_up().await
-    }
-
-    fn may_have_read(&self, span: &Span) -> bool {
-        self.kv.may_have_read(span)
-    }
-
     fn may_have_written(&self, span: &Span) -> bool {
         let [first, last] = [FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID].map(|id| storage_span(TableId(id)));
         self.kv.may_have_written(span) || !Span::new(first.start, last.end).intersect(span).is_empty()
-    }
-
-    fn take_precedence(&self) {
-        self.kv.take_precedence();
     }
 
     async fn lock_free(
@@ -238,27 +210,11 @@ impl KvTxn for Beside {
         }
     }
 
-    async fn scan_spans(&self, request: meridian_kv_api::SpansRequest) -> Result<Vec<ScanPage>, KvError> {
+    async fn scan_spans(&self, request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
         if request.spans.iter().any(|span| self.own.has(&span.start)) {
             return meridian_kv_api::scan_each(self, request).await;
         }
         self.kv.scan_spans(request).await
-    }
-
-    fn set_batching(&self, batching: meridian_kv_api::Batching) {
-        self.kv.set_batching(batching);
-    }
-
-    fn has_late_locks(&self) -> bool {
-        self.kv.has_late_locks()
-    }
-
-    async fn take_late_locks(&self) -> Result<(), KvError> {
-        self.kv.take_late_locks().await
-    }
-
-    fn end_statement(&self) {
-        self.kv.end_statement();
     }
 
     fn stretches(&self, span: Span) -> Vec<meridian_kv_api::Stretch> {
@@ -330,90 +286,10 @@ impl KvTxn for Beside {
         self.kv.rollback_to(kv).await
     }
 
-    fn set_lock_timeout(&self, timeout: Option<std::time::Duration>) {
-        self.kv.set_lock_timeout(timeout);
-    }
-
-    fn set_tying(&self, on: bool) {
-        self.kv.set_tying(on);
-    }
-
-    fn set_hedging(&self, on: bool) {
-        self.kv.set_hedging(on);
-    }
-
-    fn read_nearby(&self, on: bool) {
-        self.kv.read_nearby(on);
-    }
-
-    fn limit_bytes(&self, max: usize) {
-        self.kv.limit_bytes(max);
-    }
-
-    fn limit_commit_timestamp(&self, max: Timestamp) {
-        self.kv.limit_commit_timestamp(max);
-    }
-
-    fn raise_commit_timestamp(&self, min: Timestamp) {
-        self.kv.raise_commit_timestamp(min);
-    }
-
-    fn expect_several_reads(&self) -> Result<(), KvError> {
-        self.kv.expect_several_reads()
-    }
-
-    fn held_bytes(&self) -> usize {
-        self.kv.held_bytes()
-    }
-
-    fn buffered(&self, span: &Span) -> Option<Vec<KvWrite>> {
-        self.kv.buffered(span)
-    }
-
-    fn discard_writes(&self, span: &Span) {
-        self.kv.discard_writes(span);
-    }
-
-    fn is_large(&self) -> bool {
-        self.kv.is_large()
-    }
-
-    fn written_bytes(&self) -> usize {
-        self.kv.written_bytes()
-    }
-
-    async fn send_buffer(&self) -> Result<(), KvError> {
-        self.kv.send_buffer().await
-    }
-
-    async fn send_ahead(&self) -> Result<(), KvError> {
-        self.kv.send_ahead().await
-    }
-
-    async fn lock_for_hold(&self) -> Result<meridian_kv_api::Held, KvError> {
-        self.kv.lock_for_hold().await
-    }
-
-    async fn hold(&self) -> Result<Bytes, KvError> {
-        self.kv.hold().await
-    }
-
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
         let committed = self.kv.commit().await?;
         self.undo.lock().clear();
         Ok(committed)
-    }
-
-    fn take_traffic(&self) -> Traffic {
-        self.kv.take_traffic()
-    }
-
-    fn take_waits(&self) -> Waits {
-        self.kv.take_waits()
-    }
-
-    fn stop_commit(&self) {
-        self.kv.stop_commit();
     }
 
     async fn rollback(&self) {
@@ -424,6 +300,27 @@ impl KvTxn for Beside {
     async fn rollback_confirmed(&self) -> Result<(), KvError> {
         self.undo_to(0);
         self.kv.rollback_confirmed().await
+    }
+
+    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
+        self.scan_spans(SpansRequest { spans, reverse: false, limit: usize::MAX, locking }).await
+    }
+
+    /// The store knows nothing of the changes of temporary tables.
+    fn knows_changes(&self) -> bool {
+        false
+    }
+
+    async fn are_unchanged(&self, reads: &[EarlierRead]) -> Result<Vec<bool>, KvError> {
+        Ok(vec![false; reads.len()])
+    }
+
+    forward! {
+        id, read_timestamp, reads, swap_snapshot, refresh, catch_up, may_have_read, take_precedence,
+        set_batching, has_late_locks, take_late_locks, end_statement, set_lock_timeout, set_hedging,
+        set_tying, read_nearby, leave_locks, limit_bytes, limit_commit_timestamp, raise_commit_timestamp,
+        written_bytes, buffered, discard_writes, is_large, expect_several_reads, held_bytes, send_buffer,
+        send_ahead, lock_for_hold, hold, take_traffic, take_waits, stop_commit
     }
 }
 

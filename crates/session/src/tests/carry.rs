@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::FutureExt;
 
 use super::{World, run_block};
+use crate::SessionParams;
 use crate::planted::{Bug, PLANTED};
 use crate::session::Session;
 
@@ -26,7 +27,16 @@ async fn value(session: &mut Session, query: &str) -> String {
 /// A table `t` of three rows, the tool's session, and the application's in an open transaction.
 async fn begun(level: &str, statements: &str) -> (World, Session, Session) {
     let world = World::new().await;
-    let (mut tool, mut app) = (world.session().await, world.session().await);
+    let open = async |backend_pid| {
+        let params = SessionParams {
+            user: "root".into(),
+            database: "defaultdb".into(),
+            backend_pid,
+            ..Default::default()
+        };
+        world.factory.open(params).await.unwrap()
+    };
+    let (mut tool, mut app) = (open(1).await, open(2).await);
     run(&mut tool, "create table t (id int primary key, a int)").await;
     run(&mut tool, "insert into t values (1, 1), (2, 2), (3, 3); create table log (a int)").await;
     run(&mut app, "set transparent_retries = off").await;
@@ -93,10 +103,14 @@ async fn a_new_deferred_key_may_be_met_later() {
 #[tokio::test]
 async fn a_carried_transaction_keeps_its_locks_through_a_rewrite() {
     let (_world, mut tool, mut app) = begun(LEVELS[0], "update t set a = 10 where id = 1").await;
+    run(&mut app, "select from t where a = 2 for update").await;
     run(&mut tool, "alter table t alter a type numeric").await;
     assert_eq!(value(&mut app, "select a / 4 > 2 from t where id = 1").await, "t");
     run(&mut tool, "set lock_timeout = '1ms'").await;
-    assert!(run_block(&mut tool, "update t set a = 0 where id = 1").await.contains("55P03"));
+    for (id, is_locked) in [(1, true), (2, true), (3, false)] {
+        let told = run_block(&mut tool, &format!("update t set a = 0 where id = {id}")).await;
+        assert_eq!(told.contains("55P03"), is_locked, "{id}");
+    }
     run(&mut app, "commit").await;
     assert_eq!(value(&mut tool, "select a from t where id = 1").await, "10");
 }
@@ -203,7 +217,8 @@ const NEW_ACTIONS: [&str; 3] = [
 ];
 const FILL: &str =
     "create function fill() returns trigger language plpgsql as 'begin new.a := 5; return new; end'";
-const WAITERS: &str = "select count(*) from pg_stat_activity where cardinality(pg_blocking_pids(pid)) > 0";
+const WAITERS: &str = "select count(*) from meridian.schema_changes, pg_stat_activity a
+    where a.pid = any (waits_for) and a.state = 'idle in transaction'";
 
 #[tokio::test]
 async fn a_new_trigger_or_default_waits_for_the_rows_that_miss_it() {

@@ -76,8 +76,8 @@ async fn a_snapshot_keeps_the_schema_of_its_moment() {
 }
 
 #[tokio::test]
-async fn a_block_that_spans_a_change_of_its_table_is_planned_anew_or_refused() {
-    let world = World::new().await;
+async fn before_version_4_a_block_that_spans_a_change_of_its_table_is_planned_anew_or_refused() {
+    let world = World::before_upgrade().await;
     let (mut a, mut b) = (world.session().await, world.session().await);
     run(&mut a, "create table t (id int primary key)").await;
     for (retries, block, refused) in [

@@ -18,7 +18,7 @@ pub(crate) type Written = Mutex<Vec<(TableId, u64)>>;
 pub(crate) struct CarryState {
     /// The transaction may write and has several statements. A lone statement is simply run again.
     pub(crate) is_on: bool,
-    /// A statement has begun whose end has not been compared with the catalog's limit.
+    /// Rows were read or written since the clock was last compared with the catalog's limit.
     pub(crate) is_running: bool,
     /// The catalog version on which a statement has run although a used object had changed.
     pub(crate) late_on: Option<u64>,
