@@ -457,11 +457,12 @@ impl Session {
     }
 }
 
-<<<<<<< HEAD
 async fn send_progress(text: String, is_wanted: bool, sink: &mut dyn ResultSink) {
     if is_wanted {
         sink.progress(&SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text)).await;
-=======
+    }
+}
+
 /// Guards tables of an open block that a statement's plan does not name as those of a schema change.
 pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId>) -> Result<(), SqlError> {
     if session.transaction.as_ref().is_none_or(|t| !t.is_block() || t.modes.read_only) {
@@ -473,7 +474,6 @@ pub(crate) async fn guard_tables(session: &mut Session, tables: BTreeSet<TableId
     match t.guards.current() {
         Some(guarded) => statement.wait(guarded.lock_tables_read()).await,
         None => Ok(()),
->>>>>>> f8d750f4 (Keep the locks of locking reads through a rewrite, and show what a change waits for)
     }
 }
 
