@@ -37,6 +37,8 @@ use crate::txn::journal::{Call, is_transient};
 
 /// A commit waits for an activation that is nearer than this, because it might find no timestamp below it.
 const COMMIT_MARGIN: Duration = Duration::from_millis(100);
+/// How much longer an activation waits for a commit that [is only slow](commit_is_only_slow).
+pub(crate) const SLOW_COMMIT: std::time::Duration = std::time::Duration::from_millis(400);
 /// The most activations that one commit lets pass.
 const ACTIVATIONS_MAX: u32 = 8;
 /// Larger writes may be sent ahead of the commit, which takes its permit only afterwards.
@@ -482,6 +484,15 @@ pub(crate) async fn before_commit(
         session.cancel.guard(tokio::time::sleep(left.into())).await?;
     }
     Ok(None)
+}
+
+/// `true` if a commit that holds up an activation is unlikely to wait for that change's locks, and its retry might give
+/// 40001. Only validated reads and rows without a key are locked as late as the commit.
+pub(crate) fn commit_is_only_slow(t: &Txn, kv: &dyn KvTxn) -> bool {
+    let Some(lease) = t.lease.as_ref().filter(|_| t.carry.is_on) else { return false };
+    let has_key = |id: &TableId| lease.committed().table(*id).is_some_and(|table| !table.hides_key());
+    matches!(kv.reads(), Reads::Statement | Reads::Snapshot)
+        && t.deferred.footprint(|footprint| footprint.written().iter().all(has_key))
 }
 
 /// Adds barriers to the draft of a transaction that has read under table locks.

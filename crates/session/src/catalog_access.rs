@@ -504,7 +504,13 @@ impl Session {
             }
         };
         kv.limit_commit_timestamp(permit.limit());
-        let committed = self.cancel.commit_unless(kv, permit.unwanted()).await;
+        let unwanted = async {
+            permit.unwanted().await;
+            if crate::carry::commit_is_only_slow(t, kv) {
+                Box::pin(tokio::time::sleep(crate::carry::SLOW_COMMIT)).await;
+            }
+        };
+        let committed = self.cancel.commit_unless(kv, unwanted).await;
         if !is_ambiguous(&committed) {
             permit.end();
         }
