@@ -47,6 +47,7 @@ test: setup
 # between them, the drills of backups and of a standby, and a cluster that grows to 5 GB (needs 30 GB of disk).
 chaos: release
 	$(TARGET)/release/meridian sim --seed 1 --count 250 --quiet
+	$(TARGET)/release/meridian sim --seed 1 --count 50 --quiet --faults all,misses
 	$(TARGET)/release/meridian sim --for 60s
 	MORE_SEEDS=1 $(CARGO) test --release $(CRATES) --test whole_nodes
 	MERIDIAN_BACKUP_SEEDS=100 $(CARGO) test --release $(CRATES) --lib random_backups
@@ -65,6 +66,7 @@ chaos: release
 	./sql-tests/drills/blocks 1 500
 	./sql-tests/drills/growth
 	./sql-tests/drills/memory
+	./sql-tests/drills/steady
 	./sql-tests/drills/streams 1 100
 	./sql-tests/drills/joins 2 3000
 	./sql-tests/differential surroundings 1 1000
@@ -82,6 +84,7 @@ failover: release
 drills: release
 	./sql-tests/drills/manual
 	./sql-tests/drills/postgres
+	./sql-tests/drills/set_back_publisher
 	./sql-tests/drills/psycopg2
 	./sql-tests/drills/polars
 	./sql-tests/drills/embeddings
