@@ -4,7 +4,7 @@ use meridian_catalog::{CatalogChange, JobState, JobWork, SchemaChange};
 use meridian_datum::Result;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions};
-use meridian_types::{Gate, Timestamp};
+use meridian_types::Gate;
 
 use crate::{DdlServices, catalog_error};
 
@@ -44,18 +44,17 @@ impl DdlServices {
         };
         let text: std::sync::Arc<str> = text;
         let statement = meridian_plan::without_passwords(&text);
-        let table_name = changes.iter().find_map(|change| match change {
-            CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => Some(&table.name),
+        // A table that is made or dropped is the subject, rather than those that its foreign keys connect it with.
+        let tables = changes.iter().filter_map(|change| match change {
+            CatalogChange::CreateTable(table) => Some((false, &table.name)),
+            CatalogChange::ReplaceTable(table) => Some((table.dropped_at.is_none(), &table.name)),
             _ => None,
         });
-        let dropped = changes.iter().find_map(|change| match change {
-            CatalogChange::ReplaceTable(table) if table.dropped_at.is_some() => Some(&table.name),
-            _ => None,
-        });
+        let subject = tables.min_by_key(|(is_altered, _)| *is_altered);
         let record = SchemaChange {
             id,
             statement: statement[..statement.floor_char_boundary(STATEMENT_BYTES_MAX)].to_owned(),
-            table_name: dropped.or(table_name).cloned().unwrap_or_default(),
+            table_name: subject.map(|(_, name)| name.clone()).unwrap_or_default(),
             user: session.user.clone(),
             database: session.database.clone(),
             started: started.as_nanos(),
@@ -99,7 +98,7 @@ fn changes_schema(change: &CatalogChange) -> bool {
 /// # Errors
 /// Those of the store.
 pub async fn trim_history(kv: &dyn Kv) -> Result<()> {
-    let now: Timestamp = kv.now().map_err(sql_error)?.earliest();
+    let now = kv.now().map_err(sql_error)?.earliest();
     let snapshot = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
     let expired = SchemaChange::expired(&*snapshot, now).await.map_err(catalog_error)?;
     for some in expired.chunks(TRIMMED_ROWS) {

@@ -134,6 +134,7 @@ async fn every_change_has_one_row_with_the_time_of_its_effect() {
         "begin; alter table t add x int; rollback",
         "begin; alter table t drop b; savepoint s; alter table t add y int; rollback to s; comment on table t is 'c'; commit",
         "create role ann password 'heron'",
+        "create table child (t int references t)",
     ] {
         run(&mut s, sql).await;
     }
@@ -144,6 +145,7 @@ async fn every_change_has_one_row_with_the_time_of_its_effect() {
         "alter table t drop b | t | succeeded | root",
         "comment on table t is 'c' | t | succeeded | root",
         "create role ann password _ |  | succeeded | root",
+        "create table child (t int references t) | child | succeeded | root",
     ];
     assert_eq!(rows(&mut s, listed).await, right);
     for (offset, columns) in [("-1", "1 | 2 | 3"), ("1", "1 | 2")] {
