@@ -85,6 +85,7 @@ pub(crate) fn depend_on_order(exprs: &[Expr]) -> bool {
     // Subqueries are answered before all calls, so that they do not see the writes of a function beside them.
     let mut may_write = |e: &Expr| matches!(e, Expr::Routine { .. }) && e.is_volatile();
     exprs.len() > 1
+        && exprs.iter().any(Expr::is_volatile)
         && !(exprs.iter().any(Expr::has_subquery) && exprs.iter().any(|e| e.any(&mut may_write)))
         && (exprs.iter().any(|e| e.any(&mut is_set_config))
             || exprs.iter().any(|e| e.any(&mut may_set)) && exprs.iter().any(|e| e.any(&mut may_read)))

@@ -236,6 +236,9 @@ pub(super) async fn rows_in_order(ctx: Ctx<'_>, exprs: &[Expr], input: Option<&B
 
 /// The columns of expressions over a batch.
 pub(crate) async fn project(ctx: Ctx<'_>, exprs: &[Expr], batch: &Batch) -> Result<Batch> {
+    if depend_on_order(exprs) {
+        return Box::pin(rows_in_order(ctx, exprs, Some(batch))).await;
+    }
     let resolved = ctx.resolve(exprs, batch).await?;
     let scope = ctx.scope_with(&resolved);
     let columns = exprs.iter().map(|e| scope.column(e, batch)).collect::<Result<Vec<_>>>()?;
