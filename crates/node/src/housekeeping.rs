@@ -123,7 +123,7 @@ impl Inner {
             self.merge_small_files();
         }
         let written = self.counters.log_bytes.get();
-        let has_grown = written - rounds.log_bytes >= self.rooms.log_bytes(SYNC_LOG_BYTES) as u64;
+        let has_grown = written - rounds.log_bytes >= self.disk.rooms().log_bytes(SYNC_LOG_BYTES) as u64;
         if rounds.done - rounds.last_sync >= SYNC_EVERY || has_grown {
             rounds.last_sync = rounds.done;
             rounds.log_bytes = written;
@@ -218,12 +218,12 @@ impl Inner {
     /// Makes the data engine durable, and lets the groups that have moved on drop log that it covers. The log is
     /// truncated only below what was applied before the sync.
     pub(crate) fn truncate_logs(self: &Arc<Self>, step: u64) {
-        if self.is_disk_failed() || self.snapshots.is_installing() {
+        if self.disk.has_failed() || self.snapshots.is_installing() {
             return;
         }
         let cells = self.cells();
         let logs: Vec<Log> = cells.iter().map(|cell| measure(cell)).collect();
-        let shares = Shares::of(&logs, self.rooms.log_bytes(self.options.log_bytes));
+        let shares = Shares::of(&logs, self.disk.rooms().log_bytes(self.options.log_bytes));
         let due: Vec<(Arc<Cell>, Slot)> = (cells.into_iter().zip(logs))
             .filter_map(|(cell, log)| {
                 let mut core = cell.core.lock();
@@ -238,7 +238,7 @@ impl Inner {
         if due.is_empty() {
             return;
         }
-        match self.data.sync() {
+        match self.disk.sync_data() {
             Ok(()) => {}
             // The logs stay as they are until there is room.
             Err(StorageError::NoSpace { .. }) => return,

@@ -9,7 +9,7 @@ use meridian_paxos::Envelope;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::Transport;
 use meridian_shard::{Config, CreateReplica, Input, Recovery, Replica};
-use meridian_storage::{Durability, Engine, Gaps, PageCache, StorageError, WriteBatch};
+use meridian_storage::{StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, ReadMostly, Span};
 use parking_lot::{Mutex, RwLock};
 
@@ -17,9 +17,7 @@ use crate::background::Starter;
 use crate::bell::{Bell, Driving};
 use crate::clock::NodeClock;
 use crate::counters::Counters;
-use crate::disk::log_store;
-use crate::disk::room::Rooms;
-use crate::disk::row_cache::RowCache;
+use crate::disk::Disk;
 use crate::housekeeping::REPLICAS_A_LOOK;
 use crate::node::NodeOptions;
 use crate::peers::calls::Calls;
@@ -37,9 +35,6 @@ use crate::turn::log_writer::{Done, Inbox, LogObserver, LogWriter};
 use crate::turn::timer::Timer;
 use crate::upkeep::garbage::Horizons;
 
-/// The most memory for spans of deleted rows.
-const GAP_BYTES_MAX: usize = 16 << 20;
-
 /// Cross-shard work that a replica asks for and that needs routing. Called on the node's own threads: it must not
 /// block.
 pub trait RecoveryHandler: Send + Sync {
@@ -55,8 +50,7 @@ pub(crate) struct Inner {
     pub(crate) options: NodeOptions,
     peers: Mutex<Vec<NodeId>>,
     pub(crate) clock: Arc<NodeClock>,
-    pub(crate) data: Arc<dyn Engine>,
-    pub(crate) log: Arc<dyn Engine>,
+    pub(crate) disk: Arc<Disk>,
     pub(crate) transport: Arc<dyn Transport>,
     cells: ReadMostly<HashMap<GroupId, Arc<Cell>>>,
     leading: Mutex<BTreeMap<GroupId, Arc<Cell>>>,
@@ -84,7 +78,6 @@ pub(crate) struct Inner {
     pub(crate) copies: crate::copies::Copies,
     pub(crate) traces: crate::traces::Traces,
     pub(crate) counters: Counters,
-    pub(crate) rooms: Rooms,
     pub(crate) backlog: Backlog,
     pub(crate) horizons: Arc<Horizons>,
     pub(crate) recovery: OnceLock<Arc<dyn RecoveryHandler>>,
@@ -92,7 +85,6 @@ pub(crate) struct Inner {
     pub(crate) marks: Marks,
     #[cfg(feature = "planted-bugs")]
     pub(crate) planted: OnceLock<crate::Planted>,
-    disk_failed: AtomicBool,
     pub(crate) stopped: AtomicBool,
     /// The groups that this node leads and that do not rest.
     pub(crate) awake_leaders: Mutex<BTreeSet<GroupId>>,
@@ -106,9 +98,7 @@ pub(crate) struct Inner {
 
 impl Inner {
     pub(crate) fn new(config: crate::NodeConfig, driving: Driving) -> Result<Self, StorageError> {
-        let pages = PageCache::new(0, config.options.page_rows_min);
-        let gaps =
-            Gaps::new((config.options.row_cache_bytes / 4).min(GAP_BYTES_MAX), config.options.page_rows_min);
+        let disk = Arc::new(Disk::new(config.data, config.log, &config.options));
         let poller = (driving == Driving::Threads).then(Poller::new).transpose();
         let poller =
             poller.map_err(|error| StorageError::NoFiles { detail: error.to_string() })?.map(Arc::new);
@@ -116,7 +106,7 @@ impl Inner {
         let log_thread =
             poller.clone().map(|poller| LogThread::new(poller.clone(), config.transport.open_links(poller)));
         Ok(Inner {
-            marks: Marks::load(&*config.log)?,
+            marks: Marks::load(disk.log_reader())?,
             #[cfg(feature = "planted-bugs")]
             planted: OnceLock::new(),
             node: config.node,
@@ -126,8 +116,7 @@ impl Inner {
             options: config.options,
             peers: Mutex::default(),
             clock: config.clock,
-            data: Arc::new(RowCache::new(config.data, config.options.row_cache_bytes, pages, gaps)),
-            log: config.log,
+            disk,
             transport: config.transport,
             cells: ReadMostly::default(),
             leading: Mutex::default(),
@@ -151,11 +140,9 @@ impl Inner {
             scans: Arc::default(),
             copies: Default::default(),
             counters: Counters::default(),
-            rooms: Rooms::default(),
             backlog: Backlog::new(config.options.backlog_bytes),
             horizons: config.horizons,
             recovery: OnceLock::new(),
-            disk_failed: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             awake_leaders: Mutex::default(),
             warm_leaders: Mutex::default(),
@@ -256,23 +243,16 @@ impl Inner {
         }
     }
 
-    pub(crate) fn is_disk_failed(&self) -> bool {
-        self.disk_failed.load(Ordering::Acquire)
-    }
-
-    /// True when it was marked before.
-    pub(crate) fn mark_disk_failed(&self) -> bool {
-        self.disk_failed.swap(true, Ordering::AcqRel)
-    }
-
     pub(crate) fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::Acquire)
     }
 
     /// Reads a replica back from the engines; `None` where this node has none of this group.
     pub(crate) fn load(&self, group: GroupId) -> Result<Option<Arc<Cell>>, StorageError> {
-        let Some(mut recovered) = meridian_shard::recover(&*self.data, group)? else { return Ok(None) };
-        let log = log_store::load(&*self.log, group)?;
+        let Some(mut recovered) = meridian_shard::recover(self.disk.reader(), group)? else {
+            return Ok(None);
+        };
+        let log = self.disk.load_log(group)?;
         recovered.hard = log.hard;
         recovered.truncated = log.truncated;
         recovered.entries = log.entries;
@@ -410,8 +390,8 @@ impl LogObserver for Observer {
     }
 
     fn write(&self, batch: &WriteBatch) -> bool {
-        let write = || self.0.log.write_kept(batch, Durability::Synced);
-        match self.0.rooms.wait(|| self.0.is_stopped(), write) {
+        let write = || self.0.disk.write_log(batch);
+        match self.0.disk.rooms().wait(|| self.0.is_stopped(), write) {
             Ok(()) => true,
             Err(error) => {
                 self.0.disk_failed(&error);

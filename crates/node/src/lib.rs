@@ -46,7 +46,6 @@ mod peers;
 mod planted;
 mod replicas;
 mod scans;
-mod snapshot_rows;
 mod snapshots;
 #[cfg(test)]
 mod tests;

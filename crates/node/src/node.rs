@@ -9,7 +9,7 @@ use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{PeerHandler, Transport};
 use meridian_rpc::{Call, ShardClient, SortedFile};
 use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor, Write};
-use meridian_storage::{Durability, Engine, Family, Reader, Space, StorageError};
+use meridian_storage::{Durability, Engine, Space, StorageError};
 use meridian_types::{Duration, GroupId, Key, KeyVersion, NodeId, SortedKeyValues, Span, Timestamp, TxnId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -18,16 +18,18 @@ use tokio::task::AbortHandle;
 use crate::bell::Driving;
 use crate::clock::NodeClock;
 use crate::counters::Counters;
-use crate::disk::log_store::{self, LogState};
+use crate::disk::groups;
+use crate::disk::log_store::LogState;
+use crate::driven;
 use crate::driven::DiskModel;
 use crate::heat::{LOOKS, Remedy};
 use crate::housekeeping::Stop;
 use crate::inner::{Inner, RecoveryHandler};
 use crate::peers::Handler;
 use crate::replicas::cell::{Cell, Phase};
+use crate::replicas::removal;
 use crate::turn::log_thread::LogThread;
 use crate::upkeep::garbage::Horizons;
-use crate::{driven, replicas::removal, snapshot_rows};
 
 /// What a node is made of.
 pub struct NodeConfig {
@@ -139,8 +141,8 @@ impl Node {
 
     fn recover(config: NodeConfig, driving: Driving) -> Result<Arc<Inner>, StorageError> {
         let inner = Arc::new(Inner::new(config, driving)?);
-        snapshot_rows::recover(&*inner.data)?;
-        for group in groups(&*inner.data)? {
+        inner.disk.recover_chunks()?;
+        for group in groups(inner.disk.reader())? {
             let cell = inner.load(group)?.expect("a group with a descriptor has a state");
             let (is_removed, descriptor) = {
                 let core = cell.core.lock();
@@ -160,12 +162,12 @@ impl Node {
     /// already is left alone, and so is one that this node has voted in before: its state was lost or removed since, and
     /// comes back as a snapshot if at all.
     pub fn bootstrap_group(&self, descriptor: &ShardDescriptor, campaign: bool) -> Result<(), StorageError> {
-        let is_new = log_store::load(&*self.inner.log, descriptor.group)? == LogState::default();
+        let is_new = self.inner.disk.load_log(descriptor.group)? == LogState::default();
         // Members that were quicker have a leader, which may be sending what it has: then that is the beginning.
         let place = self.inner.claim_spans(descriptor.group, vec![descriptor.span.clone()]);
         if place.is_some() && self.inner.cell(descriptor.group).is_none() && is_new {
             let state = meridian_shard::initial_state(descriptor, Timestamp::ZERO, true);
-            self.inner.data.write(state, Durability::Synced)?;
+            self.inner.disk.write_data(&state, Durability::Synced)?;
             let cell = self.inner.load(descriptor.group)?.expect("its state was just written");
             self.inner.insert(&cell);
         }
@@ -204,11 +206,6 @@ impl Node {
         &self.inner.clock
     }
 
-    /// The data engine.
-    pub fn data(&self) -> &Arc<dyn Engine> {
-        &self.inner.data
-    }
-
     /// How long it takes to other nodes and back, as far as that is known.
     pub fn round_trips(&self) -> Vec<(NodeId, Duration)> {
         self.inner.round_trips.list()
@@ -226,7 +223,7 @@ impl Node {
 
     /// True once an engine has failed: this node neither votes nor leads until the process starts again.
     pub fn is_disk_failed(&self) -> bool {
-        self.inner.is_disk_failed()
+        self.inner.disk.has_failed()
     }
 
     /// True once another node has shown that this one went back in time: it forgot what it had promised, and neither
@@ -248,7 +245,7 @@ impl Node {
 
     /// True while the disk is full and writes wait for room.
     pub fn is_out_of_space(&self) -> bool {
-        self.inner.rooms.is_waited_for()
+        self.inner.disk.rooms().is_waited_for()
     }
 
     /// From now on copies for new replicas are sent with at most so many bytes a second. At first there is no limit.
@@ -258,7 +255,7 @@ impl Node {
 
     /// From now on pages that are scanned again and again may take so many percent of the memory. At first none are kept.
     pub fn keep_pages(&self, percent: usize) {
-        if let Some(pages) = self.inner.data.pages() {
+        if let Some(pages) = self.inner.disk.reader().pages() {
             pages.resize(self.inner.options.memory_bytes / 100 * percent);
         }
     }
@@ -275,19 +272,19 @@ impl Node {
 
     /// Drops pages of so many bytes, for a process that is short of memory. The limit holds until the next [`Node::keep_pages`].
     pub fn shed_pages(&self, bytes: usize) {
-        if let Some(pages) = self.inner.data.pages() {
+        if let Some(pages) = self.inner.disk.reader().pages() {
             pages.resize(pages.bytes().saturating_sub(bytes));
         }
     }
 
     /// The bytes that pages take.
     pub fn page_bytes(&self) -> usize {
-        self.inner.data.pages().map_or(0, meridian_storage::PageCache::bytes)
+        self.inner.disk.reader().pages().map_or(0, meridian_storage::PageCache::bytes)
     }
 
     /// The disk, as it was a moment ago.
     pub fn space(&self) -> Space {
-        self.inner.rooms.space()
+        self.inner.disk.rooms().space()
     }
 
     /// The descriptors of the replicas here, by group.
@@ -530,23 +527,4 @@ fn start_threads(inner: &Arc<Inner>, stop: &Arc<Stop>) -> Vec<JoinHandle<()>> {
             thread.spawn(move || body(inner)).expect("the operating system has a thread")
         })
         .collect()
-}
-
-/// The groups that the data engine holds, found by their descriptors.
-pub(crate) fn groups(data: &dyn Reader) -> Result<Vec<GroupId>, StorageError> {
-    let mut found = Vec::new();
-    let mut cursor = data.cursor(Family::State, &Span::ALL);
-    let mut more = cursor.first()?;
-    while more {
-        let key = cursor.key();
-        let corrupt = |_| StorageError::Corruption { detail: format!("state key {}", key.escape_ascii()) };
-        let group = meridian_keys::local::group_of(key).map_err(corrupt)?;
-        found.push(group);
-        let beyond = meridian_keys::local::group_span(group).end;
-        more = match beyond {
-            Some(end) => cursor.seek(end.as_bytes())?,
-            None => false,
-        };
-    }
-    Ok(found)
 }

@@ -134,7 +134,7 @@ impl CopyStore {
     }
 
     fn serve(&self, cell: &Cell, read: &Serve) -> Result<Vec<ReadResult>, ShardError> {
-        let answer = meridian_shard::serve(&*self.0.data, read).map_err(|error| {
+        let answer = meridian_shard::serve(self.0.disk.reader(), read).map_err(|error| {
             self.note_failure(&error);
             ShardError::Unfit { reason: UnfitReason::Disk }
         })?;
@@ -152,7 +152,7 @@ impl CopyStore {
 
     /// The last record of [`CopyStore::record_bases`].
     pub fn recorded_bases(&self) -> Result<Option<Bytes>, StorageError> {
-        self.0.data.get(Family::Node, local::NODE_COPIES)
+        self.0.disk.reader().get(Family::Node, local::NODE_COPIES)
     }
 
     /// Makes a record durable, and with it every entry that was applied before the call. It lies in the data
@@ -165,12 +165,12 @@ impl CopyStore {
         let mut batch = WriteBatch::new();
         batch.put(Family::Node, local::NODE_COPIES, record);
         // A synced write would hold up the applies that queue behind it.
-        self.0.data.write(batch, Durability::Buffered).inspect_err(|error| self.note_failure(error))?;
+        self.0.disk.write_data(&batch, Durability::Buffered).inspect_err(|error| self.note_failure(error))?;
         if self.0.has(Planted::UnsyncedBase) {
             return Ok(());
         }
         let store = self.clone();
-        let sync = move || store.0.data.sync().inspect_err(|error| store.note_failure(error));
+        let sync = move || store.0.disk.sync_data().inspect_err(|error| store.note_failure(error));
         if self.0.driving == Driving::Tasks {
             return sync();
         }

@@ -30,7 +30,7 @@ impl CopyStore {
         if span.is_empty() {
             return Ok(records);
         }
-        let mut cursor = self.0.log.cursor(Family::Node, &span);
+        let mut cursor = self.0.disk.log_reader().cursor(Family::Node, &span);
         let mut more = cursor.first()?;
         while more && bytes < bytes_max {
             bytes += cursor.key().len() + cursor.value().len();

@@ -9,8 +9,7 @@
 use meridian_keys::local::NODE_DAMAGED;
 use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
 
-use crate::disk::log_store;
-use crate::node::groups;
+use crate::disk::{groups, log_store};
 use crate::peers::marks;
 
 /// What is damaged.

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use meridian_keys::{change_log, is_system_key};
 use meridian_shard::{Request, Rewrite, Write};
-use meridian_storage::{Room, Space, StorageError};
+use meridian_storage::{Family, Mutation, Room, Space, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Span};
 use parking_lot::Mutex;
 
@@ -188,6 +188,20 @@ impl Rooms {
     pub(crate) fn holds_snapshot(&self, bytes: u64) -> bool {
         let space = self.space();
         space.room < Room::Scarce && (space.total == 0 || bytes.saturating_mul(2) <= space.free)
+    }
+
+    /// Remembers what a batch leaves to be reclaimed.
+    pub(crate) fn note_deletions(&self, batch: &WriteBatch) {
+        if !batch.deletes_rows() {
+            return;
+        }
+        for mutation in batch.mutations() {
+            if let Mutation::DeleteSpan { family: Family::Data, span } = mutation
+                && !span.is_empty()
+            {
+                self.note_deleted(span);
+            }
+        }
     }
 
     /// Remembers that all rows of a span were deleted.

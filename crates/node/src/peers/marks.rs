@@ -26,7 +26,7 @@ use bytes::Bytes;
 use meridian_keys::local;
 use meridian_rpc::peer::{Mark, PeerMarks, PeerMessage};
 use meridian_shard::Input;
-use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
+use meridian_storage::{Family, Reader, StorageError, WriteBatch};
 use meridian_types::{Duration, NodeId, SeededRng, Timestamp};
 use parking_lot::Mutex;
 
@@ -94,7 +94,7 @@ fn corrupt(what: &str) -> StorageError {
 
 impl Marks {
     /// Reads them back.
-    pub(crate) fn load(log: &dyn Engine) -> Result<Marks, StorageError> {
+    pub(crate) fn load(log: &dyn Reader) -> Result<Marks, StorageError> {
         let mut state = State::default();
         let mut cursor = log.cursor(Family::Node, &local::marks());
         let mut more = cursor.first()?;
@@ -270,10 +270,10 @@ impl Inner {
         tracing::error!("{detail}; this node stops voting and leading");
         let mut batch = WriteBatch::new();
         batch.put(Family::Node, local::NODE_WENT_BACK, detail.into_bytes());
-        if let Err(error) = self.log.write(batch, Durability::Synced) {
+        if let Err(error) = self.disk.write_log(&batch) {
             tracing::error!(%error, "it can't be noted for the next start, which will find out again");
         }
-        self.mark_disk_failed();
+        self.disk.mark_failed();
         let inner = self.clone();
         self.in_background("went-back".to_owned(), Hurry::Some, async move {
             for cell in inner.cells() {
@@ -285,7 +285,7 @@ impl Inner {
     /// At the start and once a second: draws a mark if the log was written since, writes it with what was heard of
     /// others, and tells them.
     pub(crate) fn keep_marks(self: &Arc<Self>) {
-        if self.is_disk_failed() || self.rooms.is_waited_for() {
+        if self.disk.has_failed() || self.disk.rooms().is_waited_for() {
             return;
         }
         let log_writes = self.counters.log_writes.get();
@@ -316,7 +316,7 @@ impl Inner {
         if drawn.is_none() && heard.is_empty() {
             return;
         }
-        match self.log.write(batch, Durability::Synced) {
+        match self.disk.write_log(&batch) {
             Ok(()) => {}
             // Again in a second.
             Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => return,
@@ -344,7 +344,7 @@ impl Inner {
 }
 
 /// Why the node of this log must not go on as itself: it went back in time.
-pub(crate) fn noted(log: &dyn Engine) -> Result<Option<Bytes>, StorageError> {
+pub(crate) fn noted(log: &dyn Reader) -> Result<Option<Bytes>, StorageError> {
     log.get(Family::Node, local::NODE_WENT_BACK)
 }
 

@@ -151,7 +151,7 @@ impl Inner {
                     &envelope.message,
                     Message::Accept { entries, .. } | Message::Learn { entries, .. } if !entries.is_empty()
                 );
-                if is_heavy && (self.backlog.is_full() || !self.rooms.takes_entries()) {
+                if is_heavy && (self.backlog.is_full() || !self.disk.rooms().takes_entries()) {
                     self.counters.accepts_lightened.add(1);
                     if !lighten(&mut envelope) {
                         return;

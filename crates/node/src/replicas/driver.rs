@@ -21,7 +21,6 @@ use smallvec::SmallVec;
 
 use crate::background::Hurry;
 use crate::demand::Demand;
-use crate::disk::damage;
 use crate::disk::room::adds_rows;
 use crate::heat::Heat;
 use crate::inner::Inner;
@@ -128,7 +127,7 @@ impl Inner {
             return RequestState::Ready(answer);
         }
         self.look_after_writes();
-        if self.rooms.is_saving(cell.group) && adds_rows(&request) {
+        if self.disk.rooms().is_saving(cell.group) && adds_rows(&request) {
             return RequestState::Ready(Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
         if self.backlog.is_full() && adds_data(&request) {
@@ -230,7 +229,7 @@ impl Inner {
         while let Some(input) = next.take() {
             let now = self.clock.now();
             self.before_step(cell, core, &input, now);
-            core.replica.step(input, now, &*self.data, &mut core.outputs);
+            core.replica.step(input, now, self.disk.reader(), &mut core.outputs);
             self.counters.steps.add(1);
             cell.horizon.store(core.replica.gc_horizon().as_nanos(), Ordering::Release);
             // Life of a write, step 6: Accepts leave before the log write, so the fsync overlaps the network.
@@ -346,7 +345,7 @@ impl Inner {
     }
 
     pub(crate) fn read(self: &Arc<Self>, cell: &Cell, read: &Serve) -> Result<Response, ShardError> {
-        let answer = meridian_shard::serve(&*self.data, read).map_err(|error| {
+        let answer = meridian_shard::serve(self.disk.reader(), read).map_err(|error| {
             match &error {
                 // Running out of file descriptors is temporary, so the disk is not marked as failed.
                 StorageError::NoFiles { .. } => tracing::warn!(%error, "a read found no file to spare"),
@@ -409,7 +408,7 @@ impl Inner {
     pub(crate) fn data_failed(self: &Arc<Self>, error: &StorageError) {
         if let StorageError::Corruption { detail } = error {
             tracing::error!(%error, "the data is damaged: start this node again, and it is rebuilt from the other replicas");
-            if let Err(error) = damage::note(&*self.log, detail) {
+            if let Err(error) = self.disk.note_damage(detail) {
                 tracing::error!(%error, "the damage can't be noted");
             }
         }
@@ -419,7 +418,7 @@ impl Inner {
     /// Stops all groups from voting and leading here until the process restarts. The replicas are told in the
     /// background, because the caller may hold one's lock.
     pub(crate) fn disk_failed(self: &Arc<Self>, error: &StorageError) {
-        if self.mark_disk_failed() {
+        if self.disk.mark_failed() {
             return;
         }
         tracing::error!(%error, "storage failed: this node stops voting and leading");

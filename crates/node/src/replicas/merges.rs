@@ -16,7 +16,6 @@ use std::sync::Arc;
 use meridian_shard::{Input, ShardDescriptor, ShardError};
 use meridian_types::GroupId;
 
-use crate::disk::log_store;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Core, Phase, Reply};
 
@@ -47,8 +46,8 @@ impl Inner {
 
     /// Drops the log of a group whose rows are durably its neighbour's.
     pub(crate) fn forget_absorbed(self: &Arc<Self>, group: GroupId) {
-        let forget = || log_store::forget(&*self.log, group, ABSORBED);
-        if let Err(error) = self.rooms.wait(|| self.is_stopped(), forget) {
+        let forget = || self.disk.forget_log(group, ABSORBED);
+        if let Err(error) = self.disk.rooms().wait(|| self.is_stopped(), forget) {
             self.disk_failed(&error);
         }
     }
@@ -58,7 +57,7 @@ impl Inner {
         for cell in self.cells() {
             if cell.core.lock().replica.is_outlived_by(by) {
                 self.remove_replica(&cell, ABSORBED);
-                self.until(|| !self.erasing.lock().contains_key(&cell.group) || self.is_disk_failed()).await;
+                self.until(|| !self.erasing.lock().contains_key(&cell.group) || self.disk.has_failed()).await;
             }
         }
     }

@@ -27,7 +27,6 @@ use meridian_storage::{Durability, Family, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Span};
 
 use crate::background::Hurry;
-use crate::disk::log_store;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Phase};
 use crate::replicas::merges::ABSORBED;
@@ -102,7 +101,7 @@ impl Inner {
     /// True where a replica that is not here yet may begin with this descriptor.
     pub(crate) fn may_begin(&self, descriptor: &ShardDescriptor) -> Result<bool, StorageError> {
         let is_erasing = self.erasing.lock().values().any(|span| span.overlaps(&descriptor.span));
-        let left_at = log_store::removed_at(&*self.log, descriptor.group)?;
+        let left_at = self.disk.removed_at(descriptor.group)?;
         Ok(!is_erasing && descriptor.generation > left_at)
     }
 }
@@ -114,7 +113,7 @@ pub(crate) fn erase(inner: &Inner, group: GroupId, span: &Span, generation: u64)
     batch.delete_span(Family::Staged, local::group_span(group));
     batch.delete_span(Family::Files, local::group_span(group));
     erase_span(&mut batch, span);
-    inner.data.write(batch, Durability::Buffered)?;
-    inner.data.sync()?;
-    log_store::forget(&*inner.log, group, generation)
+    inner.disk.write_data(&batch, Durability::Buffered)?;
+    inner.disk.sync_data()?;
+    inner.disk.forget_log(group, generation)
 }

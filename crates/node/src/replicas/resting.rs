@@ -225,7 +225,7 @@ impl Inner {
             );
         }
         self.resting.beats.fetch_add(1, Ordering::Release);
-        let room = self.rooms.room();
+        let room = self.disk.rooms().room();
         for (peer, beat) in beats {
             let beat = Beat { room, ..beat };
             self.round_trips.note_sent(peer, &beat, now.mono);
@@ -242,7 +242,7 @@ impl Inner {
     }
 
     pub(crate) fn on_beat(self: &Arc<Self>, from: NodeId, beat: &Beat) {
-        self.rooms.hear(from, beat.room);
+        self.disk.rooms().hear(from, beat.room);
         loop {
             let standing = self.resting.following.lock().begin(from, beat, self.clock.mono());
             match standing {
@@ -276,7 +276,7 @@ impl Inner {
                 self.resting.following.lock().decline(from, join.group);
             }
         }
-        let may_grant = !self.is_disk_failed() && !self.is_stopped();
+        let may_grant = !self.disk.has_failed() && !self.is_stopped();
         let answer = self.resting.following.lock().finish(from, beat, self.clock.now(), may_grant);
         self.resting.beats.fetch_add(1, Ordering::Release);
         if let Some(answer) = answer {

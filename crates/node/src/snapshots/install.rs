@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering;
 
 use meridian_rpc::peer::SnapshotPart;
 use meridian_shard::Input;
-use meridian_storage::{Durability, StorageError, WriteBatch};
+use meridian_storage::{StorageError, WriteBatch};
 use meridian_types::{GroupId, Slot, Span};
 
 use super::Receiving;
+use crate::disk::log_store;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Phase};
-use crate::{disk::log_store, snapshot_rows};
 
 /// Reserves a snapshot's spans during its installation. Dropping it lets other installations, or the node's shutdown,
 /// proceed.
@@ -57,7 +57,7 @@ impl Inner {
             let span = &snapshot.main.descriptor.span;
             let is_free = is_free && !self.erasing.lock().values().any(|erasing| erasing.overlaps(span));
             let Some(span) = is_free.then(|| self.close_for(cell, snapshot)).flatten() else {
-                snapshot_rows::discard(&*self.data, group)?;
+                self.disk.discard_chunks(group)?;
                 return Ok(false);
             };
             erase.push((group, span));
@@ -65,7 +65,7 @@ impl Inner {
             self.until(|| cell.core.lock().applies_queued == 0).await;
         } else if snapshot.had.is_some() || !is_free || !self.may_begin(&snapshot.main.descriptor)? {
             // Since the offer, the replica was removed or another one has taken the span.
-            snapshot_rows::discard(&*self.data, group)?;
+            self.disk.discard_chunks(group)?;
             return Ok(false);
         }
         if self.is_stopped() {
@@ -73,13 +73,8 @@ impl Inner {
         }
         // Wait for running reads. No new ones start in `Phase::Installing`.
         existing.iter().for_each(|cell| drop(cell.data.write()));
-        let write = |batch: &WriteBatch| {
-            self.note_deleted(batch);
-            let write = || self.data.write_kept(batch, Durability::Buffered);
-            self.rooms.wait(|| self.is_stopped(), write)
-        };
-        snapshot_rows::install(&*self.data, group, &erase, &write)?;
-        self.rooms.discarded.store(true, Ordering::Release);
+        self.disk.install_chunks(group, &erase, || self.is_stopped())?;
+        self.disk.rooms().discarded.store(true, Ordering::Release);
         self.counters.snapshots_installed.add(1);
         match existing {
             Some(cell) => {
@@ -125,6 +120,6 @@ impl Inner {
     fn truncate_log(&self, group: GroupId, applied: Slot) -> Result<(), StorageError> {
         let mut batch = WriteBatch::new();
         log_store::push(&mut batch, group, vec![meridian_paxos::Persist::Truncate(applied)]);
-        self.rooms.wait(|| self.is_stopped(), || self.log.write_kept(&batch, Durability::Synced))
+        self.disk.rooms().wait(|| self.is_stopped(), || self.disk.write_log(&batch))
     }
 }

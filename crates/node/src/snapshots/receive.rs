@@ -10,10 +10,10 @@ use meridian_types::{GroupId, NodeId};
 
 use super::{Receiving, STREAM_TIMEOUT};
 use crate::background::Hurry;
+use crate::disk::snapshot_rows;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Core};
 use crate::replicas::merges::ABSORBED;
-use crate::{disk::log_store, snapshot_rows};
 
 /// Least time between two reports of the same unknown group.
 const REPORT_INTERVAL_NS: u64 = 1_000_000_000;
@@ -34,7 +34,7 @@ impl Inner {
 
     /// Deletes the chunks received for a group. Returns `false` on a disk error.
     fn discard(self: &Arc<Self>, group: GroupId) -> bool {
-        let discarded = snapshot_rows::discard(&*self.data, group);
+        let discarded = self.disk.discard_chunks(group);
         discarded.inspect_err(|error| self.disk_failed(error)).is_ok()
     }
 
@@ -51,7 +51,7 @@ impl Inner {
         }
         reported.insert(group, now);
         drop(reported);
-        match log_store::removed_at(&*self.log, group) {
+        match self.disk.removed_at(group) {
             Ok(ABSORBED) => self.send(to, PeerMessage::NotMember { group, generation: ABSORBED }),
             _ => self.send(to, PeerMessage::UnknownGroup { group }),
         }
@@ -86,7 +86,7 @@ impl Inner {
             stream.last_heard = last_heard;
             return self.reply(from, id, SnapshotVerdict::Received(stream.next));
         }
-        if !self.rooms.holds_snapshot(bytes) {
+        if !self.disk.rooms().holds_snapshot(bytes) {
             tracing::debug!(group = group.get(), bytes, "no room for a snapshot");
             return self.refuse(from, id);
         }
@@ -119,7 +119,7 @@ impl Inner {
     /// happen if the node lost its data but kept its log. It accepted those entries, and must not forget them (I-3).
     fn covers_log(&self, part: &SnapshotPart) -> bool {
         let group = part.descriptor.group;
-        match log_store::truncated(&*self.log, group) {
+        match self.disk.truncated(group) {
             Ok(truncated) => self.cell(group).is_some() || truncated <= part.applied,
             Err(_) => false,
         }
@@ -130,7 +130,7 @@ impl Inner {
         let is_installing = self.snapshots.installing.lock().contains_key(&group);
         let is_behind = |core: &Core| core.replica.wants_snapshot(&main.descriptor, main.applied);
         !is_installing
-            && !self.is_disk_failed()
+            && !self.disk.has_failed()
             && self.covers_log(main)
             && self.is_free_but(main, group, |replica| replica.is_outlived_by(&main.descriptor))
             && match self.cell(group) {
@@ -192,8 +192,8 @@ impl Inner {
             receiving.remove(&group);
             return self.refuse(from, id);
         }
-        let kept = match self.rooms.room() {
-            Room::Ample | Room::Short => snapshot_rows::keep_chunk(&*self.data, group, sequence, rows),
+        let kept = match self.disk.rooms().room() {
+            Room::Ample | Room::Short => self.disk.keep_chunk(group, sequence, rows),
             Room::Scarce | Room::Full => {
                 Err(StorageError::NoSpace { detail: "the disk is nearly full".to_owned() })
             }
@@ -204,7 +204,7 @@ impl Inner {
                 // Not a disk failure: free the space, and let the sender offer the snapshot again.
                 tracing::warn!(group = group.get(), %error, "no room for a snapshot");
                 self.discard(group);
-                self.rooms.discarded.store(true, Ordering::Release);
+                self.disk.rooms().discarded.store(true, Ordering::Release);
             } else {
                 self.disk_failed(&error);
             }

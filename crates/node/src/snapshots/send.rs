@@ -8,15 +8,15 @@ use std::time::Duration;
 use meridian_keys::version;
 use meridian_paxos::MemberKind;
 use meridian_rpc::peer::{PeerMessage, SnapshotBeside, SnapshotPart, SnapshotRow, SnapshotVerdict};
-use meridian_storage::{Engine, Family, Reader, StorageError};
+use meridian_storage::{Family, Reader, StorageError};
 use meridian_types::{GroupId, NodeId, Span};
 use tokio::sync::mpsc;
 
 use super::{STREAM_TIMEOUT, Sending, StreamEvent, place_of};
 use crate::background::Hurry;
+use crate::disk::snapshot_rows::{Chunks, Contents, Place};
+use crate::disk::{Disk, groups};
 use crate::inner::Inner;
-use crate::node::groups;
-use crate::snapshot_rows::{Chunks, Contents, Place};
 
 /// Most unacknowledged chunks: 4 MiB, which fills a link of 100 ms at 40 MB/s.
 const WINDOW: u32 = 16;
@@ -103,13 +103,13 @@ impl Inner {
         let _versions = self.horizons.hold();
         let (snapshot, is_quiet) = {
             let installing = self.snapshots.installing.lock();
-            (self.data.snapshot(), installing.is_empty())
+            (self.disk.snapshot(), installing.is_empty())
         };
         let main = part_of(&*snapshot, group)?.ok_or(StreamError::NoReplica)?;
         let mut parts = vec![Contents::of(&*snapshot, &main, to)?];
         self.until_settled(&main, to).await?;
         let mut beside = None;
-        let bytes = |parts: &[Contents]| parts.iter().map(|part| part.approximate_bytes(&*self.data)).sum();
+        let bytes = |parts: &[Contents]| parts.iter().map(|part| part.approximate_bytes(&self.disk)).sum();
         let mut size = bytes(&parts);
         self.offer(to, id, main.clone(), None, size);
         // Start positions of the chunks that may have to be resent: the first, and the unacknowledged ones.
@@ -240,9 +240,9 @@ async fn next_event(events: &mut StreamEvents) -> Result<StreamEvent, StreamErro
 
 impl Contents {
     /// The size on the sender's disk.
-    fn approximate_bytes(&self, engine: &dyn Engine) -> u64 {
+    fn approximate_bytes(&self, disk: &Disk) -> u64 {
         match self {
-            Contents::Rows(_, span) => engine.approximate_bytes(Family::Data, &version::versions_in(span)),
+            Contents::Rows(_, span) => disk.bytes_in(&version::versions_in(span)),
             Contents::Given(_) => 0,
         }
     }

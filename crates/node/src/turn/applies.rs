@@ -167,15 +167,15 @@ impl Inner {
 
     fn write_data(&self, batch: &WriteBatch) -> Result<(), StorageError> {
         self.counters.applies.add(1);
-        self.data.write_kept(batch, Durability::Buffered)?;
-        self.note_deleted(batch);
+        self.disk.write_data(batch, Durability::Buffered)?;
+        self.disk.rooms().note_deletions(batch);
         Ok(())
     }
 
     /// The apply thread's work on one batch.
     pub(crate) fn apply_big(self: &Arc<Self>, (cell, job): (Arc<Cell>, ApplyJob)) {
-        let written = self.rooms.wait(|| self.is_stopped(), || self.write_data(&job.batch));
-        let written = written.and_then(|()| if job.is_synced() { self.data.sync() } else { Ok(()) });
+        let written = self.disk.rooms().wait(|| self.is_stopped(), || self.write_data(&job.batch));
+        let written = written.and_then(|()| if job.is_synced() { self.disk.sync_data() } else { Ok(()) });
         if let (Ok(()), Some(group)) = (&written, job.absorbed) {
             self.forget_absorbed(group);
         }

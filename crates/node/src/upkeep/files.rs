@@ -11,7 +11,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use meridian_keys::local;
 use meridian_rpc::SortedFile;
 use meridian_shard::{Input, Request, RequestId, ShardError, Write};
 use meridian_storage::{Room, StorageError};
@@ -90,7 +89,7 @@ impl Inner {
             let mut from = some.start;
             while from < some.end && !inner.is_stopped() {
                 let mut end = from;
-                let made = inner.data.sorted_file(bytes, &mut |row, stored| {
+                let made = inner.disk.sorted_file(bytes, &mut |row, stored| {
                     if end == some.end {
                         return false;
                     }
@@ -116,12 +115,12 @@ impl Inner {
 
     /// Has the data engine merge small files in the background, unless it is at that still, or short of room.
     pub(crate) fn merge_small_files(self: &Arc<Self>) {
-        if self.rooms.room() != Room::Ample || self.is_merging_files.swap(true, Ordering::AcqRel) {
+        if self.disk.rooms().room() != Room::Ample || self.is_merging_files.swap(true, Ordering::AcqRel) {
             return;
         }
         let inner = self.clone();
         self.in_background("merge-files".to_owned(), Hurry::None, async move {
-            inner.data.merge_small_files();
+            inner.disk.merge_small_files();
             inner.is_merging_files.store(false, Ordering::Release);
         });
     }
@@ -131,7 +130,7 @@ impl Inner {
         let (inner, cell) = (self.clone(), cell.clone());
         self.in_background("place-files".to_owned(), Hurry::Some, async move {
             if !inner.is_stopped() {
-                match inner.data.place(&local::group_span(cell.group)) {
+                match inner.disk.place_files(cell.group) {
                     // Without room it is tried again as the entry is applied, which can wait.
                     Ok(()) | Err(StorageError::NoSpace { .. }) => {}
                     Err(error) => inner.data_failed(&error),

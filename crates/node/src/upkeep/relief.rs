@@ -12,15 +12,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use meridian_keys::local;
 use meridian_paxos::MemberKind;
 use meridian_shard::{Input, Replica, Request, ShardDescriptor};
-use meridian_storage::{Family, Mutation, Room, StorageError, WriteBatch};
-use meridian_types::{NodeId, Slot, Span};
+use meridian_storage::{Family, Room, StorageError};
+use meridian_types::{NodeId, Span};
 use tokio::sync::oneshot;
 
 use crate::background::Hurry;
-use crate::disk::log_store;
 use crate::disk::room::Saving;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Phase, Waiter};
@@ -50,35 +48,36 @@ const REOPEN_EVERY: u64 = 10;
 impl Inner {
     /// One round. `stuck` counts those in which a write has waited.
     pub(crate) fn look_for_room(self: &Arc<Self>, round: u64, stuck: &mut u64) {
-        let (data, log) = (self.data.space(), self.log.space());
-        let mut space = if log.room > data.room { log } else { data };
-        let is_waiting = self.rooms.is_waited_for();
+        let mut space = self.disk.measure_space();
+        let is_waiting = self.disk.rooms().is_waited_for();
         *stuck = if is_waiting || space.room == Room::Full { *stuck + 1 } else { 0 };
         if is_waiting && *stuck >= FULL_ROUNDS {
             space.room = Room::Full;
         }
         let room = space.room;
-        self.rooms.set_space(space);
+        self.disk.rooms().set_space(space);
         if round.is_multiple_of(RECLAIM_EVERY) {
             // The space of deleted rows only once the disk begins to fill.
             self.reclaim(room != Room::Ample || space.free < space.total / 4);
         }
         self.choose_savers(room);
         if room == Room::Ample {
-            if self.rooms.has_short_logs.swap(false, Ordering::Relaxed) {
+            if self.disk.rooms().has_short_logs.swap(false, Ordering::Relaxed) {
                 self.retain_log(self.options.log_retain);
             }
             return;
         }
-        if !self.rooms.has_short_logs.swap(true, Ordering::Relaxed) || round.is_multiple_of(SHORTEN_EVERY) {
+        if !self.disk.rooms().has_short_logs.swap(true, Ordering::Relaxed)
+            || round.is_multiple_of(SHORTEN_EVERY)
+        {
             self.retain_log(LOG_RETAIN_SHORT.min(self.options.log_retain));
             self.truncate_logs(1);
-            self.rooms.shortened.store(true, Ordering::Release);
+            self.disk.rooms().shortened.store(true, Ordering::Release);
         }
         if round.is_multiple_of(GIVE_AWAY_EVERY) {
             self.give_leadership_away(*stuck >= STUCK_ROUNDS);
         }
-        if round.is_multiple_of(REOPEN_EVERY) && (self.log.needs_reopening() || self.data.needs_reopening()) {
+        if round.is_multiple_of(REOPEN_EVERY) && self.disk.needs_reopening() {
             let detail = "there is room again, and the engine has to be opened anew".to_owned();
             self.disk_failed(&StorageError::Io { detail });
         }
@@ -98,16 +97,16 @@ impl Inner {
     /// Looks between two rounds when much was written since the last look: a quick disk would be full before the next one.
     pub(crate) fn look_after_writes(&self) {
         let written = self.counters.log_bytes.get();
-        let seen = self.rooms.looked_at.load(Ordering::Relaxed);
-        let every = self.rooms.look_every.load(Ordering::Relaxed);
+        let seen = self.disk.rooms().looked_at.load(Ordering::Relaxed);
+        let every = self.disk.rooms().look_every.load(Ordering::Relaxed);
         if every == 0 || written.wrapping_sub(seen) < every {
             return;
         }
         let is_mine =
-            self.rooms.looked_at.compare_exchange(seen, written, Ordering::Relaxed, Ordering::Relaxed);
+            self.disk.rooms().looked_at.compare_exchange(seen, written, Ordering::Relaxed, Ordering::Relaxed);
         if is_mine.is_ok() {
-            let room = self.data.space().room.max(self.log.space().room);
-            if room > self.rooms.room() {
+            let room = self.disk.measure_space().room;
+            if room > self.disk.rooms().room() {
                 self.choose_savers(room);
             }
         }
@@ -116,9 +115,9 @@ impl Inner {
     /// Finds the groups that take no new rows. Groups that others lead count too, because this node may become their
     /// leader before the next round.
     fn choose_savers(&self, room: Room) {
-        self.rooms.set_saving(if room >= Room::Short {
+        self.disk.rooms().set_saving(if room >= Room::Short {
             Saving::All
-        } else if self.rooms.is_scarce_elsewhere() {
+        } else if self.disk.rooms().is_scarce_elsewhere() {
             let lacks_room =
                 |cell: &&Arc<Cell>| !self.has_roomy_quorum(cell.core.lock().replica.descriptor());
             Saving::Groups(self.cells().iter().filter(lacks_room).map(|cell| cell.group).collect())
@@ -136,7 +135,7 @@ impl Inner {
             if *node == self.node {
                 stores += 1;
             } else if self.transport.is_live(*node) {
-                let is_scarce = self.rooms.of_peer(*node) >= Room::Scarce;
+                let is_scarce = self.disk.rooms().of_peer(*node) >= Room::Scarce;
                 *if is_scarce { &mut scarce } else { &mut stores } += 1;
             }
         }
@@ -146,7 +145,7 @@ impl Inner {
     /// A voter that could lead in this node's place.
     fn successor(&self, replica: &Replica) -> Option<NodeId> {
         let is_fit = |node: &NodeId| {
-            let has_room = self.transport.is_live(*node) && self.rooms.of_peer(*node) == Room::Ample;
+            let has_room = self.transport.is_live(*node) && self.disk.rooms().of_peer(*node) == Room::Ample;
             // A voter may have room only because it lags behind.
             *node != self.node && has_room && replica.keeps_up(*node)
         };
@@ -172,72 +171,47 @@ impl Inner {
         }
     }
 
-    /// Remembers what a batch leaves to be reclaimed.
-    pub(crate) fn note_deleted(&self, batch: &WriteBatch) {
-        if !batch.deletes_rows() {
-            return;
-        }
-        for mutation in batch.mutations() {
-            if let Mutation::DeleteSpan { family: Family::Data, span } = mutation
-                && !span.is_empty()
-            {
-                self.rooms.note_deleted(span);
-            }
-        }
-    }
-
     /// True if a span of versions has no rows, and still takes space.
     fn holds_only_garbage(&self, span: &Span) -> bool {
-        self.data.approximate_bytes(Family::Data, span) >= GARBAGE_BYTES_MIN
-            && self.data.cursor(Family::Data, span).first() == Ok(false)
-    }
-
-    /// Most files of the log hold entries of one group alone.
-    fn drop_truncated_files(&self) {
-        for group in self.cells().iter().map(|cell| cell.group) {
-            match log_store::truncated(&*self.log, group) {
-                Ok(Slot::ZERO) | Err(_) => {}
-                Ok(last) => {
-                    let [first, last] = [Slot::ZERO, last].map(|slot| local::log_entry(group, slot));
-                    self.log.drop_files(Family::Log, &first, &last);
-                }
-            }
-        }
+        self.disk.bytes_in(span) >= GARBAGE_BYTES_MIN
+            && self.disk.reader().cursor(Family::Data, span).first() == Ok(false)
     }
 
     /// Gives the space of snapshots that were received back to the disk, in the background, and perhaps that of deleted rows.
     fn reclaim(self: &Arc<Self>, with_rows: bool) {
-        if self.rooms.is_reclaiming.swap(true, Ordering::AcqRel) {
+        if self.disk.rooms().is_reclaiming.swap(true, Ordering::AcqRel) {
             return;
         }
         // No others: to rewrite rows that stay takes room.
-        let spans = if with_rows { self.rooms.take_deleted() } else { Vec::new() };
-        let has_shortened = self.rooms.shortened.swap(false, Ordering::AcqRel);
-        let has_discarded = self.rooms.discarded.swap(false, Ordering::AcqRel);
+        let spans = if with_rows { self.disk.rooms().take_deleted() } else { Vec::new() };
+        let has_shortened = self.disk.rooms().shortened.swap(false, Ordering::AcqRel);
+        let has_discarded = self.disk.rooms().discarded.swap(false, Ordering::AcqRel);
         if spans.is_empty() && !has_shortened && !has_discarded {
-            return self.rooms.is_reclaiming.store(false, Ordering::Release);
+            return self.disk.rooms().is_reclaiming.store(false, Ordering::Release);
         }
         let inner = self.clone();
         self.in_background("reclaim".to_owned(), Hurry::None, async move {
             // First, as it takes no room.
             if has_discarded && !inner.is_stopped() {
-                inner.data.reclaim(Family::Node, &Span::ALL);
+                inner.disk.reclaim(Family::Node, &Span::ALL);
             }
             for span in spans {
                 if !inner.is_stopped() {
-                    inner.data.reclaim(Family::Data, &span);
+                    inner.disk.reclaim(Family::Data, &span);
                     // A compaction fails while another one has filled the disk, so it is tried again.
                     if inner.holds_only_garbage(&span) {
-                        inner.rooms.note_deleted(&span);
+                        inner.disk.rooms().note_deleted(&span);
                     }
                 }
             }
             if has_shortened && !inner.is_stopped() {
-                inner.drop_truncated_files();
-                inner.log.reclaim(Family::Log, &Span::ALL);
+                inner.disk.reclaim_logs(inner.cells().iter().map(|cell| cell.group));
             }
-            tracing::debug!(free = inner.data.space().free, "the space of deleted rows was given back");
-            inner.rooms.is_reclaiming.store(false, Ordering::Release);
+            tracing::debug!(
+                free = inner.disk.measure_space().free,
+                "the space of deleted rows was given back"
+            );
+            inner.disk.rooms().is_reclaiming.store(false, Ordering::Release);
         });
     }
 }

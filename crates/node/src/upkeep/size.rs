@@ -5,7 +5,7 @@
 //! stays with its parent, whatever that weighs.
 
 use meridian_keys::{KeyError, root_row, user_span, version};
-use meridian_storage::{Engine, Family, StorageError};
+use meridian_storage::{Family, Reader, StorageError};
 use meridian_types::{Duration, Key, Slot, Span, Timestamp};
 
 use crate::inner::Inner;
@@ -42,7 +42,7 @@ impl Inner {
                 _ => (core.replica.descriptor().span.clone(), core.applied),
             }
         };
-        let bytes = bytes_in(&*self.data, &span);
+        let bytes = self.disk.bytes_in(&version::versions_in(&span));
         cell.core.lock().size = Some(Size { bytes, applied, at: now });
         bytes
     }
@@ -60,13 +60,9 @@ impl Inner {
             // The system's own rows stay together.
             core.replica.descriptor().span.intersect(&user_span())
         };
-        let middle = middle(&*self.data, &span);
+        let middle = middle(self.disk.reader(), |versions| self.disk.bytes_in(versions), &span);
         middle.inspect_err(|error| tracing::warn!(%error, "no key halves a shard")).ok().flatten()
     }
-}
-
-fn bytes_in(engine: &dyn Engine, span: &Span) -> u64 {
-    engine.approximate_bytes(Family::Data, &version::versions_in(span))
 }
 
 /// A key between two that is about as far from either.
@@ -90,8 +86,8 @@ fn between(low: &Key, high: &Key) -> Option<Key> {
 }
 
 /// The first row of a span.
-fn first_row(engine: &dyn Engine, span: &Span) -> Result<Option<Key>, StorageError> {
-    let mut cursor = engine.cursor(Family::Data, &version::versions_in(span));
+fn first_row(reader: &dyn Reader, span: &Span) -> Result<Option<Key>, StorageError> {
+    let mut cursor = reader.cursor(Family::Data, &version::versions_in(span));
     if !cursor.first()? {
         return Ok(None);
     }
@@ -103,9 +99,14 @@ fn first_row(engine: &dyn Engine, span: &Span) -> Result<Option<Key>, StorageErr
 }
 
 /// The first key of the right half of a span, if both halves are to have rows.
-fn middle(engine: &dyn Engine, span: &Span) -> Result<Option<Key>, StorageError> {
-    let below = |key: &Key| bytes_in(engine, &Span::new(span.start.clone(), Some(key.clone())));
-    let total = bytes_in(engine, span);
+fn middle(
+    reader: &dyn Reader,
+    size_of: impl Fn(&Span) -> u64,
+    span: &Span,
+) -> Result<Option<Key>, StorageError> {
+    let bytes_in = |rows: &Span| size_of(&version::versions_in(rows));
+    let below = |key: &Key| bytes_in(&Span::new(span.start.clone(), Some(key.clone())));
+    let total = bytes_in(span);
     let end = span.end.clone().expect("user data has an end");
     let (mut low, mut high) = ((span.start.clone(), 0), (end, total));
     for _ in 0..HALVINGS {
@@ -117,26 +118,26 @@ fn middle(engine: &dyn Engine, span: &Span) -> Result<Option<Key>, StorageError>
         *if bytes < total / 2 { &mut low } else { &mut high } = (middle, bytes);
     }
     let (low, high) = (low.0, high.0);
-    let found = match first_row(engine, &Span::new(high, span.end.clone()))? {
-        None => first_row(engine, &Span::new(low, span.end.clone()))?,
+    let found = match first_row(reader, &Span::new(high, span.end.clone()))? {
+        None => first_row(reader, &Span::new(low, span.end.clone()))?,
         found => found,
     };
     let Some(found) = found else { return Ok(None) };
     let corrupt = |_| StorageError::Corruption { detail: format!("key {found:?}") };
     let root = root_row(found.as_bytes()).map_err(corrupt)?;
-    if root > span.start && first_row(engine, &Span::new(span.start.clone(), Some(root.clone())))?.is_some() {
+    if root > span.start && first_row(reader, &Span::new(span.start.clone(), Some(root.clone())))?.is_some() {
         return Ok(Some(root));
     }
     // One family of rows is half of the shard, or more: what comes after it goes.
     let Some(behind) = root.prefix_end() else { return Ok(None) };
-    first_row(engine, &Span::new(behind, span.end.clone()))
+    first_row(reader, &Span::new(behind, span.end.clone()))
 }
 
 #[cfg(test)]
 mod tests {
     use meridian_keys::{Direction, IndexId, KeyBuilder, TableId};
     use meridian_mvcc::put_version;
-    use meridian_storage::{Durability, MemoryEngine, Reader, WriteBatch};
+    use meridian_storage::{Durability, Engine, MemoryEngine, WriteBatch};
 
     use super::*;
 
@@ -164,7 +165,6 @@ mod tests {
 
     #[test]
     fn a_shard_splits_between_root_rows() {
-        // An engine that counts rows in the place of bytes.
         let rows = |last: i64, heavy: i64| {
             let engine = MemoryEngine::new();
             let mut batch = WriteBatch::new();
@@ -177,7 +177,8 @@ mod tests {
             engine.write(batch, Durability::Synced).unwrap();
             engine
         };
-        let at = |engine: MemoryEngine, span: Span| middle(&Counting(engine), &span).unwrap();
+        let at =
+            |engine: MemoryEngine, span: Span| middle(&engine, |some| count(&engine, some), &span).unwrap();
         assert_eq!(at(rows(100, -1), user_span()), Some(row(50, None)));
         assert_eq!(
             at(rows(100, 90), user_span()),
@@ -191,46 +192,15 @@ mod tests {
         assert_eq!(at(rows(100, -1), some), Some(row(30, None)));
     }
 
-    struct Counting(MemoryEngine);
-
-    impl Reader for Counting {
-        fn get(&self, family: Family, key: &[u8]) -> Result<Option<bytes::Bytes>, StorageError> {
-            self.0.get(family, key)
+    /// Versions stand for bytes here.
+    fn count(engine: &MemoryEngine, versions: &Span) -> u64 {
+        let mut cursor = engine.cursor(Family::Data, versions);
+        let mut more = cursor.first().unwrap();
+        let mut count = 0;
+        while more {
+            count += 1;
+            more = cursor.next().unwrap();
         }
-        fn cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn meridian_storage::Cursor + 'a> {
-            self.0.cursor(family, span)
-        }
-    }
-
-    impl Engine for Counting {
-        fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), StorageError> {
-            self.0.write(batch, durability)
-        }
-        fn sync(&self) -> Result<(), StorageError> {
-            self.0.sync()
-        }
-        fn snapshot(&self) -> Box<dyn Reader + '_> {
-            self.0.snapshot()
-        }
-        fn sorted_file(
-            &self,
-            bytes: usize,
-            next: &mut meridian_storage::NextRow<'_>,
-        ) -> Result<bytes::Bytes, StorageError> {
-            self.0.sorted_file(bytes, next)
-        }
-        fn place(&self, files: &Span) -> Result<(), StorageError> {
-            self.0.place(files)
-        }
-        fn approximate_bytes(&self, family: Family, span: &Span) -> u64 {
-            let mut cursor = self.0.cursor(family, span);
-            let mut more = cursor.first().unwrap();
-            let mut count = 0;
-            while more {
-                count += 1;
-                more = cursor.next().unwrap();
-            }
-            count
-        }
+        count
     }
 }

@@ -139,10 +139,10 @@ impl Inner {
             rest = expired.rest;
             let is_ripe = |dense: &mut (_, usize)| !is_dense || rest.is_none() || dense.1 >= RECLAIM_VERSIONS;
             if let Some((start, _)) = dense.take_if(is_ripe)
-                && self.rooms.room() != Room::Full
+                && self.disk.rooms().room() != Room::Full
             {
                 let end = rest.as_ref().map_or(span.end, |rest| Some(rest.start.clone()));
-                self.data.reclaim(Family::Data, &version::versions_in(&Span::new(start, end)));
+                self.disk.reclaim(Family::Data, &version::versions_in(&Span::new(start, end)));
                 cell.core.lock().size = None;
             }
             steps += 1;
@@ -181,7 +181,7 @@ impl Inner {
             }
             (core.replica.descriptor().generation, cell.data.read())
         };
-        let expired = meridian_mvcc::expired_in(&*self.data, span, horizon, STEP_VERSIONS)?;
+        let expired = meridian_mvcc::expired_in(self.disk.reader(), span, horizon, STEP_VERSIONS)?;
         for versions in expired.versions.chunks(BATCH_VERSIONS) {
             let mut batch = WriteBatch::new();
             versions.iter().for_each(|key| batch.delete(Family::Data, key.clone()));
@@ -189,7 +189,7 @@ impl Inner {
             if core.phase != Phase::Serving || core.replica.descriptor().generation != generation {
                 return Ok(None);
             }
-            self.data.write(batch, Durability::Buffered)?;
+            self.disk.write_data(&batch, Durability::Buffered)?;
             core.unlock_fair();
             self.counters.versions_vacuumed.add(versions.len() as u64);
         }
