@@ -48,13 +48,13 @@ impl Inner {
     /// left out, which the gateway notices.
     pub(crate) fn answer_census(&self, request: &Request) -> Option<Response> {
         let Request::Census { after, until, lists } = *request else { return None };
-        let mut cells = self.busy_leaders();
+        let mut cells = self.cells.busy_leaders();
         let at_rest = self.resting.with_promise(until, self.clock.now(), |sleepers| {
             cells.retain(|cell| !sleepers.groups.contains_key(&cell.group));
             sleepers.census(after, lists)
         });
         if at_rest.is_none() {
-            cells = self.leading_cells();
+            cells = self.cells.leading();
         }
         let mut census = at_rest.unwrap_or_default();
         for cell in cells {

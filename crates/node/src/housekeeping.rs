@@ -104,12 +104,12 @@ impl Inner {
             links.close_idle(&awaited);
         }
         self.peers().into_iter().for_each(|peer| self.ask_for_agreement(peer));
-        let stretch = 1 + (self.cell_count() / REPLICAS_A_LOOK) as u64;
+        let stretch = 1 + (self.cells.count() / REPLICAS_A_LOOK) as u64;
         if rounds.done.is_multiple_of(SWEEP_EVERY) {
             self.keep_marks();
             // Only reads wait at replicas that rest, and hold nothing meanwhile.
             let is_all = rounds.done.is_multiple_of(SWEEP_EVERY * stretch);
-            self.sweep(if is_all { self.cells() } else { self.awake_cells() });
+            self.sweep(if is_all { self.cells.all() } else { self.cells.awake() });
             self.give_up_silent_streams();
         }
         if rounds.done.is_multiple_of(COLLECT_EVERY * stretch) {
@@ -117,7 +117,7 @@ impl Inner {
         }
         if rounds.done.is_multiple_of(PARTNERS_EVERY * stretch) {
             let meet = |cell: Arc<Cell>| self.contacts.meet(cell.core.lock().replica.descriptor());
-            self.contacts.renew_partners(|| self.cells_in_any_order().into_iter().for_each(meet));
+            self.contacts.renew_partners(|| self.cells.in_any_order().into_iter().for_each(meet));
         }
         if rounds.done.is_multiple_of(MERGE_FILES_EVERY) {
             self.merge_small_files();
@@ -135,7 +135,7 @@ impl Inner {
     /// others, and as a sign of life, there are beats.
     fn broadcast_closed(&self) {
         let mut by_peer: BTreeMap<NodeId, Vec<GroupClosed>> = BTreeMap::new();
-        let busy = self.busy_leaders();
+        let busy = self.cells.busy_leaders();
         for cell in &busy {
             let mut core = cell.core.lock();
             if core.phase != Phase::Serving {
@@ -181,7 +181,7 @@ impl Inner {
             {
                 self.send(node, PeerMessage::Cancel { id });
             }
-        } else if let Some(cell) = self.cell(group) {
+        } else if let Some(cell) = self.cells.get(group) {
             gone(&cell).into_iter().for_each(|id| self.step(&cell, Input::Cancel(id)));
         }
     }
@@ -198,7 +198,7 @@ impl Inner {
             };
             // A horizon that takes dropped rows along takes other old versions of their shard, too.
             let is_dropped = |cell: &Arc<Cell>, purge| cell.core.lock().replica.would_purge(purge);
-            for cell in self.leading_cells() {
+            for cell in self.cells.leading() {
                 let limit = self.horizons.limit(&cell.core.lock().replica.descriptor().span, tt.earliest());
                 let (horizon, purge) = (horizon.min(limit), purge.min(limit));
                 if purge > horizon && is_dropped(&cell, purge) {
@@ -212,7 +212,7 @@ impl Inner {
             let core = cell.core.lock();
             (core.replica.descriptor().span.clone(), core.replica.gc_horizon())
         };
-        self.horizons.publish(self.cells().into_iter().map(heeded).collect());
+        self.horizons.publish(self.cells.all().into_iter().map(heeded).collect());
     }
 
     /// Makes the data engine durable, and lets the groups that have moved on drop log that it covers. The log is
@@ -221,7 +221,7 @@ impl Inner {
         if self.disk.has_failed() || self.snapshots.is_installing() {
             return;
         }
-        let cells = self.cells();
+        let cells = self.cells.all();
         let logs: Vec<Log> = cells.iter().map(|cell| measure(cell)).collect();
         let shares = Shares::of(&logs, self.disk.rooms().log_bytes(self.options.log_bytes));
         let due: Vec<(Arc<Cell>, Slot)> = (cells.into_iter().zip(logs))

@@ -1,6 +1,5 @@
 //! What the threads of a node share.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -10,7 +9,7 @@ use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::Transport;
 use meridian_shard::{Config, CreateReplica, Input, Recovery, Replica};
 use meridian_storage::{StorageError, WriteBatch};
-use meridian_types::{GroupId, NodeId, ReadMostly, Span};
+use meridian_types::{GroupId, NodeId};
 use parking_lot::{Mutex, RwLock};
 
 use crate::background::Starter;
@@ -18,13 +17,13 @@ use crate::bell::{Bell, Driving};
 use crate::clock::NodeClock;
 use crate::counters::Counters;
 use crate::disk::Disk;
-use crate::housekeeping::REPLICAS_A_LOOK;
 use crate::node::NodeOptions;
 use crate::peers::calls::Calls;
 use crate::peers::contacts::Contacts;
 use crate::peers::marks::Marks;
 use crate::peers::round_trips::RoundTrips;
 use crate::replicas::cell::{Cell, Phase};
+use crate::replicas::cells::Cells;
 use crate::replicas::early::Early;
 use crate::replicas::resting::Resting;
 use crate::snapshots::Snapshots;
@@ -52,8 +51,7 @@ pub(crate) struct Inner {
     pub(crate) clock: Arc<NodeClock>,
     pub(crate) disk: Arc<Disk>,
     pub(crate) transport: Arc<dyn Transport>,
-    cells: ReadMostly<HashMap<GroupId, Arc<Cell>>>,
-    leading: Mutex<BTreeMap<GroupId, Arc<Cell>>>,
+    pub(crate) cells: Cells,
     next_request: AtomicU64,
     pub(crate) next_snapshot: AtomicU64,
     pub(crate) calls: Calls,
@@ -65,11 +63,6 @@ pub(crate) struct Inner {
     pub(crate) applying: RwLock<()>,
     pub(crate) timer: Timer,
     pub(crate) snapshots: Snapshots,
-    /// Spans of removed replicas whose data is not erased yet.
-    pub(crate) erasing: Mutex<BTreeMap<GroupId, Span>>,
-    /// Spans that were split off, until their new replicas are in `cells`. An entry is added under the parent's lock,
-    /// so the span never appears to be free.
-    pub(crate) coming: Mutex<BTreeMap<GroupId, Span>>,
     pub(crate) early: Mutex<Early>,
     pub(crate) resting: Resting,
     pub(crate) contacts: Contacts,
@@ -86,10 +79,6 @@ pub(crate) struct Inner {
     #[cfg(feature = "planted-bugs")]
     pub(crate) planted: OnceLock<crate::Planted>,
     pub(crate) stopped: AtomicBool,
-    /// The groups that this node leads and that do not rest.
-    pub(crate) awake_leaders: Mutex<BTreeSet<GroupId>>,
-    /// The leaders that had a load worth watching at the last look.
-    pub(crate) warm_leaders: Mutex<BTreeSet<GroupId>>,
     pub(crate) load_looks: AtomicU64,
     pub(crate) size_looks: AtomicU64,
     pub(crate) is_merging_files: AtomicBool,
@@ -118,8 +107,7 @@ impl Inner {
             clock: config.clock,
             disk,
             transport: config.transport,
-            cells: ReadMostly::default(),
-            leading: Mutex::default(),
+            cells: Cells::default(),
             next_request: AtomicU64::new(0),
             // Ids must not repeat after a restart. The seed differs on each start.
             next_snapshot: AtomicU64::new(config.seed << 20),
@@ -131,8 +119,6 @@ impl Inner {
             applying: RwLock::default(),
             timer: Timer::new(log_bell()),
             snapshots: Snapshots::default(),
-            erasing: Mutex::default(),
-            coming: Mutex::default(),
             early: Mutex::default(),
             resting: Resting::new(config.seed << 20),
             contacts: Contacts::default(),
@@ -144,8 +130,6 @@ impl Inner {
             horizons: config.horizons,
             recovery: OnceLock::new(),
             stopped: AtomicBool::new(false),
-            awake_leaders: Mutex::default(),
-            warm_leaders: Mutex::default(),
             load_looks: AtomicU64::new(0),
             size_looks: AtomicU64::new(0),
             is_vacuuming: AtomicBool::new(false),
@@ -167,80 +151,6 @@ impl Inner {
     /// The other nodes.
     pub(crate) fn peers(&self) -> Vec<NodeId> {
         self.peers.lock().clone()
-    }
-
-    pub(crate) fn cell(&self, group: GroupId) -> Option<Arc<Cell>> {
-        self.cells.read().get(&group).cloned()
-    }
-
-    /// Takes a cell off the list, if it is still there.
-    pub(crate) fn take_cell(&self, cell: &Arc<Cell>) -> bool {
-        let mut cells = self.cells.write();
-        let is_listed = cells.get(&cell.group).is_some_and(|c| Arc::ptr_eq(c, cell));
-        if is_listed {
-            cells.remove(&cell.group);
-        }
-        is_listed
-    }
-
-    pub(crate) fn cells(&self) -> Vec<Arc<Cell>> {
-        let mut cells = self.cells_in_any_order();
-        cells.sort_by_cached_key(|c| c.group);
-        cells
-    }
-
-    /// The order must not affect behaviour, or simulations would not be reproducible.
-    pub(crate) fn cells_in_any_order(&self) -> Vec<Arc<Cell>> {
-        self.cells.read().values().cloned().collect()
-    }
-
-    /// The leaders that do not rest.
-    pub(crate) fn busy_leaders(&self) -> Vec<Arc<Cell>> {
-        let awake: Vec<GroupId> = self.awake_leaders.lock().iter().copied().collect();
-        let leading = self.leading.lock();
-        awake.iter().filter_map(|group| leading.get(group).cloned()).collect()
-    }
-
-    /// As [`Inner::cells`], without those that rest.
-    pub(crate) fn awake_cells(&self) -> Vec<Arc<Cell>> {
-        let is_awake = |cell: &&Arc<Cell>| !cell.rests.load(Ordering::Acquire);
-        let mut cells: Vec<Arc<Cell>> = self.cells.read().values().filter(is_awake).cloned().collect();
-        cells.sort_unstable_by_key(|cell| cell.group);
-        cells
-    }
-
-    pub(crate) fn cell_count(&self) -> usize {
-        self.cells.read().len()
-    }
-
-    pub(crate) fn leading_cells(&self) -> Vec<Arc<Cell>> {
-        self.leading.lock().values().cloned().collect()
-    }
-
-    pub(crate) fn led_groups(&self) -> Vec<GroupId> {
-        self.leading.lock().keys().copied().collect()
-    }
-
-    /// The leaders for a periodic look: the warm ones, and about [`REPLICAS_A_LOOK`] others, which take turns.
-    pub(crate) fn leaders_in_turn(&self, looks: &AtomicU64) -> Vec<Arc<Cell>> {
-        let (leading, mut warm) = (self.leading.lock(), self.warm_leaders.lock());
-        warm.retain(|group| leading.contains_key(group));
-        let turns = 1 + leading.len() / REPLICAS_A_LOOK;
-        let turn = looks.fetch_add(1, Ordering::Relaxed) as usize % turns;
-        let due =
-            leading.iter().enumerate().filter(|(at, (group, _))| at % turns == turn || warm.contains(*group));
-        due.map(|(_, (_, cell))| cell.clone()).collect()
-    }
-
-    pub(crate) fn note_leading(&self, cell: &Arc<Cell>, leading: bool) {
-        let (mut all, mut awake) = (self.leading.lock(), self.awake_leaders.lock());
-        if leading {
-            all.insert(cell.group, cell.clone());
-            awake.insert(cell.group);
-        } else {
-            all.remove(&cell.group);
-            awake.remove(&cell.group);
-        }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
@@ -271,8 +181,7 @@ impl Inner {
 
     /// Makes a loaded replica reachable, and lets it run.
     pub(crate) fn insert(self: &Arc<Self>, cell: &Arc<Cell>) {
-        let former = self.cells.write().insert(cell.group, cell.clone());
-        assert!(former.is_none(), "group {} has two replicas on one node", cell.group);
+        self.cells.insert(cell);
         let core = cell.core.lock();
         self.contacts.meet(core.replica.descriptor());
         if let Some(at) = core.replica.next_wake() {
@@ -285,7 +194,7 @@ impl Inner {
     /// it is to campaign.
     pub(crate) fn create_replica(self: &Arc<Self>, create: &CreateReplica) -> Option<Arc<Cell>> {
         let group = create.descriptor.group;
-        if self.cell(group).is_some() {
+        if self.cells.get(group).is_some() {
             return None;
         }
         let cell = match self.load(group) {
@@ -317,7 +226,7 @@ impl Inner {
     /// Ticks the replicas whose timers have expired.
     pub(crate) fn tick(self: &Arc<Self>, due: &mut Vec<(u64, GroupId)>) {
         for (at, group) in due.drain(..) {
-            if let Some(cell) = self.cell(group)
+            if let Some(cell) = self.cells.get(group)
                 && crate::turn::timer::take_schedule(&cell, at)
                 && self.is_due(&cell)
             {
@@ -353,7 +262,7 @@ impl Inner {
 
     /// Stops all replicas, so that nothing more is written, and drops the pending calls.
     pub(crate) fn stop_cells(&self) {
-        for cell in self.cells() {
+        for cell in self.cells.all() {
             let waiters = {
                 let mut core = cell.core.lock();
                 core.phase = Phase::Stopped;

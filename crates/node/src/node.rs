@@ -165,14 +165,14 @@ impl Node {
         let is_new = self.inner.disk.load_log(descriptor.group)? == LogState::default();
         // Members that were quicker have a leader, which may be sending what it has: then that is the beginning.
         let place = self.inner.claim_spans(descriptor.group, vec![descriptor.span.clone()]);
-        if place.is_some() && self.inner.cell(descriptor.group).is_none() && is_new {
+        if place.is_some() && self.inner.cells.get(descriptor.group).is_none() && is_new {
             let state = meridian_shard::initial_state(descriptor, Timestamp::ZERO, true);
             self.inner.disk.write_data(&state, Durability::Synced)?;
             let cell = self.inner.load(descriptor.group)?.expect("its state was just written");
             self.inner.insert(&cell);
         }
         drop(place);
-        if campaign && let Some(cell) = self.inner.cell(descriptor.group) {
+        if campaign && let Some(cell) = self.inner.cells.get(descriptor.group) {
             self.inner.step(&cell, Input::Campaign);
         }
         Ok(())
@@ -198,7 +198,7 @@ impl Node {
 
     /// True while a group is led from here.
     pub fn leads(&self, group: GroupId) -> bool {
-        self.inner.cell(group).is_some_and(|cell| cell.core.lock().is_leading)
+        self.inner.cells.get(group).is_some_and(|cell| cell.core.lock().is_leading)
     }
 
     /// The clock.
@@ -237,7 +237,7 @@ impl Node {
     pub fn plant(&self, bug: crate::Planted) {
         assert!(self.inner.planted.set(bug).is_ok(), "one bug at a time");
         if let crate::Planted::Shard(bug) = bug {
-            for cell in self.inner.cells() {
+            for cell in self.inner.cells.all() {
                 cell.core.lock().replica.plant(bug);
             }
         }
@@ -289,12 +289,12 @@ impl Node {
 
     /// The descriptors of the replicas here, by group.
     pub fn descriptors(&self) -> Vec<ShardDescriptor> {
-        self.inner.cells().iter().map(|cell| cell.core.lock().replica.descriptor().clone()).collect()
+        self.inner.cells.all().iter().map(|cell| cell.core.lock().replica.descriptor().clone()).collect()
     }
 
     /// The replica here whose shard holds `key`, with its group's leader as far as is known.
     pub fn locate(&self, key: &Key) -> Option<(ShardDescriptor, Option<NodeId>)> {
-        self.inner.cells().iter().find_map(|cell| {
+        self.inner.cells.all().iter().find_map(|cell| {
             let core = cell.core.lock();
             let descriptor = core.replica.descriptor();
             let leader = || core.replica.status(self.inner.clock.now()).leader;
@@ -312,7 +312,7 @@ impl Node {
         if span.is_empty() {
             return Vec::new();
         }
-        let mut cells: Vec<Arc<Cell>> = self.inner.cells_in_any_order();
+        let mut cells: Vec<Arc<Cell>> = self.inner.cells.in_any_order();
         cells.retain(|cell| cell.core.lock().replica.descriptor().span.overlaps(span));
         cells.sort_unstable_by_key(|cell| cell.group);
         cells.iter().map(|cell| self.status_of(cell)).collect()
@@ -320,7 +320,7 @@ impl Node {
 
     /// The state of one replica.
     pub fn replica_status(&self, group: GroupId) -> Option<ReplicaStatus> {
-        self.inner.cell(group).map(|cell| self.status_of(&cell))
+        self.inner.cells.get(group).map(|cell| self.status_of(&cell))
     }
 
     fn status_of(&self, cell: &Cell) -> ReplicaStatus {
@@ -338,7 +338,7 @@ impl Node {
     /// Locks at the leaders here, at most `limit`.
     pub fn locks(&self, limit: usize) -> Vec<LockStatus> {
         let mut all = Vec::new();
-        for cell in self.inner.leading_cells() {
+        for cell in self.inner.cells.leading() {
             if all.len() >= limit {
                 break;
             }
@@ -350,12 +350,12 @@ impl Node {
 
     /// The edges of the waits-for graph at the leaders here.
     pub fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
-        self.inner.leading_cells().iter().flat_map(|cell| cell.core.lock().replica.waits_for()).collect()
+        self.inner.cells.leading().iter().flat_map(|cell| cell.core.lock().replica.waits_for()).collect()
     }
 
     /// Groups that are led from here.
     pub fn led_groups(&self) -> Vec<GroupId> {
-        self.inner.led_groups()
+        self.inner.cells.led_groups()
     }
 
     /// Measures the load of the leaders here, and says what would ease it. To be called about once a second. A shard is
@@ -386,15 +386,16 @@ impl Node {
                 at.map(|at| Remedy::Split { at, is_contended }).or(voter.map(Remedy::LeadFrom))?,
             ))
         };
-        let remedies = inner.leaders_in_turn(&inner.load_looks).into_iter().filter_map(remedy).collect();
-        *inner.warm_leaders.lock() = warm;
+        let remedies =
+            inner.cells.leaders_in_turn(&inner.load_looks).into_iter().filter_map(remedy).collect();
+        inner.cells.set_warm(warm);
         remedies
     }
 
     /// Lets the leader of a group, while it is here, close timestamps ahead of its clock
     /// ([`meridian_shard::Replica::close_ahead`]).
     pub fn close_ahead(&self, group: GroupId, by: Duration) {
-        let Some(cell) = self.inner.cell(group) else { return };
+        let Some(cell) = self.inner.cells.get(group) else { return };
         let mut core = cell.core.lock();
         if core.replica.closes_ahead() == by {
             return;
@@ -411,6 +412,7 @@ impl Node {
     /// whole, since the load would not outlive the split. Thousands of leaders are looked at in turns.
     pub fn oversized(&self, most: u64) -> Vec<(GroupId, Key)> {
         self.inner
+            .cells
             .leaders_in_turn(&self.inner.size_looks)
             .iter()
             .filter_map(|cell| Some((cell.group, self.inner.split_point(cell, most)?)))

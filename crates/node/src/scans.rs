@@ -280,7 +280,7 @@ impl Inner {
 
     /// True if the read would not wait. A replica that lags must not send a twin away that could answer.
     fn can_serve(&self, group: GroupId, work: &Work) -> bool {
-        let Some(cell) = self.cell(group) else { return false };
+        let Some(cell) = self.cells.get(group) else { return false };
         let (mut core, now) = (cell.core.lock(), self.clock.now());
         if core.phase != Phase::Serving {
             return false;

@@ -50,7 +50,7 @@ impl CopyStore {
             let core = cell.core.lock();
             serves(&core).then(|| (core.replica.descriptor().span.clone(), Arc::downgrade(cell)))
         };
-        let mut index: Vec<_> = self.0.cells().iter().filter_map(entry).collect();
+        let mut index: Vec<_> = self.0.cells.all().iter().filter_map(entry).collect();
         index.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
         *self.0.copies.index.write() = index;
         listed().and_then(|cell| visit(&cell))
@@ -100,7 +100,7 @@ impl CopyStore {
     /// another call.
     pub fn learn(&self, from: NodeId, base: Timestamp, slots: &[(GroupId, Slot)]) {
         for &(group, slot) in slots {
-            let Some(cell) = self.0.cell(group) else { continue };
+            let Some(cell) = self.0.cells.get(group) else { continue };
             let (chosen, _) = {
                 let mut core = cell.core.lock();
                 core.replica.vouch(slot, base);

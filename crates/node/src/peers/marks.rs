@@ -276,7 +276,7 @@ impl Inner {
         self.disk.mark_failed();
         let inner = self.clone();
         self.in_background("went-back".to_owned(), Hurry::Some, async move {
-            for cell in inner.cells() {
+            for cell in inner.cells.all() {
                 inner.step(&cell, Input::StorageFailed);
             }
         });

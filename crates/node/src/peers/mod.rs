@@ -27,7 +27,7 @@ impl Inner {
         if let Some(census) = self.answer_census(&request) {
             return Call::Ready(Some(Ok(census)));
         }
-        let Some(cell) = self.cell(group) else {
+        let Some(cell) = self.cells.get(group) else {
             return Call::Ready(Some(Err(ShardError::UnknownGroup { group }.into())));
         };
         let mut receiver = None;
@@ -90,7 +90,7 @@ impl Inner {
 
     fn close_here(self: &Arc<Self>, group: GroupId, answer: Result<Response, ShardError>) {
         if let Ok(Response::Closed { closed, through }) = answer
-            && let Some(cell) = self.cell(group)
+            && let Some(cell) = self.cells.get(group)
         {
             let closed = ClosedTimestamp { ballot: Ballot::ZERO, closed, through };
             self.step(&cell, Input::Closed(closed));
@@ -102,7 +102,7 @@ impl Inner {
         if let Some(census) = self.answer_census(&request) {
             return self.send(peer, PeerMessage::Answer { id: call, result: Ok(census) });
         }
-        let Some(cell) = self.cell(group) else {
+        let Some(cell) = self.cells.get(group) else {
             let result = Err(ShardError::UnknownGroup { group });
             return self.send(peer, PeerMessage::Answer { id: call, result });
         };
@@ -124,7 +124,7 @@ impl Inner {
         self.scans.cancel(peer, call);
         let noted = self.calls.incoming(call).lock().remove(&(peer, call));
         let Some((group, id)) = noted else { return };
-        let Some(cell) = self.cell(group) else { return };
+        let Some(cell) = self.cells.get(group) else { return };
         let waiter = cell.core.lock().waiters.remove(&id);
         if waiter.is_some() {
             self.step(&cell, Input::Cancel(id));
@@ -158,7 +158,7 @@ impl Inner {
                     }
                 }
                 if last.as_ref().is_none_or(|cell| cell.group != envelope.group) {
-                    *last = self.cell(envelope.group);
+                    *last = self.cells.get(envelope.group);
                 }
                 match last {
                     Some(cell) if self.is_stranger(cell, from, &envelope.message) => {}
@@ -197,7 +197,7 @@ impl Inner {
             PeerMessage::Cancel { id } => self.cancel(from, id),
             PeerMessage::Closed(groups) => {
                 for group in groups {
-                    if let Some(cell) = self.cell(group.group) {
+                    if let Some(cell) = self.cells.get(group.group) {
                         self.step(&cell, Input::Closed(group.closed));
                     }
                 }

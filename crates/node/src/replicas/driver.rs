@@ -297,7 +297,7 @@ impl Inner {
             *is_leading = leading;
             *demand = Demand::new(self.clock.now().mono);
             *heat = Heat::new(self.clock.mono());
-            self.note_leading(cell, leading);
+            self.cells.note_leading(cell, leading);
         }
     }
 
@@ -424,7 +424,7 @@ impl Inner {
         tracing::error!(%error, "storage failed: this node stops voting and leading");
         let inner = self.clone();
         self.in_background("disk-failed".to_owned(), Hurry::Some, async move {
-            for cell in inner.cells() {
+            for cell in inner.cells.all() {
                 inner.step(&cell, Input::StorageFailed);
             }
         });

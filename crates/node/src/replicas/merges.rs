@@ -26,10 +26,10 @@ impl Inner {
     /// Stops the neighbour that a replica waits for, if it is ready. Returns what the replica is to be told, and adds the
     /// answers to the neighbour's waiters.
     pub(crate) fn stop_neighbour(&self, left: &mut Core, replies: &mut impl Extend<Reply>) -> Option<Input> {
-        let cell = self.cell(left.replica.awaited_neighbour()?)?;
+        let cell = self.cells.get(left.replica.awaited_neighbour()?)?;
         let mut right = cell.core.lock();
         let is_ready = right.phase == Phase::Serving && right.applies_queued == 0;
-        if !is_ready || !right.replica.is_sealed_for(&left.replica) || !self.take_cell(&cell) {
+        if !is_ready || !right.replica.is_sealed_for(&left.replica) || !self.cells.take(&cell) {
             return None;
         }
         self.wake(&cell, &mut right, self.clock.now());
@@ -39,7 +39,7 @@ impl Inner {
         replies.extend(
             std::mem::take(&mut right.waiters).into_values().map(|waiter| (waiter, Err(gone.clone()))),
         );
-        self.note_leading(&cell, false);
+        self.cells.note_leading(&cell, false);
         left.absorbed = Some(cell.group);
         Some(Input::NeighbourStopped)
     }
@@ -54,10 +54,10 @@ impl Inner {
 
     /// Removes the replicas that a snapshot proves to be of absorbed groups, and waits until their rows are erased.
     pub(crate) async fn remove_outlived(self: &Arc<Self>, by: &ShardDescriptor) {
-        for cell in self.cells() {
+        for cell in self.cells.all() {
             if cell.core.lock().replica.is_outlived_by(by) {
                 self.remove_replica(&cell, ABSORBED);
-                self.until(|| !self.erasing.lock().contains_key(&cell.group) || self.disk.has_failed()).await;
+                self.until(|| !self.cells.is_erasing(cell.group) || self.disk.has_failed()).await;
             }
         }
     }
@@ -65,6 +65,6 @@ impl Inner {
     /// True while the left neighbour of a replica here has not come to the merge yet, and may still absorb it.
     pub(crate) fn is_awaited(&self, right: &Cell) -> bool {
         let right = right.core.lock().replica.descriptor().clone();
-        self.cells().iter().any(|left| left.core.lock().replica.borders_on(&right))
+        self.cells.all().iter().any(|left| left.core.lock().replica.borders_on(&right))
     }
 }

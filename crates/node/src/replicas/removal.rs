@@ -48,7 +48,9 @@ impl Inner {
     }
 
     pub(crate) fn on_not_member(self: &Arc<Self>, group: GroupId, generation: u64) {
-        if let Some(cell) = self.cell(group).filter(|cell| generation != ABSORBED || !self.is_awaited(cell)) {
+        if let Some(cell) =
+            self.cells.get(group).filter(|cell| generation != ABSORBED || !self.is_awaited(cell))
+        {
             self.remove_replica(&cell, generation);
         }
     }
@@ -62,9 +64,9 @@ impl Inner {
         }
         // Before it is unlisted, so that no snapshot begins in the span meanwhile.
         let span = core.replica.descriptor().span.clone();
-        self.erasing.lock().insert(cell.group, span.clone());
-        if !self.take_cell(cell) {
-            self.erasing.lock().remove(&cell.group);
+        self.cells.begin_erasure(cell.group, span.clone());
+        if !self.cells.take(cell) {
+            self.cells.end_erasure(cell.group);
             return;
         }
         self.wake(cell, &mut core, self.clock.now());
@@ -78,7 +80,7 @@ impl Inner {
         };
         drop(core);
         waiters.into_values().for_each(|waiter| self.deliver(waiter, Err(error.clone())));
-        self.note_leading(cell, false);
+        self.cells.note_leading(cell, false);
         tracing::info!(group = cell.group.get(), "replica removed: its group has other members");
         let (inner, cell) = (self.clone(), cell.clone());
         // Ends with the erasure, or finds the node stopped; the next start then erases.
@@ -90,7 +92,7 @@ impl Inner {
             }
             match erase(&inner, cell.group, &span, generation) {
                 Ok(()) => {
-                    inner.erasing.lock().remove(&cell.group);
+                    inner.cells.end_erasure(cell.group);
                     inner.counters.replicas_removed.add(1);
                 }
                 Err(error) => inner.disk_failed(&error),
@@ -100,7 +102,7 @@ impl Inner {
 
     /// True where a replica that is not here yet may begin with this descriptor.
     pub(crate) fn may_begin(&self, descriptor: &ShardDescriptor) -> Result<bool, StorageError> {
-        let is_erasing = self.erasing.lock().values().any(|span| span.overlaps(&descriptor.span));
+        let is_erasing = self.cells.is_erasing_within(&descriptor.span);
         let left_at = self.disk.removed_at(descriptor.group)?;
         Ok(!is_erasing && descriptor.generation > left_at)
     }

@@ -155,14 +155,14 @@ impl Inner {
         core.replica.rouse();
         cell.rests.store(false, Ordering::Release);
         if core.is_leading {
-            self.awake_leaders.lock().insert(cell.group);
+            self.cells.note_awake(cell.group, true);
         }
     }
 
     /// Wakes replicas, and lets them go on.
     fn rouse(self: &Arc<Self>, groups: impl IntoIterator<Item = GroupId>) {
         for group in groups {
-            let Some(cell) = self.cell(group) else { continue };
+            let Some(cell) = self.cells.get(group) else { continue };
             let mut core = cell.core.lock();
             self.wake(&cell, &mut core, self.clock.now());
             drop(core);
@@ -198,7 +198,7 @@ impl Inner {
         core.rest = Rest::Leading;
         let span = core.replica.descriptor().span.clone();
         self.resting.sleepers.lock().insert(cell.group, core.replica.last_commit(), span);
-        self.awake_leaders.lock().remove(&cell.group);
+        self.cells.note_awake(cell.group, false);
         cell.rests.store(true, Ordering::Release);
     }
 
@@ -255,10 +255,10 @@ impl Inner {
         }
         // Most have been woken by the leader's entry already.
         let rests =
-            |group: &GroupId| self.cell(*group).is_some_and(|cell| cell.rests.load(Ordering::Acquire));
+            |group: &GroupId| self.cells.get(*group).is_some_and(|cell| cell.rests.load(Ordering::Acquire));
         self.rouse(beat.leaves.iter().copied().filter(rests));
         for join in &beat.joins {
-            let cell = self.cell(join.group);
+            let cell = self.cells.get(join.group);
             let rests = cell.is_some_and(|cell| {
                 let mut core = cell.core.lock();
                 let rests = core.rest == Rest::Awake
@@ -289,7 +289,7 @@ impl Inner {
         let settled = self.resting.leading.lock().answer(from, answer);
         self.resting.beats.fetch_add(1, Ordering::Release);
         for group in settled.resting {
-            let Some(cell) = self.cell(group) else { continue };
+            let Some(cell) = self.cells.get(group) else { continue };
             let mut core = cell.core.lock();
             let now = self.clock.now();
             if core.rest != Rest::Joining || !self.resting.leading.lock().is_confirmed(group) {
@@ -316,7 +316,7 @@ impl Inner {
     /// Lets the followers of a peer that may be dead campaign as soon as their votes end (docs/decisions/0097).
     fn suspect(self: &Arc<Self>, peer: NodeId) {
         // Many groups at rest would all campaign at once, and no client waits for them.
-        let cells = if self.cell_count() <= AWAKE_MAX { self.cells() } else { self.awake_cells() };
+        let cells = if self.cells.count() <= AWAKE_MAX { self.cells.all() } else { self.cells.awake() };
         for cell in cells {
             let follows = cell.core.lock().replica.leader_hint() == Some(peer);
             if follows {

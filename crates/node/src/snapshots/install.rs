@@ -50,12 +50,12 @@ impl Inner {
         self.remove_outlived(&snapshot.main.descriptor).await;
         // A concurrent split may create this replica, so look up its cell after checking the span.
         let is_free = self.is_free(&snapshot.main, group);
-        let existing = self.cell(group);
+        let existing = self.cells.get(group);
         let mut erase = snapshot.groups();
         if let Some(cell) = &existing {
             // After a merge the snapshot's span is wider than the replica's.
             let span = &snapshot.main.descriptor.span;
-            let is_free = is_free && !self.erasing.lock().values().any(|erasing| erasing.overlaps(span));
+            let is_free = is_free && !self.cells.is_erasing_within(span);
             let Some(span) = is_free.then(|| self.close_for(cell, snapshot)).flatten() else {
                 self.disk.discard_chunks(group)?;
                 return Ok(false);

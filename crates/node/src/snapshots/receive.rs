@@ -90,7 +90,7 @@ impl Inner {
             tracing::debug!(group = group.get(), bytes, "no room for a snapshot");
             return self.refuse(from, id);
         }
-        let had = self.cell(group).map(|cell| cell.core.lock().replica.descriptor().span.clone());
+        let had = self.cells.get(group).map(|cell| cell.core.lock().replica.descriptor().span.clone());
         let mut heirs = Vec::new();
         if let Some(had) = had.as_ref().filter(|had| !main.descriptor.span.contains_span(had)) {
             let Some(beside) = beside.filter(|beside| beside.span == *had) else {
@@ -120,7 +120,7 @@ impl Inner {
     fn covers_log(&self, part: &SnapshotPart) -> bool {
         let group = part.descriptor.group;
         match self.disk.truncated(group) {
-            Ok(truncated) => self.cell(group).is_some() || truncated <= part.applied,
+            Ok(truncated) => self.cells.get(group).is_some() || truncated <= part.applied,
             Err(_) => false,
         }
     }
@@ -133,7 +133,7 @@ impl Inner {
             && !self.disk.has_failed()
             && self.covers_log(main)
             && self.is_free_but(main, group, |replica| replica.is_outlived_by(&main.descriptor))
-            && match self.cell(group) {
+            && match self.cells.get(group) {
                 Some(cell) => is_behind(&cell.core.lock()),
                 None => self.may_come(main),
             }
@@ -164,8 +164,8 @@ impl Inner {
             let core = cell.core.lock();
             core.replica.descriptor().span.overlaps(span) && !goes(&core.replica)
         };
-        let is_had = || self.cells_in_any_order().iter().any(|cell| cell.group != group && has_some(cell));
-        let is_coming = || self.coming.lock().values().any(|coming| coming.overlaps(span));
+        let is_had = || self.cells.in_any_order().iter().any(|cell| cell.group != group && has_some(cell));
+        let is_coming = || self.cells.expects_child_within(span);
         // A split moves a span from the parent's cell to `coming`, then to the child's cell. Checking in the same order
         // cannot miss it.
         is_member && !is_had() && !is_coming() && !is_had()

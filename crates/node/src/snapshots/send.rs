@@ -51,7 +51,7 @@ enum StreamError {
 
 impl Inner {
     pub(crate) fn on_unknown_group(self: &Arc<Self>, from: NodeId, group: GroupId) {
-        let Some(cell) = self.cell(group) else { return };
+        let Some(cell) = self.cells.get(group) else { return };
         // Followers send a snapshot too: the group may need the new replica to elect a leader. If the peer was removed
         // earlier, it accepts only a descriptor newer than the removal.
         let core = cell.core.lock();
@@ -64,7 +64,8 @@ impl Inner {
 
     /// Streams a snapshot of `group` to `to`, unless one is under way.
     pub(crate) fn start_snapshot(self: &Arc<Self>, group: GroupId, to: NodeId) {
-        if self.is_stopped() || self.cell(group).is_some_and(|cell| cell.core.lock().replica.is_distrusted())
+        if self.is_stopped()
+            || self.cells.get(group).is_some_and(|cell| cell.core.lock().replica.is_distrusted())
         {
             return;
         }
@@ -190,7 +191,7 @@ impl Inner {
         }
         let begun = self.clock.mono();
         loop {
-            let cell = self.cell(main.descriptor.group).ok_or(StreamError::NoReplica)?;
+            let cell = self.cells.get(main.descriptor.group).ok_or(StreamError::NoReplica)?;
             let (settled, leads) = {
                 let core = cell.core.lock();
                 (core.replica.settled(), core.is_leading)

@@ -49,7 +49,7 @@ impl Inner {
         let create = std::mem::take(&mut out.create);
         if !create.is_empty() {
             let spans = create.iter().map(|c| (c.descriptor.group, c.descriptor.span.clone()));
-            self.coming.lock().extend(spans);
+            self.cells.expect_children(spans);
         }
         let mut applies = out.apply.drain(..);
         let Some(first) = applies.next() else {
@@ -192,7 +192,7 @@ impl Inner {
         // Create the children even if the parent was removed meanwhile: their groups may need them.
         for child in &job.create {
             effects.campaign.extend(self.create_replica(child));
-            self.coming.lock().remove(&child.descriptor.group);
+            self.cells.child_arrived(child.descriptor.group);
         }
         self.confirm(&cell, &mut core, job.slot, &mut effects);
         self.unlock_and_finish(&cell, core, effects);

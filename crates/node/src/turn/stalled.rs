@@ -36,7 +36,7 @@ impl Inner {
         if !round.is_multiple_of(LOOK_EVERY) {
             return;
         }
-        for cell in self.busy_leaders() {
+        for cell in self.cells.busy_leaders() {
             let mut core = cell.core.lock();
             let (chosen, waits) = core.replica.chosen();
             let rounds = core.stall.note(chosen, waits, round);

@@ -85,7 +85,7 @@ impl Inner {
 
     /// Lets logs keep so many applied entries, and drop what is more.
     fn retain_log(self: &Arc<Self>, entries: u64) {
-        for cell in self.cells() {
+        for cell in self.cells.all() {
             let mut core = cell.core.lock();
             core.replica.set_log_retain(entries);
             let durable = core.durable;
@@ -120,7 +120,7 @@ impl Inner {
         } else if self.disk.rooms().is_scarce_elsewhere() {
             let lacks_room =
                 |cell: &&Arc<Cell>| !self.has_roomy_quorum(cell.core.lock().replica.descriptor());
-            Saving::Groups(self.cells().iter().filter(lacks_room).map(|cell| cell.group).collect())
+            Saving::Groups(self.cells.all().iter().filter(lacks_room).map(|cell| cell.group).collect())
         } else {
             Saving::None
         });
@@ -154,7 +154,7 @@ impl Inner {
     }
 
     fn give_leadership_away(self: &Arc<Self>, is_stuck: bool) {
-        for cell in self.leading_cells() {
+        for cell in self.cells.leading() {
             let core = cell.core.lock();
             let successor = self.successor(&core.replica).filter(|_| core.phase == Phase::Serving);
             drop(core);
@@ -205,7 +205,7 @@ impl Inner {
                 }
             }
             if has_shortened && !inner.is_stopped() {
-                inner.disk.reclaim_logs(inner.cells().iter().map(|cell| cell.group));
+                inner.disk.reclaim_logs(inner.cells.all().iter().map(|cell| cell.group));
             }
             tracing::debug!(
                 free = inner.disk.measure_space().free,

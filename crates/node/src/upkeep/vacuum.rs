@@ -66,7 +66,7 @@ impl Inner {
     /// True if no vacuum runs, and some replica may have expired tombstones.
     pub(crate) fn wants_vacuum(&self) -> bool {
         let is_due = |cell: &Arc<Cell>| self.due_horizon(&cell.core.lock(), Timestamp::MAX).is_some();
-        !self.is_vacuuming.load(Ordering::Acquire) && self.cells_in_any_order().iter().any(is_due)
+        !self.is_vacuuming.load(Ordering::Acquire) && self.cells.in_any_order().iter().any(is_due)
     }
 
     /// The horizon of a pass over this replica, if one is due.
@@ -92,7 +92,7 @@ impl Inner {
         let inner = self.clone();
         // The thread takes the replicas' locks, so it must not have a low priority.
         self.in_background("vacuum".to_owned(), Hurry::Some, async move {
-            for cell in inner.cells() {
+            for cell in inner.cells.all() {
                 match inner.vacuum_replica(&cell, fills).await {
                     Ok(()) | Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => {}
                     Err(error) => inner.data_failed(&error),
