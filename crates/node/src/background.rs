@@ -5,7 +5,6 @@
 //! leaves the processors to who is waited for.
 
 use std::sync::mpsc;
-use std::time::Duration;
 
 use crate::bell::Driving;
 use crate::inner::Inner;
@@ -64,17 +63,5 @@ impl Inner {
             thread.expect("the operating system has a thread for it");
         };
         starter.send(Box::new(start)).expect("the thread that starts others lives as long as the node");
-    }
-
-    /// Lets others run until `is_over`, or the node has stopped; false in that case.
-    pub(crate) async fn until(&self, is_over: impl Fn() -> bool) -> bool {
-        const PAUSE: Duration = Duration::from_micros(100);
-        while !is_over() {
-            if self.is_stopped() {
-                return false;
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
-        true
     }
 }

@@ -6,12 +6,10 @@ use std::sync::Arc;
 
 use meridian_rpc::peer::{GroupClosed, PeerMessage};
 use meridian_shard::{Input, RequestId};
-use meridian_storage::StorageError;
-use meridian_types::{Duration, NodeId, Slot};
+use meridian_types::{Duration, NodeId};
 use parking_lot::{Condvar, Mutex};
 
 use crate::inner::Inner;
-use crate::log_shares::{Log, Shares};
 use crate::replicas::cell::{Cell, Phase, Waiter};
 
 /// How often leaders tell followers what is closed: the age of a follower's data where it is not asked for fresher.
@@ -43,9 +41,6 @@ pub(crate) const REPLICAS_A_LOOK: usize = 1_000;
 
 /// How many of these intervals lie between two looks for small files.
 const MERGE_FILES_EVERY: u64 = 300;
-
-/// A horizon is raised in steps of this part of the retention: each costs every shard that is written a log entry.
-const COLLECT_PART: u64 = 64;
 
 /// Stops the thread.
 #[derive(Default)]
@@ -93,7 +88,7 @@ impl Inner {
     /// One round, due every [`CLOSE_INTERVAL`].
     pub(crate) fn keep_house(self: &Arc<Self>, rounds: &mut Rounds) {
         rounds.done += 1;
-        self.look_for_room(rounds.done, &mut rounds.stuck);
+        self.upkeep.look_for_room(self, rounds.done, &mut rounds.stuck);
         self.give_up_stalled_leaders(rounds.done);
         self.broadcast_closed();
         let awaited = self.calls.awaited();
@@ -110,24 +105,24 @@ impl Inner {
             // Only reads wait at replicas that rest, and hold nothing meanwhile.
             let is_all = rounds.done.is_multiple_of(SWEEP_EVERY * stretch);
             self.sweep(if is_all { self.cells.all() } else { self.cells.awake() });
-            self.give_up_silent_streams();
+            self.snapshots.give_up_silent_streams(self);
         }
         if rounds.done.is_multiple_of(COLLECT_EVERY * stretch) {
-            self.collect_garbage();
+            self.upkeep.collect_garbage(self);
         }
         if rounds.done.is_multiple_of(PARTNERS_EVERY * stretch) {
             let meet = |cell: Arc<Cell>| self.contacts.meet(cell.core.lock().replica.descriptor());
             self.contacts.renew_partners(|| self.cells.in_any_order().into_iter().for_each(meet));
         }
         if rounds.done.is_multiple_of(MERGE_FILES_EVERY) {
-            self.merge_small_files();
+            self.upkeep.merge_small_files(self);
         }
         let written = self.counters.log_bytes.get();
         let has_grown = written - rounds.log_bytes >= self.disk.rooms().log_bytes(SYNC_LOG_BYTES) as u64;
         if rounds.done - rounds.last_sync >= SYNC_EVERY || has_grown {
             rounds.last_sync = rounds.done;
             rounds.log_bytes = written;
-            self.truncate_logs(TRUNCATE_STEP);
+            self.upkeep.truncate_logs(self, TRUNCATE_STEP);
         }
     }
 
@@ -185,77 +180,6 @@ impl Inner {
             gone(&cell).into_iter().for_each(|id| self.step(&cell, Input::Cancel(id)));
         }
     }
-
-    /// Raises the horizons of the shards that this node leads, and tells compactions of those that its replicas heed.
-    pub(crate) fn collect_garbage(self: &Arc<Self>) {
-        let retention = self.horizons.retention();
-        let step = Duration::from_nanos(retention.as_nanos() / COLLECT_PART);
-        if let Some(tt) = self.clock.now().tt {
-            let (horizon, purge) = self.horizons.due(tt.earliest());
-            let is_due = |cell: &Arc<Cell>, horizon| {
-                let core = cell.core.lock();
-                core.replica.wants_horizon(horizon) && horizon >= core.replica.gc_horizon() + step
-            };
-            // A horizon that takes dropped rows along takes other old versions of their shard, too.
-            let is_dropped = |cell: &Arc<Cell>, purge| cell.core.lock().replica.would_purge(purge);
-            for cell in self.cells.leading() {
-                let limit = self.horizons.limit(&cell.core.lock().replica.descriptor().span, tt.earliest());
-                let (horizon, purge) = (horizon.min(limit), purge.min(limit));
-                if purge > horizon && is_dropped(&cell, purge) {
-                    self.step(&cell, Input::Collect(purge));
-                } else if is_due(&cell, horizon) {
-                    self.step(&cell, Input::Collect(horizon));
-                }
-            }
-        }
-        let heeded = |cell: Arc<Cell>| {
-            let core = cell.core.lock();
-            (core.replica.descriptor().span.clone(), core.replica.gc_horizon())
-        };
-        self.horizons.publish(self.cells.all().into_iter().map(heeded).collect());
-    }
-
-    /// Makes the data engine durable, and lets the groups that have moved on drop log that it covers. The log is
-    /// truncated only below what was applied before the sync.
-    pub(crate) fn truncate_logs(self: &Arc<Self>, step: u64) {
-        if self.disk.has_failed() || self.snapshots.is_installing() {
-            return;
-        }
-        let cells = self.cells.all();
-        let logs: Vec<Log> = cells.iter().map(|cell| measure(cell)).collect();
-        let shares = Shares::of(&logs, self.disk.rooms().log_bytes(self.options.log_bytes));
-        let due: Vec<(Arc<Cell>, Slot)> = (cells.into_iter().zip(logs))
-            .filter_map(|(cell, log)| {
-                let mut core = cell.core.lock();
-                let (target, share) = (core.applied, shares.for_log(log));
-                core.replica.set_log_bytes(share);
-                let is_due = target.get() >= core.durable.get() + step || log.bytes > share;
-                let is_due = is_due && core.phase == Phase::Serving;
-                drop(core);
-                is_due.then_some((cell, target))
-            })
-            .collect();
-        if due.is_empty() {
-            return;
-        }
-        match self.disk.sync_data() {
-            Ok(()) => {}
-            // The logs stay as they are until there is room.
-            Err(StorageError::NoSpace { .. }) => return,
-            Err(error) => return self.disk_failed(&error),
-        }
-        for (cell, target) in due {
-            cell.core.lock().durable = target;
-            self.step(&cell, Input::DataDurable(target));
-        }
-    }
-}
-
-fn measure(cell: &Cell) -> Log {
-    let mut core = cell.core.lock();
-    let applied = core.applied;
-    let is_written = std::mem::replace(&mut core.measured, applied) != applied;
-    Log { bytes: core.replica.log_bytes(), is_written }
 }
 
 /// Requests at a cell whose callers on this node are gone.

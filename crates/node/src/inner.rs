@@ -15,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::background::Starter;
 use crate::bell::{Bell, Driving};
 use crate::clock::NodeClock;
+use crate::copies::Copies;
 use crate::counters::Counters;
 use crate::disk::Disk;
 use crate::node::NodeOptions;
@@ -32,7 +33,7 @@ use crate::turn::backlog::Backlog;
 use crate::turn::log_thread::LogThread;
 use crate::turn::log_writer::{Done, Inbox, LogObserver, LogWriter};
 use crate::turn::timer::Timer;
-use crate::upkeep::garbage::Horizons;
+use crate::upkeep::Upkeep;
 
 /// Cross-shard work that a replica asks for and that needs routing. Called on the node's own threads: it must not
 /// block.
@@ -53,7 +54,6 @@ pub(crate) struct Inner {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) cells: Cells,
     next_request: AtomicU64,
-    pub(crate) next_snapshot: AtomicU64,
     pub(crate) calls: Calls,
     /// `None` in a node that tasks drive.
     pub(crate) log_thread: Option<LogThread>,
@@ -62,17 +62,17 @@ pub(crate) struct Inner {
     /// Held shared while a small batch is written, so that a stop can wait for that.
     pub(crate) applying: RwLock<()>,
     pub(crate) timer: Timer,
-    pub(crate) snapshots: Snapshots,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) upkeep: Arc<Upkeep>,
     pub(crate) early: Mutex<Early>,
     pub(crate) resting: Resting,
     pub(crate) contacts: Contacts,
     pub(crate) round_trips: RoundTrips,
     pub(crate) scans: Arc<crate::scans::Scans>,
-    pub(crate) copies: crate::copies::Copies,
+    pub(crate) copies: Arc<Copies>,
     pub(crate) traces: crate::traces::Traces,
-    pub(crate) counters: Counters,
+    pub(crate) counters: Arc<Counters>,
     pub(crate) backlog: Backlog,
-    pub(crate) horizons: Arc<Horizons>,
     pub(crate) recovery: OnceLock<Arc<dyn RecoveryHandler>>,
     /// Where this node's history has got to, and the others' as they have said.
     pub(crate) marks: Marks,
@@ -81,13 +81,24 @@ pub(crate) struct Inner {
     pub(crate) stopped: AtomicBool,
     pub(crate) load_looks: AtomicU64,
     pub(crate) size_looks: AtomicU64,
-    pub(crate) is_merging_files: AtomicBool,
-    pub(crate) is_vacuuming: AtomicBool,
 }
 
 impl Inner {
     pub(crate) fn new(config: crate::NodeConfig, driving: Driving) -> Result<Self, StorageError> {
         let disk = Arc::new(Disk::new(config.data, config.log, &config.options));
+        let counters = Arc::new(Counters::default());
+        let (node, clock, horizons) = (config.node, &config.clock, config.horizons);
+        let snapshots = Snapshots::new(
+            node,
+            config.seed,
+            disk.clone(),
+            clock.clone(),
+            counters.clone(),
+            horizons.clone(),
+        );
+        let upkeep =
+            Upkeep::new(node, config.options, disk.clone(), clock.clone(), counters.clone(), horizons);
+        let copies = Arc::new(Copies::new(disk.clone()));
         let poller = (driving == Driving::Threads).then(Poller::new).transpose();
         let poller =
             poller.map_err(|error| StorageError::NoFiles { detail: error.to_string() })?.map(Arc::new);
@@ -109,8 +120,6 @@ impl Inner {
             transport: config.transport,
             cells: Cells::default(),
             next_request: AtomicU64::new(0),
-            // Ids must not repeat after a restart. The seed differs on each start.
-            next_snapshot: AtomicU64::new(config.seed << 20),
             calls: Calls::new(config.seed),
             log_thread,
             traces: Default::default(),
@@ -118,22 +127,20 @@ impl Inner {
             applier: Inbox::new(Bell::new(driving)),
             applying: RwLock::default(),
             timer: Timer::new(log_bell()),
-            snapshots: Snapshots::default(),
+            snapshots: Arc::new(snapshots),
+            upkeep: Arc::new(upkeep),
             early: Mutex::default(),
             resting: Resting::new(config.seed << 20),
             contacts: Contacts::default(),
             round_trips: RoundTrips::default(),
             scans: Arc::default(),
-            copies: Default::default(),
-            counters: Counters::default(),
+            copies,
+            counters,
             backlog: Backlog::new(config.options.backlog_bytes),
-            horizons: config.horizons,
             recovery: OnceLock::new(),
             stopped: AtomicBool::new(false),
             load_looks: AtomicU64::new(0),
             size_looks: AtomicU64::new(0),
-            is_vacuuming: AtomicBool::new(false),
-            is_merging_files: AtomicBool::new(false),
         })
     }
 

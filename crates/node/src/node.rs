@@ -164,7 +164,7 @@ impl Node {
     pub fn bootstrap_group(&self, descriptor: &ShardDescriptor, campaign: bool) -> Result<(), StorageError> {
         let is_new = self.inner.disk.load_log(descriptor.group)? == LogState::default();
         // Members that were quicker have a leader, which may be sending what it has: then that is the beginning.
-        let place = self.inner.claim_spans(descriptor.group, vec![descriptor.span.clone()]);
+        let place = self.inner.snapshots.claim_spans(descriptor.group, vec![descriptor.span.clone()]);
         if place.is_some() && self.inner.cells.get(descriptor.group).is_none() && is_new {
             let state = meridian_shard::initial_state(descriptor, Timestamp::ZERO, true);
             self.inner.disk.write_data(&state, Durability::Synced)?;
@@ -213,7 +213,7 @@ impl Node {
 
     /// The store under available tables.
     pub fn copy_store(&self) -> crate::CopyStore {
-        crate::CopyStore(self.inner.clone())
+        crate::CopyStore::new(self.inner.copies.clone(), Arc::new(self.inner.clone()))
     }
 
     /// The counters.
@@ -250,7 +250,7 @@ impl Node {
 
     /// From now on copies for new replicas are sent with at most so many bytes a second. At first there is no limit.
     pub fn limit_copies(&self, rate: u64) {
-        self.inner.snapshots.pace.lock().rate = rate;
+        self.inner.snapshots.limit_rate(rate);
     }
 
     /// From now on pages that are scanned again and again may take so many percent of the memory. At first none are kept.
@@ -262,12 +262,12 @@ impl Node {
 
     /// True if [`Node::vacuum`] may find work.
     pub fn wants_vacuum(&self) -> bool {
-        self.inner.wants_vacuum()
+        self.inner.upkeep.wants_vacuum(&self.inner)
     }
 
     /// Starts to remove the deleted rows below the horizons of this node's replicas.
     pub fn vacuum(&self, fills: crate::FillBound) {
-        self.inner.vacuum(fills);
+        self.inner.upkeep.vacuum(&self.inner, fills);
     }
 
     /// Drops pages of so many bytes, for a process that is short of memory. The limit holds until the next [`Node::keep_pages`].
@@ -324,7 +324,7 @@ impl Node {
     }
 
     fn status_of(&self, cell: &Cell) -> ReplicaStatus {
-        let (now, bytes) = (self.inner.clock.now(), self.inner.bytes_of(cell));
+        let (now, bytes) = (self.inner.clock.now(), self.inner.upkeep.bytes_of(cell));
         let mut core = cell.core.lock();
         self.inner.take_over(&mut core, now);
         ReplicaStatus { bytes, work: core.work(), ..core.replica.status(now) }
@@ -415,13 +415,13 @@ impl Node {
             .cells
             .leaders_in_turn(&self.inner.size_looks)
             .iter()
-            .filter_map(|cell| Some((cell.group, self.inner.split_point(cell, most)?)))
+            .filter_map(|cell| Some((cell.group, self.inner.upkeep.split_point(cell, most)?)))
             .collect()
     }
 
     /// Makes the data engine durable and truncates logs now, instead of at the next interval.
     pub fn truncate_logs(&self) {
-        self.inner.truncate_logs(1);
+        self.inner.upkeep.truncate_logs(&self.inner, 1);
     }
 
     /// Stops every thread. Nothing is written to the engines after the return, and whoever waits for an answer is told
@@ -496,7 +496,7 @@ impl ShardClient for Node {
         pairs: &Arc<SortedKeyValues>,
         some: Range<usize>,
     ) -> Option<mpsc::Receiver<SortedFile>> {
-        Some(self.inner.fill_files(at, pairs.clone(), some))
+        Some(self.inner.upkeep.fill_files(&self.inner, at, pairs.clone(), some))
     }
 
     fn version_files(
@@ -504,11 +504,11 @@ impl ShardClient for Node {
         versions: &Arc<Vec<KeyVersion>>,
         some: Range<usize>,
     ) -> Option<mpsc::Receiver<SortedFile>> {
-        Some(self.inner.version_files(versions.clone(), some))
+        Some(self.inner.upkeep.version_files(&self.inner, versions.clone(), some))
     }
 
     fn hidden_files(&self, mark: Timestamp, writes: &Arc<Vec<Write>>) -> Option<mpsc::Receiver<SortedFile>> {
-        Some(self.inner.load_files(mark, writes.clone()))
+        Some(self.inner.upkeep.load_files(&self.inner, mark, writes.clone()))
     }
 }
 

@@ -14,7 +14,6 @@ use meridian_storage::{Durability, Family, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Slot, Span, Timestamp};
 
 use super::CopyStore;
-use crate::bell::Driving;
 use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core, Phase};
 
@@ -36,7 +35,7 @@ impl CopyStore {
     /// renewed for a second try.
     fn find<T>(&self, keys: &Span, reverse: bool, mut visit: impl FnMut(&Cell) -> Option<T>) -> Option<T> {
         let listed = || {
-            let index = self.0.copies.index.read();
+            let index = self.copies.index.read();
             let beyond = index.partition_point(|(shard, _)| match reverse {
                 false => shard.start <= keys.start,
                 true => keys.end.as_ref().is_none_or(|end| shard.start < *end),
@@ -50,9 +49,9 @@ impl CopyStore {
             let core = cell.core.lock();
             serves(&core).then(|| (core.replica.descriptor().span.clone(), Arc::downgrade(cell)))
         };
-        let mut index: Vec<_> = self.0.cells.all().iter().filter_map(entry).collect();
+        let mut index: Vec<_> = self.host.cells().all().iter().filter_map(entry).collect();
         index.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
-        *self.0.copies.index.write() = index;
+        *self.copies.index.write() = index;
         listed().and_then(|cell| visit(&cell))
     }
 
@@ -81,7 +80,7 @@ impl CopyStore {
     pub fn complete_through(&self, spans: &[Span]) -> Option<Timestamp> {
         let (mut complete, mut horizon) = (Timestamp::MAX, Timestamp::ZERO);
         self.cover(spans, |core| {
-            self.0.take_over(core, self.0.clock.now());
+            self.host.take_over(core);
             complete = complete.min(core.replica.complete_through());
             horizon = horizon.max(core.replica.gc_horizon());
         })?;
@@ -100,14 +99,14 @@ impl CopyStore {
     /// another call.
     pub fn learn(&self, from: NodeId, base: Timestamp, slots: &[(GroupId, Slot)]) {
         for &(group, slot) in slots {
-            let Some(cell) = self.0.cells.get(group) else { continue };
+            let Some(cell) = self.host.cells().get(group) else { continue };
             let (chosen, _) = {
                 let mut core = cell.core.lock();
                 core.replica.vouch(slot, base);
                 core.replica.chosen()
             };
             let message = Message::Learn { entries: Vec::new(), chosen: slot };
-            self.0.step(&cell, if chosen < slot { Input::Paxos { from, message } } else { Input::Tick });
+            self.host.step(&cell, if chosen < slot { Input::Paxos { from, message } } else { Input::Tick });
         }
     }
 
@@ -134,7 +133,7 @@ impl CopyStore {
     }
 
     fn serve(&self, cell: &Cell, read: &Serve) -> Result<Vec<ReadResult>, ShardError> {
-        let answer = meridian_shard::serve(self.0.disk.reader(), read).map_err(|error| {
+        let answer = meridian_shard::serve(self.copies.disk.reader(), read).map_err(|error| {
             self.note_failure(&error);
             ShardError::Unfit { reason: UnfitReason::Disk }
         })?;
@@ -146,32 +145,35 @@ impl CopyStore {
 
     fn note_failure(&self, error: &StorageError) {
         if !matches!(error, StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) {
-            self.0.data_failed(error);
+            self.host.data_failed(error);
         }
     }
 
     /// The last record of [`CopyStore::record_bases`].
     pub fn recorded_bases(&self) -> Result<Option<Bytes>, StorageError> {
-        self.0.disk.reader().get(Family::Node, local::NODE_COPIES)
+        self.copies.disk.reader().get(Family::Node, local::NODE_COPIES)
     }
 
     /// Makes a record durable, and with it every entry that was applied before the call. It lies in the data
     /// engine, so it is lost whenever the rows are.
     pub async fn record_bases(&self, record: Bytes) -> Result<(), StorageError> {
         let stopped = || StorageError::Io { detail: "the node has stopped".into() };
-        if self.0.is_stopped() {
+        if self.host.is_stopped() {
             return Err(stopped());
         }
         let mut batch = WriteBatch::new();
         batch.put(Family::Node, local::NODE_COPIES, record);
         // A synced write would hold up the applies that queue behind it.
-        self.0.disk.write_data(&batch, Durability::Buffered).inspect_err(|error| self.note_failure(error))?;
-        if self.0.has(Planted::UnsyncedBase) {
+        self.copies
+            .disk
+            .write_data(&batch, Durability::Buffered)
+            .inspect_err(|error| self.note_failure(error))?;
+        if self.host.has(Planted::UnsyncedBase) {
             return Ok(());
         }
         let store = self.clone();
-        let sync = move || store.0.disk.sync_data().inspect_err(|error| store.note_failure(error));
-        if self.0.driving == Driving::Tasks {
+        let sync = move || store.copies.disk.sync_data().inspect_err(|error| store.note_failure(error));
+        if !self.host.has_threads() {
             return sync();
         }
         tokio::task::spawn_blocking(sync).await.unwrap_or_else(|_| Err(stopped()))

@@ -19,7 +19,7 @@ impl CopyStore {
     /// Queues a batch for the log engine. The receiver fails if it does not become durable.
     pub fn write_log(&self, batch: WriteBatch) -> oneshot::Receiver<()> {
         let (durable, written) = oneshot::channel();
-        self.0.log_writer.push_records(Records { batch, durable });
+        self.host.push_records(Records { batch, durable });
         written
     }
 
@@ -30,7 +30,7 @@ impl CopyStore {
         if span.is_empty() {
             return Ok(records);
         }
-        let mut cursor = self.0.disk.log_reader().cursor(Family::Node, &span);
+        let mut cursor = self.copies.disk.log_reader().cursor(Family::Node, &span);
         let mut more = cursor.first()?;
         while more && bytes < bytes_max {
             bytes += cursor.key().len() + cursor.value().len();

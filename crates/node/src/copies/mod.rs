@@ -11,7 +11,8 @@ use meridian_types::{NodeId, Span};
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::inner::Inner;
+use crate::disk::Disk;
+use crate::host::Host;
 use crate::replicas::cell::Cell;
 
 pub(crate) use log::Records;
@@ -43,8 +44,8 @@ impl Inbox {
 }
 
 /// The state that the node keeps for [`CopyStore`].
-#[derive(Default)]
 pub(crate) struct Copies {
+    disk: Arc<Disk>,
     gossip: Inbox,
     others: Inbox,
     /// The replicas here in the order of their keys, as of the last lookup that failed.
@@ -52,6 +53,10 @@ pub(crate) struct Copies {
 }
 
 impl Copies {
+    pub(crate) fn new(disk: Arc<Disk>) -> Copies {
+        Copies { disk, gossip: Inbox::default(), others: Inbox::default(), index: RwLock::default() }
+    }
+
     /// Queues a message from another node.
     pub(crate) fn receive(&self, from: NodeId, message: CopyMessage) {
         let inbox = if matches!(message, CopyMessage::Gossip(_)) { &self.gossip } else { &self.others };
@@ -64,21 +69,28 @@ impl Copies {
 
 /// A node's store as a copy uses it. Nothing here needs a leader, a lease or a clock.
 #[derive(Clone)]
-pub struct CopyStore(pub(crate) Arc<Inner>);
+pub struct CopyStore {
+    copies: Arc<Copies>,
+    host: Arc<dyn Host>,
+}
 
 impl CopyStore {
+    pub(crate) fn new(copies: Arc<Copies>, host: Arc<dyn Host>) -> CopyStore {
+        CopyStore { copies, host }
+    }
+
     /// Sends a message, or drops it if there is no connection.
     pub fn send(&self, to: NodeId, message: CopyMessage) {
-        self.0.send(to, PeerMessage::Copy(message));
+        self.host.send(to, PeerMessage::Copy(message));
     }
 
     /// The next [`CopyMessage::Gossip`].
     pub async fn next_gossip(&self) -> (NodeId, CopyMessage) {
-        self.0.copies.gossip.next().await
+        self.copies.gossip.next().await
     }
 
     /// The next message of any other kind.
     pub async fn next_message(&self) -> (NodeId, CopyMessage) {
-        self.0.copies.others.next().await
+        self.copies.others.next().await
     }
 }

@@ -54,9 +54,7 @@ pub(crate) struct Rooms {
     /// Writes that wait.
     waiting: AtomicUsize,
     space: Mutex<Space>,
-    /// How much of the log had been written when the disk was looked at between two rounds.
-    pub(crate) looked_at: AtomicU64,
-    /// After how many more bytes it is looked at again; zero while its size is not known.
+    /// After so many bytes of log the disk is looked at again; zero while its size is not known.
     pub(crate) look_every: AtomicU64,
     /// A copy of whether `saving` has any.
     saves: AtomicBool,
@@ -65,13 +63,8 @@ pub(crate) struct Rooms {
     peers: Mutex<BTreeMap<NodeId, Room>>,
     /// Where rows were deleted that may still take room.
     deleted: Mutex<Vec<Span>>,
-    pub(crate) is_reclaiming: AtomicBool,
-    /// Logs were truncated, and the space of their entries is to be given back.
-    pub(crate) shortened: AtomicBool,
     /// Chunks of a snapshot went, and their space is to be given back.
     pub(crate) discarded: AtomicBool,
-    /// The logs are kept short.
-    pub(crate) has_short_logs: AtomicBool,
 }
 
 /// True for requests that make the data grow. Those that end transactions do not, nor do those that make room: deletions with

@@ -167,7 +167,7 @@ impl Inner {
                         let group = envelope.group;
                         let is_expected = self.early.lock().note(envelope, self.clock.mono());
                         if !is_expected {
-                            self.report_unknown(from, group);
+                            self.snapshots.report_unknown(self, from, group);
                         }
                     }
                 }
@@ -207,14 +207,14 @@ impl Inner {
             PeerMessage::NotMember { group, generation } => self.on_not_member(group, generation),
             PeerMessage::Copy(message) => self.copies.receive(from, message),
             PeerMessage::Marks(marks) => self.on_marks(from, marks),
-            PeerMessage::UnknownGroup { group } => self.on_unknown_group(from, group),
+            PeerMessage::UnknownGroup { group } => self.snapshots.on_unknown_group(self, from, group),
             PeerMessage::SnapshotOffer { id, descriptor, applied, beside, bytes } => {
-                self.on_snapshot_offer(from, id, SnapshotPart { descriptor, applied }, beside, bytes);
+                self.snapshots.on_offer(self, from, id, SnapshotPart { descriptor, applied }, beside, bytes);
             }
             PeerMessage::SnapshotChunk { id, group, sequence, rows, last } => {
-                self.on_snapshot_chunk(from, id, group, sequence, &rows, last);
+                self.snapshots.on_chunk(self, from, id, group, (sequence, last), &rows);
             }
-            PeerMessage::SnapshotReply { id, verdict } => self.on_snapshot_reply(from, id, verdict),
+            PeerMessage::SnapshotReply { id, verdict } => self.snapshots.on_reply(from, id, verdict),
         }
     }
 }

@@ -126,7 +126,7 @@ impl Inner {
         if let Some(answer) = self.read_through_window(cell, &mut request, from) {
             return RequestState::Ready(answer);
         }
-        self.look_after_writes();
+        self.upkeep.look_after_writes(self);
         if self.disk.rooms().is_saving(cell.group) && adds_rows(&request) {
             return RequestState::Ready(Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
@@ -158,7 +158,7 @@ impl Inner {
         if core.is_leading && settles {
             core.waiters.insert(id, waiter());
             drop(core);
-            self.place_files(cell, id, request);
+            self.upkeep.place_files(self, cell, id, request);
             return RequestState::Waiting(id);
         }
         self.note_request(&mut core, &request, from);
@@ -331,7 +331,7 @@ impl Inner {
             self.recover(cell.group, work);
         }
         for peer in effects.snapshot_to {
-            self.start_snapshot(cell.group, peer);
+            self.snapshots.start(self, cell.group, peer);
         }
         for (leader, at) in effects.close {
             self.ask_to_close(leader, cell.group, at);

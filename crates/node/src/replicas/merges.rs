@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use meridian_shard::{Input, ShardDescriptor, ShardError};
+use meridian_shard::{Input, ShardError};
 use meridian_types::GroupId;
 
 use crate::inner::Inner;
@@ -49,16 +49,6 @@ impl Inner {
         let forget = || self.disk.forget_log(group, ABSORBED);
         if let Err(error) = self.disk.rooms().wait(|| self.is_stopped(), forget) {
             self.disk_failed(&error);
-        }
-    }
-
-    /// Removes the replicas that a snapshot proves to be of absorbed groups, and waits until their rows are erased.
-    pub(crate) async fn remove_outlived(self: &Arc<Self>, by: &ShardDescriptor) {
-        for cell in self.cells.all() {
-            if cell.core.lock().replica.is_outlived_by(by) {
-                self.remove_replica(&cell, ABSORBED);
-                self.until(|| !self.cells.is_erasing(cell.group) || self.disk.has_failed()).await;
-            }
         }
     }
 

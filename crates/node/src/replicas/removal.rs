@@ -22,7 +22,7 @@ use meridian_keys::local;
 use meridian_mvcc::erase_span;
 use meridian_paxos::Message;
 use meridian_rpc::peer::PeerMessage;
-use meridian_shard::{Input, ShardDescriptor, ShardError, Stranger};
+use meridian_shard::{Input, ShardError, Stranger};
 use meridian_storage::{Durability, Family, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Span};
 
@@ -85,7 +85,7 @@ impl Inner {
         let (inner, cell) = (self.clone(), cell.clone());
         // Ends with the erasure, or finds the node stopped; the next start then erases.
         self.in_background("remove-replica".to_owned(), Hurry::None, async move {
-            inner.until(|| cell.core.lock().applies_queued == 0).await;
+            <dyn crate::host::Host>::until(&inner, || cell.core.lock().applies_queued == 0).await;
             let _no_reads = cell.data.write();
             if inner.is_stopped() {
                 return;
@@ -98,13 +98,6 @@ impl Inner {
                 Err(error) => inner.disk_failed(&error),
             }
         });
-    }
-
-    /// True where a replica that is not here yet may begin with this descriptor.
-    pub(crate) fn may_begin(&self, descriptor: &ShardDescriptor) -> Result<bool, StorageError> {
-        let is_erasing = self.cells.is_erasing_within(&descriptor.span);
-        let left_at = self.disk.removed_at(descriptor.group)?;
-        Ok(!is_erasing && descriptor.generation > left_at)
     }
 }
 

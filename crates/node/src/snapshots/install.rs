@@ -4,29 +4,30 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use meridian_rpc::peer::SnapshotPart;
-use meridian_shard::Input;
+use meridian_shard::{Input, ShardDescriptor};
 use meridian_storage::{StorageError, WriteBatch};
 use meridian_types::{GroupId, Slot, Span};
 
-use super::Receiving;
+use super::{Receiving, Snapshots};
 use crate::disk::log_store;
-use crate::inner::Inner;
+use crate::host::Host;
 use crate::replicas::cell::{Cell, Phase};
+use crate::replicas::merges::ABSORBED;
 
 /// Reserves a snapshot's spans during its installation. Dropping it lets other installations, or the node's shutdown,
 /// proceed.
 pub(crate) struct Installing {
-    pub(super) inner: Arc<Inner>,
+    snapshots: Arc<Snapshots>,
     group: GroupId,
 }
 
 impl Drop for Installing {
     fn drop(&mut self) {
-        self.inner.snapshots.installing.lock().remove(&self.group);
+        self.snapshots.installing.lock().remove(&self.group);
     }
 }
 
-impl Inner {
+impl Snapshots {
     /// Reserves a snapshot's spans. `None` if they overlap a running installation.
     pub(super) fn claim(self: &Arc<Self>, complete: &Receiving) -> Option<Installing> {
         let spans = complete.groups().into_iter().map(|(_, span)| span).collect();
@@ -35,45 +36,45 @@ impl Inner {
 
     /// Reserves spans for a replica that is about to be created here.
     pub(crate) fn claim_spans(self: &Arc<Self>, group: GroupId, spans: Vec<Span>) -> Option<Installing> {
-        let mut installing = self.snapshots.installing.lock();
+        let mut installing = self.installing.lock();
         if installing.values().flatten().any(|taken| spans.iter().any(|span| span.overlaps(taken))) {
             return None;
         }
         installing.insert(group, spans);
-        Some(Installing { inner: self.clone(), group })
+        Some(Installing { snapshots: self.clone(), group })
     }
 
     /// Installs a complete snapshot. Returns `false` if it is no longer needed.
-    pub(super) async fn install(self: &Arc<Self>, snapshot: &Receiving) -> Result<bool, StorageError> {
+    pub(super) async fn install(&self, host: &dyn Host, snapshot: &Receiving) -> Result<bool, StorageError> {
         let (group, applied) = (snapshot.main.descriptor.group, snapshot.main.applied);
         // Remove absorbed replicas only now that all rows are here: they may be among the last copies.
-        self.remove_outlived(&snapshot.main.descriptor).await;
+        self.remove_outlived(host, &snapshot.main.descriptor).await;
         // A concurrent split may create this replica, so look up its cell after checking the span.
-        let is_free = self.is_free(&snapshot.main, group);
-        let existing = self.cells.get(group);
+        let is_free = self.is_free(host, &snapshot.main, group);
+        let existing = host.cells().get(group);
         let mut erase = snapshot.groups();
         if let Some(cell) = &existing {
             // After a merge the snapshot's span is wider than the replica's.
             let span = &snapshot.main.descriptor.span;
-            let is_free = is_free && !self.cells.is_erasing_within(span);
+            let is_free = is_free && !host.cells().is_erasing_within(span);
             let Some(span) = is_free.then(|| self.close_for(cell, snapshot)).flatten() else {
                 self.disk.discard_chunks(group)?;
                 return Ok(false);
             };
             erase.push((group, span));
             // Queued batches are older than the snapshot and must be written before it.
-            self.until(|| cell.core.lock().applies_queued == 0).await;
-        } else if snapshot.had.is_some() || !is_free || !self.may_begin(&snapshot.main.descriptor)? {
+            host.until(|| cell.core.lock().applies_queued == 0).await;
+        } else if snapshot.had.is_some() || !is_free || !self.may_begin(host, &snapshot.main.descriptor)? {
             // Since the offer, the replica was removed or another one has taken the span.
             self.disk.discard_chunks(group)?;
             return Ok(false);
         }
-        if self.is_stopped() {
+        if host.is_stopped() {
             return Ok(false);
         }
         // Wait for running reads. No new ones start in `Phase::Installing`.
         existing.iter().for_each(|cell| drop(cell.data.write()));
-        self.disk.install_chunks(group, &erase, || self.is_stopped())?;
+        self.disk.install_chunks(group, &erase, || host.is_stopped())?;
         self.disk.rooms().discarded.store(true, Ordering::Release);
         self.counters.snapshots_installed.add(1);
         match existing {
@@ -84,12 +85,33 @@ impl Inner {
                     core.applied = applied;
                 }
                 drop(core);
-                self.step(&cell, Input::SnapshotInstalled { applied });
+                host.step(&cell, Input::SnapshotInstalled { applied });
             }
-            None => self.begin_with(&snapshot.main)?,
+            None => self.begin_with(host, &snapshot.main)?,
         }
-        snapshot.heirs.iter().try_for_each(|heir| self.begin_with(heir))?;
+        snapshot.heirs.iter().try_for_each(|heir| self.begin_with(host, heir))?;
         Ok(true)
+    }
+
+    /// Removes the replicas that a snapshot proves to be of absorbed groups, and waits until their rows are erased.
+    async fn remove_outlived(&self, host: &dyn Host, by: &ShardDescriptor) {
+        for cell in host.cells().all() {
+            if cell.core.lock().replica.is_outlived_by(by) {
+                host.remove_replica(&cell, ABSORBED);
+                host.until(|| !host.cells().is_erasing(cell.group) || self.disk.has_failed()).await;
+            }
+        }
+    }
+
+    /// True where a replica that is not here yet may begin with this descriptor.
+    pub(super) fn may_begin(
+        &self,
+        host: &dyn Host,
+        descriptor: &ShardDescriptor,
+    ) -> Result<bool, StorageError> {
+        let is_erasing = host.cells().is_erasing_within(&descriptor.span);
+        let left_at = self.disk.removed_at(descriptor.group)?;
+        Ok(!is_erasing && descriptor.generation > left_at)
     }
 
     /// Stops a replica from serving during the installation, and returns its span. `None` if the snapshot no longer
@@ -108,18 +130,16 @@ impl Inner {
     }
 
     /// Creates a replica, whose rows are in place.
-    fn begin_with(self: &Arc<Self>, part: &SnapshotPart) -> Result<(), StorageError> {
+    fn begin_with(&self, host: &dyn Host, part: &SnapshotPart) -> Result<(), StorageError> {
         let group = part.descriptor.group;
-        self.truncate_log(group, part.applied)?;
-        let cell = self.load(group)?.expect("a snapshot holds the group's state");
-        self.insert(&cell);
-        Ok(())
+        self.truncate_log(host, group, part.applied)?;
+        host.start_replica(group)
     }
 
     /// A replica that begins with a snapshot has no log below it.
-    fn truncate_log(&self, group: GroupId, applied: Slot) -> Result<(), StorageError> {
+    fn truncate_log(&self, host: &dyn Host, group: GroupId, applied: Slot) -> Result<(), StorageError> {
         let mut batch = WriteBatch::new();
         log_store::push(&mut batch, group, vec![meridian_paxos::Persist::Truncate(applied)]);
-        self.disk.rooms().wait(|| self.is_stopped(), || self.disk.write_log(&batch))
+        self.disk.rooms().wait(|| host.is_stopped(), || self.disk.write_log(&batch))
     }
 }

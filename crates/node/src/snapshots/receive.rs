@@ -8,10 +8,10 @@ use meridian_shard::Replica;
 use meridian_storage::{Room, StorageError};
 use meridian_types::{GroupId, NodeId};
 
-use super::{Receiving, STREAM_TIMEOUT};
+use super::{Receiving, STREAM_TIMEOUT, Snapshots};
 use crate::background::Hurry;
 use crate::disk::snapshot_rows;
-use crate::inner::Inner;
+use crate::host::Host;
 use crate::replicas::cell::{Cell, Core};
 use crate::replicas::merges::ABSORBED;
 
@@ -21,28 +21,28 @@ const REPORT_INTERVAL_NS: u64 = 1_000_000_000;
 /// Most groups whose last report is remembered.
 const REPORTS_MAX: usize = 4_096;
 
-impl Inner {
+impl Snapshots {
     /// Discards incoming streams that have been silent for [`STREAM_TIMEOUT`].
-    pub(crate) fn give_up_silent_streams(self: &Arc<Self>) {
+    pub(crate) fn give_up_silent_streams(&self, host: &dyn Host) {
         let now = self.clock.mono();
         let is_silent = |stream: &Receiving| now.since(stream.last_heard) > STREAM_TIMEOUT.into();
-        let mut receiving = self.snapshots.receiving.lock();
+        let mut receiving = self.receiving.lock();
         for (group, _) in receiving.extract_if(.., |_, stream| is_silent(stream)) {
-            self.discard(group);
+            self.discard(host, group);
         }
     }
 
     /// Deletes the chunks received for a group. Returns `false` on a disk error.
-    fn discard(self: &Arc<Self>, group: GroupId) -> bool {
+    fn discard(&self, host: &dyn Host, group: GroupId) -> bool {
         let discarded = self.disk.discard_chunks(group);
-        discarded.inspect_err(|error| self.disk_failed(error)).is_ok()
+        discarded.inspect_err(|error| host.disk_failed(error)).is_ok()
     }
 
     /// Tells a peer that it talks to a replica that is not here. It will offer a snapshot, unless a split that has not
     /// been applied yet creates the replica first.
-    pub(crate) fn report_unknown(&self, to: NodeId, group: GroupId) {
+    pub(crate) fn report_unknown(&self, host: &dyn Host, to: NodeId, group: GroupId) {
         let now = self.clock.mono().as_nanos();
-        let mut reported = self.snapshots.reported.lock();
+        let mut reported = self.reported.lock();
         if reported.get(&group).is_some_and(|at| now.saturating_sub(*at) < REPORT_INTERVAL_NS) {
             return;
         }
@@ -52,22 +52,23 @@ impl Inner {
         reported.insert(group, now);
         drop(reported);
         match self.disk.removed_at(group) {
-            Ok(ABSORBED) => self.send(to, PeerMessage::NotMember { group, generation: ABSORBED }),
-            _ => self.send(to, PeerMessage::UnknownGroup { group }),
+            Ok(ABSORBED) => host.send(to, PeerMessage::NotMember { group, generation: ABSORBED }),
+            _ => host.send(to, PeerMessage::UnknownGroup { group }),
         }
     }
 
-    fn reply(&self, to: NodeId, id: u64, verdict: SnapshotVerdict) {
-        self.send(to, PeerMessage::SnapshotReply { id, verdict });
+    fn reply(&self, host: &dyn Host, to: NodeId, id: u64, verdict: SnapshotVerdict) {
+        host.send(to, PeerMessage::SnapshotReply { id, verdict });
     }
 
-    fn refuse(&self, to: NodeId, id: u64) {
+    fn refuse(&self, host: &dyn Host, to: NodeId, id: u64) {
         self.counters.snapshots_refused.add(1);
-        self.reply(to, id, SnapshotVerdict::Refused);
+        self.reply(host, to, id, SnapshotVerdict::Refused);
     }
 
-    pub(crate) fn on_snapshot_offer(
-        self: &Arc<Self>,
+    pub(crate) fn on_offer(
+        &self,
+        host: &dyn Host,
         from: NodeId,
         id: u64,
         main: SnapshotPart,
@@ -75,76 +76,81 @@ impl Inner {
         bytes: u64,
     ) {
         let group = main.descriptor.group;
-        if !self.wants(&main) {
-            return self.refuse(from, id);
+        if !self.wants(host, &main) {
+            return self.refuse(host, from, id);
         }
         let last_heard = self.clock.mono();
-        if let Some(stream) = self.snapshots.receiving.lock().get_mut(&group)
+        if let Some(stream) = self.receiving.lock().get_mut(&group)
             && (stream.from, stream.id) == (from, id)
             && stream.main == main
         {
             stream.last_heard = last_heard;
-            return self.reply(from, id, SnapshotVerdict::Received(stream.next));
+            return self.reply(host, from, id, SnapshotVerdict::Received(stream.next));
         }
         if !self.disk.rooms().holds_snapshot(bytes) {
             tracing::debug!(group = group.get(), bytes, "no room for a snapshot");
-            return self.refuse(from, id);
+            return self.refuse(host, from, id);
         }
-        let had = self.cells.get(group).map(|cell| cell.core.lock().replica.descriptor().span.clone());
+        let had = host.cells().get(group).map(|cell| cell.core.lock().replica.descriptor().span.clone());
         let mut heirs = Vec::new();
         if let Some(had) = had.as_ref().filter(|had| !main.descriptor.span.contains_span(had)) {
             let Some(beside) = beside.filter(|beside| beside.span == *had) else {
-                return self.reply(from, id, SnapshotVerdict::Narrows(had.clone()));
+                return self.reply(host, from, id, SnapshotVerdict::Narrows(had.clone()));
             };
             heirs = beside.parts;
             let is_inside = |part: &SnapshotPart| {
                 let span = &part.descriptor.span;
-                had.contains_span(span) && !span.overlaps(&main.descriptor.span) && self.covers_log(part)
+                had.contains_span(span)
+                    && !span.overlaps(&main.descriptor.span)
+                    && self.covers_log(host, part)
             };
-            if !heirs.iter().all(|part| is_inside(part) && self.is_free(part, group) && self.may_come(part)) {
-                return self.refuse(from, id);
+            if !heirs
+                .iter()
+                .all(|part| is_inside(part) && self.is_free(host, part, group) && self.may_come(host, part))
+            {
+                return self.refuse(host, from, id);
             }
         }
-        let mut receiving = self.snapshots.receiving.lock();
+        let mut receiving = self.receiving.lock();
         // Another stream of the group may have completed since the check above, and be using its chunks.
-        let is_installing = self.snapshots.installing.lock().contains_key(&group);
-        if is_installing || !self.discard(group) {
-            return self.refuse(from, id);
+        let is_installing = self.installing.lock().contains_key(&group);
+        if is_installing || !self.discard(host, group) {
+            return self.refuse(host, from, id);
         }
         receiving.insert(group, Receiving { from, id, main, heirs, had, next: 0, last_heard });
-        self.reply(from, id, SnapshotVerdict::Received(0));
+        self.reply(host, from, id, SnapshotVerdict::Received(0));
     }
 
     /// False if a replica created from this snapshot would lack entries that the local log has truncated. That can
     /// happen if the node lost its data but kept its log. It accepted those entries, and must not forget them (I-3).
-    fn covers_log(&self, part: &SnapshotPart) -> bool {
+    fn covers_log(&self, host: &dyn Host, part: &SnapshotPart) -> bool {
         let group = part.descriptor.group;
         match self.disk.truncated(group) {
-            Ok(truncated) => self.cells.get(group).is_some() || truncated <= part.applied,
+            Ok(truncated) => host.cells().get(group).is_some() || truncated <= part.applied,
             Err(_) => false,
         }
     }
 
-    fn wants(self: &Arc<Self>, main: &SnapshotPart) -> bool {
+    fn wants(&self, host: &dyn Host, main: &SnapshotPart) -> bool {
         let group = main.descriptor.group;
-        let is_installing = self.snapshots.installing.lock().contains_key(&group);
+        let is_installing = self.installing.lock().contains_key(&group);
         let is_behind = |core: &Core| core.replica.wants_snapshot(&main.descriptor, main.applied);
         !is_installing
             && !self.disk.has_failed()
-            && self.covers_log(main)
-            && self.is_free_but(main, group, |replica| replica.is_outlived_by(&main.descriptor))
-            && match self.cells.get(group) {
+            && self.covers_log(host, main)
+            && self.is_free_but(host, main, group, |replica| replica.is_outlived_by(&main.descriptor))
+            && match host.cells().get(group) {
                 Some(cell) => is_behind(&cell.core.lock()),
-                None => self.may_come(main),
+                None => self.may_come(host, main),
             }
     }
 
     /// False if a removal forbids creating this replica here; see `removal`.
-    fn may_come(self: &Arc<Self>, part: &SnapshotPart) -> bool {
-        match self.may_begin(&part.descriptor) {
+    fn may_come(&self, host: &dyn Host, part: &SnapshotPart) -> bool {
+        match self.may_begin(host, &part.descriptor) {
             Ok(may_begin) => may_begin,
             Err(error) => {
-                self.disk_failed(&error);
+                host.disk_failed(&error);
                 false
             }
         }
@@ -152,37 +158,43 @@ impl Inner {
 
     /// True if this node is a member, and no local replica other than `group`'s holds, or is about to hold, part of the
     /// span.
-    pub(super) fn is_free(&self, part: &SnapshotPart, group: GroupId) -> bool {
-        self.is_free_but(part, group, |_| false)
+    pub(super) fn is_free(&self, host: &dyn Host, part: &SnapshotPart, group: GroupId) -> bool {
+        self.is_free_but(host, part, group, |_| false)
     }
 
-    /// Like [`Inner::is_free`], but ignores the replicas for which `goes` returns `true`.
-    fn is_free_but(&self, part: &SnapshotPart, group: GroupId, goes: impl Fn(&Replica) -> bool) -> bool {
+    /// Like [`Snapshots::is_free`], but ignores the replicas for which `goes` returns `true`.
+    fn is_free_but(
+        &self,
+        host: &dyn Host,
+        part: &SnapshotPart,
+        group: GroupId,
+        goes: impl Fn(&Replica) -> bool,
+    ) -> bool {
         let span = &part.descriptor.span;
         let is_member = part.descriptor.replicas.iter().any(|(node, _)| *node == self.node);
         let has_some = |cell: &Cell| {
             let core = cell.core.lock();
             core.replica.descriptor().span.overlaps(span) && !goes(&core.replica)
         };
-        let is_had = || self.cells.in_any_order().iter().any(|cell| cell.group != group && has_some(cell));
-        let is_coming = || self.cells.expects_child_within(span);
+        let is_had = || host.cells().in_any_order().iter().any(|cell| cell.group != group && has_some(cell));
+        let is_coming = || host.cells().expects_child_within(span);
         // A split moves a span from the parent's cell to `coming`, then to the child's cell. Checking in the same order
         // cannot miss it.
         is_member && !is_had() && !is_coming() && !is_had()
     }
 
-    pub(crate) fn on_snapshot_chunk(
+    pub(crate) fn on_chunk(
         self: &Arc<Self>,
+        host: &dyn Host,
         from: NodeId,
         id: u64,
         group: GroupId,
-        sequence: u32,
+        (sequence, last): (u32, bool),
         rows: &[SnapshotRow],
-        last: bool,
     ) {
-        let mut receiving = self.snapshots.receiving.lock();
+        let mut receiving = self.receiving.lock();
         let Some(stream) = receiving.get_mut(&group).filter(|r| r.from == from && r.id == id) else {
-            return self.refuse(from, id);
+            return self.refuse(host, from, id);
         };
         if stream.next != sequence {
             // A chunk was lost or repeated in a reconnection. The sender's next offer finds the position.
@@ -190,7 +202,7 @@ impl Inner {
         }
         if !snapshot_rows::are_sound(rows, &stream.groups()) {
             receiving.remove(&group);
-            return self.refuse(from, id);
+            return self.refuse(host, from, id);
         }
         let kept = match self.disk.rooms().room() {
             Room::Ample | Room::Short => self.disk.keep_chunk(group, sequence, rows),
@@ -203,38 +215,38 @@ impl Inner {
             if matches!(error, StorageError::NoSpace { .. }) {
                 // Not a disk failure: free the space, and let the sender offer the snapshot again.
                 tracing::warn!(group = group.get(), %error, "no room for a snapshot");
-                self.discard(group);
+                self.discard(host, group);
                 self.disk.rooms().discarded.store(true, Ordering::Release);
             } else {
-                self.disk_failed(&error);
+                host.disk_failed(&error);
             }
-            return self.refuse(from, id);
+            return self.refuse(host, from, id);
         }
         stream.next += 1;
         stream.last_heard = self.clock.mono();
         if !last {
             let next = stream.next;
-            return self.reply(from, id, SnapshotVerdict::Received(next));
+            return self.reply(host, from, id, SnapshotVerdict::Received(next));
         }
         let complete = receiving.remove(&group).expect("its last chunk was just taken");
         // Reserve the spans under the lock, before another stream of the group can start.
         let Some(installing) = self.claim(&complete) else {
-            self.discard(group);
-            return self.refuse(from, id);
+            self.discard(host, group);
+            return self.refuse(host, from, id);
         };
         drop(receiving);
+        let snapshots = self.clone();
         // Ends with the installation, which is bounded by the size of a shard.
-        self.in_background(format!("install-{group}"), Hurry::Some, async move {
-            let inner = installing.inner.clone();
-            let is_installed = inner.install(&complete).await.unwrap_or_else(|error| {
-                inner.disk_failed(&error);
+        host.in_background(format!("install-{group}"), Hurry::Some, move |host| async move {
+            let is_installed = snapshots.install(&*host, &complete).await.unwrap_or_else(|error| {
+                host.disk_failed(&error);
                 false
             });
             drop(installing);
             if is_installed {
-                inner.reply(complete.from, complete.id, SnapshotVerdict::Installed);
+                snapshots.reply(&*host, complete.from, complete.id, SnapshotVerdict::Installed);
             } else {
-                inner.refuse(complete.from, complete.id);
+                snapshots.refuse(&*host, complete.from, complete.id);
             }
         });
     }

@@ -12,11 +12,11 @@ use meridian_storage::{Family, Reader, StorageError};
 use meridian_types::{GroupId, NodeId, Span};
 use tokio::sync::mpsc;
 
-use super::{STREAM_TIMEOUT, Sending, StreamEvent, place_of};
+use super::{STREAM_TIMEOUT, Sending, Snapshots, StreamEvent, place_of};
 use crate::background::Hurry;
 use crate::disk::snapshot_rows::{Chunks, Contents, Place};
 use crate::disk::{Disk, groups};
-use crate::inner::Inner;
+use crate::host::Host;
 
 /// Most unacknowledged chunks: 4 MiB, which fills a link of 100 ms at 40 MB/s.
 const WINDOW: u32 = 16;
@@ -49,52 +49,53 @@ enum StreamError {
     Unsettled,
 }
 
-impl Inner {
-    pub(crate) fn on_unknown_group(self: &Arc<Self>, from: NodeId, group: GroupId) {
-        let Some(cell) = self.cells.get(group) else { return };
+impl Snapshots {
+    pub(crate) fn on_unknown_group(self: &Arc<Self>, host: &dyn Host, from: NodeId, group: GroupId) {
+        let Some(cell) = host.cells().get(group) else { return };
         // Followers send a snapshot too: the group may need the new replica to elect a leader. If the peer was removed
         // earlier, it accepts only a descriptor newer than the removal.
         let core = cell.core.lock();
         let is_member = core.replica.descriptor().replicas.iter().any(|(node, _)| *node == from);
         drop(core);
         if is_member {
-            self.start_snapshot(group, from);
+            self.start(host, group, from);
         }
     }
 
     /// Streams a snapshot of `group` to `to`, unless one is under way.
-    pub(crate) fn start_snapshot(self: &Arc<Self>, group: GroupId, to: NodeId) {
-        if self.is_stopped()
-            || self.cells.get(group).is_some_and(|cell| cell.core.lock().replica.is_distrusted())
+    pub(crate) fn start(self: &Arc<Self>, host: &dyn Host, group: GroupId, to: NodeId) {
+        if host.is_stopped()
+            || host.cells().get(group).is_some_and(|cell| cell.core.lock().replica.is_distrusted())
         {
             return;
         }
-        let id = self.next_snapshot.fetch_add(1, Ordering::Relaxed);
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         // Bounded by the chunks under way.
         let (sender, events) = mpsc::unbounded_channel();
         {
-            let mut sending = self.snapshots.sending.lock();
+            let mut sending = self.sending.lock();
             let is_under_way = sending.values().any(|s| s.to == to && s.group == group);
             if is_under_way || sending.len() >= STREAMS_MAX {
                 return;
             }
             sending.insert(id, Sending { to, group, events: sender });
         }
-        let inner = self.clone();
+        let snapshots = self.clone();
         // Ends when the peer is lost for too long or the node stops.
-        self.in_background(format!("snapshot-{group}-{to}"), Hurry::Some, async move {
-            match inner.stream(id, group, to, events).await {
-                Ok(()) => inner.counters.snapshots_sent.add(1),
+        host.in_background(format!("snapshot-{group}-{to}"), Hurry::Some, move |host| async move {
+            match snapshots.stream(&*host, id, group, to, events).await {
+                Ok(()) => snapshots.counters.snapshots_sent.add(1),
                 Err(error) => {
                     tracing::info!(group = group.get(), to = to.get(), %error, "snapshot not installed");
                 }
             }
-            inner.snapshots.sending.lock().remove(&id);
+            snapshots.sending.lock().remove(&id);
         });
     }
 
     async fn stream(
         &self,
+        host: &dyn Host,
         id: u64,
         group: GroupId,
         to: NodeId,
@@ -103,16 +104,16 @@ impl Inner {
         // The receiver takes the snapshot's horizon, and serves reads down to it.
         let _versions = self.horizons.hold();
         let (snapshot, is_quiet) = {
-            let installing = self.snapshots.installing.lock();
+            let installing = self.installing.lock();
             (self.disk.snapshot(), installing.is_empty())
         };
         let main = part_of(&*snapshot, group)?.ok_or(StreamError::NoReplica)?;
         let mut parts = vec![Contents::of(&*snapshot, &main, to)?];
-        self.until_settled(&main, to).await?;
+        self.until_settled(host, &main, to).await?;
         let mut beside = None;
         let bytes = |parts: &[Contents]| parts.iter().map(|part| part.approximate_bytes(&self.disk)).sum();
         let mut size = bytes(&parts);
-        self.offer(to, id, main.clone(), None, size);
+        self.offer(host, to, id, main.clone(), None, size);
         // Start positions of the chunks that may have to be resent: the first, and the unacknowledged ones.
         let mut begins: BTreeMap<u32, Place> = BTreeMap::from([(0, Place::default())]);
         let mut received = match next_event(&mut events).await? {
@@ -125,7 +126,7 @@ impl Inner {
                 }
                 beside = Some(SnapshotBeside { span, parts: heirs });
                 size = bytes(&parts);
-                self.offer(to, id, main.clone(), beside.clone(), size);
+                self.offer(host, to, id, main.clone(), beside.clone(), size);
                 0
             }
             StreamEvent::Reply(SnapshotVerdict::Refused) => return Err(StreamError::Refused),
@@ -134,7 +135,7 @@ impl Inner {
             }
         };
         let mut chunks = Chunks::new(&*snapshot, parts);
-        let is_paced = self.snapshots.pace.lock().holds_back(&main.descriptor, to);
+        let is_paced = self.pace.lock().holds_back(&main.descriptor, to);
         let mut sequence = 0;
         let mut is_waiting = beside.is_some();
         loop {
@@ -145,7 +146,7 @@ impl Inner {
                     self.keep_pace(&rows).await;
                 }
                 begins.insert(sequence, begin);
-                self.send(to, PeerMessage::SnapshotChunk { id, group, sequence, rows, last });
+                host.send(to, PeerMessage::SnapshotChunk { id, group, sequence, rows, last });
                 sequence += 1;
                 continue;
             }
@@ -164,12 +165,12 @@ impl Inner {
                     return Err(StreamError::Refused);
                 }
                 StreamEvent::PeerLost => {
-                    self.connected(to).await?;
+                    self.connected(host, to).await?;
                     // Drop the events of the old connection.
                     while events.try_recv().is_ok() {}
                     self.counters.snapshots_resumed.add(1);
                     is_waiting = true;
-                    self.offer(to, id, main.clone(), beside.clone(), size);
+                    self.offer(host, to, id, main.clone(), beside.clone(), size);
                 }
             }
         }
@@ -177,7 +178,7 @@ impl Inner {
 
     async fn keep_pace(&self, rows: &[SnapshotRow]) {
         let bytes = rows.iter().map(|row| row.key.len() + row.value.len()).sum();
-        let delay = self.snapshots.pace.lock().delay(bytes, self.clock.mono());
+        let delay = self.pace.lock().delay(bytes, self.clock.mono());
         if delay > meridian_types::Duration::ZERO {
             tokio::time::sleep(delay.into()).await;
         }
@@ -185,13 +186,18 @@ impl Inner {
 
     /// If the receiver is a witness, waits until the snapshot's slot is settled. An existing witness would refuse it
     /// before that, because it must keep the entries that a voter may lack.
-    async fn until_settled(&self, main: &SnapshotPart, to: NodeId) -> Result<(), StreamError> {
+    async fn until_settled(
+        &self,
+        host: &dyn Host,
+        main: &SnapshotPart,
+        to: NodeId,
+    ) -> Result<(), StreamError> {
         if !main.descriptor.replicas.contains(&(to, MemberKind::Witness)) {
             return Ok(());
         }
         let begun = self.clock.mono();
         loop {
-            let cell = self.cells.get(main.descriptor.group).ok_or(StreamError::NoReplica)?;
+            let cell = host.cells().get(main.descriptor.group).ok_or(StreamError::NoReplica)?;
             let (settled, leads) = {
                 let core = cell.core.lock();
                 (core.replica.settled(), core.is_leading)
@@ -199,7 +205,7 @@ impl Inner {
             if settled >= main.applied || !leads {
                 return Ok(());
             }
-            if self.is_stopped() || self.clock.mono().since(begun) > STREAM_TIMEOUT.into() {
+            if host.is_stopped() || self.clock.mono().since(begun) > STREAM_TIMEOUT.into() {
                 return Err(StreamError::Unsettled);
             }
             tokio::time::sleep(SETTLED_PAUSE).await;
@@ -207,10 +213,10 @@ impl Inner {
     }
 
     /// Waits until there is a connection again.
-    async fn connected(&self, to: NodeId) -> Result<(), StreamError> {
+    async fn connected(&self, host: &dyn Host, to: NodeId) -> Result<(), StreamError> {
         let begun = self.clock.mono();
-        while !self.transport.is_live(to) {
-            if self.is_stopped() || self.clock.mono().since(begun) > STREAM_TIMEOUT.into() {
+        while !host.is_live(to) {
+            if host.is_stopped() || self.clock.mono().since(begun) > STREAM_TIMEOUT.into() {
                 return Err(StreamError::Lost);
             }
             tokio::time::sleep(RECONNECT_PAUSE).await;
@@ -218,13 +224,21 @@ impl Inner {
         Ok(())
     }
 
-    fn offer(&self, to: NodeId, id: u64, main: SnapshotPart, beside: Option<SnapshotBeside>, bytes: u64) {
+    fn offer(
+        &self,
+        host: &dyn Host,
+        to: NodeId,
+        id: u64,
+        main: SnapshotPart,
+        beside: Option<SnapshotBeside>,
+        bytes: u64,
+    ) {
         let SnapshotPart { descriptor, applied } = main;
-        self.send(to, PeerMessage::SnapshotOffer { id, descriptor, applied, beside, bytes });
+        host.send(to, PeerMessage::SnapshotOffer { id, descriptor, applied, beside, bytes });
     }
 
-    pub(crate) fn on_snapshot_reply(&self, from: NodeId, id: u64, verdict: SnapshotVerdict) {
-        let sending = self.snapshots.sending.lock();
+    pub(crate) fn on_reply(&self, from: NodeId, id: u64, verdict: SnapshotVerdict) {
+        let sending = self.sending.lock();
         if let Some(stream) = sending.get(&id).filter(|s| s.to == from) {
             // The stream may have ended meanwhile.
             stream.events.send(StreamEvent::Reply(verdict)).ok();

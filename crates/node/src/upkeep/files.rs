@@ -17,8 +17,9 @@ use meridian_storage::{Room, StorageError};
 use meridian_types::{KeyVersion, SortedKeyValues, Timestamp};
 use tokio::sync::mpsc;
 
+use super::Upkeep;
 use crate::background::Hurry;
-use crate::inner::Inner;
+use crate::host::Host;
 use crate::replicas::cell::{Cell, Phase};
 
 /// Bytes of a file of a fill, about: few files for many rows, and little enough that a commit behind one in the log is not
@@ -37,15 +38,16 @@ const _: () = assert!(LOAD_FILE_BYTES <= meridian_types::limits::VALUE_BYTES_MAX
 /// The key and the value of a version, as the data engine has them.
 type Buffers<'a> = (&'a mut Vec<u8>, &'a mut Vec<u8>);
 
-impl Inner {
+impl Upkeep {
     /// Makes files of some of the pairs, as versions at `at`.
     pub(crate) fn fill_files(
         self: &Arc<Self>,
+        host: &dyn Host,
         at: Timestamp,
         pairs: Arc<SortedKeyValues>,
         some: Range<usize>,
     ) -> mpsc::Receiver<SortedFile> {
-        self.sorted_files(FILL_FILE_BYTES, Hurry::None, some, move |number, buffers| {
+        self.sorted_files(host, FILL_FILE_BYTES, Hurry::None, some, move |number, buffers| {
             let (key, value) = pairs.get(number);
             meridian_mvcc::push_version(buffers, key, at, Some(value));
         })
@@ -54,10 +56,11 @@ impl Inner {
     /// Makes files of writes, as versions that lie at the mark which hides them.
     pub(crate) fn load_files(
         self: &Arc<Self>,
+        host: &dyn Host,
         mark: Timestamp,
         writes: Arc<Vec<Write>>,
     ) -> mpsc::Receiver<SortedFile> {
-        self.sorted_files(LOAD_FILE_BYTES, Hurry::None, 0..writes.len(), move |number, buffers| {
+        self.sorted_files(host, LOAD_FILE_BYTES, Hurry::None, 0..writes.len(), move |number, buffers| {
             let Write { key, value } = &writes[number];
             meridian_mvcc::push_hidden(buffers, key.as_bytes(), (mark, mark), value.as_deref());
         })
@@ -66,10 +69,11 @@ impl Inner {
     /// Makes files of some of another site's versions. They must be ingested within a lease, so the work cannot give way.
     pub(crate) fn version_files(
         self: &Arc<Self>,
+        host: &dyn Host,
         versions: Arc<Vec<KeyVersion>>,
         some: Range<usize>,
     ) -> mpsc::Receiver<SortedFile> {
-        self.sorted_files(LOAD_FILE_BYTES, Hurry::Some, some, move |number, buffers| {
+        self.sorted_files(host, LOAD_FILE_BYTES, Hurry::Some, some, move |number, buffers| {
             let KeyVersion { key, at, value } = &versions[number];
             meridian_mvcc::push_version(buffers, key.as_bytes(), *at, value.as_deref());
         })
@@ -78,18 +82,19 @@ impl Inner {
     /// Makes files of numbered versions in the background. They end early where the disk fails, or the receiver is dropped.
     fn sorted_files(
         self: &Arc<Self>,
+        host: &dyn Host,
         bytes: usize,
         hurry: Hurry,
         some: Range<usize>,
         push: impl Fn(usize, Buffers<'_>) + Send + 'static,
     ) -> mpsc::Receiver<SortedFile> {
         let (sender, files) = mpsc::channel(FILES_AHEAD);
-        let inner = self.clone();
-        self.in_background("sorted-files".to_owned(), hurry, async move {
+        let upkeep = self.clone();
+        host.in_background("sorted-files".to_owned(), hurry, move |host| async move {
             let mut from = some.start;
-            while from < some.end && !inner.is_stopped() {
+            while from < some.end && !host.is_stopped() {
                 let mut end = from;
-                let made = inner.disk.sorted_file(bytes, &mut |row, stored| {
+                let made = upkeep.disk.sorted_file(bytes, &mut |row, stored| {
                     if end == some.end {
                         return false;
                     }
@@ -114,37 +119,43 @@ impl Inner {
     }
 
     /// Has the data engine merge small files in the background, unless it is at that still, or short of room.
-    pub(crate) fn merge_small_files(self: &Arc<Self>) {
+    pub(crate) fn merge_small_files(self: &Arc<Self>, host: &dyn Host) {
         if self.disk.rooms().room() != Room::Ample || self.is_merging_files.swap(true, Ordering::AcqRel) {
             return;
         }
-        let inner = self.clone();
-        self.in_background("merge-files".to_owned(), Hurry::None, async move {
-            inner.disk.merge_small_files();
-            inner.is_merging_files.store(false, Ordering::Release);
+        let upkeep = self.clone();
+        host.in_background("merge-files".to_owned(), Hurry::None, move |_| async move {
+            upkeep.disk.merge_small_files();
+            upkeep.is_merging_files.store(false, Ordering::Release);
         });
     }
 
     /// Puts the files that a replica keeps in place, and then passes on the request to settle them.
-    pub(crate) fn place_files(self: &Arc<Self>, cell: &Arc<Cell>, id: RequestId, request: Request) {
-        let (inner, cell) = (self.clone(), cell.clone());
-        self.in_background("place-files".to_owned(), Hurry::Some, async move {
-            if !inner.is_stopped() {
-                match inner.disk.place_files(cell.group) {
+    pub(crate) fn place_files(
+        self: &Arc<Self>,
+        host: &dyn Host,
+        cell: &Arc<Cell>,
+        id: RequestId,
+        request: Request,
+    ) {
+        let (upkeep, cell) = (self.clone(), cell.clone());
+        host.in_background("place-files".to_owned(), Hurry::Some, move |host| async move {
+            if !host.is_stopped() {
+                match upkeep.disk.place_files(cell.group) {
                     // Without room it is tried again as the entry is applied, which can wait.
                     Ok(()) | Err(StorageError::NoSpace { .. }) => {}
-                    Err(error) => inner.data_failed(&error),
+                    Err(error) => host.data_failed(&error),
                 }
             }
             let mut core = cell.core.lock();
             if core.phase == Phase::Serving {
                 drop(core);
-                return inner.step(&cell, Input::Request { id, request });
+                return host.step(&cell, Input::Request { id, request });
             }
             let waiter = core.waiters.remove(&id);
             drop(core);
             if let Some(waiter) = waiter {
-                inner.deliver(waiter, Err(ShardError::NotLeader { group: cell.group, leader: None }));
+                host.deliver(waiter, Err(ShardError::NotLeader { group: cell.group, leader: None }));
             }
         });
     }

@@ -15,8 +15,13 @@ use std::sync::{Arc, Weak};
 
 use meridian_keys::version;
 use meridian_mvcc::Garbage;
+use meridian_shard::Input;
 use meridian_types::{Duration, Span, SpanSet, Timestamp};
 use parking_lot::{Mutex, RwLock};
+
+use super::Upkeep;
+use crate::host::Host;
+use crate::replicas::cell::Cell;
 
 /// Spans of versions with their horizons, in order. Replicas of a node overlap for a moment only, while one takes
 /// another's place.
@@ -152,6 +157,40 @@ impl Sweep {
                 at.checked_sub(1).map(|i| &spans[i]).filter(|(span, _)| span.contains(row))?;
             Some((common.intersect(span), earliest.min(*horizon)))
         })
+    }
+}
+
+/// A horizon is raised in steps of this part of the retention: each costs every shard that is written a log entry.
+const COLLECT_PART: u64 = 64;
+
+impl Upkeep {
+    /// Raises the horizons of the shards that this node leads, and tells compactions of those that its replicas heed.
+    pub(crate) fn collect_garbage(&self, host: &dyn Host) {
+        let retention = self.horizons.retention();
+        let step = Duration::from_nanos(retention.as_nanos() / COLLECT_PART);
+        if let Some(tt) = self.clock.now().tt {
+            let (horizon, purge) = self.horizons.due(tt.earliest());
+            let is_due = |cell: &Arc<Cell>, horizon| {
+                let core = cell.core.lock();
+                core.replica.wants_horizon(horizon) && horizon >= core.replica.gc_horizon() + step
+            };
+            // A horizon that takes dropped rows along takes other old versions of their shard, too.
+            let is_dropped = |cell: &Arc<Cell>, purge| cell.core.lock().replica.would_purge(purge);
+            for cell in host.cells().leading() {
+                let limit = self.horizons.limit(&cell.core.lock().replica.descriptor().span, tt.earliest());
+                let (horizon, purge) = (horizon.min(limit), purge.min(limit));
+                if purge > horizon && is_dropped(&cell, purge) {
+                    host.step(&cell, Input::Collect(purge));
+                } else if is_due(&cell, horizon) {
+                    host.step(&cell, Input::Collect(horizon));
+                }
+            }
+        }
+        let heeded = |cell: Arc<Cell>| {
+            let core = cell.core.lock();
+            (core.replica.descriptor().span.clone(), core.replica.gc_horizon())
+        };
+        self.horizons.publish(host.cells().all().into_iter().map(heeded).collect());
     }
 }
 

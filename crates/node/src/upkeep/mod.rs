@@ -1,7 +1,62 @@
-//! Jobs that may take long.
+//! Jobs that may take long: making room, truncating logs, collecting garbage, and sorted files.
 
-pub(crate) mod files;
+mod files;
 pub(crate) mod garbage;
-pub(crate) mod relief;
+mod log_shares;
+mod logs;
+mod relief;
 pub(crate) mod size;
 pub(crate) mod vacuum;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use meridian_types::NodeId;
+
+use crate::disk::Disk;
+use crate::{Counters, Horizons, NodeClock, NodeOptions};
+
+/// The state of these jobs. Each runs at most once at a time.
+pub(crate) struct Upkeep {
+    node: NodeId,
+    options: NodeOptions,
+    disk: Arc<Disk>,
+    clock: Arc<NodeClock>,
+    counters: Arc<Counters>,
+    horizons: Arc<Horizons>,
+    is_vacuuming: AtomicBool,
+    is_merging_files: AtomicBool,
+    is_reclaiming: AtomicBool,
+    /// The logs are kept short, for lack of room.
+    has_short_logs: AtomicBool,
+    /// Logs were truncated, and the space of their entries is to be given back.
+    shortened: AtomicBool,
+    /// The bytes of log that had been written when the disk was last looked at between two rounds.
+    looked_at: AtomicU64,
+}
+
+impl Upkeep {
+    pub(crate) fn new(
+        node: NodeId,
+        options: NodeOptions,
+        disk: Arc<Disk>,
+        clock: Arc<NodeClock>,
+        counters: Arc<Counters>,
+        horizons: Arc<Horizons>,
+    ) -> Upkeep {
+        Upkeep {
+            node,
+            options,
+            disk,
+            clock,
+            counters,
+            horizons,
+            is_vacuuming: false.into(),
+            is_merging_files: false.into(),
+            is_reclaiming: false.into(),
+            has_short_logs: false.into(),
+            shortened: false.into(),
+            looked_at: 0.into(),
+        }
+    }
+}

@@ -18,10 +18,11 @@ use meridian_storage::{Family, Room, StorageError};
 use meridian_types::{NodeId, Span};
 use tokio::sync::oneshot;
 
+use super::Upkeep;
 use crate::background::Hurry;
 use crate::disk::room::Saving;
-use crate::inner::Inner;
-use crate::replicas::cell::{Cell, Phase, Waiter};
+use crate::host::Host;
+use crate::replicas::cell::{Cell, Phase};
 
 /// How many rounds of housekeeping lie between two attempts to give leadership away.
 const GIVE_AWAY_EVERY: u64 = 5;
@@ -45,9 +46,9 @@ const LOG_RETAIN_SHORT: u64 = 64;
 /// How many rounds lie between two looks whether an engine may be opened again.
 const REOPEN_EVERY: u64 = 10;
 
-impl Inner {
+impl Upkeep {
     /// One round. `stuck` counts those in which a write has waited.
-    pub(crate) fn look_for_room(self: &Arc<Self>, round: u64, stuck: &mut u64) {
+    pub(crate) fn look_for_room(self: &Arc<Self>, host: &dyn Host, round: u64, stuck: &mut u64) {
         let mut space = self.disk.measure_space();
         let is_waiting = self.disk.rooms().is_waited_for();
         *stuck = if is_waiting || space.room == Room::Full { *stuck + 1 } else { 0 };
@@ -58,83 +59,80 @@ impl Inner {
         self.disk.rooms().set_space(space);
         if round.is_multiple_of(RECLAIM_EVERY) {
             // The space of deleted rows only once the disk begins to fill.
-            self.reclaim(room != Room::Ample || space.free < space.total / 4);
+            self.reclaim(host, room != Room::Ample || space.free < space.total / 4);
         }
-        self.choose_savers(room);
+        self.choose_savers(host, room);
         if room == Room::Ample {
-            if self.disk.rooms().has_short_logs.swap(false, Ordering::Relaxed) {
-                self.retain_log(self.options.log_retain);
+            if self.has_short_logs.swap(false, Ordering::Relaxed) {
+                self.retain_log(host, self.options.log_retain);
             }
             return;
         }
-        if !self.disk.rooms().has_short_logs.swap(true, Ordering::Relaxed)
-            || round.is_multiple_of(SHORTEN_EVERY)
-        {
-            self.retain_log(LOG_RETAIN_SHORT.min(self.options.log_retain));
-            self.truncate_logs(1);
-            self.disk.rooms().shortened.store(true, Ordering::Release);
+        if !self.has_short_logs.swap(true, Ordering::Relaxed) || round.is_multiple_of(SHORTEN_EVERY) {
+            self.retain_log(host, LOG_RETAIN_SHORT.min(self.options.log_retain));
+            self.truncate_logs(host, 1);
+            self.shortened.store(true, Ordering::Release);
         }
         if round.is_multiple_of(GIVE_AWAY_EVERY) {
-            self.give_leadership_away(*stuck >= STUCK_ROUNDS);
+            self.give_leadership_away(host, *stuck >= STUCK_ROUNDS);
         }
         if round.is_multiple_of(REOPEN_EVERY) && self.disk.needs_reopening() {
             let detail = "there is room again, and the engine has to be opened anew".to_owned();
-            self.disk_failed(&StorageError::Io { detail });
+            host.disk_failed(&StorageError::Io { detail });
         }
     }
 
     /// Lets logs keep so many applied entries, and drop what is more.
-    fn retain_log(self: &Arc<Self>, entries: u64) {
-        for cell in self.cells.all() {
+    fn retain_log(&self, host: &dyn Host, entries: u64) {
+        for cell in host.cells().all() {
             let mut core = cell.core.lock();
             core.replica.set_log_retain(entries);
             let durable = core.durable;
             drop(core);
-            self.step(&cell, Input::DataDurable(durable));
+            host.step(&cell, Input::DataDurable(durable));
         }
     }
 
     /// Looks between two rounds when much was written since the last look: a quick disk would be full before the next one.
-    pub(crate) fn look_after_writes(&self) {
+    pub(crate) fn look_after_writes(&self, host: &dyn Host) {
         let written = self.counters.log_bytes.get();
-        let seen = self.disk.rooms().looked_at.load(Ordering::Relaxed);
+        let seen = self.looked_at.load(Ordering::Relaxed);
         let every = self.disk.rooms().look_every.load(Ordering::Relaxed);
         if every == 0 || written.wrapping_sub(seen) < every {
             return;
         }
-        let is_mine =
-            self.disk.rooms().looked_at.compare_exchange(seen, written, Ordering::Relaxed, Ordering::Relaxed);
+        let is_mine = self.looked_at.compare_exchange(seen, written, Ordering::Relaxed, Ordering::Relaxed);
         if is_mine.is_ok() {
             let room = self.disk.measure_space().room;
             if room > self.disk.rooms().room() {
-                self.choose_savers(room);
+                self.choose_savers(host, room);
             }
         }
     }
 
     /// Finds the groups that take no new rows. Groups that others lead count too, because this node may become their
     /// leader before the next round.
-    fn choose_savers(&self, room: Room) {
+    fn choose_savers(&self, host: &dyn Host, room: Room) {
         self.disk.rooms().set_saving(if room >= Room::Short {
             Saving::All
         } else if self.disk.rooms().is_scarce_elsewhere() {
             let lacks_room =
-                |cell: &&Arc<Cell>| !self.has_roomy_quorum(cell.core.lock().replica.descriptor());
-            Saving::Groups(self.cells.all().iter().filter(lacks_room).map(|cell| cell.group).collect())
+                |cell: &&Arc<Cell>| !self.has_roomy_quorum(host, cell.core.lock().replica.descriptor());
+            Saving::Groups(host.cells().all().iter().filter(lacks_room).map(|cell| cell.group).collect())
         } else {
             Saving::None
         });
     }
 
     /// True unless it is for want of room that a group has no quorum that stores new rows.
-    fn has_roomy_quorum(&self, descriptor: &ShardDescriptor) -> bool {
+    fn has_roomy_quorum(&self, host: &dyn Host, descriptor: &ShardDescriptor) -> bool {
         let voting = descriptor.replicas.iter().filter(|(_, kind)| kind.votes());
         let (mut all, mut stores, mut scarce) = (0, 0, 0);
         for (node, _) in voting {
             all += 1;
             if *node == self.node {
                 stores += 1;
-            } else if self.transport.is_live(*node) {
+            } else if host.is_live(*node) {
                 let is_scarce = self.disk.rooms().of_peer(*node) >= Room::Scarce;
                 *if is_scarce { &mut scarce } else { &mut stores } += 1;
             }
@@ -143,9 +141,9 @@ impl Inner {
     }
 
     /// A voter that could lead in this node's place.
-    fn successor(&self, replica: &Replica) -> Option<NodeId> {
+    fn successor(&self, host: &dyn Host, replica: &Replica) -> Option<NodeId> {
         let is_fit = |node: &NodeId| {
-            let has_room = self.transport.is_live(*node) && self.disk.rooms().of_peer(*node) == Room::Ample;
+            let has_room = host.is_live(*node) && self.disk.rooms().of_peer(*node) == Room::Ample;
             // A voter may have room only because it lags behind.
             *node != self.node && has_room && replica.keeps_up(*node)
         };
@@ -153,21 +151,21 @@ impl Inner {
         voters.find(|(node, _)| is_fit(node)).map(|(node, _)| *node)
     }
 
-    fn give_leadership_away(self: &Arc<Self>, is_stuck: bool) {
-        for cell in self.cells.leading() {
+    fn give_leadership_away(&self, host: &dyn Host, is_stuck: bool) {
+        for cell in host.cells().leading() {
             let core = cell.core.lock();
-            let successor = self.successor(&core.replica).filter(|_| core.phase == Phase::Serving);
+            let successor = self.successor(host, &core.replica).filter(|_| core.phase == Phase::Serving);
             drop(core);
             let Some(to) = successor else { continue };
             if is_stuck {
                 tracing::warn!(group = cell.group.get(), "the disk is full: this node resigns as leader");
-                self.step(&cell, Input::Resign);
+                host.step(&cell, Input::Resign);
                 continue;
             }
             // Asked for again where it does not succeed: nobody waits for the answer.
             let (sender, _) = oneshot::channel();
             let request = Request::TransferLeader { to };
-            let _begun = self.request(&cell, request, self.node, || Waiter::Local(sender));
+            let _begun = host.request(&cell, request, sender);
         }
     }
 
@@ -178,40 +176,40 @@ impl Inner {
     }
 
     /// Gives the space of snapshots that were received back to the disk, in the background, and perhaps that of deleted rows.
-    fn reclaim(self: &Arc<Self>, with_rows: bool) {
-        if self.disk.rooms().is_reclaiming.swap(true, Ordering::AcqRel) {
+    fn reclaim(self: &Arc<Self>, host: &dyn Host, with_rows: bool) {
+        if self.is_reclaiming.swap(true, Ordering::AcqRel) {
             return;
         }
         // No others: to rewrite rows that stay takes room.
         let spans = if with_rows { self.disk.rooms().take_deleted() } else { Vec::new() };
-        let has_shortened = self.disk.rooms().shortened.swap(false, Ordering::AcqRel);
+        let has_shortened = self.shortened.swap(false, Ordering::AcqRel);
         let has_discarded = self.disk.rooms().discarded.swap(false, Ordering::AcqRel);
         if spans.is_empty() && !has_shortened && !has_discarded {
-            return self.disk.rooms().is_reclaiming.store(false, Ordering::Release);
+            return self.is_reclaiming.store(false, Ordering::Release);
         }
-        let inner = self.clone();
-        self.in_background("reclaim".to_owned(), Hurry::None, async move {
+        let upkeep = self.clone();
+        host.in_background("reclaim".to_owned(), Hurry::None, move |host| async move {
             // First, as it takes no room.
-            if has_discarded && !inner.is_stopped() {
-                inner.disk.reclaim(Family::Node, &Span::ALL);
+            if has_discarded && !host.is_stopped() {
+                upkeep.disk.reclaim(Family::Node, &Span::ALL);
             }
             for span in spans {
-                if !inner.is_stopped() {
-                    inner.disk.reclaim(Family::Data, &span);
+                if !host.is_stopped() {
+                    upkeep.disk.reclaim(Family::Data, &span);
                     // A compaction fails while another one has filled the disk, so it is tried again.
-                    if inner.holds_only_garbage(&span) {
-                        inner.disk.rooms().note_deleted(&span);
+                    if upkeep.holds_only_garbage(&span) {
+                        upkeep.disk.rooms().note_deleted(&span);
                     }
                 }
             }
-            if has_shortened && !inner.is_stopped() {
-                inner.disk.reclaim_logs(inner.cells.all().iter().map(|cell| cell.group));
+            if has_shortened && !host.is_stopped() {
+                upkeep.disk.reclaim_logs(host.cells().all().iter().map(|cell| cell.group));
             }
             tracing::debug!(
-                free = inner.disk.measure_space().free,
+                free = upkeep.disk.measure_space().free,
                 "the space of deleted rows was given back"
             );
-            inner.disk.rooms().is_reclaiming.store(false, Ordering::Release);
+            upkeep.is_reclaiming.store(false, Ordering::Release);
         });
     }
 }

@@ -8,7 +8,7 @@ use meridian_keys::{KeyError, root_row, user_span, version};
 use meridian_storage::{Family, Reader, StorageError};
 use meridian_types::{Duration, Key, Slot, Span, Timestamp};
 
-use crate::inner::Inner;
+use super::Upkeep;
 use crate::replicas::cell::{Cell, Phase};
 
 /// A size is looked up again after this time, if anything was written since.
@@ -29,7 +29,7 @@ pub(crate) struct Size {
     at: Timestamp,
 }
 
-impl Inner {
+impl Upkeep {
     /// What a replica takes on the disk, roughly. Costs nothing while the shard is at rest.
     pub(crate) fn bytes_of(&self, cell: &Cell) -> u64 {
         let now = self.clock.mono();

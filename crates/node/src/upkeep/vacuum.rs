@@ -15,9 +15,10 @@ use meridian_storage::{Durability, Family, Room, StorageError, WriteBatch};
 use meridian_types::{Duration, Span, Timestamp};
 use tokio::sync::oneshot;
 
+use super::Upkeep;
 use crate::background::Hurry;
-use crate::inner::Inner;
-use crate::replicas::cell::{Cell, Core, Phase, Waiter};
+use crate::host::Host;
+use crate::replicas::cell::{Cell, Core, Phase};
 use crate::replicas::driver::RequestState;
 
 /// Versions that one step looks at, and the pause after it.
@@ -62,11 +63,11 @@ pub(crate) struct Vacuumed {
     rests_until: Timestamp,
 }
 
-impl Inner {
+impl Upkeep {
     /// True if no vacuum runs, and some replica may have expired tombstones.
-    pub(crate) fn wants_vacuum(&self) -> bool {
+    pub(crate) fn wants_vacuum(&self, host: &dyn Host) -> bool {
         let is_due = |cell: &Arc<Cell>| self.due_horizon(&cell.core.lock(), Timestamp::MAX).is_some();
-        !self.is_vacuuming.load(Ordering::Acquire) && self.cells.in_any_order().iter().any(is_due)
+        !self.is_vacuuming.load(Ordering::Acquire) && host.cells().in_any_order().iter().any(is_due)
     }
 
     /// The horizon of a pass over this replica, if one is due.
@@ -85,25 +86,26 @@ impl Inner {
     }
 
     /// Starts a pass over each replica that is due.
-    pub(crate) fn vacuum(self: &Arc<Self>, fills: FillBound) {
+    pub(crate) fn vacuum(self: &Arc<Self>, host: &dyn Host, fills: FillBound) {
         if self.is_vacuuming.swap(true, Ordering::AcqRel) {
             return;
         }
-        let inner = self.clone();
+        let upkeep = self.clone();
         // The thread takes the replicas' locks, so it must not have a low priority.
-        self.in_background("vacuum".to_owned(), Hurry::Some, async move {
-            for cell in inner.cells.all() {
-                match inner.vacuum_replica(&cell, fills).await {
+        host.in_background("vacuum".to_owned(), Hurry::Some, move |host| async move {
+            for cell in host.cells().all() {
+                match upkeep.vacuum_replica(&*host, &cell, fills).await {
                     Ok(()) | Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => {}
-                    Err(error) => inner.data_failed(&error),
+                    Err(error) => host.data_failed(&error),
                 }
             }
-            inner.is_vacuuming.store(false, Ordering::Release);
+            upkeep.is_vacuuming.store(false, Ordering::Release);
         });
     }
 
     async fn vacuum_replica(
-        self: &Arc<Self>,
+        &self,
+        host: &dyn Host,
         cell: &Arc<Cell>,
         fills: FillBound,
     ) -> Result<(), StorageError> {
@@ -123,7 +125,7 @@ impl Inner {
             core.applied >= slot || core.phase != Phase::Serving
         };
         let known_at = fills.known_at.max(cell.core.lock().replica.gc_horizon());
-        if !self.until(has_horizon).await || !self.serves_at(cell, &pass.span, known_at).await {
+        if !host.until(has_horizon).await || !self.serves_at(host, cell, &pass.span, known_at).await {
             return Ok(());
         }
         let (mut rest, mut steps) = (Some(pass.span.clone()), 0);
@@ -155,10 +157,10 @@ impl Inner {
     }
 
     /// True if the replica has applied everything that a read at `at` must see.
-    async fn serves_at(self: &Arc<Self>, cell: &Arc<Cell>, span: &Span, at: Timestamp) -> bool {
+    async fn serves_at(&self, host: &dyn Host, cell: &Arc<Cell>, span: &Span, at: Timestamp) -> bool {
         let read = Request::Read { mode: ReadMode::At(at), ops: vec![ReadOp::Get(span.start.clone())] };
         let (sender, answer) = oneshot::channel();
-        match self.request(cell, read, self.node, || Waiter::Local(sender)) {
+        match host.request(cell, read, sender) {
             RequestState::Ready(answer) => answer.is_ok(),
             RequestState::Waiting(_) => {
                 matches!(tokio::time::timeout(PATIENCE.into(), answer).await, Ok(Ok(Ok(_))))

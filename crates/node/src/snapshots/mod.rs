@@ -36,10 +36,13 @@
 //! removal (`removal`).
 
 mod install;
+mod pace;
 mod receive;
 mod send;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use meridian_rpc::peer::{SnapshotPart, SnapshotVerdict};
@@ -47,7 +50,9 @@ use meridian_types::{GroupId, NodeId, Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::pace::Pace;
+use self::pace::Pace;
+use crate::disk::Disk;
+use crate::{Counters, Horizons, NodeClock};
 
 /// A stream is dropped after this much silence. Installing a large shard takes seconds.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
@@ -88,8 +93,14 @@ fn place_of(part: &SnapshotPart) -> (GroupId, Span) {
     (part.descriptor.group, part.descriptor.span.clone())
 }
 
-#[derive(Default)]
+/// The snapshots that a node sends, receives and installs.
 pub(crate) struct Snapshots {
+    node: NodeId,
+    disk: Arc<Disk>,
+    clock: Arc<NodeClock>,
+    counters: Arc<Counters>,
+    horizons: Arc<Horizons>,
+    next_id: AtomicU64,
     sending: Mutex<BTreeMap<u64, Sending>>,
     /// Chunks are stored and discarded under this lock, so that two streams of a group cannot mix.
     receiving: Mutex<BTreeMap<GroupId, Receiving>>,
@@ -97,10 +108,39 @@ pub(crate) struct Snapshots {
     installing: Mutex<BTreeMap<GroupId, Vec<Span>>>,
     /// When each unknown group was reported last, by the oscillator.
     reported: Mutex<BTreeMap<GroupId, u64>>,
-    pub(crate) pace: Mutex<Pace>,
+    pace: Mutex<Pace>,
 }
 
 impl Snapshots {
+    /// Ids must not repeat after a restart, so `seed` differs on each start.
+    pub(crate) fn new(
+        node: NodeId,
+        seed: u64,
+        disk: Arc<Disk>,
+        clock: Arc<NodeClock>,
+        counters: Arc<Counters>,
+        horizons: Arc<Horizons>,
+    ) -> Snapshots {
+        Snapshots {
+            node,
+            disk,
+            clock,
+            counters,
+            horizons,
+            next_id: AtomicU64::new(seed << 20),
+            sending: Mutex::default(),
+            receiving: Mutex::default(),
+            installing: Mutex::default(),
+            reported: Mutex::default(),
+            pace: Mutex::default(),
+        }
+    }
+
+    /// Limits the copies for new replicas to so many bytes a second.
+    pub(crate) fn limit_rate(&self, rate: u64) {
+        self.pace.lock().rate = rate;
+    }
+
     /// Tells the streams to a peer that the connection broke.
     pub(crate) fn peer_lost(&self, peer: NodeId) {
         for stream in self.sending.lock().values().filter(|s| s.to == peer) {

@@ -1,0 +1,157 @@
+//! What the services of a node may ask of the rest of it.
+//!
+//! Upkeep, snapshots and copies own their state, and keep the disk and the clock. They reach replicas, peers and threads
+//! through [`Host`] alone, so they depend on nothing that depends on them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use meridian_rpc::CallError;
+use meridian_rpc::peer::PeerMessage;
+use meridian_shard::{Input, Request, Response, ShardError};
+use meridian_storage::StorageError;
+use meridian_types::{GroupId, NodeId};
+use tokio::sync::oneshot;
+
+use crate::background::Hurry;
+use crate::bell::Driving;
+use crate::copies::Records;
+use crate::inner::Inner;
+use crate::planted::Planted;
+use crate::replicas::cell::{Cell, Core, Waiter};
+use crate::replicas::cells::Cells;
+use crate::replicas::driver::RequestState;
+
+type Answer = oneshot::Sender<Result<Response, CallError>>;
+
+/// The node, as its services see it.
+pub(crate) trait Host: Send + Sync + 'static {
+    fn cells(&self) -> &Cells;
+    fn step(&self, cell: &Arc<Cell>, input: Input);
+    /// Submits a request of this node. `answer` gets a reply that is not immediate.
+    fn request(&self, cell: &Arc<Cell>, request: Request, answer: Answer) -> RequestState;
+    fn deliver(&self, waiter: Waiter, answer: Result<Response, ShardError>);
+    /// Tells a resting replica what the beats have carried.
+    fn take_over(&self, core: &mut Core);
+    /// Loads and lists a replica whose state is on the disk.
+    fn start_replica(&self, group: GroupId) -> Result<(), StorageError>;
+    fn remove_replica(&self, cell: &Arc<Cell>, generation: u64);
+    /// True while a snapshot replaces some of the data.
+    fn is_installing(&self) -> bool;
+
+    fn send(&self, to: NodeId, message: PeerMessage);
+    fn is_live(&self, node: NodeId) -> bool;
+
+    /// Adds records to the next batch of the log.
+    fn push_records(&self, records: Records);
+    /// Stops voting and leading.
+    fn disk_failed(&self, error: &StorageError);
+    /// The same for an error of the data engine, whose damage the next start mends.
+    fn data_failed(&self, error: &StorageError);
+
+    /// A handle for work that outlives the call.
+    fn share(&self) -> Arc<dyn Host>;
+    fn start(&self, name: String, hurry: Hurry, work: BoxFuture<'static, ()>);
+    /// False in a simulation, whose one thread must do everything.
+    fn has_threads(&self) -> bool;
+    fn is_stopped(&self) -> bool;
+    fn has(&self, bug: Planted) -> bool;
+}
+
+impl dyn Host {
+    /// Starts `work`, which must end by itself once the node has stopped.
+    pub(crate) fn in_background<F>(&self, name: String, hurry: Hurry, work: impl FnOnce(Arc<dyn Host>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.start(name, hurry, Box::pin(work(self.share())));
+    }
+
+    /// Lets others run until `is_over`. Returns `false` if the node stops first.
+    pub(crate) async fn until(&self, is_over: impl Fn() -> bool) -> bool {
+        const PAUSE: Duration = Duration::from_micros(100);
+        while !is_over() {
+            if self.is_stopped() {
+                return false;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        true
+    }
+}
+
+impl Host for Arc<Inner> {
+    fn cells(&self) -> &Cells {
+        &self.cells
+    }
+
+    fn step(&self, cell: &Arc<Cell>, input: Input) {
+        Inner::step(self, cell, input);
+    }
+
+    fn request(&self, cell: &Arc<Cell>, request: Request, answer: Answer) -> RequestState {
+        Inner::request(self, cell, request, self.node, || Waiter::Local(answer))
+    }
+
+    fn deliver(&self, waiter: Waiter, answer: Result<Response, ShardError>) {
+        Inner::deliver(self, waiter, answer);
+    }
+
+    fn take_over(&self, core: &mut Core) {
+        Inner::take_over(self, core, self.clock.now());
+    }
+
+    fn start_replica(&self, group: GroupId) -> Result<(), StorageError> {
+        self.insert(&self.load(group)?.expect("the caller has written the group's state"));
+        Ok(())
+    }
+
+    fn remove_replica(&self, cell: &Arc<Cell>, generation: u64) {
+        Inner::remove_replica(self, cell, generation);
+    }
+
+    fn is_installing(&self) -> bool {
+        self.snapshots.is_installing()
+    }
+
+    fn send(&self, to: NodeId, message: PeerMessage) {
+        Inner::send(self, to, message);
+    }
+
+    fn is_live(&self, node: NodeId) -> bool {
+        self.transport.is_live(node)
+    }
+
+    fn push_records(&self, records: Records) {
+        self.log_writer.push_records(records);
+    }
+
+    fn disk_failed(&self, error: &StorageError) {
+        Inner::disk_failed(self, error);
+    }
+
+    fn data_failed(&self, error: &StorageError) {
+        Inner::data_failed(self, error);
+    }
+
+    fn share(&self) -> Arc<dyn Host> {
+        Arc::new(self.clone())
+    }
+
+    fn start(&self, name: String, hurry: Hurry, work: BoxFuture<'static, ()>) {
+        Inner::in_background(self, name, hurry, work);
+    }
+
+    fn has_threads(&self) -> bool {
+        self.driving == Driving::Threads
+    }
+
+    fn is_stopped(&self) -> bool {
+        Inner::is_stopped(self)
+    }
+
+    fn has(&self, bug: Planted) -> bool {
+        Inner::has(self, bug)
+    }
+}
