@@ -11,10 +11,10 @@
 use meridian_keys::version;
 use meridian_storage::{Cursor, Family, StorageError};
 use meridian_types::Span;
-use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, Snapshot};
+use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, ReadTier, Snapshot};
 
 use crate::engine::RocksEngine;
-use crate::failure::storage_error;
+use crate::failure::read_error;
 
 type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, DB>;
 
@@ -23,6 +23,8 @@ type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, DB>;
 pub(crate) enum Source<'a> {
     /// The engine as it is when the iterator is made.
     Latest(&'a RocksEngine),
+    /// The same, as far as memtables and the block cache have it.
+    Cached(&'a RocksEngine),
     /// A snapshot.
     Snapshot(&'a RocksEngine, &'a Snapshot<'a>),
 }
@@ -78,7 +80,7 @@ impl<'a> RocksCursor<'a> {
         if iterator.valid() {
             return Ok(true);
         }
-        iterator.status().map_err(storage_error)?;
+        iterator.status().map_err(read_error)?;
         Ok(false)
     }
 
@@ -99,6 +101,10 @@ fn open<'a>(source: Source<'a>, family: Family, span: &Span, order: Order) -> Ra
     options.set_prefix_same_as_start(order != Order::Total);
     match source {
         Source::Latest(engine) => engine.db().raw_iterator_cf_opt(engine.handle(family), options),
+        Source::Cached(engine) => {
+            options.set_read_tier(ReadTier::BlockCache);
+            engine.db().raw_iterator_cf_opt(engine.handle(family), options)
+        }
         Source::Snapshot(engine, snapshot) => snapshot.raw_iterator_cf_opt(engine.handle(family), options),
     }
 }

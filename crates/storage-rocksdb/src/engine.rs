@@ -7,14 +7,15 @@ use meridian_storage::{
     Cursor, Durability, Engine, Family, Mutation, NextRow, Reader, Room, Space, StorageError, WriteBatch,
 };
 use meridian_types::Span;
-use rocksdb::{ColumnFamily, CompactOptions, DB, DBPinnableSlice, Snapshot, WriteOptions};
+use rocksdb::{
+    ColumnFamily, CompactOptions, DB, DBPinnableSlice, ReadOptions, ReadTier, Snapshot, WriteOptions,
+};
 
-use crate::Options;
 use crate::cursor::{RocksCursor, Source};
-use crate::failure::{Health, io_error, open_error, storage_error};
+use crate::failure::{Health, io_error, open_error, read_error, storage_error};
 use crate::files::Files;
 use crate::space::{self, Ballast, Reserve, SpaceGuard};
-use crate::{small_files, wal_ahead, wal_check};
+use crate::{Options, SharedCache, small_files, wal_ahead, wal_check};
 
 /// Stands for "beyond every key" where RocksDB wants an end. Keyspaces start with bytes far below `ff`, and
 /// [`Engine::write`] asserts it.
@@ -33,6 +34,8 @@ pub struct RocksEngine {
     families: [bool; Family::COUNT],
     synced: WriteOptions,
     buffered: WriteOptions,
+    cached: ReadOptions,
+    cache: SharedCache,
     space: SpaceGuard,
     ballast: Option<Ballast>,
     pub(crate) files: Files,
@@ -44,8 +47,14 @@ pub struct RocksEngine {
 pub struct EngineMetrics {
     /// In live files.
     pub live_data: u64,
-    /// In memtables, not flushed yet.
+    /// In memtables, including flushed ones that cursors still hold.
     pub memtables: u64,
+    /// In the block cache, which the engines of a node share.
+    pub block_cache: u64,
+    /// The part of the block cache that cannot be evicted.
+    pub block_cache_pinned: u64,
+    /// Held for open files, outside of the block cache.
+    pub table_readers: u64,
     /// That compactions have yet to rewrite.
     pub pending_compaction: u64,
     /// Files in level zero, a count: many of them slow reads.
@@ -81,12 +90,14 @@ impl RocksEngine {
             families[*family as usize] = true;
         }
         let buffered = WriteOptions::default();
+        let mut cached = ReadOptions::default();
+        cached.set_read_tier(ReadTier::BlockCache);
         let files = Files::new(path.join("arriving"), options.sorted_files())?;
         if space.look().room == Room::Ample {
             wal_ahead::write(&db, options.wal_ahead_bytes).map_err(storage_error)?;
         }
-        let (path, health) = (path.to_owned(), Health::default());
-        Ok(RocksEngine { db, path, families, synced, buffered, space, ballast, files, health })
+        let (path, health, cache) = (path.to_owned(), Health::default(), options.cache.clone());
+        Ok(RocksEngine { db, path, families, synced, buffered, cached, cache, space, ballast, files, health })
     }
 
     /// True once a synced write has failed; only a new process may go on.
@@ -113,7 +124,10 @@ impl RocksEngine {
         };
         EngineMetrics {
             live_data: of_all("rocksdb.live-sst-files-size"),
-            memtables: of_all("rocksdb.cur-size-all-mem-tables"),
+            memtables: of_all("rocksdb.size-all-mem-tables"),
+            block_cache: self.cache.used_bytes() as u64,
+            block_cache_pinned: self.cache.0.get_pinned_usage() as u64,
+            table_readers: of_all("rocksdb.estimate-table-readers-mem"),
             pending_compaction: of_all("rocksdb.estimate-pending-compaction-bytes"),
             level0_files: Family::ALL
                 .iter()
@@ -234,6 +248,18 @@ impl Engine for RocksEngine {
 
     fn snapshot(&self) -> Box<dyn Reader + '_> {
         Box::new(RocksSnapshot { engine: self, snapshot: self.db.snapshot() })
+    }
+
+    fn cached_get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        self.db.get_pinned_cf_opt(self.handle(family), key, &self.cached).map(to_bytes).map_err(read_error)
+    }
+
+    fn cached_cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
+        Box::new(RocksCursor::new(Source::Cached(self), family, span))
+    }
+
+    fn cached_rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {
+        Box::new(RocksCursor::rows(Source::Cached(self)))
     }
 
     fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<Bytes, StorageError> {

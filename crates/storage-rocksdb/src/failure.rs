@@ -56,6 +56,11 @@ pub(crate) fn storage_error(error: rocksdb::Error) -> StorageError {
     StorageError::Io { detail }
 }
 
+/// As [`storage_error`], for reads. Only a read that must not wait for the disk can be incomplete.
+pub(crate) fn read_error(error: rocksdb::Error) -> StorageError {
+    if error.kind() == rocksdb::ErrorKind::Incomplete { StorageError::Miss } else { storage_error(error) }
+}
+
 /// As [`storage_error`], for opening, where the folder's lock can be held by another process (or another engine of
 /// this one).
 pub(crate) fn open_error(error: rocksdb::Error) -> StorageError {

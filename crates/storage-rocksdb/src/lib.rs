@@ -14,6 +14,9 @@
 //! row ([`meridian_keys::version::is_one_row`]) asks the filters; every other cursor is a total-order one, since a filter
 //! says nothing of neighbours. Files are told of no whole keys: nobody knows a version's exact timestamp beforehand.
 //!
+//! **Memory.** Filters and indexes are charged to the block cache. Those of the Data family are partitioned, so the part
+//! that is pinned stays small however large the data grows.
+//!
 //! **Durability.** A synced write returns after fdatasync of the write-ahead log, whose files are recycled, and the first
 //! ones written ahead (module `wal_ahead`), so that a sync need not wait for the file system's metadata. A buffered write has been handed to the operating system: it
 //! survives the process, not the machine. Recovery stops at the first torn record, so what survives is a prefix. An engine

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use meridian_keys::version;
 use meridian_storage::Family;
 use rocksdb::{
-    BlockBasedOptions, BlockBasedTablePinningTier, Cache, ColumnFamilyDescriptor, DBCompressionType,
-    DBRecoveryMode, Env, LogLevel, SliceTransform,
+    BlockBasedIndexType, BlockBasedOptions, BlockBasedTablePinningTier, Cache, ColumnFamilyDescriptor,
+    DBCompressionType, DBRecoveryMode, Env, LogLevel, SliceTransform,
 };
 
 use crate::GarbagePolicy;
@@ -47,6 +47,9 @@ const DATA_BLOCK_BYTES: usize = 8 << 10;
 /// blocks of this size may pack them into half as much.
 const SORTED_BLOCK_BYTES: usize = 32 << 10;
 
+/// Bytes of a partition of a filter or an index.
+const METADATA_BLOCK_BYTES: usize = 4 << 10;
+
 /// Files that hold garbage and are never part of a compaction are rewritten at this age.
 const REWRITE_SECONDS: u64 = 3 * 86_400;
 
@@ -61,6 +64,8 @@ pub struct Options {
     pub background_jobs: i32,
     /// Bytes of a memtable of the Data family.
     pub data_memtable_bytes: usize,
+    /// Bytes of a memtable of the State, Staged and Node families. One of the Log family has half as many.
+    pub state_memtable_bytes: usize,
     /// And of any family at most.
     pub memtable_bytes_max: usize,
     /// What is kept free on the device for making room; see the `space` module.
@@ -98,6 +103,7 @@ impl Options {
             cache,
             background_jobs: background_jobs(),
             data_memtable_bytes: 64 * MIB,
+            state_memtable_bytes: 16 * MIB,
             memtable_bytes_max: usize::MAX,
             reserve_bytes: 128 * MIB as u64,
             reserve_part: 32,
@@ -213,13 +219,14 @@ impl Options {
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&self.cache.0);
         table.set_cache_index_and_filter_blocks(true);
-        // A read looks into the index and the filter of several files: they are charged to the cache, and not looked up.
+        // Filters and indexes without partitions are pinned. The small families have such, and files of rows from earlier
+        // releases, until compactions have rewritten them.
         table.set_unpartitioned_pinning_tier(BlockBasedTablePinningTier::All);
         table.set_format_version(6);
         match family {
             Family::Log => {
                 table.set_block_size(16 << 10);
-                options.set_write_buffer_size(self.memtable(8 * MIB));
+                options.set_write_buffer_size(self.memtable(self.state_memtable_bytes / 2));
                 options.set_max_write_buffer_number(6);
                 options.set_min_write_buffer_number_to_merge(2);
                 options.set_target_file_size_base(32 * MIB as u64);
@@ -233,7 +240,7 @@ impl Options {
             }
             Family::State | Family::Staged | Family::Node => {
                 table.set_bloom_filter(10.0, false);
-                options.set_write_buffer_size(self.memtable(16 * MIB));
+                options.set_write_buffer_size(self.memtable(self.state_memtable_bytes));
                 options.set_max_write_buffer_number(4);
                 if family == Family::Node {
                     tune_for_snapshots(&mut options);
@@ -277,11 +284,22 @@ impl Options {
         table.set_bloom_filter(10.0, false);
         table.set_whole_key_filtering(false);
         table.set_optimize_filters_for_memory(true);
+        partition_metadata(table);
         if let Some(policy) = &self.garbage {
             options.set_compaction_filter_factory(Factory(policy.clone()));
             options.set_periodic_compaction_seconds(REWRITE_SECONDS);
         }
     }
+}
+
+/// Filters and indexes take about a hundredth of the data, so they cannot all stay in memory. They come in partitions,
+/// which the cache holds like blocks of rows. Only the index of the partitions is pinned, and it is charged, too.
+fn partition_metadata(table: &mut BlockBasedOptions) {
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_partition_filters(true);
+    table.set_metadata_block_size(METADATA_BLOCK_BYTES);
+    table.set_top_level_index_pinning_tier(BlockBasedTablePinningTier::All);
+    table.set_partition_pinning_tier(BlockBasedTablePinningTier::None);
 }
 
 /// The chunks of a snapshot are written once, read once, and deleted. They lie in files of their own, which compactions do not

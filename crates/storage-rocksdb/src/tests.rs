@@ -130,6 +130,70 @@ fn damage_inside_of_the_log_is_refused_and_a_bad_tail_is_repaired() {
     assert!(held().unwrap().iter().all(|is_held| *is_held), "the check changes nothing");
 }
 
+fn write_rows(engine: &RocksEngine, rows: std::ops::Range<u32>) {
+    let mut batch = WriteBatch::new();
+    for row in rows {
+        mvcc::put_version(&mut batch, format!("row-{row:08}-{:040}", 0).as_bytes(), ts(10), &[7; 200]);
+    }
+    engine.write(batch, Durability::Buffered).unwrap();
+    flush(engine);
+}
+
+#[test]
+fn a_cached_read_misses_until_its_block_is_fetched_and_never_says_absent() {
+    // With few open files, the file itself may be out of memory.
+    for open_files in [None, Some(20)] {
+        let (folder, options) = (Folder::new(), || Options { open_files, ..all_families() });
+        let engine = RocksEngine::open(&folder.0, &options()).unwrap();
+        write_rows(&engine, 0..5_000);
+        let mut batch = WriteBatch::new();
+        batch.put(Family::State, &b"outcome"[..], &b"committed"[..]);
+        engine.write(batch, Durability::Synced).unwrap();
+        drop(engine);
+        let engine = RocksEngine::open(&folder.0, &options()).unwrap();
+        let cached = meridian_storage::Cached(&engine);
+        assert_eq!(cached.get(Family::State, b"outcome"), Err(StorageError::Miss));
+        let stored = engine.get(Family::State, b"outcome").unwrap();
+        assert!(stored.is_some() && cached.get(Family::State, b"outcome") == Ok(stored));
+
+        let key = format!("row-{:08}-{:040}", 2_500, 0);
+        assert_eq!(mvcc::get(&cached, key.as_bytes(), ts(20)), Err(StorageError::Miss));
+        assert_eq!(mvcc::Rows::new(&cached, None).get(key.as_bytes(), ts(20)), Err(StorageError::Miss));
+        let row = mvcc::get(&engine, key.as_bytes(), ts(20)).unwrap();
+        assert!(row.is_some() && mvcc::get(&cached, key.as_bytes(), ts(20)) == Ok(row));
+
+        // A scan that leaves the cached blocks fails, in either direction. It does not end early.
+        let (key, at, limit_rows, limit_bytes) = (Key::copy_from(key.as_bytes()), ts(20), 5_000, usize::MAX);
+        let spans = [(Span::new(key.clone(), None), false), (Span::new(Key::default(), Some(key)), true)];
+        for (span, reverse) in &spans {
+            let scan =
+                mvcc::ScanOptions { span, at, reverse: *reverse, limit_rows, limit_bytes, marks: None };
+            assert_eq!(mvcc::scan(&cached, &scan), Err(StorageError::Miss));
+            let page = mvcc::scan(&engine, &scan).unwrap();
+            assert_eq!(page.rows.len(), 2_500);
+            assert_eq!(mvcc::scan(&cached, &scan), Ok(page));
+        }
+    }
+}
+
+#[test]
+fn filters_and_indexes_of_rows_are_charged_to_the_cache_and_hardly_pinned() {
+    let folder = Folder::new();
+    let engine = open(&folder.0);
+    write_rows(&engine, 0..60_000);
+    write_rows(&engine, 0..1);
+    engine.compact(Family::Data, &Span::ALL);
+    drop(engine);
+    let engine = open(&folder.0);
+    for row in (0..60_000).step_by(1_000) {
+        assert!(mvcc::get(&engine, format!("row-{row:08}-{:040}", 0).as_bytes(), ts(20)).unwrap().is_some());
+    }
+    let metrics = engine.metrics();
+    // The filters alone have 75 kB, at ten bits a row.
+    assert!(metrics.block_cache > 75_000, "{metrics:?}");
+    assert!(metrics.block_cache_pinned + metrics.table_readers < 30_000, "{metrics:?}");
+}
+
 #[test]
 fn conforms() {
     meridian_storage::conformance::run(&mut || Temporary::with(&all_families()));

@@ -25,6 +25,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod batch;
+mod cached;
 pub mod conformance;
 mod gaps;
 mod memory;
@@ -34,6 +35,7 @@ mod recall;
 mod space;
 
 pub use batch::{Mutation, WriteBatch};
+pub use cached::Cached;
 pub use gaps::{DeadRun, Gaps, Survey};
 pub use memory::{CrashPoint, Fault, MemoryEngine};
 pub use narrowed::Narrowed;
@@ -125,6 +127,9 @@ pub enum StorageError {
         /// Which folder.
         detail: String,
     },
+    /// A read through [`Cached`] needs the disk. It says nothing about the key, which may well be there.
+    #[error("the data is not in memory")]
+    Miss,
 }
 
 /// A consistent view of an engine.
@@ -210,6 +215,22 @@ pub trait Engine: Reader {
 
     /// A view that later writes do not change.
     fn snapshot(&self) -> Box<dyn Reader + '_>;
+
+    /// Like [`Reader::get`], but fails with [`StorageError::Miss`] instead of waiting for the disk. The defaults of this
+    /// method and the next two suit an engine without a disk. A wrapper of another engine must forward all three.
+    fn cached_get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        self.get(family, key)
+    }
+
+    /// Like [`Reader::cursor`], but any move may fail with [`StorageError::Miss`].
+    fn cached_cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
+        self.cursor(family, span)
+    }
+
+    /// Like [`Reader::rows`], but any move may fail with [`StorageError::Miss`].
+    fn cached_rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {
+        self.cached_cursor(Family::Data, &Span::ALL)
+    }
 
     /// Makes a file of rows of [`Family::Data`], in ascending order of keys, for [`WriteBatch::settle`] or [`WriteBatch::ingest`]:
     /// much cheaper to take in than as many puts. `next` gives them one by one, until it has none or the file has `bytes`,

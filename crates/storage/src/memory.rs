@@ -15,13 +15,13 @@
 //! [`Fault::Io`] on a synced write no later write succeeds (what a failed fsync left behind is not known: the batch may
 //! or may not survive a crash, and so is kept at the end of the crash prefix while readers do not see it).
 //!
-//! It is deterministic: no clock, no randomness, no map whose order depends on addresses.
+//! It is deterministic: no clock, no randomness but by a seed, no map whose order depends on addresses.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
 
 use bytes::{Buf, BufMut, Bytes};
-use meridian_types::Span;
+use meridian_types::{SeededRng, Span};
 use parking_lot::{Mutex, RwLock};
 use rpds::RedBlackTreeMapSync;
 
@@ -150,6 +150,8 @@ pub struct MemoryEngine {
     /// Held by writers for the whole of a write, so that batches become visible in the order they became buffered.
     disk: Mutex<Disk>,
     visible: RwLock<Families>,
+    /// Draws the misses of cached reads: one in so many.
+    misses: Mutex<Option<(SeededRng, u64)>>,
 }
 
 impl Default for MemoryEngine {
@@ -173,7 +175,7 @@ impl MemoryEngine {
             failed: false,
             room: Room::Ample,
         };
-        MemoryEngine { disk: Mutex::new(disk), visible: RwLock::new(durable) }
+        MemoryEngine { disk: Mutex::new(disk), visible: RwLock::new(durable), misses: Mutex::new(None) }
     }
 
     /// The engine as it would be found after the machine crashed at this moment. `self` is left as it is, so that a
@@ -185,7 +187,7 @@ impl MemoryEngine {
         for batch in maybe.take(at.surviving_batches) {
             found.apply_all(batch.iter().cloned());
         }
-        Self::from_durable(found)
+        MemoryEngine { misses: Mutex::new(self.misses.lock().clone()), ..Self::from_durable(found) }
     }
 
     /// How many batches a crash could lose at this moment.
@@ -202,6 +204,18 @@ impl MemoryEngine {
     /// Lets the device have so much room from here on. One that is full refuses whatever puts something.
     pub fn set_room(&self, room: Room) {
         self.disk.lock().room = room;
+    }
+
+    /// From now on one in `one_in` cached reads misses, also after a crash. A cursor misses at one of its first moves.
+    pub fn miss_by(&self, seed: u64, one_in: u64) {
+        *self.misses.lock() = Some((SeededRng::new(seed), one_in));
+    }
+
+    /// If the next cached read misses: the number of moves that its cursor makes before.
+    fn draw_miss(&self) -> Option<u64> {
+        let mut misses = self.misses.lock();
+        let (rng, one_in) = misses.as_mut()?;
+        rng.chance(1, *one_in).then(|| if rng.chance(3, 4) { 0 } else { rng.below(8) })
     }
 
     /// Keys in a family, for tests and metrics.
@@ -291,6 +305,15 @@ impl Engine for MemoryEngine {
         Box::new(MemorySnapshot(self.snapshot_families()))
     }
 
+    fn cached_get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        if self.draw_miss().is_some() { Err(StorageError::Miss) } else { self.get(family, key) }
+    }
+
+    fn cached_cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
+        let map = self.visible.read().map(family).clone();
+        Box::new(MemoryCursor { moves_to_miss: self.draw_miss(), ..MemoryCursor::new(map, span) })
+    }
+
     fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<Bytes, StorageError> {
         let (mut file, mut last) = (Vec::new(), Vec::new());
         let (mut key, mut value) = (Vec::new(), Vec::new());
@@ -351,11 +374,12 @@ struct MemoryCursor {
     map: Map,
     span: Span,
     at: Option<(Bytes, Bytes)>,
+    moves_to_miss: Option<u64>,
 }
 
 impl MemoryCursor {
     fn new(map: Map, span: &Span) -> Self {
-        MemoryCursor { map, span: span.clone(), at: None }
+        MemoryCursor { map, span: span.clone(), at: None, moves_to_miss: None }
     }
 
     fn lower(&self) -> Bound<&[u8]> {
@@ -400,6 +424,11 @@ impl MemoryCursor {
     }
 
     fn land(&mut self, at: Option<(Bytes, Bytes)>) -> Result<bool, StorageError> {
+        if self.moves_to_miss == Some(0) {
+            self.at = None;
+            return Err(StorageError::Miss);
+        }
+        self.moves_to_miss = self.moves_to_miss.map(|moves| moves - 1);
         self.at = at;
         Ok(self.at.is_some())
     }
