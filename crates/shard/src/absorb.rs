@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   right replica   Seal: files are settled, and the state stays as it is
-//!   left replica    Absorb is next --> the driver stops the right replica here --> Input::NeighbourStopped
+//!   left replica    Absorb is next --> Input::NeighbourSealed --> the right replica's state is read
+//!                   --> the driver stops the right replica here --> Input::NeighbourStopped
 //!                   --> one batch: outcomes, marks and abandoned keys move over, the right group's state goes
 //!                   no sealed replica here for a second --> asks for a snapshot
 //! ```
@@ -14,10 +15,12 @@ use meridian_keys::local;
 use meridian_storage::{Family, Reader, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Slot, Timestamp};
 
-use crate::ShardDescriptor;
 use crate::codec::{CodecError, Decoder, Encoder};
+use crate::fetch::{Purpose, Values, Wanted};
+use crate::outcomes::{self, Moved};
 use crate::replica::Replica;
 use crate::state::{self, State};
+use crate::{Recovered, ShardDescriptor};
 
 /// The promise of a shard to change nothing until its left neighbour has decided.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,6 +56,68 @@ impl Seal {
 pub(crate) struct Sealed {
     pub(crate) state: State,
     pub(crate) floor: Timestamp,
+}
+
+/// The stored state of a sealed right neighbour.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Neighbour {
+    recovered: Recovered,
+    floor: Timestamp,
+    outcomes: Vec<Moved>,
+}
+
+impl Neighbour {
+    /// Makes the read of [`Wanted::Neighbour`]. `None` unless the data engine has the seal.
+    pub(crate) fn read(
+        reader: &dyn Reader,
+        right: GroupId,
+        generation: u64,
+        left: Option<(GroupId, Timestamp)>,
+    ) -> Result<Option<Neighbour>, StorageError> {
+        let Some(seal) = Seal::read(reader, right)?.filter(|seal| seal.left_generation == generation) else {
+            return Ok(None);
+        };
+        let recovered = match state::recover(reader, right) {
+            // A removal or a snapshot may erase the position during the read, which is no damage.
+            Err(StorageError::Corruption { .. }) => {
+                match reader.get(Family::State, &local::applied(right))? {
+                    Some(_) => state::recover(reader, right)?,
+                    None => None,
+                }
+            }
+            other => other?,
+        };
+        let Some(recovered) = recovered.filter(|found| found.holds_data && found.seal == Some(seal)) else {
+            return Ok(None);
+        };
+        let mut moved = Vec::new();
+        if let Some(left) = left {
+            for (place, record) in outcomes::records(reader, right, None)? {
+                let record = outcomes::decode(record);
+                moved.push(Moved {
+                    place,
+                    known: outcomes::stored_outcome(reader, left, &record.txn)?,
+                    record,
+                });
+            }
+        }
+        Ok(Some(Neighbour { recovered, floor: seal.floor, outcomes: moved }))
+    }
+
+    pub(crate) fn into_sealed(self) -> Sealed {
+        Sealed { state: State::new(self.recovered, NodeId::new(0)), floor: self.floor }
+    }
+}
+
+/// How far a replica has come with the state of its [awaited neighbour](Replica::awaited_neighbour).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NeighbourRead {
+    /// It waits for [`crate::Input::NeighbourSealed`].
+    NotBegun,
+    /// It waits for a fetch.
+    UnderWay,
+    /// It waits for [`crate::Input::NeighbourStopped`].
+    Done,
 }
 
 pub(crate) fn read_border(reader: &dyn Reader, group: GroupId) -> Result<Option<u64>, StorageError> {
@@ -92,15 +157,10 @@ impl State {
         batch.put(Family::State, local::descriptor(self.group), self.descriptor.encode());
     }
 
-    /// The right neighbour, if the data engine has it under a seal for this generation.
-    pub(crate) fn sealed_neighbour(&self, reader: &dyn Reader, right: GroupId) -> Option<Sealed> {
-        let seal = Seal::read(reader, right).expect("the data engine can be read")?;
-        if seal.left_generation != self.descriptor.generation {
-            return None;
-        }
-        let recovered = state::recover(reader, right).expect("the data engine can be read")?;
-        let is_it = recovered.holds_data && recovered.seal == Some(seal);
-        is_it.then(|| Sealed { state: State::new(recovered, NodeId::new(0)), floor: seal.floor })
+    /// The read of the right neighbour under a seal for this generation.
+    pub(crate) fn neighbour_to_read(&self, right: GroupId, with_outcomes: bool) -> Wanted {
+        let left = with_outcomes.then_some((self.group, self.decided));
+        Wanted::Neighbour { right, generation: self.descriptor.generation, left }
     }
 
     /// False where the two shards can't have one horizon and one table of marks.
@@ -108,8 +168,12 @@ impl State {
         self.marks.fits(&right.state.marks, self.gc_horizon.max(right.state.gc_horizon))
     }
 
-    pub(crate) fn apply_absorb(&mut self, right: GroupId, reader: &dyn Reader, batch: &mut WriteBatch) {
-        let sealed = self.sealed_neighbour(reader, right).expect("the driver has stopped a sealed replica");
+    pub(crate) fn apply_absorb(&mut self, right: GroupId, batch: &mut WriteBatch) {
+        let Some(Values::Neighbour(Some(mut neighbour))) = self.neighbour.take() else {
+            panic!("the driver has stopped group {right}, whose sealed state was not read")
+        };
+        let moved = std::mem::take(&mut neighbour.outcomes);
+        let sealed = neighbour.into_sealed();
         assert!(self.fits(&sealed), "the marks of group {right} do not fit those of {}", self.group);
         let Sealed { state: right, floor } = sealed;
         assert!(
@@ -118,7 +182,7 @@ impl State {
             self.descriptor,
             right.descriptor
         );
-        self.absorb_outcomes(&right, reader, batch);
+        self.absorb_outcomes(moved, batch);
         self.descriptor.span.end.clone_from(&right.descriptor.span.end);
         self.apply_outrank(self.descriptor.generation.max(right.descriptor.generation) + 1, batch);
         let border_since = right.border_since.unwrap_or_default();
@@ -150,10 +214,26 @@ impl State {
 }
 
 impl Replica {
-    /// The group that the next entry absorbs. The driver stops its replica on this node as soon as that one
-    /// [is sealed](Replica::is_sealed_for) for this one, and then feeds [`crate::Input::NeighbourStopped`].
+    /// The group that the next entry absorbs. Once its replica on this node [is sealed](Replica::is_sealed_for) for
+    /// this one, the driver feeds what [`Replica::neighbour_read`] waits for.
     pub fn awaited_neighbour(&self) -> Option<GroupId> {
         self.state.awaits.filter(|_| !self.is_distrusted)
+    }
+
+    /// The next step towards the merge with the awaited neighbour.
+    pub fn neighbour_read(&self) -> NeighbourRead {
+        match self.state.neighbour {
+            None => NeighbourRead::NotBegun,
+            Some(Values::None) => NeighbourRead::UnderWay,
+            Some(_) => NeighbourRead::Done,
+        }
+    }
+
+    /// Handles [`crate::Input::NeighbourSealed`]. An earlier read may have seen a snapshot half installed.
+    pub(crate) fn read_neighbour(&mut self) {
+        assert!(self.state.awaits.is_some(), "a neighbour is sealed that no entry waits for");
+        self.state.neighbour = Some(Values::None);
+        self.fetches.forget(Purpose::Apply);
     }
 
     /// True when the data engine has this replica under a seal that lets `left` absorb it.

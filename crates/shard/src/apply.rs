@@ -8,6 +8,7 @@
 //! ```text
 //!   chosen -> queue -> [gate: TT.after(s)] -> batch -> data engine -> confirmed -> replies, locks released
 //!                      [barrier: needs to read what earlier entries wrote -> waits for their confirmation]
+//!                      [what it reads is not in memory -> waits for a fetch]
 //! ```
 //! Entries of an ended [epoch](crate::epoch) have no effect.
 //!
@@ -18,11 +19,13 @@
 
 use meridian_keys::local;
 use meridian_paxos as paxos;
-use meridian_storage::{Family, Reader, WriteBatch};
+use meridian_storage::{Family, WriteBatch};
 use meridian_types::{Ballot, Duration, GroupId, Key, KeyValues, Slot, Span, Timestamp, TtInterval, TxnId};
 
 use crate::command::{Command, OutcomeRecord, StagedChunk};
+use crate::fetch::{Fetches, Purpose, Values, Wanted};
 use crate::outcomes::outcome_key;
+use crate::replica::Step;
 use crate::state::{self, State};
 use crate::{Apply, CreateReplica, Epoch, Outcome, ShardDescriptor, Write};
 
@@ -197,13 +200,10 @@ impl State {
     }
 
     /// Turns chosen entries into write batches, until one must wait (life of a write, steps 7 and 8).
-    pub(crate) fn emit(
-        &mut self,
-        tt: Option<TtInterval>,
-        bugs: Bugs,
-        reader: &dyn Reader,
-        out: &mut Emitted,
-    ) {
+    ///
+    /// An entry changes the state as it goes, and cannot stop halfway. So it makes all its reads before it begins.
+    pub(crate) fn emit(&mut self, bugs: Bugs, fetches: &mut Fetches, cx: &mut Step<'_>, out: &mut Emitted) {
+        let tt = cx.now.tt;
         while let Some(front) = self.queue.front() {
             if let Content::Membership(membership) = &front.content
                 && self.needs_data_for(membership)
@@ -216,6 +216,11 @@ impl State {
                 && !std::mem::take(&mut self.is_neighbour_stopped)
             {
                 self.awaits = (self.confirmed == self.emitted).then_some(*right);
+                if self.neighbour == Some(Values::None) {
+                    let wanted = || self.neighbour_to_read(*right, true);
+                    self.neighbour =
+                        Some(fetches.get(Purpose::Apply, front.slot, wanted, cx).unwrap_or_default());
+                }
                 return;
             }
             if let Content::Command { origin, command } = &front.content
@@ -231,6 +236,7 @@ impl State {
                     return;
                 }
             }
+            let Some(read) = self.read_for(front, fetches, cx) else { return };
             let QueuedEntry { slot, waits, content } = self.queue.pop_front().expect("it has a front");
             if waits > Duration::ZERO {
                 self.gated.push_back((slot, waits));
@@ -254,7 +260,7 @@ impl State {
                 Content::Command { command, .. } if !self.holds_data && command.concerns_data() => {
                     Effect::None
                 }
-                Content::Command { command, .. } => self.apply_command(command, reader, &mut batch, out),
+                Content::Command { command, .. } => self.apply_command(command, read, &mut batch, out),
             };
             self.expire_outcomes(before, &mut batch);
             batch.put(Family::State, local::applied(self.group), self.position(slot).encode());
@@ -267,6 +273,30 @@ impl State {
             self.unconfirmed.push_back((slot, effect));
             out.apply.push(Apply { slot, batch });
         }
+    }
+
+    /// The stored values that an entry needs; `None` while they are being fetched. Only entries change them, and all
+    /// entries before this one are applied (see `needs_barrier`).
+    fn read_for(&self, entry: &QueuedEntry, fetches: &mut Fetches, cx: &mut Step<'_>) -> Option<Values> {
+        let (txn, count) = match &entry.content {
+            Content::Command { origin, command } if self.epoch.counts(*origin) => match command {
+                Command::Split { is_lean, .. } => {
+                    return fetches.get(Purpose::Apply, entry.slot, || self.outcomes_to_split(*is_lean), cx);
+                }
+                Command::Commit { txn, staged_chunks, .. } | Command::Decide { txn, staged_chunks, .. } => {
+                    (*txn, *staged_chunks)
+                }
+                Command::Resolve { txn, outcome: Outcome::Committed(_), .. } => {
+                    (*txn, self.unresolved(txn).map_or(0, |prepared| prepared.record.staged_chunks))
+                }
+                _ => return Some(Values::None),
+            },
+            _ => return Some(Values::None),
+        };
+        if count == 0 || !self.holds_data {
+            return Some(Values::None);
+        }
+        fetches.get(Purpose::Apply, entry.slot, || Wanted::Chunks { group: self.group, txn, count }, cx)
     }
 
     /// Confirms the next emitted entry up to `slot`, which the data engine now holds, and returns its effect.
@@ -315,7 +345,7 @@ impl State {
     fn apply_command(
         &mut self,
         command: Command,
-        reader: &dyn Reader,
+        read: Values,
         batch: &mut WriteBatch,
         out: &mut Emitted,
     ) -> Effect {
@@ -330,15 +360,15 @@ impl State {
                 Effect::Reshaped
             }
             Command::Absorb { right } => {
-                self.apply_absorb(right, reader, batch);
+                self.apply_absorb(right, batch);
                 Effect::Reshaped
             }
             Command::Outrank { generation } => {
                 self.apply_outrank(generation, batch);
                 Effect::Reshaped
             }
-            Command::Commit { txn, s, writes, staged_chunks } => {
-                self.write_versions(&txn, s, &writes, staged_chunks, reader, batch);
+            Command::Commit { txn, s, writes, .. } => {
+                self.write_versions(&txn, s, &writes, read, batch);
                 self.record_outcome(
                     OutcomeRecord { txn, outcome: Outcome::Committed(s), participants: vec![] },
                     s,
@@ -360,8 +390,8 @@ impl State {
                 }
                 Effect::Prepared { txn }
             }
-            Command::Decide { txn, s, writes, staged_chunks, participants } => {
-                self.write_versions(&txn, s, &writes, staged_chunks, reader, batch);
+            Command::Decide { txn, s, writes, participants, .. } => {
+                self.write_versions(&txn, s, &writes, read, batch);
                 self.record_outcome(
                     OutcomeRecord { txn, outcome: Outcome::Committed(s), participants },
                     s,
@@ -370,7 +400,7 @@ impl State {
                 Effect::Committed { txn, s }
             }
             Command::Resolve { txn, outcome, others } => {
-                self.apply_resolve(txn, outcome, others, reader, batch)
+                self.apply_resolve(txn, outcome, others, read, batch)
             }
             Command::AbortRecord { txn, at } => {
                 self.record_outcome(
@@ -398,7 +428,7 @@ impl State {
                 Effect::RolledBack { txn }
             }
             Command::Split { at, new_group, floor, is_lean } => {
-                self.split_outcomes(new_group, is_lean, reader, batch);
+                self.split_outcomes(new_group, is_lean, read, batch);
                 self.apply_split(at, new_group, floor, batch, out)
             }
             Command::Collect { horizon } => {
@@ -461,13 +491,13 @@ impl State {
         txn: TxnId,
         outcome: Outcome,
         others: Vec<Key>,
-        reader: &dyn Reader,
+        read: Values,
         batch: &mut WriteBatch,
     ) -> Effect {
         if let Some(prepared) = self.unresolved(&txn) {
             if let Outcome::Committed(s) = outcome {
                 let record = prepared.record.clone();
-                self.write_versions(&txn, s, &record.writes, record.staged_chunks, reader, batch);
+                self.write_versions(&txn, s, &record.writes, read, batch);
             } else {
                 self.drop_staged(&txn, batch);
                 self.drop_hidden(&txn, batch);
@@ -501,14 +531,12 @@ impl State {
         txn: &TxnId,
         s: Timestamp,
         writes: &[Write],
-        staged_chunks: u32,
-        reader: &dyn Reader,
+        read: Values,
         batch: &mut WriteBatch,
     ) {
-        for number in 0..staged_chunks {
-            let bytes = reader.get(Family::Staged, &local::staged(self.group, txn, number));
-            let bytes =
-                bytes.expect("the data engine can be read").expect("chunks precede their commit in the log");
+        let chunks = if let Values::Chunks(chunks) = read { chunks } else { Vec::new() };
+        for bytes in chunks {
+            let bytes = bytes.expect("chunks precede their commit in the log");
             let chunk = StagedChunk::decode(bytes).expect("a chunk is written whole");
             put_versions(batch, &chunk.writes, s);
         }

@@ -7,6 +7,7 @@ use meridian_locks::{Acquired, Discipline, Mode, Need, Target, Ticket};
 use meridian_types::{Span, Timestamp};
 
 use crate::commit::is_point;
+use crate::fetch::{Missed, Wanted};
 use crate::leader::Work;
 use crate::planted::Planted;
 use crate::recent::Proof;
@@ -19,6 +20,8 @@ enum Obstacle {
     Unproven,
     /// An expectation holds only thanks to an entry in flight.
     Unapplied,
+    /// The row of an expectation is not in memory.
+    Missed(Missed),
 }
 
 impl Replica {
@@ -61,8 +64,12 @@ impl Replica {
                 self.defer(id, work, deadline, cx);
             }
             Err(Obstacle::Unapplied) => self.defer(id, work, deadline, cx),
+            Err(Obstacle::Missed(missed)) if cx.may_fetch(id) => {
+                self.await_fetch(id, work.into(), missed, cx)
+            }
             Err(Obstacle::Unproven) => cx.reply(id, Err(ShardError::Unproven)),
-            Err(Obstacle::Changed) => {
+            // The transaction's next attempt reads its keys in the ordinary way, which needs no room in a cache.
+            Err(Obstacle::Changed | Obstacle::Missed(_)) => {
                 self.drop_txn(txn.id, cx);
                 cx.abort(id, AbortReason::Changed);
             }
@@ -95,17 +102,20 @@ impl Replica {
                 if is_point(span) { Target::Point(span.start.clone()) } else { Target::Span(span.clone()) };
             needs.push(Need { target, mode: Mode::Proof });
         }
-        for Expectation { key, exists } in &reads.expected {
+        for (position, Expectation { key, exists }) in reads.expected.iter().enumerate() {
+            let missed = || {
+                let rest = reads.expected[position..].iter();
+                Obstacle::Missed(Missed(rest.map(|expected| Wanted::Row(expected.key.clone())).collect()))
+            };
             let mode = if *exists { Mode::KeyShare } else { Mode::Exclusive };
-            if !self.is_unhidden(txn, key, cx)
+            if !self.is_unhidden(txn, key, cx).map_err(|_| missed())?
                 || self.state.holder(&txn.id, &Span::point(key), mode).is_some()
             {
                 return Err(Obstacle::Changed);
             }
             let marks = self.marks_for(&txn.id);
-            // The retry reads the key in the ordinary way, and reports a failing disk.
             let stored = meridian_mvcc::look(cx.reader, key.as_bytes(), Timestamp::MAX, Some(&marks));
-            let stored = stored.map_err(|_| Obstacle::Changed)?;
+            let stored = stored.map_err(|_| missed())?;
             let (is_stored, since) =
                 stored.map_or((false, Timestamp::ZERO), |s| (s.value.is_some(), s.since));
             // A vote lies above `shown`, which lags while the data engine's last batch is unconfirmed.

@@ -4,6 +4,7 @@ use meridian_locks::{Acquired, Discipline, Event, Mode, Need, Target, Ticket, Tr
 use meridian_types::{Duration, Span, Timestamp, TxnId, limits};
 
 use crate::command::{Command, StagedChunk};
+use crate::fetch::Missed;
 use crate::leader::{Await, InFlight, Phase, Work};
 use crate::marks::span_of;
 use crate::overlay::RELEASED_WRITES_MAX;
@@ -64,6 +65,11 @@ impl Replica {
         if self.is_beside_split(&work) {
             return self.defer(id, work, deadline, cx);
         }
+        match self.is_decided(id, &work, cx) {
+            Ok(false) => {}
+            Ok(true) => return,
+            Err(missed) => return self.await_fetch(id, work.into(), missed, cx),
+        }
         if matches!(self.admit(id, &work, cx), Admission::Done) {
             return;
         }
@@ -123,9 +129,6 @@ impl Replica {
             Work::Commit { .. } | Work::Decide { .. } => Some(Await::Commit),
             Work::Prepare { .. } => Some(Await::Vote),
         };
-        if self.is_decided(id, work, cx) {
-            return Admission::Done;
-        }
         let leader = self.leader_mut();
         if leader.is_registered(&txn) || (forgets && leader.txns.contains_key(&txn.id)) {
             let state = leader.txns.get_mut(&txn.id).expect("it stands");
@@ -171,18 +174,18 @@ impl Replica {
     /// Handles a request whose transaction may already have an outcome, such as an abort logged by recovery. Recovery
     /// drops the registration before it logs the abort, so a valid registration saves the lookup. Returns `true` if the
     /// request was answered or queued.
-    fn is_decided(&mut self, id: RequestId, work: &Work, cx: &mut Step<'_>) -> bool {
+    fn is_decided(&mut self, id: RequestId, work: &Work, cx: &mut Step<'_>) -> Result<bool, Missed> {
         let (awaited, is_late) = match work {
-            Work::Read { .. } | Work::Stage { .. } => return false,
+            Work::Read { .. } | Work::Stage { .. } => return Ok(false),
             // A late duplicate of the first chunk would lock keys for a finished transaction.
             Work::Hide { txn, .. } | Work::File { txn, .. } if txn.registration.is_none() => {
-                let outcome = self.state.known_outcome(cx.reader, &txn.id);
+                let outcome = self.state.known_outcome(cx.reader, &txn.id)?;
                 if let Some(outcome) = outcome {
                     cx.reply(id, Err(ShardError::AlreadyDecided { outcome }));
                 }
-                return outcome.is_some();
+                return Ok(outcome.is_some());
             }
-            Work::Hide { .. } | Work::File { .. } => return false,
+            Work::Hide { .. } | Work::File { .. } => return Ok(false),
             Work::Commit { .. } | Work::Decide { .. } => {
                 (Await::Commit, self.config.has(Planted::LateDecide))
             }
@@ -193,21 +196,21 @@ impl Replica {
         let is_proven = txn.registration.is_some() && leader.is_registered(&txn);
         let is_open = leader.txns.get(&txn.id).is_none_or(|t| t.phase == Phase::Active);
         if is_proven || !is_open {
-            return false;
+            return Ok(false);
         }
         if leader.aborting.contains_key(&txn.id) && !is_late {
             leader.wait_for(txn.id, id, awaited);
-            return true;
+            return Ok(true);
         }
-        match self.state.known_outcome(cx.reader, &txn.id) {
-            None => return false,
-            Some(Outcome::Aborted) if is_late => return false,
+        match self.state.known_outcome(cx.reader, &txn.id)? {
+            None => return Ok(false),
+            Some(Outcome::Aborted) if is_late => return Ok(false),
             Some(Outcome::Committed(commit_ts)) if awaited == Await::Commit => {
                 cx.reply(id, Ok(Response::Committed { commit_ts, waited: Duration::ZERO }));
             }
             Some(outcome) => cx.reply(id, Err(ShardError::AlreadyDecided { outcome })),
         }
-        true
+        Ok(true)
     }
 
     /// Takes the free point locks of a request, and returns the locks still missing. `None` for SKIP LOCKED, which
@@ -312,10 +315,11 @@ impl Replica {
         if !matches!(work, Work::Read { .. }) && (!self.can_propose() || self.leader_mut().is_draining()) {
             return self.defer(id, work, deadline, cx);
         }
-        match self.load_in_the_way(&work, cx) {
-            Some(load) if self.has_file_under_way(&load) => return self.defer(id, work, deadline, cx),
-            Some(load) => return self.meet_load(load, id, work, deadline, cx),
-            None => {}
+        match self.load_in_the_way(&work, cx.may_fetch(id), cx) {
+            Ok(Some(load)) if self.has_file_under_way(&load) => return self.defer(id, work, deadline, cx),
+            Ok(Some(load)) => return self.meet_load(load, id, work, deadline, cx),
+            Ok(None) => {}
+            Err(missed) => return self.await_fetch(id, work.into(), missed, cx),
         }
         match work {
             Work::Read { .. } => self.read_locked(id, work, cx),

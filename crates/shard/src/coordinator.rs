@@ -74,13 +74,15 @@ impl Replica {
             let descriptor = self.state.descriptor.clone();
             return cx.reply(id, Err(ShardError::WrongShard { descriptor }));
         }
+        let request = || Request::QueryOutcome { id: txn, key: key.clone(), abort_unknown };
         if let Some(slot) = self.preparing_beside(&txn, key) {
-            let request = Request::QueryOutcome { id: txn, key: key.clone(), abort_unknown };
-            return self.wait_for_slot(slot, id, request, cx);
+            return self.wait_for_slot(slot, id, request(), cx);
         }
         if self.is_of_another_part(&txn, key) {
-            let outcome = self.state.known_outcome(cx.reader, &txn).unwrap_or(Outcome::Aborted);
-            return cx.reply(id, Ok(Response::Outcome(Some(outcome))));
+            return match self.state.known_outcome(cx.reader, &txn) {
+                Ok(known) => cx.reply(id, Ok(Response::Outcome(known.or(Some(Outcome::Aborted))))),
+                Err(missed) => self.await_fetch(id, request(), missed, cx),
+            };
         }
         let leader = self.leader_mut();
         let phase = leader.txns.get(&txn).map(|t| t.phase);
@@ -94,8 +96,10 @@ impl Replica {
             }
             return self.answer_prepared(id, txn, cx);
         }
-        if let Some(outcome) = self.state.known_outcome(cx.reader, &txn) {
-            return cx.reply(id, Ok(Response::Outcome(Some(outcome))));
+        match self.state.known_outcome(cx.reader, &txn) {
+            Ok(Some(outcome)) => return cx.reply(id, Ok(Response::Outcome(Some(outcome)))),
+            Ok(None) => {}
+            Err(missed) => return self.await_fetch(id, request(), missed, cx),
         }
         if !abort_unknown {
             return cx.reply(id, Ok(Response::Outcome(None)));

@@ -8,7 +8,8 @@
 //! 3. each of `apply` is written to the data engine with `Durability::Buffered`, in order, followed by one
 //!    [`Input::Applied`] for the last of them;
 //! 4. each of `serve` is read from the data engine outside of the lock and answered;
-//! 5. `replies` are delivered.
+//! 5. each of `fetch` is run outside of the lock, followed by [`Input::Fetched`];
+//! 6. `replies` are delivered.
 //!
 //! A read is served outside of the lock because it is already stable: its keys are locked, or its timestamp is closed.
 
@@ -18,7 +19,7 @@ use meridian_paxos::{Envelope, HardState, LogEntry, Message, Persist, PersistTok
 use meridian_storage::WriteBatch;
 use meridian_types::{Ballot, GroupId, Key, NodeId, Slot, Span, Timestamp, TxnId};
 
-use crate::{Outcome, ReadOp, Registration, Request, Response, ShardDescriptor, ShardError};
+use crate::{Fetch, Fetched, Outcome, ReadOp, Registration, Request, Response, ShardDescriptor, ShardError};
 
 /// Names a request between [`Input::Request`] and its reply. Unique per node while it runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
@@ -47,16 +48,18 @@ pub enum Input {
     DataDurable(Slot),
     /// The leader's closed timestamp, from the coalesced broadcast.
     Closed(ClosedTimestamp),
-    /// A snapshot from a peer has been written to the data engine. The replica reloads its state from there.
-    SnapshotInstalled {
-        /// The last slot that the snapshot covers.
-        applied: Slot,
-    },
+    /// A snapshot from a peer has been written to the data engine. This is the state that [`crate::recover`] finds there.
+    SnapshotInstalled(Box<Recovered>),
+    /// A [`Fetch`] has ended.
+    Fetched(Fetched),
     /// Campaign at once (bootstrap, first leader of a split-off shard).
     Campaign,
     /// Raises the garbage-collection horizon to this timestamp. Followers ignore it.
     Collect(Timestamp),
-    /// The replica of [`crate::Replica::awaited_neighbour`] on this node is stopped, and its rows are left in place.
+    /// The replica of [`crate::Replica::awaited_neighbour`] on this node is sealed, so its state can be read. The driver
+    /// says so again if a snapshot replaces that replica's data.
+    NeighbourSealed,
+    /// That state is read, the neighbour's replica is stopped, and its rows are left in place.
     /// The batch of this step takes them over; once it is durable, the driver drops that group's log.
     NeighbourStopped,
     /// Stop leading at once, without a hand-over, because this replica cannot apply its own proposals.
@@ -122,6 +125,39 @@ impl Serve {
     ) -> Self {
         let (overlay, skip, newest, changed) = (Vec::new(), Vec::new(), Timestamp::ZERO, Vec::new());
         Serve { id, ops, at, registration: None, overlay, newest, skip, marks, changed, parts: Vec::new() }
+    }
+
+    /// At most `parts` reads that can run side by side. [`Serve::join`] makes one answer of theirs.
+    pub fn divide(&self, parts: usize) -> Vec<Serve> {
+        fn within<T: Clone>(all: &[(usize, T)], start: usize, size: usize) -> Vec<(usize, T)> {
+            let inside = all.iter().filter(|(position, _)| (start..start + size).contains(position));
+            inside.map(|(position, value)| (position - start, value.clone())).collect()
+        }
+        let size = self.ops.len().div_ceil(parts).max(1);
+        let part = |(number, ops): (usize, &[ReadOp])| Serve {
+            ops: ops.to_vec(),
+            overlay: within(&self.overlay, number * size, size),
+            changed: within(&self.changed, number * size, size),
+            parts: within(&self.parts, number * size, size),
+            skip: self.skip.clone(),
+            marks: self.marks.clone(),
+            ..*self
+        };
+        self.ops.chunks(size).enumerate().map(part).collect()
+    }
+
+    /// The answer to this read, given those to its parts in their order.
+    pub fn join(&self, parts: impl IntoIterator<Item = Response>) -> Response {
+        let (mut all, mut newest) = (Vec::with_capacity(self.ops.len()), Timestamp::ZERO);
+        for part in parts {
+            let Response::Read { results, read_ts, .. } = part else {
+                unreachable!("a read was answered with {part:?}")
+            };
+            all.extend(results);
+            newest = newest.max(read_ts);
+        }
+        assert!(all.len() == self.ops.len(), "a part of a read is missing");
+        Response::Read { results: all, read_ts: newest, registration: self.registration }
     }
 
     /// Checks a finished read against the garbage-collection horizon, which may have risen during the read.
@@ -228,6 +264,8 @@ pub struct Outputs {
     pub apply: Vec<Apply>,
     /// Reads to do.
     pub serve: Vec<Serve>,
+    /// Reads that the step could not make from memory.
+    pub fetch: Vec<Fetch>,
     /// Answers.
     pub replies: Vec<(RequestId, Result<Response, ShardError>)>,
     /// Replicas to create.

@@ -19,6 +19,7 @@ use meridian_locks::{LockTable, Ticket};
 use meridian_types::{Ballot, Key, NodeId, Slot, Span, Timestamp, TxnId};
 use smallvec::SmallVec;
 
+use crate::deferred::Deferred;
 use crate::load_files::FileStep;
 use crate::loads::{Hiding, Load};
 use crate::merge::Merging;
@@ -297,6 +298,8 @@ pub(crate) struct Leader {
     pub(crate) released: Vec<TxnId>,
     /// Requests that wait for a slot to be applied.
     pub(crate) dependants: Vec<Dependant>,
+    /// Requests that wait for a fetch, in the order of their arrival.
+    pub(crate) deferred: Vec<Deferred>,
     pub(crate) lock_waits: BTreeMap<Ticket, Work>,
     /// Work that holds its locks (or needs none) but can't be proposed at the moment.
     pub(crate) retry: Vec<(RequestId, Work, Timestamp)>,
@@ -356,6 +359,7 @@ impl Leader {
             recent: Recent::new(Timestamp::MAX),
             released: Vec::new(),
             dependants: Vec::new(),
+            deferred: Vec::new(),
             lock_waits: BTreeMap::new(),
             retry: Vec::new(),
             stalled: Vec::new(),
@@ -396,6 +400,7 @@ impl Leader {
             && self.txns.is_empty()
             && self.in_flight.is_empty()
             && self.dependants.is_empty()
+            && self.deferred.is_empty()
             && self.lock_waits.is_empty()
             && self.retry.is_empty()
             && self.stalled.is_empty()

@@ -21,6 +21,8 @@
 //! | `checks.rs`, `conclude.rs` | checks that come with a commit; outcomes that cost no round |
 //! | `timestamp.rs` | assignment, floor, closed timestamps |
 //! | `reads.rs` | locking, strong, leader and follower reads |
+//! | `skip_locked.rs` | SKIP LOCKED |
+//! | `fetch.rs`, `deferred.rs` | reads that need the disk, and the requests that wait for them |
 //! | `window.rs` | reads that do not lock the replica |
 //! | `recent.rs` | validation of lock-free reads |
 //! | `apply.rs`, `state.rs` | the replicated state machine |
@@ -54,8 +56,10 @@ mod commit;
 mod conclude;
 mod config;
 mod coordinator;
+mod deferred;
 mod driver;
 mod epoch;
+mod fetch;
 mod fill;
 mod garbage;
 mod hand_over;
@@ -77,6 +81,7 @@ mod recent;
 mod replica;
 mod resting;
 mod scrub;
+mod skip_locked;
 mod split;
 mod standby;
 mod state;
@@ -87,11 +92,12 @@ mod unchanged;
 mod window;
 mod wounds;
 
-pub use absorb::Seal;
+pub use absorb::{NeighbourRead, Seal};
 pub use codec::CodecError;
 pub use config::Config;
 pub use driver::*;
 pub use epoch::Epoch;
+pub use fetch::{Fetch, Fetched};
 pub use holds::HeldLocks;
 pub use membership::Stranger;
 pub use meridian_paxos::Now;

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use meridian_types::{Span, Timestamp, TxnId};
 
 use crate::command::Command;
+use crate::fetch::Missed;
 use crate::leader::Work;
 use crate::loads::Keys;
 use crate::marks::{Fate, Mark};
@@ -36,8 +37,12 @@ impl Replica {
         if !self.admit_chunk(id, txn.id, chunk, cx) {
             return;
         }
-        if !self.is_free_for_file(&txn.id, &keys, cx) {
-            return cx.reply(id, Err(ShardError::WouldBlock));
+        match self.is_free_for_file(&txn.id, &keys, cx) {
+            Ok(true) => {}
+            Err(missed) if cx.may_fetch(id) => {
+                return self.await_fetch(id, Work::File { txn, chunk, keys, step }.into(), missed, cx);
+            }
+            Ok(false) | Err(_) => return cx.reply(id, Err(ShardError::WouldBlock)),
         }
         let (hidden, command) = match step {
             FileStep::Open { layer } => {
@@ -60,8 +65,8 @@ impl Replica {
         self.propose_chunk(id, (txn.id, chunk), hidden, command, cx);
     }
 
-    fn is_free_for_file(&mut self, txn: &TxnId, keys: &Span, cx: &Step<'_>) -> bool {
-        self.leader_mut().locks.is_alone_in(txn, keys)
-            && (self.config.has(Planted::FileAmongRows) || self.is_void(keys, cx))
+    fn is_free_for_file(&mut self, txn: &TxnId, keys: &Span, cx: &Step<'_>) -> Result<bool, Missed> {
+        Ok(self.leader_mut().locks.is_alone_in(txn, keys)
+            && (self.config.has(Planted::FileAmongRows) || self.is_void(keys, cx)?))
     }
 }

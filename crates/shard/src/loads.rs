@@ -16,6 +16,7 @@
 //! Invariants: no version of a key comes between a hidden one and the end of its transaction here; the versions of one whose end
 //! is known without effect lock nothing.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,11 +26,12 @@ use meridian_mvcc::{Marks, hidden_in, marks_of};
 use meridian_types::{Key, Slot, Span, Timestamp, TxnId};
 
 use crate::command::Command;
+use crate::fetch::{Missed, Purpose, Values, Wanted};
 use crate::leader::{Await, InFlight, Phase, Work};
 use crate::marks::{HiddenChunk, span_of};
 use crate::planted::Planted;
 use crate::replica::{LOG_BYTES_MAX, Replica, Step};
-use crate::{AbortReason, ReadOp, Registration, RequestId, Response, ShardError, TxnRef, WaitPolicy, Write};
+use crate::{AbortReason, ReadOp, Registration, RequestId, Response, ShardError, TxnRef, WaitPolicy};
 
 /// Versions that a lock of a span looks at. What lies beyond counts as locked where it may be.
 const LOOKED_AT_MAX: usize = 512;
@@ -95,8 +97,13 @@ impl Replica {
         if !self.admit_chunk(id, txn.id, chunk, cx) {
             return;
         }
-        if into_void && !self.is_void(&span_of(&writes), cx) {
-            return cx.reply(id, Err(ShardError::WouldBlock));
+        match into_void.then(|| self.is_void(&span_of(&writes), cx)) {
+            None | Some(Ok(true)) => {}
+            Some(Err(missed)) if cx.may_fetch(id) => {
+                let work = Work::Hide { txn, chunk, layer, writes, into_void };
+                return self.await_fetch(id, work.into(), missed, cx);
+            }
+            Some(Ok(false) | Err(_)) => return cx.reply(id, Err(ShardError::WouldBlock)),
         }
         // Above the present, too: fills have come as far as that.
         let Ok(at) = self.assign(cx.now.latest(), Timestamp::MAX, cx) else {
@@ -169,11 +176,11 @@ impl Replica {
     }
 
     /// True when no row of a span has a version, and none is about to get one by an entry that is proposed.
-    pub(crate) fn is_void(&self, span: &Span, cx: &Step<'_>) -> bool {
+    pub(crate) fn is_void(&self, span: &Span, cx: &Step<'_>) -> Result<bool, Missed> {
         let all = ReadOp::Changed { span: span.clone(), since: Timestamp::ZERO };
-        !self.is_hiding_in(span)
+        Ok(!self.is_hiding_in(span)
             && !self.is_blocked(&[all], Timestamp::MAX, Timestamp::MAX)
-            && meridian_mvcc::is_empty(cx.reader, span).expect("the data engine can be read")
+            && meridian_mvcc::is_empty(cx.reader, span).map_err(|_| Wanted::First(span.clone()))?)
     }
 
     /// A chunk is applied: its hidden versions are its locks from now on.
@@ -228,8 +235,14 @@ impl Replica {
     }
 
     /// The load whose hidden versions lock what this work, which has its other locks, is about to touch.
-    pub(crate) fn load_in_the_way(&self, work: &Work, cx: &Step<'_>) -> Option<TxnId> {
-        let leader = self.leader.as_ref()?;
+    /// Without `may_fetch`, keys that are not in memory count as locked by any load whose span has them.
+    pub(crate) fn load_in_the_way(
+        &self,
+        work: &Work,
+        may_fetch: bool,
+        cx: &Step<'_>,
+    ) -> Result<Option<TxnId>, Missed> {
+        let Some(leader) = self.leader.as_ref() else { return Ok(None) };
         let me = work.txn().id;
         // One that has committed stands here until its end is in the data engine. Before that others might get a timestamp, or commit
         // what they read at one, below its own.
@@ -244,37 +257,45 @@ impl Replica {
         if (others().next().is_none() && chunks().next().is_none())
             || self.config.has(Planted::OverwriteHidden)
         {
-            return None;
+            return Ok(None);
         }
         let owner = |at: Timestamp| {
             let mark = self.state.marks.get(at)?;
             others().any(|other| other.txn == mark.txn).then_some(mark.txn)
         };
+        let missed = RefCell::new(Vec::new());
+        let miss = |wanted: Wanted, suspect: TxnId| {
+            missed.borrow_mut().push(wanted);
+            (!may_fetch).then_some(suspect)
+        };
         let point = |key: &Key| {
             if let Some(chunk) = chunks().find(|chunk| chunk.has(key)) {
                 return Some(chunk.txn);
             }
-            if !others().any(|mark| mark.span.contains(key.as_bytes())) {
-                return None;
+            let suspect = others().find(|mark| mark.span.contains(key.as_bytes()))?.txn;
+            match marks_of(cx.reader, key.as_bytes()) {
+                Ok(marks) => marks.into_iter().find_map(owner),
+                Err(_) => miss(Wanted::Row(key.clone()), suspect),
             }
-            let marks = marks_of(cx.reader, key.as_bytes()).expect("the data engine can be read");
-            marks.into_iter().find_map(owner)
         };
         let span = |span: &Span| {
             if let Some(chunk) = chunks().find(|chunk| chunk.touches(span)) {
                 return Some(chunk.txn);
             }
-            if !others().any(|mark| mark.span.overlaps(span)) {
-                return None;
-            }
-            let found = hidden_in(cx.reader, span, LOOKED_AT_MAX).expect("the data engine can be read");
+            let suspect = others().find(|mark| mark.span.overlaps(span))?.txn;
+            let Ok(found) = hidden_in(cx.reader, span, LOOKED_AT_MAX) else {
+                return miss(
+                    Wanted::Hidden { span: span.clone(), limit: LOOKED_AT_MAX, dropped: None },
+                    suspect,
+                );
+            };
             let rest = || {
                 let rest = found.rest.as_ref()?;
                 others().find(|mark| mark.span.overlaps(rest)).map(|mark| mark.txn)
             };
             found.versions.iter().find_map(|(_, _, mark)| owner(*mark)).or_else(rest)
         };
-        match work {
+        let load = match work {
             Work::Read { ops, .. } => ops.iter().find_map(|op| match op {
                 ReadOp::Get(key) => point(key),
                 ReadOp::Scan { span: scanned, .. }
@@ -290,8 +311,10 @@ impl Replica {
             Work::Hide { writes, .. }
             | Work::Commit { writes, .. }
             | Work::Prepare { writes, .. }
-            | Work::Decide { writes, .. } => writes.iter().find_map(|w: &Write| point(&w.key)),
-        }
+            | Work::Decide { writes, .. } => writes.iter().find_map(|write| point(&write.key)),
+        };
+        let missed = missed.into_inner();
+        if load.is_none() && !missed.is_empty() { Err(Missed(missed)) } else { Ok(load) }
     }
 
     /// Work meets the hidden versions of a load.
@@ -333,14 +356,14 @@ impl Replica {
     }
 
     /// True when a key may be read or written under its lock.
-    pub(crate) fn is_unhidden(&self, txn: TxnRef, key: &Key, cx: &Step<'_>) -> bool {
+    pub(crate) fn is_unhidden(&self, txn: TxnRef, key: &Key, cx: &Step<'_>) -> Result<bool, Missed> {
         if self.state.marks.iter().next().is_none() && !self.is_hiding() {
-            return true;
+            return Ok(true);
         }
         let ops = vec![ReadOp::Get(key.clone())];
         let mode = crate::LockMode::Exclusive;
         let read = Work::Read { txn, mode, wait: WaitPolicy::SKIP_LOCKED, ops, skip: Vec::new() };
-        self.load_in_the_way(&read, cx).is_none()
+        Ok(self.load_in_the_way(&read, true, cx)?.is_none())
     }
 
     /// Removes the versions of loads that have ended without effect, a part after the other.
@@ -354,7 +377,11 @@ impl Replica {
         if self.state.confirmed < self.state.emitted || !self.can_propose() {
             return;
         }
-        let found = hidden_in(cx.reader, &mark.span, ERASED_AT_ONCE).expect("the data engine can be read");
+        // A dropped mark gets no more versions, so the result holds at any later slot.
+        let wanted = || Wanted::Hidden { span: mark.span.clone(), limit: ERASED_AT_ONCE, dropped: Some(at) };
+        let Some(Values::Hidden(found)) = self.fetches.get(Purpose::Erase, Slot::ZERO, wanted, cx) else {
+            return;
+        };
         let mine = found.versions.into_iter().filter(|(_, _, of)| *of == at);
         let versions = mine.map(|(key, written, _)| (key, written)).collect();
         let rest = found.rest.map(|rest| rest.start);

@@ -18,6 +18,7 @@ use meridian_paxos::MemberKind;
 use meridian_types::{Duration, GroupId, Key, Slot, Timestamp, TxnId};
 
 use crate::command::Command;
+use crate::fetch::{Purpose, Values};
 use crate::leader::Phase;
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
@@ -236,7 +237,10 @@ impl Replica {
         }
         let mut absorbs = false;
         if !gives_up {
-            let Some(sealed) = self.state.sealed_neighbour(cx.reader, right) else { return };
+            let wanted = || self.state.neighbour_to_read(right, false);
+            let read = self.fetches.get(Purpose::Merge, self.state.confirmed, wanted, cx);
+            let Some(Values::Neighbour(Some(neighbour))) = read else { return };
+            let sealed = neighbour.into_sealed();
             absorbs = self.state.fits(&sealed);
             if absorbs {
                 if !self.raise_floor(sealed.floor, cx.now) {

@@ -10,11 +10,12 @@
 
 use bytes::Bytes;
 use meridian_keys::local;
-use meridian_storage::{Family, Reader, WriteBatch};
+use meridian_storage::{Family, Reader, StorageError, WriteBatch};
 use meridian_types::{Duration, GroupId, Key, NodeId, Span, Timestamp, TxnId};
 
 use crate::Outcome;
 use crate::command::OutcomeRecord;
+use crate::fetch::{Missed, Values, Wanted};
 use crate::state::{self, State};
 
 /// Outcomes are dropped a whole epoch at a time, by one span deletion: they live for one to two epochs. A gateway asks
@@ -39,21 +40,63 @@ fn live_classes(decided: Timestamp) -> [Timestamp; 2] {
     [current, current.saturating_sub(OUTCOME_EPOCH)]
 }
 
-fn stored(reader: &dyn Reader, key: &[u8]) -> Option<OutcomeRecord> {
-    let bytes = reader.get(Family::State, key).expect("the data engine can be read")?;
-    Some(OutcomeRecord::decode(bytes).expect("an outcome record is written whole"))
+pub(crate) fn decode(bytes: Bytes) -> OutcomeRecord {
+    OutcomeRecord::decode(bytes).expect("an outcome record is written whole")
+}
+
+/// The settled outcome of a transaction in a group whose greatest decision is `decided`.
+pub(crate) fn stored_outcome(
+    reader: &dyn Reader,
+    (group, decided): (GroupId, Timestamp),
+    txn: &TxnId,
+) -> Result<Option<Outcome>, StorageError> {
+    for class in live_classes(decided) {
+        let record = reader.get(Family::State, &outcome_key(group, txn, class))?.map(decode);
+        if let Some(record) = record.filter(|record| record.txn == *txn) {
+            return Ok(Some(record.outcome));
+        }
+    }
+    Ok(None)
+}
+
+/// The encoded records of a group by their places: those at `places`, or all.
+pub(crate) fn records(
+    reader: &dyn Reader,
+    group: GroupId,
+    places: Option<&[TxnId]>,
+) -> Result<Vec<(TxnId, Bytes)>, StorageError> {
+    let mut found = Vec::new();
+    let Some(places) = places else {
+        state::for_each(reader, Family::State, &local::all_outcomes(group), |key, value| {
+            let (_, place) = local::decode_outcome(key).expect("only outcomes are in the span of outcomes");
+            found.push((place, value));
+            Ok(())
+        })?;
+        return Ok(found);
+    };
+    for place in places {
+        found.extend(reader.get(Family::State, &local::outcome(group, place))?.map(|value| (*place, value)));
+    }
+    Ok(found)
+}
+
+/// A record of an absorbed shard, with the settled outcome that the absorbing shard has of the same transaction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Moved {
+    pub(crate) place: TxnId,
+    pub(crate) record: OutcomeRecord,
+    pub(crate) known: Option<Outcome>,
 }
 
 impl State {
     /// How a transaction ended, as far as the data engine knows.
-    pub(crate) fn known_outcome(&self, reader: &dyn Reader, txn: &TxnId) -> Option<Outcome> {
+    pub(crate) fn known_outcome(&self, reader: &dyn Reader, txn: &TxnId) -> Result<Option<Outcome>, Missed> {
         if let Some(record) = self.awaiting.get(txn) {
-            return Some(record.outcome);
+            return Ok(Some(record.outcome));
         }
-        live_classes(self.decided).into_iter().find_map(|class| {
-            let record = stored(reader, &outcome_key(self.group, txn, class))?;
-            (record.txn == *txn).then_some(record.outcome)
-        })
+        let (group, decided) = (self.group, self.decided);
+        stored_outcome(reader, (group, decided), txn)
+            .map_err(|_| Wanted::Outcome { group, txn: *txn, decided }.into())
     }
 
     pub(crate) fn record_outcome(
@@ -90,56 +133,39 @@ impl State {
         self.aborts.retain(|place| place.first_start >= oldest);
     }
 
+    /// The stored records that a split looks at.
+    pub(crate) fn outcomes_to_split(&self, is_lean: bool) -> Wanted {
+        Wanted::Outcomes { group: self.group, places: is_lean.then(|| self.aborts.iter().copied().collect()) }
+    }
+
     /// Copies records to the right half of a split: all, or with `is_lean` all but finished commits.
-    pub(crate) fn split_outcomes(
-        &self,
-        right: GroupId,
-        is_lean: bool,
-        reader: &dyn Reader,
-        batch: &mut WriteBatch,
-    ) {
-        if !is_lean {
-            let copied =
-                state::for_each(reader, Family::State, &local::all_outcomes(self.group), |key, value| {
-                    let (_, place) =
-                        local::decode_outcome(key).expect("only outcomes are in the span of outcomes");
-                    batch.put(Family::State, local::outcome(right, &place), value);
-                    Ok(())
-                });
-            return copied.expect("the data engine can be read");
-        }
-        for (txn, record) in &self.awaiting {
+    pub(crate) fn split_outcomes(&self, right: GroupId, is_lean: bool, read: Values, batch: &mut WriteBatch) {
+        let Values::Outcomes(stored) = read else { unreachable!("a split has read its records") };
+        for (txn, record) in self.awaiting.iter().filter(|_| is_lean) {
             batch.put(Family::State, outcome_key(right, txn, Timestamp::MAX), record.encode());
         }
-        // The stored record decides, because a replica that has restarted lists no replaced aborts (I-6).
-        for place in &self.aborts {
-            let record = stored(reader, &local::outcome(self.group, place));
-            if let Some(abort) = record.filter(|record| record.outcome == Outcome::Aborted) {
-                batch.put(Family::State, local::outcome(right, place), abort.encode());
+        for (place, record) in stored {
+            // The stored record decides, because a replica that has restarted lists no replaced aborts (I-6).
+            if !is_lean || decode(record.clone()).outcome == Outcome::Aborted {
+                batch.put(Family::State, local::outcome(right, &place), record);
             }
         }
     }
 
     /// Both shards may have a record of one transaction. A commit wins over an abort: a participant that has applied a
     /// commit keeps no record, and logs an abort when a late question comes.
-    pub(crate) fn absorb_outcomes(&mut self, right: &State, reader: &dyn Reader, batch: &mut WriteBatch) {
-        let moved =
-            state::for_each(reader, Family::State, &local::all_outcomes(right.group), |key, value| {
-                let (_, place) =
-                    local::decode_outcome(key).expect("only outcomes are in the span of outcomes");
-                let record = OutcomeRecord::decode(value).expect("an outcome record is written whole");
-                match (self.known_outcome(reader, &record.txn), record.outcome) {
-                    (Some(Outcome::Committed(_)), Outcome::Aborted) => return Ok(()),
-                    (Some(Outcome::Aborted), Outcome::Committed(_)) => {
-                        for class in live_classes(self.decided) {
-                            batch.delete(Family::State, outcome_key(self.group, &record.txn, class));
-                        }
+    pub(crate) fn absorb_outcomes(&mut self, moved: Vec<Moved>, batch: &mut WriteBatch) {
+        for Moved { place, record, known } in moved {
+            match (self.awaiting.get(&record.txn).map(|own| own.outcome).or(known), record.outcome) {
+                (Some(Outcome::Committed(_)), Outcome::Aborted) => continue,
+                (Some(Outcome::Aborted), Outcome::Committed(_)) => {
+                    for class in live_classes(self.decided) {
+                        batch.delete(Family::State, outcome_key(self.group, &record.txn, class));
                     }
-                    _ => {}
                 }
-                self.put_outcome(place, record, batch);
-                Ok(())
-            });
-        moved.expect("the data engine can be read");
+                _ => {}
+            }
+            self.put_outcome(place, record, batch);
+        }
     }
 }

@@ -19,20 +19,15 @@
 //! the past sees A without B. No serial order allows both (I-7; docs/decisions/0032).
 
 use bytes::Bytes;
-use meridian_locks::{Need, Target, Tried};
 use meridian_mvcc::{HistoryOptions, Interval, KeptRows, Rows, ScanOptions, Scanner};
 use meridian_storage::{Reader, StorageError};
 use meridian_types::{ChangePosition, Duration, Key, KeyValues, Span, Timestamp, TxnId};
 
-use crate::leader::Work;
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::timestamp::FUTURE_MAX;
 use crate::unchanged::asks_for_changes;
-use crate::{
-    ClosedTimestamp, Now, ReadMode, ReadOp, ReadResult, RequestId, Response, Serve, ShardError, TxnRef,
-    WaitPolicy,
-};
+use crate::{ClosedTimestamp, Now, ReadMode, ReadOp, ReadResult, RequestId, Response, Serve, ShardError};
 
 /// Most closed timestamps that can wait for their slots. A further one replaces the last: a replica that lags this far
 /// gains nothing from finer steps.
@@ -72,6 +67,8 @@ pub(crate) struct CloseRequest {
 enum Verdict {
     Serve(Timestamp),
     Wait,
+    /// Wait for a fetch, before which nothing can be judged.
+    Fetch,
     /// Wait, and retry on a timer.
     Poll,
     /// Ask the leader to close this timestamp, and wait.
@@ -191,11 +188,11 @@ impl Replica {
             cx.reply(read.id, Err(ShardError::WrongShard { descriptor }));
             return None;
         }
+        // Sites compare only public spans, for which no files are kept.
+        let is_unsteady = if read.safe.is_none() { self.is_unsteady_for(&read.ops, cx) } else { Some(false) };
         let verdict = match read.at {
-            // Sites compare only public spans, for which no files are kept.
-            _ if read.safe.is_none() && self.is_unsteady_for(&read.ops, cx.reader) => {
-                Verdict::Refuse(ShardError::Overloaded)
-            }
+            _ if is_unsteady.is_none() => Verdict::Fetch,
+            _ if is_unsteady == Some(true) => Verdict::Refuse(ShardError::Overloaded),
             At::Present(came) => self.judge_strong(&read.ops, came, cx.now),
             At::Exactly(at) if at < self.state.gc_horizon => {
                 Verdict::Refuse(ShardError::BelowHorizon { at, horizon: self.state.gc_horizon })
@@ -228,6 +225,7 @@ impl Replica {
                 return None;
             }
             Verdict::Ask(at) => self.ask_to_close(at, cx),
+            Verdict::Fetch => {}
             Verdict::Poll => read.polls = true,
             Verdict::Wait => {
                 if let Some((at, overlay)) = self.read_concluded(&read.ops, read.at, cx.now) {
@@ -357,99 +355,6 @@ impl Replica {
             changed: Vec::new(),
             parts: Vec::new(),
         });
-    }
-
-    /// SKIP LOCKED: locks those rows of the page that are free, row by row, and leaves out the others. The rest of the
-    /// span is not locked: such a statement asks for some rows, not for all.
-    pub(crate) fn skip_locked(&mut self, id: RequestId, work: Work, cx: &mut Step<'_>) {
-        let Work::Read { txn, mode, wait: WaitPolicy::SkipLocked { most, since }, mut ops, .. } = work else {
-            unreachable!("the caller matched")
-        };
-        let marks = self.marks_for(&txn.id);
-        let mut free = 0;
-        let is_forgotten = since < self.state.gc_horizon;
-        let has_changed = |key: &Key, cx: &Step<'_>| {
-            let look = || meridian_mvcc::look(cx.reader, key.as_bytes(), Timestamp::MAX, Some(&marks));
-            let is_newer =
-                || look().expect("the data engine can be read").is_some_and(|seen| seen.since > since);
-            is_forgotten || (since < Timestamp::MAX && is_newer())
-        };
-        // Rows in the overlay count as locked.
-        let mut skip = self.overlaid_keys(&ops);
-        for op in &mut ops {
-            match op {
-                ReadOp::Get(key) => {
-                    if skip.contains(key) {
-                        continue;
-                    }
-                    if free < most && !has_changed(key, cx) && self.lock_if_free(txn, key, mode, cx) {
-                        free += 1;
-                    } else {
-                        skip.push(key.clone());
-                    }
-                }
-                ReadOp::Scan { span, reverse, limit_rows, .. } => {
-                    let mut rest = Some(span.clone());
-                    let mut locked = 0;
-                    while let Some(unread) = rest.take().filter(|_| locked < *limit_rows) {
-                        let options = ScanOptions {
-                            span: &unread,
-                            at: Timestamp::MAX,
-                            reverse: *reverse,
-                            limit_rows: *limit_rows,
-                            limit_bytes: meridian_types::limits::SCAN_PAGE_BYTES,
-                            marks: Some(&marks),
-                        };
-                        let page =
-                            meridian_mvcc::scan(cx.reader, &options).expect("the data engine can be read");
-                        let is_short = page.rows.len() < *limit_rows;
-                        for (key, _) in page.rows {
-                            if locked == *limit_rows {
-                                break;
-                            }
-                            if skip.contains(&key) {
-                                continue;
-                            }
-                            if self.lock_if_free(txn, &key, mode, cx) {
-                                locked += 1;
-                            } else {
-                                skip.push(key);
-                            }
-                        }
-                        rest = page.resume;
-                        // This runs under the replica's lock, so a long run of dead rows takes several requests.
-                        if let Some(rest) = rest.as_ref().filter(|_| is_short) {
-                            *limit_rows = locked;
-                            if locked == 0 {
-                                *span = rest.clone();
-                            }
-                        }
-                    }
-                }
-                // These operations are not used with SKIP LOCKED.
-                ReadOp::Changed { .. }
-                | ReadOp::Changes { .. }
-                | ReadOp::Versions { .. }
-                | ReadOp::Unchanged { .. }
-                | ReadOp::Digest { .. } => {}
-            }
-        }
-        self.note_locks(&txn.id, cx);
-        self.serve_locked(id, txn.id, ops, (Vec::new(), Timestamp::ZERO), skip, cx);
-        // A load may write hidden versions of unlocked rows while the read runs.
-        let serve = cx.out.serve.last_mut().expect("it was just pushed");
-        serve.marks = Some(self.state.marks.for_txn(&txn.id));
-    }
-
-    fn lock_if_free(&mut self, txn: TxnRef, key: &Key, mode: crate::LockMode, cx: &Step<'_>) -> bool {
-        if !self.is_unhidden(txn, key, cx)
-            || self.state.holder(&txn.id, &Span::point(key), mode.into()).is_some()
-        {
-            return false;
-        }
-        let locks = &mut self.leader_mut().locks;
-        let need = Need { target: Target::Point(key.clone()), mode: mode.into() };
-        !locks.is_blocked(&txn.id, &need) && locks.try_point(txn.id, key, mode.into()) != Tried::Refused
     }
 }
 

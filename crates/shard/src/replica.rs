@@ -19,6 +19,7 @@ use meridian_types::{Duration, NodeId, Slot, Span, Timestamp};
 
 use crate::apply::{Bugs, Effect, Emitted};
 use crate::command::Command;
+use crate::fetch::Fetches;
 use crate::leader::{Leader, Phase, Timer};
 use crate::membership::DATA_PAUSE;
 use crate::merge::Merging;
@@ -45,6 +46,8 @@ pub(crate) struct Step<'a> {
     pub(crate) now: Now,
     pub(crate) reader: &'a dyn Reader,
     pub(crate) out: &'a mut Outputs,
+    /// The deferred request that is running again, and the number of its fetches.
+    pub(crate) resumed: Option<(RequestId, u32)>,
 }
 
 impl Step<'_> {
@@ -68,6 +71,7 @@ pub struct Replica {
     pub(crate) state: State,
     pub(crate) leader: Option<Leader>,
     pub(crate) failed: bool,
+    pub(crate) fetches: Fetches,
     /// Reads at a timestamp, and strong ones, that can't be served yet.
     pub(crate) reads: Vec<WaitingRead>,
     /// Closed timestamps whose `through` is not applied yet, ascending.
@@ -106,6 +110,7 @@ impl Replica {
             state,
             leader: None,
             failed: false,
+            fetches: Fetches::default(),
             reads: Vec::new(),
             closings: Vec::new(),
             closed: Timestamp::ZERO,
@@ -121,10 +126,10 @@ impl Replica {
     }
 
     /// Handles one input. Appends to `out`, which the driver drains between steps. `reader` must show at least the
-    /// slots confirmed by [`Input::Applied`].
+    /// slots confirmed by [`Input::Applied`]. It may miss: see [`crate::Fetch`].
     pub fn step(&mut self, input: Input, now: Now, reader: &dyn Reader, out: &mut Outputs) {
         self.last_now = now;
-        let mut cx = Step { now, reader, out };
+        let mut cx = Step { now, reader, out, resumed: None };
         match input {
             Input::Tick => self.tick(&mut cx),
             Input::Request { id, request } => self.request(id, request, &mut cx),
@@ -142,7 +147,9 @@ impl Replica {
                 }
             }
             Input::Closed(closed) => self.learn_closed(closed),
-            Input::SnapshotInstalled { applied } => self.snapshot_installed(applied, &mut cx),
+            Input::SnapshotInstalled(recovered) => self.snapshot_installed(*recovered, &mut cx),
+            Input::Fetched(fetched) => self.fetched(fetched, &mut cx),
+            Input::NeighbourSealed => self.read_neighbour(),
             Input::Campaign => self.paxos(paxos::Input::Campaign, &mut cx),
             Input::Collect(horizon) => self.raise_horizon(horizon, &mut cx),
             Input::NeighbourStopped => {
@@ -218,7 +225,7 @@ impl Replica {
             skips_gate: self.config.has(Planted::SkipCommitWait),
             counts_behind_holes: self.config.has(Planted::CountBehindHoles),
         };
-        self.state.emit(cx.now.tt, bugs, cx.reader, &mut emitted);
+        self.state.emit(bugs, &mut self.fetches, cx, &mut emitted);
         if self.state.awaits.is_some() && awaited.is_none() {
             // Do not ask for a snapshot yet: the neighbour is usually ready soon.
             self.ask_data_at = cx.now.mono + DATA_PAUSE;
@@ -256,8 +263,8 @@ impl Replica {
         for id in retries.chain(leader.stalled.iter().map(|(id, _, _)| *id)) {
             cx.reply(id, Err(refused.clone()));
         }
-        for dependant in &leader.dependants {
-            cx.reply(dependant.id, Err(refused.clone()));
+        for id in leader.dependants.iter().map(|d| d.id).chain(leader.deferred.iter().map(|d| d.id)) {
+            cx.reply(id, Err(refused.clone()));
         }
         for (id, what) in leader.awaits.values().flatten() {
             let answer = if what.is_doubtful() { ShardError::OutcomeUnknown } else { refused.clone() };
@@ -445,6 +452,9 @@ impl Replica {
             let leader = Some(handing_over.to);
             return cx.reply(id, Err(ShardError::NotLeader { group: self.state.group, leader }));
         }
+        if leader.is_behind_fetch(&request) {
+            return self.queue_behind_fetch(id, request, cx);
+        }
         leader.awaits_renewal |= has_lapsed;
         if !leader.serving
             || has_lapsed
@@ -578,6 +588,7 @@ impl Replica {
 
     fn cancel(&mut self, id: RequestId, cx: &mut Step<'_>) {
         self.reads.retain(|read| read.id != id);
+        self.cancel_deferred(id, cx);
         let Some(leader) = self.leader.as_mut() else { return };
         leader.stalled.retain(|(other, _, _)| *other != id);
         leader.retry.retain(|(other, _, _)| *other != id);
@@ -617,11 +628,9 @@ impl Replica {
         }
     }
 
-    fn snapshot_installed(&mut self, applied: Slot, cx: &mut Step<'_>) {
-        let recovered =
-            crate::state::recover(cx.reader, self.state.group).expect("the data engine can be read");
-        let recovered = recovered.expect("a snapshot brings a descriptor");
-        assert!(recovered.applied == applied, "the snapshot is at {}, not at {applied}", recovered.applied);
+    fn snapshot_installed(&mut self, recovered: Recovered, cx: &mut Step<'_>) {
+        let applied = recovered.applied;
+        self.fetches.forget_all();
         let membership = paxos::Membership { members: recovered.descriptor.replicas.clone() };
         self.state = State::new(recovered, self.config.paxos.node);
         self.state.marks.bugs = self.config.mark_bugs();

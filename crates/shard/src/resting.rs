@@ -22,10 +22,12 @@ impl Input {
             | Input::Persisted(_)
             | Input::Applied(_)
             | Input::DataDurable(_)
+            | Input::Fetched(_)
             | Input::Closed(_) => true,
             Input::Paxos { .. }
-            | Input::SnapshotInstalled { .. }
+            | Input::SnapshotInstalled(_)
             | Input::Campaign
+            | Input::NeighbourSealed
             | Input::NeighbourStopped
             | Input::Collect(_)
             | Input::Resign

@@ -7,12 +7,12 @@
 //! A distrusted replica goes on promising and accepting, since its log is not in doubt. The mark is volatile: a replica that
 //! restarts is found by the next scrub, which stays due until the replicas are proved equal.
 
-use meridian_keys::local;
 use meridian_mvcc::{Marks, ScanOptions};
 use meridian_paxos::{self as paxos, MemberKind};
-use meridian_storage::{Family, Reader, StorageError};
+use meridian_storage::{Reader, StorageError};
 use meridian_types::{Key, Span, Timestamp, limits};
 
+use crate::fetch::{Purpose, Values, Wanted};
 use crate::replica::{Replica, Step};
 use crate::{Digest, ReadOp, RequestId, Response, ShardError};
 
@@ -56,11 +56,13 @@ pub(crate) fn digest(
 
 impl Replica {
     /// True for digests that would mean nothing: each replica puts the rows of kept files in place in its own time.
-    pub(crate) fn is_unsteady_for(&self, ops: &[ReadOp], reader: &dyn Reader) -> bool {
-        // A read that fails here fails again outside of the lock, where the driver deals with it.
-        let has_files =
-            || reader.cursor(Family::Files, &local::group_span(self.state.group)).first() == Ok(true);
-        ops.iter().any(|op| matches!(op, ReadOp::Digest { .. })) && has_files()
+    /// `None` until a fetch has ended.
+    pub(crate) fn is_unsteady_for(&mut self, ops: &[ReadOp], cx: &mut Step<'_>) -> Option<bool> {
+        if !ops.iter().any(|op| matches!(op, ReadOp::Digest { .. })) {
+            return Some(false);
+        }
+        let files = || Wanted::Files(self.state.group);
+        Some(self.fetches.get(Purpose::Scrub, self.state.confirmed, files, cx)? == Values::HasFiles(true))
     }
 
     pub(crate) fn distrust(&mut self, id: RequestId, cx: &mut Step<'_>) {

@@ -34,6 +34,7 @@ use crate::absorb::{self, Seal};
 use crate::apply::{Effect, QueuedEntry};
 use crate::codec::CodecError;
 use crate::command::{OutcomeRecord, PrepareRecord, StagedChunk};
+use crate::fetch::Values;
 use crate::holds::{Hold, Holds};
 use crate::marks::{Mark, MarkTable};
 use crate::{Epoch, Outcome, ReadOp, Recovered, ShardDescriptor};
@@ -94,6 +95,8 @@ pub(crate) struct State {
     pub(crate) border_since: Option<u64>,
     /// The next entry absorbs this group, whose replica here the driver has not stopped yet.
     pub(crate) awaits: Option<GroupId>,
+    /// The state of that group: `None` until the driver reports its seal, and [`Values::None`] during the read.
+    pub(crate) neighbour: Option<Values>,
     /// The driver has stopped that replica in this step.
     pub(crate) is_neighbour_stopped: bool,
     pub(crate) queue: VecDeque<QueuedEntry>,
@@ -332,6 +335,7 @@ impl State {
             seal: recovered.seal,
             border_since: recovered.border_since,
             awaits: None,
+            neighbour: None,
             is_neighbour_stopped: false,
             queue: VecDeque::new(),
             unconfirmed: VecDeque::new(),

@@ -42,6 +42,15 @@ fn busy() -> Load {
 }
 
 #[test]
+fn steps_that_miss_break_no_promise() {
+    let faults = Faults::all().with(Fault::Misses);
+    let stats = runs(0..40, &Options { faults, time: Duration::from_secs(10), ..Options::default() });
+    let sum = |f: fn(&Stats) -> u64| stats.iter().map(f).sum::<u64>();
+    assert!(sum(|s| s.fetches) > 1_000 && sum(|s| s.commits) > 500);
+    assert!(sum(|s| s.splits) > 10 && sum(|s| s.merges) > 0);
+}
+
+#[test]
 fn clusters_under_every_fault_reach_every_mechanism() {
     let stats = runs(0..60, &Options { time: Duration::from_secs(10), ..Options::default() });
     let sum = |f: fn(&Stats) -> u64| stats.iter().map(f).sum::<u64>();

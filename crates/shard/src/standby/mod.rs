@@ -12,18 +12,62 @@ mod entry;
 pub(crate) use entry::Entry;
 use meridian_keys::{Scope, scope_of, shared_parts, system_span};
 use meridian_mvcc::{Interval, Stored};
+use meridian_storage::{Reader, StorageError};
 use meridian_types::{Key, Slot, Span, Timestamp};
 
 use crate::command::Command;
+use crate::fetch::Wanted;
 use crate::leader::InFlight;
 use crate::planted::Planted;
 use crate::replica::{Replica, Step};
 use crate::timestamp::FUTURE_MAX;
-use crate::{AbortReason, Now, ReadOp, RequestId, Response, Rewrite, ShardError};
+use crate::{AbortReason, Now, ReadOp, Request, RequestId, Response, Rewrite, ShardError};
 
 /// The limits of one page of a rewind, which is read under the replica's lock.
 const REWIND_ROWS: usize = 4_096;
 const REWIND_BYTES: usize = 128 << 10;
+
+/// The read of the versions that one entry of a rewind erases.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct RewindPage {
+    span: Span,
+    cut: Timestamp,
+    upto: Timestamp,
+    keys: Option<Vec<Key>>,
+    parts: Option<Vec<Span>>,
+    marks: Option<std::sync::Arc<meridian_mvcc::Marks>>,
+    max_rows: usize,
+}
+
+impl RewindPage {
+    pub(crate) fn read(&self, reader: &dyn Reader) -> Result<Stored, StorageError> {
+        let interval = Interval {
+            span: &self.span,
+            after: Some(self.cut),
+            until: self.upto,
+            first_until: Timestamp::MAX,
+            keys: self.keys.as_deref(),
+            parts: self.parts.as_deref(),
+            marks: self.marks.as_deref(),
+            max_bytes: REWIND_BYTES,
+            max_rows: self.max_rows,
+        };
+        meridian_mvcc::stored_during(reader, &interval)
+    }
+}
+
+/// Why a rewrite has no entry.
+enum NoEntry {
+    Refused(ShardError),
+    /// The page of this rewind is not in memory.
+    Missed(Rewrite, Box<RewindPage>),
+}
+
+impl From<ShardError> for NoEntry {
+    fn from(error: ShardError) -> Self {
+        NoEntry::Refused(error)
+    }
+}
 
 impl Replica {
     pub(crate) fn rewrite(
@@ -40,8 +84,16 @@ impl Replica {
         if let Rewrite::Abandon { at, unread } = how {
             return self.abandon(id, at, keys, unread, cx);
         }
-        match self.entry_for(&keys, how, cx) {
-            Err(error) => cx.reply(id, Err(error)),
+        match self.entry_for(id, &keys, how, cx) {
+            Err(NoEntry::Refused(error)) => cx.reply(id, Err(error)),
+            Err(NoEntry::Missed(how, page)) => {
+                self.await_fetch(
+                    id,
+                    Request::Rewrite { keys, lease_end, how },
+                    Wanted::Rewind(page).into(),
+                    cx,
+                );
+            }
             Ok(Entry::Erase { versions, rest }) if versions.is_empty() => {
                 cx.reply(id, Ok(Response::Rewritten { closed: self.leader_mut().floor, rest }));
             }
@@ -56,16 +108,22 @@ impl Replica {
         }
     }
 
-    fn entry_for(&mut self, keys: &Span, how: Rewrite, cx: &Step<'_>) -> Result<Entry, ShardError> {
+    fn entry_for(
+        &mut self,
+        id: RequestId,
+        keys: &Span,
+        how: Rewrite,
+        cx: &Step<'_>,
+    ) -> Result<Entry, NoEntry> {
         let is_outside = |key: &Key| !keys.contains(key.as_bytes());
         if keys.is_empty()
             || !self.has_all(keys)
             || matches!(&how, Rewrite::Ingest(versions) if versions.iter().any(|v| is_outside(&v.key)))
         {
-            return Err(ShardError::WrongShard { descriptor: self.state.descriptor.clone() });
+            return Err(ShardError::WrongShard { descriptor: self.state.descriptor.clone() }.into());
         }
         if !self.can_propose() || self.leader_mut().is_draining() {
-            return Err(ShardError::Overloaded);
+            return Err(ShardError::Overloaded.into());
         }
         match how {
             Rewrite::Ingest(versions) => {
@@ -83,21 +141,14 @@ impl Replica {
                 self.admit_erasure(keys, Some(cut), cx.now)?;
                 let known = if is_full { None } else { self.keys_written_after(keys, cut) };
                 let parts = if is_full { None } else { self.leader_mut().recent.changed_parts(keys, cut) };
-                let marks = self.state.marks.all();
-                let interval = Interval {
-                    span: keys,
-                    after: Some(cut),
-                    until: upto,
-                    first_until: Timestamp::MAX,
-                    keys: known.as_deref(),
-                    parts: parts.as_deref(),
-                    marks: (!self.config.has(Planted::RewindIgnoresShown)).then_some(&*marks),
-                    max_bytes: REWIND_BYTES,
-                    max_rows: REWIND_ROWS,
-                };
-                let found = meridian_mvcc::stored_during(cx.reader, &interval);
-                let Stored { versions, rest } = found.expect("the data engine can be read");
-                Ok(Entry::Erase { versions, rest })
+                let marks = (!self.config.has(Planted::RewindIgnoresShown)).then(|| self.state.marks.all());
+                // A page that misses again after its fetch may be too large for the cache.
+                let max_rows = REWIND_ROWS >> (2 * cx.fetches_of(id).saturating_sub(1));
+                let page = RewindPage { span: keys.clone(), cut, upto, keys: known, parts, marks, max_rows };
+                match page.read(cx.reader) {
+                    Ok(Stored { versions, rest }) => Ok(Entry::Erase { versions, rest }),
+                    Err(_) => Err(NoEntry::Missed(Rewrite::Rewind { cut, upto, is_full }, Box::new(page))),
+                }
             }
             Rewrite::Reset { cut } => {
                 self.admit_erasure(keys, Some(cut), cx.now)?;

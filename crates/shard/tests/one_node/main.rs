@@ -8,6 +8,7 @@ mod checks;
 mod done_before;
 mod hot_rows;
 mod loads;
+mod misses;
 mod one_round;
 mod patience;
 mod plain_reads;
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use meridian_paxos::{Command, HardState, LogEntry, MemberKind, Persist, PersistToken};
 use meridian_shard::*;
-use meridian_storage::{Durability, Engine, Family, MemoryEngine};
+use meridian_storage::{Cached, Durability, Engine, Family, MemoryEngine};
 use meridian_types::{Duration, GroupId, Key, NodeId, Slot, Span, Timestamp, TtInterval, TxnId};
 
 const NODE: NodeId = NodeId::new(1);
@@ -35,6 +36,7 @@ struct Shard {
     answers: BTreeMap<RequestId, Result<Response, ShardError>>,
     recovery: Vec<Recovery>,
     created: Vec<CreateReplica>,
+    fetches: Vec<Fetch>,
     /// While it is there, the data engine tells nothing of what it has applied; up to here it has.
     held: Option<Slot>,
     /// While it is there, the log's disk tells nothing; this is the last that it was given.
@@ -98,6 +100,7 @@ impl Shard {
             answers: BTreeMap::new(),
             recovery: Vec::new(),
             created: Vec::new(),
+            fetches: Vec::new(),
             held: None,
             held_log: None,
             out: Outputs::default(),
@@ -128,7 +131,7 @@ impl Shard {
         let mut inputs = vec![input];
         while let Some(input) = inputs.pop() {
             let now = self.now();
-            self.replica.step(input, now, &self.engine, &mut self.out);
+            self.replica.step(input, now, &Cached(&self.engine), &mut self.out);
             let out = std::mem::take(&mut self.out);
             self.replica.check_invariants();
             assert!(out.send.is_empty() && out.send_after_persist.is_empty(), "there is nobody to send to");
@@ -166,6 +169,7 @@ impl Shard {
             }
             self.recovery.extend(out.recovery);
             self.created.extend(out.create);
+            self.fetches.extend(out.fetch);
         }
     }
 

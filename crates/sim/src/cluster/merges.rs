@@ -2,7 +2,7 @@
 //!
 //! A small copy of `meridian_kv`'s `merge` and `meridian_node`'s `merges`.
 
-use meridian_shard::{Input, Request, ShardDescriptor};
+use meridian_shard::{Input, NeighbourRead, Request, ShardDescriptor};
 use meridian_storage::Engine;
 use meridian_types::{GroupId, NodeId};
 
@@ -53,6 +53,12 @@ impl Cluster {
         let Some(right) = left.awaited_neighbour() else { return };
         if !replicas.get(&right).is_some_and(|hosted| hosted.replica.is_sealed_for(left)) {
             return;
+        }
+        // A snapshot is installed here in one step, so no read of the neighbour sees half of one.
+        match left.neighbour_read() {
+            NeighbourRead::NotBegun => return self.step(id, group, Input::NeighbourSealed),
+            NeighbourRead::UnderWay => return,
+            NeighbourRead::Done => {}
         }
         self.node(id).replicas.remove(&right);
         if self.absorbed.insert(right) {

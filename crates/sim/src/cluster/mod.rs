@@ -54,6 +54,8 @@ use world::Cluster;
 pub struct Stats {
     /// Steps of the scheduler.
     pub events: u64,
+    /// Fetches of steps that missed.
+    pub fetches: u64,
     /// Virtual time.
     pub time: Duration,
     /// Read-write transactions that were acknowledged.

@@ -282,6 +282,9 @@ pub(super) fn new_node(
         disk_busy_until: START,
         out: Outputs::default(),
     };
+    if setup.weather.faults.has(super::Fault::Misses) {
+        node.engine.miss_by(rng.next_u64(), 2 + rng.below(8));
+    }
     for descriptor in descriptors.iter().filter(|d| d.replicas.iter().any(|(member, _)| *member == id)) {
         let has_data = |(member, kind): &(NodeId, MemberKind)| *member == id && kind.holds_data();
         let holds_data = descriptor.replicas.iter().any(has_data);

@@ -61,11 +61,13 @@ pub enum Fault {
     /// Nodes and gateways save rounds and messages, and busy leaders have short leases (docs/decisions/0094 to 0097).
     /// Without it they behave as those of the release before.
     Thrift,
+    /// Steps do not find all data in memory, and wait for fetches (docs/decisions/0116).
+    Misses,
 }
 
 impl Fault {
     /// All of them, with the names that the command line knows.
-    pub const ALL: [(Fault, &'static str); 24] = [
+    pub const ALL: [(Fault, &'static str); 25] = [
         (Fault::Loss, "loss"),
         (Fault::Duplication, "duplication"),
         (Fault::Reordering, "reordering"),
@@ -90,6 +92,7 @@ impl Fault {
         (Fault::Levels, "levels"),
         (Fault::Merge, "merge"),
         (Fault::Thrift, "thrift"),
+        (Fault::Misses, "misses"),
     ];
 }
 
@@ -102,9 +105,11 @@ impl Faults {
     pub const NONE: Faults = Faults(0);
 
     /// Every one but [`Fault::Machines`], which is asked for by name: together with others it still ends in clocks that
-    /// are wrong, and whether the model or the judge of clocks is to blame is not settled.
+    /// are wrong, and whether the model or the judge of clocks is to blame is not settled. [`Fault::Misses`] is
+    /// asked for by name, too, so that the recorded seeds take the same steps.
     pub fn all() -> Self {
-        Fault::ALL.iter().fold(Faults::NONE, |set, (fault, _)| set.with(*fault)).without(Fault::Machines)
+        let every = Fault::ALL.iter().fold(Faults::NONE, |set, (fault, _)| set.with(*fault));
+        every.without(Fault::Machines).without(Fault::Misses)
     }
 
     /// This one, too.

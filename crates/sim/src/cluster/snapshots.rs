@@ -181,7 +181,15 @@ impl Cluster {
         self.node(id).engine.write(batch, Durability::Synced).expect("memory takes writes");
         for (group, applied) in installed {
             if self.nodes[&id].replicas.contains_key(&group) {
-                self.step(id, group, Input::SnapshotInstalled { applied });
+                let recovered = meridian_shard::recover(&self.nodes[&id].engine, group);
+                let recovered =
+                    recovered.expect("memory can be read").expect("a snapshot brings a descriptor");
+                assert!(
+                    recovered.applied == applied,
+                    "the snapshot is at {}, not at {applied}",
+                    recovered.applied
+                );
+                self.step(id, group, Input::SnapshotInstalled(Box::new(recovered)));
             } else {
                 self.node(id).logs.entry(group).or_default().truncate(applied);
                 self.open(id, group);

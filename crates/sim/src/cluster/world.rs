@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_paxos::{Envelope, PersistToken};
-use meridian_shard::{ClosedTimestamp, Input, Outputs, Request, Serve, ShardDescriptor, ShardError};
-use meridian_storage::{Durability, Engine};
+use meridian_shard::{ClosedTimestamp, Fetched, Input, Outputs, Request, Serve, ShardDescriptor, ShardError};
+use meridian_storage::{Cached, Durability, Engine};
 use meridian_truetime::MasterModel;
 use meridian_types::{Duration, GroupId, Key, NodeId, SeededRng, Slot, Span, Timestamp, TxnId};
 
@@ -49,6 +49,7 @@ pub(super) enum Event {
     Synced { life: Life, group: GroupId, token: Option<PersistToken>, send: Vec<Envelope> },
     Confirm { life: Life, group: GroupId, slot: Slot },
     Serve { life: Life, group: GroupId, serve: Serve },
+    Fetched { life: Life, group: GroupId, fetched: Fetched },
     Client { client: usize },
     Erase { life: Life, group: GroupId },
     Housekeeping { node: NodeId },
@@ -289,6 +290,9 @@ impl Cluster {
                     if self.has_bug(bug) { Ok(answer) } else { serve.check_horizon(answer, horizon) };
                 self.reply(life.node, group, serve.id, answer);
             }
+            Event::Fetched { life, group, fetched } if self.lives_here(life, group) => {
+                self.step(life.node, group, Input::Fetched(fetched));
+            }
             Event::Erase { life, group } if self.lives(life) => self.erase(life.node, group),
             Event::Poll { life, master } if self.lives(life) => self.poll(life, master),
             Event::PollDone { life, poll } if self.lives(life) => self.poll_done(life.node, poll),
@@ -296,6 +300,7 @@ impl Cluster {
             | Event::Synced { .. }
             | Event::Confirm { .. }
             | Event::Serve { .. }
+            | Event::Fetched { .. }
             | Event::Erase { .. }
             | Event::Poll { .. }
             | Event::PollDone { .. } => {}
@@ -338,6 +343,7 @@ impl Cluster {
             Event::Erase { life, group } => Note::Erase { node: life.node.get(), group: *group },
             // These say what they do when they do it.
             Event::PollDone { .. }
+            | Event::Fetched { .. }
             | Event::Fault
             | Event::HealNetwork
             | Event::HealMasters
@@ -359,6 +365,7 @@ impl Cluster {
             | Event::Synced { life, .. }
             | Event::Confirm { life, .. }
             | Event::Serve { life, .. }
+            | Event::Fetched { life, .. }
             | Event::Erase { life, .. }
             | Event::Poll { life, .. }
             | Event::PollDone { life, .. } => &life.node,
@@ -420,7 +427,7 @@ impl Cluster {
             }
             return;
         };
-        hosted.replica.step(input, now, &node.engine, &mut out);
+        hosted.replica.step(input, now, &Cached(&node.engine), &mut out);
         hosted.replica.check_invariants();
         for (mark, span, s) in hosted.replica.shown_marks() {
             let known = self.shown.entry(mark).or_default();
@@ -508,6 +515,13 @@ impl Cluster {
             let slow = self.weather().faults.has(Fault::Collect) && self.rng.chance(1, 20);
             let lag = Duration::from_micros(self.rng.below(if slow { 200_000 } else { 1_000 }));
             self.scheduler.after(lag, Event::Serve { life, group, serve });
+        }
+        for fetch in std::mem::take(&mut out.fetch) {
+            self.stats.fetches += 1;
+            let fetched = fetch.run(&self.nodes[&id].engine).expect("memory can be read");
+            let most = if self.rng.chance(1, 20) { 200_000 } else { 2_000 };
+            let lag = Duration::from_micros(self.rng.below(most));
+            self.scheduler.after(lag, Event::Fetched { life, group, fetched });
         }
         for (request, answer) in std::mem::take(&mut out.replies) {
             self.reply(id, group, request, answer);
