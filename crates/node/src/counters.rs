@@ -51,6 +51,14 @@ counters! {
     ready_answers,
     /// Reads that did not lock their replica.
     window_reads,
+    /// Reads that did not find their rows in memory, and went to the readers' threads.
+    cold_reads,
+    /// Reads that found the readers' queue full.
+    cold_reads_refused,
+    /// Reads that must be admitted anew, because a split, a merge, a snapshot or a removal came while they ran.
+    reads_outdated,
+    /// Reads of the disk that steps have asked for.
+    fetches,
     /// Synced writes of the log.
     log_writes,
     /// Bytes of them.

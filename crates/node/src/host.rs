@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use crate::background::Hurry;
 use crate::bell::Driving;
 use crate::copies::Records;
+use crate::disk::readers::Readers;
 use crate::inner::Inner;
 use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core, Waiter};
@@ -28,6 +29,7 @@ type Answer = oneshot::Sender<Result<Response, CallError>>;
 /// The node, as its services see it.
 pub(crate) trait Host: Send + Sync + 'static {
     fn cells(&self) -> &Cells;
+    fn readers(&self) -> &Readers;
     fn step(&self, cell: &Arc<Cell>, input: Input);
     /// Submits a request of this node. `answer` gets a reply that is not immediate.
     fn request(&self, cell: &Arc<Cell>, request: Request, answer: Answer) -> RequestState;
@@ -84,6 +86,10 @@ impl dyn Host {
 impl Host for Arc<Inner> {
     fn cells(&self) -> &Cells {
         &self.cells
+    }
+
+    fn readers(&self) -> &Readers {
+        &self.readers
     }
 
     fn step(&self, cell: &Arc<Cell>, input: Input) {

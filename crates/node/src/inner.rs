@@ -18,6 +18,7 @@ use crate::clock::NodeClock;
 use crate::copies::Copies;
 use crate::counters::Counters;
 use crate::disk::Disk;
+use crate::disk::readers::Readers;
 use crate::node::NodeOptions;
 use crate::peers::calls::Calls;
 use crate::peers::contacts::Contacts;
@@ -51,6 +52,7 @@ pub(crate) struct Inner {
     peers: Mutex<Vec<NodeId>>,
     pub(crate) clock: Arc<NodeClock>,
     pub(crate) disk: Arc<Disk>,
+    pub(crate) readers: Readers,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) cells: Cells,
     next_request: AtomicU64,
@@ -116,6 +118,7 @@ impl Inner {
             options: config.options,
             peers: Mutex::default(),
             clock: config.clock,
+            readers: Readers::new(disk.clone(), counters.clone()),
             disk,
             transport: config.transport,
             cells: Cells::default(),
@@ -272,12 +275,15 @@ impl Inner {
         for cell in self.cells.all() {
             let waiters = {
                 let mut core = cell.core.lock();
+                cell.end_rows_epoch();
                 core.phase = Phase::Stopped;
                 std::mem::take(&mut core.waiters)
             };
             drop(waiters);
         }
         drop(self.applying.write());
+        drop(self.cells.lock_vacuum());
+        self.readers.stop();
         self.calls.clear();
     }
 }

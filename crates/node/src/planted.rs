@@ -15,6 +15,8 @@ pub enum Planted {
     StartedBeforeSafeTime,
     /// A copy's base is used before it is durable (breaks A-5).
     UnsyncedBase,
+    /// A read is answered although its replica's rows were removed or replaced meanwhile (breaks I-8).
+    IgnoreRowsEpoch,
     /// All replicas of the node have this bug.
     #[cfg(feature = "planted-bugs")]
     Shard(meridian_shard::Planted),

@@ -28,7 +28,7 @@ impl BaseTxn {
         mut ops: impl FnMut(&Span) -> Vec<ReadOp> + Send,
     ) -> Result<Vec<ReadResult>, KvError> {
         for _ in 0..ATTEMPTS {
-            if let Some(answer) = self.store.read(self.base, keys, reverse, &mut ops) {
+            if let Some(answer) = self.store.read(self.base, keys, reverse, &mut ops).await {
                 return answer.map_err(|error| match error {
                     ShardError::BelowHorizon { at, horizon } => KvError::SnapshotTooOld { at, horizon },
                     other => unavailable(other),

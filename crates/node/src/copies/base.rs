@@ -4,18 +4,19 @@
 //! splits, merges, snapshots and removals alike. So whichever replica has the key now has all that the base promised.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use meridian_keys::local;
 use meridian_paxos::Message;
-use meridian_shard::{Input, ReadOp, ReadResult, RequestId, Response, Serve, ShardError, UnfitReason};
+use meridian_rpc::CallError;
+use meridian_shard::{Input, ReadOp, ReadResult, RequestId, Response, Serve, ShardError};
 use meridian_storage::{Durability, Family, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Slot, Span, Timestamp};
 
 use super::CopyStore;
+use crate::disk::readers::Admitted;
 use crate::planted::Planted;
-use crate::replicas::cell::{Cell, Core, Phase};
+use crate::replicas::cell::{Cell, Core, Phase, Waiter};
 
 /// True if a shard has the first keys of `keys`, or the last ones with `reverse`.
 fn begins(shard: &Span, keys: &Span, reverse: bool) -> bool {
@@ -33,7 +34,12 @@ fn serves(core: &Core) -> bool {
 impl CopyStore {
     /// Calls `visit` with the replica that the index names for the beginning of `keys`. If that fails, the index is
     /// renewed for a second try.
-    fn find<T>(&self, keys: &Span, reverse: bool, mut visit: impl FnMut(&Cell) -> Option<T>) -> Option<T> {
+    fn find<T>(
+        &self,
+        keys: &Span,
+        reverse: bool,
+        mut visit: impl FnMut(&Arc<Cell>) -> Option<T>,
+    ) -> Option<T> {
         let listed = || {
             let index = self.copies.index.read();
             let beyond = index.partition_point(|(shard, _)| match reverse {
@@ -112,34 +118,36 @@ impl CopyStore {
 
     /// Reads at a base from the replica that has the beginning of `keys`. `ops` gets that replica's span, and must stay
     /// inside it. `None` while there is no such replica, as during a split or the installation of a snapshot.
-    pub fn read(
+    pub async fn read(
         &self,
         base: Timestamp,
         keys: &Span,
         reverse: bool,
         mut ops: impl FnMut(&Span) -> Vec<ReadOp>,
     ) -> Option<Result<Vec<ReadResult>, ShardError>> {
-        self.find(keys, reverse, |cell| {
+        let (cell, read) = self.find(keys, reverse, |cell| {
             let core = cell.core.lock();
             let span = &core.replica.descriptor().span;
             if !serves(&core) || !begins(span, keys, reverse) {
                 return None;
             }
-            let read = Serve::at(RequestId(0), ops(span), base, core.replica.marks_at(base));
-            let _no_snapshot = cell.data.read();
-            drop(core);
-            Some(self.serve(cell, &read))
-        })
-    }
-
-    fn serve(&self, cell: &Cell, read: &Serve) -> Result<Vec<ReadResult>, ShardError> {
-        let answer = meridian_shard::serve(self.copies.disk.reader(), read).map_err(|error| {
-            self.note_failure(&error);
-            ShardError::Unfit { reason: UnfitReason::Disk }
+            let serve = Serve::at(RequestId(0), ops(span), base, core.replica.marks_at(base));
+            Some((cell.clone(), Admitted { serve, epoch: cell.rows_epoch() }))
         })?;
-        match read.check_horizon(answer, Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire)))? {
-            Response::Read { results, .. } => Ok(results),
-            other => unreachable!("a read was answered with {other:?}"),
+        let host = &*self.host;
+        let answer = match host.readers().try_read(host, &cell, &read) {
+            Some(answer) => answer.map_err(CallError::from),
+            None => {
+                let (sender, answer) = tokio::sync::oneshot::channel();
+                host.readers().queue(host, &cell, read, Waiter::Local(sender));
+                answer.await.ok()?
+            }
+        };
+        match answer {
+            Ok(Response::Read { results, .. }) => Some(Ok(results)),
+            Ok(other) => unreachable!("a read was answered with {other:?}"),
+            Err(CallError::Shard(ShardError::Overloaded) | CallError::Unreachable { .. }) => None,
+            Err(CallError::Shard(error)) => Some(Err(error)),
         }
     }
 

@@ -4,6 +4,7 @@
 
 pub(crate) mod damage;
 pub(crate) mod log_store;
+pub(crate) mod readers;
 pub(crate) mod room;
 pub(crate) mod row_cache;
 pub(crate) mod snapshot_rows;
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use meridian_keys::local;
 use meridian_rpc::peer::SnapshotRow;
 use meridian_storage::{
-    Durability, Engine, Family, Gaps, NextRow, PageCache, Reader, Space, StorageError, WriteBatch,
+    Cached, Durability, Engine, Family, Gaps, NextRow, PageCache, Reader, Space, StorageError, WriteBatch,
 };
 use meridian_types::{GroupId, Slot, Span};
 
@@ -128,6 +129,11 @@ impl Disk {
     /// Reads through the caches.
     pub(crate) fn reader(&self) -> &dyn Reader {
         &self.data
+    }
+
+    /// Reads from the caches alone, for loops and steps. A read that needs the disk fails with [`StorageError::Miss`].
+    pub(crate) fn cached(&self) -> impl Reader {
+        Cached(&self.data)
     }
 
     /// A view that later writes do not change.

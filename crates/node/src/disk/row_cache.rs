@@ -298,6 +298,18 @@ impl Engine for RowCache {
         self.engine.snapshot()
     }
 
+    fn cached_get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        self.engine.cached_get(family, key)
+    }
+
+    fn cached_cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
+        self.engine.cached_cursor(family, span)
+    }
+
+    fn cached_rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {
+        self.engine.cached_rows()
+    }
+
     fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<Bytes, StorageError> {
         self.engine.sorted_file(bytes, next)
     }

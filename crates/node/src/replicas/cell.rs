@@ -5,18 +5,19 @@
 //!      |                                |
 //!      +---------- node stops ----------+--> Stopped
 //! ```
-//! Invariant: the lock is never held across an fsync, an await, or a call into another node.
+//! Invariant: the lock is never held across a wait for the disk, an await, or a call into another node.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use meridian_rpc::CallError;
-use meridian_shard::{Outputs, Replica, RequestId, Response, Serve, ShardError, ShardWork};
+use meridian_shard::{Outputs, Replica, RequestId, Response, ShardError, ShardWork};
 use meridian_types::{GroupId, NodeId, Slot, Timestamp};
-use parking_lot::RwLock;
 use tokio::sync::oneshot;
 
 use crate::demand::Demand;
+use crate::disk::readers::Admitted;
 use crate::heat::Heat;
 use crate::replicas::core_lock::{CoreLock, Traffic};
 use crate::replicas::resting::{NEVER_IDLE, Rest};
@@ -64,6 +65,8 @@ pub(crate) struct Core {
     pub(crate) applies_queued: usize,
     /// Batches that wait for the thread that is applying this replica's small ones; `None` while no thread is.
     pub(crate) gathered: Option<Vec<ApplyJob>>,
+    /// The neighbour whose state the replica reads for a merge, and its rows epoch when that read began.
+    pub(crate) neighbour: Option<(Weak<Cell>, u64)>,
     /// The group that the batch of the present step absorbs.
     pub(crate) absorbed: Option<GroupId>,
     /// Whether the group rests, with node-wide beats in place of its own heartbeats.
@@ -108,8 +111,7 @@ pub(crate) struct Cell {
     pub(crate) rests: AtomicBool,
     /// A copy of the replica's garbage-collection horizon, in nanoseconds, for reads that are done without the lock.
     pub(crate) horizon: AtomicU64,
-    /// Held shared while a read is served outside of the lock, exclusively while a snapshot replaces the data.
-    pub(crate) data: RwLock<()>,
+    rows_epoch: AtomicU64,
 }
 
 impl Cell {
@@ -128,6 +130,7 @@ impl Cell {
                 measured: Slot::ZERO,
                 applies_queued: 0,
                 gathered: None,
+                neighbour: None,
                 absorbed: None,
                 rest: Rest::Awake,
                 idle_at: NEVER_IDLE,
@@ -143,12 +146,23 @@ impl Cell {
             }),
             scheduled: AtomicU64::new(u64::MAX),
             rests: AtomicBool::new(false),
-            data: RwLock::new(()),
+            rows_epoch: AtomicU64::new(0),
         }
+    }
+
+    /// Counts the snapshots, removals, splits and merges that have taken rows from this replica. A read that sees the
+    /// same number before its admission and after its end has read this replica's rows.
+    pub(crate) fn rows_epoch(&self) -> u64 {
+        self.rows_epoch.load(Ordering::SeqCst)
+    }
+
+    /// Must be called under the replica's lock, before such a change takes effect.
+    pub(crate) fn end_rows_epoch(&self) {
+        self.rows_epoch.fetch_add(1, Ordering::SeqCst);
     }
 }
 
 pub(crate) type Reply = (Waiter, Result<Response, ShardError>);
 
 /// A read to execute outside the lock, and its recipient. `None` stands for the caller of the step.
-pub(crate) type Reading = (Option<Waiter>, Serve);
+pub(crate) type Reading = (Option<Waiter>, Admitted);

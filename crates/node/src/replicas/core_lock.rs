@@ -4,12 +4,13 @@
 //! that are read a lot have one: the others pay neither its memory nor its upkeep.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-use meridian_shard::{Published, ReadMode, Request, RequestId, Response, Serve, ShardError, Window};
+use meridian_shard::{Published, ReadMode, Request, RequestId, Serve, Window};
 use meridian_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::disk::readers::Admitted;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Core, Phase};
 
@@ -76,16 +77,6 @@ impl CoreLock {
     }
 }
 
-impl CoreGuard<'_> {
-    /// Unlocks, after a waiting thread has had its turn.
-    pub(crate) fn unlock_fair(mut self) {
-        MutexGuard::bump(&mut self.core);
-        if let Some(window) = self.window.get() {
-            window.shut(&mut self.core.replica);
-        }
-    }
-}
-
 impl Deref for CoreGuard<'_> {
     type Target = Core;
 
@@ -110,30 +101,28 @@ impl Drop for CoreGuard<'_> {
 }
 
 impl Inner {
-    /// Answers a read without the replica's lock, if its window admits it.
-    pub(crate) fn read_through_window(
-        self: &Arc<Self>,
+    /// Admits a read without the replica's lock, if its window does. Takes the operations out of the request.
+    pub(crate) fn admit_through_window(
+        &self,
         cell: &Cell,
         request: &mut Request,
         from: NodeId,
-    ) -> Option<Result<Response, ShardError>> {
+    ) -> Option<Admitted> {
         let Request::Read { mode: mode @ (ReadMode::Strong | ReadMode::At(_)), ops } = request else {
             return None;
         };
         let window = cell.core.window.get()?;
-        // Taken before the admission, so that no snapshot replaces the data after it.
-        let guard = cell.data.try_read()?;
+        let epoch = cell.rows_epoch();
         let at = window.admit(mode, ops, || self.clock.now())?;
-        let read = Serve::at(RequestId(0), std::mem::take(ops), at, None);
-        let answer = self.read(cell, &read);
-        drop(guard);
-        self.counters.ready_answers.add(1);
         self.counters.window_reads.add(1);
-        if window.count().is_multiple_of(COUNTED_TOGETHER) {
-            *ops = read.ops;
+        let serve = if window.count().is_multiple_of(COUNTED_TOGETHER) {
+            let serve = Serve::at(RequestId(0), ops.clone(), at, None);
             let mut core = cell.core.lock();
             (0..COUNTED_TOGETHER).for_each(|_| self.note_request(&mut core, request, from));
-        }
-        Some(answer)
+            serve
+        } else {
+            Serve::at(RequestId(0), std::mem::take(ops), at, None)
+        };
+        Some(Admitted { serve, epoch })
     }
 }

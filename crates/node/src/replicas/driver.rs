@@ -4,7 +4,8 @@
 //!   lock ------------------------------------------------ unlock
 //!     step -> queue messages, log writes and batches        -> reads, answers, data engine (`applies`), hand-offs
 //! ```
-//! Under the lock nothing waits. Reads and answers come after the unlock, on the thread that made the step.
+//! Under the lock nothing waits. A step reads only from memory. Reads and answers come after the unlock, on the thread
+//! that made the step; a read or a step that misses goes on with [`Readers`](crate::disk::readers::Readers).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,15 +13,15 @@ use std::sync::atomic::Ordering;
 use meridian_paxos::Envelope;
 use meridian_rpc::peer::PeerMessage;
 use meridian_shard::{
-    Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError, UnfitReason,
+    Fetch, Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError, UnfitReason,
 };
 use meridian_storage::StorageError;
 use meridian_types::{NodeId, Timestamp};
-use parking_lot::RwLockReadGuard;
 use smallvec::SmallVec;
 
 use crate::background::Hurry;
 use crate::demand::Demand;
+use crate::disk::readers::Admitted;
 use crate::disk::room::adds_rows;
 use crate::heat::Heat;
 use crate::inner::Inner;
@@ -38,6 +39,7 @@ const WAITERS_MAX: usize = 65_536;
 pub(crate) struct Effects {
     replies: SmallVec<[Reply; 2]>,
     reads: SmallVec<[Reading; 2]>,
+    fetches: SmallVec<[Fetch; 0]>,
     own: Option<Result<Response, ShardError>>,
     recovery: SmallVec<[Recovery; 0]>,
     snapshot_to: SmallVec<[NodeId; 1]>,
@@ -107,6 +109,9 @@ impl Inner {
     pub(crate) fn step(self: &Arc<Self>, cell: &Arc<Cell>, input: Input) {
         let mut effects = Effects::default();
         let mut core = cell.core.lock();
+        if let (Phase::Installing, Input::SnapshotInstalled(state)) = (core.phase, &input) {
+            (core.phase, core.applied) = (Phase::Serving, state.applied);
+        }
         if core.phase != Phase::Serving {
             return;
         }
@@ -123,8 +128,8 @@ impl Inner {
         from: NodeId,
         waiter: impl FnOnce() -> Waiter,
     ) -> RequestState {
-        if let Some(answer) = self.read_through_window(cell, &mut request, from) {
-            return RequestState::Ready(answer);
+        if let Some(read) = self.admit_through_window(cell, &mut request, from) {
+            return self.read(cell, read, waiter);
         }
         self.upkeep.look_after_writes(self);
         if self.disk.rooms().is_saving(cell.group) && adds_rows(&request) {
@@ -170,14 +175,13 @@ impl Inner {
         if let Request::Read { mode: ReadMode::Strong, ops } = &mut request
             && let Some(at) = core.replica.try_strong_read(ops, now)
         {
-            let guard = cell.data.read();
-            let marks = core.replica.marks_at(at);
+            let (marks, epoch) = (core.replica.marks_at(at), cell.rows_epoch());
             drop(core);
-            let ops = std::mem::take(ops);
-            let answer = self.read(cell, &Serve::at(id, ops, at, marks));
-            drop(guard);
-            self.counters.ready_answers.add(1);
-            return RequestState::Ready(answer);
+            return self.read(
+                cell,
+                Admitted { serve: Serve::at(id, std::mem::take(ops), at, marks), epoch },
+                waiter,
+            );
         }
         self.drive(cell, &mut core, Input::Request { id, request }, Some(id), &mut effects);
         let own = effects.own.take();
@@ -187,17 +191,12 @@ impl Inner {
         };
         if own.is_none() && own_read.is_none() {
             core.waiters.insert(id, waiter());
+            self.unlock_and_finish(cell, core, effects);
+            return RequestState::Waiting(id);
         }
-        let guard = own_read.is_some().then(|| cell.data.read());
         self.unlock_and_finish(cell, core, effects);
-        let answer = match (own, own_read) {
-            (Some(answer), _) => answer,
-            (None, Some(read)) => {
-                let answer = self.read(cell, &read);
-                drop(guard);
-                answer
-            }
-            (None, None) => return RequestState::Waiting(id),
+        let Some(answer) = own else {
+            return self.read(cell, own_read.expect("the request was answered or admitted"), waiter);
         };
         self.counters.ready_answers.add(1);
         RequestState::Ready(answer)
@@ -227,9 +226,12 @@ impl Inner {
         let _abort = AbortOnPanic { was_unwinding: std::thread::panicking() };
         let mut next = Some(input);
         while let Some(input) = next.take() {
-            let now = self.clock.now();
+            let (now, epoch) = (self.clock.now(), cell.rows_epoch());
             self.before_step(cell, core, &input, now);
-            core.replica.step(input, now, self.disk.reader(), &mut core.outputs);
+            core.replica.step(input, now, &self.disk.cached(), &mut core.outputs);
+            if !core.outputs.create.is_empty() {
+                cell.end_rows_epoch();
+            }
             self.counters.steps.add(1);
             cell.horizon.store(core.replica.gc_horizon().as_nanos(), Ordering::Release);
             // Life of a write, step 6: Accepts leave before the log write, so the fsync overlaps the network.
@@ -245,7 +247,7 @@ impl Inner {
                 self.log_writer.jobs.push(LogJob { cell, token, persist, after, bytes });
             }
             effects.applies |= self.queue_applies(cell, core);
-            self.collect(cell, core, own, effects);
+            self.collect(cell, core, (own, epoch), effects);
             next = self.stop_neighbour(core, &mut effects.replies);
         }
         if core.met != core.replica.descriptor().generation {
@@ -260,20 +262,20 @@ impl Inner {
         }
     }
 
-    /// Moves the outputs that are handled without the lock into `effects`.
+    /// Moves the outputs that are handled without the lock into `effects`. `epoch` is from before the step.
     fn collect(
         self: &Arc<Self>,
         cell: &Arc<Cell>,
         core: &mut Core,
-        own: Option<RequestId>,
+        (own, epoch): (Option<RequestId>, u64),
         effects: &mut Effects,
     ) {
         let Core { replica, outputs: out, waiters, is_leading, demand, heat, .. } = core;
         for serve in out.serve.drain(..) {
             if Some(serve.id) == own {
-                effects.reads.push((None, serve));
+                effects.reads.push((None, Admitted { serve, epoch }));
             } else if let Some(waiter) = waiters.remove(&serve.id) {
-                effects.reads.push((Some(waiter), serve));
+                effects.reads.push((Some(waiter), Admitted { serve, epoch }));
             }
         }
         for (id, answer) in out.replies.drain(..) {
@@ -283,6 +285,7 @@ impl Inner {
                 effects.replies.push((waiter, answer));
             }
         }
+        effects.fetches.extend(out.fetch.drain(..));
         effects.recovery.extend(out.recovery.drain(..));
         if std::mem::take(&mut out.removed) {
             effects.removed = Some(replica.descriptor().generation);
@@ -308,19 +311,21 @@ impl Inner {
         core: CoreGuard<'_>,
         effects: Effects,
     ) {
-        // Taken before the unlock, so that no snapshot replaces the data between the step and the read.
-        let guard: Option<RwLockReadGuard<'_, ()>> = (!effects.reads.is_empty()).then(|| cell.data.read());
         let leads = core.is_leading;
         drop(core);
         if effects.sends {
             self.send_soon();
         }
-        for (waiter, read) in effects.reads {
-            let answer = self.read(cell, &read);
-            let waiter = waiter.expect("the caller of a step has taken its own read");
-            self.deliver(waiter, answer);
+        for fetch in effects.fetches {
+            self.readers.fetch(self, cell, fetch);
         }
-        drop(guard);
+        for (waiter, read) in effects.reads {
+            let waiter = waiter.expect("the caller of a step has taken its own read");
+            match self.readers.try_read(self, cell, &read) {
+                Some(answer) => self.deliver(waiter, answer),
+                None => self.readers.queue(self, cell, read, waiter),
+            }
+        }
         for (waiter, answer) in effects.replies {
             self.deliver(waiter, answer);
         }
@@ -344,16 +349,20 @@ impl Inner {
         }
     }
 
-    pub(crate) fn read(self: &Arc<Self>, cell: &Cell, read: &Serve) -> Result<Response, ShardError> {
-        let answer = meridian_shard::serve(self.disk.reader(), read).map_err(|error| {
-            match &error {
-                // Running out of file descriptors is temporary, so the disk is not marked as failed.
-                StorageError::NoFiles { .. } => tracing::warn!(%error, "a read found no file to spare"),
-                _ => self.data_failed(&error),
-            }
-            ShardError::Unfit { reason: UnfitReason::Disk }
-        })?;
-        read.check_horizon(answer, Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire)))
+    /// Executes the read of the caller's own request.
+    fn read(
+        self: &Arc<Self>,
+        cell: &Arc<Cell>,
+        read: Admitted,
+        waiter: impl FnOnce() -> Waiter,
+    ) -> RequestState {
+        if let Some(answer) = self.readers.try_read(self, cell, &read) {
+            self.counters.ready_answers.add(1);
+            return RequestState::Ready(answer);
+        }
+        self.readers.queue(self, cell, read, waiter());
+        // The replica has no waiter under a fresh id, and so nothing to cancel.
+        RequestState::Waiting(RequestId(self.next_request()))
     }
 
     /// Sends a reply. It is dropped if the waiter is gone.

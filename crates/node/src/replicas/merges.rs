@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use meridian_shard::{Input, ShardError};
+use meridian_shard::{Input, NeighbourRead, ShardError};
 use meridian_types::GroupId;
 
 use crate::inner::Inner;
@@ -23,15 +23,28 @@ use crate::replicas::cell::{Cell, Core, Phase, Reply};
 pub(crate) const ABSORBED: u64 = u64::MAX;
 
 impl Inner {
-    /// Stops the neighbour that a replica waits for, if it is ready. Returns what the replica is to be told, and adds the
+    /// Stops the neighbour that a replica waits for, once it is ready and read. Returns what the replica is to be told, and adds the
     /// answers to the neighbour's waiters.
     pub(crate) fn stop_neighbour(&self, left: &mut Core, replies: &mut impl Extend<Reply>) -> Option<Input> {
         let cell = self.cells.get(left.replica.awaited_neighbour()?)?;
         let mut right = cell.core.lock();
         let is_ready = right.phase == Phase::Serving && right.applies_queued == 0;
-        if !is_ready || !right.replica.is_sealed_for(&left.replica) || !self.cells.take(&cell) {
+        if !is_ready || !right.replica.is_sealed_for(&left.replica) {
             return None;
         }
+        // The neighbour's state counts only if its rows were in place throughout the read.
+        let seen = (Arc::downgrade(&cell), cell.rows_epoch());
+        let is_same =
+            left.neighbour.as_ref().is_some_and(|(known, epoch)| known.ptr_eq(&seen.0) && *epoch == seen.1);
+        if !is_same || left.replica.neighbour_read() == NeighbourRead::NotBegun {
+            left.neighbour = Some(seen);
+            return Some(Input::NeighbourSealed);
+        }
+        if left.replica.neighbour_read() == NeighbourRead::UnderWay || !self.cells.take(&cell) {
+            return None;
+        }
+        left.neighbour = None;
+        cell.end_rows_epoch();
         self.wake(&cell, &mut right, self.clock.now());
         right.phase = Phase::Stopped;
         // A sealed shard has proposed nothing whose outcome a caller could miss.

@@ -70,6 +70,7 @@ impl Inner {
             return;
         }
         self.wake(cell, &mut core, self.clock.now());
+        cell.end_rows_epoch();
         core.phase = Phase::Stopped;
         let waiters = std::mem::take(&mut core.waiters);
         // At a replica that follows only reads wait, which may be sent elsewhere.
@@ -86,7 +87,6 @@ impl Inner {
         // Ends with the erasure, or finds the node stopped; the next start then erases.
         self.in_background("remove-replica".to_owned(), Hurry::None, async move {
             <dyn crate::host::Host>::until(&inner, || cell.core.lock().applies_queued == 0).await;
-            let _no_reads = cell.data.write();
             if inner.is_stopped() {
                 return;
             }

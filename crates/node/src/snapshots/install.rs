@@ -72,20 +72,17 @@ impl Snapshots {
         if host.is_stopped() {
             return Ok(false);
         }
-        // Wait for running reads. No new ones start in `Phase::Installing`.
-        existing.iter().for_each(|cell| drop(cell.data.write()));
+        // Wait for a deletion that the vacuum has begun in an earlier rows epoch.
+        drop(host.cells().lock_vacuum());
         self.disk.install_chunks(group, &erase, || host.is_stopped())?;
         self.disk.rooms().discarded.store(true, Ordering::Release);
         self.counters.snapshots_installed.add(1);
         match existing {
             Some(cell) => {
-                let mut core = cell.core.lock();
-                if core.phase == Phase::Installing {
-                    core.phase = Phase::Serving;
-                    core.applied = applied;
-                }
-                drop(core);
-                host.step(&cell, Input::SnapshotInstalled { applied });
+                let state = meridian_shard::recover(self.disk.reader(), group)?;
+                let state = state.expect("a snapshot brings a descriptor");
+                assert!(state.applied == applied, "the snapshot is at {}, not at {applied}", state.applied);
+                host.step(&cell, Input::SnapshotInstalled(Box::new(state)));
             }
             None => self.begin_with(host, &snapshot.main)?,
         }
@@ -125,6 +122,7 @@ impl Snapshots {
         if core.phase != Phase::Serving || has_it || has_split {
             return None;
         }
+        cell.end_rows_epoch();
         core.phase = Phase::Installing;
         Some(span)
     }

@@ -3,6 +3,7 @@
 mod abandoned;
 mod backlog;
 mod cluster;
+mod cold;
 mod commits;
 mod dead_rows;
 mod faults;

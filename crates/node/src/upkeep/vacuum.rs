@@ -25,7 +25,7 @@ use crate::replicas::driver::RequestState;
 const STEP_VERSIONS: usize = 4_096;
 const STEP_PAUSE: Duration = Duration::from_millis(5);
 
-/// Versions that are deleted under the replica's lock at a time.
+/// Versions that are deleted in one write, which the applies of the node wait behind.
 const BATCH_VERSIONS: usize = 256;
 
 /// After a pass, a replica rests for this multiple of the pauses in it.
@@ -132,7 +132,7 @@ impl Upkeep {
         // The first key and the number of the deleted versions that wait for their compaction.
         let mut dense = None;
         while let Some(span) = rest {
-            let Some(expired) = self.vacuum_step(cell, &span, pass.horizon)? else { return Ok(()) };
+            let Some(expired) = self.vacuum_step(host, cell, &span, pass.horizon)? else { return Ok(()) };
             pass.oldest_left = pass.oldest_left.min(expired.oldest_left);
             let is_dense = expired.bytes >= DENSE_BYTES;
             if is_dense {
@@ -171,28 +171,28 @@ impl Upkeep {
     /// Deletes the expired versions at the start of `span`. `None` if the replica no longer has the span.
     fn vacuum_step(
         &self,
+        host: &dyn Host,
         cell: &Cell,
         span: &Span,
         horizon: Timestamp,
     ) -> Result<Option<Expired>, StorageError> {
         // A snapshot may bring older versions that this step has not seen, so the rows must stay in place throughout.
-        let (generation, _no_snapshot) = {
+        let epoch = {
             let core = cell.core.lock();
             if core.phase != Phase::Serving || !core.replica.descriptor().span.contains_span(span) {
                 return Ok(None);
             }
-            (core.replica.descriptor().generation, cell.data.read())
+            cell.rows_epoch()
         };
         let expired = meridian_mvcc::expired_in(self.disk.reader(), span, horizon, STEP_VERSIONS)?;
         for versions in expired.versions.chunks(BATCH_VERSIONS) {
             let mut batch = WriteBatch::new();
             versions.iter().for_each(|key| batch.delete(Family::Data, key.clone()));
-            let core = cell.core.lock();
-            if core.phase != Phase::Serving || core.replica.descriptor().generation != generation {
+            let _no_snapshot = host.cells().lock_vacuum();
+            if cell.rows_epoch() != epoch {
                 return Ok(None);
             }
             self.disk.write_data(&batch, Durability::Buffered)?;
-            core.unlock_fair();
             self.counters.versions_vacuumed.add(versions.len() as u64);
         }
         Ok(Some(expired))

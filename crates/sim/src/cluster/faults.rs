@@ -120,6 +120,7 @@ impl Cluster {
             | Fault::Witness
             | Fault::Levels
             | Fault::Thrift
+            | Fault::Misses
             | Fault::Load
             | Fault::Schema => {
                 unreachable!("these happen all the time")

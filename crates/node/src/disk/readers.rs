@@ -1,0 +1,201 @@
+//! Executes admitted reads and the fetches of steps, so that no loop waits for the disk (docs/decisions/0116).
+//!
+//! ```text
+//!   admitted --> from memory, on the caller's thread -----------------------+--> rows still in place? --> answer
+//!                   +--miss--> parts, side by side on the readers' threads --+
+//! ```
+//! A read keeps its timestamp and its overlay while it waits, so the lease may end meanwhile. But its rows may go.
+//! Invariant (I-8): an answer counts only if the replica's [rows epoch](Cell::rows_epoch) and its horizon, both looked
+//! at after the read, show that they have not.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use meridian_shard::{Fetch, Input, Response, Serve, ShardError, UnfitReason};
+use meridian_storage::StorageError;
+use meridian_types::Timestamp;
+use parking_lot::Mutex;
+
+use super::Disk;
+use crate::background::Hurry;
+use crate::counters::Counters;
+use crate::host::Host;
+use crate::planted::Planted;
+use crate::replicas::cell::{Cell, Waiter};
+
+/// The most threads that one read or fetch takes. Half of the pool stays free for others.
+const PARTS_MAX: usize = 32;
+
+/// Parts of reads that may wait for a thread. Further reads are refused as overload.
+const QUEUED_MAX: usize = 16_384;
+
+/// The pause before a fetch is repeated that has found no file descriptor to spare.
+const FILES_PAUSE: Duration = Duration::from_millis(10);
+
+/// A read that a replica has admitted.
+#[derive(Debug)]
+pub(crate) struct Admitted {
+    pub(crate) serve: Serve,
+    /// The replica's rows epoch, taken at or before the admission.
+    pub(crate) epoch: u64,
+}
+
+/// A read whose parts are with the readers.
+struct ColdRead {
+    cell: Arc<Cell>,
+    read: Admitted,
+    waiter: Waiter,
+    answers: Vec<Option<Response>>,
+}
+
+#[derive(Default)]
+struct ColdReads {
+    last_number: u64,
+    by_number: BTreeMap<u64, ColdRead>,
+}
+
+pub(crate) struct Readers {
+    disk: Arc<Disk>,
+    counters: Arc<Counters>,
+    /// The waiters are kept apart from the threads, so that they can be answered while the disk hangs.
+    cold: Mutex<ColdReads>,
+    /// Parts of reads that have not ended.
+    queued: AtomicUsize,
+}
+
+impl Readers {
+    pub(crate) fn new(disk: Arc<Disk>, counters: Arc<Counters>) -> Readers {
+        Readers { disk, counters, cold: Mutex::default(), queued: AtomicUsize::new(0) }
+    }
+
+    /// Answers a read from memory. After `None` the caller must [queue](Readers::queue) it.
+    pub(crate) fn try_read(
+        &self,
+        host: &dyn Host,
+        cell: &Cell,
+        read: &Admitted,
+    ) -> Option<Result<Response, ShardError>> {
+        // An error other than a miss comes again on a thread that may record it on the disk.
+        let answer = meridian_shard::serve(&self.disk.cached(), &read.serve).ok()?;
+        Some(self.check(host, cell, read, answer))
+    }
+
+    /// Has a read that missed made by the readers, which answer `waiter`.
+    pub(crate) fn queue(&self, host: &dyn Host, cell: &Arc<Cell>, read: Admitted, waiter: Waiter) {
+        if self.queued.load(Ordering::Relaxed) >= QUEUED_MAX {
+            self.counters.cold_reads_refused.add(1);
+            return host.deliver(waiter, Err(ShardError::Overloaded));
+        }
+        self.counters.cold_reads.add(1);
+        let parts = read.serve.divide(PARTS_MAX);
+        let number = {
+            let mut cold = self.cold.lock();
+            // Asked under the lock, so that no read is added after `stop`.
+            if host.is_stopped() {
+                return;
+            }
+            cold.last_number += 1;
+            let (number, answers) = (cold.last_number, vec![None; parts.len()]);
+            cold.by_number.insert(number, ColdRead { cell: cell.clone(), read, waiter, answers });
+            number
+        };
+        self.queued.fetch_add(parts.len(), Ordering::Relaxed);
+        for (place, part) in parts.into_iter().enumerate() {
+            on_reader(host, move |host| host.readers().read_part(host, (number, place), &part));
+        }
+    }
+
+    fn read_part(&self, host: &dyn Host, (number, place): (u64, usize), part: &Serve) {
+        let is_awaited = |read: &ColdRead| !matches!(&read.waiter, Waiter::Local(to) if to.is_closed());
+        let is_awaited = self.cold.lock().by_number.get(&number).is_some_and(is_awaited);
+        let answer = is_awaited.then(|| meridian_shard::serve(self.disk.reader(), part));
+        self.queued.fetch_sub(1, Ordering::Relaxed);
+        let (ended, failure) = {
+            let mut cold = self.cold.lock();
+            let Some(read) = cold.by_number.get_mut(&number) else { return };
+            let failure = match answer {
+                Some(Ok(answer)) => {
+                    read.answers[place] = Some(answer);
+                    if read.answers.iter().any(Option::is_none) {
+                        return;
+                    }
+                    None
+                }
+                Some(Err(error)) => Some(error),
+                None => return drop(cold.by_number.remove(&number)),
+            };
+            (cold.by_number.remove(&number).expect("it was just found"), failure)
+        };
+        let ColdRead { cell, read, waiter, answers } = ended;
+        let answer = match failure {
+            None => self.check(host, &cell, &read, read.serve.join(answers.into_iter().flatten())),
+            Some(error) => {
+                match error {
+                    // Running out of file descriptors is temporary, so the disk is not marked as failed.
+                    StorageError::NoFiles { .. } => tracing::warn!(%error, "a read found no file to spare"),
+                    _ => host.data_failed(&error),
+                }
+                Err(ShardError::Unfit { reason: UnfitReason::Disk })
+            }
+        };
+        host.deliver(waiter, answer);
+    }
+
+    /// Refuses the answer to a read whose rows may have gone. The gateway sends an overloaded request again, and so
+    /// has it admitted anew.
+    fn check(
+        &self,
+        host: &dyn Host,
+        cell: &Cell,
+        read: &Admitted,
+        answer: Response,
+    ) -> Result<Response, ShardError> {
+        // The horizon comes first: the one of a later epoch says nothing about this read's rows.
+        let horizon = Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire));
+        if cell.rows_epoch() != read.epoch && !host.has(Planted::IgnoreRowsEpoch) {
+            self.counters.reads_outdated.add(1);
+            return Err(ShardError::Overloaded);
+        }
+        read.serve.check_horizon(answer, horizon)
+    }
+
+    /// Runs the fetch of a step, and then steps the replica with its result.
+    pub(crate) fn fetch(&self, host: &dyn Host, cell: &Arc<Cell>, fetch: Fetch) {
+        self.counters.fetches.add(1);
+        let parts = fetch.divide(PARTS_MAX);
+        let left = Arc::new(AtomicUsize::new(parts.len()));
+        for part in parts {
+            let (cell, left) = (cell.clone(), left.clone());
+            on_reader(host, move |host| host.readers().fetch_part(host, &cell, &part, &left));
+        }
+    }
+
+    fn fetch_part(&self, host: &dyn Host, cell: &Arc<Cell>, part: &Fetch, left: &AtomicUsize) {
+        while !host.is_stopped() {
+            match part.run(self.disk.reader()) {
+                Ok(fetched) => {
+                    if left.fetch_sub(1, Ordering::AcqRel) == 1 {
+                        host.step(cell, Input::Fetched(fetched));
+                    }
+                    return;
+                }
+                Err(StorageError::NoFiles { .. }) => std::thread::sleep(FILES_PAUSE),
+                // The replica learns of the failure, and refuses the requests that wait for this fetch.
+                Err(error) => return host.data_failed(&error),
+            }
+        }
+    }
+
+    /// Drops the waiters, whose callers then find the node unreachable.
+    pub(crate) fn stop(&self) {
+        let cold = std::mem::take(&mut self.cold.lock().by_number);
+        drop(cold);
+    }
+}
+
+/// Runs `job` on a thread that may wait for the disk.
+fn on_reader(host: &dyn Host, job: impl FnOnce(&dyn Host) + Send + 'static) {
+    host.in_background("reader".to_owned(), Hurry::Some, |host| async move { job(&*host) });
+}
