@@ -37,7 +37,7 @@ impl Core {
         }
         let (grant, is_new) = self.voter.grant(ballot, request, now.tt)?;
         if is_new {
-            self.touch_hard_state();
+            self.write_vote();
         }
         Some(grant)
     }
@@ -160,6 +160,13 @@ impl Replica {
             core.write_commit();
         }
         core.tell_known(from, ballot, is_heartbeat, out);
+        // Otherwise a stall of all disks would end every busy lease, although no other node could do better.
+        if let Some(lease) = lease
+            && core.config.extends_at_once
+            && core.is_vote_ahead_of_writes(out)
+        {
+            core.send(from, Message::Extended { ballot, lease }, out);
+        }
         let chosen = core.learned();
         core.send_durable(from, Message::Accepted { ballot, slots, chosen, lease }, out);
     }

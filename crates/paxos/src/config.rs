@@ -34,6 +34,8 @@ pub struct Config {
     pub pace: Duration,
     /// The length of a busy leader's lease; below `renew_below`.
     pub short_lease: Option<Duration>,
+    /// Sends [`Message::Extended`](crate::Message::Extended), which older releases do not know.
+    pub extends_at_once: bool,
     /// The bug that the simulation must find.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<crate::Planted>,
@@ -55,6 +57,7 @@ impl Config {
             hand_over_wait: Duration::from_millis(500),
             pace: Duration::ZERO,
             short_lease: None,
+            extends_at_once: false,
             #[cfg(feature = "planted-bugs")]
             planted: None,
         }

@@ -53,6 +53,10 @@ pub(crate) struct Core {
     pub(crate) lost: Vec<NodeId>,
     /// The end of this replica's latest lease, under any ballot.
     pub(crate) own_lease_end: Timestamp,
+    /// See [`Input::GiveWay`](crate::Input::GiveWay).
+    pub(crate) gives_way: bool,
+    /// The write that makes the ballot of the lease vote durable.
+    vote_token: PersistToken,
     token: PersistToken,
     durable: PersistToken,
     /// Writes of entries that are not durable: the token that covers them and their lowest slot.
@@ -96,6 +100,8 @@ impl Core {
             holds_data: true,
             lost: Vec::new(),
             own_lease_end: Timestamp::ZERO,
+            gives_way: false,
+            vote_token: PersistToken::default(),
             token: PersistToken::default(),
             durable: PersistToken::default(),
             unwritten: VecDeque::new(),
@@ -193,6 +199,18 @@ impl Core {
     /// The hard state is to be written in this step.
     pub(crate) fn touch_hard_state(&mut self) {
         self.hard_dirty = true;
+    }
+
+    /// The lease vote has a new ballot, which is written in this step.
+    pub(crate) fn write_vote(&mut self) {
+        self.vote_token = self.next_token();
+        self.touch_hard_state();
+    }
+
+    /// True if the lease vote is durable, and a reply of this step would still wait for other writes.
+    pub(crate) fn is_vote_ahead_of_writes(&self, out: &Outputs) -> bool {
+        let waits = self.durable < self.token || self.hard_dirty || !out.persist.is_empty();
+        waits && self.durable >= self.vote_token
     }
 
     /// The token of this step's writes.

@@ -100,10 +100,10 @@ impl Core {
         }
     }
 
-    /// How long to wait before a canvass, if this replica cannot grant itself a lease vote yet.
+    /// How long to wait before a canvass, if this replica gives way, or cannot grant itself a lease vote yet.
     pub(crate) fn must_wait(&mut self, now: Now) -> Option<Duration> {
         let jitter = self.jitter();
-        let Some(tt) = now.tt.filter(|_| !self.voter.abstains()) else {
+        let Some(tt) = now.tt.filter(|_| !self.voter.abstains() && !self.gives_way) else {
             return Some(self.config.retry());
         };
         self.blocked_by(self.node(), now)?;

@@ -485,14 +485,14 @@ impl Leader {
     }
 
     /// Returns a lease request if a renewal is due, and extends the leader's own vote. Returns `None` while the clock
-    /// is unbounded.
+    /// is unbounded, or the leader gives way.
     fn lease_if_due(&mut self, core: &mut Core, now: Now) -> Option<LeaseRequest> {
         if now.mono < self.renew_at {
             return None;
         }
         self.asked_at = now.mono;
         self.renew_at = now.mono + core.config.retry();
-        let tt = now.tt?;
+        let tt = now.tt.filter(|_| !core.gives_way)?;
         let length = self.next_lease_length(&core.config, tt, now);
         let lease = LeaseRequest { leader_earliest: tt.earliest(), length };
         if core.grant(self.ballot, lease, now).is_some() {

@@ -50,6 +50,7 @@ mod config;
 mod core;
 mod failover;
 mod follower;
+mod give_way;
 mod hand_over;
 mod leader;
 mod learner;

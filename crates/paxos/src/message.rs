@@ -153,6 +153,14 @@ pub enum Message {
         /// The extension granted.
         lease: Option<LeaseGrant>,
     },
+    /// Voter to leader: extends a lease vote that is durable already. Extensions are never written, so this leaves at
+    /// once, while the [`Message::Accepted`] with the same grant waits for the disk.
+    Extended {
+        /// The ballot of the vote.
+        ballot: Ballot,
+        /// The extension granted.
+        lease: LeaseGrant,
+    },
     /// Member to any member that may know (normally the leader): send me what was chosen from `from_slot` on.
     CatchUp {
         /// First slot missing.
@@ -279,6 +287,9 @@ pub enum Input {
     /// Stop leading, and let other voters campaign first. For a leader that cannot apply its own proposals, and so
     /// cannot hand over.
     Resign,
+    /// Begins or ends giving way to voters with quicker disks. Meanwhile this replica asks for no lease and never
+    /// campaigns, but it still votes. It needs no write, and releases no vote of a leader: an office ends by itself.
+    GiveWay(bool),
     /// The log could not be written: stop voting until restart.
     StorageFailed,
 }

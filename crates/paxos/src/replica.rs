@@ -134,6 +134,7 @@ impl Replica {
                     core.election_at = now.mono + core.config.lease + core.config.lease;
                 }
             }
+            Input::GiveWay(gives_way) => self.give_way(gives_way, now, out),
             Input::StorageFailed => {
                 role.follow(None, out);
                 *role = Role::Failed;
@@ -201,6 +202,13 @@ impl Replica {
                     && leader.ballot == ballot
                 {
                     leader.on_accepted(&mut self.core, from, slots, chosen, lease, now, out);
+                }
+            }
+            Message::Extended { ballot, lease } => {
+                if let Role::Leader(leader) = &mut self.role
+                    && leader.ballot == ballot
+                {
+                    leader.voted(&mut self.core, from, Some(lease), now);
                 }
             }
             Message::CatchUp { from_slot } => {

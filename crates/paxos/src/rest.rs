@@ -66,6 +66,7 @@ impl Replica {
         let leadership = leader.leadership(now)?;
         let core = &self.core;
         let is_idle = leader.is_idle(core)
+            && !core.gives_way
             && core.is_settled()
             && core.voter.would_grant(core.node(), now.tt)
             && core.voter.is_for(leader.ballot);

@@ -64,6 +64,8 @@ pub enum Input {
     NeighbourStopped,
     /// Stop leading at once, without a hand-over, because this replica cannot apply its own proposals.
     Resign,
+    /// Begins or ends giving way to voters with quicker disks; see [`meridian_paxos::Input::GiveWay`].
+    GiveWay(bool),
     /// The connection to a node has broken, so it may be dead.
     Suspect(NodeId),
     /// A log write failed: no votes and no leading any more.

@@ -17,6 +17,16 @@ impl Replica {
         self.paxos.keeps_up(node)
     }
 
+    /// See [`crate::Input::GiveWay`].
+    pub fn gives_way(&self) -> bool {
+        self.paxos.gives_way()
+    }
+
+    /// See [`paxos::Replica::extend_at_once`].
+    pub fn extend_at_once(&mut self) {
+        self.paxos.extend_at_once();
+    }
+
     pub(crate) fn transfer_leader(&mut self, id: RequestId, to: NodeId, cx: &mut Step<'_>) {
         let voter = (to, paxos::MemberKind::Voter);
         if to == self.config.paxos.node {

@@ -153,6 +153,7 @@ impl Replica {
             | paxos::Message::Refuse { .. }
             | paxos::Message::Accept { .. }
             | paxos::Message::Accepted { .. }
+            | paxos::Message::Extended { .. }
             | paxos::Message::Learn { .. }
             | paxos::Message::NeedSnapshot { .. }
             | paxos::Message::Settled { .. }

@@ -157,6 +157,7 @@ impl Replica {
                 self.state.is_neighbour_stopped = true;
             }
             Input::Resign => self.paxos(paxos::Input::Resign, &mut cx),
+            Input::GiveWay(gives_way) => self.paxos(paxos::Input::GiveWay(gives_way), &mut cx),
             Input::Suspect(node) => self.paxos(paxos::Input::Suspect(node), &mut cx),
             Input::StorageFailed => {
                 self.failed = true;

@@ -31,6 +31,7 @@ impl Input {
             | Input::NeighbourStopped
             | Input::Collect(_)
             | Input::Resign
+            | Input::GiveWay(_)
             | Input::Suspect(_)
             | Input::StorageFailed => false,
         }

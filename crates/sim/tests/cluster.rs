@@ -234,6 +234,16 @@ fn a_former_witness_without_data_is_told_what_it_need_not_keep() {
     runs(500_365..500_366, &without_machines());
 }
 
+/// I-4 and I-5 are checked after every step.
+#[test]
+fn leaders_that_give_way_break_no_promise() {
+    let kinds = [Fault::Disks, Fault::Thrift, Fault::HandOver, Fault::Split, Fault::Crash, Fault::Reordering];
+    for faults in [kinds.into_iter().fold(Faults::NONE, Faults::with), Faults::all().with(Fault::Disks)] {
+        let stats = runs(0..20, &Options { faults, time: Duration::from_secs(10), ..Options::default() });
+        assert!(stats.iter().map(|s| s.commits).sum::<u64>() > 500);
+    }
+}
+
 /// Each kind alone, so that a replay with a list of faults means what it says.
 #[test]
 fn every_fault_alone() {

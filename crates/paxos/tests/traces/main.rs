@@ -66,6 +66,8 @@ traces!(
     catch_up,
     clock_unsure,
     election,
+    first_vote_waits,
+    give_way,
     hand_over,
     lagging_follower,
     lease_refusal,
@@ -78,6 +80,7 @@ traces!(
     restart_abstention,
     single_voter,
     snapshot,
+    stalled_disks,
     storage_failed,
     witness,
 );

@@ -61,6 +61,7 @@ pub(crate) fn message(m: &Message) -> String {
             let vote = if lease.is_some() { " with vote" } else { "" };
             format!("Accepted {ballot} {slots} chosen {chosen}{vote}")
         }
+        Message::Extended { ballot, .. } => format!("Extended {ballot}"),
         Message::CatchUp { from_slot } => format!("CatchUp from {from_slot}"),
         Message::Learn { entries: e, chosen } => format!("Learn {} chosen {chosen}", entries(e)),
         Message::Known { through } => format!("Known through {through}"),

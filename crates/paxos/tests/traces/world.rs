@@ -119,6 +119,10 @@ impl World {
                 self.nodes.get_mut(&id).unwrap().is_slow = is_slow;
                 self.fsync(id);
             }
+            "give-way" => self.step(node(next()), Input::GiveWay(next() == "on")),
+            "extend-at-once" => {
+                self.nodes.values_mut().flat_map(|n| &mut n.replica).for_each(Replica::extend_at_once);
+            }
             "disk-failed" => self.step(node(next()), Input::StorageFailed),
             "clock" => {
                 let id = node(next());

@@ -94,6 +94,9 @@ impl From<Message> for proto::PaxosMessage {
                 chosen: chosen.get(),
                 lease: lease.map(Into::into),
             }),
+            Message::Extended { ballot, lease } => {
+                K::Extended(p::Extended { ballot: Some(ballot.into()), lease: Some(lease.into()) })
+            }
             Message::CatchUp { from_slot } => K::CatchUp(p::CatchUp { from_slot: from_slot.get() }),
             Message::Learn { entries, chosen } => {
                 K::Learn(p::Learn { entries: each(entries), chosen: chosen.get() })
@@ -155,6 +158,10 @@ impl TryFrom<proto::PaxosMessage> for Message {
                 slots: m.slots.map(slot_range).transpose()?,
                 chosen: Slot::new(m.chosen),
                 lease: m.lease.map(Into::into),
+            },
+            K::Extended(m) => Message::Extended {
+                ballot: need(m.ballot, "extended.ballot")?.into(),
+                lease: need(m.lease, "extended.lease")?.into(),
             },
             K::CatchUp(m) => Message::CatchUp { from_slot: Slot::new(m.from_slot) },
             K::Learn(m) => Message::Learn { entries: all(m.entries)?, chosen: Slot::new(m.chosen) },

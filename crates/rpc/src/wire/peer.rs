@@ -2,9 +2,9 @@
 
 use meridian_paxos::Envelope;
 use meridian_shard::ClosedTimestamp;
-use meridian_shard::beats::{Beat, BeatAnswer, Join, Room};
+use meridian_shard::beats::{Beat, BeatAnswer, DiskDelay, Join, Room};
 use meridian_trace::Context;
-use meridian_types::{GroupId, Slot, Timestamp};
+use meridian_types::{Duration, GroupId, Slot, Timestamp};
 
 use super::proto::peer_message as p;
 use super::{WireError, all, each, need, proto};
@@ -69,6 +69,8 @@ impl From<Beat> for p::Beat {
             leaves: b.leaves.into_iter().map(GroupId::get).collect(),
             joins: each(b.joins),
             room: b.room.number().into(),
+            disk_delay_ns: b.disk.map(|disk| disk.delay.as_nanos()),
+            disk_recovering: b.disk.is_some_and(|disk| disk.is_recovering),
         }
     }
 }
@@ -84,6 +86,10 @@ impl TryFrom<p::Beat> for Beat {
             leaves: b.leaves.into_iter().map(GroupId::new).collect(),
             joins: all(b.joins)?,
             room: Room::of_number(b.room),
+            disk: b.disk_delay_ns.map(|nanos| DiskDelay {
+                delay: Duration::from_nanos(nanos),
+                is_recovering: b.disk_recovering,
+            }),
         })
     }
 }

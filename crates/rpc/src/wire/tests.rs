@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use meridian_paxos::*;
-use meridian_shard::beats::{Beat, BeatAnswer, Join, Room};
+use meridian_shard::beats::{Beat, BeatAnswer, DiskDelay, Join, Room};
 use meridian_shard::*;
 use meridian_types::*;
 use prost::Message as _;
@@ -92,6 +92,7 @@ fn paxos_messages() -> Vec<Message> {
         Message::Learn { entries: entries(), chosen: s(3) },
         Message::NeedSnapshot { truncated: s(12) },
         Message::Settled { through: s(12) },
+        Message::Extended { ballot: ballot(), lease: grant },
         Message::Known { through: s(12) },
         Message::HandOver { ballot: ballot(), floor: ts(8), commit: s(3) },
         Message::ReleaseVote { ballot: ballot(), successor: NodeId::new(2) },
@@ -328,6 +329,7 @@ fn peer_messages() -> Vec<PeerMessage> {
             leaves: vec![group],
             joins: vec![Join { group, ballot: ballot(), through: Slot::new(8) }],
             room: Room::Scarce,
+            disk: Some(DiskDelay { delay: Duration::from_millis(7), is_recovering: true }),
         }),
         PeerMessage::BeatAnswer(BeatAnswer {
             stream: 1,

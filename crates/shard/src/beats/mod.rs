@@ -33,7 +33,7 @@ pub use leading::{Leading, Settled};
 
 use meridian_paxos::{FollowerBeats, LeaderBeats, LeaseGrant, LeaseRequest};
 pub use meridian_storage::Room;
-use meridian_types::{Ballot, GroupId, Slot, Timestamp};
+use meridian_types::{Ballot, Duration, GroupId, Slot, Timestamp};
 
 /// A group that begins to rest in a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +63,17 @@ pub struct Beat {
     pub joins: Vec<Join>,
     /// What the sender's disk has room for.
     pub room: Room,
+    /// How slow the sender's disk is. Needs `Gate::Replication4`.
+    pub disk: Option<DiskDelay>,
+}
+
+/// A node's report on the speed of its disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct DiskDelay {
+    /// How long its operations take at present.
+    pub delay: Duration,
+    /// The disk has cost its node a lease, and has not been good for long since.
+    pub is_recovering: bool,
 }
 
 /// The answer to a beat with a lease request.

@@ -87,6 +87,7 @@ fn message_name(message: &Message) -> &'static str {
         Message::Refuse { .. } => "refuse",
         Message::Accept { .. } => "accept",
         Message::Accepted { .. } => "accepted",
+        Message::Extended { .. } => "extended",
         Message::CatchUp { .. } => "catch-up",
         Message::Learn { .. } => "learn",
         Message::Known { .. } => "known",

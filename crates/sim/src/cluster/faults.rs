@@ -33,7 +33,7 @@ impl Cluster {
         let pause = 50 + self.rng.below(self.weather().fault_pause_ms);
         self.scheduler.after(Duration::from_millis(pause), Event::Fault);
         // How often each kind happens, relative to the others.
-        const KINDS: [(Fault, u64); 14] = [
+        const KINDS: [(Fault, u64); 15] = [
             (Fault::Pause, 3),
             (Fault::Crash, 6),
             (Fault::Partition, 2),
@@ -48,6 +48,7 @@ impl Cluster {
             (Fault::Reset, 4),
             (Fault::Machines, 4),
             (Fault::Merge, 4),
+            (Fault::Disks, 3),
         ];
         let kinds: Vec<(Fault, u64)> = KINDS.into_iter().filter(|(fault, _)| self.has(*fault)).collect();
         let total: u64 = kinds.iter().map(|(_, weight)| weight).sum();
@@ -107,6 +108,7 @@ impl Cluster {
             }
             Fault::Split => self.split(victim),
             Fault::Merge => self.merge(victim),
+            Fault::Disks => self.stall_disks(victim),
             Fault::Members => self.change_members(victim),
             Fault::Collect => self.node_ids().for_each(|node| self.collect(node)),
             Fault::Clocks => self.disturb_within_bounds(victim),
@@ -136,6 +138,24 @@ impl Cluster {
         let until = self.scheduler.now() + Duration::from_micros(self.rng.below(us_max));
         let node = self.node(victim);
         node.asleep_until = node.asleep_until.max(until);
+    }
+
+    /// Safety must not depend on a node's judgement of its disk, so the victim gives way whichever disks stall.
+    fn stall_disks(&mut self, victim: NodeId) {
+        let lasts = Duration::from_micros(self.rng.below(2_000_000));
+        let until = self.scheduler.now() + lasts;
+        let (is_stalled, are_all_stalled) = (self.rng.chance(1, 2), self.rng.chance(1, 6));
+        for node in self.nodes.values_mut().filter(|n| are_all_stalled || (is_stalled && n.id == victim)) {
+            node.disk_busy_until = node.disk_busy_until.max(until);
+        }
+        self.give_way(victim, true);
+        self.scheduler.after(lasts, Event::DiskRecovers { node: victim });
+    }
+
+    pub(super) fn give_way(&mut self, id: NodeId, gives_way: bool) {
+        for group in self.nodes[&id].replicas.keys().copied().collect::<Vec<_>>() {
+            self.step(id, group, meridian_shard::Input::GiveWay(gives_way));
+        }
     }
 
     fn heal_network_later(&mut self) {

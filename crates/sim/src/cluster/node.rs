@@ -213,6 +213,7 @@ fn shard_config(group: GroupId, node: NodeId, setup: &Setup, rng: &mut SeededRng
         shard.paxos.economize();
     }
     shard.yields_to_voters = setup.weather.faults.has(super::Fault::Thrift);
+    shard.paxos.extends_at_once = setup.weather.faults.has(super::Fault::Disks);
     shard.log_retain = setup.weather.log_retain;
     #[cfg(feature = "planted-bugs")]
     match setup.planted {

@@ -63,11 +63,13 @@ pub enum Fault {
     Thrift,
     /// Steps do not find all data in memory, and wait for fetches (docs/decisions/0116).
     Misses,
+    /// Disks stall, replicas give way and take that back, and durable votes are extended at once.
+    Disks,
 }
 
 impl Fault {
     /// All of them, with the names that the command line knows.
-    pub const ALL: [(Fault, &'static str); 25] = [
+    pub const ALL: [(Fault, &'static str); 26] = [
         (Fault::Loss, "loss"),
         (Fault::Duplication, "duplication"),
         (Fault::Reordering, "reordering"),
@@ -93,6 +95,7 @@ impl Fault {
         (Fault::Merge, "merge"),
         (Fault::Thrift, "thrift"),
         (Fault::Misses, "misses"),
+        (Fault::Disks, "disks"),
     ];
 }
 
@@ -105,11 +108,11 @@ impl Faults {
     pub const NONE: Faults = Faults(0);
 
     /// Every one but [`Fault::Machines`], which is asked for by name: together with others it still ends in clocks that
-    /// are wrong, and whether the model or the judge of clocks is to blame is not settled. [`Fault::Misses`] is
-    /// asked for by name, too, so that the recorded seeds take the same steps.
+    /// are wrong, and whether the model or the judge of clocks is to blame is not settled. [`Fault::Misses`] and
+    /// [`Fault::Disks`] are asked for by name, too, so that the recorded seeds take the same steps.
     pub fn all() -> Self {
         let every = Fault::ALL.iter().fold(Faults::NONE, |set, (fault, _)| set.with(*fault));
-        every.without(Fault::Machines).without(Fault::Misses)
+        every.without(Fault::Machines).without(Fault::Misses).without(Fault::Disks)
     }
 
     /// This one, too.
@@ -295,6 +298,7 @@ impl Weather {
                     | Fault::Witness
                     | Fault::Schema
                     | Fault::Reset
+                    | Fault::Disks
                     | Fault::Machines
                     | Fault::Load
                     | Fault::Merge

@@ -63,6 +63,7 @@ pub(super) enum Event {
     Restart { node: NodeId },
     Awake { node: NodeId },
     Falter { node: NodeId },
+    DiskRecovers { node: NodeId },
 }
 
 pub(super) struct Cluster {
@@ -316,6 +317,7 @@ impl Cluster {
             Event::Wakened { node } => self.wakened(node),
             Event::Restart { node } => self.restart(node),
             Event::Awake { node } => self.awake(node),
+            Event::DiskRecovers { node } => self.give_way(node, false),
             Event::Falter { node } => self.pause(node, 4_000_000),
         }
     }
@@ -350,6 +352,7 @@ impl Cluster {
             | Event::HealOscillator { .. }
             | Event::Wakened { .. }
             | Event::Awake { .. }
+            | Event::DiskRecovers { .. }
             | Event::Falter { .. } => return None,
         };
         Some(note)
@@ -377,6 +380,7 @@ impl Cluster {
             | Event::HealOscillator { .. }
             | Event::Restart { .. }
             | Event::Awake { .. }
+            | Event::DiskRecovers { .. }
             | Event::Falter { .. } => return None,
         };
         let sleeper = &self.nodes[node];
