@@ -1,6 +1,8 @@
 //! Logs go to standard error; standard output is for what was asked for.
 
-use std::io::IsTerminal;
+use std::io::{self, IsTerminal};
+use std::sync::Arc;
+use std::time::Duration;
 
 use chrono::{SecondsFormat, Utc};
 use meridian_server::AUDIT;
@@ -12,6 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use crate::args::Cli;
+use crate::log_queue::LogQueue;
 
 /// Writes the time of a log line as `2026-06-29T23:59:59.000005Z`.
 struct UtcTime;
@@ -22,27 +25,34 @@ impl FormatTime for UtcTime {
     }
 }
 
+/// Writes the last lines when it is dropped.
+pub(crate) struct Log(Arc<LogQueue>);
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        self.0.drain(Duration::from_secs(2));
+    }
+}
+
 /// Starts logging. A filter that can't be parsed is reported and replaced by `warn`. The audit log has a setting of its own,
-/// and is in JSON whatever the rest is in.
-pub(crate) fn start(cli: &Cli) {
+/// and is in JSON whatever the rest is in. It must lose no line, so it passes no queue.
+pub(crate) fn start(cli: &Cli) -> io::Result<Log> {
+    let queue = LogQueue::start(io::stderr())?;
     let filter = EnvFilter::try_new(&cli.log).unwrap_or_else(|error| {
         eprintln!("meridian: log filter '{}' is ignored: {error}", cli.log);
         EnvFilter::new("warn")
     });
     let filter = filter.add_directive(format!("{AUDIT}=off").parse().expect("it is a directive"));
     let is_audit = filter_fn(|event| event.target() == AUDIT).with_max_level_hint(LevelFilter::INFO);
-    let audit = fmt::layer()
-        .with_timer(UtcTime)
-        .json()
-        .flatten_event(true)
-        .with_level(false)
-        .with_writer(std::io::stderr);
+    let audit =
+        fmt::layer().with_timer(UtcTime).json().flatten_event(true).with_level(false).with_writer(io::stderr);
     // Colour codes in a file would hide `ERROR node=1` from a search for it.
-    let is_terminal = std::io::stderr().is_terminal();
-    let log = fmt::layer().with_timer(UtcTime).with_writer(std::io::stderr).with_ansi(is_terminal);
+    let is_terminal = io::stderr().is_terminal();
+    let log = fmt::layer().with_timer(UtcTime).with_writer(queue.clone()).with_ansi(is_terminal);
     let log = match cli.log_format.as_str() {
         "json" => log.json().with_filter(filter).boxed(),
         _ => log.with_filter(filter).boxed(),
     };
     tracing_subscriber::registry().with(log).with(audit.with_filter(is_audit)).init();
+    Ok(Log(queue))
 }

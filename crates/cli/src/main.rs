@@ -6,6 +6,7 @@ mod config;
 #[cfg(test)]
 mod deployed;
 mod layout;
+mod log_queue;
 mod logging;
 mod pages;
 mod proof;
@@ -40,7 +41,10 @@ fn main() -> ExitCode {
         Err(error) => return fail(&error.to_string()),
     };
     let cli = Cli::parse_from(args);
-    logging::start(&cli);
+    let _log = match logging::start(&cli) {
+        Ok(log) => log,
+        Err(error) => return fail(&format!("cannot start threads: {error}")),
+    };
     if let Some(megabytes) = cli.memory_mb {
         meridian_server::limit_memory((megabytes as usize) << 20);
     }
