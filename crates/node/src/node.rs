@@ -255,7 +255,7 @@ impl Node {
 
     /// From now on pages that are scanned again and again may take so many percent of the memory. At first none are kept.
     pub fn keep_pages(&self, percent: usize) {
-        if let Some(pages) = self.inner.disk.reader().pages() {
+        if let Some(pages) = self.inner.disk.pages() {
             pages.resize(self.inner.options.memory_bytes / 100 * percent);
         }
     }
@@ -272,14 +272,24 @@ impl Node {
 
     /// Drops pages of so many bytes, for a process that is short of memory. The limit holds until the next [`Node::keep_pages`].
     pub fn shed_pages(&self, bytes: usize) {
-        if let Some(pages) = self.inner.disk.reader().pages() {
+        if let Some(pages) = self.inner.disk.pages() {
             pages.resize(pages.bytes().saturating_sub(bytes));
         }
     }
 
     /// The bytes that pages take.
     pub fn page_bytes(&self) -> usize {
-        self.inner.disk.reader().pages().map_or(0, meridian_storage::PageCache::bytes)
+        self.inner.disk.pages().map_or(0, meridian_storage::PageCache::bytes)
+    }
+
+    /// The bytes that cached rows take, roughly.
+    pub fn row_cache_bytes(&self) -> usize {
+        self.inner.disk.row_cache_bytes()
+    }
+
+    /// The bytes of the log entries that the replicas keep in memory.
+    pub fn log_memory_bytes(&self) -> usize {
+        self.inner.cells.in_any_order().iter().map(|cell| cell.core.lock().replica.log_bytes()).sum()
     }
 
     /// The disk, as it was a moment ago.

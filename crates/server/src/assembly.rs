@@ -170,6 +170,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
             memory_bytes: crate::memory::of_process(),
             row_cache_bytes: crate::memory::share(NodeOptions::default().row_cache_bytes, 32)
                 + crate::memory::spare(10),
+            log_bytes: crate::memory::share(NodeOptions::default().log_bytes, 16),
             ..NodeOptions::default()
         },
         shards_per_table,

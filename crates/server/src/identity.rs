@@ -32,6 +32,10 @@ use crate::private::make_private;
 /// Bytes of uncompressed blocks that a node caches. A small machine gives a sixteenth of its memory, a large one more.
 const BLOCK_CACHE_BYTES: usize = 256 << 20;
 
+/// Even light work fills every memtable in time. So on a small machine each one of the small families gets one part in
+/// so many of the memory.
+const STATE_MEMTABLE_PARTS: usize = 128;
+
 /// The size of the block cache on this machine.
 pub(crate) fn block_cache_bytes() -> usize {
     crate::memory::share(BLOCK_CACHE_BYTES, 16) + crate::memory::spare(25)
@@ -279,7 +283,9 @@ impl Folder {
     }
 
     fn open_log(path: &Path, cache: &SharedCache) -> Result<Arc<RocksEngine>, ServerError> {
-        let options = Options { open_files: OpenFiles::of_node().log, ..Options::log(cache.clone()) };
+        let usual = Options::log(cache.clone());
+        let state_memtable_bytes = crate::memory::share(usual.state_memtable_bytes, STATE_MEMTABLE_PARTS);
+        let options = Options { open_files: OpenFiles::of_node().log, state_memtable_bytes, ..usual };
         let opened = RocksEngine::open(&path.join("log"), &options);
         opened.map(Arc::new).map_err(|error| log_error(path, error))
     }
@@ -292,7 +298,14 @@ impl Folder {
         let open_files = OpenFiles::of_node().data;
         let usual = Options::data(cache);
         let data_memtable_bytes = crate::memory::share(usual.data_memtable_bytes, 64);
-        let options = Options { garbage: Some(garbage), open_files, data_memtable_bytes, ..usual };
+        let state_memtable_bytes = crate::memory::share(usual.state_memtable_bytes, STATE_MEMTABLE_PARTS);
+        let options = Options {
+            garbage: Some(garbage),
+            open_files,
+            data_memtable_bytes,
+            state_memtable_bytes,
+            ..usual
+        };
         let data = match RocksEngine::open(&path.join("data"), &options) {
             Ok(data) => Arc::new(data),
             Err(error) => return Err(Unfit::of_data(path, error)),

@@ -131,6 +131,14 @@ impl Disk {
         &self.data
     }
 
+    pub(crate) fn pages(&self) -> Option<&PageCache> {
+        self.data.pages()
+    }
+
+    pub(crate) fn row_cache_bytes(&self) -> usize {
+        self.data.bytes()
+    }
+
     /// Reads from the caches alone, for loops and steps. A read that needs the disk fails with [`StorageError::Miss`].
     pub(crate) fn cached(&self) -> impl Reader {
         Cached(&self.data)

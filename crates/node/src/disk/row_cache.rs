@@ -87,6 +87,8 @@ struct Stripe {
     young: Rows,
     young_bytes: usize,
     old: Rows,
+    /// The size of the old half when it was young. Rows that leave a half are not deducted.
+    old_bytes: usize,
     dropped: Dropped,
 }
 
@@ -112,7 +114,7 @@ impl Stripe {
         if self.young_bytes <= half {
             return Rows::new();
         }
-        self.young_bytes = 0;
+        self.old_bytes = std::mem::take(&mut self.young_bytes);
         std::mem::replace(&mut self.old, std::mem::take(&mut self.young))
     }
 
@@ -144,6 +146,15 @@ impl RowCache {
     pub(crate) fn new(engine: Arc<dyn Engine>, bytes: usize, pages: PageCache, gaps: Gaps) -> Self {
         let stripes = std::iter::repeat_with(Mutex::default).take(STRIPES).collect();
         RowCache { engine, stripes, half: bytes / STRIPES / 2, pages, gaps }
+    }
+
+    /// The memory of the cached rows, roughly.
+    pub(crate) fn bytes(&self) -> usize {
+        self.stripes
+            .iter()
+            .map(|stripe| stripe.lock())
+            .map(|stripe| stripe.young_bytes + stripe.old_bytes)
+            .sum()
     }
 
     fn stripe(&self, row: &[u8]) -> &Mutex<Stripe> {

@@ -15,6 +15,7 @@ mod connections;
 mod copies;
 mod forks;
 mod login;
+mod memory;
 mod metrics;
 mod ready;
 mod site;
@@ -154,6 +155,9 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let status =
                 metrics::render(&status, pages.peers.addresses().len(), pages.peers.certificate_ends());
             let engines = pages.folder.upgrade().map(|folder| [folder.log.metrics(), folder.data.metrics()]);
+            let member = pages.site.member();
+            let node = member.as_ref().map(|member| &*member.node);
+            let status = status + &memory::metrics(engines.as_slice().as_flattened(), node);
             let accounted = pages.sessions.get().map_or(0, |sessions| sessions.memory().used());
             let tasks = pages.sessions.get().map_or(0, |sessions| sessions.query_tasks());
             let resources = metrics::resources(engines.as_slice().as_flattened(), accounted, tasks);
