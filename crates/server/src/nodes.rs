@@ -22,11 +22,13 @@ use crate::reports::Reported;
 pub(crate) struct PeerNodes {
     peers: Arc<Peers>,
     reported: Mutex<BTreeMap<NodeId, Reported>>,
+    /// A runtime that is no loop.
+    runtime: tokio::runtime::Handle,
 }
 
 impl PeerNodes {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        PeerNodes { peers, reported: Mutex::default() }
+        PeerNodes { peers, reported: Mutex::default(), runtime: tokio::runtime::Handle::current() }
     }
 
     /// Asks a node for its changes, and completes them.
@@ -109,7 +111,11 @@ impl NodeAdmin for PeerNodes {
     }
 
     async fn replicas_within(&self, node: NodeId, span: Span) -> Result<Vec<ReplicaStatus>, KvError> {
-        Ok(self.peer(node)?.node_status(span).await.map_err(unavailable)?.replicas)
+        // A statement asks on its loop, where this node would not measure the sizes of its replicas.
+        let peer = self.peer(node)?;
+        let status = self.runtime.spawn(async move { peer.node_status(span).await }).await;
+        let status = status.map_err(|error| KvError::Unavailable { detail: error.to_string() })?;
+        Ok(status.map_err(unavailable)?.replicas)
     }
 
     async fn locks(&self, node: NodeId, limit: usize) -> Result<Vec<LockStatus>, KvError> {
