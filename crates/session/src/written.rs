@@ -67,6 +67,11 @@ impl Written {
         self.note(table, FEW + 1);
     }
 
+    /// Drops the small counts of tables that do not exist. A large one may be of a table that is still being created.
+    fn forget_dropped(&self, exists: impl Fn(TableId) -> bool) {
+        self.0.write().retain(|table, count| exists(*table) || count.rows.load(Ordering::Relaxed) > FEW);
+    }
+
     /// The counts that are more than `few` says; they begin anew.
     fn take(&self, few: impl Fn(TableId) -> u64) -> Vec<(TableId, u64)> {
         let counts = self.0.read();
@@ -90,6 +95,8 @@ impl SessionFactory {
             }
             let snapshot = self.shared.catalog.latest();
             self.shared.usage.keep_those_of(&snapshot);
+            self.shared.written.forget_dropped(|table| snapshot.table(table).is_some());
+            self.shared.sequences.forget_idle();
             let few = |table| {
                 let rows = snapshot.statistics(table).map_or(0.0, |known| known.rows);
                 FEW.max((rows * PART) as u64)
@@ -121,6 +128,19 @@ impl SessionFactory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn counts_of_dropped_tables_go() {
+        let written = Written::default();
+        [(1, 2), (2, 2), (3, FEW + 1)]
+            .into_iter()
+            .for_each(|(table, rows)| written.note(TableId(table), rows));
+        written.forget_dropped(|table| table == TableId(1));
+        assert_eq!(
+            [1, 2, 3].map(|table| written.0.read().contains_key(&TableId(table))),
+            [true, false, true]
+        );
+    }
 
     #[test]
     fn counts_are_taken_once_they_are_enough_and_rest() {

@@ -24,6 +24,9 @@ const AHEAD_MAX: u64 = 1 << 16;
 /// Attempts of a change of one counter.
 const ATTEMPTS: usize = 50;
 
+/// A pool is dropped when it has taken no values for so long.
+const POOL_IDLE: Duration = Duration::from_secs(60);
+
 /// What the sessions of a node share.
 pub(crate) struct NodeSequences {
     kv: Arc<dyn Kv>,
@@ -114,6 +117,15 @@ impl NodeSequences {
     fn pool(&self, of: &SequenceDesc) -> Arc<Pool> {
         let known = self.pools.read().get(&of.counter_id()).cloned();
         known.unwrap_or_else(|| self.pools.write().entry(of.counter_id()).or_default().clone())
+    }
+
+    /// Drops the pools that have not been used for long, such as those of dropped sequences.
+    pub(crate) fn forget_idle(&self) {
+        let is_idle =
+            |ahead: &Ahead| !ahead.is_tended && ahead.last.is_none_or(|(_, at)| at.elapsed() > POOL_IDLE);
+        self.pools
+            .write()
+            .retain(|_, pool| !Arc::get_mut(pool).is_some_and(|pool| is_idle(pool.ahead.get_mut())));
     }
 
     /// The next value. `more`: how many the caller is going to ask for next.
