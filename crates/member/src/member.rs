@@ -11,7 +11,7 @@ use meridian_keys::SystemKey;
 use meridian_kv::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
 use meridian_kv::{lessees, nodes};
 use meridian_kv_api::{CopyHost, KvError};
-use meridian_node::{DiskModel, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
+use meridian_node::{Driver, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
 use meridian_rpc::admin::{BootstrapRequest, CatalogNews, NodeAddress};
 use meridian_rpc::peer::Transport;
 use meridian_session::{ClusterSettings, ServerSettings, SessionFactory, TemporaryFiles};
@@ -57,8 +57,10 @@ pub struct MemberConfig {
     pub known: Vec<NodeAddress>,
     /// Seed of all that is random here. Drawn anew at each start.
     pub seed: u64,
-    /// Where there is one, the member is driven by tasks ([`Node::open_driven`]).
-    pub disk: Option<DiskModel>,
+    /// Carries out the work of its store.
+    pub driver: Arc<dyn Driver>,
+    /// True if the run has to repeat by its seed, and so may use neither the system's randomness nor its time.
+    pub is_simulated: bool,
     /// What may be tuned on its store.
     pub options: NodeOptions,
     /// Into how many shards a new table is split where nobody says otherwise.
@@ -168,11 +170,8 @@ impl Member {
             horizons: horizons.clone(),
         };
         // A simulated run is to be the same again; values that may not be guessed need the system's randomness.
-        let session_seed = config.disk.is_some().then_some(seed.rotate_left(16));
-        let node = match config.disk {
-            None => Node::open(node_config)?,
-            Some(disk) => Node::open_driven(node_config, disk)?,
-        };
+        let session_seed = config.is_simulated.then_some(seed.rotate_left(16));
+        let node = Node::open(node_config, config.driver)?;
         node.set_peers(&known);
         let ids: Vec<NodeId> = known.iter().map(|n| n.node).collect();
         let gateway_config = GatewayConfig { bootstrap: ids, seed: seed.rotate_left(32) };

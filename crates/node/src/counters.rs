@@ -79,7 +79,7 @@ counters! {
     frames_received,
     /// Batches among them that came over a link.
     link_frames,
-    /// Turns that were taken for the log thread during long writes.
+    /// Passes that deputies made for turns whose threads were held up in an engine.
     deputy_turns,
     /// Rounds of beats: one message to each node that shares a group, for all groups at rest.
     beat_rounds,

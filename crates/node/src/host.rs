@@ -15,9 +15,9 @@ use meridian_types::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
 use crate::background::Hurry;
-use crate::bell::Driving;
 use crate::copies::Records;
 use crate::disk::readers::Readers;
+use crate::driver::DiskOp;
 use crate::inner::Inner;
 use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core, Waiter};
@@ -55,8 +55,8 @@ pub(crate) trait Host: Send + Sync + 'static {
     /// A handle for work that outlives the call.
     fn share(&self) -> Arc<dyn Host>;
     fn start(&self, name: String, hurry: Hurry, work: BoxFuture<'static, ()>);
-    /// False in a simulation, whose one thread must do everything.
-    fn has_threads(&self) -> bool;
+    /// See [`crate::Driver::disk_job`].
+    fn disk_job(&self, op: DiskOp, job: Box<dyn FnOnce() + Send>);
     fn is_stopped(&self) -> bool;
     fn has(&self, bug: Planted) -> bool;
 }
@@ -130,7 +130,7 @@ impl Host for Arc<Inner> {
     }
 
     fn push_records(&self, records: Records) {
-        self.log_writer.push_records(records);
+        self.turns.persist_records(records);
     }
 
     fn disk_failed(&self, error: &StorageError) {
@@ -146,11 +146,11 @@ impl Host for Arc<Inner> {
     }
 
     fn start(&self, name: String, hurry: Hurry, work: BoxFuture<'static, ()>) {
-        Inner::in_background(self, name, hurry, work);
+        self.driver.spawn(name, hurry, work);
     }
 
-    fn has_threads(&self) -> bool {
-        self.driving == Driving::Threads
+    fn disk_job(&self, op: DiskOp, job: Box<dyn FnOnce() + Send>) {
+        self.driver.disk_job(op, job);
     }
 
     fn is_stopped(&self) -> bool {

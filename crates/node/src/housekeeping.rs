@@ -89,12 +89,12 @@ impl Inner {
     pub(crate) fn keep_house(self: &Arc<Self>, rounds: &mut Rounds) {
         rounds.done += 1;
         self.upkeep.look_for_room(self, rounds.done, &mut rounds.stuck);
-        self.give_up_stalled_leaders(rounds.done);
+        self.turns.watch_leaders(rounds.done, || self.cells.busy_leaders());
         self.broadcast_closed();
         let awaited = self.calls.awaited();
         self.send_beats(rounds.done, &awaited);
         if rounds.done.is_multiple_of(IDLE_LINKS_EVERY)
-            && let Some(links) = self.links()
+            && let Some(links) = &self.links
         {
             links.close_idle(&awaited);
         }
@@ -151,7 +151,7 @@ impl Inner {
             }
         }
         for (peer, groups) in by_peer {
-            self.send(peer, PeerMessage::Closed(groups));
+            self.send_closed(peer, groups);
         }
     }
 

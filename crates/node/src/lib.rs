@@ -6,19 +6,19 @@
 //! ```text
 //!   gateway --call--> [cell lock] step ---answer---------------------------> gateway
 //!   transport ------> [cell lock] step --+-- send ------------------------> transport
-//!   timer ----------> [cell lock] step   +-- persist --> log writer: one batch, one fsync for all groups
-//!   log writer -----> [cell lock] step   +-- apply ----> data engine, buffered (big ones: apply thread)
+//!   timer ----------> [cell lock] step   +-- persist --> turn: one write, one fsync for all groups
+//!   turn -----------> [cell lock] step   +-- apply ----> turn: data engine, buffered (big ones: apply thread)
 //! ```
 //! A replica has no input queue. A request runs on its caller's thread, or on the loop that reads it from another node.
-//! Paxos messages, ticks and the step after an fsync run on the log thread. An uncontended read thus costs a function
-//! call.
+//! Paxos messages, ticks and the step after an fsync run on the group's *turn*. An uncontended read thus costs a
+//! function call. A [`Driver`] carries out what the turns decide: [`Threads`] in production, [`Simulated`] by a seed.
 //!
 //! What it does not know: transactions, SQL, routing by key (a gateway's business; cross-shard recovery is handed to a
 //! [`RecoveryHandler`]), and how a message looks on the wire.
 //!
 //! Invariants:
 //! - a replica's lock is never held across an fsync, an await or another replica's step;
-//! - a message that depends on a log write is sent only once the write is durable (**I-3**, see `log_writer`);
+//! - a message that depends on a log write is sent only once the write is durable (**I-3**, see `turn::decide`);
 //! - the log is truncated only up to the slot that the data engine has made durable;
 //! - nothing is written after [`Node::stop`].
 //!
@@ -26,15 +26,15 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod actions;
 mod background;
-mod bell;
 mod census;
 mod clock;
 mod copies;
 mod counters;
 mod demand;
 mod disk;
-mod driven;
+mod driver;
 mod heat;
 mod host;
 mod housekeeping;
@@ -45,13 +45,17 @@ mod peers;
 mod planted;
 mod replicas;
 mod scans;
+mod simulated;
 mod snapshots;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod traces;
 mod turn;
 mod upkeep;
 
+pub use actions::Work;
+pub use background::Hurry;
 pub use clock::chronyd::DEFAULT_CHRONYD;
 pub use clock::oscillator::{Oscillator, detects_migrations};
 pub use clock::system_clock::{CheckedMaster, KernelClock};
@@ -59,7 +63,8 @@ pub use clock::{NodeClock, SimulatedMaster, TimeMaster, machine_time};
 pub use copies::CopyStore;
 pub use counters::{Counter, Counters};
 pub use disk::damage::{Damage, forget as forget_damage, verify};
-pub use driven::DiskModel;
+pub use disk::log_store::check_promises;
+pub use driver::{DiskOp, Driver, Worker};
 pub use heat::Remedy;
 pub use inner::RecoveryHandler;
 pub use local::{LocalNetwork, LocalTransport};
@@ -68,5 +73,7 @@ pub use node::{Node, NodeConfig, NodeOptions};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use scans::{FragmentTurn, NoTurn};
+pub use simulated::{DiskModel, InstantDisk, Simulated};
+pub use threads::Threads;
 pub use upkeep::garbage::{Horizons, Sweep};
 pub use upkeep::vacuum::FillBound;

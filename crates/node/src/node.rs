@@ -2,33 +2,27 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
 use meridian_paxos::MemberKind;
 use meridian_rpc::admin::NodeAddress;
-use meridian_rpc::peer::{PeerHandler, Transport};
+use meridian_rpc::peer::{PeerHandler, TURNS_MAX, Transport};
 use meridian_rpc::{Call, ShardClient, SortedFile};
 use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor, Write};
 use meridian_storage::{Durability, Engine, Space, StorageError};
 use meridian_types::{Duration, GroupId, Key, KeyVersion, NodeId, SortedKeyValues, Span, Timestamp, TxnId};
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
 
-use crate::bell::Driving;
+use crate::actions::Work;
 use crate::clock::NodeClock;
 use crate::counters::Counters;
 use crate::disk::groups;
 use crate::disk::log_store::LogState;
-use crate::driven;
-use crate::driven::DiskModel;
+use crate::driver::Driver;
 use crate::heat::{LOOKS, Remedy};
-use crate::housekeeping::Stop;
 use crate::inner::{Inner, RecoveryHandler};
 use crate::peers::Handler;
 use crate::replicas::cell::{Cell, Phase};
 use crate::replicas::removal;
-use crate::turn::log_thread::LogThread;
 use crate::upkeep::garbage::Horizons;
 
 /// What a node is made of.
@@ -71,6 +65,18 @@ pub struct NodeOptions {
     pub stalled_rounds: u64,
     /// A leader with so many plain reads in a second admits them without its lock.
     pub window_reads_min: u64,
+    /// The number of turns that share the groups: a power of two, at most [`NodeOptions::TURNS_MAX`].
+    pub turns: usize,
+}
+
+impl NodeOptions {
+    /// The most turns of a node.
+    pub const TURNS_MAX: usize = TURNS_MAX;
+
+    /// The number of turns for a machine: half of its cores, rounded down to a power of two.
+    pub fn turns_for(cores: usize) -> usize {
+        1 << (cores / 2).clamp(1, TURNS_MAX).ilog2()
+    }
 }
 
 impl Default for NodeOptions {
@@ -84,63 +90,35 @@ impl Default for NodeOptions {
             page_rows_min: 64,
             stalled_rounds: 100,
             window_reads_min: 2_000,
+            turns: 1,
         }
     }
 }
 
-/// The replicas of one node, and the threads that drive them. Dropping it stops it.
+/// The replicas of one node, and the driver that runs them. Dropping it stops it.
 pub struct Node {
     pub(crate) inner: Arc<Inner>,
-    stop: Arc<Stop>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
-    /// In the place of threads.
-    tasks: Vec<AbortHandle>,
     /// The transport holds it weakly.
-    _handler: Arc<dyn PeerHandler>,
+    handler: Arc<dyn PeerHandler>,
 }
 
 impl Node {
-    /// Recovers every replica that the engines know, and starts.
-    pub fn open(config: NodeConfig) -> Result<Arc<Node>, StorageError> {
-        let inner = Self::recover(config, Driving::Threads)?;
-        let stop = Arc::new(Stop::default());
-        let threads = start_threads(&inner, &stop);
-        Ok(Self::attach(inner, stop, threads, Vec::new()))
-    }
-
-    /// As [`Node::open`], with tasks of the current runtime in the place of threads: for simulations, where time is the
-    /// runtime's, and nothing happens but in its one thread. The clock's oscillator has to count that time
-    /// ([`crate::Oscillator::of_runtime`]).
+    /// Recovers every replica that the engines know, and starts on `driver`.
     ///
     /// # Panics
-    /// Outside of a runtime.
-    pub fn open_driven(config: NodeConfig, disk: DiskModel) -> Result<Arc<Node>, StorageError> {
-        let inner = Self::recover(config, Driving::Tasks)?;
-        let tasks = driven::start(&inner, disk);
-        Ok(Self::attach(inner, Arc::default(), Vec::new(), tasks))
+    /// If the driver has had another node, or [`NodeOptions::turns`] is impossible.
+    pub fn open(config: NodeConfig, driver: Arc<dyn Driver>) -> Result<Arc<Node>, StorageError> {
+        let inner = Arc::new(Inner::new(config, driver.clone())?);
+        let handler = Arc::new(Handler(inner.clone()));
+        // If the recovery fails, dropping the node stops the driver.
+        let node = Arc::new(Node { inner: inner.clone(), handler: handler.clone() });
+        Self::recover(&inner)?;
+        driver.start(Work::new(inner.clone(), handler));
+        inner.transport.attach(Arc::downgrade(&node.handler));
+        Ok(node)
     }
 
-    /// As [`Node::open_driven`], but the node works only when the returned function is called. Snapshots and other
-    /// work in the background still need a runtime.
-    pub fn open_by_hand(config: NodeConfig) -> Result<(Arc<Node>, Box<dyn FnMut()>), StorageError> {
-        let inner = Self::recover(config, Driving::Tasks)?;
-        let turn = Box::new(driven::by_hand(inner.clone()));
-        Ok((Self::attach(inner, Arc::default(), Vec::new(), Vec::new()), turn))
-    }
-
-    fn attach(
-        inner: Arc<Inner>,
-        stop: Arc<Stop>,
-        threads: Vec<JoinHandle<()>>,
-        tasks: Vec<AbortHandle>,
-    ) -> Arc<Node> {
-        let handler: Arc<dyn PeerHandler> = Arc::new(Handler(inner.clone()));
-        inner.transport.attach(Arc::downgrade(&handler));
-        Arc::new(Node { inner, stop, threads: Mutex::new(threads), tasks, _handler: handler })
-    }
-
-    fn recover(config: NodeConfig, driving: Driving) -> Result<Arc<Inner>, StorageError> {
-        let inner = Arc::new(Inner::new(config, driving)?);
+    fn recover(inner: &Arc<Inner>) -> Result<(), StorageError> {
         inner.disk.recover_chunks()?;
         for group in groups(inner.disk.reader())? {
             let cell = inner.load(group)?.expect("a group with a descriptor has a state");
@@ -149,13 +127,13 @@ impl Node {
                 (core.replica.is_removed(), core.replica.descriptor().clone())
             };
             if is_removed {
-                removal::erase(&inner, group, &descriptor.span, descriptor.generation)?;
+                removal::erase(inner, group, &descriptor.span, descriptor.generation)?;
             } else {
                 inner.insert(&cell);
             }
         }
         inner.keep_marks();
-        Ok(inner)
+        Ok(())
     }
 
     /// Creates the replica of a new group on this node. With `campaign` it tries to lead at once. A group that is here
@@ -443,23 +421,9 @@ impl Node {
         self.inner.transport.shutdown();
         self.inner.snapshots.stop();
         self.inner.stop_cells();
-        self.stop.stop();
-        self.inner.timer.stop();
-        self.inner.log_writer.stop();
-        self.inner.log_thread.iter().for_each(LogThread::stop);
-        self.inner.applier.stop();
-        self.tasks.iter().for_each(AbortHandle::abort);
-        let me = std::thread::current().id();
-        for thread in self.threads.lock().drain(..) {
-            if thread.thread().id() != me {
-                let ended = thread.join();
-                assert!(ended.is_ok() || std::thread::panicking(), "a thread of the node ended in a panic");
-            }
-        }
-        // A task has no other thread to wait for: it finds the node stopped when it goes on.
-        while self.inner.driving == Driving::Threads && self.inner.snapshots.is_installing() {
-            std::thread::yield_now();
-        }
+        self.inner.turns.close();
+        self.inner.driver.stop(&|| !self.inner.snapshots.is_installing());
+        self.inner.turns.forget_unwritten();
     }
 }
 
@@ -520,23 +484,4 @@ impl ShardClient for Node {
     fn hidden_files(&self, mark: Timestamp, writes: &Arc<Vec<Write>>) -> Option<mpsc::Receiver<SortedFile>> {
         Some(self.inner.upkeep.load_files(&self.inner, mark, writes.clone()))
     }
-}
-
-fn start_threads(inner: &Arc<Inner>, stop: &Arc<Stop>) -> Vec<JoinHandle<()>> {
-    type Body = Box<dyn FnOnce(Arc<Inner>) + Send>;
-    let stop = stop.clone();
-    let bodies: [(&str, Body); 4] = [
-        ("log", Box::new(|i| i.log_thread.iter().for_each(|thread| thread.run(&i)))),
-        ("log-deputy", Box::new(|i| i.log_thread.iter().for_each(|thread| thread.run_deputy(&i)))),
-        ("applier", Box::new(|i| i.run_applier())),
-        ("housekeeping", Box::new(move |i| i.run_housekeeping(&stop))),
-    ];
-    bodies
-        .into_iter()
-        .map(|(name, body)| {
-            let inner = inner.clone();
-            let thread = std::thread::Builder::new().name(format!("{name}-{}", inner.node));
-            thread.spawn(move || body(inner)).expect("the operating system has a thread")
-        })
-        .collect()
 }

@@ -1,6 +1,9 @@
 //! Bugs that are compiled in under the feature `planted-bugs` only, so that the simulation can prove that it would find
 //! them. Without the feature every question is answered `false` at compile time.
 
+#[cfg(feature = "planted-bugs")]
+use std::sync::{Arc, OnceLock};
+
 use crate::inner::Inner;
 
 /// One wrong behaviour.
@@ -17,20 +20,51 @@ pub enum Planted {
     UnsyncedBase,
     /// A read is answered although its replica's rows were removed or replaced meanwhile (breaks I-8).
     IgnoreRowsEpoch,
+    /// A turn sends the messages of a batch before its sync (breaks I-3).
+    AnswerBeforeSync,
+    /// A turn takes the sync of another's batch for that of its own, which is still queued (breaks I-3).
+    AnotherTurnsSync,
+    /// A message that has no write of its own overtakes the earlier writes of its group (breaks I-3).
+    MessageOvertakesWrite,
+    /// A batch goes to the apply thread while a turn's thread still writes the one before it.
+    ApplyOvertakes,
     /// All replicas of the node have this bug.
     #[cfg(feature = "planted-bugs")]
     Shard(meridian_shard::Planted),
 }
 
-impl Inner {
+/// The bug of a node, shared by its parts.
+#[derive(Clone, Default)]
+pub(crate) struct Bugs {
     #[cfg(feature = "planted-bugs")]
-    pub(crate) fn has(&self, bug: Planted) -> bool {
-        self.planted.get() == Some(&bug)
+    bug: Arc<OnceLock<Planted>>,
+}
+
+#[cfg(feature = "planted-bugs")]
+impl Bugs {
+    pub(crate) fn set(&self, bug: Planted) -> Result<(), Planted> {
+        self.bug.set(bug)
     }
 
-    #[cfg(not(feature = "planted-bugs"))]
+    pub(crate) fn get(&self) -> Option<&Planted> {
+        self.bug.get()
+    }
+
+    pub(crate) fn has(&self, bug: Planted) -> bool {
+        self.get() == Some(&bug)
+    }
+}
+
+#[cfg(not(feature = "planted-bugs"))]
+impl Bugs {
     #[expect(clippy::unused_self, reason = "the question is the same with and without the feature")]
     pub(crate) const fn has(&self, _bug: Planted) -> bool {
         false
+    }
+}
+
+impl Inner {
+    pub(crate) fn has(&self, bug: Planted) -> bool {
+        self.planted.has(bug)
     }
 }

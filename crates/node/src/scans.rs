@@ -23,7 +23,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Node;
 use crate::background::Hurry;
-use crate::bell::Driving;
 use crate::inner::Inner;
 use crate::peers::calls::OnReply;
 use crate::planted::Planted;
@@ -200,7 +199,7 @@ impl Inner {
         }
         line.waiting.push_back(Job { work, tie, due });
         // Fragments get twice the places, since they also wait for safe time.
-        let needs_worker = line.workers < (line.busy + line.waiting.len()).min(self.cores() << kind);
+        let needs_worker = line.workers < (line.busy + line.waiting.len()).min(self.driver.cores() << kind);
         line.workers += usize::from(needs_worker);
         drop(lines);
         self.scans.came[kind].notify_one();
@@ -211,13 +210,6 @@ impl Inner {
                 self.scans.clone().work(kind, Arc::downgrade(self)),
             );
         }
-    }
-
-    fn cores(&self) -> usize {
-        static CORES: std::sync::LazyLock<usize> =
-            std::sync::LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
-        // A simulation must not depend on its machine.
-        if self.driving == Driving::Tasks { 1 } else { *CORES }
     }
 
     fn turn_down(&self, work: Work, why: NoTurn) {

@@ -30,7 +30,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use self::links::{Socket, TcpLinks};
+use self::links::{PeerTurns, Socket, TcpLinks};
 use crate::admin::NodeAddress;
 use crate::latency::LatencyTable;
 use crate::peer::{LIVENESS, Links, PeerHandler, PeerMessage, SendError, Transport};
@@ -110,6 +110,7 @@ pub struct GrpcTransport {
     /// Ends the stream from each peer.
     incoming: Mutex<BTreeMap<NodeId, oneshot::Sender<()>>>,
     links: OnceLock<Arc<TcpLinks>>,
+    peer_turns: Arc<PeerTurns>,
     handler: OnceLock<Weak<dyn PeerHandler>>,
     runtime: tokio::runtime::Handle,
     stopped: AtomicBool,
@@ -128,6 +129,7 @@ impl GrpcTransport {
             ways: RwLock::default(),
             incoming: Mutex::default(),
             links: OnceLock::new(),
+            peer_turns: Arc::default(),
             handler: OnceLock::new(),
             runtime,
             stopped: AtomicBool::new(false),
@@ -172,6 +174,7 @@ impl GrpcTransport {
             incarnation: self.config.incarnation,
             speaks_from: self.config.version.spoken().oldest.get(),
             speaks_to: self.config.version.spoken().newest.get(),
+            turns: self.links.get().map_or(0, |links| links.turns() as u32),
         }
     }
 
@@ -285,6 +288,7 @@ impl GrpcTransport {
         if !spoken.includes(self.config.version.get()) {
             return Err(self.refuse_version(NodeId::new(hello.from), from, to));
         }
+        self.peer_turns.hear(NodeId::new(hello.from), hello.turns as usize);
         Ok(NodeId::new(hello.from))
     }
 }
@@ -340,9 +344,10 @@ impl Transport for GrpcTransport {
         assert!(self.handler.set(handler).is_ok(), "a transport has one handler");
     }
 
-    fn open_links(&self, poller: Arc<Poller>) -> Option<Box<dyn Links>> {
-        let links = Arc::new(TcpLinks::new(&self.this.upgrade()?, poller));
-        assert!(self.links.set(links.clone()).is_ok(), "a transport has one log thread");
+    fn open_links(&self, turns: usize, pollers: &[Arc<Poller>]) -> Option<Box<dyn Links>> {
+        assert_eq!(pollers.len(), turns, "each turn has a poller for its sockets");
+        let links = Arc::new(TcpLinks::new(&self.this.upgrade()?, pollers));
+        assert!(self.links.set(links.clone()).is_ok(), "a transport serves one node");
         Some(Box::new(links))
     }
 

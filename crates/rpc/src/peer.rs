@@ -1,7 +1,7 @@
 //! What nodes say to each other, and the seam over which they say it.
 //!
 //! A transport carries messages between ordered pairs of nodes. It keeps their order within each [`Lane`], and among
-//! those [for the log thread](PeerMessage::is_for_log_thread) except when their link opens. It may lose any of them (the
+//! those [for the turn](PeerMessage::log_group) of one group except when their link opens. It may lose any of them (the
 //! protocols above retransmit), never duplicates one, and bounds what it queues. It implements no protocol itself:
 //! calls, answers and snapshots are matched up by the node.
 
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use meridian_kernel::Poller;
+pub use meridian_kernel::Poller;
 use meridian_paxos::{Command, Envelope, LogEntry, Message};
 use meridian_shard::beats::{Beat, BeatAnswer};
 use meridian_shard::{
@@ -31,6 +31,9 @@ pub const FRAME_BYTES: usize = 1 << 20;
 
 /// A node that was silent for this long is not live. Beats alone arrive ten times a second.
 pub const LIVENESS: Duration = Duration::from_millis(1_500);
+
+/// The most turns of a node, and so the most log links between two.
+pub const TURNS_MAX: usize = 16;
 
 const _: () = assert!(FRAME_BYTES < QUEUE_BYTES_MAX);
 
@@ -251,9 +254,13 @@ impl PeerMessage {
             }
     }
 
-    /// True for the messages that log threads exchange where there are [`Links`].
-    pub fn is_for_log_thread(&self) -> bool {
-        matches!(self, PeerMessage::Paxos(_) | PeerMessage::Closed(_))
+    /// For the messages that turns exchange over log links: the group that chooses the link.
+    pub fn log_group(&self) -> Option<GroupId> {
+        match self {
+            PeerMessage::Paxos(envelope) => Some(envelope.group),
+            PeerMessage::Closed(groups) => groups.first().map(|closed| closed.group),
+            _ => None,
+        }
     }
 
     /// True for what must not be dropped because a queue is full: it is bounded by what the receiver asked for itself,
@@ -348,36 +355,49 @@ impl Lane {
     }
 }
 
+/// The turn, or the log link, of a group among `count` of them. `count` is a power of two, so all groups of a link have
+/// one turn at each end.
+///
+/// The id is hashed, because the parity of the bare id already deals out leaders. Nodes of one cluster must agree on
+/// this function.
+pub fn share_of(group: GroupId, count: usize) -> usize {
+    // Fibonacci hashing spreads consecutive ids evenly over the high bits.
+    group.get().wrapping_mul(0x9E37_79B9_7F4A_7C15).reverse_bits() as usize & (count - 1)
+}
+
 thread_local! {
-    static IS_LOG_THREAD: Cell<bool> = const { Cell::new(false) };
+    static CURRENT_TURN: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
-/// Declares that the calling thread calls [`Links::flush`] before it sleeps, so its messages wake no thread.
-pub fn become_log_thread() {
-    IS_LOG_THREAD.set(true);
+/// Declares that the calling thread calls [`Links::flush`] for this turn before it sleeps, so its answers wake no thread.
+pub fn set_current_turn(turn: Option<usize>) {
+    CURRENT_TURN.set(turn);
 }
 
-/// True after [`become_log_thread`].
-pub fn is_log_thread() -> bool {
-    IS_LOG_THREAD.get()
+/// The turn that the calling thread is taking.
+pub fn current_turn() -> Option<usize> {
+    CURRENT_TURN.get()
 }
 
-/// The connections of a transport that the node's own threads drive. Only one log thread at a time flushes and serves.
+/// The connections of a transport that the node's own threads drive. One thread at a time flushes and serves for a turn.
 pub trait Links: Send + Sync {
     /// The lane for a call of this thread.
     fn lane_to(&self, peer: NodeId, request: &Request) -> Lane;
 
-    /// True if [`Links::flush`] has work. The sender of a message for the log thread has to wake that thread.
-    fn has_unsent(&self) -> bool;
+    /// The number of log links to a peer: the greater number of turns, or one below `Gate::Replication4`.
+    fn log_links(&self, peer: NodeId) -> usize;
 
-    /// Writes the messages for other log threads, and the answers that this one has given.
-    fn flush(&self);
+    /// True if [`Links::flush`] has work. The sender of a message for a log link has to wake its group's turn.
+    fn has_unsent(&self, turn: usize) -> bool;
+
+    /// Writes the messages of a turn's groups, and the answers that the turn has given.
+    fn flush(&self, turn: usize);
 
     /// Writes only the answers.
-    fn flush_answers(&self);
+    fn flush_answers(&self, turn: usize);
 
-    /// Reads and writes the link that the poller has reported as `token`.
-    fn serve(&self, token: u32, handler: &dyn PeerHandler);
+    /// Reads and writes the link that was reported to a turn as `token`.
+    fn serve(&self, turn: usize, token: u32, handler: &dyn PeerHandler);
 
     /// Closes the links that this node has dialled, and has not used since the last call of this method. Links to the
     /// `awaited` nodes stay, because a call may wait for a lock for any time.
@@ -398,8 +418,8 @@ pub trait Transport: Send + Sync {
     /// Where incoming messages go. Messages that arrive before are dropped.
     fn attach(&self, handler: Weak<dyn PeerHandler>);
 
-    /// Begins to use links, if the transport has any. The caller's log thread waits at `poller`.
-    fn open_links(&self, _poller: Arc<Poller>) -> Option<Box<dyn Links>> {
+    /// Begins to use links, if the transport has any. Each turn waits at its poller; simulated turns have none.
+    fn open_links(&self, _turns: usize, _pollers: &[Arc<Poller>]) -> Option<Box<dyn Links>> {
         None
     }
 

@@ -10,10 +10,10 @@ use async_trait::async_trait;
 use meridian_kernel::Poller;
 use meridian_rpc::admin::CatalogNews;
 use meridian_rpc::admin::*;
-use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, SendError, Transport};
+use meridian_rpc::peer::{GroupClosed, Lane, Mark, PeerHandler, PeerMessage, SendError, Transport, share_of};
 use meridian_rpc::*;
-use meridian_shard::{LockStatus, Request};
-use meridian_types::{ClusterId, ClusterVersion, Gate, GroupId, NodeId, Timestamp};
+use meridian_shard::{ClosedTimestamp, LockStatus, Request};
+use meridian_types::{Ballot, ClusterId, ClusterVersion, Gate, GroupId, NodeId, Slot, Timestamp};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -253,6 +253,41 @@ async fn administration_and_time_are_answered() {
     assert_eq!(time.poll().await.map(|r| r.time), Ok(Timestamp::from_nanos(42)));
 }
 
+fn closed(group: GroupId) -> PeerMessage {
+    let closed = ClosedTimestamp { ballot: Ballot::ZERO, closed: Timestamp::ZERO, through: Slot::ZERO };
+    PeerMessage::Closed(vec![GroupClosed { group, closed }])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_has_one_turn_at_each_end_of_its_link_and_below_the_gate_turn_0_reads() {
+    let (a, b) = (start(1, 5).await, start(2, 5).await);
+    let [(near, _), (far, pollers)] = [(&a, 2), (&b, 4)].map(|(node, turns)| {
+        let pollers: Vec<_> = (0..turns).map(|_| Arc::new(Poller::new().unwrap())).collect();
+        (node.transport.open_links(turns, &pollers).unwrap(), pollers)
+    });
+    [&a, &b].iter().for_each(|node| node.transport.set_peers(&[a.address.clone(), b.address.clone()]));
+    for (gate, links) in [(Gate::Replication3, 1), (Gate::Replication4, 4)] {
+        [&a, &b].iter().for_each(|node| node.version.learn(gate.version()).unwrap());
+        for group in (1..=8).map(GroupId::new) {
+            let (sender, reader) = (share_of(group, 2), share_of(group, links));
+            while !near.has_unsent(sender) {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+                send(&a, 2, closed(group)).await;
+            }
+            assert!(!near.has_unsent(1 - sender));
+            near.flush(sender);
+            let (recorder, mut events) = mpsc::unbounded_channel();
+            let (turn, mut ready) = (Recorder(recorder, false.into()), Vec::new());
+            while events.is_empty() {
+                pollers[reader].wait(|| Duration::MAX, &mut ready);
+                ready.drain(..).for_each(|token| far.serve(reader, token, &turn));
+            }
+            assert_eq!(events.try_recv(), Ok(Event::Received(NodeId::new(1), vec![closed(group)])));
+        }
+        assert_eq!([near.log_links(b.address.node), far.log_links(a.address.node)], [links; 2]);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_link_needs_the_cluster_version_a_known_history_and_use() {
     let (a, mut b) = (start(1, 5).await, start(2, 5).await);
@@ -260,13 +295,13 @@ async fn a_log_link_needs_the_cluster_version_a_known_history_and_use() {
     let [(near, _), (far, poller)] = [&a, &b].map(|node| {
         node.transport.set_peers(&peers);
         let poller = Arc::new(Poller::new().unwrap());
-        (node.transport.open_links(poller.clone()).unwrap(), poller)
+        (node.transport.open_links(1, std::slice::from_ref(&poller)).unwrap(), poller)
     });
-    let closed = || PeerMessage::Closed(Vec::new());
+    let closed = || closed(GroupId::new(1));
     let takes_link = async || {
         tokio::time::sleep(Duration::from_millis(5)).await;
         send(&a, 2, closed()).await;
-        near.has_unsent()
+        near.has_unsent(0)
     };
     for _ in 0..20 {
         assert!(!takes_link().await, "an older node would not understand it");
@@ -280,19 +315,19 @@ async fn a_log_link_needs_the_cluster_version_a_known_history_and_use() {
     }
     b.handler.1.store(false, Ordering::SeqCst);
     while !takes_link().await {}
-    near.flush();
+    near.flush(0);
     let (sender, mut events) = mpsc::unbounded_channel();
     let (log_thread, mut ready) = (Recorder(sender, false.into()), Vec::new());
     while events.is_empty() {
         poller.wait(|| Duration::MAX, &mut ready);
-        ready.drain(..).for_each(|token| far.serve(token, &log_thread));
+        ready.drain(..).for_each(|token| far.serve(0, token, &log_thread));
     }
     assert_eq!(events.try_recv(), Ok(Event::Received(NodeId::new(1), vec![closed()])));
 
     for _ in 0..3 {
         near.close_idle(&[].into());
         assert!(takes_link().await);
-        near.flush();
+        near.flush(0);
     }
     (0..2).for_each(|_| near.close_idle(&[].into()));
     assert!(!takes_link().await);
@@ -306,7 +341,7 @@ fn an_idle_call_link_is_closed_unless_an_answer_is_awaited() {
         let [near, _far] = [&a, &b].map(|node| {
             node.version.learn(Gate::Replication3.version()).unwrap();
             node.transport.set_peers(&[a.address.clone(), b.address.clone()]);
-            node.transport.open_links(Arc::new(Poller::new().unwrap())).unwrap()
+            node.transport.open_links(1, &[Arc::new(Poller::new().unwrap())]).unwrap()
         });
         let (peer, request) = (b.address.node, Request::CloseTimestamp { at: Timestamp::ZERO });
         let takes_link = || near.lane_to(peer, &request) != Lane::STREAM;

@@ -165,7 +165,8 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         nodes: Arc::new(PeerNodes::new(peers.clone())),
         known: peers.addresses(),
         seed: rand::random(),
-        disk: None,
+        driver: meridian_node::Threads::new(),
+        is_simulated: false,
         options: NodeOptions {
             memory_bytes: crate::memory::of_process(),
             row_cache_bytes: crate::memory::share(NodeOptions::default().row_cache_bytes, 32)

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use meridian_truetime::{MasterFault, MasterModel};
 use meridian_types::NodeId;
-use rand::Rng;
 use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 
+use crate::hiccups::Hiccups;
 use crate::time::absolute;
 use crate::world::World;
 
@@ -30,6 +31,7 @@ pub(crate) struct Faults {
     pause: u64,
     healing: BTreeMap<(u64, u64), Healing>,
     planned: u64,
+    hiccups: Hiccups,
     /// How often each kind happened.
     pub(crate) counts: BTreeMap<&'static str, u64>,
 }
@@ -37,7 +39,16 @@ pub(crate) struct Faults {
 impl Faults {
     pub(crate) fn new(mut rng: SmallRng) -> Self {
         let pause = rng.random_range(1_500..12_000);
-        Faults { rng, next: 3_000, pause, healing: BTreeMap::new(), planned: 0, counts: BTreeMap::new() }
+        let hiccups = Hiccups::new(SmallRng::seed_from_u64(rng.random()));
+        Faults {
+            rng,
+            hiccups,
+            next: 3_000,
+            pause,
+            healing: BTreeMap::new(),
+            planned: 0,
+            counts: BTreeMap::new(),
+        }
     }
 
     fn heal_after(&mut self, now: u64, ms: u64, healing: Healing) {
@@ -49,6 +60,9 @@ impl Faults {
     pub(crate) fn tick(&mut self, world: &mut World, now: u64) {
         while let Some(entry) = self.healing.first_entry().filter(|e| e.key().0 <= now) {
             heal(world, entry.remove());
+        }
+        if let Some(kind) = self.hiccups.tick(world, now) {
+            *self.counts.entry(kind).or_default() += 1;
         }
         if now >= self.next {
             self.next = now + self.rng.random_range(100..self.pause);

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use meridian_member::{Member, MemberConfig, folder_version};
-use meridian_node::{DiskModel, Horizons, NodeClock, NodeOptions, Oscillator, TimeMaster};
+use meridian_node::{Horizons, NodeClock, NodeOptions, Oscillator, Simulated, TimeMaster};
 use meridian_pgwire_server::PgService;
 use meridian_rpc::admin::{BootstrapRequest, NodeAddress};
 use meridian_shard::ReplicaStatus;
@@ -16,9 +16,11 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::runtime::{Handle, Runtime};
+use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::admin::WorldAdmin;
+use crate::disk::Disks;
 use crate::network::{Arrivals, Network};
 use crate::planted::Planted;
 use crate::time::{Master, Way};
@@ -71,6 +73,10 @@ pub(crate) fn step(runtime: &Runtime) {
 struct Process {
     runtime: Runtime,
     member: Arc<Member>,
+    driver: Arc<Simulated>,
+    /// It ends before the process only by a panic.
+    driving: JoinHandle<()>,
+    turns: usize,
     discipline: DropGuard,
     /// Milliseconds that its clock is behind, while it stands still.
     behind: u64,
@@ -152,6 +158,10 @@ impl Host {
         let clock = NodeClock::new(oscillator, &ways, PATIENCE);
         let discipline = clock.discipline(ways, POLL_INTERVAL);
         let spoken = self.draw_build();
+        let version = Arc::new(self.surroundings.planted.version(spoken));
+        let driver = Simulated::new(self.rng.random(), Arc::new(Disks::new(self.rng.random())));
+        // Peers differ, and so do the starts of one node.
+        let turns = 1 << self.rng.random_range(0..3);
         let member = Member::open(MemberConfig {
             described: Vec::new(),
             me: self.me.clone(),
@@ -159,22 +169,24 @@ impl Host {
             log: self.log.clone(),
             horizons: Arc::new(Horizons::default()),
             clock,
-            transport: self.surroundings.network.transport(node),
+            transport: self.surroundings.network.transport(node, version.clone(), self.log.clone()),
             nodes: Arc::new(WorldAdmin::new(node, &self.surroundings)),
             known: self.surroundings.book.clone(),
             seed: self.rng.random(),
-            disk: Some(disk(self.rng.random())),
+            driver: driver.clone(),
+            is_simulated: true,
             // So few that whoever was away needs a snapshot.
             options: NodeOptions {
                 log_retain: self.log_retain,
                 page_rows_min: 1,
                 window_reads_min: 0,
+                turns,
                 ..NodeOptions::default()
             },
             shards_per_table: 2,
             sql: None,
             jobs: None,
-            version: Arc::new(self.surroundings.planted.version(spoken)),
+            version,
             long_statements: None,
             // Files are no part of the simulated disk.
             temporary: None,
@@ -197,8 +209,10 @@ impl Host {
             // Nobody shuts a node down here: it crashes.
             shutdown.cancelled().await;
         });
+        let driving = runtime.spawn(driver.clone().run());
         drop(entered);
-        self.process = Some(Process { runtime, member, discipline, behind: 0, frozen: false });
+        self.process =
+            Some(Process { runtime, member, driver, driving, turns, discipline, behind: 0, frozen: false });
     }
 
     /// The build that the node is started with: this one or the next. A folder that was raised can't be opened by an older
@@ -265,6 +279,16 @@ impl Host {
         }
     }
 
+    /// Lets one of its turns stand still for so many milliseconds. Returns `false` if no process runs.
+    pub(crate) fn stall_a_turn(&mut self, millis: u64) -> bool {
+        let Some(process) = &self.process else { return false };
+        let _entered = process.runtime.enter();
+        process
+            .driver
+            .stall(self.rng.random_range(0..process.turns), meridian_types::Duration::from_millis(millis));
+        true
+    }
+
     /// One millisecond, with what arrives at its beginning.
     pub(crate) fn step(&mut self, arrivals: Option<Arrivals>) {
         let Some(process) = &mut self.process else { return };
@@ -284,11 +308,24 @@ impl Host {
             for peer in arrivals.lost {
                 handler.disconnected(peer);
             }
+            for (peer, lane, has_called) in arrivals.ended {
+                if has_called { handler.answers_lost(peer, lane) } else { handler.callers_lost(peer, lane) }
+            }
             for (from, messages) in arrivals.messages {
                 handler.receive(from, messages);
             }
+            for (from, messages) in arrivals.calls {
+                handler.receive_admitted(from, messages);
+            }
+            for (turn, token) in arrivals.ready {
+                process.driver.report(turn, token);
+            }
         }
         step(&process.runtime);
+        if process.driving.is_finished() {
+            let ended = process.runtime.block_on(&mut process.driving);
+            std::panic::resume_unwind(ended.expect_err("a node runs until it crashes").into_panic());
+        }
     }
 }
 
@@ -296,22 +333,6 @@ impl Drop for Host {
     fn drop(&mut self) {
         self.crash();
     }
-}
-
-/// A disk that mostly takes no time that counts, and now and then long.
-fn disk(seed: u64) -> DiskModel {
-    let rng = Arc::new(Mutex::new(SmallRng::seed_from_u64(seed)));
-    Arc::new(move || {
-        let ms = {
-            let mut rng = rng.lock();
-            if rng.random_ratio(1, 200) { rng.random_range(10..200) } else { rng.random_range(0..3) }
-        };
-        Box::pin(async move {
-            if ms > 0 {
-                tokio::time::sleep(Duration::from_millis(ms)).await;
-            }
-        })
-    })
 }
 
 /// Where clients of the simulation seem to come from.

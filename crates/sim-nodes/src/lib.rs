@@ -16,12 +16,14 @@
 //! does. A crash drops the runtime: every task ends where it waits.
 //!
 //! *Faults*, from a seed: crashes with loss of unsynced writes, of one node or of all; nodes that stand still and go on
-//! later without knowing; links that carry nothing in one direction or in both; messages that take long; clocks that are
+//! later without knowing; links that carry nothing in one direction or in both; single links that break or stall; turns that stand
+//! still; slow writes; messages that take long; clocks that are
 //! off and drift; a time master that lies, drifts or stops; and operators who split and merge shards, hand over leadership, move
 //! replicas and change the schema meanwhile.
 //!
 //! *What is checked.* The rules of the workload ([`meridian_workload`]), strict serializability of its history
-//! ([`meridian_history`]), indexes against tables (`meridian.check_table`), the cores' assertions, that the cluster comes to
+//! ([`meridian_history`]), indexes against tables (`meridian.check_table`), the cores' assertions, that a node's log
+//! holds all that its messages promise (I-3), that the cluster comes to
 //! rest after all has healed, and that nothing is left then of what was dropped.
 //!
 //! *Moves* ([`moves`]) is a run of its own: replicas move at random while nodes die and restart, and each living node
@@ -45,9 +47,12 @@
 
 mod admin;
 mod copies;
+mod disk;
 mod faults;
+mod hiccups;
 mod host;
 mod leftovers;
+mod links;
 mod moves;
 mod network;
 mod operator;
@@ -68,7 +73,7 @@ pub use copies::{Shopped, copies};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
 pub use results::results;
-pub use run::{Options, Report, Violation, run};
+pub use run::{Options, Report, Violation, run, run_with_bugs};
 pub use scrubs::{scrubs, scrubs_beside_changes};
 pub use set_back::set_back;
 pub use sites::{Scenario, SitesReport, sites};

@@ -7,18 +7,25 @@
 //! A stalled link keeps what is sent, as a connection does whose packets are lost. Once it has been silent for too long it
 //! breaks, which loses everything on it, and both ends are told.
 //!
+//! These are the streams. Most replication and calls take [other links](crate::links).
+//!
 //! Replication, calls and all other messages overtake each other, as they do on their separate connections.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 
 use meridian_member::SYSTEM_GROUP;
+use meridian_node::check_promises;
 use meridian_rpc::admin::NodeAddress;
-use meridian_rpc::peer::{LIVENESS, PeerHandler, PeerMessage, SendError, Transport};
-use meridian_types::NodeId;
+use meridian_rpc::peer::{LIVENESS, Lane, Links, PeerHandler, PeerMessage, Poller, SendError, Transport};
+use meridian_storage::MemoryEngine;
+use meridian_types::{ClusterVersion, NodeId};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+
+use crate::links::{AllLinks, NodeLinks};
 
 /// Messages on one link; more are refused, as by a full queue.
 const LINK_MAX: usize = 100_000;
@@ -32,19 +39,29 @@ struct Link {
     broken: bool,
 }
 
-struct State {
-    now: u64,
-    rng: SmallRng,
-    ports: BTreeMap<NodeId, Option<Weak<dyn PeerHandler>>>,
+/// A node that runs.
+pub(crate) struct Port {
+    handler: Option<Weak<dyn PeerHandler>>,
+    pub(crate) turns: usize,
+    pub(crate) version: Arc<ClusterVersion>,
+}
+
+pub(crate) struct State {
+    pub(crate) now: u64,
+    pub(crate) rng: SmallRng,
+    pub(crate) ports: BTreeMap<NodeId, Port>,
+    pub(crate) all_links: AllLinks,
     links: BTreeMap<(NodeId, NodeId), Link>,
     cut: BTreeSet<(NodeId, NodeId)>,
     /// Nodes that stand still take nothing.
-    frozen: BTreeSet<NodeId>,
+    pub(crate) frozen: BTreeSet<NodeId>,
     /// Who is to be told that a connection ended, and whose.
     lost: BTreeSet<(NodeId, NodeId)>,
     /// See [`Network::starve`].
     starved: Option<NodeId>,
-    delivered: u64,
+    pub(crate) delivered: u64,
+    /// The first message that promised more than its sender's log held.
+    broken_promise: Option<String>,
 }
 
 /// What a node is given at one moment.
@@ -52,11 +69,17 @@ struct State {
 pub(crate) struct Arrivals {
     pub(crate) lost: Vec<NodeId>,
     pub(crate) messages: Vec<(NodeId, Vec<PeerMessage>)>,
+    /// The frames of call links.
+    pub(crate) calls: Vec<(NodeId, Vec<PeerMessage>)>,
+    /// The turns with frames on a log link, and its token.
+    pub(crate) ready: Vec<(usize, u32)>,
+    /// The call links that have ended: the peer, the lane, and whether this node was the caller.
+    pub(crate) ended: Vec<(NodeId, Lane, bool)>,
 }
 
 /// Connects the nodes of a [`crate::world::World`].
 pub(crate) struct Network {
-    state: Mutex<State>,
+    pub(crate) state: Mutex<State>,
 }
 
 impl Network {
@@ -72,20 +95,27 @@ impl Network {
                 lost: BTreeSet::new(),
                 starved: None,
                 delivered: 0,
+                all_links: AllLinks::default(),
+                broken_promise: None,
             }),
         })
     }
 
-    /// The end of a node that starts.
-    pub(crate) fn transport(self: &Arc<Self>, node: NodeId) -> Arc<dyn Transport> {
+    /// The end of a node that starts. Its messages are compared with its `log`.
+    pub(crate) fn transport(
+        self: &Arc<Self>,
+        node: NodeId,
+        version: Arc<ClusterVersion>,
+        log: Arc<MemoryEngine>,
+    ) -> Arc<dyn Transport> {
         let mut state = self.state.lock();
         let others: Vec<NodeId> = state.ports.keys().copied().filter(|n| *n != node).collect();
-        state.ports.insert(node, None);
+        state.ports.insert(node, Port { handler: None, turns: 1, version });
         for other in others {
             state.links.insert((node, other), Link::default());
             state.links.insert((other, node), Link::default());
         }
-        Arc::new(End { network: self.clone(), node })
+        Arc::new(End { network: self.clone(), node, log })
     }
 
     /// A node is gone, with everything under way to and from it. The others are told.
@@ -95,6 +125,7 @@ impl Network {
             return;
         }
         state.frozen.remove(&node);
+        state.all_links.remove_node(node);
         state.links.retain(|(from, to), _| *from != node && *to != node);
         let others: Vec<NodeId> = state.ports.keys().copied().collect();
         state.lost.extend(others.into_iter().map(|other| (other, node)));
@@ -146,7 +177,11 @@ impl Network {
     pub(crate) fn tick(&self, now: u64) -> BTreeMap<NodeId, Arrivals> {
         let liveness = LIVENESS.as_millis();
         let mut state = self.state.lock();
-        let State { ports, links, cut, frozen, lost, delivered, .. } = &mut *state;
+        // Not at the message itself, because a panic in a replica's step ends the process.
+        if let Some(broken) = state.broken_promise.take() {
+            panic!("I-3: {broken}");
+        }
+        let State { ports, links, all_links, cut, frozen, lost, delivered, .. } = &mut *state;
         let mut arrivals: BTreeMap<NodeId, Arrivals> = BTreeMap::new();
         for (&(from, to), link) in links.iter_mut() {
             let is_stalled = cut.contains(&(from, to)) || frozen.contains(&from) || frozen.contains(&to);
@@ -180,20 +215,31 @@ impl Network {
         // Who stands still hears of it when it goes on.
         for (node, peer) in lost.extract_if(.., |(node, _)| !frozen.contains(node)) {
             arrivals.entry(node).or_default().lost.push(peer);
+            all_links.close_between(node, peer);
         }
+        state.tick_links(now, &mut arrivals);
         state.now = now;
         arrivals
     }
 
     /// Who takes what arrives at a node.
     pub(crate) fn handler(&self, node: NodeId) -> Option<Arc<dyn PeerHandler>> {
-        self.state.lock().ports.get(&node)?.as_ref()?.upgrade()
+        self.state.lock().handler(node)
     }
 }
 
 impl State {
+    pub(crate) fn handler(&self, node: NodeId) -> Option<Arc<dyn PeerHandler>> {
+        self.ports.get(&node)?.handler.as_ref()?.upgrade()
+    }
+
+    /// True while packets get from one node to the other.
+    pub(crate) fn passes(&self, from: NodeId, to: NodeId) -> bool {
+        !self.cut.contains(&(from, to)) && !self.frozen.contains(&from) && !self.frozen.contains(&to)
+    }
+
     /// Mostly a millisecond or two, now and then much longer.
-    fn delay(&mut self) -> u64 {
+    pub(crate) fn delay(&mut self) -> u64 {
         if self.rng.random_ratio(1, 500) { self.rng.random_range(5..80) } else { self.rng.random_range(1..3) }
     }
 }
@@ -203,7 +249,7 @@ fn connection_of(message: &PeerMessage) -> u8 {
     match message {
         PeerMessage::Call { .. } | PeerMessage::Cancel { .. } => 1,
         PeerMessage::Answer { .. } => 2,
-        _ if message.is_for_log_thread() => 3,
+        _ if message.log_group().is_some() => 3,
         _ => 0,
     }
 }
@@ -212,16 +258,26 @@ fn connection_of(message: &PeerMessage) -> u8 {
 struct End {
     network: Arc<Network>,
     node: NodeId,
+    log: Arc<MemoryEngine>,
 }
 
 impl Transport for End {
     fn send(&self, to: NodeId, message: PeerMessage) -> Result<(), SendError> {
         let mut state = self.network.state.lock();
+        if let PeerMessage::Paxos(sent) = &message
+            && let Err(broken) = check_promises(&*self.log, sent)
+        {
+            state.broken_promise.get_or_insert(broken);
+        }
         if state.starved == Some(to)
             && matches!(&message, PeerMessage::Paxos(sent) if sent.group != SYSTEM_GROUP)
         {
             return Ok(());
         }
+        let message = match state.send_on_link(self.node, to, message) {
+            ControlFlow::Break(sent) => return sent,
+            ControlFlow::Continue(message) => message,
+        };
         let delay = state.delay();
         let now = state.now;
         let link = state.links.get_mut(&(self.node, to)).filter(|link| !link.broken);
@@ -246,7 +302,12 @@ impl Transport for End {
     }
 
     fn attach(&self, handler: Weak<dyn PeerHandler>) {
-        self.network.state.lock().ports.insert(self.node, Some(handler));
+        self.network.state.lock().ports.get_mut(&self.node).expect("the node runs").handler = Some(handler);
+    }
+
+    fn open_links(&self, turns: usize, _: &[Arc<Poller>]) -> Option<Box<dyn Links>> {
+        self.network.state.lock().ports.get_mut(&self.node)?.turns = turns;
+        Some(Box::new(NodeLinks { network: self.network.clone(), node: self.node }))
     }
 
     fn shutdown(&self) {

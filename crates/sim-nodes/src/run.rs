@@ -147,9 +147,17 @@ impl Write for Buffer {
 /// # Panics
 /// As the code that is run does, where an invariant is broken.
 pub fn run(seed: u64, options: &Options) -> Result<Report, Violation> {
+    run_with_bugs(seed, options, Planted::default())
+}
+
+/// As [`run`], on nodes that misbehave.
+///
+/// # Errors
+/// A promise was broken.
+pub fn run_with_bugs(seed: u64, options: &Options, planted: Planted) -> Result<Report, Violation> {
     let options = options.clone();
     on_a_thread(seed, move || {
-        let mut run = Run::new(seed, &options);
+        let mut run = Run::new(seed, &options, planted);
         run.go(&options).map_err(|what| format!("{what}\n{}", run.world.describe()))
     })
 }
@@ -173,10 +181,10 @@ struct Run {
 }
 
 impl Run {
-    fn new(seed: u64, options: &Options) -> Run {
+    fn new(seed: u64, options: &Options, planted: Planted) -> Run {
         let mut rng = stream(seed, 1);
         let chosen = [3, 3, 4, 5][rng.random_range(0..4)];
-        let world = World::new(options.nodes.unwrap_or(chosen), &mut rng, Planted::default());
+        let world = World::new(options.nodes.unwrap_or(chosen), &mut rng, planted);
         let place = |node: NodeId| Arc::new(NodePlace { node, faces: world.faces.clone() }) as Arc<dyn Place>;
         let places = world.node_ids().into_iter().map(place).collect();
         Run { seed, world, places }

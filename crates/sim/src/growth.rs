@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use meridian_node::{Node, NodeClock, NodeConfig, NodeOptions};
+use meridian_node::{InstantDisk, Node, NodeClock, NodeConfig, NodeOptions, Simulated};
 use meridian_paxos::MemberKind;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{PeerHandler, PeerMessage, SendError, Transport};
@@ -78,7 +78,7 @@ impl Transport for Port {
 struct Host {
     node: Arc<Node>,
     port: Arc<Port>,
-    turn: Box<dyn FnMut()>,
+    driver: Arc<Simulated>,
 }
 
 struct Cluster {
@@ -194,9 +194,10 @@ impl Cluster {
                 options: NodeOptions { row_cache_bytes: 1 << 20, ..NodeOptions::default() },
                 horizons: Arc::default(),
             };
-            let (node, turn) = Node::open_by_hand(config).expect("memory does not fail");
+            let driver = Simulated::new(config.seed, Arc::new(InstantDisk));
+            let node = Node::open(config, driver.clone()).expect("memory does not fail");
             node.set_peers(&book);
-            Host { node, port, turn }
+            Host { node, port, driver }
         };
         let hosts: Vec<Host> = book.iter().map(host).collect();
         for shard in 0..nodes * SHARDS {
@@ -225,7 +226,9 @@ impl Cluster {
             );
             state.is_pending()
         });
-        self.hosts.iter_mut().for_each(|host| (host.turn)());
+        for host in &self.hosts {
+            host.driver.advance();
+        }
     }
 
     /// Lets time pass without clients, and returns the messages of it.

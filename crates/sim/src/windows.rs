@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use meridian_node::{LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions};
+use meridian_node::{InstantDisk, LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, Simulated};
 use meridian_paxos::MemberKind;
 use meridian_rpc::{LatencyTable, ShardClient};
 use meridian_shard::{
@@ -48,7 +48,8 @@ pub fn run(seed: u64, prepare: impl FnOnce(&Node)) -> Result<u64, String> {
         options: NodeOptions { window_reads_min: 0, ..NodeOptions::default() },
         horizons: Arc::default(),
     };
-    let (node, mut turn) = Node::open_by_hand(config).expect("memory does not fail");
+    let driver = Simulated::new(seed, Arc::new(InstantDisk));
+    let node = Node::open(config, driver.clone()).expect("memory does not fail");
     prepare(&node);
     let shard = ShardDescriptor {
         group: GROUP,
@@ -81,7 +82,9 @@ pub fn run(seed: u64, prepare: impl FnOnce(&Node)) -> Result<u64, String> {
                 let call = read(if kind == 3 { ReadMode::At(now) } else { ReadMode::Strong });
                 open.push((call, key, Asked::Read { at: now, is_snapshot: kind == 3 }));
             }
-            _ => turn(),
+            _ => {
+                driver.advance();
+            }
         }
         open.retain_mut(|(call, key, asked)| {
             let Poll::Ready(answer) = Pin::new(call).poll(&mut Context::from_waker(Waker::noop())) else {

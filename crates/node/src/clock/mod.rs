@@ -11,7 +11,7 @@ pub(crate) mod oscillator;
 pub(crate) mod system_clock;
 
 use std::sync::Arc;
-use std::time::{Duration as StdDuration, Instant, SystemTime};
+use std::time::{Duration as StdDuration, SystemTime};
 
 use async_trait::async_trait;
 use meridian_paxos::Now;
@@ -195,11 +195,6 @@ impl NodeClock {
     /// The oscillator alone.
     pub fn mono(&self) -> Timestamp {
         Timestamp::from_nanos(self.oscillator.now().as_nanos())
-    }
-
-    /// When the oscillator will show `mono`, about.
-    pub(crate) fn instant_of(&self, mono: Timestamp) -> Instant {
-        self.oscillator.instant_of(Mono::from_nanos(mono.as_nanos()))
     }
 
     /// Polls `masters`, those that the clock was made with, until dropped. One task per master, which ends when the

@@ -3,7 +3,6 @@
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration as StdDuration, Instant};
 
 use meridian_kernel::{Counter, DisruptionMarker};
 use parking_lot::Mutex;
@@ -17,9 +16,6 @@ const ORIGIN_NS: u64 = 3_600_000_000_000;
 
 /// Readings that must tell of a break before it is believed: a thread may be interrupted in the middle of one.
 const CONFIRMATIONS: usize = 20;
-
-/// A wait is never for longer than this at a time; the timer looks at the oscillator again.
-const WAIT_MAX: u64 = 3_600_000_000_000;
 
 /// What counts.
 #[derive(Debug)]
@@ -220,14 +216,5 @@ impl Oscillator {
         let Source::Machine(machine) = &self.source else { return None };
         let skip = machine.continuity.lock().1.take()?;
         Some(Skip { from: Mono::from_nanos(skip.from.as_nanos() - self.start_ns + self.origin_ns) })
-    }
-
-    /// When it will show `mono`, to within its drift.
-    pub(crate) fn instant_of(&self, mono: Mono) -> Instant {
-        let now = match &self.source {
-            Source::Machine(_) | Source::Hand(_) => Instant::now(),
-            Source::Runtime(_) => RuntimeInstant::now().into_std(),
-        };
-        now + StdDuration::from_nanos(mono.since(self.now()).as_nanos().min(WAIT_MAX))
     }
 }

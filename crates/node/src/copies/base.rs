@@ -15,6 +15,7 @@ use meridian_types::{GroupId, NodeId, Slot, Span, Timestamp};
 
 use super::CopyStore;
 use crate::disk::readers::Admitted;
+use crate::driver::DiskOp;
 use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core, Phase, Waiter};
 
@@ -181,9 +182,8 @@ impl CopyStore {
         }
         let store = self.clone();
         let sync = move || store.copies.disk.sync_data().inspect_err(|error| store.note_failure(error));
-        if !self.host.has_threads() {
-            return sync();
-        }
-        tokio::task::spawn_blocking(sync).await.unwrap_or_else(|_| Err(stopped()))
+        let (sender, synced) = tokio::sync::oneshot::channel();
+        self.host.disk_job(DiskOp::DataJob, Box::new(move || drop(sender.send(sync()))));
+        synced.await.unwrap_or_else(|_| Err(stopped()))
     }
 }

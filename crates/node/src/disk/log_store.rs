@@ -12,7 +12,7 @@
 
 use bytes::{BufMut, Bytes};
 use meridian_keys::local;
-use meridian_paxos::{Command, HardState, LogEntry, MemberKind, Membership, Persist};
+use meridian_paxos::{Command, Envelope, HardState, LogEntry, MemberKind, Membership, Message, Persist};
 use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
 use meridian_types::{Ballot, GroupId, NodeId, Slot, Span, Timestamp};
 
@@ -214,6 +214,40 @@ pub(crate) fn removed_at(engine: &dyn Engine, group: GroupId) -> Result<u64, Sto
 /// The slot after which the log of a group begins.
 pub(crate) fn truncated(engine: &dyn Engine, group: GroupId) -> Result<Slot, StorageError> {
     Ok(read(engine, &local::log_truncated(group), Body::slot)?.unwrap_or_default())
+}
+
+/// Checks I-3 for a message that a node sends at this moment: its `log` holds all that the message promises. For
+/// simulations, whose log engine shows no write before it is durable.
+///
+/// # Errors
+/// The log lacks a promise or an entry, or cannot be read.
+pub fn check_promises(log: &dyn Engine, sent: &Envelope) -> Result<(), String> {
+    let (ballot, last) = match &sent.message {
+        // The answer to a canvass, whose lease has no length, promises nothing.
+        Message::Promise { ballot, lease, .. } if lease.is_none_or(|lease| lease.length.as_nanos() > 0) => {
+            (*ballot, None)
+        }
+        Message::Accepted { ballot, slots, chosen, .. } => {
+            (*ballot, slots.map(|(_, last)| last).filter(|last| last > chosen))
+        }
+        _ => return Ok(()),
+    };
+    let (node, group) = (sent.from, sent.group);
+    let is_stored = || -> Result<bool, StorageError> {
+        if read(log, &local::hard_state(group), Body::hard)?.unwrap_or_default().promised < ballot {
+            return Ok(false);
+        }
+        let Some(slot) = last else { return Ok(true) };
+        let entry = read(log, &local::log_entry(group, slot), |body| body.entry(slot))?;
+        Ok(entry.is_some_and(|entry| entry.ballot >= ballot) || slot <= truncated(log, group)?)
+    };
+    match is_stored() {
+        Ok(true) => Ok(()),
+        Ok(false) => {
+            Err(format!("node {node} sends {:?} for group {group} before it is durable", sent.message))
+        }
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 /// Reads every record of every group.

@@ -8,7 +8,7 @@ pub(crate) mod round_trips;
 use std::sync::Arc;
 
 use meridian_paxos::Message;
-use meridian_rpc::peer::{Lane, Links, Mark, PeerHandler, PeerMessage, SendError, SnapshotPart};
+use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, SendError, SnapshotPart};
 use meridian_rpc::{Call, CallError};
 use meridian_shard::{ClosedTimestamp, Input, Request, Response, ShardError};
 use meridian_types::{Ballot, GroupId, NodeId, Timestamp};
@@ -18,7 +18,7 @@ use crate::inner::Inner;
 use crate::peers::calls::OnReply;
 use crate::replicas::cell::{Cell, Waiter};
 use crate::replicas::driver::RequestState;
-use crate::turn::backlog::lighten;
+use crate::turn::lighten;
 
 impl Inner {
     /// A call to a replica on this node: a step on the caller's thread.
@@ -60,14 +60,9 @@ impl Inner {
         Call::Ready(Some(Err(error)))
     }
 
-    /// The log thread's direct connections to other nodes, if it has any.
-    pub(crate) fn links(&self) -> Option<&dyn Links> {
-        self.log_thread.as_ref()?.links.as_deref()
-    }
-
     /// Chooses the lane of a call, and returns its id.
     pub(crate) fn begin_call(&self, node: NodeId, request: &Request, then: OnReply) -> u64 {
-        let links = self.links();
+        let links = self.links.as_ref();
         let id = self.calls.begin(
             node,
             links.map_or(Lane::STREAM, |links| links.lane_to(node, request)),
@@ -151,7 +146,7 @@ impl Inner {
                     &envelope.message,
                     Message::Accept { entries, .. } | Message::Learn { entries, .. } if !entries.is_empty()
                 );
-                if is_heavy && (self.backlog.is_full() || !self.disk.rooms().takes_entries()) {
+                if is_heavy && (self.turns.is_backlog_full() || !self.disk.rooms().takes_entries()) {
                     self.counters.accepts_lightened.add(1);
                     if !lighten(&mut envelope) {
                         return;
@@ -166,7 +161,10 @@ impl Inner {
                     None => {
                         let group = envelope.group;
                         let is_expected = self.early.lock().note(envelope, self.clock.mono());
-                        if !is_expected {
+                        if self.cells.get(group).is_some() {
+                            // The split has listed the replica meanwhile, and may have missed the note.
+                            self.receive_early(group);
+                        } else if !is_expected {
                             self.snapshots.report_unknown(self, from, group);
                         }
                     }

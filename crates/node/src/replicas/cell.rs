@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use meridian_rpc::CallError;
 use meridian_shard::{Outputs, Replica, RequestId, Response, ShardError, ShardWork};
@@ -21,8 +21,7 @@ use crate::disk::readers::Admitted;
 use crate::heat::Heat;
 use crate::replicas::core_lock::{CoreLock, Traffic};
 use crate::replicas::resting::{NEVER_IDLE, Rest};
-use crate::turn::applies::ApplyJob;
-use crate::turn::stalled::Stall;
+use crate::turn::ApplyJob;
 use crate::upkeep::size::Size;
 use crate::upkeep::vacuum::Vacuumed;
 
@@ -85,8 +84,6 @@ pub(crate) struct Core {
     pub(crate) beats_seen: u64,
     /// The last estimate of the shard's size on disk.
     pub(crate) size: Option<Size>,
-    /// Detects a leader whose proposals are not being chosen.
-    pub(crate) stall: Stall,
     pub(crate) vacuumed: Option<Vacuumed>,
 }
 
@@ -107,6 +104,8 @@ pub(crate) struct Cell {
     pub(crate) core: CoreLock,
     /// The monotonic time of the next tick; `u64::MAX` if none is scheduled.
     pub(crate) scheduled: AtomicU64,
+    /// Steps whose log writes are not durable yet. A direct write to the group's log waits until there is none.
+    pub(crate) writes_queued: AtomicUsize,
     /// Whether the group rests; a copy that can be read without the lock.
     pub(crate) rests: AtomicBool,
     /// A copy of the replica's garbage-collection horizon, in nanoseconds, for reads that are done without the lock.
@@ -141,10 +140,10 @@ impl Cell {
                 met: 0,
                 beats_seen: 0,
                 size: None,
-                stall: Stall::default(),
                 vacuumed: None,
             }),
             scheduled: AtomicU64::new(u64::MAX),
+            writes_queued: AtomicUsize::new(0),
             rests: AtomicBool::new(false),
             rows_epoch: AtomicU64::new(0),
         }
@@ -159,6 +158,11 @@ impl Cell {
     /// Must be called under the replica's lock, before such a change takes effect.
     pub(crate) fn end_rows_epoch(&self) {
         self.rows_epoch.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// True while a log write of this replica is queued or under way.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.writes_queued.load(Ordering::Acquire) > 0
     }
 }
 

@@ -7,29 +7,29 @@
 //! Under the lock nothing waits. A step reads only from memory. Reads and answers come after the unlock, on the thread
 //! that made the step; a read or a step that misses goes on with [`Readers`](crate::disk::readers::Readers).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use meridian_paxos::Envelope;
-use meridian_rpc::peer::PeerMessage;
+use meridian_rpc::peer::{GroupClosed, PeerMessage, current_turn, share_of};
 use meridian_shard::{
     Fetch, Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError, UnfitReason,
 };
 use meridian_storage::StorageError;
-use meridian_types::{NodeId, Timestamp};
+use meridian_types::{GroupId, NodeId, Timestamp};
 use smallvec::SmallVec;
 
 use crate::background::Hurry;
 use crate::demand::Demand;
 use crate::disk::readers::Admitted;
 use crate::disk::room::adds_rows;
+use crate::driver::Worker;
 use crate::heat::Heat;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
 use crate::replicas::core_lock::CoreGuard;
 use crate::replicas::resting::Rest;
-use crate::turn::backlog::persist_bytes;
-use crate::turn::log_writer::LogJob;
 
 /// Requests that may wait at one replica; further ones are refused as overload.
 const WAITERS_MAX: usize = 65_536;
@@ -47,7 +47,7 @@ pub(crate) struct Effects {
     /// The replica has gathered batches that no thread is writing yet.
     pub(crate) applies: bool,
     pub(crate) campaign: SmallVec<[Arc<Cell>; 0]>,
-    /// Messages may wait for the log thread.
+    /// Messages may wait for the group's turn.
     sends: bool,
     /// Set if this node was removed from the group: the generation of that change.
     removed: Option<u64>,
@@ -135,11 +135,11 @@ impl Inner {
         if self.disk.rooms().is_saving(cell.group) && adds_rows(&request) {
             return RequestState::Ready(Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
-        if self.backlog.is_full() && adds_data(&request) {
+        if self.turns.is_backlog_full() && adds_data(&request) {
             self.counters.requests_pushed_back.add(1);
             return RequestState::Ready(Err(ShardError::Overloaded));
         }
-        let id = RequestId(self.next_request());
+        let id = self.turns.next_request(cell.group);
         let mut effects = Effects::default();
         let mut core = cell.core.lock();
         match core.phase {
@@ -237,16 +237,12 @@ impl Inner {
             // Life of a write, step 6: Accepts leave before the log write, so the fsync overlaps the network.
             effects.sends |= !core.outputs.send.is_empty();
             self.send_all(core.outputs.send.drain(..));
-            let out = &mut core.outputs;
-            if !out.persist.is_empty() || !out.send_after_persist.is_empty() {
-                let persist = std::mem::take(&mut out.persist);
-                let bytes = persist_bytes(&persist);
-                self.backlog.add(bytes);
-                let (cell, token) = (cell.clone(), out.token);
-                let after = std::mem::take(&mut out.send_after_persist);
-                self.log_writer.jobs.push(LogJob { cell, token, persist, after, bytes });
+            self.turns.persist(cell, &mut core.outputs);
+            if !core.outputs.create.is_empty() {
+                let children = core.outputs.create.iter().map(|child| &child.descriptor);
+                self.cells.expect_children(children.map(|child| (child.group, child.span.clone())));
             }
-            effects.applies |= self.queue_applies(cell, core);
+            effects.applies |= self.turns.queue_applies(cell, core);
             self.collect(cell, core, (own, epoch), effects);
             next = self.stop_neighbour(core, &mut effects.replies);
         }
@@ -258,7 +254,7 @@ impl Inner {
             self.wake(cell, core, self.clock.now());
         }
         if let Some(at) = core.replica.next_wake() {
-            self.timer.schedule(cell, at);
+            self.turns.schedule(cell, at);
         }
     }
 
@@ -314,7 +310,7 @@ impl Inner {
         let leads = core.is_leading;
         drop(core);
         if effects.sends {
-            self.send_soon();
+            self.send_soon(cell.group);
         }
         for fetch in effects.fetches {
             self.readers.fetch(self, cell, fetch);
@@ -330,7 +326,7 @@ impl Inner {
             self.deliver(waiter, answer);
         }
         if effects.applies {
-            self.apply_soon(cell, leads);
+            self.turns.apply_soon(cell, leads);
         }
         for work in effects.recovery {
             self.recover(cell.group, work);
@@ -362,7 +358,7 @@ impl Inner {
         }
         self.readers.queue(self, cell, read, waiter());
         // The replica has no waiter under a fresh id, and so nothing to cancel.
-        RequestState::Waiting(RequestId(self.next_request()))
+        RequestState::Waiting(self.turns.next_request(cell.group))
     }
 
     /// Sends a reply. It is dropped if the waiter is gone.
@@ -383,17 +379,29 @@ impl Inner {
 
     /// Like [`Inner::send`]; returns `false` if the message was dropped.
     pub(crate) fn try_send(&self, to: NodeId, message: PeerMessage) -> bool {
-        let is_for_log_thread = message.is_for_log_thread();
+        let group = message.log_group();
         let sent = self.queue(to, message);
-        if is_for_log_thread {
-            self.send_soon();
+        if let Some(group) = group {
+            self.send_soon(group);
         }
         sent
     }
 
-    fn send_soon(&self) {
-        if let Some(log_thread) = &self.log_thread {
-            log_thread.send_soon();
+    /// Sends closed timestamps, each over the link of its group.
+    pub(crate) fn send_closed(&self, to: NodeId, groups: Vec<GroupClosed>) {
+        let links = self.links.as_ref().map_or(1, |links| links.log_links(to));
+        let mut by_link: BTreeMap<usize, Vec<GroupClosed>> = BTreeMap::new();
+        for closed in groups {
+            by_link.entry(share_of(closed.group, links)).or_default().push(closed);
+        }
+        by_link.into_values().for_each(|groups| self.send(to, PeerMessage::Closed(groups)));
+    }
+
+    /// Wakes a group's turn if messages wait for it.
+    fn send_soon(&self, group: GroupId) {
+        let turn = self.turns.of(group);
+        if current_turn() != Some(turn) && self.links.as_ref().is_some_and(|links| links.has_unsent(turn)) {
+            self.driver.wake(Worker::Turn(turn));
         }
     }
 
@@ -405,7 +413,7 @@ impl Inner {
         sent
     }
 
-    /// Queues messages without waking the log thread, which would miss the log write that follows them.
+    /// Queues messages without waking their turn, which would miss the log write that follows them.
     pub(crate) fn send_all(&self, envelopes: impl Iterator<Item = Envelope>) {
         for envelope in envelopes {
             self.queue(envelope.to, PeerMessage::Paxos(envelope));

@@ -28,7 +28,7 @@ impl Inner {
     pub(crate) fn stop_neighbour(&self, left: &mut Core, replies: &mut impl Extend<Reply>) -> Option<Input> {
         let cell = self.cells.get(left.replica.awaited_neighbour()?)?;
         let mut right = cell.core.lock();
-        let is_ready = right.phase == Phase::Serving && right.applies_queued == 0;
+        let is_ready = right.phase == Phase::Serving && right.applies_queued == 0 && !cell.is_writing();
         if !is_ready || !right.replica.is_sealed_for(&left.replica) {
             return None;
         }

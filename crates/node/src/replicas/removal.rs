@@ -87,7 +87,9 @@ impl Inner {
         // Ends with the erasure, or finds the node stopped; the next start then erases.
         self.in_background("remove-replica".to_owned(), Hurry::None, async move {
             <dyn crate::host::Host>::until(&inner, || cell.core.lock().applies_queued == 0).await;
-            if inner.is_stopped() {
+            // A queued write would bring entries back after the log is forgotten.
+            <dyn crate::host::Host>::until(&inner, || !cell.is_writing() || inner.disk.has_failed()).await;
+            if inner.is_stopped() || cell.is_writing() {
                 return;
             }
             match erase(&inner, cell.group, &span, generation) {

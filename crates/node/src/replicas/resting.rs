@@ -151,7 +151,6 @@ impl Inner {
         }
         core.rest = Rest::Awake;
         core.idle_since = now.mono;
-        core.stall = Default::default();
         core.replica.rouse();
         cell.rests.store(false, Ordering::Release);
         if core.is_leading {

@@ -11,23 +11,26 @@ use meridian_types::{Ballot, Duration, Slot, Span, TxnId};
 
 use super::cluster::*;
 use super::troubled::Troubled;
-use crate::turn::backlog::lighten;
-use crate::{LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, machine_time};
+use crate::turn::lighten;
+use crate::{LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, Threads, machine_time};
 
 #[test]
 fn a_leader_whose_disk_stalls_pushes_back_and_goes_on_when_it_does_not() {
     let log = Arc::new(Troubled::new(Arc::default()));
     let network = LocalNetwork::new(LatencyTable::none());
-    let node = Node::open(NodeConfig {
-        node: node_id(0),
-        data: Arc::new(MemoryEngine::new()),
-        log: log.clone(),
-        clock: NodeClock::free_running(Duration::from_micros(200)),
-        transport: network.transport(node_id(0), "here"),
-        seed: 1,
-        options: NodeOptions { backlog_bytes: 0, ..NodeOptions::default() },
-        horizons: Default::default(),
-    })
+    let node = Node::open(
+        NodeConfig {
+            node: node_id(0),
+            data: Arc::new(MemoryEngine::new()),
+            log: log.clone(),
+            clock: NodeClock::free_running(Duration::from_micros(200)),
+            transport: network.transport(node_id(0), "here"),
+            seed: 1,
+            options: NodeOptions { backlog_bytes: 0, ..NodeOptions::default() },
+            horizons: Default::default(),
+        },
+        Threads::new(),
+    )
     .unwrap();
     let replicas = vec![(node_id(0), MemberKind::Voter)];
     let descriptor = ShardDescriptor { group: GROUP, span: Span::ALL, generation: 1, replicas };
@@ -52,7 +55,7 @@ fn a_leader_whose_disk_stalls_pushes_back_and_goes_on_when_it_does_not() {
     });
     assert_eq!(block_on(commit(4)), Err(CallError::Shard(ShardError::Overloaded)));
     assert!(node.counters().requests_pushed_back.get() > 0);
-    // The log thread is stuck, so only its deputy can tick the replica.
+    // The turn's thread is stuck, so only its deputy can tick the replica.
     let lease_end = || node.replica_status(GROUP)?.lease_end;
     let before = lease_end();
     eventually("the lease is renewed", || {

@@ -15,7 +15,7 @@ use meridian_storage::{CrashPoint, Engine, MemoryEngine};
 use meridian_types::{Duration, GroupId, Key, NodeId, Span, Timestamp, TxnId};
 
 use crate::{
-    Horizons, LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, disk::log_store, machine_time,
+    Horizons, LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, Threads, disk::log_store, machine_time,
 };
 
 /// Longer than any of this takes on a busy machine.
@@ -141,10 +141,11 @@ impl Cluster {
             clock: self.clock.clone(),
             transport: self.network.transport(node_id(i), "here"),
             seed: self.starts,
-            options: self.options,
+            // Peers differ, and so do the starts of one node.
+            options: NodeOptions { turns: 1 << (self.starts % 3), ..self.options },
             horizons: self.horizons.clone(),
         };
-        self.nodes[i] = Some(Node::open(config).unwrap());
+        self.nodes[i] = Some(Node::open(config, Threads::new()).unwrap());
     }
 
     pub(super) fn stop(&mut self, i: usize) {

@@ -12,23 +12,26 @@ use meridian_types::{Duration, GroupId, Span, TxnId};
 
 use super::cluster::*;
 use super::troubled::Troubled;
-use crate::{LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, machine_time};
+use crate::{LocalNetwork, Node, NodeClock, NodeConfig, NodeOptions, Threads, machine_time};
 
 #[test]
 fn one_fsync_serves_every_group_that_waits() {
     const GROUPS: u64 = 16;
     let log = Arc::new(Troubled::new(Arc::new(MemoryEngine::new())));
     let network = LocalNetwork::new(LatencyTable::none());
-    let node = Node::open(NodeConfig {
-        node: node_id(0),
-        data: Arc::new(MemoryEngine::new()),
-        log: log.clone(),
-        clock: NodeClock::free_running(Duration::from_micros(200)),
-        transport: network.transport(node_id(0), ""),
-        seed: 1,
-        options: NodeOptions::default(),
-        horizons: Default::default(),
-    })
+    let node = Node::open(
+        NodeConfig {
+            node: node_id(0),
+            data: Arc::new(MemoryEngine::new()),
+            log: log.clone(),
+            clock: NodeClock::free_running(Duration::from_micros(200)),
+            transport: network.transport(node_id(0), ""),
+            seed: 1,
+            options: NodeOptions::default(),
+            horizons: Default::default(),
+        },
+        Threads::new(),
+    )
     .unwrap();
     let groups: Vec<GroupId> = (1..=GROUPS).map(GroupId::new).collect();
     for group in &groups {

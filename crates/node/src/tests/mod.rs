@@ -16,4 +16,5 @@ mod room;
 mod standby;
 mod streams;
 mod troubled;
+mod turns;
 mod windows;

@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use super::cluster::*;
-use crate::{Node, NodeClock, NodeConfig, NodeOptions, machine_time};
+use crate::{Node, NodeClock, NodeConfig, NodeOptions, Threads, machine_time};
 
 /// These tests have no operators.
 struct NoAdmin;
@@ -126,16 +126,23 @@ impl Remote {
         self.runtime.spawn(async move {
             serve_node(listener, services, &Security::none(), std::future::pending()).await
         });
-        let node = Node::open(NodeConfig {
-            node: node_id(i),
-            data: self.engines[i].data.clone(),
-            log: self.engines[i].log.clone(),
-            clock: self.clock.clone(),
-            transport,
-            seed: self.starts,
-            options: NodeOptions { log_retain: 2, ..NodeOptions::default() },
-            horizons: Default::default(),
-        });
+        let node = Node::open(
+            NodeConfig {
+                node: node_id(i),
+                data: self.engines[i].data.clone(),
+                log: self.engines[i].log.clone(),
+                clock: self.clock.clone(),
+                transport,
+                seed: self.starts,
+                options: NodeOptions {
+                    log_retain: 2,
+                    turns: 1 << (self.starts % 3),
+                    ..NodeOptions::default()
+                },
+                horizons: Default::default(),
+            },
+            Threads::new(),
+        );
         self.nodes[i] = Some(node.unwrap());
         for node in self.nodes.iter().flatten() {
             node.set_peers(&self.addresses);

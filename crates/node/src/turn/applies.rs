@@ -1,38 +1,39 @@
-//! Writes the effects of chosen entries to the data engine, outside their replica's lock (life of a write, step 8).
+//! The order in which the effects of chosen entries reach the data engine (life of a write, step 8).
 //!
-//! A step leaves its batch in the cell. Its thread writes it after the unlock, together with those that other steps add
-//! meanwhile. The log thread first finishes its turn, and writes the batches of all replicas as one. A large batch goes
-//! to the apply thread.
+//! A step leaves its small batch in the cell, and tells the group's turn. The turn has the batches of all its replicas
+//! written as one. A large batch goes to the apply thread.
 //!
-//! Invariant: a replica's batches are written in order. While `Core::gathered` is set, one thread is responsible for
-//! them, and none is at the apply thread.
+//! Invariant: a replica's batches are written in order. While `Core::gathered` is set, exactly one [`Gathered`], event
+//! or action names the replica, and no large batch of it is at the apply thread.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_rpc::peer::is_log_thread;
-use meridian_shard::{CreateReplica, Input};
-use meridian_storage::{Durability, StorageError, WriteBatch};
-use meridian_types::{GroupId, Slot};
+use meridian_shard::CreateReplica;
+use meridian_storage::{StorageError, WriteBatch};
+use meridian_types::{Duration, GroupId, Slot};
 
-use crate::inner::Inner;
-use crate::replicas::cell::{Cell, Core, Phase};
-use crate::replicas::driver::Effects;
+use super::Turns;
+use super::decide::Event;
+use crate::driver::Worker;
+use crate::planted::Planted;
+use crate::replicas::cell::{Cell, Core};
 
 /// A larger batch goes to the apply thread, since it takes milliseconds.
 const SMALL_BYTES: usize = 256 << 10;
 
 /// The effects of one step's entries.
 pub(crate) struct ApplyJob {
-    slot: Slot,
-    batch: WriteBatch,
-    create: Vec<CreateReplica>,
-    absorbed: Option<GroupId>,
+    pub(crate) slot: Slot,
+    pub(crate) batch: WriteBatch,
+    pub(crate) create: Vec<CreateReplica>,
+    pub(crate) absorbed: Option<GroupId>,
 }
 
 impl ApplyJob {
     /// True if the batch must survive a crash: a new replica starts to count in quorums, and an absorbed one loses its
     /// log.
-    fn is_synced(&self) -> bool {
+    pub(crate) fn is_synced(&self) -> bool {
         !self.create.is_empty() || self.absorbed.is_some()
     }
 
@@ -42,15 +43,49 @@ impl ApplyJob {
     }
 }
 
-impl Inner {
-    /// Queues the batches of a step. Returns `true` if the caller must call [`Inner::apply_soon`] after the unlock.
+/// A piece of work for the apply thread.
+pub(crate) enum ApplyWork {
+    Large(Arc<Cell>, ApplyJob),
+    /// Replicas of one turn, whose small batches it does not write in place.
+    Small(Vec<Arc<Cell>>),
+}
+
+/// One replica's share of a [`Gathered`].
+pub(crate) struct Part {
+    pub(crate) cell: Arc<Cell>,
+    pub(crate) slot: Slot,
+    mutations: Range<usize>,
+}
+
+/// The small batches of some replicas of one turn, as one.
+pub(crate) struct Gathered {
+    pub(crate) batch: WriteBatch,
+    pub(crate) parts: Vec<Part>,
+}
+
+impl Gathered {
+    pub(crate) fn take(cells: Vec<Arc<Cell>>) -> Gathered {
+        let mut batch = WriteBatch::new();
+        let part = |cell: Arc<Cell>| {
+            let mut core = cell.core.lock();
+            let jobs = core.gathered.as_mut().expect("the caller is responsible for them");
+            let count = jobs.iter().take_while(|job| job.is_small()).count();
+            let (slot, start) = (jobs[count - 1].slot, batch.mutations().len());
+            jobs.drain(..count).for_each(|job| batch.append(job.batch));
+            core.applies_queued -= count - 1;
+            drop(core);
+            Part { cell, slot, mutations: start..batch.mutations().len() }
+        };
+        let parts = cells.into_iter().map(part).collect();
+        Gathered { batch, parts }
+    }
+}
+
+impl Turns {
+    /// Queues the batches of a step. Returns `true` if the caller must call [`Turns::apply_soon`] after the unlock.
     pub(crate) fn queue_applies(&self, cell: &Arc<Cell>, core: &mut Core) -> bool {
         let out = &mut core.outputs;
         let create = std::mem::take(&mut out.create);
-        if !create.is_empty() {
-            let spans = create.iter().map(|c| (c.descriptor.group, c.descriptor.span.clone()));
-            self.cells.expect_children(spans);
-        }
         let mut applies = out.apply.drain(..);
         let Some(first) = applies.next() else {
             assert!(create.is_empty(), "a replica is created as the effect of an applied entry");
@@ -64,6 +99,9 @@ impl Inner {
         let job = ApplyJob { slot, batch, create, absorbed: core.absorbed.take() };
         core.applies_queued += 1;
         match &mut core.gathered {
+            Some(jobs) if jobs.is_empty() && self.bugs.has(Planted::ApplyOvertakes) => {
+                self.apply_later(cell, job)
+            }
             Some(jobs) => jobs.push(job),
             None if core.applies_queued == 1 && job.is_small() => {
                 core.gathered = Some(vec![job]);
@@ -74,128 +112,64 @@ impl Inner {
         false
     }
 
-    /// Writes a replica's gathered batches, or has the log thread do so.
-    pub(crate) fn apply_soon(self: &Arc<Self>, cell: &Arc<Cell>, leads: bool) {
-        let mut cells = vec![cell.clone()];
-        let Some(log_thread) = &self.log_thread else {
-            while !cells.is_empty() {
-                cells = self.apply_gathered(cells);
-            }
-            return;
-        };
-        // Another thread writes only once, or a busy shard could keep a session at work for others.
-        if is_log_thread() || !self.apply_gathered(cells).is_empty() {
-            log_thread.gather(cell.clone(), leads);
-            log_thread.poller.ring();
-        }
+    /// Has a replica's turn write its gathered batches.
+    pub(crate) fn apply_soon(&self, cell: &Arc<Cell>, leads: bool) {
+        self.post(self.of(cell.group), Event::Chosen { cell: cell.clone(), leads });
     }
 
-    /// Writes the gathered batches of these replicas as one. Returns the replicas that have more by then.
-    pub(crate) fn apply_gathered(self: &Arc<Self>, mut cells: Vec<Arc<Cell>>) -> Vec<Arc<Cell>> {
-        if cells.is_empty() {
-            return cells;
-        }
-        let mut batch = WriteBatch::new();
-        let mut parts = Vec::with_capacity(cells.len());
-        for cell in &cells {
-            let mut core = cell.core.lock();
-            let jobs = core.gathered.as_mut().expect("the caller is responsible for them");
-            let count = jobs.iter().take_while(|job| job.is_small()).count();
-            let (slot, start) = (jobs[count - 1].slot, batch.mutations().len());
-            jobs.drain(..count).for_each(|job| batch.append(job.batch));
-            core.applies_queued -= count - 1;
-            parts.push((slot, start..batch.mutations().len()));
-        }
-        let written = {
-            let _writing = self.applying.read();
-            if self.is_stopped() {
-                return Vec::new();
-            }
-            self.write_data(&batch)
-        };
-        let mut parts = parts.into_iter();
-        cells.retain(|cell| {
-            let (slot, part) = parts.next().expect("each replica has a part");
-            let mut core = cell.core.lock();
-            let mut rest = core.gathered.take().unwrap_or_default();
-            match &written {
-                Ok(()) => core.applies_queued -= 1,
-                // The apply thread retries until the disk has space.
-                Err(StorageError::NoSpace { .. }) => {
-                    self.apply_later(
-                        cell,
-                        ApplyJob { slot, batch: batch.part(part), create: Vec::new(), absorbed: None },
-                    );
-                    rest.into_iter().for_each(|job| self.apply_later(cell, job));
-                    return false;
-                }
-                Err(error) => {
-                    core.applies_queued -= 1 + rest.len();
-                    self.data_failed(error);
-                    return false;
+    /// Ends a replica's part in a write of small batches. Returns `true` if the replica has gathered more meanwhile, for
+    /// which the caller must call [`Turns::apply_soon`].
+    pub(crate) fn end_part(
+        &self,
+        all: &Gathered,
+        Part { cell, slot, mutations }: &Part,
+        core: &mut Core,
+        written: &Result<(), StorageError>,
+    ) -> bool {
+        let mut rest = core.gathered.take().unwrap_or_default();
+        match written {
+            Ok(()) => {
+                core.applies_queued -= 1;
+                if rest.first().is_some_and(ApplyJob::is_small) {
+                    core.gathered = Some(rest);
+                    return true;
                 }
             }
-            if rest.first().is_some_and(ApplyJob::is_small) {
-                core.gathered = Some(std::mem::take(&mut rest));
+            // The apply thread retries until the disk has space.
+            Err(StorageError::NoSpace { .. }) => {
+                let batch = all.batch.part(mutations.clone());
+                self.apply_later(cell, ApplyJob { slot: *slot, batch, create: Vec::new(), absorbed: None });
             }
-            rest.into_iter().for_each(|job| self.apply_later(cell, job));
-            let mut effects = Effects::default();
-            self.confirm(cell, &mut core, slot, &mut effects);
-            // The caller stays responsible, so that a run of entries does not recurse.
-            effects.applies = false;
-            let has_more = core.gathered.is_some();
-            self.unlock_and_finish(cell, core, effects);
-            has_more
-        });
-        cells
+            Err(_) => core.applies_queued -= 1 + std::mem::take(&mut rest).len(),
+        }
+        rest.into_iter().for_each(|job| self.apply_later(cell, job));
+        false
     }
 
-    /// Tells a replica that the data engine holds everything up to `slot`.
-    fn confirm(self: &Arc<Self>, cell: &Arc<Cell>, core: &mut Core, slot: Slot, effects: &mut Effects) {
-        if core.phase != Phase::Stopped {
-            core.applied = slot;
-        }
-        if core.phase == Phase::Serving {
-            self.drive(cell, core, Input::Applied(slot), None, effects);
-        }
+    /// Tells a turn how long its small batches took.
+    pub(crate) fn applied(&self, all: &Gathered, took: Duration) {
+        self.post(self.of(all.parts[0].cell.group), Event::Applied { took });
+    }
+
+    /// Takes a large batch out of the backlog.
+    pub(crate) fn applied_large(&self, group: GroupId, job: &ApplyJob) {
+        self.backlog.remove(self.of(group), job.batch.bytes());
     }
 
     fn apply_later(&self, cell: &Arc<Cell>, job: ApplyJob) {
-        self.backlog.add(job.batch.bytes());
-        self.applier.push((cell.clone(), job));
+        self.backlog.add(self.of(cell.group), job.batch.bytes());
+        self.hand_to_applier(ApplyWork::Large(cell.clone(), job));
     }
 
-    fn write_data(&self, batch: &WriteBatch) -> Result<(), StorageError> {
-        self.counters.applies.add(1);
-        self.disk.write_data(batch, Durability::Buffered)?;
-        self.disk.rooms().note_deletions(batch);
-        Ok(())
+    pub(crate) fn hand_to_applier(&self, work: ApplyWork) {
+        if let Some(applies) = &mut *self.applies.lock() {
+            applies.push_back(work);
+        }
+        self.driver.wake(Worker::Applier);
     }
 
-    /// The apply thread's work on one batch.
-    pub(crate) fn apply_big(self: &Arc<Self>, (cell, job): (Arc<Cell>, ApplyJob)) {
-        let written = self.disk.rooms().wait(|| self.is_stopped(), || self.write_data(&job.batch));
-        let written = written.and_then(|()| if job.is_synced() { self.disk.sync_data() } else { Ok(()) });
-        if let (Ok(()), Some(group)) = (&written, job.absorbed) {
-            self.forget_absorbed(group);
-        }
-        self.backlog.remove(job.batch.bytes());
-        let mut effects = Effects::default();
-        let mut core = cell.core.lock();
-        core.applies_queued -= 1;
-        if let Err(error) = written {
-            return self.data_failed(&error);
-        }
-        if self.is_stopped() {
-            return;
-        }
-        // Create the children even if the parent was removed meanwhile: their groups may need them.
-        for child in &job.create {
-            effects.campaign.extend(self.create_replica(child));
-            self.cells.child_arrived(child.descriptor.group);
-        }
-        self.confirm(&cell, &mut core, job.slot, &mut effects);
-        self.unlock_and_finish(&cell, core, effects);
-        job.create.iter().for_each(|child| self.receive_early(child.descriptor.group));
+    /// The apply thread's next work.
+    pub(crate) fn next_apply(&self) -> Option<ApplyWork> {
+        self.applies.lock().as_mut()?.pop_front()
     }
 }

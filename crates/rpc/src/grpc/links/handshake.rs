@@ -18,6 +18,7 @@ use tokio_util::either::Either;
 use super::link::{Link, malformed};
 use super::{Lane, Role};
 use crate::grpc::{GrpcTransport, UNACKNOWLEDGED};
+use crate::peer::TURNS_MAX;
 use crate::security::is_node;
 use crate::wire::proto::LinkHello;
 
@@ -33,9 +34,19 @@ const PROBE_AFTER: Duration = Duration::from_secs(5);
 /// A connection in clear text, or an encrypted one.
 pub(crate) type Socket = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
+/// The use of a link, as the dialler names it and the other end repeats it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Purpose {
+    lane: u32,
+    log_link: u32,
+}
+
 pub(super) async fn dial(transport: &GrpcTransport, peer: NodeId, role: Role) -> io::Result<Link> {
-    let lane = if let Role::Calling(lane) = role { lane.0.into() } else { 0 };
-    let hello = hello_for(transport, peer, lane)?;
+    let purpose = match role {
+        Role::Calling(lane) | Role::Serving(lane) => Purpose { lane: lane.0.into(), log_link: 0 },
+        Role::Log(number) => Purpose { lane: 0, log_link: number.into() },
+    };
+    let hello = hello_for(transport, peer, purpose)?;
     let address = transport.address_of(peer).ok_or(io::ErrorKind::NotFound)?;
     let opening = async {
         let stream = TcpStream::connect(&address).await?;
@@ -50,7 +61,7 @@ pub(super) async fn dial(transport: &GrpcTransport, peer: NodeId, role: Role) ->
             }
         };
         write(&mut socket, &hello).await?;
-        if read(transport, &mut socket).await? != (peer, lane) {
+        if read(transport, &mut socket).await? != (peer, purpose) {
             return Err(malformed("another node answers"));
         }
         into_link(peer, socket)
@@ -60,22 +71,24 @@ pub(super) async fn dial(transport: &GrpcTransport, peer: NodeId, role: Role) ->
 
 pub(super) async fn accept(transport: &GrpcTransport, mut socket: Socket) -> io::Result<(Role, Link)> {
     let opening = async {
-        let (peer, lane) = read(transport, &mut socket).await?;
-        let role = match lane {
-            0 => Role::Log,
+        let (peer, purpose) = read(transport, &mut socket).await?;
+        let role = match purpose.lane {
+            0 if (purpose.log_link as usize) < TURNS_MAX => Role::Log(purpose.log_link as u8),
+            0 => return Err(malformed("no such log link")),
             lane if (lane as usize) < Lane::COUNT => Role::Serving(Lane(lane as u8)),
             _ => return Err(malformed("no such lane")),
         };
-        write(&mut socket, &hello_for(transport, peer, lane)?).await?;
+        write(&mut socket, &hello_for(transport, peer, purpose)?).await?;
         Ok((role, into_link(peer, socket)?))
     };
     tokio::time::timeout(OPEN_WITHIN, opening).await?
 }
 
-fn hello_for(transport: &GrpcTransport, peer: NodeId, lane: u32) -> io::Result<LinkHello> {
+fn hello_for(transport: &GrpcTransport, peer: NodeId, purpose: Purpose) -> io::Result<LinkHello> {
     let mark = transport.handler().and_then(|handler| handler.agreed_mark(peer));
     let mark = mark.ok_or_else(|| io::Error::other("the nodes have not compared their histories yet"))?;
-    Ok(LinkHello { hello: Some(transport.hello(peer)), lane, yours: Some(mark.into()) })
+    let Purpose { lane, log_link } = purpose;
+    Ok(LinkHello { hello: Some(transport.hello(peer)), lane, log_link, yours: Some(mark.into()) })
 }
 
 async fn write(socket: &mut Socket, hello: &LinkHello) -> io::Result<()> {
@@ -86,8 +99,8 @@ async fn write(socket: &mut Socket, hello: &LinkHello) -> io::Result<()> {
     socket.flush().await
 }
 
-/// Reads and checks the other end's hello. Returns its node and the lane.
-async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::Result<(NodeId, u32)> {
+/// Reads and checks the other end's hello. Returns its node and the purpose of the link.
+async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::Result<(NodeId, Purpose)> {
     if let Either::Right(tls) = socket
         && !is_node(tls.get_ref().1.peer_certificates().unwrap_or_default())
     {
@@ -98,7 +111,7 @@ async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::Result<(Nod
     }
     let mut bytes = vec![0; socket.read_u16().await?.into()];
     socket.read_exact(&mut bytes).await?;
-    let LinkHello { hello, lane, yours } = LinkHello::decode(&bytes[..])?;
+    let LinkHello { hello, lane, log_link, yours } = LinkHello::decode(&bytes[..])?;
     let peer = transport.check_hello(hello.as_ref()).map_err(malformed)?;
     if transport.address_of(peer).is_none() {
         return Err(io::Error::other("the node is not in the address book"));
@@ -106,7 +119,7 @@ async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::Result<(Nod
     if !transport.handler().zip(yours).is_some_and(|(handler, mark)| handler.has_mark(mark.into())) {
         return Err(io::Error::other("the peer remembers another history of this node"));
     }
-    Ok((peer, lane))
+    Ok((peer, Purpose { lane, log_link }))
 }
 
 fn into_link(peer: NodeId, socket: Socket) -> io::Result<Link> {

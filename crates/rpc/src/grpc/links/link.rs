@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use futures::task::AtomicWaker;
@@ -28,6 +28,8 @@ const TURN_BYTES: usize = 2 << 20;
 
 /// Accepts are merged up to this weight.
 const MERGED_BYTES: usize = 64 << 10;
+
+static NEXT_TOKEN: AtomicU32 = AtomicU32::new(0);
 
 /// How far a flush has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,8 +72,12 @@ pub(super) struct Link {
     input: Mutex<Input>,
     /// The task that drives a link for calls.
     pub(super) task: AtomicWaker,
-    /// The log thread waits for room in this socket.
-    pub(super) awaits_room: AtomicBool,
+    /// Names this link at a poller.
+    pub(super) token: u32,
+    /// The poller reports room in this socket. Locked during a flush, since several turns may share a link.
+    pub(super) awaits_room: Mutex<bool>,
+    /// A bit for each turn that is going to flush this log link.
+    pub(super) listed_by: AtomicU32,
     /// Set by each use, and cleared by the search for idle links.
     pub(super) was_used: AtomicBool,
 }
@@ -99,7 +105,9 @@ impl Link {
             output: Mutex::default(),
             input: Mutex::new(input),
             task: AtomicWaker::new(),
-            awaits_room: false.into(),
+            token: NEXT_TOKEN.fetch_add(1, Ordering::Relaxed),
+            awaits_room: Mutex::new(false),
+            listed_by: 0.into(),
             was_used: true.into(),
         }
     }

@@ -1,8 +1,8 @@
-//! Plain connections for the messages on a transaction's way (docs/decisions/0092 and 0093).
+//! Plain connections for the messages on a transaction's way (docs/decisions/0092, 0093 and 0114).
 //!
 //! | messages | connection | read and written by |
 //! |---|---|---|
-//! | Paxos, closed timestamps | one *log link* for each pair of nodes | the log threads |
+//! | Paxos, closed timestamps | a *log link* for each turn of the node that has more | one turn at each end |
 //! | a loop's calls, and their answers | one *call link* from the loop to each peer | that loop, and a loop of the peer |
 //! | all others | the gRPC stream | the threads of replication |
 //!
@@ -25,13 +25,15 @@ use std::time::Duration;
 
 use meridian_kernel::Poller;
 use meridian_shard::Request;
-use meridian_types::{ClusterVersion, Gate, NodeId};
+use meridian_types::{ClusterVersion, Gate, NodeId, ReadMostly};
 use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::handshake::{MAGIC, Socket};
 use self::link::{Flushed, Link};
 use super::GrpcTransport;
-use crate::peer::{Lane, Links, PeerHandler, PeerMessage, SendError, is_log_thread, request_weight};
+use crate::peer::{
+    Lane, Links, PeerHandler, PeerMessage, SendError, TURNS_MAX, current_turn, request_weight, share_of,
+};
 
 /// The pause after a dial, before the next one for the same link.
 const DIAL_PAUSE: Duration = Duration::from_millis(250);
@@ -42,9 +44,16 @@ const CALL_BYTES_MAX: usize = 128 << 10;
 /// The use of a link, as seen from this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Role {
-    Log,
+    /// The log link of this number.
+    Log(u8),
     Calling(Lane),
     Serving(Lane),
+}
+
+impl Role {
+    fn is_log(self) -> bool {
+        matches!(self, Role::Log(_))
+    }
 }
 
 /// The links of one role. Different loops share no cache line.
@@ -52,39 +61,79 @@ enum Role {
 #[repr(align(128))]
 struct Table(RwLock<BTreeMap<NodeId, Arc<Link>>>);
 
+/// The links that one turn reads or has to flush.
+#[repr(align(128))]
+struct TurnLinks {
+    poller: Arc<Poller>,
+    /// The log links at the poller, by their tokens.
+    polled: RwLock<BTreeMap<u32, (Role, Arc<Link>)>>,
+    unsent: Mutex<Vec<(Role, Arc<Link>)>>,
+}
+
+/// The number of turns that each peer has named in its last hello.
+#[derive(Default)]
+pub(crate) struct PeerTurns(ReadMostly<BTreeMap<NodeId, usize>>);
+
+impl PeerTurns {
+    pub(crate) fn hear(&self, peer: NodeId, turns: usize) {
+        // The number only spreads the work, so an impossible one costs no connection.
+        let turns = if turns.is_power_of_two() { turns.min(TURNS_MAX) } else { 1 };
+        if self.of(peer) != turns {
+            self.0.write().insert(peer, turns);
+        }
+    }
+
+    fn of(&self, peer: NodeId) -> usize {
+        self.0.read().get(&peer).copied().unwrap_or(1)
+    }
+}
+
 /// The links of one node.
 pub(crate) struct TcpLinks {
     transport: Weak<GrpcTransport>,
     node: NodeId,
     version: Arc<ClusterVersion>,
-    poller: Arc<Poller>,
+    turns: Vec<TurnLinks>,
+    peer_turns: Arc<PeerTurns>,
     tables: Vec<Table>,
     dialling: Mutex<BTreeSet<(NodeId, Role)>>,
     /// Held while a link enters or leaves its table.
     changing: Mutex<()>,
-    /// The links that the log thread has to flush.
-    unsent: Mutex<Vec<(Role, Arc<Link>)>>,
 }
 
 impl TcpLinks {
-    pub(crate) fn new(transport: &Arc<GrpcTransport>, poller: Arc<Poller>) -> TcpLinks {
+    pub(crate) fn new(transport: &Arc<GrpcTransport>, pollers: &[Arc<Poller>]) -> TcpLinks {
+        let turn = |poller: &Arc<Poller>| TurnLinks {
+            poller: poller.clone(),
+            polled: RwLock::default(),
+            unsent: Mutex::default(),
+        };
         TcpLinks {
             transport: Arc::downgrade(transport),
             node: transport.config.node,
             version: transport.config.version.clone(),
-            poller,
-            tables: std::iter::repeat_with(Table::default).take(2 * Lane::COUNT + 1).collect(),
+            turns: pollers.iter().map(turn).collect(),
+            peer_turns: transport.peer_turns.clone(),
+            tables: std::iter::repeat_with(Table::default).take(2 * Lane::COUNT + TURNS_MAX).collect(),
             dialling: Mutex::default(),
             changing: Mutex::default(),
-            unsent: Mutex::default(),
         }
+    }
+
+    pub(crate) fn turns(&self) -> usize {
+        self.turns.len()
+    }
+
+    /// The turn that reads a log link.
+    fn reader(&self, number: u8) -> &TurnLinks {
+        &self.turns[usize::from(number) % self.turns.len()]
     }
 
     fn table(&self, role: Role) -> &RwLock<BTreeMap<NodeId, Arc<Link>>> {
         let index = match role {
             Role::Calling(lane) => lane.index(),
             Role::Serving(lane) => Lane::COUNT + lane.index(),
-            Role::Log => 2 * Lane::COUNT,
+            Role::Log(number) => 2 * Lane::COUNT + usize::from(number),
         };
         &self.tables[index].0
     }
@@ -99,15 +148,18 @@ impl TcpLinks {
         to: NodeId,
         message: PeerMessage,
     ) -> ControlFlow<Result<(), SendError>, PeerMessage> {
+        let group = message.log_group();
         let role = match &message {
             PeerMessage::Call { id, .. } | PeerMessage::Cancel { id } => Role::Calling(Lane::of_call(*id)),
             PeerMessage::Answer { id, .. } => Role::Serving(Lane::of_call(*id)),
-            _ if message.is_for_log_thread() => Role::Log,
-            _ => return ControlFlow::Continue(message),
+            _ => match group {
+                Some(group) => Role::Log(share_of(group, self.log_links(to)) as u8),
+                None => return ControlFlow::Continue(message),
+            },
         };
         let Some(link) = self.table(role).read().get(&to).cloned() else {
             match role {
-                Role::Log if self.node < to => self.dial(to, role),
+                Role::Log(_) if self.node < to => self.dial(to, role),
                 // The peer would cancel this call when it notices the link's end, and the caller would never learn.
                 Role::Calling(lane) if lane != Lane::STREAM => {
                     return ControlFlow::Break(Err(SendError::Disconnected));
@@ -118,36 +170,45 @@ impl TcpLinks {
         };
         link.was_used.store(true, Ordering::Relaxed);
         let is_first = link.push(message);
-        if is_first == Ok(true) {
-            if role == Role::Log || is_log_thread() {
-                self.unsent.lock().push((role, link));
-            } else {
-                link.task.wake();
+        match (group, current_turn()) {
+            // Below the gate, turns share a link. Each flushes it for its own groups, and so waits for no other.
+            (Some(group), _) => {
+                let turn = share_of(group, self.turns.len());
+                if link.listed_by.fetch_or(1 << turn, Ordering::SeqCst) & (1 << turn) == 0 {
+                    self.turns[turn].unsent.lock().push((role, link));
+                }
             }
+            _ if is_first != Ok(true) => {}
+            (None, Some(turn)) => self.turns[turn].unsent.lock().push((role, link)),
+            (None, None) => link.task.wake(),
         }
         ControlFlow::Break(is_first.map(drop))
     }
 
-    fn flush_each(&self, links: Vec<(Role, Arc<Link>)>) {
+    fn flush_each(&self, turn: usize, links: Vec<(Role, Arc<Link>)>) {
         for (role, link) in links {
-            if role == Role::Log {
-                self.flush_log(&link);
+            if let Role::Log(number) = role {
+                // Cleared first, so that a message which misses this flush lists the link again.
+                link.listed_by.fetch_and(!(1 << turn), Ordering::SeqCst);
+                self.flush_log(number, &link);
             } else if !matches!(link.flush(), Ok(Flushed::All)) {
                 link.task.wake();
             }
         }
     }
 
-    fn flush_log(&self, link: &Arc<Link>) {
+    fn flush_log(&self, number: u8, link: &Arc<Link>) {
+        let mut awaits_room = link.awaits_room.lock();
         let flushed = link.flush().and_then(|flushed| {
             let has_more = flushed != Flushed::All;
-            if link.awaits_room.swap(has_more, Ordering::Relaxed) == has_more {
+            if std::mem::replace(&mut *awaits_room, has_more) == has_more {
                 return Ok(());
             }
-            self.poller.watch_writes(link.socket.as_fd(), link.peer.get(), has_more)
+            self.reader(number).poller.watch_writes(link.socket.as_fd(), link.token, has_more)
         });
+        drop(awaits_room);
         if let Err(error) = flushed {
-            self.end(Role::Log, link, &error);
+            self.end(Role::Log(number), link, &error);
         }
     }
 
@@ -157,7 +218,7 @@ impl TcpLinks {
         }
         let Some(transport) = self.transport.upgrade() else { return };
         let runtime =
-            meridian_loops::runtime().filter(|_| role != Role::Log).unwrap_or(&transport.runtime).clone();
+            meridian_loops::runtime().filter(|_| !role.is_log()).unwrap_or(&transport.runtime).clone();
         let links = self.clone();
         runtime.spawn(async move {
             let dialled = handshake::dial(&transport, peer, role).await;
@@ -182,14 +243,18 @@ impl TcpLinks {
         let (link, _changing) = (Arc::new(link), self.changing.lock());
         let handler = self.handler().ok_or(io::ErrorKind::NotConnected)?;
         self.remove(role, link.peer);
-        if role == Role::Log {
+        if role.is_log() {
             // The poller does not see frames that were decrypted with the handshake.
             link.receive(|messages| handler.receive_admitted(link.peer, messages))?;
         }
         let mut table = self.table(role).write();
         let task = || calls::drive(self.clone(), role, link.clone(), Arc::downgrade(&handler));
         match role {
-            Role::Log => self.poller.add(link.socket.as_fd(), link.peer.get())?,
+            Role::Log(number) => {
+                let mut polled = self.reader(number).polled.write();
+                self.reader(number).poller.add(link.socket.as_fd(), link.token)?;
+                polled.insert(link.token, (role, link.clone()));
+            }
             Role::Calling(_) => drop(tokio::spawn(task())),
             Role::Serving(_) => meridian_loops::spawn(task()),
         }
@@ -207,7 +272,10 @@ impl TcpLinks {
     fn retire(&self, role: Role, link: &Link) {
         link.close();
         match (role, self.handler()) {
-            (Role::Log, _) => self.poller.remove(link.socket.as_fd()),
+            (Role::Log(number), _) => {
+                self.reader(number).poller.remove(link.socket.as_fd());
+                self.reader(number).polled.write().remove(&link.token);
+            }
             (Role::Calling(lane), Some(handler)) => handler.answers_lost(link.peer, lane),
             (Role::Serving(lane), Some(handler)) => handler.callers_lost(link.peer, lane),
             (_, None) => {}
@@ -250,34 +318,42 @@ impl Links for Arc<TcpLinks> {
         Lane::STREAM
     }
 
-    fn has_unsent(&self) -> bool {
-        !self.unsent.lock().is_empty()
+    fn log_links(&self, peer: NodeId) -> usize {
+        if self.version.has(Gate::Replication4) { self.turns.len().max(self.peer_turns.of(peer)) } else { 1 }
     }
 
-    fn flush(&self) {
-        let unsent = std::mem::take(&mut *self.unsent.lock());
-        self.flush_each(unsent);
+    fn has_unsent(&self, turn: usize) -> bool {
+        !self.turns[turn].unsent.lock().is_empty()
     }
 
-    fn flush_answers(&self) {
-        let unsent = self.unsent.lock().extract_if(.., |(role, _)| *role != Role::Log).collect();
-        self.flush_each(unsent);
+    fn flush(&self, turn: usize) {
+        let unsent = std::mem::take(&mut *self.turns[turn].unsent.lock());
+        self.flush_each(turn, unsent);
     }
 
-    fn serve(&self, token: u32, handler: &dyn PeerHandler) {
-        let Some(link) = self.table(Role::Log).read().get(&NodeId::new(token)).cloned() else { return };
-        match link.receive(|messages| handler.receive_admitted(link.peer, messages)) {
-            Ok(_) if link.awaits_room.load(Ordering::Relaxed) => self.flush_log(&link),
+    fn flush_answers(&self, turn: usize) {
+        let unsent = self.turns[turn].unsent.lock().extract_if(.., |(role, _)| !role.is_log()).collect();
+        self.flush_each(turn, unsent);
+    }
+
+    fn serve(&self, turn: usize, token: u32, handler: &dyn PeerHandler) {
+        let polled = self.turns[turn].polled.read().get(&token).cloned();
+        let Some((role @ Role::Log(number), link)) = polled else { return };
+        let received = link.receive(|messages| handler.receive_admitted(link.peer, messages));
+        let awaits_room = *link.awaits_room.lock();
+        match received {
+            Ok(_) if awaits_room => self.flush_log(number, &link),
             Ok(_) => {}
-            Err(error) => self.end(Role::Log, &link, &error),
+            Err(error) => self.end(role, &link, &error),
         }
     }
 
     fn close_idle(&self, awaited: &BTreeSet<NodeId>) {
         let _changing = self.changing.lock();
-        for role in (1..Lane::COUNT).map(|lane| Role::Calling(Lane(lane as u8))).chain([Role::Log]) {
+        let logs = (0..TURNS_MAX).map(|number| Role::Log(number as u8));
+        for role in (1..Lane::COUNT).map(|lane| Role::Calling(Lane(lane as u8))).chain(logs) {
             let is_idle = |peer: &NodeId, link: &mut Arc<Link>| {
-                let has_dialled = role != Role::Log || self.node < *peer;
+                let has_dialled = !role.is_log() || self.node < *peer;
                 has_dialled && !awaited.contains(peer) && !link.was_used.swap(false, Ordering::Relaxed)
             };
             let idle: Vec<_> = self.table(role).write().extract_if(.., is_idle).collect();
