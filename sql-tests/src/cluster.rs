@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio_postgres::{Client, NoTls};
@@ -82,7 +83,14 @@ const NODES: usize = 3;
 /// The memory of a node that stands for a machine.
 const MACHINE_MEMORY_MB: u32 = 3072;
 
+static DRAWS_TURNS: AtomicBool = AtomicBool::new(false);
+
 impl Cluster {
+    /// From now on each node of each cluster gets 1, 2 or 4 turns at each start, so that peers differ.
+    pub fn draw_turns() {
+        DRAWS_TURNS.store(true, Ordering::Relaxed);
+    }
+
     /// Starts a cluster and waits until every node serves SQL.
     pub async fn start(kind: ClusterKind, name: &str) -> Cluster {
         Self::start_in(kind, &new_folder(name)).await
@@ -484,6 +492,9 @@ impl Cluster {
                 None => Command::new(meridian_binary()),
             },
         };
+        if DRAWS_TURNS.load(Ordering::Relaxed) {
+            command.env("MERIDIAN_TURNS", (1 << rand::random_range(0..3)).to_string());
+        }
         let mut child = command
             .args(&self.commands[i])
             .args(flags)

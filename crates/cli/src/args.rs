@@ -130,6 +130,9 @@ pub(crate) struct DemoArgs {
     /// Into how many shards a new table is split.
     #[arg(long, env = "MERIDIAN_SHARDS_PER_TABLE", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     shards_per_table: u16,
+    /// The threads of a node that replicate its shards: 1, 2, 4, 8 or 16. The default is half of the cores.
+    #[arg(long, env = "MERIDIAN_TURNS", value_parser = turns)]
+    turns: Option<usize>,
     /// An OpenTelemetry collector, as in http://localhost:4318, for the spans of statements with a `traceparent` comment.
     #[arg(long, env = "MERIDIAN_OTLP")]
     otlp: Option<Collector>,
@@ -174,6 +177,7 @@ impl From<DemoArgs> for DemoOptions {
             pg_port: args.pg_port,
             http_port: args.http_port,
             shards_per_table: u32::from(args.shards_per_table),
+            turns: args.turns,
             otlp: args.otlp,
         }
     }
@@ -237,6 +241,9 @@ pub(crate) struct StartArgs {
     /// Into how many shards a new table is split.
     #[arg(long, env = "MERIDIAN_SHARDS_PER_TABLE", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     shards_per_table: u16,
+    /// The threads of a node that replicate its shards: 1, 2, 4, 8 or 16. The default is half of the cores.
+    #[arg(long, env = "MERIDIAN_TURNS", value_parser = turns)]
+    turns: Option<usize>,
     /// An OpenTelemetry collector, as in http://localhost:4318, for the spans of statements with a `traceparent` comment.
     #[arg(long, env = "MERIDIAN_OTLP")]
     otlp: Option<Collector>,
@@ -287,9 +294,15 @@ impl TryFrom<StartArgs> for StartOptions {
             hba: args.hba,
             http_login: args.http_login,
             shards_per_table: u32::from(args.shards_per_table),
+            turns: args.turns,
             otlp: args.otlp,
         })
     }
+}
+
+fn turns(text: &str) -> Result<usize, String> {
+    let is_possible = |turns: &usize| turns.is_power_of_two() && *turns <= meridian_server::TURNS_MAX;
+    text.parse().ok().filter(is_possible).ok_or_else(|| "the number of turns is 1, 2, 4, 8 or 16".to_owned())
 }
 
 /// Where the name of a place comes from a variable that is empty, there is none.

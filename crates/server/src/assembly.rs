@@ -56,6 +56,7 @@ pub(crate) struct Parts {
     /// Set once clients are admitted.
     pub(crate) sessions: Arc<OnceLock<SessionFactory>>,
     pub(crate) shards_per_table: u32,
+    pub(crate) turns: Option<usize>,
     pub(crate) runtimes: Runtimes,
     /// The wish that this node stops.
     pub(crate) stop: CancellationToken,
@@ -148,6 +149,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         ready,
         sessions: served,
         shards_per_table,
+        turns,
         runtimes,
         stop,
         shutdown,
@@ -155,6 +157,8 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     let storage = |error| ServerError::Bootstrap { detail: format!("storage: {error}") };
     let mut described = pg.settings();
     described.push(("shared_buffers".into(), format!("{}kB", crate::identity::block_cache_bytes() / 1024)));
+    // The nodes of a demo share the cores.
+    let cores = std::thread::available_parallelism().map_or(1, usize::from) / crate::open_files::nodes();
     let store = Store::open(MemberConfig {
         me: NodeAddress { node: membership.identity.node, ..admin.me() },
         data: folder.data.clone(),
@@ -172,6 +176,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
             row_cache_bytes: crate::memory::share(NodeOptions::default().row_cache_bytes, 32)
                 + crate::memory::spare(10),
             log_bytes: crate::memory::share(NodeOptions::default().log_bytes, 16),
+            turns: turns.unwrap_or_else(|| NodeOptions::turns_for(cores)),
             ..NodeOptions::default()
         },
         shards_per_table,

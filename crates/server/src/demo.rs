@@ -137,7 +137,7 @@ async fn run(
             prepared,
             network,
             disciplined,
-            options.shards_per_table,
+            (options.shards_per_table, options.turns),
             runtimes.clone(),
             (stop.clone(), shutdown.clone()),
         )
@@ -329,7 +329,7 @@ async fn start_one(
     prepared: Prepared,
     network: Arc<LocalNetwork>,
     clock: Arc<meridian_node::NodeClock>,
-    shards_per_table: u32,
+    (shards_per_table, turns): (u32, Option<usize>),
     runtimes: Runtimes,
     (stop, shutdown): (CancellationToken, CancellationToken),
 ) -> Result<Member, ServerError> {
@@ -346,6 +346,7 @@ async fn start_one(
         ready: prepared.ready,
         sessions: prepared.sessions,
         shards_per_table,
+        turns,
         runtimes,
         stop,
         shutdown,

@@ -71,6 +71,9 @@ pub struct Runtimes {
     pub long_statements: Handle,
 }
 
+/// The most turns of a node.
+pub const TURNS_MAX: usize = meridian_node::NodeOptions::TURNS_MAX;
+
 /// Options of `meridian demo`.
 #[derive(Clone, Debug)]
 pub struct DemoOptions {
@@ -92,6 +95,8 @@ pub struct DemoOptions {
     pub http_port: u16,
     /// Into how many shards a new table is split.
     pub shards_per_table: u32,
+    /// The turns of each node: a power of two up to [`TURNS_MAX`], or `None` for half of its cores.
+    pub turns: Option<usize>,
     /// Where spans of traced statements go; without it nothing is traced.
     pub otlp: Option<Collector>,
 }
@@ -127,6 +132,8 @@ pub struct StartOptions {
     pub http_login: bool,
     /// Into how many shards a new table is split.
     pub shards_per_table: u32,
+    /// The turns of each node: a power of two up to [`TURNS_MAX`], or `None` for half of its cores.
+    pub turns: Option<usize>,
     /// Where spans of traced statements go; without it nothing is traced.
     pub otlp: Option<Collector>,
 }

@@ -185,6 +185,7 @@ async fn run(
         ready,
         sessions,
         shards_per_table: options.shards_per_table,
+        turns: options.turns,
         runtimes: runtimes.clone(),
         stop: stop.clone(),
         shutdown: shutdown.clone(),

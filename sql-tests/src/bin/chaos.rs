@@ -45,6 +45,10 @@ async fn main() -> ExitCode {
         Err(_) => (None, Vec::new()),
     };
     let number = numbers.first().copied();
+    // The drill of growth compares rates, so its nodes stay alike.
+    if command != Some("growth") {
+        Cluster::draw_turns();
+    }
     match command {
         Some("run") => {
             let mut cluster = Cluster::start(ClusterKind::Processes, "chaos").await.without_limit();

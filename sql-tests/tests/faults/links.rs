@@ -35,3 +35,21 @@ async fn links_open_again_after_a_crash() {
     cluster.wait_ready(1).await;
     until_links_carry(&cluster).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_with_different_numbers_of_turns_keep_all_rows() {
+    let mut cluster = Cluster::start_with("turns", &["--turns", "4", "--shards-per-table", "8"]).await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    client.batch_execute("CREATE TABLE hits (id int PRIMARY KEY, n int)").await.unwrap();
+    client.batch_execute("INSERT INTO hits SELECT i, 0 FROM generate_series(1, 64) i").await.unwrap();
+    for (node, turns) in [(1, "1"), (2, "2")] {
+        cluster.kill(node);
+        cluster.restart_with(node, &["--turns", turns]);
+        cluster.wait_ready(node).await;
+        until_links_carry(&cluster).await;
+        client.batch_execute("UPDATE hits SET n = n + 1 WHERE id > 1").await.unwrap();
+    }
+    let client = connect(&cluster.url(2)).await.unwrap();
+    let row = client.query_one("SELECT count(*) FROM hits WHERE id > 1 AND n = 2", &[]).await.unwrap();
+    assert_eq!(row.get::<_, i64>(0), 63);
+}
