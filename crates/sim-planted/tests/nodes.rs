@@ -4,6 +4,8 @@
 mod reads;
 #[path = "nodes/sites.rs"]
 mod sites;
+#[path = "nodes/turns.rs"]
+mod turns;
 
 use meridian_kv::Planted as Gateway;
 use meridian_node::Planted as Store;
