@@ -9,9 +9,9 @@ use meridian_shard::{CreateReplica, Input};
 use meridian_storage::{Durability, StorageError, WriteBatch};
 use meridian_types::{Duration, GroupId, Slot, Timestamp};
 
+use crate::dispatch::{Dispatch, Handler};
 use crate::driver::DiskOp;
 use crate::inner::Inner;
-use crate::peers::Handler;
 use crate::replicas::cell::{Cell, Core, Phase};
 use crate::replicas::driver::Effects;
 use crate::turn::{
@@ -64,7 +64,7 @@ impl Work {
 
     /// Takes a turn until it has to wait. `ready` has the tokens of its links that can be read or written.
     pub(crate) fn advance(&self, turn: usize, seat: &mut Seat, by: Taker, ready: &mut Vec<u32>) -> Pause {
-        let (node, links) = (&self.node, self.node.links.as_deref());
+        let (node, links) = (&self.node, self.node.peers.links());
         if by == Taker::Deputy {
             node.counters.deputy_turns.add(1);
         }
@@ -97,7 +97,7 @@ impl Work {
 
     /// The rest of a turn's [`Pause::Sleep`]. A wake-up comes for all that shortens it after this call.
     pub(crate) fn patience(&self, turn: usize, until: Timestamp) -> Duration {
-        let has_unsent = || self.node.links.as_ref().is_some_and(|links| links.has_unsent(turn));
+        let has_unsent = || self.node.peers.links().is_some_and(|links| links.has_unsent(turn));
         match self.node.turns.sleeps_until(turn, until) {
             Some(until) if !has_unsent() => self.time_until(until),
             _ => Duration::ZERO,
@@ -167,9 +167,9 @@ impl Work {
         let node = &self.node;
         node.turns.unburden(turn, &released);
         if !released.messages.is_empty() && !node.is_stopped() {
-            node.send_all(released.messages.into_iter());
+            node.peers.send_all(released.messages.into_iter());
             // Leaders wait for these answers, so they leave before the steps below.
-            node.links.iter().for_each(|links| links.flush(turn));
+            node.peers.links().iter().for_each(|links| links.flush(turn));
         }
         for records in released.records {
             // The author may have stopped waiting.
@@ -248,7 +248,7 @@ impl Work {
         let mut effects = self.confirm(cell, &mut core, job.slot);
         effects.campaign.extend(candidates);
         node.unlock_and_finish(cell, core, effects);
-        job.create.iter().for_each(|child| node.receive_early(child.descriptor.group));
+        job.create.iter().for_each(|child| Dispatch::new(node).receive_early(child.descriptor.group));
     }
 
     /// Loads the child of a split, whose initial state its parent's batch has just written. The log engine may know the

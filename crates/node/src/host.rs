@@ -101,7 +101,7 @@ impl Host for Arc<Inner> {
     }
 
     fn deliver(&self, waiter: Waiter, answer: Result<Response, ShardError>) {
-        Inner::deliver(self, waiter, answer);
+        self.peers.deliver(waiter, answer);
     }
 
     fn take_over(&self, core: &mut Core) {
@@ -122,11 +122,11 @@ impl Host for Arc<Inner> {
     }
 
     fn send(&self, to: NodeId, message: PeerMessage) {
-        Inner::send(self, to, message);
+        self.peers.send(to, message);
     }
 
     fn is_live(&self, node: NodeId) -> bool {
-        self.transport.is_live(node)
+        self.peers.transport().is_live(node)
     }
 
     fn push_records(&self, records: Records) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_rpc::peer::{GroupClosed, PeerMessage};
+use meridian_rpc::peer::GroupClosed;
 use meridian_shard::{Input, RequestId};
 use meridian_types::{Duration, NodeId};
 use parking_lot::{Condvar, Mutex};
@@ -91,14 +91,14 @@ impl Inner {
         self.upkeep.look_for_room(self, rounds.done, &mut rounds.stuck);
         self.turns.watch_leaders(rounds.done, || self.cells.busy_leaders());
         self.broadcast_closed();
-        let awaited = self.calls.awaited();
+        let awaited = self.peers.awaited();
         self.send_beats(rounds.done, &awaited);
         if rounds.done.is_multiple_of(IDLE_LINKS_EVERY)
-            && let Some(links) = &self.links
+            && let Some(links) = self.peers.links()
         {
             links.close_idle(&awaited);
         }
-        self.peers().into_iter().for_each(|peer| self.ask_for_agreement(peer));
+        self.peers.others().into_iter().for_each(|peer| self.peers.ask_for_agreement(peer));
         let stretch = 1 + (self.cells.count() / REPLICAS_A_LOOK) as u64;
         if rounds.done.is_multiple_of(SWEEP_EVERY) {
             self.keep_marks();
@@ -111,8 +111,8 @@ impl Inner {
             self.upkeep.collect_garbage(self);
         }
         if rounds.done.is_multiple_of(PARTNERS_EVERY * stretch) {
-            let meet = |cell: Arc<Cell>| self.contacts.meet(cell.core.lock().replica.descriptor());
-            self.contacts.renew_partners(|| self.cells.in_any_order().into_iter().for_each(meet));
+            let meet = |cell: Arc<Cell>| self.peers.contacts().meet(cell.core.lock().replica.descriptor());
+            self.peers.contacts().renew_partners(|| self.cells.in_any_order().into_iter().for_each(meet));
         }
         if rounds.done.is_multiple_of(MERGE_FILES_EVERY) {
             self.upkeep.merge_small_files(self);
@@ -151,7 +151,7 @@ impl Inner {
             }
         }
         for (peer, groups) in by_peer {
-            self.send_closed(peer, groups);
+            self.peers.send_closed(peer, groups);
         }
     }
 
@@ -162,20 +162,13 @@ impl Inner {
                 self.step(&cell, Input::Cancel(id));
             }
         }
-        for (id, call) in self.calls.end_if(|_, call| call.is_forgotten()) {
-            self.send(call.node, PeerMessage::Cancel { id });
-        }
+        self.peers.cancel_forgotten();
     }
 
     /// The sweep for the loser of a hedge or a tie.
     pub(crate) fn cancel_dropped(self: &Arc<Self>, node: NodeId, group: meridian_types::GroupId) {
         if node != self.node {
-            for (id, _) in self
-                .calls
-                .end_if(|_, call| call.node == node && call.is_forgotten() && !call.is_of_transaction())
-            {
-                self.send(node, PeerMessage::Cancel { id });
-            }
+            self.peers.cancel_losers(node);
         } else if let Some(cell) = self.cells.get(group) {
             gone(&cell).into_iter().for_each(|id| self.step(&cell, Input::Cancel(id)));
         }

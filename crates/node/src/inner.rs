@@ -3,8 +3,6 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use meridian_rpc::admin::NodeAddress;
-use meridian_rpc::peer::{Links, Transport};
 use meridian_shard::{Config, Recovery, Replica};
 use meridian_storage::StorageError;
 use meridian_types::{GroupId, NodeId};
@@ -17,10 +15,7 @@ use crate::disk::Disk;
 use crate::disk::readers::Readers;
 use crate::driver::Driver;
 use crate::node::NodeOptions;
-use crate::peers::calls::Calls;
-use crate::peers::contacts::Contacts;
-use crate::peers::marks::Marks;
-use crate::peers::round_trips::RoundTrips;
+use crate::peers::Peers;
 use crate::planted::Bugs;
 use crate::replicas::cell::{Cell, Phase};
 use crate::replicas::cells::Cells;
@@ -42,29 +37,20 @@ pub(crate) struct Inner {
     pub(crate) driver: Arc<dyn Driver>,
     pub(crate) seed: u64,
     pub(crate) options: NodeOptions,
-    peers: Mutex<Vec<NodeId>>,
     pub(crate) clock: Arc<NodeClock>,
     pub(crate) disk: Arc<Disk>,
     pub(crate) readers: Readers,
-    pub(crate) transport: Arc<dyn Transport>,
     pub(crate) cells: Cells,
-    pub(crate) calls: Calls,
-    /// The direct connections to other nodes, if the transport has any.
-    pub(crate) links: Option<Box<dyn Links>>,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) turns: Turns,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) upkeep: Arc<Upkeep>,
     pub(crate) early: Mutex<Early>,
     pub(crate) resting: Resting,
-    pub(crate) contacts: Contacts,
-    pub(crate) round_trips: RoundTrips,
     pub(crate) scans: Arc<crate::scans::Scans>,
     pub(crate) copies: Arc<Copies>,
-    pub(crate) traces: crate::traces::Traces,
     pub(crate) counters: Arc<Counters>,
     pub(crate) recovery: OnceLock<Arc<dyn RecoveryHandler>>,
-    /// Where this node's history has got to, and the others' as they have said.
-    pub(crate) marks: Marks,
     pub(crate) planted: Bugs,
     pub(crate) stopped: AtomicBool,
     pub(crate) load_looks: AtomicU64,
@@ -73,8 +59,10 @@ pub(crate) struct Inner {
 
 impl Inner {
     pub(crate) fn new(config: crate::NodeConfig, driver: Arc<dyn Driver>) -> Result<Self, StorageError> {
+        let (counters, planted) = (Arc::new(Counters::default()), Bugs::default());
+        let turns = Turns::new(&config.options, driver.clone(), &planted);
+        let peers = Arc::new(Peers::new(&config, &driver, &counters, &planted)?);
         let disk = Arc::new(Disk::new(config.data, config.log, &config.options));
-        let counters = Arc::new(Counters::default());
         let (node, clock, horizons) = (config.node, &config.clock, config.horizons);
         let snapshots = Snapshots::new(
             node,
@@ -87,32 +75,22 @@ impl Inner {
         let upkeep =
             Upkeep::new(node, config.options, disk.clone(), clock.clone(), counters.clone(), horizons);
         let copies = Arc::new(Copies::new(disk.clone()));
-        let planted = Bugs::default();
-        let turns = Turns::new(&config.options, driver.clone(), &planted);
-        let links = driver.prepare(turns.count(), &*config.transport)?;
         Ok(Inner {
-            marks: Marks::load(disk.log_reader())?,
             planted,
             node: config.node,
             driver,
             seed: config.seed,
             options: config.options,
-            peers: Mutex::default(),
             clock: config.clock,
             readers: Readers::new(disk.clone(), counters.clone()),
             disk,
-            transport: config.transport,
             cells: Cells::default(),
-            calls: Calls::new(config.seed),
-            links,
+            peers,
             turns,
-            traces: Default::default(),
             snapshots: Arc::new(snapshots),
             upkeep: Arc::new(upkeep),
             early: Mutex::default(),
             resting: Resting::new(config.seed << 20),
-            contacts: Contacts::default(),
-            round_trips: RoundTrips::default(),
             scans: Arc::default(),
             copies,
             counters,
@@ -123,16 +101,11 @@ impl Inner {
         })
     }
 
-    pub(crate) fn set_peers(&self, peers: &[NodeAddress]) {
-        self.transport.set_peers(peers);
-        self.scans.set_regions(peers);
-        *self.peers.lock() = peers.iter().map(|p| p.node).filter(|n| *n != self.node).collect();
-        self.contacts.set_nodes(&self.peers.lock());
-    }
-
-    /// The other nodes.
-    pub(crate) fn peers(&self) -> Vec<NodeId> {
-        self.peers.lock().clone()
+    /// See [`Peers::keep_marks`].
+    pub(crate) fn keep_marks(self: &Arc<Self>) {
+        if let Err(error) = self.peers.keep_marks(&self.disk) {
+            self.disk_failed(&error);
+        }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
@@ -165,7 +138,7 @@ impl Inner {
     pub(crate) fn insert(self: &Arc<Self>, cell: &Arc<Cell>) {
         self.cells.insert(cell);
         let core = cell.core.lock();
-        self.contacts.meet(core.replica.descriptor());
+        self.peers.contacts().meet(core.replica.descriptor());
         if let Some(at) = core.replica.next_wake() {
             self.turns.schedule(cell, at);
         }
@@ -190,6 +163,6 @@ impl Inner {
         }
         drop(self.cells.lock_vacuum());
         self.readers.stop();
-        self.calls.clear();
+        self.peers.drop_calls();
     }
 }

@@ -34,6 +34,7 @@ mod copies;
 mod counters;
 mod demand;
 mod disk;
+mod dispatch;
 mod driver;
 mod heat;
 mod host;
@@ -50,7 +51,6 @@ mod snapshots;
 #[cfg(test)]
 mod tests;
 mod threads;
-mod traces;
 mod turn;
 mod upkeep;
 

@@ -17,10 +17,11 @@ use crate::clock::NodeClock;
 use crate::counters::Counters;
 use crate::disk::groups;
 use crate::disk::log_store::LogState;
+use crate::dispatch::{Dispatch, Handler};
 use crate::driver::Driver;
 use crate::heat::{LOOKS, Remedy};
 use crate::inner::{Inner, RecoveryHandler};
-use crate::peers::Handler;
+use crate::peers::traces::Traces;
 use crate::replicas::cell::{Cell, Phase};
 use crate::replicas::removal;
 use crate::upkeep::garbage::Horizons;
@@ -114,7 +115,7 @@ impl Node {
         let node = Arc::new(Node { inner: inner.clone(), handler: handler.clone() });
         Self::recover(&inner)?;
         driver.start(Work::new(inner.clone(), handler));
-        inner.transport.attach(Arc::downgrade(&node.handler));
+        inner.peers.transport().attach(Arc::downgrade(&node.handler));
         Ok(node)
     }
 
@@ -166,12 +167,13 @@ impl Node {
 
     /// The address book, complete.
     pub fn set_peers(&self, peers: &[NodeAddress]) {
-        self.inner.set_peers(peers);
+        self.inner.peers.set_book(peers);
+        self.inner.scans.set_regions(peers);
     }
 
     /// The number of other nodes in the address book.
     pub fn peer_count(&self) -> usize {
-        self.inner.peers().len()
+        self.inner.peers.others().len()
     }
 
     /// True while a group is led from here.
@@ -186,7 +188,7 @@ impl Node {
 
     /// How long it takes to other nodes and back, as far as that is known.
     pub fn round_trips(&self) -> Vec<(NodeId, Duration)> {
-        self.inner.round_trips.list()
+        self.inner.peers.round_trips().list()
     }
 
     /// The store under available tables.
@@ -207,7 +209,7 @@ impl Node {
     /// True once another node has shown that this one went back in time: it forgot what it had promised, and neither
     /// votes nor leads any more. Its folder says so at the next start ([`crate::verify`]).
     pub fn went_back(&self) -> bool {
-        self.inner.went_back()
+        self.inner.peers.went_back()
     }
 
     /// Gives it a bug for the simulation to find. Once, at its start.
@@ -418,7 +420,7 @@ impl Node {
         if self.inner.stopped.swap(true, std::sync::atomic::Ordering::AcqRel) {
             return;
         }
-        self.inner.transport.shutdown();
+        self.inner.peers.transport().shutdown();
         self.inner.snapshots.stop();
         self.inner.stop_cells();
         self.inner.turns.close();
@@ -439,17 +441,19 @@ impl ShardClient for Node {
     }
 
     fn call(&self, node: NodeId, group: GroupId, request: Request) -> Call {
-        if let Some(parent) = meridian_trace::current() {
-            self.inner.call_traced(parent, node, group, request)
-        } else if node == self.inner.node {
-            self.inner.call_local(group, request)
-        } else {
-            self.inner.call_remote(node, group, request)
+        let me = self.inner.node;
+        let call = |request| match node == me {
+            true => Dispatch::new(&self.inner).call_local(group, request),
+            false => self.inner.peers.call(node, group, request),
+        };
+        match meridian_trace::current() {
+            Some(parent) => Traces::call(parent, (me, node), group, request, call),
+            None => call(request),
         }
     }
 
     fn call_tied(&self, node: NodeId, request: Request, tie: meridian_rpc::Tie) -> Call {
-        self.inner.call_tied(node, request, tie)
+        self.inner.peers.call_tied(node, request, tie)
     }
 
     fn cancel_dropped(&self, node: NodeId, group: GroupId) {
@@ -461,7 +465,7 @@ impl ShardClient for Node {
     }
 
     fn is_live(&self, node: NodeId) -> bool {
-        self.inner.contacts.is_trusted(node) || self.inner.transport.is_live(node)
+        self.inner.peers.contacts().is_trusted(node) || self.inner.peers.transport().is_live(node)
     }
 
     fn sorted_files(

@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use meridian_rpc::Tie;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{Lane, PeerMessage};
-use meridian_rpc::{Call, CallError, Tie};
 use meridian_shard::{ReadMode, ReadOp, Request, Response, ShardError};
 use meridian_types::{GroupId, NodeId, Span, Timestamp};
 use parking_lot::{Mutex, RwLock};
@@ -23,8 +23,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Node;
 use crate::background::Hurry;
+use crate::dispatch::Dispatch;
 use crate::inner::Inner;
-use crate::peers::calls::OnReply;
 use crate::planted::Planted;
 use crate::replicas::cell::Phase;
 
@@ -155,18 +155,6 @@ pub(crate) fn is_long(call: u64, request: &Request) -> bool {
 }
 
 impl Inner {
-    /// Sends one of two tied scans.
-    pub(crate) fn call_tied(&self, node: NodeId, request: Request, tie: Tie) -> Call {
-        self.counters.remote_calls.add(1);
-        let (sender, answer) = oneshot::channel();
-        let id = self.calls.begin(node, Lane::STREAM, &request, OnReply::Tell(sender));
-        if self.transport.send(node, PeerMessage::TiedCall { id, request, tie }).is_ok() {
-            return Call::Pending { node, answer };
-        }
-        self.calls.end(id);
-        Call::Ready(Some(Err(CallError::Unreachable { node })))
-    }
-
     pub(crate) fn queue_scan(
         self: &Arc<Self>,
         (peer, call): (NodeId, u64),
@@ -180,7 +168,7 @@ impl Inner {
     fn queue_work(self: &Arc<Self>, work: Work, tie: Option<Tie>) {
         let (kind, now) = (usize::from(matches!(work, Work::Fragment { .. })), Instant::now());
         let second = tie.filter(|tie| tie.is_second);
-        let round_trip = |tie: Tie| self.round_trips.to(tie.twin).map_or(DELAY_MIN, Duration::from);
+        let round_trip = |tie: Tie| self.peers.round_trips().to(tie.twin).map_or(DELAY_MIN, Duration::from);
         let due = now + second.map_or(Duration::ZERO, |tie| round_trip(tie).clamp(DELAY_MIN, DELAY_MAX));
         if let Some(tie) = tie.filter(|_| self.has(Planted::StartedOnArrival)) {
             self.tell_twin(tie);
@@ -219,7 +207,7 @@ impl Inner {
         };
         counter.add(1);
         match work {
-            Work::Scan { peer, call, .. } => self.send(peer, PeerMessage::Answer { id: call, result }),
+            Work::Scan { peer, call, .. } => self.peers.send(peer, PeerMessage::Answer { id: call, result }),
             Work::Fragment { turn, .. } => drop(turn.send(Err(why))),
         }
     }
@@ -244,7 +232,7 @@ impl Inner {
 
     fn tell_twin(&self, tie: Tie) {
         self.counters.ties_started.add(1);
-        self.send(tie.twin, PeerMessage::Started { gateway: tie.gateway, number: tie.number });
+        self.peers.send(tie.twin, PeerMessage::Started { gateway: tie.gateway, number: tie.number });
     }
 
     /// Runs a scan, or lets a fragment run. Returns the signal of the fragment's end.
@@ -260,7 +248,7 @@ impl Inner {
         }
         match work {
             Work::Scan { peer, call, group, request } => {
-                self.serve_call(peer, call, group, *request);
+                Dispatch::new(self).serve_call(peer, call, group, *request);
                 None
             }
             Work::Fragment { turn, .. } => {

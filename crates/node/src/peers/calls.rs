@@ -25,7 +25,7 @@ type Pin = (NodeId, Timestamp);
 type Pins = BTreeMap<Pin, (Lane, u32)>;
 
 /// The recipient of the reply to a remote call.
-pub(crate) enum OnReply {
+pub(super) enum OnReply {
     /// Pass it to the waiting caller.
     Tell(oneshot::Sender<Result<Response, CallError>>),
     /// Feed it to this group as a closed timestamp.
@@ -33,20 +33,20 @@ pub(crate) enum OnReply {
 }
 
 /// A call to another node.
-pub(crate) struct Outgoing {
-    pub(crate) node: NodeId,
-    pub(crate) then: OnReply,
+pub(super) struct Outgoing {
+    pub(super) node: NodeId,
+    pub(super) then: OnReply,
     pin: Option<Pin>,
     was_seen: bool,
 }
 
 impl Outgoing {
-    pub(crate) fn is_of_transaction(&self) -> bool {
+    pub(super) fn is_of_transaction(&self) -> bool {
         self.pin.is_some()
     }
 
     /// True if the caller has stopped waiting.
-    pub(crate) fn is_forgotten(&self) -> bool {
+    pub(super) fn is_forgotten(&self) -> bool {
         matches!(&self.then, OnReply::Tell(sender) if sender.is_closed())
     }
 }
@@ -61,7 +61,7 @@ struct Tables {
     incoming: Mutex<Incoming>,
 }
 
-pub(crate) struct Calls {
+pub(super) struct Calls {
     lanes: Vec<Tables>,
     pins: Vec<Mutex<Pins>>,
 }
@@ -91,7 +91,7 @@ fn transaction_of(request: &Request) -> Option<TxnId> {
 
 impl Calls {
     /// Ids must not repeat after a restart, so `seed` differs on each start.
-    pub(crate) fn new(seed: u64) -> Calls {
+    pub(super) fn new(seed: u64) -> Calls {
         let tables = |lane| Tables {
             outgoing: Mutex::new((seed << 26 | lane, BTreeMap::new())),
             incoming: Mutex::default(),
@@ -103,7 +103,7 @@ impl Calls {
     }
 
     /// Registers a call, in `lane` unless its transaction is bound to another, and returns its id.
-    pub(crate) fn begin(&self, node: NodeId, mut lane: Lane, request: &Request, then: OnReply) -> u64 {
+    pub(super) fn begin(&self, node: NodeId, mut lane: Lane, request: &Request, then: OnReply) -> u64 {
         let pin = transaction_of(request).map(|txn| (node, txn.first_start));
         if let Some(pin) = pin {
             let mut pins = self.pins(pin).lock();
@@ -132,14 +132,14 @@ impl Calls {
     }
 
     /// Removes a call to another node.
-    pub(crate) fn end(&self, id: u64) -> Option<Outgoing> {
+    pub(super) fn end(&self, id: u64) -> Option<Outgoing> {
         let call = self.lanes[Lane::of_call(id).index()].outgoing.lock().1.remove(&id)?;
         self.unpin(&call);
         Some(call)
     }
 
     /// Removes calls to other nodes. Dropping one tells its caller that the node is unreachable.
-    pub(crate) fn end_if(&self, is_over: impl Fn(u64, &Outgoing) -> bool) -> Vec<(u64, Outgoing)> {
+    pub(super) fn end_if(&self, is_over: impl Fn(u64, &Outgoing) -> bool) -> Vec<(u64, Outgoing)> {
         let mut ended = Vec::new();
         for lane in &self.lanes {
             ended.extend(lane.outgoing.lock().1.extract_if(.., |id, call| is_over(*id, call)));
@@ -149,7 +149,7 @@ impl Calls {
     }
 
     /// The nodes with calls that were unanswered at the last look, too.
-    pub(crate) fn awaited(&self) -> BTreeSet<NodeId> {
+    pub(super) fn awaited(&self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         for lane in &self.lanes {
             for call in lane.outgoing.lock().1.values_mut() {
@@ -160,12 +160,12 @@ impl Calls {
     }
 
     /// The table for another node's call.
-    pub(crate) fn incoming(&self, call: u64) -> &Mutex<Incoming> {
+    pub(super) fn incoming(&self, call: u64) -> &Mutex<Incoming> {
         &self.lanes[Lane::of_call(call).index()].incoming
     }
 
     /// The ids of a peer's calls that wait here.
-    pub(crate) fn waiting_from(&self, peer: NodeId) -> Vec<u64> {
+    pub(super) fn waiting_from(&self, peer: NodeId) -> Vec<u64> {
         let mut calls = Vec::new();
         for lane in &self.lanes {
             calls
@@ -174,7 +174,7 @@ impl Calls {
         calls
     }
 
-    pub(crate) fn clear(&self) {
+    pub(super) fn clear(&self) {
         self.end_if(|_, _| true);
         self.lanes.iter().for_each(|lane| lane.incoming.lock().clear());
     }

@@ -19,19 +19,17 @@
 //! once a second, too, so a cluster that was stopped as a whole finds its memory again.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use meridian_keys::local;
 use meridian_rpc::peer::{Mark, PeerMarks, PeerMessage};
-use meridian_shard::Input;
 use meridian_storage::{Family, Reader, StorageError, WriteBatch};
 use meridian_types::{Duration, NodeId, SeededRng, Timestamp};
 use parking_lot::Mutex;
 
-use crate::background::Hurry;
-use crate::inner::Inner;
+use super::Peers;
+use crate::disk::Disk;
 use crate::planted::Planted;
 
 /// Own marks that are kept: an hour of a busy node. A peer that remembers an older one is believed.
@@ -82,7 +80,7 @@ impl State {
 
 /// The marks of a node, and those that it remembers for others.
 #[derive(Default)]
-pub(crate) struct Marks {
+pub(super) struct Marks {
     state: Mutex<State>,
     /// Another node remembers more of this one than it does itself.
     went_back: AtomicBool,
@@ -94,7 +92,7 @@ fn corrupt(what: &str) -> StorageError {
 
 impl Marks {
     /// Reads them back.
-    pub(crate) fn load(log: &dyn Reader) -> Result<Marks, StorageError> {
+    pub(super) fn load(log: &dyn Reader) -> Result<Marks, StorageError> {
         let mut state = State::default();
         let mut cursor = log.cursor(Family::Node, &local::marks());
         let mut more = cursor.first()?;
@@ -120,7 +118,7 @@ impl Marks {
 
     /// A connection to or from the peer ended, and who is at the other end of the next one must agree again. What came
     /// over one that stands still waits.
-    pub(crate) fn disconnected(&self, peer: NodeId) {
+    pub(super) fn disconnected(&self, peer: NodeId) {
         if let Some(peer) = self.state.lock().peers.get_mut(&peer) {
             peer.agrees = false;
             peer.asked = Timestamp::ZERO;
@@ -128,7 +126,7 @@ impl Marks {
     }
 
     /// The peer has connected anew. What came over its earlier connection may be of another past.
-    pub(crate) fn connected(&self, peer: NodeId) {
+    pub(super) fn connected(&self, peer: NodeId) {
         self.disconnected(peer);
         if let Some(peer) = self.state.lock().peers.get_mut(&peer) {
             peer.held.clear();
@@ -136,12 +134,12 @@ impl Marks {
     }
 
     /// The last mark of a peer that agrees.
-    pub(crate) fn agreed(&self, peer: NodeId) -> Option<Mark> {
+    pub(super) fn agreed(&self, peer: NodeId) -> Option<Mark> {
         self.state.lock().peers.get(&peer).filter(|peer| peer.agrees).map(|peer| peer.heard)
     }
 
     /// True for a mark in this node's own past, unless it is known to have gone back.
-    pub(crate) fn has(&self, mark: Mark) -> bool {
+    pub(super) fn has(&self, mark: Mark) -> bool {
         self.state.lock().has(mark) && !self.went_back.load(Ordering::Acquire)
     }
 
@@ -183,7 +181,7 @@ impl Marks {
     }
 
     /// A question that any running peer answers.
-    pub(crate) fn probe(&self, to: NodeId) -> PeerMarks {
+    pub(super) fn probe(&self, to: NodeId) -> PeerMarks {
         let state = self.state.lock();
         let yours = state.peers.get(&to).map_or(Mark::NONE, |peer| peer.heard);
         PeerMarks { latest: state.latest(), yours, confirms: None, asks: true }
@@ -212,26 +210,36 @@ impl Marks {
     }
 }
 
-impl Inner {
+impl Peers {
+    /// See [`meridian_rpc::peer::PeerHandler::agreed_mark`].
+    pub(crate) fn agreed_mark(&self, peer: NodeId) -> Option<Mark> {
+        self.marks.agreed(peer)
+    }
+
+    pub(crate) fn has_mark(&self, mark: Mark) -> bool {
+        self.marks.has(mark)
+    }
+
+    /// Sends a question that any running peer answers.
+    pub(crate) fn probe(&self, peer: NodeId) {
+        self.send(peer, PeerMessage::Marks(self.marks.probe(peer)));
+    }
+
     /// True once another node has shown that this one forgot what it had promised.
     pub(crate) fn went_back(&self) -> bool {
         self.marks.went_back.load(Ordering::Acquire)
     }
 
     /// A peer's messages, in order, as soon as it may be heeded.
-    pub(crate) fn admit(
-        self: &Arc<Self>,
-        from: NodeId,
-        messages: Vec<PeerMessage>,
-        mut heed: impl FnMut(PeerMessage),
-    ) {
+    pub(crate) fn admit(&self, from: NodeId, messages: Vec<PeerMessage>, mut heed: impl FnMut(PeerMessage)) {
+        self.contacts.heard(from);
         // Whoever went back heeds nothing more, also of what came in one frame with the news.
         let mut heed = |message| {
             if !self.went_back() {
                 heed(message);
             }
         };
-        if self.has(Planted::TrustFolder) {
+        if self.bugs.has(Planted::TrustFolder) {
             return messages.into_iter().for_each(heed);
         }
         self.marks.admit(from, messages).into_iter().for_each(&mut heed);
@@ -249,44 +257,21 @@ impl Inner {
         }
     }
 
-    pub(crate) fn on_marks(self: &Arc<Self>, from: NodeId, marks: PeerMarks) {
-        if self.has(Planted::TrustFolder) {
-            return;
+    /// Returns the peer's mark as an error if this node has gone back in time.
+    pub(crate) fn on_marks(&self, from: NodeId, marks: PeerMarks) -> Result<(), Mark> {
+        if !self.bugs.has(Planted::TrustFolder)
+            && let Some(answer) = self.marks.take_in(from, marks)?
+        {
+            self.send(from, PeerMessage::Marks(answer));
         }
-        match self.marks.take_in(from, marks) {
-            Ok(None) => {}
-            Ok(Some(answer)) => self.send(from, PeerMessage::Marks(answer)),
-            Err(mark) => self.stop_voting_for_good(from, mark),
-        }
-    }
-
-    /// This node went back in time. Its part in its groups is lost, as if its folder were.
-    fn stop_voting_for_good(self: &Arc<Self>, peer: NodeId, mark: Mark) {
-        let detail = format!(
-            "node {peer} remembers a later state of this node (mark {}) than its folder has: the folder was restored from a \
-             copy, or the machine from a snapshot",
-            mark.number
-        );
-        tracing::error!("{detail}; this node stops voting and leading");
-        let mut batch = WriteBatch::new();
-        batch.put(Family::Node, local::NODE_WENT_BACK, detail.into_bytes());
-        if let Err(error) = self.disk.write_log(&batch) {
-            tracing::error!(%error, "it can't be noted for the next start, which will find out again");
-        }
-        self.disk.mark_failed();
-        let inner = self.clone();
-        self.in_background("went-back".to_owned(), Hurry::Some, async move {
-            for cell in inner.cells.all() {
-                inner.step(&cell, Input::StorageFailed);
-            }
-        });
+        Ok(())
     }
 
     /// At the start and once a second: draws a mark if the log was written since, writes it with what was heard of
     /// others, and tells them.
-    pub(crate) fn keep_marks(self: &Arc<Self>) {
-        if self.disk.has_failed() || self.disk.rooms().is_waited_for() {
-            return;
+    pub(crate) fn keep_marks(&self, disk: &Disk) -> Result<(), StorageError> {
+        if disk.has_failed() || disk.rooms().is_waited_for() {
+            return Ok(());
         }
         let log_writes = self.counters.log_writes.get();
         let mut batch = WriteBatch::new();
@@ -314,13 +299,13 @@ impl Inner {
             (drawn, heard)
         };
         if drawn.is_none() && heard.is_empty() {
-            return;
+            return Ok(());
         }
-        match self.disk.write_log(&batch) {
+        match disk.write_log(&batch) {
             Ok(()) => {}
             // Again in a second.
-            Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => return,
-            Err(error) => return self.disk_failed(&error),
+            Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => return Ok(()),
+            Err(error) => return Err(error),
         }
         let mut state = self.marks.state.lock();
         for (node, mark) in heard {
@@ -328,7 +313,7 @@ impl Inner {
                 peer.is_written = true;
             }
         }
-        let Some(mark) = drawn else { return };
+        let Some(mark) = drawn else { return Ok(()) };
         state.log_writes = Some(log_writes);
         state.own.insert(mark.number, mark.token);
         state.own.remove(&mark.number.saturating_sub(KEPT));
@@ -340,6 +325,7 @@ impl Inner {
             let marks = PeerMarks { latest: mark, yours, confirms: None, asks: false };
             self.send(node, PeerMessage::Marks(marks));
         }
+        Ok(())
     }
 }
 

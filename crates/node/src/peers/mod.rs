@@ -1,51 +1,187 @@
-//! Calls to local and remote replicas, and the dispatch of incoming messages.
+//! The other nodes, as this one sees them: the ways to them, the calls under way, their liveness and their histories.
+//!
+//! [`Peers`] sends, and keeps the books. It knows no replica: [`crate::dispatch`] hands incoming messages to those.
 
-pub(crate) mod calls;
+mod calls;
 pub(crate) mod contacts;
 pub(crate) mod marks;
 pub(crate) mod round_trips;
+pub(crate) mod traces;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_paxos::Message;
-use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, SendError, SnapshotPart};
-use meridian_rpc::{Call, CallError};
-use meridian_shard::{ClosedTimestamp, Input, Request, Response, ShardError};
-use meridian_types::{Ballot, GroupId, NodeId, Timestamp};
+use meridian_paxos::Envelope;
+use meridian_rpc::admin::NodeAddress;
+use meridian_rpc::peer::{
+    GroupClosed, Lane, Links, PeerMessage, SendError, Transport, current_turn, share_of,
+};
+use meridian_rpc::{Call, CallError, Tie};
+use meridian_shard::{Request, RequestId, Response, ShardError};
+use meridian_storage::StorageError;
+use meridian_types::{GroupId, NodeId, Timestamp};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::inner::Inner;
-use crate::peers::calls::OnReply;
-use crate::replicas::cell::{Cell, Waiter};
-use crate::replicas::driver::RequestState;
-use crate::turn::lighten;
+use self::calls::{Calls, OnReply};
+use self::contacts::Contacts;
+use self::marks::Marks;
+use self::round_trips::RoundTrips;
+use self::traces::Traces;
+use crate::NodeConfig;
+use crate::clock::NodeClock;
+use crate::counters::Counters;
+use crate::driver::{Driver, Worker};
+use crate::planted::Bugs;
+use crate::replicas::cell::Waiter;
 
-impl Inner {
-    /// A call to a replica on this node: a step on the caller's thread.
-    pub(crate) fn call_local(self: &Arc<Self>, group: GroupId, request: Request) -> Call {
-        self.counters.local_calls.add(1);
-        if let Some(census) = self.answer_census(&request) {
-            return Call::Ready(Some(Ok(census)));
+type Answer = Result<Response, ShardError>;
+
+pub(crate) struct Peers {
+    node: NodeId,
+    seed: u64,
+    transport: Arc<dyn Transport>,
+    /// The direct connections of the turns and loops, if the transport has any.
+    links: Option<Box<dyn Links>>,
+    turns: usize,
+    driver: Arc<dyn Driver>,
+    /// The address book without this node.
+    others: Mutex<Vec<NodeId>>,
+    calls: Calls,
+    contacts: Contacts,
+    round_trips: RoundTrips,
+    /// Where this node's history has got to, and the others' as they have said.
+    marks: Marks,
+    traces: Traces,
+    clock: Arc<NodeClock>,
+    counters: Arc<Counters>,
+    bugs: Bugs,
+}
+
+impl Peers {
+    /// Reads the marks back, and has the driver open the links.
+    pub(crate) fn new(
+        config: &NodeConfig,
+        driver: &Arc<dyn Driver>,
+        counters: &Arc<Counters>,
+        bugs: &Bugs,
+    ) -> Result<Peers, StorageError> {
+        Ok(Peers {
+            node: config.node,
+            seed: config.seed,
+            transport: config.transport.clone(),
+            marks: Marks::load(&*config.log)?,
+            links: driver.prepare(config.options.turns, &*config.transport)?,
+            turns: config.options.turns,
+            driver: driver.clone(),
+            others: Mutex::default(),
+            calls: Calls::new(config.seed),
+            contacts: Contacts::default(),
+            round_trips: RoundTrips::default(),
+            traces: Traces::default(),
+            clock: config.clock.clone(),
+            counters: counters.clone(),
+            bugs: bugs.clone(),
+        })
+    }
+
+    pub(crate) fn transport(&self) -> &dyn Transport {
+        &*self.transport
+    }
+
+    pub(crate) fn links(&self) -> Option<&dyn Links> {
+        self.links.as_deref()
+    }
+
+    pub(crate) fn contacts(&self) -> &Contacts {
+        &self.contacts
+    }
+
+    pub(crate) fn round_trips(&self) -> &RoundTrips {
+        &self.round_trips
+    }
+
+    pub(crate) fn traces(&self) -> &Traces {
+        &self.traces
+    }
+
+    /// Takes the complete address book.
+    pub(crate) fn set_book(&self, book: &[NodeAddress]) {
+        self.transport.set_peers(book);
+        let mut others = self.others.lock();
+        *others = book.iter().map(|address| address.node).filter(|node| *node != self.node).collect();
+        self.contacts.set_nodes(&others);
+    }
+
+    pub(crate) fn others(&self) -> Vec<NodeId> {
+        self.others.lock().clone()
+    }
+
+    pub(crate) fn connected(&self, peer: NodeId) {
+        self.marks.connected(peer);
+    }
+
+    /// Ends this node's calls to a peer whose connection has ended.
+    pub(crate) fn disconnected(&self, peer: NodeId) {
+        self.marks.disconnected(peer);
+        self.calls.end_if(|_, call| call.node == peer);
+    }
+}
+
+/// Messages.
+impl Peers {
+    /// Sends a message, or drops it if there is no connection. The protocols retransmit.
+    pub(crate) fn send(&self, to: NodeId, message: PeerMessage) {
+        self.try_send(to, message);
+    }
+
+    /// Like [`Peers::send`]; returns `false` if the message was dropped.
+    pub(crate) fn try_send(&self, to: NodeId, message: PeerMessage) -> bool {
+        let group = message.log_group();
+        let sent = self.queue(to, message);
+        if let Some(group) = group {
+            self.send_soon(group);
         }
-        let Some(cell) = self.cells.get(group) else {
-            return Call::Ready(Some(Err(ShardError::UnknownGroup { group }.into())));
-        };
-        let mut receiver = None;
-        let begun = self.request(&cell, request, self.node, || {
-            let (sender, answer) = oneshot::channel();
-            receiver = Some(answer);
-            Waiter::Local(sender)
-        });
-        match begun {
-            RequestState::Ready(answer) => Call::Ready(Some(answer.map_err(Into::into))),
-            RequestState::Waiting(_) => {
-                Call::Pending { node: self.node, answer: receiver.expect("a waiter was asked for") }
-            }
+        sent
+    }
+
+    /// Sends closed timestamps, each over the link of its group.
+    pub(crate) fn send_closed(&self, to: NodeId, groups: Vec<GroupClosed>) {
+        let links = self.links().map_or(1, |links| links.log_links(to));
+        let mut by_link: BTreeMap<usize, Vec<GroupClosed>> = BTreeMap::new();
+        for closed in groups {
+            by_link.entry(share_of(closed.group, links)).or_default().push(closed);
+        }
+        by_link.into_values().for_each(|groups| self.send(to, PeerMessage::Closed(groups)));
+    }
+
+    /// Queues messages without waking their turn, which would miss the log write that follows them.
+    pub(crate) fn send_all(&self, envelopes: impl Iterator<Item = Envelope>) {
+        for envelope in envelopes {
+            self.queue(envelope.to, PeerMessage::Paxos(envelope));
         }
     }
 
-    /// A call to a replica on another node.
-    pub(crate) fn call_remote(&self, node: NodeId, group: GroupId, request: Request) -> Call {
+    /// Wakes a group's turn if messages wait for it.
+    pub(crate) fn send_soon(&self, group: GroupId) {
+        let turn = share_of(group, self.turns);
+        if current_turn() != Some(turn) && self.links().is_some_and(|links| links.has_unsent(turn)) {
+            self.driver.wake(Worker::Turn(turn));
+        }
+    }
+
+    fn queue(&self, to: NodeId, message: PeerMessage) -> bool {
+        self.traces.sends(to, &message);
+        let sent = self.transport.send(to, message).is_ok();
+        let counter = if sent { &self.counters.messages_sent } else { &self.counters.messages_dropped };
+        counter.add(1);
+        sent
+    }
+}
+
+/// This node's calls to replicas on other nodes.
+impl Peers {
+    pub(crate) fn call(&self, node: NodeId, group: GroupId, request: Request) -> Call {
         self.counters.remote_calls.add(1);
         let (sender, answer) = oneshot::channel();
         // Register first: the reply may arrive before `send` returns.
@@ -60,17 +196,16 @@ impl Inner {
         Call::Ready(Some(Err(error)))
     }
 
-    /// Chooses the lane of a call, and returns its id.
-    pub(crate) fn begin_call(&self, node: NodeId, request: &Request, then: OnReply) -> u64 {
-        let links = self.links.as_ref();
-        let id = self.calls.begin(
-            node,
-            links.map_or(Lane::STREAM, |links| links.lane_to(node, request)),
-            request,
-            then,
-        );
-        self.counters.link_calls.add((Lane::of_call(id) != Lane::STREAM).into());
-        id
+    /// Sends one of two tied scans.
+    pub(crate) fn call_tied(&self, node: NodeId, request: Request, tie: Tie) -> Call {
+        self.counters.remote_calls.add(1);
+        let (sender, answer) = oneshot::channel();
+        let id = self.calls.begin(node, Lane::STREAM, &request, OnReply::Tell(sender));
+        if self.transport.send(node, PeerMessage::TiedCall { id, request, tie }).is_ok() {
+            return Call::Pending { node, answer };
+        }
+        self.calls.end(id);
+        Call::Ready(Some(Err(CallError::Unreachable { node })))
     }
 
     /// Asks the leader to close a timestamp for a local reader. If the request is lost, the replica asks again.
@@ -83,197 +218,77 @@ impl Inner {
         }
     }
 
-    fn close_here(self: &Arc<Self>, group: GroupId, answer: Result<Response, ShardError>) {
-        if let Ok(Response::Closed { closed, through }) = answer
-            && let Some(cell) = self.cells.get(group)
-        {
-            let closed = ClosedTimestamp { ballot: Ballot::ZERO, closed, through };
-            self.step(&cell, Input::Closed(closed));
+    /// Chooses the lane of a call, and returns its id.
+    fn begin_call(&self, node: NodeId, request: &Request, then: OnReply) -> u64 {
+        let lane = self.links().map_or(Lane::STREAM, |links| links.lane_to(node, request));
+        let id = self.calls.begin(node, lane, request, then);
+        self.counters.link_calls.add((Lane::of_call(id) != Lane::STREAM).into());
+        id
+    }
+
+    /// Passes an answer to its caller. The answer to [`Peers::ask_to_close`] is returned with its group instead.
+    pub(crate) fn on_answer(&self, id: u64, answer: Answer) -> Option<(GroupId, Answer)> {
+        match self.calls.end(id)?.then {
+            // The caller may have stopped waiting.
+            OnReply::Tell(sender) => drop(sender.send(answer.map_err(Into::into))),
+            OnReply::Close(group) => return Some((group, answer)),
+        }
+        None
+    }
+
+    pub(crate) fn answers_lost(&self, peer: NodeId, lane: Lane) {
+        self.calls.end_if(|id, call| call.node == peer && Lane::of_call(id) == lane);
+    }
+
+    /// Cancels the calls whose callers have stopped waiting.
+    pub(crate) fn cancel_forgotten(&self) {
+        for (id, call) in self.calls.end_if(|_, call| call.is_forgotten()) {
+            self.send(call.node, PeerMessage::Cancel { id });
         }
     }
 
-    /// A call that came from another node.
-    pub(crate) fn serve_call(self: &Arc<Self>, peer: NodeId, call: u64, group: GroupId, request: Request) {
-        if let Some(census) = self.answer_census(&request) {
-            return self.send(peer, PeerMessage::Answer { id: call, result: Ok(census) });
-        }
-        let Some(cell) = self.cells.get(group) else {
-            let result = Err(ShardError::UnknownGroup { group });
-            return self.send(peer, PeerMessage::Answer { id: call, result });
-        };
-        // `request` registers the waiter under the replica's lock, before another thread can reply.
-        let begun = self.request(&cell, request, peer, || Waiter::Remote { peer, call });
-        match begun {
-            RequestState::Ready(result) => self.send(peer, PeerMessage::Answer { id: call, result }),
-            RequestState::Waiting(id) => {
-                self.calls.incoming(call).lock().insert((peer, call), (group, id));
-                // If another thread has already replied, it missed this entry, so remove it here.
-                if !cell.core.lock().waiters.contains_key(&id) {
-                    self.calls.incoming(call).lock().remove(&(peer, call));
-                }
-            }
-        }
+    /// The same at once for the losers of hedges and ties at one node.
+    pub(crate) fn cancel_losers(&self, node: NodeId) {
+        let lost = self
+            .calls
+            .end_if(|_, call| call.node == node && call.is_forgotten() && !call.is_of_transaction());
+        lost.into_iter().for_each(|(id, _)| self.send(node, PeerMessage::Cancel { id }));
     }
 
-    fn cancel(self: &Arc<Self>, peer: NodeId, call: u64) {
-        self.scans.cancel(peer, call);
-        let noted = self.calls.incoming(call).lock().remove(&(peer, call));
-        let Some((group, id)) = noted else { return };
-        let Some(cell) = self.cells.get(group) else { return };
-        let waiter = cell.core.lock().waiters.remove(&id);
-        if waiter.is_some() {
-            self.step(&cell, Input::Cancel(id));
-        }
+    /// The nodes with calls that were unanswered at the last look, too.
+    pub(crate) fn awaited(&self) -> BTreeSet<NodeId> {
+        self.calls.awaited()
     }
 
-    /// Hands a new replica the candidacy that came before it.
-    pub(crate) fn receive_early(self: &Arc<Self>, group: GroupId) {
-        let early = self.early.lock().take(group, self.clock.mono());
-        if let Some(envelope) = early {
-            self.receive_one(envelope.from, PeerMessage::Paxos(envelope), &mut None);
-        }
-    }
-
-    fn receive_one(self: &Arc<Self>, from: NodeId, message: PeerMessage, last: &mut Option<Arc<Cell>>) {
-        self.traces.receives(from, &message);
-        match message {
-            PeerMessage::Paxos(mut envelope) => {
-                if envelope.to != self.node || envelope.from != from {
-                    tracing::warn!(from = from.get(), to = envelope.to.get(), "misdirected message");
-                    return;
-                }
-                let is_heavy = matches!(
-                    &envelope.message,
-                    Message::Accept { entries, .. } | Message::Learn { entries, .. } if !entries.is_empty()
-                );
-                if is_heavy && (self.turns.is_backlog_full() || !self.disk.rooms().takes_entries()) {
-                    self.counters.accepts_lightened.add(1);
-                    if !lighten(&mut envelope) {
-                        return;
-                    }
-                }
-                if last.as_ref().is_none_or(|cell| cell.group != envelope.group) {
-                    *last = self.cells.get(envelope.group);
-                }
-                match last {
-                    Some(cell) if self.is_stranger(cell, from, &envelope.message) => {}
-                    Some(cell) => self.step(cell, Input::Paxos { from, message: envelope.message }),
-                    None => {
-                        let group = envelope.group;
-                        let is_expected = self.early.lock().note(envelope, self.clock.mono());
-                        if self.cells.get(group).is_some() {
-                            // The split has listed the replica meanwhile, and may have missed the note.
-                            self.receive_early(group);
-                        } else if !is_expected {
-                            self.snapshots.report_unknown(self, from, group);
-                        }
-                    }
-                }
-            }
-            PeerMessage::TiedCall { id, request, tie } => {
-                self.queue_scan((from, id), tie.group, request, Some(tie))
-            }
-            PeerMessage::Started { gateway, number } => self.on_started(gateway, number),
-            PeerMessage::Call { id, group, request, trace: None } if crate::scans::is_long(id, &request) => {
-                self.queue_scan((from, id), group, request, None);
-            }
-            PeerMessage::Call { id, group, request, trace: None } => {
-                self.serve_call(from, id, group, request)
-            }
-            PeerMessage::Call { id, group, request, trace: Some(parent) } => {
-                self.serve_traced(parent, (from, id), group, request)
-            }
-            PeerMessage::Answer { id, result } => {
-                let waiting = self.calls.end(id);
-                match waiting.map(|w| w.then) {
-                    // The caller may have stopped waiting.
-                    Some(OnReply::Tell(sender)) => drop(sender.send(result.map_err(Into::into))),
-                    Some(OnReply::Close(group)) => self.close_here(group, result),
-                    None => {}
-                }
-            }
-            PeerMessage::Cancel { id } => self.cancel(from, id),
-            PeerMessage::Closed(groups) => {
-                for group in groups {
-                    if let Some(cell) = self.cells.get(group.group) {
-                        self.step(&cell, Input::Closed(group.closed));
-                    }
-                }
-            }
-            PeerMessage::Beat(beat) => self.on_beat(from, &beat),
-            PeerMessage::BeatAnswer(answer) => self.on_beat_answer(from, &answer),
-            PeerMessage::NotMember { group, generation } => self.on_not_member(group, generation),
-            PeerMessage::Copy(message) => self.copies.receive(from, message),
-            PeerMessage::Marks(marks) => self.on_marks(from, marks),
-            PeerMessage::UnknownGroup { group } => self.snapshots.on_unknown_group(self, from, group),
-            PeerMessage::SnapshotOffer { id, descriptor, applied, beside, bytes } => {
-                self.snapshots.on_offer(self, from, id, SnapshotPart { descriptor, applied }, beside, bytes);
-            }
-            PeerMessage::SnapshotChunk { id, group, sequence, rows, last } => {
-                self.snapshots.on_chunk(self, from, id, group, (sequence, last), &rows);
-            }
-            PeerMessage::SnapshotReply { id, verdict } => self.snapshots.on_reply(from, id, verdict),
-        }
+    /// Drops the calls in both directions.
+    pub(crate) fn drop_calls(&self) {
+        self.calls.clear();
     }
 }
 
-/// The transport's callbacks into the node.
-pub(crate) struct Handler(pub(crate) Arc<Inner>);
-
-impl PeerHandler for Handler {
-    fn receive(&self, from: NodeId, messages: Vec<PeerMessage>) {
-        if self.0.is_stopped() {
-            return;
-        }
-        self.0.counters.frames_received.add(1);
-        let mut last = None;
-        self.0.contacts.heard(from);
-        self.0.admit(from, messages, |message| self.0.receive_one(from, message, &mut last));
+/// The calls of other nodes that wait here.
+impl Peers {
+    pub(crate) fn note_waiting(&self, peer: NodeId, call: u64, group: GroupId, id: RequestId) {
+        self.calls.incoming(call).lock().insert((peer, call), (group, id));
     }
 
-    fn receive_admitted(&self, from: NodeId, messages: Vec<PeerMessage>) {
-        if self.0.is_stopped() || self.0.went_back() {
-            return;
-        }
-        self.0.counters.frames_received.add(1);
-        self.0.counters.link_frames.add(1);
-        let mut last = None;
-        messages.into_iter().for_each(|message| self.0.receive_one(from, message, &mut last));
+    /// Forgets a call, and returns its request at the replica.
+    pub(crate) fn take_waiting(&self, peer: NodeId, call: u64) -> Option<(GroupId, RequestId)> {
+        self.calls.incoming(call).lock().remove(&(peer, call))
     }
 
-    fn agreed_mark(&self, peer: NodeId) -> Option<Mark> {
-        self.0.marks.agreed(peer)
+    pub(crate) fn waiting_from(&self, peer: NodeId) -> Vec<u64> {
+        self.calls.waiting_from(peer)
     }
 
-    fn has_mark(&self, mark: Mark) -> bool {
-        self.0.marks.has(mark)
-    }
-
-    fn answers_lost(&self, peer: NodeId, lane: Lane) {
-        self.0.calls.end_if(|id, call| call.node == peer && Lane::of_call(id) == lane);
-    }
-
-    fn callers_lost(&self, peer: NodeId, lane: Lane) {
-        let calls = self.0.calls.waiting_from(peer).into_iter();
-        calls.filter(|call| Lane::of_call(*call) == lane).for_each(|call| self.0.cancel(peer, call));
-    }
-
-    fn connected(&self, peer: NodeId) {
-        self.0.marks.connected(peer);
-        if !self.0.is_stopped() {
-            self.0.ask_for_agreement(peer);
-        }
-    }
-
-    fn disconnected(&self, peer: NodeId) {
-        self.0.marks.disconnected(peer);
-        self.0.calls.end_if(|_, call| call.node == peer);
-        for call in self.0.calls.waiting_from(peer) {
-            self.0.cancel(peer, call);
-        }
-        self.0.snapshots.peer_lost(peer);
-        if !self.0.is_stopped() {
-            self.0.beats_lost(peer);
+    /// Sends a reply, to a gateway here or elsewhere. It is dropped if the waiter is gone.
+    pub(crate) fn deliver(&self, waiter: Waiter, answer: Answer) {
+        match waiter {
+            Waiter::Local(sender) => drop(sender.send(answer.map_err(Into::into))),
+            Waiter::Remote { peer, call } => {
+                self.take_waiting(peer, call);
+                self.send(peer, PeerMessage::Answer { id: call, result: answer });
+            }
         }
     }
 }

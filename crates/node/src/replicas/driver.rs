@@ -7,24 +7,20 @@
 //! Under the lock nothing waits. A step reads only from memory. Reads and answers come after the unlock, on the thread
 //! that made the step; a read or a step that misses goes on with [`Readers`](crate::disk::readers::Readers).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use meridian_paxos::Envelope;
-use meridian_rpc::peer::{GroupClosed, PeerMessage, current_turn, share_of};
 use meridian_shard::{
     Fetch, Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError, UnfitReason,
 };
 use meridian_storage::StorageError;
-use meridian_types::{GroupId, NodeId, Timestamp};
+use meridian_types::{NodeId, Timestamp};
 use smallvec::SmallVec;
 
 use crate::background::Hurry;
 use crate::demand::Demand;
 use crate::disk::readers::Admitted;
 use crate::disk::room::adds_rows;
-use crate::driver::Worker;
 use crate::heat::Heat;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
@@ -236,7 +232,7 @@ impl Inner {
             cell.horizon.store(core.replica.gc_horizon().as_nanos(), Ordering::Release);
             // Life of a write, step 6: Accepts leave before the log write, so the fsync overlaps the network.
             effects.sends |= !core.outputs.send.is_empty();
-            self.send_all(core.outputs.send.drain(..));
+            self.peers.send_all(core.outputs.send.drain(..));
             self.turns.persist(cell, &mut core.outputs);
             if !core.outputs.create.is_empty() {
                 let children = core.outputs.create.iter().map(|child| &child.descriptor);
@@ -248,7 +244,7 @@ impl Inner {
         }
         if core.met != core.replica.descriptor().generation {
             core.met = core.replica.descriptor().generation;
-            self.contacts.meet(core.replica.descriptor());
+            self.peers.contacts().meet(core.replica.descriptor());
         }
         if core.rest == Rest::Joining && !core.is_leading {
             self.wake(cell, core, self.clock.now());
@@ -310,7 +306,7 @@ impl Inner {
         let leads = core.is_leading;
         drop(core);
         if effects.sends {
-            self.send_soon(cell.group);
+            self.peers.send_soon(cell.group);
         }
         for fetch in effects.fetches {
             self.readers.fetch(self, cell, fetch);
@@ -318,12 +314,12 @@ impl Inner {
         for (waiter, read) in effects.reads {
             let waiter = waiter.expect("the caller of a step has taken its own read");
             match self.readers.try_read(self, cell, &read) {
-                Some(answer) => self.deliver(waiter, answer),
+                Some(answer) => self.peers.deliver(waiter, answer),
                 None => self.readers.queue(self, cell, read, waiter),
             }
         }
         for (waiter, answer) in effects.replies {
-            self.deliver(waiter, answer);
+            self.peers.deliver(waiter, answer);
         }
         if effects.applies {
             self.turns.apply_soon(cell, leads);
@@ -335,7 +331,7 @@ impl Inner {
             self.snapshots.start(self, cell.group, peer);
         }
         for (leader, at) in effects.close {
-            self.ask_to_close(leader, cell.group, at);
+            self.peers.ask_to_close(leader, cell.group, at);
         }
         if let Some(generation) = effects.removed {
             self.remove_replica(cell, generation);
@@ -359,65 +355,6 @@ impl Inner {
         self.readers.queue(self, cell, read, waiter());
         // The replica has no waiter under a fresh id, and so nothing to cancel.
         RequestState::Waiting(self.turns.next_request(cell.group))
-    }
-
-    /// Sends a reply. It is dropped if the waiter is gone.
-    pub(crate) fn deliver(&self, waiter: Waiter, answer: Result<Response, ShardError>) {
-        match waiter {
-            Waiter::Local(sender) => drop(sender.send(answer.map_err(Into::into))),
-            Waiter::Remote { peer, call } => {
-                self.calls.incoming(call).lock().remove(&(peer, call));
-                self.send(peer, PeerMessage::Answer { id: call, result: answer });
-            }
-        }
-    }
-
-    /// Sends a message, or drops it if there is no connection. The protocols retransmit.
-    pub(crate) fn send(&self, to: NodeId, message: PeerMessage) {
-        self.try_send(to, message);
-    }
-
-    /// Like [`Inner::send`]; returns `false` if the message was dropped.
-    pub(crate) fn try_send(&self, to: NodeId, message: PeerMessage) -> bool {
-        let group = message.log_group();
-        let sent = self.queue(to, message);
-        if let Some(group) = group {
-            self.send_soon(group);
-        }
-        sent
-    }
-
-    /// Sends closed timestamps, each over the link of its group.
-    pub(crate) fn send_closed(&self, to: NodeId, groups: Vec<GroupClosed>) {
-        let links = self.links.as_ref().map_or(1, |links| links.log_links(to));
-        let mut by_link: BTreeMap<usize, Vec<GroupClosed>> = BTreeMap::new();
-        for closed in groups {
-            by_link.entry(share_of(closed.group, links)).or_default().push(closed);
-        }
-        by_link.into_values().for_each(|groups| self.send(to, PeerMessage::Closed(groups)));
-    }
-
-    /// Wakes a group's turn if messages wait for it.
-    fn send_soon(&self, group: GroupId) {
-        let turn = self.turns.of(group);
-        if current_turn() != Some(turn) && self.links.as_ref().is_some_and(|links| links.has_unsent(turn)) {
-            self.driver.wake(Worker::Turn(turn));
-        }
-    }
-
-    fn queue(&self, to: NodeId, message: PeerMessage) -> bool {
-        self.traces.sends(to, &message);
-        let sent = self.transport.send(to, message).is_ok();
-        let counter = if sent { &self.counters.messages_sent } else { &self.counters.messages_dropped };
-        counter.add(1);
-        sent
-    }
-
-    /// Queues messages without waking their turn, which would miss the log write that follows them.
-    pub(crate) fn send_all(&self, envelopes: impl Iterator<Item = Envelope>) {
-        for envelope in envelopes {
-            self.queue(envelope.to, PeerMessage::Paxos(envelope));
-        }
     }
 
     /// Like [`Inner::disk_failed`], for the data engine. Corruption is recorded, so that the next start rebuilds the

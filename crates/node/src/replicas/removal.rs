@@ -41,7 +41,7 @@ impl Inner {
                 self.step(cell, Input::Paxos { from, message: Message::CatchUp { from_slot } });
             }
             Some(Stranger::Told { generation }) => {
-                self.send(from, PeerMessage::NotMember { group: cell.group, generation });
+                self.peers.send(from, PeerMessage::NotMember { group: cell.group, generation });
             }
         }
         true
@@ -80,7 +80,7 @@ impl Inner {
             ShardError::NotLeader { group: cell.group, leader: None }
         };
         drop(core);
-        waiters.into_values().for_each(|waiter| self.deliver(waiter, Err(error.clone())));
+        waiters.into_values().for_each(|waiter| self.peers.deliver(waiter, Err(error.clone())));
         self.cells.note_leading(cell, false);
         tracing::info!(group = cell.group.get(), "replica removed: its group has other members");
         let (inner, cell) = (self.clone(), cell.clone());

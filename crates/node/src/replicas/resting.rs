@@ -205,7 +205,7 @@ impl Inner {
     pub(crate) fn send_beats(self: &Arc<Self>, round: u64, awaited: &BTreeSet<NodeId>) {
         self.counters.beat_rounds.add(1);
         let now = self.clock.now();
-        let peers = self.contacts.due(round, awaited);
+        let peers = self.peers.contacts().due(round, awaited);
         let mut rouse = Vec::new();
         let mut beats = Vec::with_capacity(peers.len());
         {
@@ -227,12 +227,12 @@ impl Inner {
         let room = self.disk.rooms().room();
         for (peer, beat) in beats {
             let beat = Beat { room, ..beat };
-            self.round_trips.note_sent(peer, &beat, now.mono);
+            self.peers.round_trips().note_sent(peer, &beat, now.mono);
             // Without a sure clock a beat asks for nothing, and gets no answer.
-            if now.tt.is_none() && !self.contacts.is_partner(peer) {
-                self.send(peer, PeerMessage::Marks(self.marks.probe(peer)));
+            if now.tt.is_none() && !self.peers.contacts().is_partner(peer) {
+                self.peers.probe(peer);
             }
-            if !self.try_send(peer, PeerMessage::Beat(beat)) {
+            if !self.peers.try_send(peer, PeerMessage::Beat(beat)) {
                 rouse.extend(self.resting.leading.lock().lose(peer));
             }
         }
@@ -248,7 +248,7 @@ impl Inner {
                 Standing::InStep => break,
                 Standing::Broken(groups) => self.rouse(groups),
                 Standing::Lost => {
-                    return self.send(from, PeerMessage::BeatAnswer(Following::out_of_step(beat)));
+                    return self.peers.send(from, PeerMessage::BeatAnswer(Following::out_of_step(beat)));
                 }
             }
         }
@@ -279,12 +279,12 @@ impl Inner {
         let answer = self.resting.following.lock().finish(from, beat, self.clock.now(), may_grant);
         self.resting.beats.fetch_add(1, Ordering::Release);
         if let Some(answer) = answer {
-            self.send(from, PeerMessage::BeatAnswer(answer));
+            self.peers.send(from, PeerMessage::BeatAnswer(answer));
         }
     }
 
     pub(crate) fn on_beat_answer(self: &Arc<Self>, from: NodeId, answer: &BeatAnswer) {
-        self.round_trips.note_answer(from, answer, self.clock.mono());
+        self.peers.round_trips().note_answer(from, answer, self.clock.mono());
         let settled = self.resting.leading.lock().answer(from, answer);
         self.resting.beats.fetch_add(1, Ordering::Release);
         for group in settled.resting {
@@ -305,8 +305,8 @@ impl Inner {
 
     /// The connection to a peer is gone.
     pub(crate) fn beats_lost(self: &Arc<Self>, peer: NodeId) {
-        self.contacts.doubt(peer);
-        self.round_trips.forget(peer);
+        self.peers.contacts().doubt(peer);
+        self.peers.round_trips().forget(peer);
         self.suspect(peer);
         let lost = self.resting.leading.lock().lose(peer);
         self.rouse(lost);

@@ -8,7 +8,6 @@
 //! An entry belongs to the request in whose step it is sent. A request that first waits for a lock is proposed in a later
 //! step, and has no spans of followers.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -20,8 +19,6 @@ use meridian_trace::{Context, Kind, Span};
 use meridian_types::{GroupId, NodeId, Slot};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-
-use crate::inner::Inner;
 
 /// Spans that are open at once. Each message is compared with all of them.
 const OPEN_MAX: usize = 256;
@@ -136,22 +133,18 @@ impl Traces {
     }
 }
 
-impl Inner {
-    /// A call of a traced statement. It is made on a thread of the runtime.
+impl Traces {
+    /// Makes a call of a traced statement, from node `me`, on a thread of the runtime.
     #[cold]
-    pub(crate) fn call_traced(
-        self: &Arc<Self>,
+    pub(crate) fn call(
         parent: Context,
-        node: NodeId,
+        (me, node): (NodeId, NodeId),
         group: GroupId,
         request: Request,
+        call: impl FnOnce(Request) -> Call,
     ) -> Call {
-        let span =
-            begin(parent, Kind::Client, &request, group, self.node).number("meridian.to_node", node.get());
-        let mut call = meridian_trace::with(Some(span.context), || match node == self.node {
-            true => self.call_local(group, request),
-            false => self.call_remote(node, group, request),
-        });
+        let span = begin(parent, Kind::Client, &request, group, me).number("meridian.to_node", node.get());
+        let mut call = meridian_trace::with(Some(span.context), || call(request));
         if let Call::Ready(answer) = &call {
             span.end(answer.as_ref().and_then(|answer| answer.as_ref().err()).map(failure));
             return call;
@@ -171,21 +164,21 @@ impl Inner {
         Call::Pending { node, answer }
     }
 
-    /// The same call at the node that it was sent to.
+    /// Begins the span of the same call at the node that it was sent to, `me`. Returns the context to serve it in.
     #[cold]
-    pub(crate) fn serve_traced(
-        self: &Arc<Self>,
+    pub(crate) fn begin_serving(
+        &self,
         parent: Context,
+        me: NodeId,
         (peer, call): (NodeId, u64),
         group: GroupId,
-        request: Request,
-    ) {
-        let context = meridian_trace::is_on().then(|| {
-            let span = begin(parent, Kind::Server, &request, group, self.node);
+        request: &Request,
+    ) -> Option<Context> {
+        meridian_trace::is_on().then(|| {
+            let span = begin(parent, Kind::Server, request, group, me);
             let context = span.context;
-            self.traces.wait_for(End::Answer(peer, call), span);
+            self.wait_for(End::Answer(peer, call), span);
             context
-        });
-        meridian_trace::with(context, || self.serve_call(peer, call, group, request));
+        })
     }
 }
