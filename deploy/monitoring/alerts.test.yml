@@ -8,6 +8,7 @@ tests:
       - {series: 'meridian_replicas_without_leader{instance="well"}', values: 0 3 0x60}
       - {series: 'meridian_shards_short_of_voters{instance="well"}', values: 0 1 1 0x60}
       - {series: 'meridian_disk_failed{instance="well"}', values: 0x60}
+      - {series: 'meridian_disk_late{instance="well"}', values: 0 2 0x60}
       - {series: 'meridian_disk_used_bytes{instance="well"}', values: 70x60}
       - {series: 'meridian_disk_total_bytes{instance="well"}', values: 100x60}
       - {series: 'meridian_disk_short{instance="well"}', values: 0x60}
@@ -33,6 +34,7 @@ tests:
       - {series: 'meridian_replicas_without_leader{instance="ill"}', values: 3x60}
       - {series: 'meridian_shards_short_of_voters{instance="ill"}', values: 1x60}
       - {series: 'meridian_disk_failed{instance="ill"}', values: 1x60}
+      - {series: 'meridian_disk_late{instance="ill"}', values: 2x60}
       - {series: 'meridian_disk_used_bytes{instance="ill"}', values: 91x60}
       - {series: 'meridian_disk_total_bytes{instance="ill"}', values: 100x60}
       - {series: 'meridian_disk_short{instance="ill"}', values: 0x60}
@@ -57,4 +59,4 @@ tests:
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
-        exp_samples: [{labels: '{instance="ill"}', value: 23}]
+        exp_samples: [{labels: '{instance="ill"}', value: 24}]

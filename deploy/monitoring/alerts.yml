@@ -30,6 +30,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can't write its log, and ends"
           action: Replace the disk and start the node with an empty folder.
+      - alert: MeridianDiskLate
+        expr: meridian_disk_late > 0
+        for: 20s
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} hangs or crawls"
+          action: >-
+            Look at the volume and its limits. If only this node is late, the others lead for it, and you can replace
+            it. If all are late, nothing moves, and the cause is in the storage that they share.
       - alert: MeridianDiskFills
         expr: meridian_disk_used_bytes / meridian_disk_total_bytes > 0.8
         for: 5m

@@ -76,6 +76,8 @@ pub struct Cluster {
     network: Option<Network>,
     /// What each process may have open, where that is less than usual.
     open_files: Option<u32>,
+    /// Further variables for every process.
+    environment: Vec<(&'static str, PathBuf)>,
 }
 
 const NODES: usize = 3;
@@ -139,6 +141,18 @@ impl Cluster {
     pub async fn start_limited(name: &str, open_files: u32) -> Cluster {
         let mut cluster = Self::processes(new_folder(name), None, None);
         cluster.open_files = Some(open_files);
+        cluster.begin(true).await;
+        cluster
+    }
+
+    /// A cluster of processes that preload a library, compiled from the C file `source`. It finds the cluster's folder
+    /// in `MERIDIAN_TEST_FOLDER`.
+    pub async fn start_preloaded(name: &str, source: &Path) -> Cluster {
+        let mut cluster = Self::processes(new_folder(name), None, None);
+        let library = cluster.data.join("preloaded.so");
+        let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).status();
+        assert!(compiled.unwrap().success(), "{} does not compile", source.display());
+        cluster.environment = vec![("LD_PRELOAD", library), ("MERIDIAN_TEST_FOLDER", cluster.data.clone())];
         cluster.begin(true).await;
         cluster
     }
@@ -211,6 +225,7 @@ impl Cluster {
             certs: None,
             network: None,
             open_files: None,
+            environment: Vec::new(),
         }
     }
 
@@ -245,7 +260,17 @@ impl Cluster {
             commands.push(command);
         }
         let children = Processes::new(commands.len());
-        Cluster { children, commands, pg_ports: pg, http_ports: http, data, certs, network, open_files: None }
+        Cluster {
+            children,
+            commands,
+            pg_ports: pg,
+            http_ports: http,
+            data,
+            certs,
+            network,
+            open_files: None,
+            environment: Vec::new(),
+        }
     }
 
     async fn init(&mut self) {
@@ -498,6 +523,7 @@ impl Cluster {
         let mut child = command
             .args(&self.commands[i])
             .args(flags)
+            .envs(self.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log)

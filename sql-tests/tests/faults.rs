@@ -24,6 +24,8 @@ mod fragments;
 mod freshness;
 #[path = "faults/growth.rs"]
 mod growth;
+#[path = "faults/hanging.rs"]
+mod hanging;
 #[path = "faults/input.rs"]
 mod input;
 #[path = "faults/links.rs"]

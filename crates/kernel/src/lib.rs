@@ -5,6 +5,7 @@
 mod alarm;
 pub mod clock;
 mod counters;
+mod exit;
 mod heap;
 mod pipes;
 mod poller;
@@ -13,6 +14,7 @@ mod threads;
 
 pub use alarm::alarm;
 pub use counters::{Counter, DisruptionMarker};
+pub use exit::exit_at_once;
 pub use heap::{CountingAllocator, release_freed_memory};
 pub use pipes::end_with_the_reader;
 pub use poller::{Poller, wake_on_time};

@@ -172,6 +172,7 @@ impl Member {
         // A simulated run is to be the same again; values that may not be guessed need the system's randomness.
         let session_seed = config.is_simulated.then_some(seed.rotate_left(16));
         let node = Node::open(node_config, config.driver)?;
+        node.set_version(config.version.clone());
         node.set_peers(&known);
         let ids: Vec<NodeId> = known.iter().map(|n| n.node).collect();
         let gateway_config = GatewayConfig { bootstrap: ids, seed: seed.rotate_left(32) };
@@ -451,8 +452,16 @@ impl Member {
 
     /// Whether it may be given leadership.
     pub fn may_lead(&self) -> bool {
-        let is_well = !self.node.is_disk_failed() && self.node.space().room == Room::Ample;
+        let is_well = !self.node.is_disk_failed()
+            && self.node.space().room == Room::Ample
+            && !self.node.disk_health().is_unfit;
         !self.is_drained() && is_well && self.node.clock().now().tt.is_some()
+    }
+
+    /// True once one operation of the disk has hung for `disks.exit_after`, while other nodes can do without this one.
+    pub fn is_disk_lost(&self) -> bool {
+        let disk = self.node.disk_health();
+        disk.is_unfit && disk.age >= self.settings.disk_exit_after()
     }
 
     /// Hands every shard that this node leads to another replica of it, and says how many are left. Shards do not follow

@@ -9,6 +9,7 @@ use meridian_shard::{CreateReplica, Input};
 use meridian_storage::{Durability, StorageError, WriteBatch};
 use meridian_types::{Duration, GroupId, Slot, Timestamp};
 
+use crate::disk::timing::{Operation, Timed};
 use crate::dispatch::{Dispatch, Handler};
 use crate::driver::DiskOp;
 use crate::inner::Inner;
@@ -38,6 +39,8 @@ enum Writing {
 pub(crate) struct DiskWork {
     writing: Writing,
     begun: Timestamp,
+    /// Times the wait until [`Work::finish`]. From there on the disk times the write itself.
+    timed: Timed,
 }
 
 impl DiskWork {
@@ -125,11 +128,17 @@ impl Work {
     }
 
     fn begin(&self, writing: Writing) -> DiskWork {
-        DiskWork { writing, begun: self.node.clock.mono() }
+        let timed = self.node.disk.begin(match writing {
+            Writing::Log(_) => Operation::LogWrite,
+            Writing::Small(_) => Operation::Apply,
+            Writing::Large(..) => Operation::LargeWrite,
+        });
+        DiskWork { writing, begun: self.node.clock.mono(), timed }
     }
 
     /// Enters the engine, and tells the turns and replicas of the outcome.
-    pub(crate) fn finish(&self, DiskWork { writing, begun }: DiskWork) {
+    pub(crate) fn finish(&self, DiskWork { writing, begun, timed }: DiskWork) {
+        drop(timed);
         if self.node.is_stopped() {
             return;
         }

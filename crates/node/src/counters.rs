@@ -71,6 +71,22 @@ counters! {
     accepts_lightened,
     /// Batches written to the data engine.
     applies,
+    /// Time in writes of the log.
+    disk_log_nanoseconds,
+    /// Time in small writes of the data engine.
+    disk_apply_nanoseconds,
+    /// Time in reads of single rows that had to wait for the disk.
+    disk_read_nanoseconds,
+    /// Time in probes.
+    disk_probe_nanoseconds,
+    /// Time in large writes, syncs of the data engine, and upkeep.
+    disk_background_nanoseconds,
+    /// Probes of an engine's folder.
+    disk_probes,
+    /// Probes among them that ended in an error.
+    disk_probes_failed,
+    /// Leases that this node has let go because of its disk.
+    leases_given_up,
     /// Messages sent to other nodes.
     messages_sent,
     /// Messages that found no connection or a full queue.

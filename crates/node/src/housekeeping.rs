@@ -1,5 +1,7 @@
 //! What happens at intervals: closed timestamps to followers, forgotten callers, truncation of the log, horizons of
 //! garbage collection.
+//!
+//! Invariant: a round touches no file, because it sends the beats. Work on the disk is started as a [`Job`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +13,18 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Phase, Waiter};
+use crate::replicas::giving_way;
+use crate::upkeep::Upkeep;
+use crate::upkeep::jobs::Job;
 
 /// How often leaders tell followers what is closed: the age of a follower's data where it is not asked for fresher.
 pub(crate) const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many of these intervals lie between two looks for callers that are gone.
 const SWEEP_EVERY: u64 = 10;
+
+/// Rounds between two probes of the disk: a second.
+const PROBE_EVERY: u64 = 10;
 
 /// Rounds between two searches for idle links: a minute.
 const IDLE_LINKS_EVERY: u64 = 600;
@@ -72,8 +80,6 @@ pub(crate) struct Rounds {
     /// The round of the last truncation, and what had been written of the log by then.
     last_sync: u64,
     log_bytes: u64,
-    /// For so many rounds a write has waited for room.
-    stuck: u64,
 }
 
 impl Inner {
@@ -88,7 +94,11 @@ impl Inner {
     /// One round, due every [`CLOSE_INTERVAL`].
     pub(crate) fn keep_house(self: &Arc<Self>, rounds: &mut Rounds) {
         rounds.done += 1;
-        self.upkeep.look_for_room(self, rounds.done, &mut rounds.stuck);
+        giving_way::watch(self, &self.disk, self.clock.mono());
+        self.upkeep.start(self, Job::Room, Upkeep::look_for_room);
+        if rounds.done.is_multiple_of(PROBE_EVERY) {
+            self.upkeep.probe(self);
+        }
         self.turns.watch_leaders(rounds.done, || self.cells.busy_leaders());
         self.broadcast_closed();
         let awaited = self.peers.awaited();
@@ -101,11 +111,14 @@ impl Inner {
         self.peers.others().into_iter().for_each(|peer| self.peers.ask_for_agreement(peer));
         let stretch = 1 + (self.cells.count() / REPLICAS_A_LOOK) as u64;
         if rounds.done.is_multiple_of(SWEEP_EVERY) {
-            self.keep_marks();
+            let inner = self.clone();
+            self.upkeep.start(self, Job::Marks, move |_, _| inner.keep_marks());
             // Only reads wait at replicas that rest, and hold nothing meanwhile.
             let is_all = rounds.done.is_multiple_of(SWEEP_EVERY * stretch);
             self.sweep(if is_all { self.cells.all() } else { self.cells.awake() });
-            self.snapshots.give_up_silent_streams(self);
+            let snapshots = self.snapshots.clone();
+            self.upkeep
+                .start(self, Job::SilentStreams, move |_, host| snapshots.give_up_silent_streams(host));
         }
         if rounds.done.is_multiple_of(COLLECT_EVERY * stretch) {
             self.upkeep.collect_garbage(self);
@@ -119,10 +132,13 @@ impl Inner {
         }
         let written = self.counters.log_bytes.get();
         let has_grown = written - rounds.log_bytes >= self.disk.rooms().log_bytes(SYNC_LOG_BYTES) as u64;
-        if rounds.done - rounds.last_sync >= SYNC_EVERY || has_grown {
+        if (rounds.done - rounds.last_sync >= SYNC_EVERY || has_grown)
+            && self
+                .upkeep
+                .start(self, Job::Truncation, |upkeep, host| upkeep.truncate_logs(host, TRUNCATE_STEP))
+        {
             rounds.last_sync = rounds.done;
             rounds.log_bytes = written;
-            self.upkeep.truncate_logs(self, TRUNCATE_STEP);
         }
     }
 

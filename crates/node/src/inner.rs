@@ -62,7 +62,7 @@ impl Inner {
         let (counters, planted) = (Arc::new(Counters::default()), Bugs::default());
         let turns = Turns::new(&config.options, driver.clone(), &planted);
         let peers = Arc::new(Peers::new(&config, &driver, &counters, &planted)?);
-        let disk = Arc::new(Disk::new(config.data, config.log, &config.options));
+        let disk = Arc::new(Disk::new(config.data, config.log, &config.options, &config.clock, &counters));
         let (node, clock, horizons) = (config.node, &config.clock, config.horizons);
         let snapshots = Snapshots::new(
             node,

@@ -63,6 +63,7 @@ pub use clock::{NodeClock, SimulatedMaster, TimeMaster, machine_time};
 pub use copies::CopyStore;
 pub use counters::{Counter, Counters};
 pub use disk::damage::{Damage, forget as forget_damage, verify};
+pub use disk::health::DiskHealth;
 pub use disk::log_store::check_promises;
 pub use driver::{DiskOp, Driver, Worker};
 pub use heat::Remedy;

@@ -206,6 +206,16 @@ impl Node {
         self.inner.disk.has_failed()
     }
 
+    /// Tells the node its cluster's version, once. Until then it behaves as the oldest release does.
+    pub fn set_version(&self, version: Arc<meridian_types::ClusterVersion>) {
+        self.inner.disk.health().set_version(version);
+    }
+
+    /// How the disk is doing. It waits neither for the disk nor for a replica.
+    pub fn disk_health(&self) -> crate::DiskHealth {
+        self.inner.disk.look(self.inner.clock.mono())
+    }
+
     /// True once another node has shown that this one went back in time: it forgot what it had promised, and neither
     /// votes nor leads any more. Its folder says so at the next start ([`crate::verify`]).
     pub fn went_back(&self) -> bool {

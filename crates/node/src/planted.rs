@@ -28,6 +28,10 @@ pub enum Planted {
     MessageOvertakesWrite,
     /// A batch goes to the apply thread while a turn's thread still writes the one before it.
     ApplyOvertakes,
+    /// A leader keeps its lease on a disk that hangs (no write to its shard commits).
+    IgnoreDisk,
+    /// A node takes all other disks for quick (leaders move although all disks are equally slow).
+    IgnorePeersDisks,
     /// All replicas of the node have this bug.
     #[cfg(feature = "planted-bugs")]
     Shard(meridian_shard::Planted),

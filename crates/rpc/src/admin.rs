@@ -149,6 +149,12 @@ pub struct DiskStatus {
     pub total: u64,
     /// What the free ones are for.
     pub room: Room,
+    /// How long its operations take.
+    pub delay_ns: u64,
+    /// That is too long for a sound disk.
+    pub is_late: bool,
+    /// It is late, and its node leaves the lead to others.
+    pub is_unfit: bool,
 }
 
 /// The span for a status that lists no replica, and so costs the same with any number of them.

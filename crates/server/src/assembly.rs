@@ -7,7 +7,7 @@ use std::time::{Duration as StdDuration, Instant};
 
 use async_trait::async_trait;
 use meridian_member::{Decommissioned, Member as Store, MemberConfig};
-use meridian_node::{NodeClock, NodeOptions};
+use meridian_node::{DiskHealth, NodeClock, NodeOptions};
 use meridian_pgwire_server::{CancelElsewhere, CancelRegistry, PgServer, may_be_at};
 use meridian_rpc::admin::{
     AdminError, BootstrapRequest, CatalogNews, Departure, DiskStatus, NodeAddress, NodeStatus, SessionStatus,
@@ -204,6 +204,8 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         sessions: served.clone(),
         started: Instant::now(),
     };
+    crate::watchdog::watch_disk(Arc::downgrade(&store))
+        .map_err(|error| ServerError::Bootstrap { detail: format!("no thread watches the disk: {error}") })?;
     site.set_member(&store);
     admin.set_running(Arc::new(running));
     let first = folder.plan()?.map(|plan| plan.nodes.iter().map(|n| n.node).collect());
@@ -296,7 +298,8 @@ impl Running for RunningMember {
         status.draining = self.store.is_drained();
         status.disk_failed = node.is_disk_failed();
         let Space { free, total, room } = node.space();
-        status.disk = DiskStatus { free, total, room };
+        let DiskHealth { delay, is_late, is_unfit, .. } = node.disk_health();
+        status.disk = DiskStatus { free, total, room, delay_ns: delay.as_nanos(), is_late, is_unfit };
         status.uptime_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         status.round_trips = node.round_trips().into_iter().map(|(n, took)| (n, took.as_nanos())).collect();
         status.counters = node.counters().list();

@@ -231,14 +231,14 @@ fn number(of: &Value, name: &str) -> u64 {
 
 fn print_nodes(view: &Value) {
     println!(
-        "{:<5} {:<22} {:<22} {:<12} {:<6} {:>6} {:>9} {:>10}",
-        "node", "address", "SQL", "region", "live", "leads", "sessions", "epsilon"
+        "{:<5} {:<22} {:<22} {:<12} {:<6} {:>6} {:>9} {:>10} {:>11}",
+        "node", "address", "SQL", "region", "live", "leads", "sessions", "epsilon", "disk delay"
     );
     for (node, clock) in rows(view, "nodes").zip(rows(view, "clocks")) {
         let epsilon = clock["epsilon_ns"].as_u64();
         let epsilon = epsilon.map_or("unsure".to_string(), |ns| format!("{:.3} ms", ns as f64 / 1e6));
         println!(
-            "{:<5} {:<22} {:<22} {:<12} {:<6} {:>6} {:>9} {:>10}",
+            "{:<5} {:<22} {:<22} {:<12} {:<6} {:>6} {:>9} {:>10} {:>11}",
             format!("n{}", node["node"]),
             text(node, "address"),
             text(node, "sql_address"),
@@ -247,6 +247,7 @@ fn print_nodes(view: &Value) {
             number(node, "leads"),
             number(node, "sessions"),
             epsilon,
+            node["disk_delay_ns"].as_u64().map_or(String::new(), |ns| format!("{:.1} ms", ns as f64 / 1e6)),
         );
     }
 }

@@ -35,6 +35,7 @@ mod site;
 mod standby;
 mod start;
 mod upgrade;
+mod watchdog;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

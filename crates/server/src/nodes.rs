@@ -41,7 +41,7 @@ impl PeerNodes {
             self.reported.lock().insert(node, known);
         }
         Some(NodeLoad {
-            takes: !status.draining && !status.disk_failed && status.disk.room == Room::Ample,
+            takes: !status.draining && is_disk_well(&status),
             free: status.disk.free,
             total: status.disk.total,
             replicas: status.replicas,
@@ -53,6 +53,11 @@ impl PeerNodes {
             .peer(node)
             .ok_or_else(|| KvError::Unavailable { detail: format!("there is no node {node}") })
     }
+}
+
+/// True if a node's disk allows it to take replicas and leadership.
+fn is_disk_well(status: &meridian_rpc::admin::NodeStatus) -> bool {
+    !status.disk_failed && !status.disk.is_unfit && status.disk.room == Room::Ample
 }
 
 /// A status that comes in time, and not from another node at the same address.
@@ -176,8 +181,7 @@ impl NodeAdmin for PeerNodes {
 
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {
         let status = self.peer(node)?.node_status(NO_REPLICAS).await.map_err(unavailable)?;
-        let is_well = !status.disk_failed && status.disk.room == Room::Ample;
-        Ok(!status.draining && is_well && status.clock.interval.is_some())
+        Ok(!status.draining && is_disk_well(&status) && status.clock.interval.is_some())
     }
 
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {

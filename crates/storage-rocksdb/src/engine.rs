@@ -14,6 +14,7 @@ use rocksdb::{
 use crate::cursor::{RocksCursor, Source};
 use crate::failure::{Health, io_error, open_error, read_error, storage_error};
 use crate::files::Files;
+use crate::probe::Probe;
 use crate::space::{self, Ballast, Reserve, SpaceGuard};
 use crate::{Options, SharedCache, small_files, wal_ahead, wal_check};
 
@@ -38,6 +39,7 @@ pub struct RocksEngine {
     cache: SharedCache,
     space: SpaceGuard,
     ballast: Option<Ballast>,
+    probe: Probe,
     pub(crate) files: Files,
     pub(crate) health: Health,
 }
@@ -96,8 +98,22 @@ impl RocksEngine {
         if space.look().room == Room::Ample {
             wal_ahead::write(&db, options.wal_ahead_bytes).map_err(storage_error)?;
         }
+        let probe = Probe::new(path.join("probe"));
         let (path, health, cache) = (path.to_owned(), Health::default(), options.cache.clone());
-        Ok(RocksEngine { db, path, families, synced, buffered, cached, cache, space, ballast, files, health })
+        Ok(RocksEngine {
+            db,
+            path,
+            families,
+            synced,
+            buffered,
+            cached,
+            cache,
+            space,
+            ballast,
+            probe,
+            files,
+            health,
+        })
     }
 
     /// True once a synced write has failed; only a new process may go on.
@@ -309,6 +325,16 @@ impl Engine for RocksEngine {
         if let Err(error) = self.db.delete_file_in_range_cf(self.handle(family), first, last) {
             tracing::warn!(%error, family = family.name(), "files of deleted rows can't be removed yet");
         }
+    }
+
+    fn probe(&self) -> Result<(), StorageError> {
+        self.probe.run().map_err(io_error)
+    }
+
+    fn is_throttled(&self) -> bool {
+        let is_set =
+            |name: &str| self.db.property_int_value(name).ok().flatten().is_some_and(|value| value != 0);
+        is_set("rocksdb.is-write-stopped") || is_set("rocksdb.actual-delayed-write-rate")
     }
 
     fn needs_reopening(&self) -> bool {

@@ -43,6 +43,7 @@ mod failure;
 mod files;
 mod garbage;
 mod options;
+mod probe;
 mod small_files;
 mod space;
 mod wal_ahead;

@@ -262,6 +262,17 @@ pub trait Engine: Reader {
     /// Only for rows that were deleted and that nobody reads any more, even if some come back, in a span that is not written again.
     fn drop_files(&self, _family: Family, _first: &[u8], _last: &[u8]) {}
 
+    /// Syncs a small write to the engine's folder, and reads it back past every cache. It shares no queue with the
+    /// engine's own work, so its time is that of the device.
+    fn probe(&self) -> Result<(), StorageError> {
+        Ok(())
+    }
+
+    /// True while the engine holds writes back, so that flushes or compactions catch up.
+    fn is_throttled(&self) -> bool {
+        false
+    }
+
     /// True when the engine would work again if it was opened anew, and will not by itself.
     fn needs_reopening(&self) -> bool {
         false

@@ -1,13 +1,17 @@
 //! The engines of a node, and what is kept on them.
 //!
 //! [`Disk`] owns both engines and hands out neither. The rest of the crate gets readers, and writes through its methods.
+//! Each operation is [timed](timing), and the disk is [judged](health) by those times.
 
 pub(crate) mod damage;
+pub(crate) mod health;
 pub(crate) mod log_store;
 pub(crate) mod readers;
 pub(crate) mod room;
 pub(crate) mod row_cache;
 pub(crate) mod snapshot_rows;
+mod timed_reader;
+pub(crate) mod timing;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,39 +22,83 @@ use meridian_rpc::peer::SnapshotRow;
 use meridian_storage::{
     Cached, Durability, Engine, Family, Gaps, NextRow, PageCache, Reader, Space, StorageError, WriteBatch,
 };
-use meridian_types::{GroupId, Slot, Span};
+use meridian_types::{GroupId, Slot, Span, Timestamp};
 
+use self::health::{DiskHealth, Health, Side};
 use self::log_store::LogState;
 use self::room::Rooms;
 use self::row_cache::RowCache;
-use crate::NodeOptions;
+use self::timing::{Operation, Throttled, Timed, Timings};
+use crate::{Counters, NodeClock, NodeOptions};
 
 /// The most memory for spans of deleted rows.
 const GAP_BYTES_MAX: usize = 16 << 20;
+
+/// A larger batch for the data engine takes milliseconds on a good disk.
+pub(crate) const SMALL_BYTES: usize = 256 << 10;
 
 /// The log engine and the data engine of a node, with the state of their devices.
 pub(crate) struct Disk {
     data: RowCache,
     log: Arc<dyn Engine>,
     rooms: Rooms,
+    timings: Timings,
+    health: Health,
     /// Never cleared: the node neither votes nor leads until its process starts again.
     has_failed: AtomicBool,
 }
 
 impl Disk {
-    pub(crate) fn new(data: Arc<dyn Engine>, log: Arc<dyn Engine>, options: &NodeOptions) -> Disk {
+    pub(crate) fn new(
+        data: Arc<dyn Engine>,
+        log: Arc<dyn Engine>,
+        options: &NodeOptions,
+        clock: &Arc<NodeClock>,
+        counters: &Arc<Counters>,
+    ) -> Disk {
         let pages = PageCache::new(0, options.page_rows_min);
         let gaps = Gaps::new((options.row_cache_bytes / 4).min(GAP_BYTES_MAX), options.page_rows_min);
         Disk {
             data: RowCache::new(data, options.row_cache_bytes, pages, gaps),
             log,
             rooms: Rooms::default(),
+            timings: Timings::new(clock, counters),
+            health: Health::default(),
             has_failed: AtomicBool::new(false),
         }
     }
 
     pub(crate) fn rooms(&self) -> &Rooms {
         &self.rooms
+    }
+
+    pub(crate) fn health(&self) -> &Health {
+        &self.health
+    }
+
+    /// Times work that the methods here do not see whole.
+    pub(crate) fn begin(&self, kind: Operation) -> Timed {
+        self.timings.begin(kind)
+    }
+
+    /// Judges the disk by the operations under way and the last probes. It touches no file.
+    pub(crate) fn look(&self, now: Timestamp) -> DiskHealth {
+        self.health.look(now, |throttled| self.timings.look(now, throttled))
+    }
+
+    /// Carries out a probe that was begun as `timed`.
+    pub(crate) fn probe(&self, side: Side, timed: Timed) -> Result<(), StorageError> {
+        let probed = match side {
+            Side::Log => self.log.probe(),
+            Side::Data => self.data.probe(),
+        };
+        self.health.note_probe(side, timed.elapsed());
+        probed
+    }
+
+    /// Asks the engines whether they hold writes back, which is no fault of the disk.
+    pub(crate) fn look_for_throttling(&self) {
+        self.health.set_throttled(Throttled { log: self.log.is_throttled(), data: self.data.is_throttled() });
     }
 
     /// Asks both devices, and returns the one with less room.
@@ -82,35 +130,42 @@ impl Disk {
 
     /// Writes and syncs.
     pub(crate) fn write_log(&self, batch: &WriteBatch) -> Result<(), StorageError> {
+        let _timed = self.begin(Operation::LogWrite);
         self.log.write_kept(batch, Durability::Synced)
     }
 
     pub(crate) fn load_log(&self, group: GroupId) -> Result<LogState, StorageError> {
+        let _timed = self.begin(Operation::Background);
         log_store::load(&*self.log, group)
     }
 
     /// See [`log_store::truncated`].
     pub(crate) fn truncated(&self, group: GroupId) -> Result<Slot, StorageError> {
+        let _timed = self.begin(Operation::Read);
         log_store::truncated(&*self.log, group)
     }
 
     /// See [`log_store::removed_at`].
     pub(crate) fn removed_at(&self, group: GroupId) -> Result<u64, StorageError> {
+        let _timed = self.begin(Operation::Read);
         log_store::removed_at(&*self.log, group)
     }
 
     /// See [`log_store::forget`].
     pub(crate) fn forget_log(&self, group: GroupId, generation: u64) -> Result<(), StorageError> {
+        let _timed = self.begin(Operation::LogWrite);
         log_store::forget(&*self.log, group, generation)
     }
 
     /// Records that the data engine is damaged, so that the next start does without it.
     pub(crate) fn note_damage(&self, detail: &str) -> Result<(), StorageError> {
+        let _timed = self.begin(Operation::LogWrite);
         damage::note(&*self.log, detail)
     }
 
     /// Frees the space of these groups' truncated entries. Most files of the log hold entries of one group alone.
     pub(crate) fn reclaim_logs(&self, groups: impl Iterator<Item = GroupId>) {
+        let _timed = self.begin(Operation::Background);
         for group in groups {
             match self.truncated(group) {
                 Ok(Slot::ZERO) | Err(_) => {}
@@ -150,34 +205,43 @@ impl Disk {
     }
 
     pub(crate) fn write_data(&self, batch: &WriteBatch, durability: Durability) -> Result<(), StorageError> {
+        let is_small =
+            batch.bytes() <= SMALL_BYTES && !batch.moves_files() && durability == Durability::Buffered;
+        let _timed = self.begin(if is_small { Operation::Apply } else { Operation::LargeWrite });
         self.data.write_kept(batch, durability)
     }
 
     pub(crate) fn sync_data(&self) -> Result<(), StorageError> {
+        let _timed = self.begin(Operation::Background);
         self.data.sync()
     }
 
     /// See [`Engine::sorted_file`].
     pub(crate) fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<Bytes, StorageError> {
+        let _timed = self.begin(Operation::Background);
         self.data.sorted_file(bytes, next)
     }
 
     /// Puts the rows of a group's sorted files in place; see [`Engine::place`].
     pub(crate) fn place_files(&self, group: GroupId) -> Result<(), StorageError> {
+        let _timed = self.begin(Operation::LargeWrite);
         self.data.place(&local::group_span(group))
     }
 
     /// The approximate size of a span of versions in the engine's files.
     pub(crate) fn bytes_in(&self, versions: &Span) -> u64 {
+        let _timed = self.begin(Operation::Background);
         self.data.approximate_bytes(Family::Data, versions)
     }
 
     /// See [`Engine::reclaim`].
     pub(crate) fn reclaim(&self, family: Family, span: &Span) {
+        let _timed = self.begin(Operation::Background);
         self.data.reclaim(family, span);
     }
 
     pub(crate) fn merge_small_files(&self) {
+        let _timed = self.begin(Operation::Background);
         self.data.merge_small_files();
     }
 
@@ -188,10 +252,12 @@ impl Disk {
         sequence: u32,
         rows: &[SnapshotRow],
     ) -> Result<(), StorageError> {
+        let _timed = self.begin(Operation::LargeWrite);
         snapshot_rows::keep_chunk(&self.data, group, sequence, rows)
     }
 
     pub(crate) fn discard_chunks(&self, group: GroupId) -> Result<(), StorageError> {
+        let _timed = self.begin(Operation::Apply);
         snapshot_rows::discard(&self.data, group)
     }
 
@@ -202,6 +268,7 @@ impl Disk {
         erase: &[(GroupId, Span)],
         is_stopped: impl Fn() -> bool,
     ) -> Result<(), StorageError> {
+        let _timed = self.begin(Operation::Background);
         let write = |batch: &WriteBatch| {
             self.rooms.note_deletions(batch);
             self.rooms.wait(&is_stopped, || self.write_data(batch, Durability::Buffered))
@@ -211,6 +278,7 @@ impl Disk {
 
     /// Finishes or drops the snapshots that a crash has interrupted.
     pub(crate) fn recover_chunks(&self) -> Result<(), StorageError> {
+        let _timed = self.begin(Operation::Background);
         snapshot_rows::recover(&self.data)
     }
 }

@@ -19,6 +19,7 @@ use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
 use super::Disk;
+use super::timed_reader::TimedReader;
 use crate::background::Hurry;
 use crate::counters::Counters;
 use crate::host::Host;
@@ -110,7 +111,7 @@ impl Readers {
     fn read_part(&self, host: &dyn Host, (number, place): (u64, usize), part: &Serve) {
         let is_awaited = |read: &ColdRead| !matches!(&read.waiter, Waiter::Local(to) if to.is_closed());
         let is_awaited = self.cold.lock().by_number.get(&number).is_some_and(is_awaited);
-        let answer = is_awaited.then(|| meridian_shard::serve(self.disk.reader(), part));
+        let answer = is_awaited.then(|| meridian_shard::serve(&TimedReader(&self.disk), part));
         self.queued.fetch_sub(1, Ordering::Relaxed);
         let (ended, failure) = {
             let mut cold = self.cold.lock();
@@ -174,7 +175,7 @@ impl Readers {
 
     fn fetch_part(&self, host: &dyn Host, cell: &Arc<Cell>, part: &Fetch, left: &AtomicUsize) {
         while !host.is_stopped() {
-            match part.run(self.disk.reader()) {
+            match part.run(&TimedReader(&self.disk)) {
                 Ok(fetched) => {
                     if left.fetch_sub(1, Ordering::AcqRel) == 1 {
                         host.step(cell, Input::Fetched(fetched));
@@ -184,6 +185,18 @@ impl Readers {
                 Err(StorageError::NoFiles { .. }) => std::thread::sleep(FILES_PAUSE),
                 // The replica learns of the failure, and refuses the requests that wait for this fetch.
                 Err(error) => return host.data_failed(&error),
+            }
+        }
+    }
+
+    /// Sends the waiting reads of some replicas to other nodes, because the disk is late.
+    pub(crate) fn refuse(&self, host: &dyn Host, has_others: impl Fn(&Cell) -> bool) {
+        let waiting: Vec<_> =
+            self.cold.lock().by_number.iter().map(|(number, read)| (*number, read.cell.clone())).collect();
+        for (number, _) in waiting.into_iter().filter(|(_, cell)| has_others(cell)) {
+            let refused = self.cold.lock().by_number.remove(&number);
+            if let Some(read) = refused {
+                host.deliver(read.waiter, Err(ShardError::Unfit { reason: UnfitReason::Disk }));
             }
         }
     }

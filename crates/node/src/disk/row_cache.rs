@@ -357,6 +357,14 @@ impl Engine for RowCache {
         self.engine.drop_files(family, first, last);
     }
 
+    fn probe(&self) -> Result<(), StorageError> {
+        self.engine.probe()
+    }
+
+    fn is_throttled(&self) -> bool {
+        self.engine.is_throttled()
+    }
+
     fn needs_reopening(&self) -> bool {
         self.engine.needs_reopening()
     }

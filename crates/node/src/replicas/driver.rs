@@ -25,6 +25,7 @@ use crate::heat::Heat;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
 use crate::replicas::core_lock::CoreGuard;
+use crate::replicas::giving_way;
 use crate::replicas::resting::Rest;
 
 /// Requests that may wait at one replica; further ones are refused as overload.
@@ -224,6 +225,9 @@ impl Inner {
         while let Some(input) = next.take() {
             let (now, epoch) = (self.clock.now(), cell.rows_epoch());
             self.before_step(cell, core, &input, now);
+            if let Some(first) = giving_way::before_step(self, &self.disk, core, now.mono) {
+                core.replica.step(first, now, &self.disk.cached(), &mut core.outputs);
+            }
             core.replica.step(input, now, &self.disk.cached(), &mut core.outputs);
             if !core.outputs.create.is_empty() {
                 cell.end_rows_epoch();
@@ -289,6 +293,10 @@ impl Inner {
             effects.close.extend(requests.filter_map(|at| leader.map(|leader| (leader, at))));
         }
         if let Some(leading) = out.leading.take() {
+            if !leading && replica.gives_way() {
+                self.disk.health().keep_delay();
+                self.counters.leases_given_up.add(1);
+            }
             *is_leading = leading;
             *demand = Demand::new(self.clock.now().mono);
             *heat = Heat::new(self.clock.mono());

@@ -5,6 +5,7 @@ pub(crate) mod cells;
 pub(crate) mod core_lock;
 pub(crate) mod driver;
 pub(crate) mod early;
+pub(crate) mod giving_way;
 pub(crate) mod merges;
 pub(crate) mod removal;
 pub(crate) mod resting;

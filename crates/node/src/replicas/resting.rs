@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 
 use crate::census::Sleepers;
 use crate::inner::Inner;
+use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core, Phase};
 
 /// A group rests after this time without a command: long enough that a trickle of commits does not make it join and
@@ -224,9 +225,9 @@ impl Inner {
             );
         }
         self.resting.beats.fetch_add(1, Ordering::Release);
-        let room = self.disk.rooms().room();
+        let (room, disk) = (self.disk.rooms().room(), self.disk.health().report());
         for (peer, beat) in beats {
-            let beat = Beat { room, ..beat };
+            let beat = Beat { room, disk, ..beat };
             self.peers.round_trips().note_sent(peer, &beat, now.mono);
             // Without a sure clock a beat asks for nothing, and gets no answer.
             if now.tt.is_none() && !self.peers.contacts().is_partner(peer) {
@@ -242,6 +243,11 @@ impl Inner {
 
     pub(crate) fn on_beat(self: &Arc<Self>, from: NodeId, beat: &Beat) {
         self.disk.rooms().hear(from, beat.room);
+        if self.has(Planted::IgnorePeersDisks) {
+            self.disk.health().hear(from, &Beat { disk: None, ..beat.clone() }, self.clock.mono());
+        } else {
+            self.disk.health().hear(from, beat, self.clock.mono());
+        }
         loop {
             let standing = self.resting.following.lock().begin(from, beat, self.clock.mono());
             match standing {

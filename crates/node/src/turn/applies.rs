@@ -15,12 +15,10 @@ use meridian_types::{Duration, GroupId, Slot};
 
 use super::Turns;
 use super::decide::Event;
+use crate::disk::SMALL_BYTES;
 use crate::driver::Worker;
 use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core};
-
-/// A larger batch goes to the apply thread, since it takes milliseconds.
-const SMALL_BYTES: usize = 256 << 10;
 
 /// The effects of one step's entries.
 pub(crate) struct ApplyJob {

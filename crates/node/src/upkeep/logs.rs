@@ -42,7 +42,10 @@ impl Upkeep {
             Err(error) => return host.disk_failed(&error),
         }
         for (cell, target) in due {
-            cell.core.lock().durable = target;
+            let mut core = cell.core.lock();
+            // A look for room may have truncated further meanwhile.
+            core.durable = core.durable.max(target);
+            drop(core);
             host.step(&cell, Input::DataDurable(target));
         }
     }

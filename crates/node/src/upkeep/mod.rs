@@ -2,6 +2,7 @@
 
 mod files;
 pub(crate) mod garbage;
+pub(crate) mod jobs;
 mod log_shares;
 mod logs;
 mod relief;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use meridian_types::NodeId;
+use parking_lot::Mutex;
 
 use crate::disk::Disk;
 use crate::{Counters, Horizons, NodeClock, NodeOptions};
@@ -24,6 +26,9 @@ pub(crate) struct Upkeep {
     clock: Arc<NodeClock>,
     counters: Arc<Counters>,
     horizons: Arc<Horizons>,
+    running: jobs::Running,
+    /// The looks for room so far, and for how many of the last ones a write has waited.
+    room_looks: Mutex<(u64, u64)>,
     is_vacuuming: AtomicBool,
     is_merging_files: AtomicBool,
     is_reclaiming: AtomicBool,
@@ -51,6 +56,8 @@ impl Upkeep {
             clock,
             counters,
             horizons,
+            running: Default::default(),
+            room_looks: Mutex::default(),
             is_vacuuming: false.into(),
             is_merging_files: false.into(),
             is_reclaiming: false.into(),

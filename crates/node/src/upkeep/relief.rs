@@ -19,6 +19,7 @@ use meridian_types::{NodeId, Span};
 use tokio::sync::oneshot;
 
 use super::Upkeep;
+use super::jobs::Job;
 use crate::background::Hurry;
 use crate::disk::room::Saving;
 use crate::host::Host;
@@ -47,8 +48,12 @@ const LOG_RETAIN_SHORT: u64 = 64;
 const REOPEN_EVERY: u64 = 10;
 
 impl Upkeep {
-    /// One round. `stuck` counts those in which a write has waited.
-    pub(crate) fn look_for_room(self: &Arc<Self>, host: &dyn Host, round: u64, stuck: &mut u64) {
+    /// One look, as a disk job.
+    pub(crate) fn look_for_room(self: &Arc<Self>, host: &dyn Host) {
+        let (looks, stuck) = &mut *self.room_looks.lock();
+        *looks += 1;
+        let round = *looks;
+        self.disk.look_for_throttling();
         let mut space = self.disk.measure_space();
         let is_waiting = self.disk.rooms().is_waited_for();
         *stuck = if is_waiting || space.room == Room::Full { *stuck + 1 } else { 0 };
@@ -94,7 +99,7 @@ impl Upkeep {
     }
 
     /// Looks between two rounds when much was written since the last look: a quick disk would be full before the next one.
-    pub(crate) fn look_after_writes(&self, host: &dyn Host) {
+    pub(crate) fn look_after_writes(self: &Arc<Self>, host: &dyn Host) {
         let written = self.counters.log_bytes.get();
         let seen = self.looked_at.load(Ordering::Relaxed);
         let every = self.disk.rooms().look_every.load(Ordering::Relaxed);
@@ -103,10 +108,12 @@ impl Upkeep {
         }
         let is_mine = self.looked_at.compare_exchange(seen, written, Ordering::Relaxed, Ordering::Relaxed);
         if is_mine.is_ok() {
-            let room = self.disk.measure_space().room;
-            if room > self.disk.rooms().room() {
-                self.choose_savers(host, room);
-            }
+            self.start(host, Job::EarlyRoom, |upkeep, host| {
+                let room = upkeep.disk.measure_space().room;
+                if room > upkeep.disk.rooms().room() {
+                    upkeep.choose_savers(host, room);
+                }
+            });
         }
     }
 

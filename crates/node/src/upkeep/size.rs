@@ -39,6 +39,8 @@ impl Upkeep {
                 Some(size) if size.applied == core.applied || now.since(size.at) < STALE_AFTER => {
                     return size.bytes;
                 }
+                // The estimate reads files, and a disk that hangs must not hold up the status that reports it.
+                size if self.disk.health().hangs() => return size.map_or(0, |size| size.bytes),
                 _ => (core.replica.descriptor().span.clone(), core.applied),
             }
         };
@@ -49,7 +51,7 @@ impl Upkeep {
 
     /// The key at which a shard of more than `most` bytes is to be split.
     pub(crate) fn split_point(&self, cell: &Cell, most: u64) -> Option<Key> {
-        if self.bytes_of(cell) <= most {
+        if self.disk.health().hangs() || self.bytes_of(cell) <= most {
             return None;
         }
         let span = {

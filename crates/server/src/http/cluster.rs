@@ -65,6 +65,8 @@ fn node_row(seen: &Seen, shards: &BTreeMap<u64, &ReplicaStatus>) -> Value {
         "live": status.is_some(),
         "draining": status.is_some_and(|s| s.draining),
         "disk_failed": status.is_some_and(|s| s.disk_failed),
+        "disk_delay_ns": status.map(|s| s.disk.delay_ns),
+        "disk_late": status.is_some_and(|s| s.disk.is_late),
         "disk_free": status.map(|s| s.disk.free),
         "disk_total": status.map(|s| s.disk.total),
         "leads": status.map_or(0, |s| s.replicas.iter().filter(|r| r.is_leader).count()),
@@ -152,6 +154,13 @@ fn disk_alert(disk: &DiskStatus) -> Option<String> {
     }
 }
 
+fn delay_alert(disk: &DiskStatus) -> Option<String> {
+    let outcome =
+        if disk.is_unfit { "it leaves the lead to other nodes" } else { "no other nodes can lead instead" };
+    let millis = disk.delay_ns / 1_000_000;
+    disk.is_late.then(|| format!("its disk is late, with a delay of {millis} ms, and {outcome}"))
+}
+
 /// How many members of a shard vote, where they are too few to survive the loss of one and the cluster has nodes for more.
 pub(super) fn too_few_votes(shard: &ShardDescriptor, nodes: usize) -> Option<usize> {
     let votes = shard.replicas.iter().filter(|(_, kind)| kind.votes()).count();
@@ -185,6 +194,7 @@ fn alerts(nodes: &[Seen], shards: &BTreeMap<u64, &ReplicaStatus>) -> Vec<String>
                     alerts.push(format!("node {id}: its disk failed, it votes and leads no more"));
                 }
                 alerts.extend(disk_alert(&status.disk).map(|alert| format!("node {id}: {alert}")));
+                alerts.extend(delay_alert(&status.disk).map(|alert| format!("node {id}: {alert}")));
                 if status.clock.interval.is_none() {
                     alerts.push(format!("node {id}: its clock is unsure: {}", status.clock.unsure));
                 }
@@ -281,8 +291,9 @@ pub(super) mod tests {
 
     #[test]
     fn an_operator_is_told_before_a_disk_is_full() {
-        let alert =
-            |free_gib: u64, room| disk_alert(&DiskStatus { free: free_gib << 30, total: 100 << 30, room });
+        let alert = |free_gib: u64, room| {
+            disk_alert(&DiskStatus { free: free_gib << 30, total: 100 << 30, room, ..DiskStatus::default() })
+        };
         assert_eq!(alert(10, Room::Ample), None);
         assert!(alert(9, Room::Ample).unwrap().contains("fills up: 9216 of 102400 MiB"));
         assert!(alert(0, Room::Full).unwrap().contains("is full"));

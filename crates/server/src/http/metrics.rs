@@ -104,6 +104,12 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
     gauge("lock_waiters", "Requests that wait for a lock here.", sum(|r| r.lock_waiters));
     gauge("page_cache_bytes", "Memory of the pages that are kept for scans.", status.page_bytes as f64);
     gauge("disk_failed", "1 when the log cannot be written.", f64::from(u8::from(status.disk_failed)));
+    gauge("disk_delay_seconds", "How long operations of the disk take.", status.disk.delay_ns as f64 / 1e9);
+    gauge(
+        "disk_late",
+        "0 while the disk is quick enough, 1 while it is late, 2 while other nodes lead for that reason.",
+        f64::from(u8::from(status.disk.is_late) + u8::from(status.disk.is_unfit)),
+    );
     gauge("disk_free_bytes", "Free on the device of the data folder.", status.disk.free as f64);
     gauge("disk_total_bytes", "Size of the device of the data folder.", status.disk.total as f64);
     gauge(

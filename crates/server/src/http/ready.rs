@@ -29,16 +29,32 @@ pub(super) async fn obstacle_for_copy(pages: &Pages, database: &str) -> Option<S
     if member.node.is_disk_failed() || member.node.space().room == Room::Full {
         return Some("the disk has failed or is full".to_owned());
     }
+    if let Some(late) = late_disk(pages) {
+        return Some(late);
+    }
     if member.is_drained() {
         return Some("this node is drained".to_owned());
     }
     member.copies.obstacle(database).await
 }
 
+/// Asks the node directly, since its status takes the locks of replicas. A disk that is late at all nodes is no
+/// obstacle: a balancer has no better node to choose.
+fn late_disk(pages: &Pages) -> Option<String> {
+    let health = pages.site.member()?.node.disk_health();
+    let millis = health.delay.as_nanos() / 1_000_000;
+    health
+        .is_unfit
+        .then(|| format!("the disk is late, with a delay of {millis} ms: other nodes lead instead"))
+}
+
 /// What keeps a node from serving, or `None`.
 async fn obstacle(pages: &Pages) -> Option<String> {
     if !pages.ready.load(Ordering::Acquire) {
         return Some("SQL is not served yet".to_owned());
+    }
+    if let Some(late) = late_disk(pages) {
+        return Some(late);
     }
     let status = match pages.peers.local_status().await {
         Ok(status) => status,
@@ -148,7 +164,7 @@ mod tests {
         let clock = ClockStatus { interval: Some(now), ..ClockStatus::default() };
         let well = NodeStatus { clock, ..NodeStatus::default() };
         assert_eq!(own_obstacle(&well), None);
-        let short = DiskStatus { free: 7, total: 70, room: Room::Short };
+        let short = DiskStatus { free: 7, total: 70, room: Room::Short, ..DiskStatus::default() };
         assert_eq!(own_obstacle(&NodeStatus { disk: short, ..well.clone() }), None, "others lead for it");
         let says = |status: NodeStatus, text: &str| assert!(own_obstacle(&status).unwrap().contains(text));
         says(NodeStatus { disk: DiskStatus { room: Room::Full, ..short }, ..well.clone() }, "disk is full");

@@ -243,6 +243,11 @@ impl ClusterSettings {
         self.duration(LOST_AFTER)
     }
 
+    /// How long a disk may hang before its node exits.
+    pub fn disk_exit_after(&self) -> Duration {
+        self.duration(table::DISK_EXIT_AFTER)
+    }
+
     /// How far ahead of the clock writes of GLOBAL tables are dated.
     pub fn global_ahead(&self) -> Duration {
         self.duration(GLOBAL_AHEAD)

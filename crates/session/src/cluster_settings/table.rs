@@ -50,6 +50,7 @@ pub(super) const AVAILABLE_LOCK_WAIT_MAX: &str = "available.lock_wait_max";
 pub(super) const AVAILABLE_LOG_BYTES_MAX: &str = "available.log_bytes_max";
 pub(super) const AVAILABLE_MAX_AGE: &str = "available.max_age";
 pub(super) const BACKUP_RATE: &str = "backups.bytes_per_second";
+pub(super) const DISK_EXIT_AFTER: &str = "disks.exit_after";
 pub(super) const SLOW_AFTER: &str = "log.slow_after";
 pub(super) const GC_TTL: &str = "gc.ttl";
 pub(super) const DROPPED_TTL: &str = "gc.dropped_ttl";
@@ -109,6 +110,12 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         default: "32MB",
         range: Range::Sizes(1 << 10, 16 << 20),
         description: "How much a backup reads in a second.",
+    },
+    Definition {
+        name: DISK_EXIT_AFTER,
+        default: "2m",
+        range: Range::Durations(Duration::from_secs(5), Duration::from_secs(366 * 86_400)),
+        description: "How long a disk may hang before its node exits, if other nodes can lead instead.",
     },
     Definition {
         name: SLOW_AFTER,

@@ -87,6 +87,7 @@ function matrix(nodes) {
 function state(node) {
   if (!node.live) return h('span', { class: 'bad' }, 'does not answer');
   if (node.disk_failed) return h('span', { class: 'bad' }, 'disk failed');
+  if (node.disk_late) return h('span', { class: 'bad' }, 'disk late');
   return node.draining ? h('span', { class: 'warn' }, 'draining') : h('span', { class: 'good' }, 'live');
 }
 
@@ -105,6 +106,7 @@ const NODES = [
   { name: 'sessions', of: counted('sessions'), kind: 'num' },
   { name: 'transactions', of: counted('transactions'), kind: 'num' },
   { name: 'disk', of: used, kind: 'key' },
+  { name: 'disk delay', of: node => (node.disk_delay_ns ? nanos(node.disk_delay_ns) : ''), kind: 'num' },
   { name: 'up', of: node => seconds(node.uptime_s), kind: 'num' },
   { name: 'SQL', of: node => h('code', null, node.sql_address), kind: 'key' },
   { name: 'version', of: node => node.version },

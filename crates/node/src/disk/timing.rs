@@ -1,0 +1,174 @@
+//! Times the operations of a disk, also while they are still under way.
+//!
+//! An operation ages only while somebody [looks](Timings::look) at it. So a process that was suspended does not blame
+//! its disk for that time.
+
+use std::sync::Arc;
+
+use meridian_types::{Duration, Striped, Timestamp};
+use parking_lot::Mutex;
+
+use crate::{Counters, NodeClock};
+
+/// The most that an operation ages from one look to the next. Looks are 100 ms apart.
+const LOOK_GAP_MAX: Duration = Duration::from_millis(300);
+
+/// A kind of work on a disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Operation {
+    /// A synced write of the log.
+    LogWrite,
+    /// A small buffered write of the data engine.
+    Apply,
+    /// A read of single rows.
+    Read,
+    Probe,
+    /// A large write or an ingestion. It may take long on a good disk, and small applies queue behind it.
+    LargeWrite,
+    /// A compaction, a sorted file, or a sync of all that was buffered. These too may take long on a good disk.
+    Background,
+}
+
+/// The engines that hold writes back for their compactions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Throttled {
+    pub(crate) log: bool,
+    pub(crate) data: bool,
+}
+
+struct UnderWay {
+    id: u64,
+    kind: Operation,
+    /// When it began, or was looked at last.
+    seen: Timestamp,
+    age: Duration,
+}
+
+struct Stripe {
+    clock: Arc<NodeClock>,
+    counters: Arc<Counters>,
+    /// The last id, and the operations.
+    under_way: Mutex<(u64, Vec<UnderWay>)>,
+}
+
+/// The operations under way, in a stripe for each core.
+pub(crate) struct Timings(Striped<Arc<Stripe>>);
+
+/// An operation, which ends when this is dropped.
+#[must_use]
+pub(crate) struct Timed {
+    stripe: Arc<Stripe>,
+    id: u64,
+    kind: Operation,
+    begun: Timestamp,
+}
+
+impl Timed {
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.stripe.clock.mono().since(self.begun)
+    }
+}
+
+impl Drop for Timed {
+    fn drop(&mut self) {
+        self.stripe.under_way.lock().1.retain(|operation| operation.id != self.id);
+        let counters = &self.stripe.counters;
+        let total = match self.kind {
+            Operation::LogWrite => &counters.disk_log_nanoseconds,
+            Operation::Apply => &counters.disk_apply_nanoseconds,
+            Operation::Read => &counters.disk_read_nanoseconds,
+            Operation::Probe => &counters.disk_probe_nanoseconds,
+            Operation::LargeWrite | Operation::Background => &counters.disk_background_nanoseconds,
+        };
+        total.add(self.elapsed().as_nanos());
+    }
+}
+
+impl Timings {
+    pub(crate) fn new(clock: &Arc<NodeClock>, counters: &Arc<Counters>) -> Timings {
+        let stripe =
+            || Stripe { clock: clock.clone(), counters: counters.clone(), under_way: Mutex::default() };
+        Timings(Striped::new(|| Arc::new(stripe())))
+    }
+
+    pub(crate) fn begin(&self, kind: Operation) -> Timed {
+        let stripe = self.0.own().clone();
+        let begun = stripe.clock.mono();
+        let mut under_way = stripe.under_way.lock();
+        under_way.0 += 1;
+        let id = under_way.0;
+        under_way.1.push(UnderWay { id, kind, seen: begun, age: Duration::ZERO });
+        drop(under_way);
+        Timed { stripe, id, kind, begun }
+    }
+
+    /// Returns the age of the oldest operation that a good disk would finish at once. Time in an engine's queue does
+    /// not count.
+    pub(crate) fn look(&self, now: Timestamp, throttled: Throttled) -> Duration {
+        let is_large = |operation: &UnderWay| operation.kind == Operation::LargeWrite;
+        let has_large = self.0.iter().any(|stripe| stripe.under_way.lock().1.iter().any(is_large));
+        let mut oldest = Duration::ZERO;
+        for stripe in self.0.iter() {
+            for operation in &mut stripe.under_way.lock().1 {
+                let ages = match operation.kind {
+                    Operation::LogWrite => !throttled.log,
+                    Operation::Apply => !throttled.data && !has_large,
+                    Operation::Read | Operation::Probe => true,
+                    Operation::LargeWrite | Operation::Background => false,
+                };
+                if ages {
+                    operation.age = operation.age + now.since(operation.seen).min(LOOK_GAP_MAX);
+                }
+                operation.seen = operation.seen.max(now);
+                oldest = oldest.max(operation.age);
+            }
+        }
+        oldest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use super::*;
+
+    /// Timings, and a function that lets so many milliseconds pass, looks, and returns the age in milliseconds.
+    fn timings() -> (Arc<Timings>, impl Fn(u64, Throttled) -> u64) {
+        let time = Arc::new(AtomicU64::new(0));
+        let clock = NodeClock::set_by_hand(time.clone(), Duration::ZERO);
+        let timings = Arc::new(Timings::new(&clock, &Arc::default()));
+        let after = {
+            let timings = timings.clone();
+            move |millis: u64, throttled| {
+                time.fetch_add(millis * 1_000_000, Ordering::Relaxed);
+                timings.look(clock.mono(), throttled).as_nanos() / 1_000_000
+            }
+        };
+        (timings, after)
+    }
+
+    #[test]
+    fn the_oldest_operation_counts_but_a_suspension_does_not() {
+        let ((timings, after), free) = (timings(), Throttled::default());
+        let write = timings.begin(Operation::LogWrite);
+        assert_eq!(after(100, free), 100);
+        let _read = timings.begin(Operation::Read);
+        assert_eq!(after(100, free), 200);
+        drop(write);
+        assert_eq!(after(100, free), 200);
+        assert_eq!(after(60_000, free), 500);
+    }
+
+    #[test]
+    fn an_apply_does_not_age_behind_an_ingestion_or_a_compaction() {
+        let ((timings, after), free) = (timings(), Throttled::default());
+        let _compaction = timings.begin(Operation::Background);
+        let ingestion = timings.begin(Operation::LargeWrite);
+        let _apply = timings.begin(Operation::Apply);
+        assert_eq!(after(100, free), 0);
+        drop(ingestion);
+        assert_eq!(after(100, Throttled { data: true, log: false }), 0);
+        assert_eq!(after(100, Throttled { data: false, log: true }), 100);
+    }
+}
