@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::admin::WorldAdmin;
-use crate::disk::Disks;
+use crate::disk::{Disks, Trouble, Troubles};
 use crate::network::{Arrivals, Network};
 use crate::planted::Planted;
 use crate::time::{Master, Way};
@@ -89,6 +89,7 @@ pub(crate) struct Host {
     surroundings: Surroundings,
     data: Arc<MemoryEngine>,
     log: Arc<MemoryEngine>,
+    trouble: Troubles,
     request: BootstrapRequest,
     rng: SmallRng,
     log_retain: u64,
@@ -106,6 +107,7 @@ impl Host {
             surroundings: surroundings.clone(),
             data: Arc::default(),
             log: Arc::default(),
+            trouble: Arc::default(),
             request,
             rng: SmallRng::seed_from_u64(seed),
             log_retain: if seed.is_multiple_of(2) { 20 } else { NodeOptions::default().log_retain },
@@ -159,7 +161,8 @@ impl Host {
         let discipline = clock.discipline(ways, POLL_INTERVAL);
         let spoken = self.draw_build();
         let version = Arc::new(self.surroundings.planted.version(spoken));
-        let driver = Simulated::new(self.rng.random(), Arc::new(Disks::new(self.rng.random())));
+        let driver =
+            Simulated::new(self.rng.random(), Arc::new(Disks::new(self.rng.random(), self.trouble.clone())));
         // Peers differ, and so do the starts of one node.
         let turns = 1 << self.rng.random_range(0..3);
         let member = Member::open(MemberConfig {
@@ -277,6 +280,19 @@ impl Host {
             process.frozen = false;
             self.surroundings.network.freeze(self.me.node, false);
         }
+    }
+
+    /// Lets its disks hang or crawl from now on, or heals them.
+    pub(crate) fn trouble_disks(&self, trouble: Option<Trouble>) {
+        *self.trouble.lock() = trouble;
+    }
+
+    /// True if a process runs that finds its disk late.
+    pub(crate) fn has_late_disk(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| {
+            let _entered = process.runtime.enter();
+            process.member.node.disk_health().is_late
+        })
     }
 
     /// Lets one of its turns stand still for so many milliseconds. Returns `false` if no process runs.

@@ -17,7 +17,7 @@
 //!
 //! *Faults*, from a seed: crashes with loss of unsynced writes, of one node or of all; nodes that stand still and go on
 //! later without knowing; links that carry nothing in one direction or in both; single links that break or stall; turns that stand
-//! still; slow writes; messages that take long; clocks that are
+//! still; disks that crawl or hang; messages that take long; clocks that are
 //! off and drift; a time master that lies, drifts or stops; and operators who split and merge shards, hand over leadership, move
 //! replicas and change the schema meanwhile.
 //!
@@ -31,6 +31,8 @@
 //! folder. And [`scrubs`]: the rows of one replica change behind its back. In [`voters`] operators move replicas and
 //! decommission nodes at the same time, beside the placer.
 //! [`copies`] cuts the copies of available tables apart.
+//!
+//! *Liveness.* [`liveness()`] writes while a fault lasts, and [`equally_slow`] finds leaders that move for nothing.
 //!
 //! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (T-1).
 //!
@@ -53,6 +55,7 @@ mod hiccups;
 mod host;
 mod leftovers;
 mod links;
+mod liveness;
 mod moves;
 mod network;
 mod operator;
@@ -70,6 +73,7 @@ mod voters;
 mod world;
 
 pub use copies::{Shopped, copies};
+pub use liveness::{equally_slow, liveness};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
 pub use results::results;

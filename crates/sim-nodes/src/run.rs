@@ -14,6 +14,7 @@ use meridian_workload::{Counts, Options as WorkloadOptions, Place, Recorder, Sum
 use parking_lot::Mutex;
 use rand::Rng;
 
+use crate::disk::DiskFaults;
 use crate::faults::Faults;
 use crate::leftovers::forget_past;
 use crate::operator::{Done, operate};
@@ -222,6 +223,7 @@ impl Run {
             meridian_workload::start(workload, workload_options, Some(recorder))
         };
         let mut faults = Faults::new(stream(self.seed, 3));
+        let mut disk_faults = DiskFaults::new(stream(self.seed, 50));
         let mut operator = None;
         if options.faults {
             let work = operate(self.places.clone(), stream(self.seed, 4), done.clone());
@@ -232,10 +234,14 @@ impl Run {
             if options.faults {
                 let now = self.world.now();
                 faults.tick(&mut self.world, now);
+                if let Some(kind) = disk_faults.tick(&mut self.world, now) {
+                    *faults.counts.entry(kind).or_default() += 1;
+                }
             }
             self.world.step();
         }
         let leaders = self.world.leaders();
+        disk_faults.heal(&mut self.world);
         faults.heal_all(&mut self.world);
         done.stop.store(true, Ordering::Relaxed);
         if let Some(operator) = operator {
