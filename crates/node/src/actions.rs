@@ -151,7 +151,9 @@ impl Work {
 
     fn tick(&self, at: Timestamp, group: GroupId) {
         let node = &self.node;
-        let Some(cell) = node.cells.get(group).filter(|cell| take_schedule(cell, at)) else { return };
+        let Some(cell) = node.replicas.cells().get(group).filter(|cell| take_schedule(cell, at)) else {
+            return;
+        };
         // The replica may have come to rest since it asked for this tick.
         if cell.rests.load(Ordering::Acquire) {
             let core = cell.core.lock();
@@ -162,14 +164,14 @@ impl Work {
             }
         }
         node.counters.ticks.add(1);
-        node.step(&cell, Input::Tick);
+        node.replicas.step(node, &cell, Input::Tick);
     }
 
     fn resign(&self, group: GroupId) {
-        let Some(cell) = self.node.cells.get(group) else { return };
+        let Some(cell) = self.node.replicas.cells().get(group) else { return };
         let slot = cell.core.lock().replica.chosen().0.get();
         tracing::warn!(group = group.get(), slot, "no quorum stores what this leader proposes: it resigns");
-        self.node.step(&cell, Input::Resign);
+        self.node.replicas.step(&self.node, &cell, Input::Resign);
     }
 
     fn release(&self, turn: usize, released: Released) {
@@ -185,7 +187,7 @@ impl Work {
             let _ = records.durable.send(());
         }
         for done in released.done {
-            node.step(&done.cell, Input::Persisted(done.token));
+            node.replicas.step(node, &done.cell, Input::Persisted(done.token));
         }
     }
 
@@ -224,7 +226,7 @@ impl Work {
             if written.is_ok() {
                 let mut effects = self.confirm(&part.cell, &mut core, part.slot);
                 effects.applies |= has_more;
-                node.unlock_and_finish(&part.cell, core, effects);
+                node.replicas.unlock_and_finish(node, &part.cell, core, effects);
             }
         }
     }
@@ -234,7 +236,7 @@ impl Work {
         let written = node.disk.rooms().wait(|| node.is_stopped(), || self.write_data(&job.batch));
         let written = written.and_then(|()| if job.is_synced() { node.disk.sync_data() } else { Ok(()) });
         if let (Ok(()), Some(group)) = (&written, job.absorbed) {
-            node.forget_absorbed(group);
+            node.replicas.forget_absorbed(node, group);
         }
         node.turns.applied_large(cell.group, job);
         if let Err(error) = written {
@@ -252,11 +254,11 @@ impl Work {
         let mut candidates = Vec::new();
         for (child, loaded) in children {
             candidates.extend(loaded.filter(|loaded| self.list_child(loaded) && child.campaign));
-            node.cells.child_arrived(child.descriptor.group);
+            node.replicas.cells().child_arrived(child.descriptor.group);
         }
         let mut effects = self.confirm(cell, &mut core, job.slot);
         effects.campaign.extend(candidates);
-        node.unlock_and_finish(cell, core, effects);
+        node.replicas.unlock_and_finish(node, cell, core, effects);
         job.create.iter().for_each(|child| Dispatch::new(node).receive_early(child.descriptor.group));
     }
 
@@ -264,26 +266,26 @@ impl Work {
     /// child already: this node has voted in it and then lost the buffered batch in a crash.
     fn load_child(&self, child: &CreateReplica) -> Option<Arc<Cell>> {
         let group = child.descriptor.group;
-        if self.node.cells.get(group).is_some() {
+        if self.node.replicas.cells().get(group).is_some() {
             return None;
         }
-        let loaded = self.node.load(group).inspect_err(|error| self.node.disk_failed(error)).ok()?;
+        let loaded = self.node.replicas.load(group).inspect_err(|error| self.node.disk_failed(error)).ok()?;
         Some(loaded.expect("a split writes the state of its child"))
     }
 
     /// Returns `true` if the child is a replica of this node from now on.
     fn list_child(&self, cell: &Arc<Cell>) -> bool {
-        if self.node.cells.get(cell.group).is_some() {
+        if self.node.replicas.cells().get(cell.group).is_some() {
             return false;
         }
-        self.node.insert(cell);
+        self.node.replicas.insert(&self.node, cell);
         let removed = {
             let core = cell.core.lock();
             core.replica.is_removed().then(|| core.replica.descriptor().generation)
         };
         // A replica that is catching up may apply a split that came after its own removal.
         if let Some(generation) = removed {
-            self.node.remove_replica(cell, generation);
+            self.node.replicas.remove_replica(&self.node, cell, generation);
         }
         removed.is_none()
     }
@@ -301,7 +303,7 @@ impl Work {
             core.applied = slot;
         }
         if core.phase == Phase::Serving {
-            self.node.drive(cell, core, Input::Applied(slot), None, &mut effects);
+            self.node.replicas.drive(&self.node, cell, core, Input::Applied(slot), None, &mut effects);
         }
         effects
     }

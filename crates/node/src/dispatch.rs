@@ -6,7 +6,7 @@ use meridian_keys::local;
 use meridian_paxos::Message;
 use meridian_rpc::Call;
 use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, SnapshotPart};
-use meridian_shard::{ClosedTimestamp, Input, Request, Response, ShardError};
+use meridian_shard::{ClosedTimestamp, Input, ReadMode, ReadOp, Request, Response, ShardError};
 use meridian_storage::{Family, WriteBatch};
 use meridian_types::{Ballot, GroupId, NodeId};
 use tokio::sync::oneshot;
@@ -15,6 +15,7 @@ use crate::background::Hurry;
 use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Waiter};
 use crate::replicas::driver::RequestState;
+use crate::scans::ScanHost;
 use crate::turn::lighten;
 
 #[derive(Clone, Copy)]
@@ -30,14 +31,14 @@ impl<'a> Dispatch<'a> {
     /// A call to a replica on this node: a step on the caller's thread.
     pub(crate) fn call_local(self, group: GroupId, request: Request) -> Call {
         self.inner.counters.local_calls.add(1);
-        if let Some(census) = self.inner.answer_census(&request) {
+        if let Some(census) = self.inner.replicas.answer_census(&request) {
             return Call::Ready(Some(Ok(census)));
         }
-        let Some(cell) = self.inner.cells.get(group) else {
+        let Some(cell) = self.inner.replicas.cells().get(group) else {
             return Call::Ready(Some(Err(ShardError::UnknownGroup { group }.into())));
         };
         let mut receiver = None;
-        let begun = self.inner.request(&cell, request, self.inner.node, || {
+        let begun = self.inner.replicas.request(self.inner, &cell, request, self.inner.node, || {
             let (sender, answer) = oneshot::channel();
             receiver = Some(answer);
             Waiter::Local(sender)
@@ -52,24 +53,25 @@ impl<'a> Dispatch<'a> {
 
     fn close_here(self, group: GroupId, answer: Result<Response, ShardError>) {
         if let Ok(Response::Closed { closed, through }) = answer
-            && let Some(cell) = self.inner.cells.get(group)
+            && let Some(cell) = self.inner.replicas.cells().get(group)
         {
             let closed = ClosedTimestamp { ballot: Ballot::ZERO, closed, through };
-            self.inner.step(&cell, Input::Closed(closed));
+            self.inner.replicas.step(self.inner, &cell, Input::Closed(closed));
         }
     }
 
     /// A call that came from another node.
     pub(crate) fn serve_call(self, peer: NodeId, call: u64, group: GroupId, request: Request) {
-        if let Some(census) = self.inner.answer_census(&request) {
+        if let Some(census) = self.inner.replicas.answer_census(&request) {
             return self.inner.peers.send(peer, PeerMessage::Answer { id: call, result: Ok(census) });
         }
-        let Some(cell) = self.inner.cells.get(group) else {
+        let Some(cell) = self.inner.replicas.cells().get(group) else {
             let result = Err(ShardError::UnknownGroup { group });
             return self.inner.peers.send(peer, PeerMessage::Answer { id: call, result });
         };
         // `request` registers the waiter under the replica's lock, before another thread can reply.
-        let begun = self.inner.request(&cell, request, peer, || Waiter::Remote { peer, call });
+        let begun =
+            self.inner.replicas.request(self.inner, &cell, request, peer, || Waiter::Remote { peer, call });
         match begun {
             RequestState::Ready(result) => {
                 self.inner.peers.send(peer, PeerMessage::Answer { id: call, result })
@@ -87,16 +89,16 @@ impl<'a> Dispatch<'a> {
     fn cancel(self, peer: NodeId, call: u64) {
         self.inner.scans.cancel(peer, call);
         let Some((group, id)) = self.inner.peers.take_waiting(peer, call) else { return };
-        let Some(cell) = self.inner.cells.get(group) else { return };
+        let Some(cell) = self.inner.replicas.cells().get(group) else { return };
         let waiter = cell.core.lock().waiters.remove(&id);
         if waiter.is_some() {
-            self.inner.step(&cell, Input::Cancel(id));
+            self.inner.replicas.step(self.inner, &cell, Input::Cancel(id));
         }
     }
 
     /// Hands a new replica the candidacy that came before it.
     pub(crate) fn receive_early(self, group: GroupId) {
-        let early = self.inner.early.lock().take(group, self.inner.clock.mono());
+        let early = self.inner.replicas.take_early(group);
         if let Some(envelope) = early {
             self.receive_one(envelope.from, PeerMessage::Paxos(envelope), &mut None);
         }
@@ -123,15 +125,20 @@ impl<'a> Dispatch<'a> {
                     }
                 }
                 if last.as_ref().is_none_or(|cell| cell.group != envelope.group) {
-                    *last = self.inner.cells.get(envelope.group);
+                    *last = self.inner.replicas.cells().get(envelope.group);
                 }
                 match last {
-                    Some(cell) if self.inner.is_stranger(cell, from, &envelope.message) => {}
-                    Some(cell) => self.inner.step(cell, Input::Paxos { from, message: envelope.message }),
+                    Some(cell)
+                        if self.inner.replicas.is_stranger(self.inner, cell, from, &envelope.message) => {}
+                    Some(cell) => self.inner.replicas.step(
+                        self.inner,
+                        cell,
+                        Input::Paxos { from, message: envelope.message },
+                    ),
                     None => {
                         let group = envelope.group;
-                        let is_expected = self.inner.early.lock().note(envelope, self.inner.clock.mono());
-                        if self.inner.cells.get(group).is_some() {
+                        let is_expected = self.inner.replicas.note_early(envelope);
+                        if self.inner.replicas.cells().get(group).is_some() {
                             // The split has listed the replica meanwhile, and may have missed the note.
                             self.receive_early(group);
                         } else if !is_expected {
@@ -141,11 +148,11 @@ impl<'a> Dispatch<'a> {
                 }
             }
             PeerMessage::TiedCall { id, request, tie } => {
-                self.inner.queue_scan((from, id), tie.group, request, Some(tie))
+                self.inner.scans.queue_scan(self.inner, (from, id), tie.group, request, Some(tie))
             }
-            PeerMessage::Started { gateway, number } => self.inner.on_started(gateway, number),
+            PeerMessage::Started { gateway, number } => self.inner.scans.on_started(gateway, number),
             PeerMessage::Call { id, group, request, trace: None } if crate::scans::is_long(id, &request) => {
-                self.inner.queue_scan((from, id), group, request, None);
+                self.inner.scans.queue_scan(self.inner, (from, id), group, request, None);
             }
             PeerMessage::Call { id, group, request, trace: None } => {
                 self.serve_call(from, id, group, request)
@@ -168,14 +175,16 @@ impl<'a> Dispatch<'a> {
             PeerMessage::Cancel { id } => self.cancel(from, id),
             PeerMessage::Closed(groups) => {
                 for group in groups {
-                    if let Some(cell) = self.inner.cells.get(group.group) {
-                        self.inner.step(&cell, Input::Closed(group.closed));
+                    if let Some(cell) = self.inner.replicas.cells().get(group.group) {
+                        self.inner.replicas.step(self.inner, &cell, Input::Closed(group.closed));
                     }
                 }
             }
-            PeerMessage::Beat(beat) => self.inner.on_beat(from, &beat),
-            PeerMessage::BeatAnswer(answer) => self.inner.on_beat_answer(from, &answer),
-            PeerMessage::NotMember { group, generation } => self.inner.on_not_member(group, generation),
+            PeerMessage::Beat(beat) => self.inner.replicas.on_beat(self.inner, from, &beat),
+            PeerMessage::BeatAnswer(answer) => self.inner.replicas.on_beat_answer(self.inner, from, &answer),
+            PeerMessage::NotMember { group, generation } => {
+                self.inner.replicas.on_not_member(self.inner, group, generation)
+            }
             PeerMessage::Copy(message) => self.inner.copies.receive(from, message),
             PeerMessage::Marks(marks) => {
                 if let Err(mark) = self.inner.peers.on_marks(from, marks) {
@@ -218,10 +227,24 @@ impl<'a> Dispatch<'a> {
         self.inner.disk.mark_failed();
         let inner = Arc::clone(self.inner);
         self.inner.in_background("went-back".to_owned(), Hurry::Some, async move {
-            for cell in inner.cells.all() {
-                inner.step(&cell, Input::StorageFailed);
+            for cell in inner.replicas.cells().all() {
+                inner.replicas.step(&inner, &cell, Input::StorageFailed);
             }
         });
+    }
+}
+
+impl ScanHost for Inner {
+    fn serve_call(self: Arc<Self>, peer: NodeId, call: u64, group: GroupId, request: Request) {
+        Dispatch::new(&self).serve_call(peer, call, group, request);
+    }
+
+    fn could_read(&self, group: GroupId, mode: ReadMode, ops: &[ReadOp]) -> bool {
+        self.replicas.could_read(group, mode, ops)
+    }
+
+    fn is_stopped(&self) -> bool {
+        Inner::is_stopped(self)
     }
 }
 
@@ -283,7 +306,7 @@ impl PeerHandler for Handler {
         }
         self.0.snapshots.peer_lost(peer);
         if !self.0.is_stopped() {
-            self.0.beats_lost(peer);
+            self.0.replicas.beats_lost(&self.0, peer);
         }
     }
 }

@@ -23,13 +23,22 @@ use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core, Waiter};
 use crate::replicas::cells::Cells;
 use crate::replicas::driver::RequestState;
+use crate::replicas::{Parts, Replicas};
+use crate::snapshots::Snapshots;
+use crate::turn::Turns;
+use crate::upkeep::Upkeep;
 
 type Answer = oneshot::Sender<Result<Response, CallError>>;
 
 /// The node, as its services see it.
 pub(crate) trait Host: Send + Sync + 'static {
-    fn cells(&self) -> &Cells;
-    fn readers(&self) -> &Readers;
+    fn replicas(&self) -> &Replicas;
+    fn cells(&self) -> &Cells {
+        self.replicas().cells()
+    }
+    fn readers(&self) -> &Readers {
+        self.replicas().readers()
+    }
     fn step(&self, cell: &Arc<Cell>, input: Input);
     /// Submits a request of this node. `answer` gets a reply that is not immediate.
     fn request(&self, cell: &Arc<Cell>, request: Request, answer: Answer) -> RequestState;
@@ -83,21 +92,31 @@ impl dyn Host {
     }
 }
 
-impl Host for Arc<Inner> {
-    fn cells(&self) -> &Cells {
-        &self.cells
+impl Parts for Arc<Inner> {
+    fn turns(&self) -> &Turns {
+        &self.turns
     }
 
-    fn readers(&self) -> &Readers {
-        &self.readers
+    fn upkeep(&self) -> &Arc<Upkeep> {
+        &self.upkeep
+    }
+
+    fn snapshots(&self) -> &Arc<Snapshots> {
+        &self.snapshots
+    }
+}
+
+impl Host for Arc<Inner> {
+    fn replicas(&self) -> &Replicas {
+        &self.replicas
     }
 
     fn step(&self, cell: &Arc<Cell>, input: Input) {
-        Inner::step(self, cell, input);
+        self.replicas.step(self, cell, input);
     }
 
     fn request(&self, cell: &Arc<Cell>, request: Request, answer: Answer) -> RequestState {
-        Inner::request(self, cell, request, self.node, || Waiter::Local(answer))
+        self.replicas.request(self, cell, request, self.node, || Waiter::Local(answer))
     }
 
     fn deliver(&self, waiter: Waiter, answer: Result<Response, ShardError>) {
@@ -105,16 +124,17 @@ impl Host for Arc<Inner> {
     }
 
     fn take_over(&self, core: &mut Core) {
-        Inner::take_over(self, core, self.clock.now());
+        self.replicas.take_over(core, self.clock.now());
     }
 
     fn start_replica(&self, group: GroupId) -> Result<(), StorageError> {
-        self.insert(&self.load(group)?.expect("the caller has written the group's state"));
+        self.replicas
+            .insert(self, &self.replicas.load(group)?.expect("the caller has written the group's state"));
         Ok(())
     }
 
     fn remove_replica(&self, cell: &Arc<Cell>, generation: u64) {
-        Inner::remove_replica(self, cell, generation);
+        self.replicas.remove_replica(self, cell, generation);
     }
 
     fn is_installing(&self) -> bool {

@@ -99,23 +99,23 @@ impl Inner {
         if rounds.done.is_multiple_of(PROBE_EVERY) {
             self.upkeep.probe(self);
         }
-        self.turns.watch_leaders(rounds.done, || self.cells.busy_leaders());
+        self.turns.watch_leaders(rounds.done, || self.replicas.cells().busy_leaders());
         self.broadcast_closed();
         let awaited = self.peers.awaited();
-        self.send_beats(rounds.done, &awaited);
+        self.replicas.send_beats(self, rounds.done, &awaited);
         if rounds.done.is_multiple_of(IDLE_LINKS_EVERY)
             && let Some(links) = self.peers.links()
         {
             links.close_idle(&awaited);
         }
         self.peers.others().into_iter().for_each(|peer| self.peers.ask_for_agreement(peer));
-        let stretch = 1 + (self.cells.count() / REPLICAS_A_LOOK) as u64;
+        let stretch = 1 + (self.replicas.cells().count() / REPLICAS_A_LOOK) as u64;
         if rounds.done.is_multiple_of(SWEEP_EVERY) {
             let inner = self.clone();
             self.upkeep.start(self, Job::Marks, move |_, _| inner.keep_marks());
             // Only reads wait at replicas that rest, and hold nothing meanwhile.
             let is_all = rounds.done.is_multiple_of(SWEEP_EVERY * stretch);
-            self.sweep(if is_all { self.cells.all() } else { self.cells.awake() });
+            self.sweep(if is_all { self.replicas.cells().all() } else { self.replicas.cells().awake() });
             let snapshots = self.snapshots.clone();
             self.upkeep
                 .start(self, Job::SilentStreams, move |_, host| snapshots.give_up_silent_streams(host));
@@ -125,7 +125,9 @@ impl Inner {
         }
         if rounds.done.is_multiple_of(PARTNERS_EVERY * stretch) {
             let meet = |cell: Arc<Cell>| self.peers.contacts().meet(cell.core.lock().replica.descriptor());
-            self.peers.contacts().renew_partners(|| self.cells.in_any_order().into_iter().for_each(meet));
+            self.peers
+                .contacts()
+                .renew_partners(|| self.replicas.cells().in_any_order().into_iter().for_each(meet));
         }
         if rounds.done.is_multiple_of(MERGE_FILES_EVERY) {
             self.upkeep.merge_small_files(self);
@@ -146,7 +148,7 @@ impl Inner {
     /// others, and as a sign of life, there are beats.
     fn broadcast_closed(&self) {
         let mut by_peer: BTreeMap<NodeId, Vec<GroupClosed>> = BTreeMap::new();
-        let busy = self.cells.busy_leaders();
+        let busy = self.replicas.cells().busy_leaders();
         for cell in &busy {
             let mut core = cell.core.lock();
             if core.phase != Phase::Serving {
@@ -154,7 +156,7 @@ impl Inner {
             }
             let now = self.clock.now();
             let before = core.rest;
-            self.consider_rest(cell, &mut core, busy.len(), now);
+            self.replicas.consider_rest(cell, &mut core, busy.len(), now);
             // This round's beat closes the same timestamp, and steps no follower for it.
             if core.rest != before {
                 continue;
@@ -175,7 +177,7 @@ impl Inner {
     fn sweep(self: &Arc<Self>, cells: Vec<Arc<Cell>>) {
         for cell in cells {
             for id in gone(&cell) {
-                self.step(&cell, Input::Cancel(id));
+                self.replicas.step(self, &cell, Input::Cancel(id));
             }
         }
         self.peers.cancel_forgotten();
@@ -185,8 +187,8 @@ impl Inner {
     pub(crate) fn cancel_dropped(self: &Arc<Self>, node: NodeId, group: meridian_types::GroupId) {
         if node != self.node {
             self.peers.cancel_losers(node);
-        } else if let Some(cell) = self.cells.get(group) {
-            gone(&cell).into_iter().for_each(|id| self.step(&cell, Input::Cancel(id)));
+        } else if let Some(cell) = self.replicas.cells().get(group) {
+            gone(&cell).into_iter().for_each(|id| self.replicas.step(self, &cell, Input::Cancel(id)));
         }
     }
 }

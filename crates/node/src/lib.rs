@@ -28,7 +28,6 @@
 
 mod actions;
 mod background;
-mod census;
 mod clock;
 mod copies;
 mod counters;
@@ -67,12 +66,12 @@ pub use disk::health::DiskHealth;
 pub use disk::log_store::check_promises;
 pub use driver::{DiskOp, Driver, Worker};
 pub use heat::Remedy;
-pub use inner::RecoveryHandler;
 pub use local::{LocalNetwork, LocalTransport};
 pub use meridian_kernel::give_way;
 pub use node::{Node, NodeConfig, NodeOptions};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
+pub use replicas::RecoveryHandler;
 pub use scans::{FragmentTurn, NoTurn};
 pub use simulated::{DiskModel, InstantDisk, Simulated};
 pub use threads::Threads;

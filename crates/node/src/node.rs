@@ -20,10 +20,10 @@ use crate::disk::log_store::LogState;
 use crate::dispatch::{Dispatch, Handler};
 use crate::driver::Driver;
 use crate::heat::{LOOKS, Remedy};
-use crate::inner::{Inner, RecoveryHandler};
+use crate::inner::Inner;
 use crate::peers::traces::Traces;
+use crate::replicas::RecoveryHandler;
 use crate::replicas::cell::{Cell, Phase};
-use crate::replicas::removal;
 use crate::upkeep::garbage::Horizons;
 
 /// What a node is made of.
@@ -122,15 +122,15 @@ impl Node {
     fn recover(inner: &Arc<Inner>) -> Result<(), StorageError> {
         inner.disk.recover_chunks()?;
         for group in groups(inner.disk.reader())? {
-            let cell = inner.load(group)?.expect("a group with a descriptor has a state");
+            let cell = inner.replicas.load(group)?.expect("a group with a descriptor has a state");
             let (is_removed, descriptor) = {
                 let core = cell.core.lock();
                 (core.replica.is_removed(), core.replica.descriptor().clone())
             };
             if is_removed {
-                removal::erase(inner, group, &descriptor.span, descriptor.generation)?;
+                inner.replicas.erase(group, &descriptor.span, descriptor.generation)?;
             } else {
-                inner.insert(&cell);
+                inner.replicas.insert(inner, &cell);
             }
         }
         inner.keep_marks();
@@ -144,15 +144,15 @@ impl Node {
         let is_new = self.inner.disk.load_log(descriptor.group)? == LogState::default();
         // Members that were quicker have a leader, which may be sending what it has: then that is the beginning.
         let place = self.inner.snapshots.claim_spans(descriptor.group, vec![descriptor.span.clone()]);
-        if place.is_some() && self.inner.cells.get(descriptor.group).is_none() && is_new {
+        if place.is_some() && self.inner.replicas.cells().get(descriptor.group).is_none() && is_new {
             let state = meridian_shard::initial_state(descriptor, Timestamp::ZERO, true);
             self.inner.disk.write_data(&state, Durability::Synced)?;
-            let cell = self.inner.load(descriptor.group)?.expect("its state was just written");
-            self.inner.insert(&cell);
+            let cell = self.inner.replicas.load(descriptor.group)?.expect("its state was just written");
+            self.inner.replicas.insert(&self.inner, &cell);
         }
         drop(place);
-        if campaign && let Some(cell) = self.inner.cells.get(descriptor.group) {
-            self.inner.step(&cell, Input::Campaign);
+        if campaign && let Some(cell) = self.inner.replicas.cells().get(descriptor.group) {
+            self.inner.replicas.step(&self.inner, &cell, Input::Campaign);
         }
         Ok(())
     }
@@ -162,7 +162,7 @@ impl Node {
     /// # Panics
     /// When it was set before.
     pub fn set_recovery_handler(&self, handler: Arc<dyn RecoveryHandler>) {
-        assert!(self.inner.recovery.set(handler).is_ok(), "a node has one recovery handler");
+        self.inner.replicas.set_recovery_handler(handler);
     }
 
     /// The address book, complete.
@@ -178,7 +178,7 @@ impl Node {
 
     /// True while a group is led from here.
     pub fn leads(&self, group: GroupId) -> bool {
-        self.inner.cells.get(group).is_some_and(|cell| cell.core.lock().is_leading)
+        self.inner.replicas.cells().get(group).is_some_and(|cell| cell.core.lock().is_leading)
     }
 
     /// The clock.
@@ -227,7 +227,7 @@ impl Node {
     pub fn plant(&self, bug: crate::Planted) {
         assert!(self.inner.planted.set(bug).is_ok(), "one bug at a time");
         if let crate::Planted::Shard(bug) = bug {
-            for cell in self.inner.cells.all() {
+            for cell in self.inner.replicas.cells().all() {
                 cell.core.lock().replica.plant(bug);
             }
         }
@@ -279,7 +279,13 @@ impl Node {
 
     /// The bytes of the log entries that the replicas keep in memory.
     pub fn log_memory_bytes(&self) -> usize {
-        self.inner.cells.in_any_order().iter().map(|cell| cell.core.lock().replica.log_bytes()).sum()
+        self.inner
+            .replicas
+            .cells()
+            .in_any_order()
+            .iter()
+            .map(|cell| cell.core.lock().replica.log_bytes())
+            .sum()
     }
 
     /// The disk, as it was a moment ago.
@@ -289,12 +295,18 @@ impl Node {
 
     /// The descriptors of the replicas here, by group.
     pub fn descriptors(&self) -> Vec<ShardDescriptor> {
-        self.inner.cells.all().iter().map(|cell| cell.core.lock().replica.descriptor().clone()).collect()
+        self.inner
+            .replicas
+            .cells()
+            .all()
+            .iter()
+            .map(|cell| cell.core.lock().replica.descriptor().clone())
+            .collect()
     }
 
     /// The replica here whose shard holds `key`, with its group's leader as far as is known.
     pub fn locate(&self, key: &Key) -> Option<(ShardDescriptor, Option<NodeId>)> {
-        self.inner.cells.all().iter().find_map(|cell| {
+        self.inner.replicas.cells().all().iter().find_map(|cell| {
             let core = cell.core.lock();
             let descriptor = core.replica.descriptor();
             let leader = || core.replica.status(self.inner.clock.now()).leader;
@@ -312,7 +324,7 @@ impl Node {
         if span.is_empty() {
             return Vec::new();
         }
-        let mut cells: Vec<Arc<Cell>> = self.inner.cells.in_any_order();
+        let mut cells: Vec<Arc<Cell>> = self.inner.replicas.cells().in_any_order();
         cells.retain(|cell| cell.core.lock().replica.descriptor().span.overlaps(span));
         cells.sort_unstable_by_key(|cell| cell.group);
         cells.iter().map(|cell| self.status_of(cell)).collect()
@@ -320,25 +332,25 @@ impl Node {
 
     /// The state of one replica.
     pub fn replica_status(&self, group: GroupId) -> Option<ReplicaStatus> {
-        self.inner.cells.get(group).map(|cell| self.status_of(&cell))
+        self.inner.replicas.cells().get(group).map(|cell| self.status_of(&cell))
     }
 
     fn status_of(&self, cell: &Cell) -> ReplicaStatus {
         let (now, bytes) = (self.inner.clock.now(), self.inner.upkeep.bytes_of(cell));
         let mut core = cell.core.lock();
-        self.inner.take_over(&mut core, now);
+        self.inner.replicas.take_over(&mut core, now);
         ReplicaStatus { bytes, work: core.work(), ..core.replica.status(now) }
     }
 
     /// How many replicas rest here: as leaders (or about to), and under leaders elsewhere.
     pub fn resting_groups(&self) -> (usize, usize) {
-        self.inner.resting_groups()
+        self.inner.replicas.resting_groups()
     }
 
     /// Locks at the leaders here, at most `limit`.
     pub fn locks(&self, limit: usize) -> Vec<LockStatus> {
         let mut all = Vec::new();
-        for cell in self.inner.cells.leading() {
+        for cell in self.inner.replicas.cells().leading() {
             if all.len() >= limit {
                 break;
             }
@@ -350,12 +362,18 @@ impl Node {
 
     /// The edges of the waits-for graph at the leaders here.
     pub fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
-        self.inner.cells.leading().iter().flat_map(|cell| cell.core.lock().replica.waits_for()).collect()
+        self.inner
+            .replicas
+            .cells()
+            .leading()
+            .iter()
+            .flat_map(|cell| cell.core.lock().replica.waits_for())
+            .collect()
     }
 
     /// Groups that are led from here.
     pub fn led_groups(&self) -> Vec<GroupId> {
-        self.inner.cells.led_groups()
+        self.inner.replicas.cells().led_groups()
     }
 
     /// Measures the load of the leaders here, and says what would ease it. To be called about once a second. A shard is
@@ -386,33 +404,39 @@ impl Node {
                 at.map(|at| Remedy::Split { at, is_contended }).or(voter.map(Remedy::LeadFrom))?,
             ))
         };
-        let remedies =
-            inner.cells.leaders_in_turn(&inner.load_looks).into_iter().filter_map(remedy).collect();
-        inner.cells.set_warm(warm);
+        let remedies = inner
+            .replicas
+            .cells()
+            .leaders_in_turn(&inner.load_looks)
+            .into_iter()
+            .filter_map(remedy)
+            .collect();
+        inner.replicas.cells().set_warm(warm);
         remedies
     }
 
     /// Lets the leader of a group, while it is here, close timestamps ahead of its clock
     /// ([`meridian_shard::Replica::close_ahead`]).
     pub fn close_ahead(&self, group: GroupId, by: Duration) {
-        let Some(cell) = self.inner.cells.get(group) else { return };
+        let Some(cell) = self.inner.replicas.cells().get(group) else { return };
         let mut core = cell.core.lock();
         if core.replica.closes_ahead() == by {
             return;
         }
         if by > Duration::ZERO {
-            self.inner.wake(&cell, &mut core, self.inner.clock.now());
+            self.inner.replicas.wake(&cell, &mut core, self.inner.clock.now());
         }
         core.replica.close_ahead(by);
         drop(core);
-        self.inner.step(&cell, Input::Tick);
+        self.inner.replicas.step(&self.inner, &cell, Input::Tick);
     }
 
     /// Shards of more than so many bytes that are led from here, with the keys that halve them. One that takes in a load is left
     /// whole, since the load would not outlive the split. Thousands of leaders are looked at in turns.
     pub fn oversized(&self, most: u64) -> Vec<(GroupId, Key)> {
         self.inner
-            .cells
+            .replicas
+            .cells()
             .leaders_in_turn(&self.inner.size_looks)
             .iter()
             .filter_map(|cell| Some((cell.group, self.inner.upkeep.split_point(cell, most)?)))
@@ -432,7 +456,8 @@ impl Node {
         }
         self.inner.peers.transport().shutdown();
         self.inner.snapshots.stop();
-        self.inner.stop_cells();
+        self.inner.replicas.stop();
+        self.inner.peers.drop_calls();
         self.inner.turns.close();
         self.inner.driver.stop(&|| !self.inner.snapshots.is_installing());
         self.inner.turns.forget_unwritten();

@@ -23,10 +23,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Node;
 use crate::background::Hurry;
-use crate::dispatch::Dispatch;
-use crate::inner::Inner;
-use crate::planted::Planted;
-use crate::replicas::cell::Phase;
+use crate::counters::Counters;
+use crate::driver::Driver;
+use crate::peers::Peers;
+use crate::planted::{Bugs, Planted};
 
 /// Requests in one queue. Half as many keep second requests out, so that ties add nothing to an overload.
 const WAITING_MAX: usize = 512;
@@ -89,14 +89,36 @@ struct Lines {
     early: VecDeque<((NodeId, u64), Instant)>,
 }
 
-#[derive(Default)]
+/// The node, as the workers see it.
+pub(crate) trait ScanHost: Send + Sync {
+    /// Serves a call of another node.
+    fn serve_call(self: Arc<Self>, peer: NodeId, call: u64, group: GroupId, request: Request);
+    /// True if the replica would admit this read without a wait.
+    fn could_read(&self, group: GroupId, mode: ReadMode, ops: &[ReadOp]) -> bool;
+    fn is_stopped(&self) -> bool;
+}
+
 pub(crate) struct Scans {
+    peers: Arc<Peers>,
+    driver: Arc<dyn Driver>,
+    counters: Arc<Counters>,
+    bugs: Bugs,
     lines: Mutex<Lines>,
     came: [Notify; 2],
     regions: RwLock<BTreeMap<NodeId, String>>,
 }
 
 impl Scans {
+    pub(crate) fn new(
+        peers: Arc<Peers>,
+        driver: Arc<dyn Driver>,
+        counters: Arc<Counters>,
+        bugs: Bugs,
+    ) -> Scans {
+        let (lines, came, regions) = Default::default();
+        Scans { peers, driver, counters, bugs, lines, came, regions }
+    }
+
     pub(crate) fn set_regions(&self, nodes: &[NodeAddress]) {
         *self.regions.write() = nodes.iter().map(|node| (node.node, node.region.clone())).collect();
     }
@@ -138,9 +160,9 @@ impl Scans {
     }
 
     /// A worker. It holds the node only during a job, so that a stopped node's engines can close.
-    async fn work(self: Arc<Self>, kind: usize, node: Weak<Inner>) {
+    async fn work(self: Arc<Self>, kind: usize, node: Weak<dyn ScanHost>) {
         while let Some(job) = self.next(kind).await {
-            if let Some(ended) = node.upgrade().and_then(|node| node.start_job(job)) {
+            if let Some(ended) = node.upgrade().and_then(|node| self.start_job(node, job)) {
                 let _either_way = timeout(TURN_MAX, ended).await;
             }
             self.lines.lock().of_kind[kind].busy -= 1;
@@ -154,26 +176,27 @@ pub(crate) fn is_long(call: u64, request: &Request) -> bool {
     Lane::of_call(call) == Lane::STREAM && matches!(ops[..], [ReadOp::Scan { limit_rows: LONG_ROWS.., .. }])
 }
 
-impl Inner {
+impl Scans {
     pub(crate) fn queue_scan(
         self: &Arc<Self>,
+        node: &Arc<impl ScanHost + 'static>,
         (peer, call): (NodeId, u64),
         group: GroupId,
         request: Request,
         tie: Option<Tie>,
     ) {
-        self.queue_work(Work::Scan { peer, call, group, request: Box::new(request) }, tie);
+        self.queue_work(node, Work::Scan { peer, call, group, request: Box::new(request) }, tie);
     }
 
-    fn queue_work(self: &Arc<Self>, work: Work, tie: Option<Tie>) {
+    fn queue_work(self: &Arc<Self>, node: &Arc<impl ScanHost + 'static>, work: Work, tie: Option<Tie>) {
         let (kind, now) = (usize::from(matches!(work, Work::Fragment { .. })), Instant::now());
         let second = tie.filter(|tie| tie.is_second);
         let round_trip = |tie: Tie| self.peers.round_trips().to(tie.twin).map_or(DELAY_MIN, Duration::from);
         let due = now + second.map_or(Duration::ZERO, |tie| round_trip(tie).clamp(DELAY_MIN, DELAY_MAX));
-        if let Some(tie) = tie.filter(|_| self.has(Planted::StartedOnArrival)) {
+        if let Some(tie) = tie.filter(|_| self.bugs.has(Planted::StartedOnArrival)) {
             self.tell_twin(tie);
         }
-        let mut lines = self.scans.lines.lock();
+        let mut lines = self.lines.lock();
         let has_started = |tie: Tie| {
             let mut fresh = lines.early.iter().rev().take_while(|(_, came)| *came + EARLY_FOR > now);
             fresh.any(|(pair, _)| *pair == (tie.gateway, tie.number))
@@ -190,13 +213,10 @@ impl Inner {
         let needs_worker = line.workers < (line.busy + line.waiting.len()).min(self.driver.cores() << kind);
         line.workers += usize::from(needs_worker);
         drop(lines);
-        self.scans.came[kind].notify_one();
+        self.came[kind].notify_one();
         if needs_worker {
-            self.in_background(
-                "scans".to_owned(),
-                Hurry::Some,
-                self.scans.clone().work(kind, Arc::downgrade(self)),
-            );
+            let node = Arc::downgrade(node);
+            self.driver.spawn("scans".to_owned(), Hurry::Some, Box::pin(self.clone().work(kind, node)));
         }
     }
 
@@ -215,7 +235,7 @@ impl Inner {
     /// The twin of a request has started.
     pub(crate) fn on_started(&self, gateway: NodeId, number: u64) {
         let is_it = |job: &Job| job.tie.is_some_and(|tie| (tie.gateway, tie.number) == (gateway, number));
-        let mut lines = self.scans.lines.lock();
+        let mut lines = self.lines.lock();
         let found = lines
             .of_kind
             .iter_mut()
@@ -236,19 +256,23 @@ impl Inner {
     }
 
     /// Runs a scan, or lets a fragment run. Returns the signal of the fragment's end.
-    fn start_job(self: &Arc<Self>, Job { work, tie, .. }: Job) -> Option<oneshot::Receiver<()>> {
-        if self.is_stopped() || matches!(&work, Work::Fragment { turn, .. } if turn.is_closed()) {
+    fn start_job(
+        &self,
+        node: Arc<dyn ScanHost>,
+        Job { work, tie, .. }: Job,
+    ) -> Option<oneshot::Receiver<()>> {
+        if node.is_stopped() || matches!(&work, Work::Fragment { turn, .. } if turn.is_closed()) {
             return None;
         }
         self.counters.scans_run.add(1);
         if let Some(tie) =
-            tie.filter(|tie| self.can_serve(tie.group, &work) || self.has(Planted::StartedBeforeSafeTime))
+            tie.filter(|tie| work.can_run(&*node, tie.group) || self.bugs.has(Planted::StartedBeforeSafeTime))
         {
             self.tell_twin(tie);
         }
         match work {
             Work::Scan { peer, call, group, request } => {
-                Dispatch::new(self).serve_call(peer, call, group, *request);
+                node.serve_call(peer, call, group, *request);
                 None
             }
             Work::Fragment { turn, .. } => {
@@ -257,23 +281,19 @@ impl Inner {
             }
         }
     }
+}
 
+impl Work {
     /// True if the read would not wait. A replica that lags must not send a twin away that could answer.
-    fn can_serve(&self, group: GroupId, work: &Work) -> bool {
-        let Some(cell) = self.cells.get(group) else { return false };
-        let (mut core, now) = (cell.core.lock(), self.clock.now());
-        if core.phase != Phase::Serving {
-            return false;
-        }
-        self.take_over(&mut core, now);
-        match work {
+    fn can_run(&self, node: &dyn ScanHost, group: GroupId) -> bool {
+        match self {
             Work::Scan { request, .. } => match &**request {
-                Request::Read { mode, ops } => core.replica.could_read(*mode, ops, now),
+                Request::Read { mode, ops } => node.could_read(group, *mode, ops),
                 _ => false,
             },
             Work::Fragment { at, span, .. } => {
                 let all = ReadOp::Scan { span: span.clone(), reverse: false, limit_rows: 0, limit_bytes: 0 };
-                core.replica.could_read(ReadMode::At(*at), &[all], now)
+                node.could_read(group, ReadMode::At(*at), &[all])
             }
         }
     }
@@ -291,7 +311,7 @@ impl Node {
         tie: Option<Tie>,
     ) -> Result<FragmentTurn, NoTurn> {
         let (turn, granted) = oneshot::channel();
-        self.inner.queue_work(Work::Fragment { at, span, turn }, tie);
+        self.inner.scans.queue_work(&self.inner, Work::Fragment { at, span, turn }, tie);
         granted.await.unwrap_or(Err(NoTurn::Overloaded))
     }
 }

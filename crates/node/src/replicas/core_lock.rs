@@ -10,8 +10,8 @@ use meridian_shard::{Published, ReadMode, Request, RequestId, Serve, Window};
 use meridian_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::Replicas;
 use crate::disk::readers::Admitted;
-use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Core, Phase};
 
 /// One read in so many through the window takes the lock afterwards, and counts for all of them.
@@ -100,9 +100,9 @@ impl Drop for CoreGuard<'_> {
     }
 }
 
-impl Inner {
+impl Replicas {
     /// Admits a read without the replica's lock, if its window does. Takes the operations out of the request.
-    pub(crate) fn admit_through_window(
+    pub(super) fn admit_through_window(
         &self,
         cell: &Cell,
         request: &mut Request,

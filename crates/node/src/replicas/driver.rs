@@ -13,16 +13,14 @@ use std::sync::atomic::Ordering;
 use meridian_shard::{
     Fetch, Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError, UnfitReason,
 };
-use meridian_storage::StorageError;
 use meridian_types::{NodeId, Timestamp};
 use smallvec::SmallVec;
 
-use crate::background::Hurry;
+use super::{Parts, Replicas};
 use crate::demand::Demand;
 use crate::disk::readers::Admitted;
 use crate::disk::room::adds_rows;
 use crate::heat::Heat;
-use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
 use crate::replicas::core_lock::CoreGuard;
 use crate::replicas::giving_way;
@@ -101,9 +99,9 @@ fn is_for_clients(request: &Request) -> bool {
     )
 }
 
-impl Inner {
+impl Replicas {
     /// Feeds one input, unless the cell does not serve.
-    pub(crate) fn step(self: &Arc<Self>, cell: &Arc<Cell>, input: Input) {
+    pub(crate) fn step(&self, host: &impl Parts, cell: &Arc<Cell>, input: Input) {
         let mut effects = Effects::default();
         let mut core = cell.core.lock();
         if let (Phase::Installing, Input::SnapshotInstalled(state)) = (core.phase, &input) {
@@ -112,31 +110,32 @@ impl Inner {
         if core.phase != Phase::Serving {
             return;
         }
-        self.drive(cell, &mut core, input, None, &mut effects);
-        self.unlock_and_finish(cell, core, effects);
+        self.drive(host, cell, &mut core, input, None, &mut effects);
+        self.unlock_and_finish(host, cell, core, effects);
     }
 
     /// Submits a request from node `from`, on the caller's thread. `waiter` is called only if the reply is not
     /// immediate.
     pub(crate) fn request(
-        self: &Arc<Self>,
+        &self,
+        host: &impl Parts,
         cell: &Arc<Cell>,
         mut request: Request,
         from: NodeId,
         waiter: impl FnOnce() -> Waiter,
     ) -> RequestState {
         if let Some(read) = self.admit_through_window(cell, &mut request, from) {
-            return self.read(cell, read, waiter);
+            return self.read(host, cell, read, waiter);
         }
-        self.upkeep.look_after_writes(self);
+        host.upkeep().look_after_writes(host);
         if self.disk.rooms().is_saving(cell.group) && adds_rows(&request) {
             return RequestState::Ready(Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
-        if self.turns.is_backlog_full() && adds_data(&request) {
+        if host.turns().is_backlog_full() && adds_data(&request) {
             self.counters.requests_pushed_back.add(1);
             return RequestState::Ready(Err(ShardError::Overloaded));
         }
-        let id = self.turns.next_request(cell.group);
+        let id = host.turns().next_request(cell.group);
         let mut effects = Effects::default();
         let mut core = cell.core.lock();
         match core.phase {
@@ -160,7 +159,7 @@ impl Inner {
         if core.is_leading && settles {
             core.waiters.insert(id, waiter());
             drop(core);
-            self.upkeep.place_files(self, cell, id, request);
+            host.upkeep().place_files(host, cell, id, request);
             return RequestState::Waiting(id);
         }
         self.note_request(&mut core, &request, from);
@@ -175,12 +174,13 @@ impl Inner {
             let (marks, epoch) = (core.replica.marks_at(at), cell.rows_epoch());
             drop(core);
             return self.read(
+                host,
                 cell,
                 Admitted { serve: Serve::at(id, std::mem::take(ops), at, marks), epoch },
                 waiter,
             );
         }
-        self.drive(cell, &mut core, Input::Request { id, request }, Some(id), &mut effects);
+        self.drive(host, cell, &mut core, Input::Request { id, request }, Some(id), &mut effects);
         let own = effects.own.take();
         let own_read = match effects.reads.iter().position(|(waiter, _)| waiter.is_none()) {
             Some(at) => Some(effects.reads.remove(at).1),
@@ -188,19 +188,19 @@ impl Inner {
         };
         if own.is_none() && own_read.is_none() {
             core.waiters.insert(id, waiter());
-            self.unlock_and_finish(cell, core, effects);
+            self.unlock_and_finish(host, cell, core, effects);
             return RequestState::Waiting(id);
         }
-        self.unlock_and_finish(cell, core, effects);
+        self.unlock_and_finish(host, cell, core, effects);
         let Some(answer) = own else {
-            return self.read(cell, own_read.expect("the request was answered or admitted"), waiter);
+            return self.read(host, cell, own_read.expect("the request was answered or admitted"), waiter);
         };
         self.counters.ready_answers.add(1);
         RequestState::Ready(answer)
     }
 
     /// Counts a request towards a leader's load.
-    pub(crate) fn note_request(&self, core: &mut Core, request: &Request, from: NodeId) {
+    pub(super) fn note_request(&self, core: &mut Core, request: &Request, from: NodeId) {
         if !core.is_leading {
             return;
         }
@@ -213,7 +213,8 @@ impl Inner {
 
     /// Steps the replica with `input`, then with each input that follows at once.
     pub(crate) fn drive(
-        self: &Arc<Self>,
+        &self,
+        host: &impl Parts,
         cell: &Arc<Cell>,
         core: &mut Core,
         input: Input,
@@ -225,7 +226,7 @@ impl Inner {
         while let Some(input) = next.take() {
             let (now, epoch) = (self.clock.now(), cell.rows_epoch());
             self.before_step(cell, core, &input, now);
-            if let Some(first) = giving_way::before_step(self, &self.disk, core, now.mono) {
+            if let Some(first) = giving_way::before_step(host, &self.disk, core, now.mono) {
                 core.replica.step(first, now, &self.disk.cached(), &mut core.outputs);
             }
             core.replica.step(input, now, &self.disk.cached(), &mut core.outputs);
@@ -237,12 +238,12 @@ impl Inner {
             // Life of a write, step 6: Accepts leave before the log write, so the fsync overlaps the network.
             effects.sends |= !core.outputs.send.is_empty();
             self.peers.send_all(core.outputs.send.drain(..));
-            self.turns.persist(cell, &mut core.outputs);
+            host.turns().persist(cell, &mut core.outputs);
             if !core.outputs.create.is_empty() {
                 let children = core.outputs.create.iter().map(|child| &child.descriptor);
                 self.cells.expect_children(children.map(|child| (child.group, child.span.clone())));
             }
-            effects.applies |= self.turns.queue_applies(cell, core);
+            effects.applies |= host.turns().queue_applies(cell, core);
             self.collect(cell, core, (own, epoch), effects);
             next = self.stop_neighbour(core, &mut effects.replies);
         }
@@ -254,13 +255,13 @@ impl Inner {
             self.wake(cell, core, self.clock.now());
         }
         if let Some(at) = core.replica.next_wake() {
-            self.turns.schedule(cell, at);
+            host.turns().schedule(cell, at);
         }
     }
 
     /// Moves the outputs that are handled without the lock into `effects`. `epoch` is from before the step.
     fn collect(
-        self: &Arc<Self>,
+        &self,
         cell: &Arc<Cell>,
         core: &mut Core,
         (own, epoch): (Option<RequestId>, u64),
@@ -306,7 +307,8 @@ impl Inner {
 
     /// Releases the lock, then executes the reads, delivers the replies, and starts follow-up work.
     pub(crate) fn unlock_and_finish(
-        self: &Arc<Self>,
+        &self,
+        host: &impl Parts,
         cell: &Arc<Cell>,
         core: CoreGuard<'_>,
         effects: Effects,
@@ -317,78 +319,52 @@ impl Inner {
             self.peers.send_soon(cell.group);
         }
         for fetch in effects.fetches {
-            self.readers.fetch(self, cell, fetch);
+            self.readers.fetch(host, cell, fetch);
         }
         for (waiter, read) in effects.reads {
             let waiter = waiter.expect("the caller of a step has taken its own read");
-            match self.readers.try_read(self, cell, &read) {
+            match self.readers.try_read(host, cell, &read) {
                 Some(answer) => self.peers.deliver(waiter, answer),
-                None => self.readers.queue(self, cell, read, waiter),
+                None => self.readers.queue(host, cell, read, waiter),
             }
         }
         for (waiter, answer) in effects.replies {
             self.peers.deliver(waiter, answer);
         }
         if effects.applies {
-            self.turns.apply_soon(cell, leads);
+            host.turns().apply_soon(cell, leads);
         }
         for work in effects.recovery {
             self.recover(cell.group, work);
         }
         for peer in effects.snapshot_to {
-            self.snapshots.start(self, cell.group, peer);
+            host.snapshots().start(host, cell.group, peer);
         }
         for (leader, at) in effects.close {
             self.peers.ask_to_close(leader, cell.group, at);
         }
         if let Some(generation) = effects.removed {
-            self.remove_replica(cell, generation);
+            self.remove_replica(host, cell, generation);
         }
         for child in effects.campaign {
-            self.step(&child, Input::Campaign);
+            self.step(host, &child, Input::Campaign);
         }
     }
 
     /// Executes the read of the caller's own request.
     fn read(
-        self: &Arc<Self>,
+        &self,
+        host: &impl Parts,
         cell: &Arc<Cell>,
         read: Admitted,
         waiter: impl FnOnce() -> Waiter,
     ) -> RequestState {
-        if let Some(answer) = self.readers.try_read(self, cell, &read) {
+        if let Some(answer) = self.readers.try_read(host, cell, &read) {
             self.counters.ready_answers.add(1);
             return RequestState::Ready(answer);
         }
-        self.readers.queue(self, cell, read, waiter());
+        self.readers.queue(host, cell, read, waiter());
         // The replica has no waiter under a fresh id, and so nothing to cancel.
-        RequestState::Waiting(self.turns.next_request(cell.group))
-    }
-
-    /// Like [`Inner::disk_failed`], for the data engine. Corruption is recorded, so that the next start rebuilds the
-    /// data from other replicas.
-    pub(crate) fn data_failed(self: &Arc<Self>, error: &StorageError) {
-        if let StorageError::Corruption { detail } = error {
-            tracing::error!(%error, "the data is damaged: start this node again, and it is rebuilt from the other replicas");
-            if let Err(error) = self.disk.note_damage(detail) {
-                tracing::error!(%error, "the damage can't be noted");
-            }
-        }
-        self.disk_failed(error);
-    }
-
-    /// Stops all groups from voting and leading here until the process restarts. The replicas are told in the
-    /// background, because the caller may hold one's lock.
-    pub(crate) fn disk_failed(self: &Arc<Self>, error: &StorageError) {
-        if self.disk.mark_failed() {
-            return;
-        }
-        tracing::error!(%error, "storage failed: this node stops voting and leading");
-        let inner = self.clone();
-        self.in_background("disk-failed".to_owned(), Hurry::Some, async move {
-            for cell in inner.cells.all() {
-                inner.step(&cell, Input::StorageFailed);
-            }
-        });
+        RequestState::Waiting(host.turns().next_request(cell.group))
     }
 }

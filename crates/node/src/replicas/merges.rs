@@ -16,16 +16,16 @@ use std::sync::Arc;
 use meridian_shard::{Input, NeighbourRead, ShardError};
 use meridian_types::GroupId;
 
-use crate::inner::Inner;
+use super::{Parts, Replicas};
 use crate::replicas::cell::{Cell, Core, Phase, Reply};
 
 /// In the place of the generation by which a node has left a group: the group itself is gone.
 pub(crate) const ABSORBED: u64 = u64::MAX;
 
-impl Inner {
+impl Replicas {
     /// Stops the neighbour that a replica waits for, once it is ready and read. Returns what the replica is to be told, and adds the
     /// answers to the neighbour's waiters.
-    pub(crate) fn stop_neighbour(&self, left: &mut Core, replies: &mut impl Extend<Reply>) -> Option<Input> {
+    pub(super) fn stop_neighbour(&self, left: &mut Core, replies: &mut impl Extend<Reply>) -> Option<Input> {
         let cell = self.cells.get(left.replica.awaited_neighbour()?)?;
         let mut right = cell.core.lock();
         let is_ready = right.phase == Phase::Serving && right.applies_queued == 0 && !cell.is_writing();
@@ -58,15 +58,15 @@ impl Inner {
     }
 
     /// Drops the log of a group whose rows are durably its neighbour's.
-    pub(crate) fn forget_absorbed(self: &Arc<Self>, group: GroupId) {
+    pub(crate) fn forget_absorbed(&self, host: &impl Parts, group: GroupId) {
         let forget = || self.disk.forget_log(group, ABSORBED);
-        if let Err(error) = self.disk.rooms().wait(|| self.is_stopped(), forget) {
-            self.disk_failed(&error);
+        if let Err(error) = self.disk.rooms().wait(|| host.is_stopped(), forget) {
+            host.disk_failed(&error);
         }
     }
 
     /// True while the left neighbour of a replica here has not come to the merge yet, and may still absorb it.
-    pub(crate) fn is_awaited(&self, right: &Cell) -> bool {
+    pub(super) fn is_awaited(&self, right: &Cell) -> bool {
         let right = right.core.lock().replica.descriptor().clone();
         self.cells.all().iter().any(|left| left.core.lock().replica.borders_on(&right))
     }

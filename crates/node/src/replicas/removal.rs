@@ -26,19 +26,26 @@ use meridian_shard::{Input, ShardError, Stranger};
 use meridian_storage::{Durability, Family, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Span};
 
+use super::{Parts, Replicas};
 use crate::background::Hurry;
-use crate::inner::Inner;
+use crate::host::Host;
 use crate::replicas::cell::{Cell, Phase};
 use crate::replicas::merges::ABSORBED;
 
-impl Inner {
+impl Replicas {
     /// True for what a replica sends that does not know that it was removed; it is taught or told.
-    pub(crate) fn is_stranger(self: &Arc<Self>, cell: &Arc<Cell>, from: NodeId, message: &Message) -> bool {
+    pub(crate) fn is_stranger(
+        &self,
+        host: &impl Parts,
+        cell: &Arc<Cell>,
+        from: NodeId,
+        message: &Message,
+    ) -> bool {
         let stranger = cell.core.lock().replica.stranger(from, message);
         match stranger {
             None => return false,
             Some(Stranger::Taught { from_slot }) => {
-                self.step(cell, Input::Paxos { from, message: Message::CatchUp { from_slot } });
+                self.step(host, cell, Input::Paxos { from, message: Message::CatchUp { from_slot } });
             }
             Some(Stranger::Told { generation }) => {
                 self.peers.send(from, PeerMessage::NotMember { group: cell.group, generation });
@@ -47,16 +54,16 @@ impl Inner {
         true
     }
 
-    pub(crate) fn on_not_member(self: &Arc<Self>, group: GroupId, generation: u64) {
+    pub(crate) fn on_not_member(&self, host: &impl Parts, group: GroupId, generation: u64) {
         if let Some(cell) =
             self.cells.get(group).filter(|cell| generation != ABSORBED || !self.is_awaited(cell))
         {
-            self.remove_replica(&cell, generation);
+            self.remove_replica(host, &cell, generation);
         }
     }
 
     /// Drops a replica, and all that it has, in the background. The generation is that of the descriptor without it.
-    pub(crate) fn remove_replica(self: &Arc<Self>, cell: &Arc<Cell>, generation: u64) {
+    pub(crate) fn remove_replica(&self, host: &impl Parts, cell: &Arc<Cell>, generation: u64) {
         let mut core = cell.core.lock();
         let is_gone = core.replica.is_removed() || core.replica.descriptor().generation < generation;
         if core.phase != Phase::Serving || !is_gone {
@@ -83,34 +90,35 @@ impl Inner {
         waiters.into_values().for_each(|waiter| self.peers.deliver(waiter, Err(error.clone())));
         self.cells.note_leading(cell, false);
         tracing::info!(group = cell.group.get(), "replica removed: its group has other members");
-        let (inner, cell) = (self.clone(), cell.clone());
+        let cell = cell.clone();
         // Ends with the erasure, or finds the node stopped; the next start then erases.
-        self.in_background("remove-replica".to_owned(), Hurry::None, async move {
-            <dyn crate::host::Host>::until(&inner, || cell.core.lock().applies_queued == 0).await;
+        (host as &dyn Host).in_background("remove-replica".to_owned(), Hurry::None, move |host| async move {
+            let replicas = host.replicas();
+            host.until(|| cell.core.lock().applies_queued == 0).await;
             // A queued write would bring entries back after the log is forgotten.
-            <dyn crate::host::Host>::until(&inner, || !cell.is_writing() || inner.disk.has_failed()).await;
-            if inner.is_stopped() || cell.is_writing() {
+            host.until(|| !cell.is_writing() || replicas.disk.has_failed()).await;
+            if host.is_stopped() || cell.is_writing() {
                 return;
             }
-            match erase(&inner, cell.group, &span, generation) {
+            match replicas.erase(cell.group, &span, generation) {
                 Ok(()) => {
-                    inner.cells.end_erasure(cell.group);
-                    inner.counters.replicas_removed.add(1);
+                    replicas.cells.end_erasure(cell.group);
+                    replicas.counters.replicas_removed.add(1);
                 }
-                Err(error) => inner.disk_failed(&error),
+                Err(error) => host.disk_failed(&error),
             }
         });
     }
-}
 
-/// Erases what a group has in both engines, the rows first: without a descriptor the replica is gone.
-pub(crate) fn erase(inner: &Inner, group: GroupId, span: &Span, generation: u64) -> Result<(), StorageError> {
-    let mut batch = WriteBatch::new();
-    batch.delete_span(Family::State, local::group_span(group));
-    batch.delete_span(Family::Staged, local::group_span(group));
-    batch.delete_span(Family::Files, local::group_span(group));
-    erase_span(&mut batch, span);
-    inner.disk.write_data(&batch, Durability::Buffered)?;
-    inner.disk.sync_data()?;
-    inner.disk.forget_log(group, generation)
+    /// Erases what a group has in both engines, the rows first: without a descriptor the replica is gone.
+    pub(crate) fn erase(&self, group: GroupId, span: &Span, generation: u64) -> Result<(), StorageError> {
+        let mut batch = WriteBatch::new();
+        batch.delete_span(Family::State, local::group_span(group));
+        batch.delete_span(Family::Staged, local::group_span(group));
+        batch.delete_span(Family::Files, local::group_span(group));
+        erase_span(&mut batch, span);
+        self.disk.write_data(&batch, Durability::Buffered)?;
+        self.disk.sync_data()?;
+        self.disk.forget_log(group, generation)
+    }
 }

@@ -10,7 +10,6 @@
 //! its replica is told anything that is not harmless.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_paxos::Now;
@@ -20,8 +19,8 @@ use meridian_shard::beats::{Beat, BeatAnswer, Following, Leading, Standing};
 use meridian_types::{Duration, GroupId, NodeId, Slot, Timestamp, limits};
 use parking_lot::Mutex;
 
-use crate::census::Sleepers;
-use crate::inner::Inner;
+use super::census::Sleepers;
+use super::{Parts, Replicas};
 use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Core, Phase};
 
@@ -95,10 +94,10 @@ impl Resting {
     }
 }
 
-impl Inner {
+impl Replicas {
     /// Lets a replica that is about to be told `input` know what the beats carried, and rouses it where that does not
     /// suffice. To be called before every step.
-    pub(crate) fn before_step(&self, cell: &Cell, core: &mut Core, input: &Input, now: Now) {
+    pub(super) fn before_step(&self, cell: &Cell, core: &mut Core, input: &Input, now: Now) {
         match core.rest {
             Rest::Awake => {}
             _ if !input.is_harmless() => self.wake(cell, core, now),
@@ -160,13 +159,13 @@ impl Inner {
     }
 
     /// Wakes replicas, and lets them go on.
-    fn rouse(self: &Arc<Self>, groups: impl IntoIterator<Item = GroupId>) {
+    fn rouse(&self, host: &impl Parts, groups: impl IntoIterator<Item = GroupId>) {
         for group in groups {
             let Some(cell) = self.cells.get(group) else { continue };
             let mut core = cell.core.lock();
             self.wake(&cell, &mut core, self.clock.now());
             drop(core);
-            self.step(&cell, Input::Tick);
+            self.step(host, &cell, Input::Tick);
         }
     }
 
@@ -203,7 +202,7 @@ impl Inner {
     }
 
     /// Sends the beats that are [due](crate::peers::contacts).
-    pub(crate) fn send_beats(self: &Arc<Self>, round: u64, awaited: &BTreeSet<NodeId>) {
+    pub(crate) fn send_beats(&self, host: &impl Parts, round: u64, awaited: &BTreeSet<NodeId>) {
         self.counters.beat_rounds.add(1);
         let now = self.clock.now();
         let peers = self.peers.contacts().due(round, awaited);
@@ -238,12 +237,12 @@ impl Inner {
             }
         }
         rouse.extend(self.resting.following.lock().silent(now.mono, limits::LEASE));
-        self.rouse(rouse);
+        self.rouse(host, rouse);
     }
 
-    pub(crate) fn on_beat(self: &Arc<Self>, from: NodeId, beat: &Beat) {
+    pub(crate) fn on_beat(&self, host: &impl Parts, from: NodeId, beat: &Beat) {
         self.disk.rooms().hear(from, beat.room);
-        if self.has(Planted::IgnorePeersDisks) {
+        if host.has(Planted::IgnorePeersDisks) {
             self.disk.health().hear(from, &Beat { disk: None, ..beat.clone() }, self.clock.mono());
         } else {
             self.disk.health().hear(from, beat, self.clock.mono());
@@ -252,7 +251,7 @@ impl Inner {
             let standing = self.resting.following.lock().begin(from, beat, self.clock.mono());
             match standing {
                 Standing::InStep => break,
-                Standing::Broken(groups) => self.rouse(groups),
+                Standing::Broken(groups) => self.rouse(host, groups),
                 Standing::Lost => {
                     return self.peers.send(from, PeerMessage::BeatAnswer(Following::out_of_step(beat)));
                 }
@@ -261,7 +260,7 @@ impl Inner {
         // Most have been woken by the leader's entry already.
         let rests =
             |group: &GroupId| self.cells.get(*group).is_some_and(|cell| cell.rests.load(Ordering::Acquire));
-        self.rouse(beat.leaves.iter().copied().filter(rests));
+        self.rouse(host, beat.leaves.iter().copied().filter(rests));
         for join in &beat.joins {
             let cell = self.cells.get(join.group);
             let rests = cell.is_some_and(|cell| {
@@ -281,7 +280,7 @@ impl Inner {
                 self.resting.following.lock().decline(from, join.group);
             }
         }
-        let may_grant = !self.disk.has_failed() && !self.is_stopped();
+        let may_grant = !self.disk.has_failed() && !host.is_stopped();
         let answer = self.resting.following.lock().finish(from, beat, self.clock.now(), may_grant);
         self.resting.beats.fetch_add(1, Ordering::Release);
         if let Some(answer) = answer {
@@ -289,7 +288,7 @@ impl Inner {
         }
     }
 
-    pub(crate) fn on_beat_answer(self: &Arc<Self>, from: NodeId, answer: &BeatAnswer) {
+    pub(crate) fn on_beat_answer(&self, host: &impl Parts, from: NodeId, answer: &BeatAnswer) {
         self.peers.round_trips().note_answer(from, answer, self.clock.mono());
         let settled = self.resting.leading.lock().answer(from, answer);
         self.resting.beats.fetch_add(1, Ordering::Release);
@@ -306,26 +305,26 @@ impl Inner {
                 self.wake(&cell, &mut core, now);
             }
         }
-        self.rouse(settled.rouse);
+        self.rouse(host, settled.rouse);
     }
 
     /// The connection to a peer is gone.
-    pub(crate) fn beats_lost(self: &Arc<Self>, peer: NodeId) {
+    pub(crate) fn beats_lost(&self, host: &impl Parts, peer: NodeId) {
         self.peers.contacts().doubt(peer);
         self.peers.round_trips().forget(peer);
-        self.suspect(peer);
+        self.suspect(host, peer);
         let lost = self.resting.leading.lock().lose(peer);
-        self.rouse(lost);
+        self.rouse(host, lost);
     }
 
     /// Lets the followers of a peer that may be dead campaign as soon as their votes end (docs/decisions/0097).
-    fn suspect(self: &Arc<Self>, peer: NodeId) {
+    fn suspect(&self, host: &impl Parts, peer: NodeId) {
         // Many groups at rest would all campaign at once, and no client waits for them.
         let cells = if self.cells.count() <= AWAKE_MAX { self.cells.all() } else { self.cells.awake() };
         for cell in cells {
             let follows = cell.core.lock().replica.leader_hint() == Some(peer);
             if follows {
-                self.step(&cell, Input::Suspect(peer));
+                self.step(host, &cell, Input::Suspect(peer));
             }
         }
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_shard::{Census, Request, Response};
 use meridian_types::{GroupId, Span, Timestamp};
 
-use crate::inner::Inner;
+use super::Replicas;
 use crate::replicas::cell::Phase;
 
 /// The leaders at rest. Their spans and last commits cannot change before they wake.
@@ -43,7 +43,7 @@ impl Sleepers {
     }
 }
 
-impl Inner {
+impl Replicas {
     /// Answers a [`Request::Census`]; `None` for the requests that go to a replica. A leader that wakes meanwhile may be
     /// left out, which the gateway notices.
     pub(crate) fn answer_census(&self, request: &Request) -> Option<Response> {
