@@ -31,8 +31,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         data = f"{folder}/perf.data"
         record = ["perf", "record", "-q", "-e", "cpu-clock", "-F", "199", "--call-graph", "dwarf,32768"]
-        subprocess.run([*record, "-o", data, "-p", pids, "--", "sleep", seconds], check=True)
-        script = ["perf", "script", "--no-inline", "-F", "comm,ip,sym", "-i", data]
+        # Recording by process would take a buffer for each thread on each core.
+        subprocess.run([*record, "-a", "-o", data, "--", "sleep", seconds], check=True)
+        script = ["perf", "script", "--no-inline", "-F", "comm,ip,sym", "--pid", pids, "-i", data]
         text = subprocess.run(script, check=True, capture_output=True, text=True).stdout
     samples = [sample.strip() for sample in text.split("\n\n") if sample.strip()]
     if not samples:
