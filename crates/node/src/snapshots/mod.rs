@@ -40,7 +40,7 @@ mod pace;
 mod receive;
 mod send;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -52,6 +52,7 @@ use tokio::sync::mpsc;
 
 use self::pace::Pace;
 use crate::disk::Disk;
+use crate::host::Host;
 use crate::{Counters, Horizons, NodeClock};
 
 /// A stream is dropped after this much silence. Installing a large shard takes seconds.
@@ -93,6 +94,9 @@ fn place_of(part: &SnapshotPart) -> (GroupId, Span) {
     (part.descriptor.group, part.descriptor.span.clone())
 }
 
+/// The handling of an offer or a chunk that has arrived.
+type Arrival = Box<dyn FnOnce(&Arc<Snapshots>, &dyn Host) + Send>;
+
 /// The snapshots that a node sends, receives and installs.
 pub(crate) struct Snapshots {
     node: NodeId,
@@ -102,6 +106,8 @@ pub(crate) struct Snapshots {
     horizons: Arc<Horizons>,
     next_id: AtomicU64,
     sending: Mutex<BTreeMap<u64, Sending>>,
+    /// `None` while no job handles them.
+    arrivals: Mutex<Option<VecDeque<Arrival>>>,
     /// Chunks are stored and discarded under this lock, so that two streams of a group cannot mix.
     receiving: Mutex<BTreeMap<GroupId, Receiving>>,
     /// The spans reserved by running installations.
@@ -129,6 +135,7 @@ impl Snapshots {
             horizons,
             next_id: AtomicU64::new(seed << 20),
             sending: Mutex::default(),
+            arrivals: Mutex::default(),
             receiving: Mutex::default(),
             installing: Mutex::default(),
             reported: Mutex::default(),

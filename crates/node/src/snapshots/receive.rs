@@ -1,5 +1,6 @@
 //! The receiver of a snapshot: accepts or refuses the offer, and stores the chunks.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -8,9 +9,10 @@ use meridian_shard::Replica;
 use meridian_storage::{Room, StorageError};
 use meridian_types::{GroupId, NodeId};
 
-use super::{Receiving, STREAM_TIMEOUT, Snapshots};
+use super::{Arrival, Receiving, STREAM_TIMEOUT, Snapshots};
 use crate::background::Hurry;
 use crate::disk::snapshot_rows;
+use crate::driver::DiskOp;
 use crate::host::Host;
 use crate::replicas::cell::{Cell, Core};
 use crate::replicas::merges::ABSORBED;
@@ -66,7 +68,63 @@ impl Snapshots {
         self.reply(host, to, id, SnapshotVerdict::Refused);
     }
 
+    /// Offers and chunks are written to the disk, and the thread that receives them also carries the beats. So they
+    /// are handled by one disk job, in their order. The senders' windows bound the queue.
+    fn in_order(self: &Arc<Self>, host: &dyn Host, work: Arrival) {
+        let mut arrivals = self.arrivals.lock();
+        if let Some(queue) = &mut *arrivals {
+            return queue.push_back(work);
+        }
+        *arrivals = Some(VecDeque::from([work]));
+        drop(arrivals);
+        let (snapshots, shared) = (self.clone(), host.share());
+        let handle_all = move || {
+            while let Some(work) = snapshots.next_arrival().filter(|_| !shared.is_stopped()) {
+                work(&snapshots, &*shared);
+            }
+        };
+        host.disk_job(DiskOp::DataJob, Box::new(handle_all));
+    }
+
+    fn next_arrival(&self) -> Option<Arrival> {
+        let mut arrivals = self.arrivals.lock();
+        let next = arrivals.as_mut()?.pop_front();
+        arrivals.take_if(|_| next.is_none());
+        next
+    }
+
     pub(crate) fn on_offer(
+        self: &Arc<Self>,
+        host: &dyn Host,
+        from: NodeId,
+        id: u64,
+        main: SnapshotPart,
+        beside: Option<SnapshotBeside>,
+        bytes: u64,
+    ) {
+        self.in_order(
+            host,
+            Box::new(move |snapshots, host| snapshots.take_offer(host, from, id, main, beside, bytes)),
+        );
+    }
+
+    pub(crate) fn on_chunk(
+        self: &Arc<Self>,
+        host: &dyn Host,
+        from: NodeId,
+        id: u64,
+        group: GroupId,
+        place: (u32, bool),
+        rows: &[SnapshotRow],
+    ) {
+        let rows = rows.to_vec();
+        self.in_order(
+            host,
+            Box::new(move |snapshots, host| snapshots.take_chunk(host, from, id, group, place, &rows)),
+        );
+    }
+
+    fn take_offer(
         &self,
         host: &dyn Host,
         from: NodeId,
@@ -183,7 +241,7 @@ impl Snapshots {
         is_member && !is_had() && !is_coming() && !is_had()
     }
 
-    pub(crate) fn on_chunk(
+    fn take_chunk(
         self: &Arc<Self>,
         host: &dyn Host,
         from: NodeId,
