@@ -109,6 +109,10 @@ impl State {
     /// The peers that a replica here gives way to.
     fn quick_peers(&self, now: Timestamp) -> Vec<NodeId> {
         let part = self.is_late_now().then(|| Duration::from_nanos(self.delay().as_nanos() / QUICKER_BY));
+        // If all peers fall silent during a hang, the thread that receives may be waiting for the disk too. Their last
+        // beats then count. Were they really gone, no lease could be renewed anyway.
+        let last_heard = self.peers.values().map(|peer| peer.heard).max();
+        let now = last_heard.filter(|_| self.age >= LATE_AGE).unwrap_or(now);
         let is_quick = |disk: DiskDelay| {
             let is_good = disk.delay < LATE_MEDIAN && !disk.is_recovering;
             part.is_some_and(|part| disk.delay < part) || (self.kept.is_some() && is_good)
@@ -267,7 +271,8 @@ mod tests {
         assert_eq!(quick(&health, at(1), &beats), [0; 0]);
         assert!(health.look(at(1), |_| ms(1_000)).is_late);
         assert_eq!(quick(&health, at(1), &beats), [2, 4]);
-        assert_eq!(quick(&health, at(2), &[]), [0; 0], "they have fallen silent");
+        assert_eq!(quick(&health, at(2), &[]), [2, 4], "this node may have stopped receiving");
+        assert_eq!(quick(&health, at(2), &[delay(0)]), [2], "node 4 has fallen silent");
     }
 
     #[test]
