@@ -1,8 +1,8 @@
 //! The driver of simulations: one thread does the work of all that [`crate::Threads`] has, in an order that a seed
 //! chooses (docs/decisions/0113).
 //!
-//! Time is the node's monotonic clock, which may be a runtime's or be set by hand. An operation of a disk takes effect at
-//! the end of its delay, so a node that [stops](crate::Node::stop) before then loses it, as by a crash.
+//! Time is the node's monotonic clock, which may be a runtime's or be set by hand. An operation of a disk takes effect
+//! at the end of its delay, so a node that [stops](crate::Node::stop) before then loses it, as by a crash.
 
 use std::sync::Arc;
 
@@ -106,8 +106,8 @@ impl Simulated {
         Arc::new(Simulated { seed, disk, running: Mutex::default(), jobs, woken: Notify::new() })
     }
 
-    /// Does all that is due by the node's clock. Returns the time until more is, unless the node gets input; `None` for a
-    /// node that does not run.
+    /// Does all that is due by the node's clock. Returns the time until more is, unless the node gets input; `None`
+    /// for a node that does not run.
     pub fn advance(&self) -> Option<Duration> {
         let mut running = self.running.lock();
         let (running, mut due) = (running.as_mut()?, Vec::new());

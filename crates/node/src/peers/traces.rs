@@ -131,9 +131,7 @@ impl Traces {
             _ => {}
         }
     }
-}
 
-impl Traces {
     /// Makes a call of a traced statement, from node `me`, on a thread of the runtime.
     #[cold]
     pub(crate) fn call(

@@ -15,7 +15,7 @@ const THREADS_MAX: usize = 64;
 /// A thread without a job ends after this time.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Starts threads. A thread inherits the priority of the one that starts it, and requests come on threads that give way.
+/// Starts threads. A thread inherits the priority of its starter, and requests come on threads that give way.
 pub(super) struct Starter(mpsc::Sender<(String, Job)>);
 
 impl Starter {

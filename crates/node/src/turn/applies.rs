@@ -115,8 +115,8 @@ impl Turns {
         self.post(self.of(cell.group), Event::Chosen { cell: cell.clone(), leads });
     }
 
-    /// Ends a replica's part in a write of small batches. Returns `true` if the replica has gathered more meanwhile, for
-    /// which the caller must call [`Turns::apply_soon`].
+    /// Ends a replica's part in a write of small batches. Returns `true` if the replica has gathered more meanwhile,
+    /// for which the caller must call [`Turns::apply_soon`].
     pub(crate) fn end_part(
         &self,
         all: &Gathered,

@@ -34,8 +34,8 @@ impl Timer {
 
 /// Returns `true` if `at` is earlier than the cell's schedule, and so needs an entry.
 pub(super) fn advance_schedule(cell: &Cell, at: Timestamp) -> bool {
-    // Only the holder of the cell's lock schedules, so this is no race with another one. The reset in `take_schedule` is
-    // followed by a tick, which schedules again.
+    // Only the holder of the cell's lock schedules, so this is no race with another one. The reset in `take_schedule`
+    // is followed by a tick, which schedules again.
     let is_earlier = at.as_nanos() < cell.scheduled.load(Relaxed);
     if is_earlier {
         cell.scheduled.store(at.as_nanos(), Relaxed);
