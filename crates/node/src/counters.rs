@@ -51,6 +51,14 @@ counters! {
     ready_answers,
     /// Reads that did not lock their replica.
     window_reads,
+    /// Reads that did not find their rows in memory, and went to the readers' threads.
+    cold_reads,
+    /// Reads that found the readers' queue full.
+    cold_reads_refused,
+    /// Reads that must be admitted anew, because a split, a merge, a snapshot or a removal came while they ran.
+    reads_outdated,
+    /// Reads of the disk that steps have asked for.
+    fetches,
     /// Synced writes of the log.
     log_writes,
     /// Bytes of them.
@@ -63,6 +71,22 @@ counters! {
     accepts_lightened,
     /// Batches written to the data engine.
     applies,
+    /// Time in writes of the log.
+    disk_log_nanoseconds,
+    /// Time in small writes of the data engine.
+    disk_apply_nanoseconds,
+    /// Time in reads of single rows that had to wait for the disk.
+    disk_read_nanoseconds,
+    /// Time in probes.
+    disk_probe_nanoseconds,
+    /// Time in large writes, syncs of the data engine, and upkeep.
+    disk_background_nanoseconds,
+    /// Probes of an engine's folder.
+    disk_probes,
+    /// Probes among them that ended in an error.
+    disk_probes_failed,
+    /// Leases that this node has let go because of its disk.
+    leases_given_up,
     /// Messages sent to other nodes.
     messages_sent,
     /// Messages that found no connection or a full queue.
@@ -71,7 +95,7 @@ counters! {
     frames_received,
     /// Batches among them that came over a link.
     link_frames,
-    /// Turns that were taken for the log thread during long writes.
+    /// Passes that deputies made for turns whose threads were held up in an engine.
     deputy_turns,
     /// Rounds of beats: one message to each node that shares a group, for all groups at rest.
     beat_rounds,

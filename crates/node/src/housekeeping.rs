@@ -1,24 +1,30 @@
 //! What happens at intervals: closed timestamps to followers, forgotten callers, truncation of the log, horizons of
 //! garbage collection.
+//!
+//! Invariant: a round touches no file, because it sends the beats. Work on the disk is started as a [`Job`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_rpc::peer::{GroupClosed, PeerMessage};
+use meridian_rpc::peer::GroupClosed;
 use meridian_shard::{Input, RequestId};
-use meridian_storage::StorageError;
-use meridian_types::{Duration, NodeId, Slot};
+use meridian_types::{Duration, NodeId};
 use parking_lot::{Condvar, Mutex};
 
 use crate::inner::Inner;
-use crate::log_shares::{Log, Shares};
 use crate::replicas::cell::{Cell, Phase, Waiter};
+use crate::replicas::giving_way;
+use crate::upkeep::Upkeep;
+use crate::upkeep::jobs::Job;
 
 /// How often leaders tell followers what is closed: the age of a follower's data where it is not asked for fresher.
 pub(crate) const CLOSE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many of these intervals lie between two looks for callers that are gone.
 const SWEEP_EVERY: u64 = 10;
+
+/// Rounds between two probes of the disk: a second.
+const PROBE_EVERY: u64 = 10;
 
 /// Rounds between two searches for idle links: a minute.
 const IDLE_LINKS_EVERY: u64 = 600;
@@ -43,9 +49,6 @@ pub(crate) const REPLICAS_A_LOOK: usize = 1_000;
 
 /// How many of these intervals lie between two looks for small files.
 const MERGE_FILES_EVERY: u64 = 300;
-
-/// A horizon is raised in steps of this part of the retention: each costs every shard that is written a log entry.
-const COLLECT_PART: u64 = 64;
 
 /// Stops the thread.
 #[derive(Default)]
@@ -77,8 +80,6 @@ pub(crate) struct Rounds {
     /// The round of the last truncation, and what had been written of the log by then.
     last_sync: u64,
     log_bytes: u64,
-    /// For so many rounds a write has waited for room.
-    stuck: u64,
 }
 
 impl Inner {
@@ -93,41 +94,53 @@ impl Inner {
     /// One round, due every [`CLOSE_INTERVAL`].
     pub(crate) fn keep_house(self: &Arc<Self>, rounds: &mut Rounds) {
         rounds.done += 1;
-        self.look_for_room(rounds.done, &mut rounds.stuck);
-        self.give_up_stalled_leaders(rounds.done);
+        giving_way::watch(self, &self.disk, self.clock.mono());
+        self.upkeep.start(self, Job::Room, Upkeep::look_for_room);
+        if rounds.done.is_multiple_of(PROBE_EVERY) {
+            self.upkeep.probe(self);
+        }
+        self.turns.watch_leaders(rounds.done, || self.replicas.cells().busy_leaders());
         self.broadcast_closed();
-        let awaited = self.calls.awaited();
-        self.send_beats(rounds.done, &awaited);
+        let awaited = self.peers.awaited();
+        self.replicas.send_beats(self, rounds.done, &awaited);
         if rounds.done.is_multiple_of(IDLE_LINKS_EVERY)
-            && let Some(links) = self.links()
+            && let Some(links) = self.peers.links()
         {
             links.close_idle(&awaited);
         }
-        self.peers().into_iter().for_each(|peer| self.ask_for_agreement(peer));
-        let stretch = 1 + (self.cell_count() / REPLICAS_A_LOOK) as u64;
+        self.peers.others().into_iter().for_each(|peer| self.peers.ask_for_agreement(peer));
+        let stretch = 1 + (self.replicas.cells().count() / REPLICAS_A_LOOK) as u64;
         if rounds.done.is_multiple_of(SWEEP_EVERY) {
-            self.keep_marks();
+            let inner = self.clone();
+            self.upkeep.start(self, Job::Marks, move |_, _| inner.keep_marks());
             // Only reads wait at replicas that rest, and hold nothing meanwhile.
             let is_all = rounds.done.is_multiple_of(SWEEP_EVERY * stretch);
-            self.sweep(if is_all { self.cells() } else { self.awake_cells() });
-            self.give_up_silent_streams();
+            self.sweep(if is_all { self.replicas.cells().all() } else { self.replicas.cells().awake() });
+            let snapshots = self.snapshots.clone();
+            self.upkeep
+                .start(self, Job::SilentStreams, move |_, host| snapshots.give_up_silent_streams(host));
         }
         if rounds.done.is_multiple_of(COLLECT_EVERY * stretch) {
-            self.collect_garbage();
+            self.upkeep.collect_garbage(self);
         }
         if rounds.done.is_multiple_of(PARTNERS_EVERY * stretch) {
-            let meet = |cell: Arc<Cell>| self.contacts.meet(cell.core.lock().replica.descriptor());
-            self.contacts.renew_partners(|| self.cells_in_any_order().into_iter().for_each(meet));
+            let meet = |cell: Arc<Cell>| self.peers.contacts().meet(cell.core.lock().replica.descriptor());
+            self.peers
+                .contacts()
+                .renew_partners(|| self.replicas.cells().in_any_order().into_iter().for_each(meet));
         }
         if rounds.done.is_multiple_of(MERGE_FILES_EVERY) {
-            self.merge_small_files();
+            self.upkeep.merge_small_files(self);
         }
         let written = self.counters.log_bytes.get();
-        let has_grown = written - rounds.log_bytes >= self.rooms.log_bytes(SYNC_LOG_BYTES) as u64;
-        if rounds.done - rounds.last_sync >= SYNC_EVERY || has_grown {
+        let has_grown = written - rounds.log_bytes >= self.disk.rooms().log_bytes(SYNC_LOG_BYTES) as u64;
+        if (rounds.done - rounds.last_sync >= SYNC_EVERY || has_grown)
+            && self
+                .upkeep
+                .start(self, Job::Truncation, |upkeep, host| upkeep.truncate_logs(host, TRUNCATE_STEP))
+        {
             rounds.last_sync = rounds.done;
             rounds.log_bytes = written;
-            self.truncate_logs(TRUNCATE_STEP);
         }
     }
 
@@ -135,7 +148,7 @@ impl Inner {
     /// others, and as a sign of life, there are beats.
     fn broadcast_closed(&self) {
         let mut by_peer: BTreeMap<NodeId, Vec<GroupClosed>> = BTreeMap::new();
-        let busy = self.busy_leaders();
+        let busy = self.replicas.cells().busy_leaders();
         for cell in &busy {
             let mut core = cell.core.lock();
             if core.phase != Phase::Serving {
@@ -143,7 +156,7 @@ impl Inner {
             }
             let now = self.clock.now();
             let before = core.rest;
-            self.consider_rest(cell, &mut core, busy.len(), now);
+            self.replicas.consider_rest(cell, &mut core, busy.len(), now);
             // This round's beat closes the same timestamp, and steps no follower for it.
             if core.rest != before {
                 continue;
@@ -156,7 +169,7 @@ impl Inner {
             }
         }
         for (peer, groups) in by_peer {
-            self.send(peer, PeerMessage::Closed(groups));
+            self.peers.send_closed(peer, groups);
         }
     }
 
@@ -164,98 +177,20 @@ impl Inner {
     fn sweep(self: &Arc<Self>, cells: Vec<Arc<Cell>>) {
         for cell in cells {
             for id in gone(&cell) {
-                self.step(&cell, Input::Cancel(id));
+                self.replicas.step(self, &cell, Input::Cancel(id));
             }
         }
-        for (id, call) in self.calls.end_if(|_, call| call.is_forgotten()) {
-            self.send(call.node, PeerMessage::Cancel { id });
-        }
+        self.peers.cancel_forgotten();
     }
 
     /// The sweep for the loser of a hedge or a tie.
     pub(crate) fn cancel_dropped(self: &Arc<Self>, node: NodeId, group: meridian_types::GroupId) {
         if node != self.node {
-            for (id, _) in self
-                .calls
-                .end_if(|_, call| call.node == node && call.is_forgotten() && !call.is_of_transaction())
-            {
-                self.send(node, PeerMessage::Cancel { id });
-            }
-        } else if let Some(cell) = self.cell(group) {
-            gone(&cell).into_iter().for_each(|id| self.step(&cell, Input::Cancel(id)));
+            self.peers.cancel_losers(node);
+        } else if let Some(cell) = self.replicas.cells().get(group) {
+            gone(&cell).into_iter().for_each(|id| self.replicas.step(self, &cell, Input::Cancel(id)));
         }
     }
-
-    /// Raises the horizons of the shards that this node leads, and tells compactions of those that its replicas heed.
-    pub(crate) fn collect_garbage(self: &Arc<Self>) {
-        let retention = self.horizons.retention();
-        let step = Duration::from_nanos(retention.as_nanos() / COLLECT_PART);
-        if let Some(tt) = self.clock.now().tt {
-            let (horizon, purge) = self.horizons.due(tt.earliest());
-            let is_due = |cell: &Arc<Cell>, horizon| {
-                let core = cell.core.lock();
-                core.replica.wants_horizon(horizon) && horizon >= core.replica.gc_horizon() + step
-            };
-            // A horizon that takes dropped rows along takes other old versions of their shard, too.
-            let is_dropped = |cell: &Arc<Cell>, purge| cell.core.lock().replica.would_purge(purge);
-            for cell in self.leading_cells() {
-                let limit = self.horizons.limit(&cell.core.lock().replica.descriptor().span, tt.earliest());
-                let (horizon, purge) = (horizon.min(limit), purge.min(limit));
-                if purge > horizon && is_dropped(&cell, purge) {
-                    self.step(&cell, Input::Collect(purge));
-                } else if is_due(&cell, horizon) {
-                    self.step(&cell, Input::Collect(horizon));
-                }
-            }
-        }
-        let heeded = |cell: Arc<Cell>| {
-            let core = cell.core.lock();
-            (core.replica.descriptor().span.clone(), core.replica.gc_horizon())
-        };
-        self.horizons.publish(self.cells().into_iter().map(heeded).collect());
-    }
-
-    /// Makes the data engine durable, and lets the groups that have moved on drop log that it covers. The log is
-    /// truncated only below what was applied before the sync.
-    pub(crate) fn truncate_logs(self: &Arc<Self>, step: u64) {
-        if self.is_disk_failed() || self.snapshots.is_installing() {
-            return;
-        }
-        let cells = self.cells();
-        let logs: Vec<Log> = cells.iter().map(|cell| measure(cell)).collect();
-        let shares = Shares::of(&logs, self.rooms.log_bytes(self.options.log_bytes));
-        let due: Vec<(Arc<Cell>, Slot)> = (cells.into_iter().zip(logs))
-            .filter_map(|(cell, log)| {
-                let mut core = cell.core.lock();
-                let (target, share) = (core.applied, shares.for_log(log));
-                core.replica.set_log_bytes(share);
-                let is_due = target.get() >= core.durable.get() + step || log.bytes > share;
-                let is_due = is_due && core.phase == Phase::Serving;
-                drop(core);
-                is_due.then_some((cell, target))
-            })
-            .collect();
-        if due.is_empty() {
-            return;
-        }
-        match self.data.sync() {
-            Ok(()) => {}
-            // The logs stay as they are until there is room.
-            Err(StorageError::NoSpace { .. }) => return,
-            Err(error) => return self.disk_failed(&error),
-        }
-        for (cell, target) in due {
-            cell.core.lock().durable = target;
-            self.step(&cell, Input::DataDurable(target));
-        }
-    }
-}
-
-fn measure(cell: &Cell) -> Log {
-    let mut core = cell.core.lock();
-    let applied = core.applied;
-    let is_written = std::mem::replace(&mut core.measured, applied) != applied;
-    Log { bytes: core.replica.log_bytes(), is_written }
 }
 
 /// Requests at a cell whose callers on this node are gone.

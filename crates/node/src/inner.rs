@@ -1,422 +1,124 @@
 //! What the threads of a node share.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
-use meridian_kernel::Poller;
-use meridian_paxos::Envelope;
-use meridian_rpc::admin::NodeAddress;
-use meridian_rpc::peer::Transport;
-use meridian_shard::{Config, CreateReplica, Input, Recovery, Replica};
-use meridian_storage::{Durability, Engine, Gaps, PageCache, StorageError, WriteBatch};
-use meridian_types::{GroupId, NodeId, ReadMostly, Span};
-use parking_lot::{Mutex, RwLock};
+use meridian_shard::Input;
+use meridian_storage::StorageError;
+use meridian_types::NodeId;
 
-use crate::background::Starter;
-use crate::bell::{Bell, Driving};
+use crate::background::Hurry;
 use crate::clock::NodeClock;
+use crate::copies::Copies;
 use crate::counters::Counters;
-use crate::disk::log_store;
-use crate::disk::room::Rooms;
-use crate::disk::row_cache::RowCache;
-use crate::housekeeping::REPLICAS_A_LOOK;
+use crate::disk::Disk;
+use crate::driver::Driver;
 use crate::node::NodeOptions;
-use crate::peers::calls::Calls;
-use crate::peers::contacts::Contacts;
-use crate::peers::marks::Marks;
-use crate::peers::round_trips::RoundTrips;
-use crate::replicas::cell::{Cell, Phase};
-use crate::replicas::early::Early;
-use crate::replicas::resting::Resting;
+use crate::peers::Peers;
+use crate::planted::Bugs;
+use crate::replicas::Replicas;
+use crate::scans::Scans;
 use crate::snapshots::Snapshots;
-use crate::turn::applies::ApplyJob;
-use crate::turn::backlog::Backlog;
-use crate::turn::log_thread::LogThread;
-use crate::turn::log_writer::{Done, Inbox, LogObserver, LogWriter};
-use crate::turn::timer::Timer;
-use crate::upkeep::garbage::Horizons;
-
-/// The most memory for spans of deleted rows.
-const GAP_BYTES_MAX: usize = 16 << 20;
-
-/// Cross-shard work that a replica asks for and that needs routing. Called on the node's own threads: it must not
-/// block.
-pub trait RecoveryHandler: Send + Sync {
-    /// Does `work` for `group`, of which a replica lives here. Doing nothing is safe: the replica asks again.
-    fn recover(&self, group: GroupId, work: Recovery);
-}
+use crate::turn::Turns;
+use crate::upkeep::Upkeep;
 
 pub(crate) struct Inner {
     pub(crate) node: NodeId,
-    pub(crate) driving: Driving,
-    pub(crate) starter: Starter,
-    pub(crate) seed: u64,
+    pub(crate) driver: Arc<dyn Driver>,
     pub(crate) options: NodeOptions,
-    peers: Mutex<Vec<NodeId>>,
     pub(crate) clock: Arc<NodeClock>,
-    pub(crate) data: Arc<dyn Engine>,
-    pub(crate) log: Arc<dyn Engine>,
-    pub(crate) transport: Arc<dyn Transport>,
-    cells: ReadMostly<HashMap<GroupId, Arc<Cell>>>,
-    leading: Mutex<BTreeMap<GroupId, Arc<Cell>>>,
-    next_request: AtomicU64,
-    pub(crate) next_snapshot: AtomicU64,
-    pub(crate) calls: Calls,
-    /// `None` in a node that tasks drive.
-    pub(crate) log_thread: Option<LogThread>,
-    pub(crate) log_writer: LogWriter,
-    pub(crate) applier: Inbox<(Arc<Cell>, ApplyJob)>,
-    /// Held shared while a small batch is written, so that a stop can wait for that.
-    pub(crate) applying: RwLock<()>,
-    pub(crate) timer: Timer,
-    pub(crate) snapshots: Snapshots,
-    /// Spans of removed replicas whose data is not erased yet.
-    pub(crate) erasing: Mutex<BTreeMap<GroupId, Span>>,
-    /// Spans that were split off, until their new replicas are in `cells`. An entry is added under the parent's lock,
-    /// so the span never appears to be free.
-    pub(crate) coming: Mutex<BTreeMap<GroupId, Span>>,
-    pub(crate) early: Mutex<Early>,
-    pub(crate) resting: Resting,
-    pub(crate) contacts: Contacts,
-    pub(crate) round_trips: RoundTrips,
-    pub(crate) scans: Arc<crate::scans::Scans>,
-    pub(crate) copies: crate::copies::Copies,
-    pub(crate) traces: crate::traces::Traces,
-    pub(crate) counters: Counters,
-    pub(crate) rooms: Rooms,
-    pub(crate) backlog: Backlog,
-    pub(crate) horizons: Arc<Horizons>,
-    pub(crate) recovery: OnceLock<Arc<dyn RecoveryHandler>>,
-    /// Where this node's history has got to, and the others' as they have said.
-    pub(crate) marks: Marks,
-    #[cfg(feature = "planted-bugs")]
-    pub(crate) planted: OnceLock<crate::Planted>,
-    disk_failed: AtomicBool,
+    pub(crate) disk: Arc<Disk>,
+    pub(crate) replicas: Replicas,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) turns: Turns,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) upkeep: Arc<Upkeep>,
+    pub(crate) scans: Arc<Scans>,
+    pub(crate) copies: Arc<Copies>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) planted: Bugs,
     pub(crate) stopped: AtomicBool,
-    /// The groups that this node leads and that do not rest.
-    pub(crate) awake_leaders: Mutex<BTreeSet<GroupId>>,
-    /// The leaders that had a load worth watching at the last look.
-    pub(crate) warm_leaders: Mutex<BTreeSet<GroupId>>,
     pub(crate) load_looks: AtomicU64,
     pub(crate) size_looks: AtomicU64,
-    pub(crate) is_merging_files: AtomicBool,
-    pub(crate) is_vacuuming: AtomicBool,
 }
 
 impl Inner {
-    pub(crate) fn new(config: crate::NodeConfig, driving: Driving) -> Result<Self, StorageError> {
-        let pages = PageCache::new(0, config.options.page_rows_min);
-        let gaps =
-            Gaps::new((config.options.row_cache_bytes / 4).min(GAP_BYTES_MAX), config.options.page_rows_min);
-        let poller = (driving == Driving::Threads).then(Poller::new).transpose();
-        let poller =
-            poller.map_err(|error| StorageError::NoFiles { detail: error.to_string() })?.map(Arc::new);
-        let log_bell = || poller.clone().map_or_else(|| Bell::new(driving), Bell::Poller);
-        let log_thread =
-            poller.clone().map(|poller| LogThread::new(poller.clone(), config.transport.open_links(poller)));
+    pub(crate) fn new(config: crate::NodeConfig, driver: Arc<dyn Driver>) -> Result<Self, StorageError> {
+        let (counters, planted) = (Arc::new(Counters::default()), Bugs::default());
+        let turns = Turns::new(&config.options, driver.clone(), &planted);
+        let peers = Arc::new(Peers::new(&config, &driver, &counters, &planted)?);
+        let disk = Arc::new(Disk::new(config.data, config.log, &config.options, &config.clock, &counters));
+        let (node, clock, horizons) = (config.node, &config.clock, config.horizons);
+        let snapshots = Snapshots::new(
+            node,
+            config.seed,
+            disk.clone(),
+            clock.clone(),
+            counters.clone(),
+            horizons.clone(),
+        );
+        let upkeep =
+            Upkeep::new(node, config.options, disk.clone(), clock.clone(), counters.clone(), horizons);
+        let copies = Arc::new(Copies::new(disk.clone()));
+        let replicas =
+            Replicas::new((node, config.seed), config.options, clock, &disk, &peers, &counters, &planted);
+        let scans = Scans::new(peers.clone(), driver.clone(), counters.clone(), planted.clone());
         Ok(Inner {
-            marks: Marks::load(&*config.log)?,
-            #[cfg(feature = "planted-bugs")]
-            planted: OnceLock::new(),
+            planted,
             node: config.node,
-            driving,
-            starter: Starter::new(driving),
-            seed: config.seed,
+            driver,
             options: config.options,
-            peers: Mutex::default(),
             clock: config.clock,
-            data: Arc::new(RowCache::new(config.data, config.options.row_cache_bytes, pages, gaps)),
-            log: config.log,
-            transport: config.transport,
-            cells: ReadMostly::default(),
-            leading: Mutex::default(),
-            next_request: AtomicU64::new(0),
-            // Ids must not repeat after a restart. The seed differs on each start.
-            next_snapshot: AtomicU64::new(config.seed << 20),
-            calls: Calls::new(config.seed),
-            log_thread,
-            traces: Default::default(),
-            log_writer: LogWriter::new(log_bell()),
-            applier: Inbox::new(Bell::new(driving)),
-            applying: RwLock::default(),
-            timer: Timer::new(log_bell()),
-            snapshots: Snapshots::default(),
-            erasing: Mutex::default(),
-            coming: Mutex::default(),
-            early: Mutex::default(),
-            resting: Resting::new(config.seed << 20),
-            contacts: Contacts::default(),
-            round_trips: RoundTrips::default(),
-            scans: Arc::default(),
-            copies: Default::default(),
-            counters: Counters::default(),
-            rooms: Rooms::default(),
-            backlog: Backlog::new(config.options.backlog_bytes),
-            horizons: config.horizons,
-            recovery: OnceLock::new(),
-            disk_failed: AtomicBool::new(false),
+            disk,
+            replicas,
+            peers,
+            turns,
+            snapshots: Arc::new(snapshots),
+            upkeep: Arc::new(upkeep),
+            scans: Arc::new(scans),
+            copies,
+            counters,
             stopped: AtomicBool::new(false),
-            awake_leaders: Mutex::default(),
-            warm_leaders: Mutex::default(),
             load_looks: AtomicU64::new(0),
             size_looks: AtomicU64::new(0),
-            is_vacuuming: AtomicBool::new(false),
-            is_merging_files: AtomicBool::new(false),
         })
     }
 
-    pub(crate) fn next_request(&self) -> u64 {
-        self.next_request.fetch_add(1, Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_peers(&self, peers: &[NodeAddress]) {
-        self.transport.set_peers(peers);
-        self.scans.set_regions(peers);
-        *self.peers.lock() = peers.iter().map(|p| p.node).filter(|n| *n != self.node).collect();
-        self.contacts.set_nodes(&self.peers.lock());
-    }
-
-    /// The other nodes.
-    pub(crate) fn peers(&self) -> Vec<NodeId> {
-        self.peers.lock().clone()
-    }
-
-    pub(crate) fn cell(&self, group: GroupId) -> Option<Arc<Cell>> {
-        self.cells.read().get(&group).cloned()
-    }
-
-    /// Takes a cell off the list, if it is still there.
-    pub(crate) fn take_cell(&self, cell: &Arc<Cell>) -> bool {
-        let mut cells = self.cells.write();
-        let is_listed = cells.get(&cell.group).is_some_and(|c| Arc::ptr_eq(c, cell));
-        if is_listed {
-            cells.remove(&cell.group);
+    /// See [`Peers::keep_marks`].
+    pub(crate) fn keep_marks(self: &Arc<Self>) {
+        if let Err(error) = self.peers.keep_marks(&self.disk) {
+            self.disk_failed(&error);
         }
-        is_listed
-    }
-
-    pub(crate) fn cells(&self) -> Vec<Arc<Cell>> {
-        let mut cells = self.cells_in_any_order();
-        cells.sort_by_cached_key(|c| c.group);
-        cells
-    }
-
-    /// The order must not affect behaviour, or simulations would not be reproducible.
-    pub(crate) fn cells_in_any_order(&self) -> Vec<Arc<Cell>> {
-        self.cells.read().values().cloned().collect()
-    }
-
-    /// The leaders that do not rest.
-    pub(crate) fn busy_leaders(&self) -> Vec<Arc<Cell>> {
-        let awake: Vec<GroupId> = self.awake_leaders.lock().iter().copied().collect();
-        let leading = self.leading.lock();
-        awake.iter().filter_map(|group| leading.get(group).cloned()).collect()
-    }
-
-    /// As [`Inner::cells`], without those that rest.
-    pub(crate) fn awake_cells(&self) -> Vec<Arc<Cell>> {
-        let is_awake = |cell: &&Arc<Cell>| !cell.rests.load(Ordering::Acquire);
-        let mut cells: Vec<Arc<Cell>> = self.cells.read().values().filter(is_awake).cloned().collect();
-        cells.sort_unstable_by_key(|cell| cell.group);
-        cells
-    }
-
-    pub(crate) fn cell_count(&self) -> usize {
-        self.cells.read().len()
-    }
-
-    pub(crate) fn leading_cells(&self) -> Vec<Arc<Cell>> {
-        self.leading.lock().values().cloned().collect()
-    }
-
-    pub(crate) fn led_groups(&self) -> Vec<GroupId> {
-        self.leading.lock().keys().copied().collect()
-    }
-
-    /// The leaders for a periodic look: the warm ones, and about [`REPLICAS_A_LOOK`] others, which take turns.
-    pub(crate) fn leaders_in_turn(&self, looks: &AtomicU64) -> Vec<Arc<Cell>> {
-        let (leading, mut warm) = (self.leading.lock(), self.warm_leaders.lock());
-        warm.retain(|group| leading.contains_key(group));
-        let turns = 1 + leading.len() / REPLICAS_A_LOOK;
-        let turn = looks.fetch_add(1, Ordering::Relaxed) as usize % turns;
-        let due =
-            leading.iter().enumerate().filter(|(at, (group, _))| at % turns == turn || warm.contains(*group));
-        due.map(|(_, (_, cell))| cell.clone()).collect()
-    }
-
-    pub(crate) fn note_leading(&self, cell: &Arc<Cell>, leading: bool) {
-        let (mut all, mut awake) = (self.leading.lock(), self.awake_leaders.lock());
-        if leading {
-            all.insert(cell.group, cell.clone());
-            awake.insert(cell.group);
-        } else {
-            all.remove(&cell.group);
-            awake.remove(&cell.group);
-        }
-    }
-
-    pub(crate) fn is_disk_failed(&self) -> bool {
-        self.disk_failed.load(Ordering::Acquire)
-    }
-
-    /// True when it was marked before.
-    pub(crate) fn mark_disk_failed(&self) -> bool {
-        self.disk_failed.swap(true, Ordering::AcqRel)
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::Acquire)
     }
 
-    /// Reads a replica back from the engines; `None` where this node has none of this group.
-    pub(crate) fn load(&self, group: GroupId) -> Result<Option<Arc<Cell>>, StorageError> {
-        let Some(mut recovered) = meridian_shard::recover(&*self.data, group)? else { return Ok(None) };
-        let log = log_store::load(&*self.log, group)?;
-        recovered.hard = log.hard;
-        recovered.truncated = log.truncated;
-        recovered.entries = log.entries;
-        let applied = recovered.applied;
-        let seed = self.seed ^ group.get().rotate_left(32) ^ u64::from(self.node.get());
-        let mut config = Config::new(group, self.node, seed);
-        config.log_retain = self.options.log_retain;
-        config.paxos.economize();
-        #[cfg(feature = "planted-bugs")]
-        if let Some(crate::Planted::Shard(bug)) = self.planted.get() {
-            config.planted = Some(*bug);
-        }
-        let replica = Replica::new(config, recovered, self.clock.now());
-        Ok(Some(Arc::new(Cell::new(group, replica, applied))))
-    }
-
-    /// Makes a loaded replica reachable, and lets it run.
-    pub(crate) fn insert(self: &Arc<Self>, cell: &Arc<Cell>) {
-        let former = self.cells.write().insert(cell.group, cell.clone());
-        assert!(former.is_none(), "group {} has two replicas on one node", cell.group);
-        let core = cell.core.lock();
-        self.contacts.meet(core.replica.descriptor());
-        if let Some(at) = core.replica.next_wake() {
-            self.timer.schedule(cell, at);
-        }
-    }
-
-    /// Creates the child of a split, whose initial state its parent's batch has just written. The log engine may know
-    /// the child already: this node has voted in it and then lost the buffered batch in a crash. Returns the child when
-    /// it is to campaign.
-    pub(crate) fn create_replica(self: &Arc<Self>, create: &CreateReplica) -> Option<Arc<Cell>> {
-        let group = create.descriptor.group;
-        if self.cell(group).is_some() {
-            return None;
-        }
-        let cell = match self.load(group) {
-            Ok(cell) => cell.expect("a split writes the state of its child"),
-            Err(error) => {
-                self.disk_failed(&error);
-                return None;
-            }
-        };
-        self.insert(&cell);
-        let removed = {
-            let core = cell.core.lock();
-            core.replica.is_removed().then(|| core.replica.descriptor().generation)
-        };
-        // A replica that is catching up may apply a split that came after its own removal.
-        if let Some(generation) = removed {
-            self.remove_replica(&cell, generation);
-            return None;
-        }
-        create.campaign.then_some(cell)
-    }
-
-    pub(crate) fn recover(&self, group: GroupId, work: Recovery) {
-        if let Some(handler) = self.recovery.get() {
-            handler.recover(group, work);
-        }
-    }
-
-    /// Ticks the replicas whose timers have expired.
-    pub(crate) fn tick(self: &Arc<Self>, due: &mut Vec<(u64, GroupId)>) {
-        for (at, group) in due.drain(..) {
-            if let Some(cell) = self.cell(group)
-                && crate::turn::timer::take_schedule(&cell, at)
-                && self.is_due(&cell)
-            {
-                self.counters.ticks.add(1);
-                self.step(&cell, Input::Tick);
+    /// Like [`Inner::disk_failed`], for the data engine. Corruption is recorded, so that the next start rebuilds the
+    /// data from other replicas.
+    pub(crate) fn data_failed(self: &Arc<Self>, error: &StorageError) {
+        if let StorageError::Corruption { detail } = error {
+            tracing::error!(%error, "the data is damaged: start this node again, and it is rebuilt from the other replicas");
+            if let Err(error) = self.disk.note_damage(detail) {
+                tracing::error!(%error, "the damage can't be noted");
             }
         }
+        self.disk_failed(error);
     }
 
-    /// False for a replica that has come to rest since it asked for its timer.
-    fn is_due(&self, cell: &Cell) -> bool {
-        if !cell.rests.load(Ordering::Acquire) {
-            return true;
+    /// Stops all groups from voting and leading here until the process restarts. The replicas are told in the
+    /// background, because the caller may hold one's lock.
+    pub(crate) fn disk_failed(self: &Arc<Self>, error: &StorageError) {
+        if self.disk.mark_failed() {
+            return;
         }
-        let core = cell.core.lock();
-        match core.replica.next_wake() {
-            Some(at) if at > self.clock.mono() => self.timer.schedule(cell, at),
-            Some(_) => return true,
-            None => {}
-        }
-        false
-    }
-
-    /// The apply thread.
-    pub(crate) fn run_applier(self: &Arc<Self>) {
-        let mut jobs = Vec::new();
-        while self.applier.take(&mut jobs) {
-            for job in jobs.drain(..) {
-                self.apply_big(job);
+        tracing::error!(%error, "storage failed: this node stops voting and leading");
+        let inner = self.clone();
+        self.in_background("disk-failed".to_owned(), Hurry::Some, async move {
+            for cell in inner.replicas.cells().all() {
+                inner.replicas.step(&inner, &cell, Input::StorageFailed);
             }
-        }
-    }
-
-    /// Stops all replicas, so that nothing more is written, and drops the pending calls.
-    pub(crate) fn stop_cells(&self) {
-        for cell in self.cells() {
-            let waiters = {
-                let mut core = cell.core.lock();
-                core.phase = Phase::Stopped;
-                std::mem::take(&mut core.waiters)
-            };
-            drop(waiters);
-        }
-        drop(self.applying.write());
-        self.calls.clear();
-    }
-}
-
-/// The log writer's way into the node.
-pub(crate) struct Observer(pub(crate) Arc<Inner>);
-
-impl LogObserver for Observer {
-    fn release(&self, envelopes: Vec<Envelope>) {
-        if !self.0.is_stopped() {
-            self.0.send_all(envelopes.into_iter());
-        }
-    }
-
-    fn persisted(&self, done: Done) {
-        for (cell, token) in done {
-            self.0.step(&cell, Input::Persisted(token));
-        }
-    }
-
-    fn written(&self, bytes: usize, jobs: usize, waited: usize) {
-        self.0.backlog.remove(waited);
-        self.0.counters.log_writes.add(1);
-        self.0.counters.log_bytes.add(bytes as u64);
-        self.0.counters.log_jobs.add(jobs as u64);
-    }
-
-    fn write(&self, batch: &WriteBatch) -> bool {
-        let write = || self.0.log.write_kept(batch, Durability::Synced);
-        match self.0.rooms.wait(|| self.0.is_stopped(), write) {
-            Ok(()) => true,
-            Err(error) => {
-                self.0.disk_failed(&error);
-                false
-            }
-        }
+        });
     }
 }

@@ -2,32 +2,29 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
 use meridian_paxos::MemberKind;
 use meridian_rpc::admin::NodeAddress;
-use meridian_rpc::peer::{PeerHandler, Transport};
+use meridian_rpc::peer::{PeerHandler, TURNS_MAX, Transport};
 use meridian_rpc::{Call, ShardClient, SortedFile};
 use meridian_shard::{Input, LockStatus, ReplicaStatus, Request, ShardDescriptor, Write};
-use meridian_storage::{Durability, Engine, Family, Reader, Space, StorageError};
+use meridian_storage::{Durability, Engine, Space, StorageError};
 use meridian_types::{Duration, GroupId, Key, KeyVersion, NodeId, SortedKeyValues, Span, Timestamp, TxnId};
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
 
-use crate::bell::Driving;
+use crate::actions::Work;
 use crate::clock::NodeClock;
 use crate::counters::Counters;
-use crate::disk::log_store::{self, LogState};
-use crate::driven::DiskModel;
+use crate::disk::groups;
+use crate::disk::log_store::LogState;
+use crate::dispatch::{Dispatch, Handler};
+use crate::driver::Driver;
 use crate::heat::{LOOKS, Remedy};
-use crate::housekeeping::Stop;
-use crate::inner::{Inner, RecoveryHandler};
-use crate::peers::Handler;
+use crate::inner::Inner;
+use crate::peers::traces::Traces;
+use crate::replicas::RecoveryHandler;
 use crate::replicas::cell::{Cell, Phase};
-use crate::turn::log_thread::LogThread;
 use crate::upkeep::garbage::Horizons;
-use crate::{driven, replicas::removal, snapshot_rows};
 
 /// What a node is made of.
 pub struct NodeConfig {
@@ -69,6 +66,18 @@ pub struct NodeOptions {
     pub stalled_rounds: u64,
     /// A leader with so many plain reads in a second admits them without its lock.
     pub window_reads_min: u64,
+    /// The number of turns that share the groups: a power of two, at most [`NodeOptions::TURNS_MAX`].
+    pub turns: usize,
+}
+
+impl NodeOptions {
+    /// The most turns of a node.
+    pub const TURNS_MAX: usize = TURNS_MAX;
+
+    /// The number of turns for a machine: half of its cores, rounded down to a power of two.
+    pub fn turns_for(cores: usize) -> usize {
+        1 << (cores / 2).clamp(1, TURNS_MAX).ilog2()
+    }
 }
 
 impl Default for NodeOptions {
@@ -82,96 +91,68 @@ impl Default for NodeOptions {
             page_rows_min: 64,
             stalled_rounds: 100,
             window_reads_min: 2_000,
+            turns: 1,
         }
     }
 }
 
-/// The replicas of one node, and the threads that drive them. Dropping it stops it.
+/// The replicas of one node, and the driver that runs them. Dropping it stops it.
 pub struct Node {
     pub(crate) inner: Arc<Inner>,
-    stop: Arc<Stop>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
-    /// In the place of threads.
-    tasks: Vec<AbortHandle>,
     /// The transport holds it weakly.
-    _handler: Arc<dyn PeerHandler>,
+    handler: Arc<dyn PeerHandler>,
 }
 
 impl Node {
-    /// Recovers every replica that the engines know, and starts.
-    pub fn open(config: NodeConfig) -> Result<Arc<Node>, StorageError> {
-        let inner = Self::recover(config, Driving::Threads)?;
-        let stop = Arc::new(Stop::default());
-        let threads = start_threads(&inner, &stop);
-        Ok(Self::attach(inner, stop, threads, Vec::new()))
-    }
-
-    /// As [`Node::open`], with tasks of the current runtime in the place of threads: for simulations, where time is the
-    /// runtime's, and nothing happens but in its one thread. The clock's oscillator has to count that time
-    /// ([`crate::Oscillator::of_runtime`]).
+    /// Recovers every replica that the engines know, and starts on `driver`.
     ///
     /// # Panics
-    /// Outside of a runtime.
-    pub fn open_driven(config: NodeConfig, disk: DiskModel) -> Result<Arc<Node>, StorageError> {
-        let inner = Self::recover(config, Driving::Tasks)?;
-        let tasks = driven::start(&inner, disk);
-        Ok(Self::attach(inner, Arc::default(), Vec::new(), tasks))
+    /// If the driver has had another node, or [`NodeOptions::turns`] is impossible.
+    pub fn open(config: NodeConfig, driver: Arc<dyn Driver>) -> Result<Arc<Node>, StorageError> {
+        let inner = Arc::new(Inner::new(config, driver.clone())?);
+        let handler = Arc::new(Handler(inner.clone()));
+        // If the recovery fails, dropping the node stops the driver.
+        let node = Arc::new(Node { inner: inner.clone(), handler: handler.clone() });
+        Self::recover(&inner)?;
+        driver.start(Work::new(inner.clone(), handler));
+        inner.peers.transport().attach(Arc::downgrade(&node.handler));
+        Ok(node)
     }
 
-    /// As [`Node::open_driven`], but the node works only when the returned function is called. Snapshots and other
-    /// work in the background still need a runtime.
-    pub fn open_by_hand(config: NodeConfig) -> Result<(Arc<Node>, Box<dyn FnMut()>), StorageError> {
-        let inner = Self::recover(config, Driving::Tasks)?;
-        let turn = Box::new(driven::by_hand(inner.clone()));
-        Ok((Self::attach(inner, Arc::default(), Vec::new(), Vec::new()), turn))
-    }
-
-    fn attach(
-        inner: Arc<Inner>,
-        stop: Arc<Stop>,
-        threads: Vec<JoinHandle<()>>,
-        tasks: Vec<AbortHandle>,
-    ) -> Arc<Node> {
-        let handler: Arc<dyn PeerHandler> = Arc::new(Handler(inner.clone()));
-        inner.transport.attach(Arc::downgrade(&handler));
-        Arc::new(Node { inner, stop, threads: Mutex::new(threads), tasks, _handler: handler })
-    }
-
-    fn recover(config: NodeConfig, driving: Driving) -> Result<Arc<Inner>, StorageError> {
-        let inner = Arc::new(Inner::new(config, driving)?);
-        snapshot_rows::recover(&*inner.data)?;
-        for group in groups(&*inner.data)? {
-            let cell = inner.load(group)?.expect("a group with a descriptor has a state");
+    fn recover(inner: &Arc<Inner>) -> Result<(), StorageError> {
+        inner.disk.recover_chunks()?;
+        for group in groups(inner.disk.reader())? {
+            let cell = inner.replicas.load(group)?.expect("a group with a descriptor has a state");
             let (is_removed, descriptor) = {
                 let core = cell.core.lock();
                 (core.replica.is_removed(), core.replica.descriptor().clone())
             };
             if is_removed {
-                removal::erase(&inner, group, &descriptor.span, descriptor.generation)?;
+                inner.replicas.erase(group, &descriptor.span, descriptor.generation)?;
             } else {
-                inner.insert(&cell);
+                inner.replicas.insert(inner, &cell);
             }
         }
         inner.keep_marks();
-        Ok(inner)
+        Ok(())
     }
 
     /// Creates the replica of a new group on this node. With `campaign` it tries to lead at once. A group that is here
     /// already is left alone, and so is one that this node has voted in before: its state was lost or removed since, and
     /// comes back as a snapshot if at all.
     pub fn bootstrap_group(&self, descriptor: &ShardDescriptor, campaign: bool) -> Result<(), StorageError> {
-        let is_new = log_store::load(&*self.inner.log, descriptor.group)? == LogState::default();
+        let is_new = self.inner.disk.load_log(descriptor.group)? == LogState::default();
         // Members that were quicker have a leader, which may be sending what it has: then that is the beginning.
-        let place = self.inner.claim_spans(descriptor.group, vec![descriptor.span.clone()]);
-        if place.is_some() && self.inner.cell(descriptor.group).is_none() && is_new {
+        let place = self.inner.snapshots.claim_spans(descriptor.group, vec![descriptor.span.clone()]);
+        if place.is_some() && self.inner.replicas.cells().get(descriptor.group).is_none() && is_new {
             let state = meridian_shard::initial_state(descriptor, Timestamp::ZERO, true);
-            self.inner.data.write(state, Durability::Synced)?;
-            let cell = self.inner.load(descriptor.group)?.expect("its state was just written");
-            self.inner.insert(&cell);
+            self.inner.disk.write_data(&state, Durability::Synced)?;
+            let cell = self.inner.replicas.load(descriptor.group)?.expect("its state was just written");
+            self.inner.replicas.insert(&self.inner, &cell);
         }
         drop(place);
-        if campaign && let Some(cell) = self.inner.cell(descriptor.group) {
-            self.inner.step(&cell, Input::Campaign);
+        if campaign && let Some(cell) = self.inner.replicas.cells().get(descriptor.group) {
+            self.inner.replicas.step(&self.inner, &cell, Input::Campaign);
         }
         Ok(())
     }
@@ -181,22 +162,23 @@ impl Node {
     /// # Panics
     /// When it was set before.
     pub fn set_recovery_handler(&self, handler: Arc<dyn RecoveryHandler>) {
-        assert!(self.inner.recovery.set(handler).is_ok(), "a node has one recovery handler");
+        self.inner.replicas.set_recovery_handler(handler);
     }
 
     /// The address book, complete.
     pub fn set_peers(&self, peers: &[NodeAddress]) {
-        self.inner.set_peers(peers);
+        self.inner.peers.set_book(peers);
+        self.inner.scans.set_regions(peers);
     }
 
     /// The number of other nodes in the address book.
     pub fn peer_count(&self) -> usize {
-        self.inner.peers().len()
+        self.inner.peers.others().len()
     }
 
     /// True while a group is led from here.
     pub fn leads(&self, group: GroupId) -> bool {
-        self.inner.cell(group).is_some_and(|cell| cell.core.lock().is_leading)
+        self.inner.replicas.cells().get(group).is_some_and(|cell| cell.core.lock().is_leading)
     }
 
     /// The clock.
@@ -204,19 +186,14 @@ impl Node {
         &self.inner.clock
     }
 
-    /// The data engine.
-    pub fn data(&self) -> &Arc<dyn Engine> {
-        &self.inner.data
-    }
-
     /// How long it takes to other nodes and back, as far as that is known.
     pub fn round_trips(&self) -> Vec<(NodeId, Duration)> {
-        self.inner.round_trips.list()
+        self.inner.peers.round_trips().list()
     }
 
     /// The store under available tables.
     pub fn copy_store(&self) -> crate::CopyStore {
-        crate::CopyStore(self.inner.clone())
+        crate::CopyStore::new(self.inner.copies.clone(), Arc::new(self.inner.clone()))
     }
 
     /// The counters.
@@ -226,13 +203,23 @@ impl Node {
 
     /// True once an engine has failed: this node neither votes nor leads until the process starts again.
     pub fn is_disk_failed(&self) -> bool {
-        self.inner.is_disk_failed()
+        self.inner.disk.has_failed()
+    }
+
+    /// Tells the node its cluster's version, once. Until then it behaves as the oldest release does.
+    pub fn set_version(&self, version: Arc<meridian_types::ClusterVersion>) {
+        self.inner.disk.health().set_version(version);
+    }
+
+    /// How the disk is doing. It waits neither for the disk nor for a replica.
+    pub fn disk_health(&self) -> crate::DiskHealth {
+        self.inner.disk.look(self.inner.clock.mono())
     }
 
     /// True once another node has shown that this one went back in time: it forgot what it had promised, and neither
     /// votes nor leads any more. Its folder says so at the next start ([`crate::verify`]).
     pub fn went_back(&self) -> bool {
-        self.inner.went_back()
+        self.inner.peers.went_back()
     }
 
     /// Gives it a bug for the simulation to find. Once, at its start.
@@ -240,7 +227,7 @@ impl Node {
     pub fn plant(&self, bug: crate::Planted) {
         assert!(self.inner.planted.set(bug).is_ok(), "one bug at a time");
         if let crate::Planted::Shard(bug) = bug {
-            for cell in self.inner.cells() {
+            for cell in self.inner.replicas.cells().all() {
                 cell.core.lock().replica.plant(bug);
             }
         }
@@ -248,56 +235,78 @@ impl Node {
 
     /// True while the disk is full and writes wait for room.
     pub fn is_out_of_space(&self) -> bool {
-        self.inner.rooms.is_waited_for()
+        self.inner.disk.rooms().is_waited_for()
     }
 
     /// From now on copies for new replicas are sent with at most so many bytes a second. At first there is no limit.
     pub fn limit_copies(&self, rate: u64) {
-        self.inner.snapshots.pace.lock().rate = rate;
+        self.inner.snapshots.limit_rate(rate);
     }
 
     /// From now on pages that are scanned again and again may take so many percent of the memory. At first none are kept.
     pub fn keep_pages(&self, percent: usize) {
-        if let Some(pages) = self.inner.data.pages() {
+        if let Some(pages) = self.inner.disk.pages() {
             pages.resize(self.inner.options.memory_bytes / 100 * percent);
         }
     }
 
     /// True if [`Node::vacuum`] may find work.
     pub fn wants_vacuum(&self) -> bool {
-        self.inner.wants_vacuum()
+        self.inner.upkeep.wants_vacuum(&self.inner)
     }
 
     /// Starts to remove the deleted rows below the horizons of this node's replicas.
     pub fn vacuum(&self, fills: crate::FillBound) {
-        self.inner.vacuum(fills);
+        self.inner.upkeep.vacuum(&self.inner, fills);
     }
 
     /// Drops pages of so many bytes, for a process that is short of memory. The limit holds until the next [`Node::keep_pages`].
     pub fn shed_pages(&self, bytes: usize) {
-        if let Some(pages) = self.inner.data.pages() {
+        if let Some(pages) = self.inner.disk.pages() {
             pages.resize(pages.bytes().saturating_sub(bytes));
         }
     }
 
     /// The bytes that pages take.
     pub fn page_bytes(&self) -> usize {
-        self.inner.data.pages().map_or(0, meridian_storage::PageCache::bytes)
+        self.inner.disk.pages().map_or(0, meridian_storage::PageCache::bytes)
+    }
+
+    /// The bytes that cached rows take, roughly.
+    pub fn row_cache_bytes(&self) -> usize {
+        self.inner.disk.row_cache_bytes()
+    }
+
+    /// The bytes of the log entries that the replicas keep in memory.
+    pub fn log_memory_bytes(&self) -> usize {
+        self.inner
+            .replicas
+            .cells()
+            .in_any_order()
+            .iter()
+            .map(|cell| cell.core.lock().replica.log_bytes())
+            .sum()
     }
 
     /// The disk, as it was a moment ago.
     pub fn space(&self) -> Space {
-        self.inner.rooms.space()
+        self.inner.disk.rooms().space()
     }
 
     /// The descriptors of the replicas here, by group.
     pub fn descriptors(&self) -> Vec<ShardDescriptor> {
-        self.inner.cells().iter().map(|cell| cell.core.lock().replica.descriptor().clone()).collect()
+        self.inner
+            .replicas
+            .cells()
+            .all()
+            .iter()
+            .map(|cell| cell.core.lock().replica.descriptor().clone())
+            .collect()
     }
 
     /// The replica here whose shard holds `key`, with its group's leader as far as is known.
     pub fn locate(&self, key: &Key) -> Option<(ShardDescriptor, Option<NodeId>)> {
-        self.inner.cells().iter().find_map(|cell| {
+        self.inner.replicas.cells().all().iter().find_map(|cell| {
             let core = cell.core.lock();
             let descriptor = core.replica.descriptor();
             let leader = || core.replica.status(self.inner.clock.now()).leader;
@@ -315,7 +324,7 @@ impl Node {
         if span.is_empty() {
             return Vec::new();
         }
-        let mut cells: Vec<Arc<Cell>> = self.inner.cells_in_any_order();
+        let mut cells: Vec<Arc<Cell>> = self.inner.replicas.cells().in_any_order();
         cells.retain(|cell| cell.core.lock().replica.descriptor().span.overlaps(span));
         cells.sort_unstable_by_key(|cell| cell.group);
         cells.iter().map(|cell| self.status_of(cell)).collect()
@@ -323,25 +332,25 @@ impl Node {
 
     /// The state of one replica.
     pub fn replica_status(&self, group: GroupId) -> Option<ReplicaStatus> {
-        self.inner.cell(group).map(|cell| self.status_of(&cell))
+        self.inner.replicas.cells().get(group).map(|cell| self.status_of(&cell))
     }
 
     fn status_of(&self, cell: &Cell) -> ReplicaStatus {
-        let (now, bytes) = (self.inner.clock.now(), self.inner.bytes_of(cell));
+        let (now, bytes) = (self.inner.clock.now(), self.inner.upkeep.bytes_of(cell));
         let mut core = cell.core.lock();
-        self.inner.take_over(&mut core, now);
+        self.inner.replicas.take_over(&mut core, now);
         ReplicaStatus { bytes, work: core.work(), ..core.replica.status(now) }
     }
 
     /// How many replicas rest here: as leaders (or about to), and under leaders elsewhere.
     pub fn resting_groups(&self) -> (usize, usize) {
-        self.inner.resting_groups()
+        self.inner.replicas.resting_groups()
     }
 
     /// Locks at the leaders here, at most `limit`.
     pub fn locks(&self, limit: usize) -> Vec<LockStatus> {
         let mut all = Vec::new();
-        for cell in self.inner.leading_cells() {
+        for cell in self.inner.replicas.cells().leading() {
             if all.len() >= limit {
                 break;
             }
@@ -353,12 +362,18 @@ impl Node {
 
     /// The edges of the waits-for graph at the leaders here.
     pub fn waits_for(&self) -> Vec<(TxnId, TxnId)> {
-        self.inner.leading_cells().iter().flat_map(|cell| cell.core.lock().replica.waits_for()).collect()
+        self.inner
+            .replicas
+            .cells()
+            .leading()
+            .iter()
+            .flat_map(|cell| cell.core.lock().replica.waits_for())
+            .collect()
     }
 
     /// Groups that are led from here.
     pub fn led_groups(&self) -> Vec<GroupId> {
-        self.inner.led_groups()
+        self.inner.replicas.cells().led_groups()
     }
 
     /// Measures the load of the leaders here, and says what would ease it. To be called about once a second. A shard is
@@ -389,40 +404,48 @@ impl Node {
                 at.map(|at| Remedy::Split { at, is_contended }).or(voter.map(Remedy::LeadFrom))?,
             ))
         };
-        let remedies = inner.leaders_in_turn(&inner.load_looks).into_iter().filter_map(remedy).collect();
-        *inner.warm_leaders.lock() = warm;
+        let remedies = inner
+            .replicas
+            .cells()
+            .leaders_in_turn(&inner.load_looks)
+            .into_iter()
+            .filter_map(remedy)
+            .collect();
+        inner.replicas.cells().set_warm(warm);
         remedies
     }
 
     /// Lets the leader of a group, while it is here, close timestamps ahead of its clock
     /// ([`meridian_shard::Replica::close_ahead`]).
     pub fn close_ahead(&self, group: GroupId, by: Duration) {
-        let Some(cell) = self.inner.cell(group) else { return };
+        let Some(cell) = self.inner.replicas.cells().get(group) else { return };
         let mut core = cell.core.lock();
         if core.replica.closes_ahead() == by {
             return;
         }
         if by > Duration::ZERO {
-            self.inner.wake(&cell, &mut core, self.inner.clock.now());
+            self.inner.replicas.wake(&cell, &mut core, self.inner.clock.now());
         }
         core.replica.close_ahead(by);
         drop(core);
-        self.inner.step(&cell, Input::Tick);
+        self.inner.replicas.step(&self.inner, &cell, Input::Tick);
     }
 
     /// Shards of more than so many bytes that are led from here, with the keys that halve them. One that takes in a load is left
     /// whole, since the load would not outlive the split. Thousands of leaders are looked at in turns.
     pub fn oversized(&self, most: u64) -> Vec<(GroupId, Key)> {
         self.inner
+            .replicas
+            .cells()
             .leaders_in_turn(&self.inner.size_looks)
             .iter()
-            .filter_map(|cell| Some((cell.group, self.inner.split_point(cell, most)?)))
+            .filter_map(|cell| Some((cell.group, self.inner.upkeep.split_point(cell, most)?)))
             .collect()
     }
 
     /// Makes the data engine durable and truncates logs now, instead of at the next interval.
     pub fn truncate_logs(&self) {
-        self.inner.truncate_logs(1);
+        self.inner.upkeep.truncate_logs(&self.inner, 1);
     }
 
     /// Stops every thread. Nothing is written to the engines after the return, and whoever waits for an answer is told
@@ -431,26 +454,13 @@ impl Node {
         if self.inner.stopped.swap(true, std::sync::atomic::Ordering::AcqRel) {
             return;
         }
-        self.inner.transport.shutdown();
+        self.inner.peers.transport().shutdown();
         self.inner.snapshots.stop();
-        self.inner.stop_cells();
-        self.stop.stop();
-        self.inner.timer.stop();
-        self.inner.log_writer.stop();
-        self.inner.log_thread.iter().for_each(LogThread::stop);
-        self.inner.applier.stop();
-        self.tasks.iter().for_each(AbortHandle::abort);
-        let me = std::thread::current().id();
-        for thread in self.threads.lock().drain(..) {
-            if thread.thread().id() != me {
-                let ended = thread.join();
-                assert!(ended.is_ok() || std::thread::panicking(), "a thread of the node ended in a panic");
-            }
-        }
-        // A task has no other thread to wait for: it finds the node stopped when it goes on.
-        while self.inner.driving == Driving::Threads && self.inner.snapshots.is_installing() {
-            std::thread::yield_now();
-        }
+        self.inner.replicas.stop();
+        self.inner.peers.drop_calls();
+        self.inner.turns.close();
+        self.inner.driver.stop(&|| !self.inner.snapshots.is_installing());
+        self.inner.turns.forget_unwritten();
     }
 }
 
@@ -466,17 +476,19 @@ impl ShardClient for Node {
     }
 
     fn call(&self, node: NodeId, group: GroupId, request: Request) -> Call {
-        if let Some(parent) = meridian_trace::current() {
-            self.inner.call_traced(parent, node, group, request)
-        } else if node == self.inner.node {
-            self.inner.call_local(group, request)
-        } else {
-            self.inner.call_remote(node, group, request)
+        let me = self.inner.node;
+        let call = |request| match node == me {
+            true => Dispatch::new(&self.inner).call_local(group, request),
+            false => self.inner.peers.call(node, group, request),
+        };
+        match meridian_trace::current() {
+            Some(parent) => Traces::call(parent, (me, node), group, request, call),
+            None => call(request),
         }
     }
 
     fn call_tied(&self, node: NodeId, request: Request, tie: meridian_rpc::Tie) -> Call {
-        self.inner.call_tied(node, request, tie)
+        self.inner.peers.call_tied(node, request, tie)
     }
 
     fn cancel_dropped(&self, node: NodeId, group: GroupId) {
@@ -488,7 +500,7 @@ impl ShardClient for Node {
     }
 
     fn is_live(&self, node: NodeId) -> bool {
-        self.inner.contacts.is_trusted(node) || self.inner.transport.is_live(node)
+        self.inner.peers.contacts().is_trusted(node) || self.inner.peers.transport().is_live(node)
     }
 
     fn sorted_files(
@@ -497,7 +509,7 @@ impl ShardClient for Node {
         pairs: &Arc<SortedKeyValues>,
         some: Range<usize>,
     ) -> Option<mpsc::Receiver<SortedFile>> {
-        Some(self.inner.fill_files(at, pairs.clone(), some))
+        Some(self.inner.upkeep.fill_files(&self.inner, at, pairs.clone(), some))
     }
 
     fn version_files(
@@ -505,48 +517,10 @@ impl ShardClient for Node {
         versions: &Arc<Vec<KeyVersion>>,
         some: Range<usize>,
     ) -> Option<mpsc::Receiver<SortedFile>> {
-        Some(self.inner.version_files(versions.clone(), some))
+        Some(self.inner.upkeep.version_files(&self.inner, versions.clone(), some))
     }
 
     fn hidden_files(&self, mark: Timestamp, writes: &Arc<Vec<Write>>) -> Option<mpsc::Receiver<SortedFile>> {
-        Some(self.inner.load_files(mark, writes.clone()))
+        Some(self.inner.upkeep.load_files(&self.inner, mark, writes.clone()))
     }
-}
-
-fn start_threads(inner: &Arc<Inner>, stop: &Arc<Stop>) -> Vec<JoinHandle<()>> {
-    type Body = Box<dyn FnOnce(Arc<Inner>) + Send>;
-    let stop = stop.clone();
-    let bodies: [(&str, Body); 4] = [
-        ("log", Box::new(|i| i.log_thread.iter().for_each(|thread| thread.run(&i)))),
-        ("log-deputy", Box::new(|i| i.log_thread.iter().for_each(|thread| thread.run_deputy(&i)))),
-        ("applier", Box::new(|i| i.run_applier())),
-        ("housekeeping", Box::new(move |i| i.run_housekeeping(&stop))),
-    ];
-    bodies
-        .into_iter()
-        .map(|(name, body)| {
-            let inner = inner.clone();
-            let thread = std::thread::Builder::new().name(format!("{name}-{}", inner.node));
-            thread.spawn(move || body(inner)).expect("the operating system has a thread")
-        })
-        .collect()
-}
-
-/// The groups that the data engine holds, found by their descriptors.
-pub(crate) fn groups(data: &dyn Reader) -> Result<Vec<GroupId>, StorageError> {
-    let mut found = Vec::new();
-    let mut cursor = data.cursor(Family::State, &Span::ALL);
-    let mut more = cursor.first()?;
-    while more {
-        let key = cursor.key();
-        let corrupt = |_| StorageError::Corruption { detail: format!("state key {}", key.escape_ascii()) };
-        let group = meridian_keys::local::group_of(key).map_err(corrupt)?;
-        found.push(group);
-        let beyond = meridian_keys::local::group_span(group).end;
-        more = match beyond {
-            Some(end) => cursor.seek(end.as_bytes())?,
-            None => false,
-        };
-    }
-    Ok(found)
 }

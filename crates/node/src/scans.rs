@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use meridian_rpc::Tie;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{Lane, PeerMessage};
-use meridian_rpc::{Call, CallError, Tie};
 use meridian_shard::{ReadMode, ReadOp, Request, Response, ShardError};
 use meridian_types::{GroupId, NodeId, Span, Timestamp};
 use parking_lot::{Mutex, RwLock};
@@ -23,11 +23,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Node;
 use crate::background::Hurry;
-use crate::bell::Driving;
-use crate::inner::Inner;
-use crate::peers::calls::OnReply;
-use crate::planted::Planted;
-use crate::replicas::cell::Phase;
+use crate::counters::Counters;
+use crate::driver::Driver;
+use crate::peers::Peers;
+use crate::planted::{Bugs, Planted};
 
 /// Requests in one queue. Half as many keep second requests out, so that ties add nothing to an overload.
 const WAITING_MAX: usize = 512;
@@ -90,14 +89,36 @@ struct Lines {
     early: VecDeque<((NodeId, u64), Instant)>,
 }
 
-#[derive(Default)]
+/// The node, as the workers see it.
+pub(crate) trait ScanHost: Send + Sync {
+    /// Serves a call of another node.
+    fn serve_call(self: Arc<Self>, peer: NodeId, call: u64, group: GroupId, request: Request);
+    /// True if the replica would admit this read without a wait.
+    fn could_read(&self, group: GroupId, mode: ReadMode, ops: &[ReadOp]) -> bool;
+    fn is_stopped(&self) -> bool;
+}
+
 pub(crate) struct Scans {
+    peers: Arc<Peers>,
+    driver: Arc<dyn Driver>,
+    counters: Arc<Counters>,
+    bugs: Bugs,
     lines: Mutex<Lines>,
     came: [Notify; 2],
     regions: RwLock<BTreeMap<NodeId, String>>,
 }
 
 impl Scans {
+    pub(crate) fn new(
+        peers: Arc<Peers>,
+        driver: Arc<dyn Driver>,
+        counters: Arc<Counters>,
+        bugs: Bugs,
+    ) -> Scans {
+        let (lines, came, regions) = Default::default();
+        Scans { peers, driver, counters, bugs, lines, came, regions }
+    }
+
     pub(crate) fn set_regions(&self, nodes: &[NodeAddress]) {
         *self.regions.write() = nodes.iter().map(|node| (node.node, node.region.clone())).collect();
     }
@@ -139,9 +160,9 @@ impl Scans {
     }
 
     /// A worker. It holds the node only during a job, so that a stopped node's engines can close.
-    async fn work(self: Arc<Self>, kind: usize, node: Weak<Inner>) {
+    async fn work(self: Arc<Self>, kind: usize, node: Weak<dyn ScanHost>) {
         while let Some(job) = self.next(kind).await {
-            if let Some(ended) = node.upgrade().and_then(|node| node.start_job(job)) {
+            if let Some(ended) = node.upgrade().and_then(|node| self.start_job(node, job)) {
                 let _either_way = timeout(TURN_MAX, ended).await;
             }
             self.lines.lock().of_kind[kind].busy -= 1;
@@ -155,38 +176,27 @@ pub(crate) fn is_long(call: u64, request: &Request) -> bool {
     Lane::of_call(call) == Lane::STREAM && matches!(ops[..], [ReadOp::Scan { limit_rows: LONG_ROWS.., .. }])
 }
 
-impl Inner {
-    /// Sends one of two tied scans.
-    pub(crate) fn call_tied(&self, node: NodeId, request: Request, tie: Tie) -> Call {
-        self.counters.remote_calls.add(1);
-        let (sender, answer) = oneshot::channel();
-        let id = self.calls.begin(node, Lane::STREAM, &request, OnReply::Tell(sender));
-        if self.transport.send(node, PeerMessage::TiedCall { id, request, tie }).is_ok() {
-            return Call::Pending { node, answer };
-        }
-        self.calls.end(id);
-        Call::Ready(Some(Err(CallError::Unreachable { node })))
-    }
-
+impl Scans {
     pub(crate) fn queue_scan(
         self: &Arc<Self>,
+        node: &Arc<impl ScanHost + 'static>,
         (peer, call): (NodeId, u64),
         group: GroupId,
         request: Request,
         tie: Option<Tie>,
     ) {
-        self.queue_work(Work::Scan { peer, call, group, request: Box::new(request) }, tie);
+        self.queue_work(node, Work::Scan { peer, call, group, request: Box::new(request) }, tie);
     }
 
-    fn queue_work(self: &Arc<Self>, work: Work, tie: Option<Tie>) {
+    fn queue_work(self: &Arc<Self>, node: &Arc<impl ScanHost + 'static>, work: Work, tie: Option<Tie>) {
         let (kind, now) = (usize::from(matches!(work, Work::Fragment { .. })), Instant::now());
         let second = tie.filter(|tie| tie.is_second);
-        let round_trip = |tie: Tie| self.round_trips.to(tie.twin).map_or(DELAY_MIN, Duration::from);
+        let round_trip = |tie: Tie| self.peers.round_trips().to(tie.twin).map_or(DELAY_MIN, Duration::from);
         let due = now + second.map_or(Duration::ZERO, |tie| round_trip(tie).clamp(DELAY_MIN, DELAY_MAX));
-        if let Some(tie) = tie.filter(|_| self.has(Planted::StartedOnArrival)) {
+        if let Some(tie) = tie.filter(|_| self.bugs.has(Planted::StartedOnArrival)) {
             self.tell_twin(tie);
         }
-        let mut lines = self.scans.lines.lock();
+        let mut lines = self.lines.lock();
         let has_started = |tie: Tie| {
             let mut fresh = lines.early.iter().rev().take_while(|(_, came)| *came + EARLY_FOR > now);
             fresh.any(|(pair, _)| *pair == (tie.gateway, tie.number))
@@ -200,24 +210,14 @@ impl Inner {
         }
         line.waiting.push_back(Job { work, tie, due });
         // Fragments get twice the places, since they also wait for safe time.
-        let needs_worker = line.workers < (line.busy + line.waiting.len()).min(self.cores() << kind);
+        let needs_worker = line.workers < (line.busy + line.waiting.len()).min(self.driver.cores() << kind);
         line.workers += usize::from(needs_worker);
         drop(lines);
-        self.scans.came[kind].notify_one();
+        self.came[kind].notify_one();
         if needs_worker {
-            self.in_background(
-                "scans".to_owned(),
-                Hurry::Some,
-                self.scans.clone().work(kind, Arc::downgrade(self)),
-            );
+            let node = Arc::downgrade(node);
+            self.driver.spawn("scans".to_owned(), Hurry::Some, Box::pin(self.clone().work(kind, node)));
         }
-    }
-
-    fn cores(&self) -> usize {
-        static CORES: std::sync::LazyLock<usize> =
-            std::sync::LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
-        // A simulation must not depend on its machine.
-        if self.driving == Driving::Tasks { 1 } else { *CORES }
     }
 
     fn turn_down(&self, work: Work, why: NoTurn) {
@@ -227,7 +227,7 @@ impl Inner {
         };
         counter.add(1);
         match work {
-            Work::Scan { peer, call, .. } => self.send(peer, PeerMessage::Answer { id: call, result }),
+            Work::Scan { peer, call, .. } => self.peers.send(peer, PeerMessage::Answer { id: call, result }),
             Work::Fragment { turn, .. } => drop(turn.send(Err(why))),
         }
     }
@@ -235,7 +235,7 @@ impl Inner {
     /// The twin of a request has started.
     pub(crate) fn on_started(&self, gateway: NodeId, number: u64) {
         let is_it = |job: &Job| job.tie.is_some_and(|tie| (tie.gateway, tie.number) == (gateway, number));
-        let mut lines = self.scans.lines.lock();
+        let mut lines = self.lines.lock();
         let found = lines
             .of_kind
             .iter_mut()
@@ -252,23 +252,27 @@ impl Inner {
 
     fn tell_twin(&self, tie: Tie) {
         self.counters.ties_started.add(1);
-        self.send(tie.twin, PeerMessage::Started { gateway: tie.gateway, number: tie.number });
+        self.peers.send(tie.twin, PeerMessage::Started { gateway: tie.gateway, number: tie.number });
     }
 
     /// Runs a scan, or lets a fragment run. Returns the signal of the fragment's end.
-    fn start_job(self: &Arc<Self>, Job { work, tie, .. }: Job) -> Option<oneshot::Receiver<()>> {
-        if self.is_stopped() || matches!(&work, Work::Fragment { turn, .. } if turn.is_closed()) {
+    fn start_job(
+        &self,
+        node: Arc<dyn ScanHost>,
+        Job { work, tie, .. }: Job,
+    ) -> Option<oneshot::Receiver<()>> {
+        if node.is_stopped() || matches!(&work, Work::Fragment { turn, .. } if turn.is_closed()) {
             return None;
         }
         self.counters.scans_run.add(1);
         if let Some(tie) =
-            tie.filter(|tie| self.can_serve(tie.group, &work) || self.has(Planted::StartedBeforeSafeTime))
+            tie.filter(|tie| work.can_run(&*node, tie.group) || self.bugs.has(Planted::StartedBeforeSafeTime))
         {
             self.tell_twin(tie);
         }
         match work {
             Work::Scan { peer, call, group, request } => {
-                self.serve_call(peer, call, group, *request);
+                node.serve_call(peer, call, group, *request);
                 None
             }
             Work::Fragment { turn, .. } => {
@@ -277,23 +281,19 @@ impl Inner {
             }
         }
     }
+}
 
+impl Work {
     /// True if the read would not wait. A replica that lags must not send a twin away that could answer.
-    fn can_serve(&self, group: GroupId, work: &Work) -> bool {
-        let Some(cell) = self.cell(group) else { return false };
-        let (mut core, now) = (cell.core.lock(), self.clock.now());
-        if core.phase != Phase::Serving {
-            return false;
-        }
-        self.take_over(&mut core, now);
-        match work {
+    fn can_run(&self, node: &dyn ScanHost, group: GroupId) -> bool {
+        match self {
             Work::Scan { request, .. } => match &**request {
-                Request::Read { mode, ops } => core.replica.could_read(*mode, ops, now),
+                Request::Read { mode, ops } => node.could_read(group, *mode, ops),
                 _ => false,
             },
             Work::Fragment { at, span, .. } => {
                 let all = ReadOp::Scan { span: span.clone(), reverse: false, limit_rows: 0, limit_bytes: 0 };
-                core.replica.could_read(ReadMode::At(*at), &[all], now)
+                node.could_read(group, ReadMode::At(*at), &[all])
             }
         }
     }
@@ -311,7 +311,7 @@ impl Node {
         tie: Option<Tie>,
     ) -> Result<FragmentTurn, NoTurn> {
         let (turn, granted) = oneshot::channel();
-        self.inner.queue_work(Work::Fragment { at, span, turn }, tie);
+        self.inner.scans.queue_work(&self.inner, Work::Fragment { at, span, turn }, tie);
         granted.await.unwrap_or(Err(NoTurn::Overloaded))
     }
 }

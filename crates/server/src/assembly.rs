@@ -7,7 +7,7 @@ use std::time::{Duration as StdDuration, Instant};
 
 use async_trait::async_trait;
 use meridian_member::{Decommissioned, Member as Store, MemberConfig};
-use meridian_node::{NodeClock, NodeOptions};
+use meridian_node::{DiskHealth, NodeClock, NodeOptions};
 use meridian_pgwire_server::{CancelElsewhere, CancelRegistry, PgServer, may_be_at};
 use meridian_rpc::admin::{
     AdminError, BootstrapRequest, CatalogNews, Departure, DiskStatus, NodeAddress, NodeStatus, SessionStatus,
@@ -56,6 +56,7 @@ pub(crate) struct Parts {
     /// Set once clients are admitted.
     pub(crate) sessions: Arc<OnceLock<SessionFactory>>,
     pub(crate) shards_per_table: u32,
+    pub(crate) turns: Option<usize>,
     pub(crate) runtimes: Runtimes,
     /// The wish that this node stops.
     pub(crate) stop: CancellationToken,
@@ -148,6 +149,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         ready,
         sessions: served,
         shards_per_table,
+        turns,
         runtimes,
         stop,
         shutdown,
@@ -155,6 +157,8 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     let storage = |error| ServerError::Bootstrap { detail: format!("storage: {error}") };
     let mut described = pg.settings();
     described.push(("shared_buffers".into(), format!("{}kB", crate::identity::block_cache_bytes() / 1024)));
+    // The nodes of a demo share the cores.
+    let cores = std::thread::available_parallelism().map_or(1, usize::from) / crate::open_files::nodes();
     let store = Store::open(MemberConfig {
         me: NodeAddress { node: membership.identity.node, ..admin.me() },
         data: folder.data.clone(),
@@ -165,11 +169,14 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         nodes: Arc::new(PeerNodes::new(peers.clone())),
         known: peers.addresses(),
         seed: rand::random(),
-        disk: None,
+        driver: meridian_node::Threads::new(),
+        is_simulated: false,
         options: NodeOptions {
             memory_bytes: crate::memory::of_process(),
             row_cache_bytes: crate::memory::share(NodeOptions::default().row_cache_bytes, 32)
                 + crate::memory::spare(10),
+            log_bytes: crate::memory::share(NodeOptions::default().log_bytes, 16),
+            turns: turns.unwrap_or_else(|| NodeOptions::turns_for(cores)),
             ..NodeOptions::default()
         },
         shards_per_table,
@@ -197,6 +204,8 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         sessions: served.clone(),
         started: Instant::now(),
     };
+    crate::watchdog::watch_disk(Arc::downgrade(&store))
+        .map_err(|error| ServerError::Bootstrap { detail: format!("no thread watches the disk: {error}") })?;
     site.set_member(&store);
     admin.set_running(Arc::new(running));
     let first = folder.plan()?.map(|plan| plan.nodes.iter().map(|n| n.node).collect());
@@ -294,7 +303,8 @@ impl Running for RunningMember {
         status.draining = self.store.is_drained();
         status.disk_failed = node.is_disk_failed();
         let Space { free, total, room } = node.space();
-        status.disk = DiskStatus { free, total, room };
+        let DiskHealth { delay, is_late, is_unfit, .. } = node.disk_health();
+        status.disk = DiskStatus { free, total, room, delay_ns: delay.as_nanos(), is_late, is_unfit };
         status.uptime_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         status.round_trips = node.round_trips().into_iter().map(|(n, took)| (n, took.as_nanos())).collect();
         status.counters = node.counters().list();

@@ -22,11 +22,13 @@ use crate::reports::Reported;
 pub(crate) struct PeerNodes {
     peers: Arc<Peers>,
     reported: Mutex<BTreeMap<NodeId, Reported>>,
+    /// A runtime that is no loop.
+    runtime: tokio::runtime::Handle,
 }
 
 impl PeerNodes {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        PeerNodes { peers, reported: Mutex::default() }
+        PeerNodes { peers, reported: Mutex::default(), runtime: tokio::runtime::Handle::current() }
     }
 
     /// Asks a node for its changes, and completes them.
@@ -39,7 +41,7 @@ impl PeerNodes {
             self.reported.lock().insert(node, known);
         }
         Some(NodeLoad {
-            takes: !status.draining && !status.disk_failed && status.disk.room == Room::Ample,
+            takes: !status.draining && is_disk_well(&status),
             free: status.disk.free,
             total: status.disk.total,
             replicas: status.replicas,
@@ -51,6 +53,11 @@ impl PeerNodes {
             .peer(node)
             .ok_or_else(|| KvError::Unavailable { detail: format!("there is no node {node}") })
     }
+}
+
+/// True if a node's disk allows it to take replicas and leadership.
+fn is_disk_well(status: &meridian_rpc::admin::NodeStatus) -> bool {
+    !status.disk_failed && !status.disk.is_unfit && status.disk.room == Room::Ample
 }
 
 /// A status that comes in time, and not from another node at the same address.
@@ -109,7 +116,11 @@ impl NodeAdmin for PeerNodes {
     }
 
     async fn replicas_within(&self, node: NodeId, span: Span) -> Result<Vec<ReplicaStatus>, KvError> {
-        Ok(self.peer(node)?.node_status(span).await.map_err(unavailable)?.replicas)
+        // A statement asks on its loop, where this node would not measure the sizes of its replicas.
+        let peer = self.peer(node)?;
+        let status = self.runtime.spawn(async move { peer.node_status(span).await }).await;
+        let status = status.map_err(|error| KvError::Unavailable { detail: error.to_string() })?;
+        Ok(status.map_err(unavailable)?.replicas)
     }
 
     async fn locks(&self, node: NodeId, limit: usize) -> Result<Vec<LockStatus>, KvError> {
@@ -175,8 +186,7 @@ impl NodeAdmin for PeerNodes {
 
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {
         let status = self.peer(node)?.node_status(NO_REPLICAS).await.map_err(unavailable)?;
-        let is_well = !status.disk_failed && status.disk.room == Room::Ample;
-        Ok(!status.draining && is_well && status.clock.interval.is_some())
+        Ok(!status.draining && is_disk_well(&status) && status.clock.interval.is_some())
     }
 
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {

@@ -16,12 +16,14 @@
 //! does. A crash drops the runtime: every task ends where it waits.
 //!
 //! *Faults*, from a seed: crashes with loss of unsynced writes, of one node or of all; nodes that stand still and go on
-//! later without knowing; links that carry nothing in one direction or in both; messages that take long; clocks that are
+//! later without knowing; links that carry nothing in one direction or in both; single links that break or stall; turns that stand
+//! still; disks that crawl or hang; messages that take long; clocks that are
 //! off and drift; a time master that lies, drifts or stops; and operators who split and merge shards, hand over leadership, move
 //! replicas and change the schema meanwhile.
 //!
 //! *What is checked.* The rules of the workload ([`meridian_workload`]), strict serializability of its history
-//! ([`meridian_history`]), indexes against tables (`meridian.check_table`), the cores' assertions, that the cluster comes to
+//! ([`meridian_history`]), indexes against tables (`meridian.check_table`), the cores' assertions, that a node's log
+//! holds all that its messages promise (I-3), that the cluster comes to
 //! rest after all has healed, and that nothing is left then of what was dropped.
 //!
 //! *Moves* ([`moves`]) is a run of its own: replicas move at random while nodes die and restart, and each living node
@@ -29,6 +31,8 @@
 //! folder. And [`scrubs`]: the rows of one replica change behind its back. In [`voters`] operators move replicas and
 //! decommission nodes at the same time, beside the placer.
 //! [`copies`] cuts the copies of available tables apart.
+//!
+//! *Liveness.* [`liveness()`] writes while a fault lasts, and [`equally_slow`] finds leaders that move for nothing.
 //!
 //! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (T-1).
 //!
@@ -45,9 +49,13 @@
 
 mod admin;
 mod copies;
+mod disk;
 mod faults;
+mod hiccups;
 mod host;
 mod leftovers;
+mod links;
+mod liveness;
 mod moves;
 mod network;
 mod operator;
@@ -65,10 +73,11 @@ mod voters;
 mod world;
 
 pub use copies::{Shopped, copies};
+pub use liveness::{equally_slow, liveness};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
 pub use results::results;
-pub use run::{Options, Report, Violation, run};
+pub use run::{Options, Report, Violation, run, run_with_bugs};
 pub use scrubs::{scrubs, scrubs_beside_changes};
 pub use set_back::set_back;
 pub use sites::{Scenario, SitesReport, sites};

@@ -14,6 +14,7 @@ use meridian_workload::{Counts, Options as WorkloadOptions, Place, Recorder, Sum
 use parking_lot::Mutex;
 use rand::Rng;
 
+use crate::disk::DiskFaults;
 use crate::faults::Faults;
 use crate::leftovers::forget_past;
 use crate::operator::{Done, operate};
@@ -147,9 +148,17 @@ impl Write for Buffer {
 /// # Panics
 /// As the code that is run does, where an invariant is broken.
 pub fn run(seed: u64, options: &Options) -> Result<Report, Violation> {
+    run_with_bugs(seed, options, Planted::default())
+}
+
+/// As [`run`], on nodes that misbehave.
+///
+/// # Errors
+/// A promise was broken.
+pub fn run_with_bugs(seed: u64, options: &Options, planted: Planted) -> Result<Report, Violation> {
     let options = options.clone();
     on_a_thread(seed, move || {
-        let mut run = Run::new(seed, &options);
+        let mut run = Run::new(seed, &options, planted);
         run.go(&options).map_err(|what| format!("{what}\n{}", run.world.describe()))
     })
 }
@@ -173,10 +182,10 @@ struct Run {
 }
 
 impl Run {
-    fn new(seed: u64, options: &Options) -> Run {
+    fn new(seed: u64, options: &Options, planted: Planted) -> Run {
         let mut rng = stream(seed, 1);
         let chosen = [3, 3, 4, 5][rng.random_range(0..4)];
-        let world = World::new(options.nodes.unwrap_or(chosen), &mut rng, Planted::default());
+        let world = World::new(options.nodes.unwrap_or(chosen), &mut rng, planted);
         let place = |node: NodeId| Arc::new(NodePlace { node, faces: world.faces.clone() }) as Arc<dyn Place>;
         let places = world.node_ids().into_iter().map(place).collect();
         Run { seed, world, places }
@@ -214,6 +223,7 @@ impl Run {
             meridian_workload::start(workload, workload_options, Some(recorder))
         };
         let mut faults = Faults::new(stream(self.seed, 3));
+        let mut disk_faults = DiskFaults::new(stream(self.seed, 50));
         let mut operator = None;
         if options.faults {
             let work = operate(self.places.clone(), stream(self.seed, 4), done.clone());
@@ -224,10 +234,14 @@ impl Run {
             if options.faults {
                 let now = self.world.now();
                 faults.tick(&mut self.world, now);
+                if let Some(kind) = disk_faults.tick(&mut self.world, now) {
+                    *faults.counts.entry(kind).or_default() += 1;
+                }
             }
             self.world.step();
         }
         let leaders = self.world.leaders();
+        disk_faults.heal(&mut self.world);
         faults.heal_all(&mut self.world);
         done.stop.store(true, Ordering::Relaxed);
         if let Some(operator) = operator {

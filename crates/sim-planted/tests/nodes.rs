@@ -1,9 +1,13 @@
 //! Every planted bug of whole nodes must be found within a stated number of seeds.
 
+#[path = "nodes/disks.rs"]
+mod disks;
 #[path = "nodes/reads.rs"]
 mod reads;
 #[path = "nodes/sites.rs"]
 mod sites;
+#[path = "nodes/turns.rs"]
+mod turns;
 
 use meridian_kv::Planted as Gateway;
 use meridian_node::Planted as Store;

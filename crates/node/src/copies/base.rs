@@ -4,19 +4,20 @@
 //! splits, merges, snapshots and removals alike. So whichever replica has the key now has all that the base promised.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use meridian_keys::local;
 use meridian_paxos::Message;
-use meridian_shard::{Input, ReadOp, ReadResult, RequestId, Response, Serve, ShardError, UnfitReason};
+use meridian_rpc::CallError;
+use meridian_shard::{Input, ReadOp, ReadResult, RequestId, Response, Serve, ShardError};
 use meridian_storage::{Durability, Family, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Slot, Span, Timestamp};
 
 use super::CopyStore;
-use crate::bell::Driving;
+use crate::disk::readers::Admitted;
+use crate::driver::DiskOp;
 use crate::planted::Planted;
-use crate::replicas::cell::{Cell, Core, Phase};
+use crate::replicas::cell::{Cell, Core, Phase, Waiter};
 
 /// True if a shard has the first keys of `keys`, or the last ones with `reverse`.
 fn begins(shard: &Span, keys: &Span, reverse: bool) -> bool {
@@ -34,9 +35,14 @@ fn serves(core: &Core) -> bool {
 impl CopyStore {
     /// Calls `visit` with the replica that the index names for the beginning of `keys`. If that fails, the index is
     /// renewed for a second try.
-    fn find<T>(&self, keys: &Span, reverse: bool, mut visit: impl FnMut(&Cell) -> Option<T>) -> Option<T> {
+    fn find<T>(
+        &self,
+        keys: &Span,
+        reverse: bool,
+        mut visit: impl FnMut(&Arc<Cell>) -> Option<T>,
+    ) -> Option<T> {
         let listed = || {
-            let index = self.0.copies.index.read();
+            let index = self.copies.index.read();
             let beyond = index.partition_point(|(shard, _)| match reverse {
                 false => shard.start <= keys.start,
                 true => keys.end.as_ref().is_none_or(|end| shard.start < *end),
@@ -50,9 +56,9 @@ impl CopyStore {
             let core = cell.core.lock();
             serves(&core).then(|| (core.replica.descriptor().span.clone(), Arc::downgrade(cell)))
         };
-        let mut index: Vec<_> = self.0.cells().iter().filter_map(entry).collect();
+        let mut index: Vec<_> = self.host.cells().all().iter().filter_map(entry).collect();
         index.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
-        *self.0.copies.index.write() = index;
+        *self.copies.index.write() = index;
         listed().and_then(|cell| visit(&cell))
     }
 
@@ -81,7 +87,7 @@ impl CopyStore {
     pub fn complete_through(&self, spans: &[Span]) -> Option<Timestamp> {
         let (mut complete, mut horizon) = (Timestamp::MAX, Timestamp::ZERO);
         self.cover(spans, |core| {
-            self.0.take_over(core, self.0.clock.now());
+            self.host.take_over(core);
             complete = complete.min(core.replica.complete_through());
             horizon = horizon.max(core.replica.gc_horizon());
         })?;
@@ -100,80 +106,84 @@ impl CopyStore {
     /// another call.
     pub fn learn(&self, from: NodeId, base: Timestamp, slots: &[(GroupId, Slot)]) {
         for &(group, slot) in slots {
-            let Some(cell) = self.0.cell(group) else { continue };
+            let Some(cell) = self.host.cells().get(group) else { continue };
             let (chosen, _) = {
                 let mut core = cell.core.lock();
                 core.replica.vouch(slot, base);
                 core.replica.chosen()
             };
             let message = Message::Learn { entries: Vec::new(), chosen: slot };
-            self.0.step(&cell, if chosen < slot { Input::Paxos { from, message } } else { Input::Tick });
+            self.host.step(&cell, if chosen < slot { Input::Paxos { from, message } } else { Input::Tick });
         }
     }
 
     /// Reads at a base from the replica that has the beginning of `keys`. `ops` gets that replica's span, and must stay
     /// inside it. `None` while there is no such replica, as during a split or the installation of a snapshot.
-    pub fn read(
+    pub async fn read(
         &self,
         base: Timestamp,
         keys: &Span,
         reverse: bool,
         mut ops: impl FnMut(&Span) -> Vec<ReadOp>,
     ) -> Option<Result<Vec<ReadResult>, ShardError>> {
-        self.find(keys, reverse, |cell| {
+        let (cell, read) = self.find(keys, reverse, |cell| {
             let core = cell.core.lock();
             let span = &core.replica.descriptor().span;
             if !serves(&core) || !begins(span, keys, reverse) {
                 return None;
             }
-            let read = Serve::at(RequestId(0), ops(span), base, core.replica.marks_at(base));
-            let _no_snapshot = cell.data.read();
-            drop(core);
-            Some(self.serve(cell, &read))
-        })
-    }
-
-    fn serve(&self, cell: &Cell, read: &Serve) -> Result<Vec<ReadResult>, ShardError> {
-        let answer = meridian_shard::serve(&*self.0.data, read).map_err(|error| {
-            self.note_failure(&error);
-            ShardError::Unfit { reason: UnfitReason::Disk }
+            let serve = Serve::at(RequestId(0), ops(span), base, core.replica.marks_at(base));
+            Some((cell.clone(), Admitted { serve, epoch: cell.rows_epoch() }))
         })?;
-        match read.check_horizon(answer, Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire)))? {
-            Response::Read { results, .. } => Ok(results),
-            other => unreachable!("a read was answered with {other:?}"),
+        let host = &*self.host;
+        let answer = match host.readers().try_read(host, &cell, &read) {
+            Some(answer) => answer.map_err(CallError::from),
+            None => {
+                let (sender, answer) = tokio::sync::oneshot::channel();
+                host.readers().queue(host, &cell, read, Waiter::Local(sender));
+                answer.await.ok()?
+            }
+        };
+        match answer {
+            Ok(Response::Read { results, .. }) => Some(Ok(results)),
+            Ok(other) => unreachable!("a read was answered with {other:?}"),
+            Err(CallError::Shard(ShardError::Overloaded) | CallError::Unreachable { .. }) => None,
+            Err(CallError::Shard(error)) => Some(Err(error)),
         }
     }
 
     fn note_failure(&self, error: &StorageError) {
         if !matches!(error, StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) {
-            self.0.data_failed(error);
+            self.host.data_failed(error);
         }
     }
 
     /// The last record of [`CopyStore::record_bases`].
     pub fn recorded_bases(&self) -> Result<Option<Bytes>, StorageError> {
-        self.0.data.get(Family::Node, local::NODE_COPIES)
+        self.copies.disk.reader().get(Family::Node, local::NODE_COPIES)
     }
 
     /// Makes a record durable, and with it every entry that was applied before the call. It lies in the data
     /// engine, so it is lost whenever the rows are.
     pub async fn record_bases(&self, record: Bytes) -> Result<(), StorageError> {
         let stopped = || StorageError::Io { detail: "the node has stopped".into() };
-        if self.0.is_stopped() {
+        if self.host.is_stopped() {
             return Err(stopped());
         }
         let mut batch = WriteBatch::new();
         batch.put(Family::Node, local::NODE_COPIES, record);
         // A synced write would hold up the applies that queue behind it.
-        self.0.data.write(batch, Durability::Buffered).inspect_err(|error| self.note_failure(error))?;
-        if self.0.has(Planted::UnsyncedBase) {
+        self.copies
+            .disk
+            .write_data(&batch, Durability::Buffered)
+            .inspect_err(|error| self.note_failure(error))?;
+        if self.host.has(Planted::UnsyncedBase) {
             return Ok(());
         }
         let store = self.clone();
-        let sync = move || store.0.data.sync().inspect_err(|error| store.note_failure(error));
-        if self.0.driving == Driving::Tasks {
-            return sync();
-        }
-        tokio::task::spawn_blocking(sync).await.unwrap_or_else(|_| Err(stopped()))
+        let sync = move || store.copies.disk.sync_data().inspect_err(|error| store.note_failure(error));
+        let (sender, synced) = tokio::sync::oneshot::channel();
+        self.host.disk_job(DiskOp::DataJob, Box::new(move || drop(sender.send(sync()))));
+        synced.await.unwrap_or_else(|_| Err(stopped()))
     }
 }

@@ -4,32 +4,27 @@
 //!   lock ------------------------------------------------ unlock
 //!     step -> queue messages, log writes and batches        -> reads, answers, data engine (`applies`), hand-offs
 //! ```
-//! Under the lock nothing waits. Reads and answers come after the unlock, on the thread that made the step.
+//! Under the lock nothing waits. A step reads only from memory. Reads and answers come after the unlock, on the thread
+//! that made the step; a read or a step that misses goes on with [`Readers`](crate::disk::readers::Readers).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use meridian_paxos::Envelope;
-use meridian_rpc::peer::PeerMessage;
 use meridian_shard::{
-    Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError, UnfitReason,
+    Fetch, Input, ReadMode, Recovery, Request, RequestId, Response, Rewrite, Serve, ShardError, UnfitReason,
 };
-use meridian_storage::StorageError;
 use meridian_types::{NodeId, Timestamp};
-use parking_lot::RwLockReadGuard;
 use smallvec::SmallVec;
 
-use crate::background::Hurry;
+use super::{Parts, Replicas};
 use crate::demand::Demand;
-use crate::disk::damage;
+use crate::disk::readers::Admitted;
 use crate::disk::room::adds_rows;
 use crate::heat::Heat;
-use crate::inner::Inner;
 use crate::replicas::cell::{Cell, Core, Phase, Reading, Reply, Waiter};
 use crate::replicas::core_lock::CoreGuard;
+use crate::replicas::giving_way;
 use crate::replicas::resting::Rest;
-use crate::turn::backlog::persist_bytes;
-use crate::turn::log_writer::LogJob;
 
 /// Requests that may wait at one replica; further ones are refused as overload.
 const WAITERS_MAX: usize = 65_536;
@@ -39,6 +34,7 @@ const WAITERS_MAX: usize = 65_536;
 pub(crate) struct Effects {
     replies: SmallVec<[Reply; 2]>,
     reads: SmallVec<[Reading; 2]>,
+    fetches: SmallVec<[Fetch; 0]>,
     own: Option<Result<Response, ShardError>>,
     recovery: SmallVec<[Recovery; 0]>,
     snapshot_to: SmallVec<[NodeId; 1]>,
@@ -46,7 +42,7 @@ pub(crate) struct Effects {
     /// The replica has gathered batches that no thread is writing yet.
     pub(crate) applies: bool,
     pub(crate) campaign: SmallVec<[Arc<Cell>; 0]>,
-    /// Messages may wait for the log thread.
+    /// Messages may wait for the group's turn.
     sends: bool,
     /// Set if this node was removed from the group: the generation of that change.
     removed: Option<u64>,
@@ -103,39 +99,43 @@ fn is_for_clients(request: &Request) -> bool {
     )
 }
 
-impl Inner {
+impl Replicas {
     /// Feeds one input, unless the cell does not serve.
-    pub(crate) fn step(self: &Arc<Self>, cell: &Arc<Cell>, input: Input) {
+    pub(crate) fn step(&self, host: &impl Parts, cell: &Arc<Cell>, input: Input) {
         let mut effects = Effects::default();
         let mut core = cell.core.lock();
+        if let (Phase::Installing, Input::SnapshotInstalled(state)) = (core.phase, &input) {
+            (core.phase, core.applied) = (Phase::Serving, state.applied);
+        }
         if core.phase != Phase::Serving {
             return;
         }
-        self.drive(cell, &mut core, input, None, &mut effects);
-        self.unlock_and_finish(cell, core, effects);
+        self.drive(host, cell, &mut core, input, None, &mut effects);
+        self.unlock_and_finish(host, cell, core, effects);
     }
 
     /// Submits a request from node `from`, on the caller's thread. `waiter` is called only if the reply is not
     /// immediate.
     pub(crate) fn request(
-        self: &Arc<Self>,
+        &self,
+        host: &impl Parts,
         cell: &Arc<Cell>,
         mut request: Request,
         from: NodeId,
         waiter: impl FnOnce() -> Waiter,
     ) -> RequestState {
-        if let Some(answer) = self.read_through_window(cell, &mut request, from) {
-            return RequestState::Ready(answer);
+        if let Some(read) = self.admit_through_window(cell, &mut request, from) {
+            return self.read(host, cell, read, waiter);
         }
-        self.look_after_writes();
-        if self.rooms.is_saving(cell.group) && adds_rows(&request) {
+        host.upkeep().look_after_writes(host);
+        if self.disk.rooms().is_saving(cell.group) && adds_rows(&request) {
             return RequestState::Ready(Err(ShardError::Unfit { reason: UnfitReason::Disk }));
         }
-        if self.backlog.is_full() && adds_data(&request) {
+        if host.turns().is_backlog_full() && adds_data(&request) {
             self.counters.requests_pushed_back.add(1);
             return RequestState::Ready(Err(ShardError::Overloaded));
         }
-        let id = RequestId(self.next_request());
+        let id = host.turns().next_request(cell.group);
         let mut effects = Effects::default();
         let mut core = cell.core.lock();
         match core.phase {
@@ -159,7 +159,7 @@ impl Inner {
         if core.is_leading && settles {
             core.waiters.insert(id, waiter());
             drop(core);
-            self.place_files(cell, id, request);
+            host.upkeep().place_files(host, cell, id, request);
             return RequestState::Waiting(id);
         }
         self.note_request(&mut core, &request, from);
@@ -171,16 +171,16 @@ impl Inner {
         if let Request::Read { mode: ReadMode::Strong, ops } = &mut request
             && let Some(at) = core.replica.try_strong_read(ops, now)
         {
-            let guard = cell.data.read();
-            let marks = core.replica.marks_at(at);
+            let (marks, epoch) = (core.replica.marks_at(at), cell.rows_epoch());
             drop(core);
-            let ops = std::mem::take(ops);
-            let answer = self.read(cell, &Serve::at(id, ops, at, marks));
-            drop(guard);
-            self.counters.ready_answers.add(1);
-            return RequestState::Ready(answer);
+            return self.read(
+                host,
+                cell,
+                Admitted { serve: Serve::at(id, std::mem::take(ops), at, marks), epoch },
+                waiter,
+            );
         }
-        self.drive(cell, &mut core, Input::Request { id, request }, Some(id), &mut effects);
+        self.drive(host, cell, &mut core, Input::Request { id, request }, Some(id), &mut effects);
         let own = effects.own.take();
         let own_read = match effects.reads.iter().position(|(waiter, _)| waiter.is_none()) {
             Some(at) => Some(effects.reads.remove(at).1),
@@ -188,24 +188,19 @@ impl Inner {
         };
         if own.is_none() && own_read.is_none() {
             core.waiters.insert(id, waiter());
+            self.unlock_and_finish(host, cell, core, effects);
+            return RequestState::Waiting(id);
         }
-        let guard = own_read.is_some().then(|| cell.data.read());
-        self.unlock_and_finish(cell, core, effects);
-        let answer = match (own, own_read) {
-            (Some(answer), _) => answer,
-            (None, Some(read)) => {
-                let answer = self.read(cell, &read);
-                drop(guard);
-                answer
-            }
-            (None, None) => return RequestState::Waiting(id),
+        self.unlock_and_finish(host, cell, core, effects);
+        let Some(answer) = own else {
+            return self.read(host, cell, own_read.expect("the request was answered or admitted"), waiter);
         };
         self.counters.ready_answers.add(1);
         RequestState::Ready(answer)
     }
 
     /// Counts a request towards a leader's load.
-    pub(crate) fn note_request(&self, core: &mut Core, request: &Request, from: NodeId) {
+    pub(super) fn note_request(&self, core: &mut Core, request: &Request, from: NodeId) {
         if !core.is_leading {
             return;
         }
@@ -218,7 +213,8 @@ impl Inner {
 
     /// Steps the replica with `input`, then with each input that follows at once.
     pub(crate) fn drive(
-        self: &Arc<Self>,
+        &self,
+        host: &impl Parts,
         cell: &Arc<Cell>,
         core: &mut Core,
         input: Input,
@@ -228,53 +224,55 @@ impl Inner {
         let _abort = AbortOnPanic { was_unwinding: std::thread::panicking() };
         let mut next = Some(input);
         while let Some(input) = next.take() {
-            let now = self.clock.now();
+            let (now, epoch) = (self.clock.now(), cell.rows_epoch());
             self.before_step(cell, core, &input, now);
-            core.replica.step(input, now, &*self.data, &mut core.outputs);
+            if let Some(first) = giving_way::before_step(host, &self.disk, core, now.mono) {
+                core.replica.step(first, now, &self.disk.cached(), &mut core.outputs);
+            }
+            core.replica.step(input, now, &self.disk.cached(), &mut core.outputs);
+            if !core.outputs.create.is_empty() {
+                cell.end_rows_epoch();
+            }
             self.counters.steps.add(1);
             cell.horizon.store(core.replica.gc_horizon().as_nanos(), Ordering::Release);
             // Life of a write, step 6: Accepts leave before the log write, so the fsync overlaps the network.
             effects.sends |= !core.outputs.send.is_empty();
-            self.send_all(core.outputs.send.drain(..));
-            let out = &mut core.outputs;
-            if !out.persist.is_empty() || !out.send_after_persist.is_empty() {
-                let persist = std::mem::take(&mut out.persist);
-                let bytes = persist_bytes(&persist);
-                self.backlog.add(bytes);
-                let (cell, token) = (cell.clone(), out.token);
-                let after = std::mem::take(&mut out.send_after_persist);
-                self.log_writer.jobs.push(LogJob { cell, token, persist, after, bytes });
+            self.peers.send_all(core.outputs.send.drain(..));
+            host.turns().persist(cell, &mut core.outputs);
+            if !core.outputs.create.is_empty() {
+                let children = core.outputs.create.iter().map(|child| &child.descriptor);
+                self.cells.expect_children(children.map(|child| (child.group, child.span.clone())));
             }
-            effects.applies |= self.queue_applies(cell, core);
-            self.collect(cell, core, own, effects);
+            effects.applies |= host.turns().queue_applies(cell, core);
+            self.collect(cell, core, (own, epoch), effects);
             next = self.stop_neighbour(core, &mut effects.replies);
         }
         if core.met != core.replica.descriptor().generation {
             core.met = core.replica.descriptor().generation;
-            self.contacts.meet(core.replica.descriptor());
+            self.peers.contacts().meet(core.replica.descriptor());
         }
         if core.rest == Rest::Joining && !core.is_leading {
             self.wake(cell, core, self.clock.now());
         }
         if let Some(at) = core.replica.next_wake() {
-            self.timer.schedule(cell, at);
+            host.turns().schedule(cell, at);
         }
     }
 
-    /// Moves the outputs that are handled without the lock into `effects`.
+    /// Moves the outputs that are handled without the lock into `effects`. `epoch` is from before the step.
     fn collect(
-        self: &Arc<Self>,
+        &self,
         cell: &Arc<Cell>,
         core: &mut Core,
-        own: Option<RequestId>,
+        (own, epoch): (Option<RequestId>, u64),
         effects: &mut Effects,
     ) {
         let Core { replica, outputs: out, waiters, is_leading, demand, heat, .. } = core;
         for serve in out.serve.drain(..) {
             if Some(serve.id) == own {
-                effects.reads.push((None, serve));
+                effects.reads.push((None, Admitted { serve, epoch }));
             } else if let Some(waiter) = waiters.remove(&serve.id) {
-                effects.reads.push((Some(waiter), serve));
+                effects.reads.push((Some(waiter), Admitted { serve, epoch }));
             }
         }
         for (id, answer) in out.replies.drain(..) {
@@ -284,6 +282,7 @@ impl Inner {
                 effects.replies.push((waiter, answer));
             }
         }
+        effects.fetches.extend(out.fetch.drain(..));
         effects.recovery.extend(out.recovery.drain(..));
         if std::mem::take(&mut out.removed) {
             effects.removed = Some(replica.descriptor().generation);
@@ -295,139 +294,77 @@ impl Inner {
             effects.close.extend(requests.filter_map(|at| leader.map(|leader| (leader, at))));
         }
         if let Some(leading) = out.leading.take() {
+            if !leading && replica.gives_way() {
+                self.disk.health().keep_delay();
+                self.counters.leases_given_up.add(1);
+            }
             *is_leading = leading;
             *demand = Demand::new(self.clock.now().mono);
             *heat = Heat::new(self.clock.mono());
-            self.note_leading(cell, leading);
+            self.cells.note_leading(cell, leading);
         }
     }
 
     /// Releases the lock, then executes the reads, delivers the replies, and starts follow-up work.
     pub(crate) fn unlock_and_finish(
-        self: &Arc<Self>,
+        &self,
+        host: &impl Parts,
         cell: &Arc<Cell>,
         core: CoreGuard<'_>,
         effects: Effects,
     ) {
-        // Taken before the unlock, so that no snapshot replaces the data between the step and the read.
-        let guard: Option<RwLockReadGuard<'_, ()>> = (!effects.reads.is_empty()).then(|| cell.data.read());
         let leads = core.is_leading;
         drop(core);
         if effects.sends {
-            self.send_soon();
+            self.peers.send_soon(cell.group);
+        }
+        for fetch in effects.fetches {
+            self.readers.fetch(host, cell, fetch);
         }
         for (waiter, read) in effects.reads {
-            let answer = self.read(cell, &read);
             let waiter = waiter.expect("the caller of a step has taken its own read");
-            self.deliver(waiter, answer);
+            match self.readers.try_read(host, cell, &read) {
+                Some(answer) => self.peers.deliver(waiter, answer),
+                None => self.readers.queue(host, cell, read, waiter),
+            }
         }
-        drop(guard);
         for (waiter, answer) in effects.replies {
-            self.deliver(waiter, answer);
+            self.peers.deliver(waiter, answer);
         }
         if effects.applies {
-            self.apply_soon(cell, leads);
+            host.turns().apply_soon(cell, leads);
         }
         for work in effects.recovery {
             self.recover(cell.group, work);
         }
         for peer in effects.snapshot_to {
-            self.start_snapshot(cell.group, peer);
+            host.snapshots().start(host, cell.group, peer);
         }
         for (leader, at) in effects.close {
-            self.ask_to_close(leader, cell.group, at);
+            self.peers.ask_to_close(leader, cell.group, at);
         }
         if let Some(generation) = effects.removed {
-            self.remove_replica(cell, generation);
+            self.remove_replica(host, cell, generation);
         }
         for child in effects.campaign {
-            self.step(&child, Input::Campaign);
+            self.step(host, &child, Input::Campaign);
         }
     }
 
-    pub(crate) fn read(self: &Arc<Self>, cell: &Cell, read: &Serve) -> Result<Response, ShardError> {
-        let answer = meridian_shard::serve(&*self.data, read).map_err(|error| {
-            match &error {
-                // Running out of file descriptors is temporary, so the disk is not marked as failed.
-                StorageError::NoFiles { .. } => tracing::warn!(%error, "a read found no file to spare"),
-                _ => self.data_failed(&error),
-            }
-            ShardError::Unfit { reason: UnfitReason::Disk }
-        })?;
-        read.check_horizon(answer, Timestamp::from_nanos(cell.horizon.load(Ordering::Acquire)))
-    }
-
-    /// Sends a reply. It is dropped if the waiter is gone.
-    pub(crate) fn deliver(&self, waiter: Waiter, answer: Result<Response, ShardError>) {
-        match waiter {
-            Waiter::Local(sender) => drop(sender.send(answer.map_err(Into::into))),
-            Waiter::Remote { peer, call } => {
-                self.calls.incoming(call).lock().remove(&(peer, call));
-                self.send(peer, PeerMessage::Answer { id: call, result: answer });
-            }
+    /// Executes the read of the caller's own request.
+    fn read(
+        &self,
+        host: &impl Parts,
+        cell: &Arc<Cell>,
+        read: Admitted,
+        waiter: impl FnOnce() -> Waiter,
+    ) -> RequestState {
+        if let Some(answer) = self.readers.try_read(host, cell, &read) {
+            self.counters.ready_answers.add(1);
+            return RequestState::Ready(answer);
         }
-    }
-
-    /// Sends a message, or drops it if there is no connection. The protocols retransmit.
-    pub(crate) fn send(&self, to: NodeId, message: PeerMessage) {
-        self.try_send(to, message);
-    }
-
-    /// Like [`Inner::send`]; returns `false` if the message was dropped.
-    pub(crate) fn try_send(&self, to: NodeId, message: PeerMessage) -> bool {
-        let is_for_log_thread = message.is_for_log_thread();
-        let sent = self.queue(to, message);
-        if is_for_log_thread {
-            self.send_soon();
-        }
-        sent
-    }
-
-    fn send_soon(&self) {
-        if let Some(log_thread) = &self.log_thread {
-            log_thread.send_soon();
-        }
-    }
-
-    fn queue(&self, to: NodeId, message: PeerMessage) -> bool {
-        self.traces.sends(to, &message);
-        let sent = self.transport.send(to, message).is_ok();
-        let counter = if sent { &self.counters.messages_sent } else { &self.counters.messages_dropped };
-        counter.add(1);
-        sent
-    }
-
-    /// Queues messages without waking the log thread, which would miss the log write that follows them.
-    pub(crate) fn send_all(&self, envelopes: impl Iterator<Item = Envelope>) {
-        for envelope in envelopes {
-            self.queue(envelope.to, PeerMessage::Paxos(envelope));
-        }
-    }
-
-    /// Like [`Inner::disk_failed`], for the data engine. Corruption is recorded, so that the next start rebuilds the
-    /// data from other replicas.
-    pub(crate) fn data_failed(self: &Arc<Self>, error: &StorageError) {
-        if let StorageError::Corruption { detail } = error {
-            tracing::error!(%error, "the data is damaged: start this node again, and it is rebuilt from the other replicas");
-            if let Err(error) = damage::note(&*self.log, detail) {
-                tracing::error!(%error, "the damage can't be noted");
-            }
-        }
-        self.disk_failed(error);
-    }
-
-    /// Stops all groups from voting and leading here until the process restarts. The replicas are told in the
-    /// background, because the caller may hold one's lock.
-    pub(crate) fn disk_failed(self: &Arc<Self>, error: &StorageError) {
-        if self.mark_disk_failed() {
-            return;
-        }
-        tracing::error!(%error, "storage failed: this node stops voting and leading");
-        let inner = self.clone();
-        self.in_background("disk-failed".to_owned(), Hurry::Some, async move {
-            for cell in inner.cells() {
-                inner.step(&cell, Input::StorageFailed);
-            }
-        });
+        self.readers.queue(host, cell, read, waiter());
+        // The replica has no waiter under a fresh id, and so nothing to cancel.
+        RequestState::Waiting(host.turns().next_request(cell.group))
     }
 }

@@ -13,26 +13,38 @@
 
 use std::sync::Arc;
 
-use meridian_shard::{Input, ShardDescriptor, ShardError};
+use meridian_shard::{Input, NeighbourRead, ShardError};
 use meridian_types::GroupId;
 
-use crate::disk::log_store;
-use crate::inner::Inner;
+use super::{Parts, Replicas};
 use crate::replicas::cell::{Cell, Core, Phase, Reply};
 
 /// In the place of the generation by which a node has left a group: the group itself is gone.
 pub(crate) const ABSORBED: u64 = u64::MAX;
 
-impl Inner {
-    /// Stops the neighbour that a replica waits for, if it is ready. Returns what the replica is to be told, and adds the
+impl Replicas {
+    /// Stops the neighbour that a replica waits for, once it is ready and read. Returns what the replica is to be told, and adds the
     /// answers to the neighbour's waiters.
-    pub(crate) fn stop_neighbour(&self, left: &mut Core, replies: &mut impl Extend<Reply>) -> Option<Input> {
-        let cell = self.cell(left.replica.awaited_neighbour()?)?;
+    pub(super) fn stop_neighbour(&self, left: &mut Core, replies: &mut impl Extend<Reply>) -> Option<Input> {
+        let cell = self.cells.get(left.replica.awaited_neighbour()?)?;
         let mut right = cell.core.lock();
-        let is_ready = right.phase == Phase::Serving && right.applies_queued == 0;
-        if !is_ready || !right.replica.is_sealed_for(&left.replica) || !self.take_cell(&cell) {
+        let is_ready = right.phase == Phase::Serving && right.applies_queued == 0 && !cell.is_writing();
+        if !is_ready || !right.replica.is_sealed_for(&left.replica) {
             return None;
         }
+        // The neighbour's state counts only if its rows were in place throughout the read.
+        let seen = (Arc::downgrade(&cell), cell.rows_epoch());
+        let is_same =
+            left.neighbour.as_ref().is_some_and(|(known, epoch)| known.ptr_eq(&seen.0) && *epoch == seen.1);
+        if !is_same || left.replica.neighbour_read() == NeighbourRead::NotBegun {
+            left.neighbour = Some(seen);
+            return Some(Input::NeighbourSealed);
+        }
+        if left.replica.neighbour_read() == NeighbourRead::UnderWay || !self.cells.take(&cell) {
+            return None;
+        }
+        left.neighbour = None;
+        cell.end_rows_epoch();
         self.wake(&cell, &mut right, self.clock.now());
         right.phase = Phase::Stopped;
         // A sealed shard has proposed nothing whose outcome a caller could miss.
@@ -40,32 +52,22 @@ impl Inner {
         replies.extend(
             std::mem::take(&mut right.waiters).into_values().map(|waiter| (waiter, Err(gone.clone()))),
         );
-        self.note_leading(&cell, false);
+        self.cells.note_leading(&cell, false);
         left.absorbed = Some(cell.group);
         Some(Input::NeighbourStopped)
     }
 
     /// Drops the log of a group whose rows are durably its neighbour's.
-    pub(crate) fn forget_absorbed(self: &Arc<Self>, group: GroupId) {
-        let forget = || log_store::forget(&*self.log, group, ABSORBED);
-        if let Err(error) = self.rooms.wait(|| self.is_stopped(), forget) {
-            self.disk_failed(&error);
-        }
-    }
-
-    /// Removes the replicas that a snapshot proves to be of absorbed groups, and waits until their rows are erased.
-    pub(crate) async fn remove_outlived(self: &Arc<Self>, by: &ShardDescriptor) {
-        for cell in self.cells() {
-            if cell.core.lock().replica.is_outlived_by(by) {
-                self.remove_replica(&cell, ABSORBED);
-                self.until(|| !self.erasing.lock().contains_key(&cell.group) || self.is_disk_failed()).await;
-            }
+    pub(crate) fn forget_absorbed(&self, host: &impl Parts, group: GroupId) {
+        let forget = || self.disk.forget_log(group, ABSORBED);
+        if let Err(error) = self.disk.rooms().wait(|| host.is_stopped(), forget) {
+            host.disk_failed(&error);
         }
     }
 
     /// True while the left neighbour of a replica here has not come to the merge yet, and may still absorb it.
-    pub(crate) fn is_awaited(&self, right: &Cell) -> bool {
+    pub(super) fn is_awaited(&self, right: &Cell) -> bool {
         let right = right.core.lock().replica.descriptor().clone();
-        self.cells().iter().any(|left| left.core.lock().replica.borders_on(&right))
+        self.cells.all().iter().any(|left| left.core.lock().replica.borders_on(&right))
     }
 }

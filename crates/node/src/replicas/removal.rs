@@ -22,40 +22,48 @@ use meridian_keys::local;
 use meridian_mvcc::erase_span;
 use meridian_paxos::Message;
 use meridian_rpc::peer::PeerMessage;
-use meridian_shard::{Input, ShardDescriptor, ShardError, Stranger};
+use meridian_shard::{Input, ShardError, Stranger};
 use meridian_storage::{Durability, Family, StorageError, WriteBatch};
 use meridian_types::{GroupId, NodeId, Span};
 
+use super::{Parts, Replicas};
 use crate::background::Hurry;
-use crate::disk::log_store;
-use crate::inner::Inner;
+use crate::host::Host;
 use crate::replicas::cell::{Cell, Phase};
 use crate::replicas::merges::ABSORBED;
 
-impl Inner {
+impl Replicas {
     /// True for what a replica sends that does not know that it was removed; it is taught or told.
-    pub(crate) fn is_stranger(self: &Arc<Self>, cell: &Arc<Cell>, from: NodeId, message: &Message) -> bool {
+    pub(crate) fn is_stranger(
+        &self,
+        host: &impl Parts,
+        cell: &Arc<Cell>,
+        from: NodeId,
+        message: &Message,
+    ) -> bool {
         let stranger = cell.core.lock().replica.stranger(from, message);
         match stranger {
             None => return false,
             Some(Stranger::Taught { from_slot }) => {
-                self.step(cell, Input::Paxos { from, message: Message::CatchUp { from_slot } });
+                self.step(host, cell, Input::Paxos { from, message: Message::CatchUp { from_slot } });
             }
             Some(Stranger::Told { generation }) => {
-                self.send(from, PeerMessage::NotMember { group: cell.group, generation });
+                self.peers.send(from, PeerMessage::NotMember { group: cell.group, generation });
             }
         }
         true
     }
 
-    pub(crate) fn on_not_member(self: &Arc<Self>, group: GroupId, generation: u64) {
-        if let Some(cell) = self.cell(group).filter(|cell| generation != ABSORBED || !self.is_awaited(cell)) {
-            self.remove_replica(&cell, generation);
+    pub(crate) fn on_not_member(&self, host: &impl Parts, group: GroupId, generation: u64) {
+        if let Some(cell) =
+            self.cells.get(group).filter(|cell| generation != ABSORBED || !self.is_awaited(cell))
+        {
+            self.remove_replica(host, &cell, generation);
         }
     }
 
     /// Drops a replica, and all that it has, in the background. The generation is that of the descriptor without it.
-    pub(crate) fn remove_replica(self: &Arc<Self>, cell: &Arc<Cell>, generation: u64) {
+    pub(crate) fn remove_replica(&self, host: &impl Parts, cell: &Arc<Cell>, generation: u64) {
         let mut core = cell.core.lock();
         let is_gone = core.replica.is_removed() || core.replica.descriptor().generation < generation;
         if core.phase != Phase::Serving || !is_gone {
@@ -63,12 +71,13 @@ impl Inner {
         }
         // Before it is unlisted, so that no snapshot begins in the span meanwhile.
         let span = core.replica.descriptor().span.clone();
-        self.erasing.lock().insert(cell.group, span.clone());
-        if !self.take_cell(cell) {
-            self.erasing.lock().remove(&cell.group);
+        self.cells.begin_erasure(cell.group, span.clone());
+        if !self.cells.take(cell) {
+            self.cells.end_erasure(cell.group);
             return;
         }
         self.wake(cell, &mut core, self.clock.now());
+        cell.end_rows_epoch();
         core.phase = Phase::Stopped;
         let waiters = std::mem::take(&mut core.waiters);
         // At a replica that follows only reads wait, which may be sent elsewhere.
@@ -78,43 +87,38 @@ impl Inner {
             ShardError::NotLeader { group: cell.group, leader: None }
         };
         drop(core);
-        waiters.into_values().for_each(|waiter| self.deliver(waiter, Err(error.clone())));
-        self.note_leading(cell, false);
+        waiters.into_values().for_each(|waiter| self.peers.deliver(waiter, Err(error.clone())));
+        self.cells.note_leading(cell, false);
         tracing::info!(group = cell.group.get(), "replica removed: its group has other members");
-        let (inner, cell) = (self.clone(), cell.clone());
+        let cell = cell.clone();
         // Ends with the erasure, or finds the node stopped; the next start then erases.
-        self.in_background("remove-replica".to_owned(), Hurry::None, async move {
-            inner.until(|| cell.core.lock().applies_queued == 0).await;
-            let _no_reads = cell.data.write();
-            if inner.is_stopped() {
+        (host as &dyn Host).in_background("remove-replica".to_owned(), Hurry::None, move |host| async move {
+            let replicas = host.replicas();
+            host.until(|| cell.core.lock().applies_queued == 0).await;
+            // A queued write would bring entries back after the log is forgotten.
+            host.until(|| !cell.is_writing() || replicas.disk.has_failed()).await;
+            if host.is_stopped() || cell.is_writing() {
                 return;
             }
-            match erase(&inner, cell.group, &span, generation) {
+            match replicas.erase(cell.group, &span, generation) {
                 Ok(()) => {
-                    inner.erasing.lock().remove(&cell.group);
-                    inner.counters.replicas_removed.add(1);
+                    replicas.cells.end_erasure(cell.group);
+                    replicas.counters.replicas_removed.add(1);
                 }
-                Err(error) => inner.disk_failed(&error),
+                Err(error) => host.disk_failed(&error),
             }
         });
     }
 
-    /// True where a replica that is not here yet may begin with this descriptor.
-    pub(crate) fn may_begin(&self, descriptor: &ShardDescriptor) -> Result<bool, StorageError> {
-        let is_erasing = self.erasing.lock().values().any(|span| span.overlaps(&descriptor.span));
-        let left_at = log_store::removed_at(&*self.log, descriptor.group)?;
-        Ok(!is_erasing && descriptor.generation > left_at)
+    /// Erases what a group has in both engines, the rows first: without a descriptor the replica is gone.
+    pub(crate) fn erase(&self, group: GroupId, span: &Span, generation: u64) -> Result<(), StorageError> {
+        let mut batch = WriteBatch::new();
+        batch.delete_span(Family::State, local::group_span(group));
+        batch.delete_span(Family::Staged, local::group_span(group));
+        batch.delete_span(Family::Files, local::group_span(group));
+        erase_span(&mut batch, span);
+        self.disk.write_data(&batch, Durability::Buffered)?;
+        self.disk.sync_data()?;
+        self.disk.forget_log(group, generation)
     }
-}
-
-/// Erases what a group has in both engines, the rows first: without a descriptor the replica is gone.
-pub(crate) fn erase(inner: &Inner, group: GroupId, span: &Span, generation: u64) -> Result<(), StorageError> {
-    let mut batch = WriteBatch::new();
-    batch.delete_span(Family::State, local::group_span(group));
-    batch.delete_span(Family::Staged, local::group_span(group));
-    batch.delete_span(Family::Files, local::group_span(group));
-    erase_span(&mut batch, span);
-    inner.data.write(batch, Durability::Buffered)?;
-    inner.data.sync()?;
-    log_store::forget(&*inner.log, group, generation)
 }

@@ -3,6 +3,7 @@
 mod abandoned;
 mod backlog;
 mod cluster;
+mod cold;
 mod commits;
 mod dead_rows;
 mod faults;
@@ -15,4 +16,5 @@ mod room;
 mod standby;
 mod streams;
 mod troubled;
+mod turns;
 mod windows;

@@ -15,16 +15,17 @@ use meridian_storage::{Durability, Family, Room, StorageError, WriteBatch};
 use meridian_types::{Duration, Span, Timestamp};
 use tokio::sync::oneshot;
 
+use super::Upkeep;
 use crate::background::Hurry;
-use crate::inner::Inner;
-use crate::replicas::cell::{Cell, Core, Phase, Waiter};
+use crate::host::Host;
+use crate::replicas::cell::{Cell, Core, Phase};
 use crate::replicas::driver::RequestState;
 
 /// Versions that one step looks at, and the pause after it.
 const STEP_VERSIONS: usize = 4_096;
 const STEP_PAUSE: Duration = Duration::from_millis(5);
 
-/// Versions that are deleted under the replica's lock at a time.
+/// Versions that are deleted in one write, which the applies of the node wait behind.
 const BATCH_VERSIONS: usize = 256;
 
 /// After a pass, a replica rests for this multiple of the pauses in it.
@@ -62,11 +63,11 @@ pub(crate) struct Vacuumed {
     rests_until: Timestamp,
 }
 
-impl Inner {
+impl Upkeep {
     /// True if no vacuum runs, and some replica may have expired tombstones.
-    pub(crate) fn wants_vacuum(&self) -> bool {
+    pub(crate) fn wants_vacuum(&self, host: &dyn Host) -> bool {
         let is_due = |cell: &Arc<Cell>| self.due_horizon(&cell.core.lock(), Timestamp::MAX).is_some();
-        !self.is_vacuuming.load(Ordering::Acquire) && self.cells_in_any_order().iter().any(is_due)
+        !self.is_vacuuming.load(Ordering::Acquire) && host.cells().in_any_order().iter().any(is_due)
     }
 
     /// The horizon of a pass over this replica, if one is due.
@@ -85,25 +86,26 @@ impl Inner {
     }
 
     /// Starts a pass over each replica that is due.
-    pub(crate) fn vacuum(self: &Arc<Self>, fills: FillBound) {
+    pub(crate) fn vacuum(self: &Arc<Self>, host: &dyn Host, fills: FillBound) {
         if self.is_vacuuming.swap(true, Ordering::AcqRel) {
             return;
         }
-        let inner = self.clone();
+        let upkeep = self.clone();
         // The thread takes the replicas' locks, so it must not have a low priority.
-        self.in_background("vacuum".to_owned(), Hurry::Some, async move {
-            for cell in inner.cells() {
-                match inner.vacuum_replica(&cell, fills).await {
+        host.in_background("vacuum".to_owned(), Hurry::Some, move |host| async move {
+            for cell in host.cells().all() {
+                match upkeep.vacuum_replica(&*host, &cell, fills).await {
                     Ok(()) | Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => {}
-                    Err(error) => inner.data_failed(&error),
+                    Err(error) => host.data_failed(&error),
                 }
             }
-            inner.is_vacuuming.store(false, Ordering::Release);
+            upkeep.is_vacuuming.store(false, Ordering::Release);
         });
     }
 
     async fn vacuum_replica(
-        self: &Arc<Self>,
+        &self,
+        host: &dyn Host,
         cell: &Arc<Cell>,
         fills: FillBound,
     ) -> Result<(), StorageError> {
@@ -123,14 +125,14 @@ impl Inner {
             core.applied >= slot || core.phase != Phase::Serving
         };
         let known_at = fills.known_at.max(cell.core.lock().replica.gc_horizon());
-        if !self.until(has_horizon).await || !self.serves_at(cell, &pass.span, known_at).await {
+        if !host.until(has_horizon).await || !self.serves_at(host, cell, &pass.span, known_at).await {
             return Ok(());
         }
         let (mut rest, mut steps) = (Some(pass.span.clone()), 0);
         // The first key and the number of the deleted versions that wait for their compaction.
         let mut dense = None;
         while let Some(span) = rest {
-            let Some(expired) = self.vacuum_step(cell, &span, pass.horizon)? else { return Ok(()) };
+            let Some(expired) = self.vacuum_step(host, cell, &span, pass.horizon)? else { return Ok(()) };
             pass.oldest_left = pass.oldest_left.min(expired.oldest_left);
             let is_dense = expired.bytes >= DENSE_BYTES;
             if is_dense {
@@ -139,10 +141,10 @@ impl Inner {
             rest = expired.rest;
             let is_ripe = |dense: &mut (_, usize)| !is_dense || rest.is_none() || dense.1 >= RECLAIM_VERSIONS;
             if let Some((start, _)) = dense.take_if(is_ripe)
-                && self.rooms.room() != Room::Full
+                && self.disk.rooms().room() != Room::Full
             {
                 let end = rest.as_ref().map_or(span.end, |rest| Some(rest.start.clone()));
-                self.data.reclaim(Family::Data, &version::versions_in(&Span::new(start, end)));
+                self.disk.reclaim(Family::Data, &version::versions_in(&Span::new(start, end)));
                 cell.core.lock().size = None;
             }
             steps += 1;
@@ -155,10 +157,10 @@ impl Inner {
     }
 
     /// True if the replica has applied everything that a read at `at` must see.
-    async fn serves_at(self: &Arc<Self>, cell: &Arc<Cell>, span: &Span, at: Timestamp) -> bool {
+    async fn serves_at(&self, host: &dyn Host, cell: &Arc<Cell>, span: &Span, at: Timestamp) -> bool {
         let read = Request::Read { mode: ReadMode::At(at), ops: vec![ReadOp::Get(span.start.clone())] };
         let (sender, answer) = oneshot::channel();
-        match self.request(cell, read, self.node, || Waiter::Local(sender)) {
+        match host.request(cell, read, sender) {
             RequestState::Ready(answer) => answer.is_ok(),
             RequestState::Waiting(_) => {
                 matches!(tokio::time::timeout(PATIENCE.into(), answer).await, Ok(Ok(Ok(_))))
@@ -169,28 +171,28 @@ impl Inner {
     /// Deletes the expired versions at the start of `span`. `None` if the replica no longer has the span.
     fn vacuum_step(
         &self,
+        host: &dyn Host,
         cell: &Cell,
         span: &Span,
         horizon: Timestamp,
     ) -> Result<Option<Expired>, StorageError> {
         // A snapshot may bring older versions that this step has not seen, so the rows must stay in place throughout.
-        let (generation, _no_snapshot) = {
+        let epoch = {
             let core = cell.core.lock();
             if core.phase != Phase::Serving || !core.replica.descriptor().span.contains_span(span) {
                 return Ok(None);
             }
-            (core.replica.descriptor().generation, cell.data.read())
+            cell.rows_epoch()
         };
-        let expired = meridian_mvcc::expired_in(&*self.data, span, horizon, STEP_VERSIONS)?;
+        let expired = meridian_mvcc::expired_in(self.disk.reader(), span, horizon, STEP_VERSIONS)?;
         for versions in expired.versions.chunks(BATCH_VERSIONS) {
             let mut batch = WriteBatch::new();
             versions.iter().for_each(|key| batch.delete(Family::Data, key.clone()));
-            let core = cell.core.lock();
-            if core.phase != Phase::Serving || core.replica.descriptor().generation != generation {
+            let _no_snapshot = host.cells().lock_vacuum();
+            if cell.rows_epoch() != epoch {
                 return Ok(None);
             }
-            self.data.write(batch, Durability::Buffered)?;
-            core.unlock_fair();
+            self.disk.write_data(&batch, Durability::Buffered)?;
             self.counters.versions_vacuumed.add(versions.len() as u64);
         }
         Ok(Some(expired))

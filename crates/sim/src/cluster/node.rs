@@ -213,6 +213,7 @@ fn shard_config(group: GroupId, node: NodeId, setup: &Setup, rng: &mut SeededRng
         shard.paxos.economize();
     }
     shard.yields_to_voters = setup.weather.faults.has(super::Fault::Thrift);
+    shard.paxos.extends_at_once = setup.weather.faults.has(super::Fault::Disks);
     shard.log_retain = setup.weather.log_retain;
     #[cfg(feature = "planted-bugs")]
     match setup.planted {
@@ -282,6 +283,9 @@ pub(super) fn new_node(
         disk_busy_until: START,
         out: Outputs::default(),
     };
+    if setup.weather.faults.has(super::Fault::Misses) {
+        node.engine.miss_by(rng.next_u64(), 2 + rng.below(8));
+    }
     for descriptor in descriptors.iter().filter(|d| d.replicas.iter().any(|(member, _)| *member == id)) {
         let has_data = |(member, kind): &(NodeId, MemberKind)| *member == id && kind.holds_data();
         let holds_data = descriptor.replicas.iter().any(has_data);

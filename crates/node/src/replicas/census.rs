@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_shard::{Census, Request, Response};
 use meridian_types::{GroupId, Span, Timestamp};
 
-use crate::inner::Inner;
+use super::Replicas;
 use crate::replicas::cell::Phase;
 
 /// The leaders at rest. Their spans and last commits cannot change before they wake.
@@ -43,18 +43,18 @@ impl Sleepers {
     }
 }
 
-impl Inner {
+impl Replicas {
     /// Answers a [`Request::Census`]; `None` for the requests that go to a replica. A leader that wakes meanwhile may be
     /// left out, which the gateway notices.
     pub(crate) fn answer_census(&self, request: &Request) -> Option<Response> {
         let Request::Census { after, until, lists } = *request else { return None };
-        let mut cells = self.busy_leaders();
+        let mut cells = self.cells.busy_leaders();
         let at_rest = self.resting.with_promise(until, self.clock.now(), |sleepers| {
             cells.retain(|cell| !sleepers.groups.contains_key(&cell.group));
             sleepers.census(after, lists)
         });
         if at_rest.is_none() {
-            cells = self.leading_cells();
+            cells = self.cells.leading();
         }
         let mut census = at_rest.unwrap_or_default();
         for cell in cells {
