@@ -48,6 +48,7 @@ fn main() -> ExitCode {
     if let Some(megabytes) = cli.memory_mb {
         meridian_server::limit_memory((megabytes as usize) << 20);
     }
+    meridian_server::choose_page_size();
     let prints = matches!(
         cli.command,
         Command::Status(_)

@@ -51,6 +51,16 @@ unsafe extern "C" {
     safe fn mi_collect(force: bool);
 }
 
+/// Keeps the process off transparent huge pages from now on. mimalloc asks for them, and in time the kernel fills the
+/// holes between a few live blocks up to whole pages of 2 MB. That can triple the memory of a small heap.
+pub fn use_small_pages() {
+    let (disable, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);
+    // SAFETY: this option takes integers alone, and changes no mapping's contents.
+    if unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, disable, unused, unused, unused) } != 0 {
+        tracing::debug!(error = %std::io::Error::last_os_error(), "the process keeps its huge pages");
+    }
+}
+
 /// Returns freed memory to the kernel now. By itself mimalloc keeps it for a second or longer.
 pub fn release_freed_memory() {
     mi_collect(true);

@@ -15,7 +15,7 @@ mod threads;
 pub use alarm::alarm;
 pub use counters::{Counter, DisruptionMarker};
 pub use exit::exit_at_once;
-pub use heap::{CountingAllocator, release_freed_memory};
+pub use heap::{CountingAllocator, release_freed_memory, use_small_pages};
 pub use pipes::end_with_the_reader;
 pub use poller::{Poller, wake_on_time};
 pub use threads::{give_way, give_way_to_jobs};

@@ -48,7 +48,7 @@ pub use cuts::{demo_cut, demo_heal};
 pub use demo::demo;
 pub use error::ServerError;
 pub use latency::Latency;
-pub use memory::limit_memory;
+pub use memory::{choose_page_size, limit_memory};
 pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::give_way;
 pub use meridian_rpc::check_address;

@@ -26,6 +26,14 @@ pub fn limit_memory(bytes: usize) {
     LIMIT.get_or_init(|| of_system().min(bytes));
 }
 
+/// Chooses the size of the allocator's pages, once the limit is known. Huge pages are quicker, but a small machine
+/// cannot spare the memory that they waste.
+pub fn choose_page_size() {
+    if of_process() <= CACHES_GROW_FROM {
+        meridian_kernel::use_small_pages();
+    }
+}
+
 /// The bytes that the process may use.
 pub(crate) fn of_process() -> usize {
     *LIMIT.get_or_init(of_system)
