@@ -2,10 +2,12 @@
 //!
 //! [`Disk`] owns both engines and hands out neither. The rest of the crate gets readers, and writes through its methods.
 //! Each operation is [timed](timing), and the disk is [judged](health) by those times.
+//! It asserts that [no loop, and no holder of a replica's mutex](no_wait), waits for it.
 
 pub(crate) mod damage;
 pub(crate) mod health;
 pub(crate) mod log_store;
+pub(crate) mod no_wait;
 pub(crate) mod readers;
 pub(crate) mod room;
 pub(crate) mod row_cache;
@@ -26,6 +28,7 @@ use meridian_types::{GroupId, Slot, Span, Timestamp};
 
 use self::health::{DiskHealth, Health, Side};
 use self::log_store::LogState;
+use self::no_wait::assert_may_wait;
 use self::room::Rooms;
 use self::row_cache::RowCache;
 use self::timing::{Operation, Throttled, Timed, Timings};
@@ -81,6 +84,13 @@ impl Disk {
         self.timings.begin(kind)
     }
 
+    /// Begins an operation on the calling thread.
+    #[track_caller]
+    fn enter(&self, kind: Operation) -> Timed {
+        assert_may_wait();
+        self.begin(kind)
+    }
+
     /// Judges the disk by the operations under way and the last probes. It touches no file.
     pub(crate) fn look(&self, now: Timestamp) -> DiskHealth {
         self.health.look(now, |throttled| self.timings.look(now, throttled))
@@ -103,6 +113,7 @@ impl Disk {
 
     /// Asks both devices, and returns the one with less room.
     pub(crate) fn measure_space(&self) -> Space {
+        assert_may_wait();
         let (data, log) = (self.data.space(), self.log.space());
         if log.room > data.room { log } else { data }
     }
@@ -130,42 +141,42 @@ impl Disk {
 
     /// Writes and syncs.
     pub(crate) fn write_log(&self, batch: &WriteBatch) -> Result<(), StorageError> {
-        let _timed = self.begin(Operation::LogWrite);
+        let _timed = self.enter(Operation::LogWrite);
         self.log.write_kept(batch, Durability::Synced)
     }
 
     pub(crate) fn load_log(&self, group: GroupId) -> Result<LogState, StorageError> {
-        let _timed = self.begin(Operation::Background);
+        let _timed = self.enter(Operation::Background);
         log_store::load(&*self.log, group)
     }
 
     /// See [`log_store::truncated`].
     pub(crate) fn truncated(&self, group: GroupId) -> Result<Slot, StorageError> {
-        let _timed = self.begin(Operation::Read);
+        let _timed = self.enter(Operation::Read);
         log_store::truncated(&*self.log, group)
     }
 
     /// See [`log_store::removed_at`].
     pub(crate) fn removed_at(&self, group: GroupId) -> Result<u64, StorageError> {
-        let _timed = self.begin(Operation::Read);
+        let _timed = self.enter(Operation::Read);
         log_store::removed_at(&*self.log, group)
     }
 
     /// See [`log_store::forget`].
     pub(crate) fn forget_log(&self, group: GroupId, generation: u64) -> Result<(), StorageError> {
-        let _timed = self.begin(Operation::LogWrite);
+        let _timed = self.enter(Operation::LogWrite);
         log_store::forget(&*self.log, group, generation)
     }
 
     /// Records that the data engine is damaged, so that the next start does without it.
     pub(crate) fn note_damage(&self, detail: &str) -> Result<(), StorageError> {
-        let _timed = self.begin(Operation::LogWrite);
+        let _timed = self.enter(Operation::LogWrite);
         damage::note(&*self.log, detail)
     }
 
     /// Frees the space of these groups' truncated entries. Most files of the log hold entries of one group alone.
     pub(crate) fn reclaim_logs(&self, groups: impl Iterator<Item = GroupId>) {
-        let _timed = self.begin(Operation::Background);
+        let _timed = self.enter(Operation::Background);
         for group in groups {
             match self.truncated(group) {
                 Ok(Slot::ZERO) | Err(_) => {}
@@ -181,8 +192,9 @@ impl Disk {
 
 /// The data engine.
 impl Disk {
-    /// Reads through the caches.
+    /// Reads through the caches, and waits for the disk where they miss.
     pub(crate) fn reader(&self) -> &dyn Reader {
+        assert_may_wait();
         &self.data
     }
 
@@ -207,41 +219,41 @@ impl Disk {
     pub(crate) fn write_data(&self, batch: &WriteBatch, durability: Durability) -> Result<(), StorageError> {
         let is_small =
             batch.bytes() <= SMALL_BYTES && !batch.moves_files() && durability == Durability::Buffered;
-        let _timed = self.begin(if is_small { Operation::Apply } else { Operation::LargeWrite });
+        let _timed = self.enter(if is_small { Operation::Apply } else { Operation::LargeWrite });
         self.data.write_kept(batch, durability)
     }
 
     pub(crate) fn sync_data(&self) -> Result<(), StorageError> {
-        let _timed = self.begin(Operation::Background);
+        let _timed = self.enter(Operation::Background);
         self.data.sync()
     }
 
     /// See [`Engine::sorted_file`].
     pub(crate) fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<Bytes, StorageError> {
-        let _timed = self.begin(Operation::Background);
+        let _timed = self.enter(Operation::Background);
         self.data.sorted_file(bytes, next)
     }
 
     /// Puts the rows of a group's sorted files in place; see [`Engine::place`].
     pub(crate) fn place_files(&self, group: GroupId) -> Result<(), StorageError> {
-        let _timed = self.begin(Operation::LargeWrite);
+        let _timed = self.enter(Operation::LargeWrite);
         self.data.place(&local::group_span(group))
     }
 
     /// The approximate size of a span of versions in the engine's files.
     pub(crate) fn bytes_in(&self, versions: &Span) -> u64 {
-        let _timed = self.begin(Operation::Background);
+        let _timed = self.enter(Operation::Background);
         self.data.approximate_bytes(Family::Data, versions)
     }
 
     /// See [`Engine::reclaim`].
     pub(crate) fn reclaim(&self, family: Family, span: &Span) {
-        let _timed = self.begin(Operation::Background);
+        let _timed = self.enter(Operation::Background);
         self.data.reclaim(family, span);
     }
 
     pub(crate) fn merge_small_files(&self) {
-        let _timed = self.begin(Operation::Background);
+        let _timed = self.enter(Operation::Background);
         self.data.merge_small_files();
     }
 
@@ -252,12 +264,12 @@ impl Disk {
         sequence: u32,
         rows: &[SnapshotRow],
     ) -> Result<(), StorageError> {
-        let _timed = self.begin(Operation::LargeWrite);
+        let _timed = self.enter(Operation::LargeWrite);
         snapshot_rows::keep_chunk(&self.data, group, sequence, rows)
     }
 
     pub(crate) fn discard_chunks(&self, group: GroupId) -> Result<(), StorageError> {
-        let _timed = self.begin(Operation::Apply);
+        let _timed = self.enter(Operation::Apply);
         snapshot_rows::discard(&self.data, group)
     }
 
@@ -268,7 +280,7 @@ impl Disk {
         erase: &[(GroupId, Span)],
         is_stopped: impl Fn() -> bool,
     ) -> Result<(), StorageError> {
-        let _timed = self.begin(Operation::Background);
+        let _timed = self.enter(Operation::Background);
         let write = |batch: &WriteBatch| {
             self.rooms.note_deletions(batch);
             self.rooms.wait(&is_stopped, || self.write_data(batch, Durability::Buffered))
@@ -278,7 +290,7 @@ impl Disk {
 
     /// Finishes or drops the snapshots that a crash has interrupted.
     pub(crate) fn recover_chunks(&self) -> Result<(), StorageError> {
-        let _timed = self.begin(Operation::Background);
+        let _timed = self.enter(Operation::Background);
         snapshot_rows::recover(&self.data)
     }
 }

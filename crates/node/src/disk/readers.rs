@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 
 use super::Disk;
 use super::timed_reader::TimedReader;
-use crate::background::Hurry;
 use crate::counters::Counters;
+use crate::driver::DiskOp;
 use crate::host::Host;
 use crate::planted::Planted;
 use crate::replicas::cell::{Cell, Waiter};
@@ -210,5 +210,6 @@ impl Readers {
 
 /// Runs `job` on a thread that may wait for the disk.
 fn on_reader(host: &dyn Host, job: impl FnOnce(&dyn Host) + Send + 'static) {
-    host.in_background("reader".to_owned(), Hurry::Some, |host| async move { job(&*host) });
+    let shared = host.share();
+    host.disk_job(DiskOp::Read, Box::new(move || job(&*shared)));
 }

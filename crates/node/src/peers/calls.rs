@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_rpc::CallError;
 use meridian_rpc::peer::Lane;
-use meridian_shard::{ReadMode, Request, RequestId, Response};
-use meridian_types::{GroupId, NodeId, Timestamp, TxnId};
+use meridian_shard::{Request, RequestId, Response};
+use meridian_types::{GroupId, NodeId, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -66,29 +66,6 @@ pub(super) struct Calls {
     pins: Vec<Mutex<Pins>>,
 }
 
-/// The transaction whose other requests this one must not overtake.
-fn transaction_of(request: &Request) -> Option<TxnId> {
-    match request {
-        Request::Read { mode: ReadMode::Locking { txn, .. }, .. }
-        | Request::Stage { txn, .. }
-        | Request::Hide { txn, .. }
-        | Request::OpenMark { txn, .. }
-        | Request::HideFile { txn, .. }
-        | Request::Withdraw { txn, .. }
-        | Request::Commit { txn, .. }
-        | Request::Prepare { txn, .. }
-        | Request::Decide { txn, .. }
-        | Request::EndReads { txn }
-        | Request::Hold { txn, .. } => Some(txn.id),
-        Request::Resolve { id, .. }
-        | Request::Rollback { id }
-        | Request::CancelWaits { id }
-        | Request::QueryOutcome { id, .. }
-        | Request::Release { id, .. } => Some(*id),
-        _ => None,
-    }
-}
-
 impl Calls {
     /// Ids must not repeat after a restart, so `seed` differs on each start.
     pub(super) fn new(seed: u64) -> Calls {
@@ -104,7 +81,7 @@ impl Calls {
 
     /// Registers a call, in `lane` unless its transaction is bound to another, and returns its id.
     pub(super) fn begin(&self, node: NodeId, mut lane: Lane, request: &Request, then: OnReply) -> u64 {
-        let pin = transaction_of(request).map(|txn| (node, txn.first_start));
+        let pin = request.transaction().map(|txn| (node, txn.first_start));
         if let Some(pin) = pin {
             let mut pins = self.pins(pin).lock();
             let (pinned, count) = pins.entry(pin).or_insert((lane, 0));
@@ -183,6 +160,7 @@ impl Calls {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use meridian_types::TxnId;
 
     #[test]
     fn a_transaction_keeps_its_lane_while_a_call_is_unanswered() {

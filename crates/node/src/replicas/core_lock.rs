@@ -11,6 +11,7 @@ use meridian_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Replicas;
+use crate::disk::no_wait::NoWait;
 use crate::disk::readers::Admitted;
 use crate::replicas::cell::{Cell, Core, Phase};
 
@@ -56,6 +57,7 @@ pub(crate) struct CoreLock {
 pub(crate) struct CoreGuard<'a> {
     core: MutexGuard<'a, Core>,
     window: &'a OnceLock<Box<Window>>,
+    _no_wait: NoWait,
 }
 
 impl CoreLock {
@@ -73,7 +75,7 @@ impl CoreLock {
         if let Some(window) = self.window.get() {
             window.shut(&mut core.replica);
         }
-        CoreGuard { core, window: &self.window }
+        CoreGuard { core, window: &self.window, _no_wait: NoWait::begin() }
     }
 }
 

@@ -130,6 +130,17 @@ fn cold_keys_are_read_side_by_side_while_cached_rows_are_served() {
 }
 
 #[test]
+#[should_panic(expected = "the holder of a replica's mutex waits for the disk")]
+fn the_disk_refuses_the_holder_of_a_replica_s_mutex() {
+    let cluster = Cluster::empty(1, NodeOptions::default());
+    cluster.bootstrap(&[0], GROUP);
+    let inner = &cluster.node(0).inner;
+    let cell = inner.replicas.cells().get(GROUP).unwrap();
+    let _core = cell.core.lock();
+    inner.disk.sync_data().unwrap();
+}
+
+#[test]
 fn the_checks_of_an_insert_are_fetched_side_by_side_without_the_lock_of_the_replica() {
     let (mut cluster, slow) = cold_node();
     let mut insert = commit_of(cluster.txn(0), vec![write("child", "1")]);

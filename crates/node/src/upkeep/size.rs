@@ -9,6 +9,7 @@ use meridian_storage::{Family, Reader, StorageError};
 use meridian_types::{Duration, Key, Slot, Span, Timestamp};
 
 use super::Upkeep;
+use crate::disk::no_wait::is_on_loop;
 use crate::replicas::cell::{Cell, Phase};
 
 /// A size is looked up again after this time, if anything was written since.
@@ -40,7 +41,9 @@ impl Upkeep {
                     return size.bytes;
                 }
                 // The estimate reads files, and a disk that hangs must not hold up the status that reports it.
-                size if self.disk.health().hangs() => return size.map_or(0, |size| size.bytes),
+                size if self.disk.health().hangs() || is_on_loop() => {
+                    return size.map_or(0, |size| size.bytes);
+                }
                 _ => (core.replica.descriptor().span.clone(), core.applied),
             }
         };
