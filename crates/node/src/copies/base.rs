@@ -4,6 +4,7 @@
 //! splits, merges, snapshots and removals alike. So whichever replica has the key now has all that the base promised.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use meridian_keys::local;
@@ -170,20 +171,24 @@ impl CopyStore {
         if self.host.is_stopped() {
             return Err(stopped());
         }
-        let mut batch = WriteBatch::new();
-        batch.put(Family::Node, local::NODE_COPIES, record);
-        // A synced write would hold up the applies that queue behind it.
-        self.copies
-            .disk
-            .write_data(&batch, Durability::Buffered)
-            .inspect_err(|error| self.note_failure(error))?;
-        if self.host.has(Planted::UnsyncedBase) {
-            return Ok(());
-        }
-        let store = self.clone();
-        let sync = move || store.copies.disk.sync_data().inspect_err(|error| store.note_failure(error));
+        let (store, number) = (self.clone(), self.copies.bases_asked.fetch_add(1, Ordering::Relaxed) + 1);
+        let write = move || store.write_bases(number, record).inspect_err(|error| store.note_failure(error));
         let (sender, synced) = tokio::sync::oneshot::channel();
-        self.host.disk_job(DiskOp::DataJob, Box::new(move || drop(sender.send(sync()))));
+        self.host.disk_job(DiskOp::DataJob, Box::new(move || drop(sender.send(write()))));
         synced.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// Jobs run side by side, so the record of a call that was given up may come after a later one. It is skipped.
+    fn write_bases(&self, number: u64, record: Bytes) -> Result<(), StorageError> {
+        let mut written = self.copies.bases_written.lock();
+        if number > *written {
+            let mut batch = WriteBatch::new();
+            batch.put(Family::Node, local::NODE_COPIES, record);
+            // A synced write would hold up the applies that queue behind it.
+            self.copies.disk.write_data(&batch, Durability::Buffered)?;
+            *written = number;
+        }
+        drop(written);
+        if self.host.has(Planted::UnsyncedBase) { Ok(()) } else { self.copies.disk.sync_data() }
     }
 }

@@ -3,6 +3,7 @@
 mod base;
 mod log;
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 
 use meridian_rpc::CopyMessage;
@@ -50,11 +51,21 @@ pub(crate) struct Copies {
     others: Inbox,
     /// The replicas here in the order of their keys, as of the last lookup that failed.
     index: RwLock<Vec<(Span, Weak<Cell>)>>,
+    /// The numbers of the last record of bases that was given, and of the last one that the engine has.
+    bases_asked: AtomicU64,
+    bases_written: parking_lot::Mutex<u64>,
 }
 
 impl Copies {
     pub(crate) fn new(disk: Arc<Disk>) -> Copies {
-        Copies { disk, gossip: Inbox::default(), others: Inbox::default(), index: RwLock::default() }
+        Copies {
+            disk,
+            gossip: Inbox::default(),
+            others: Inbox::default(),
+            index: RwLock::default(),
+            bases_asked: AtomicU64::new(0),
+            bases_written: Default::default(),
+        }
     }
 
     /// Queues a message from another node.
