@@ -34,7 +34,8 @@
 //!
 //! *Liveness.* [`liveness()`] writes while a fault lasts, and [`equally_slow`] finds leaders that move for nothing.
 //!
-//! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (T-1).
+//! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (T-1). In [`cold_reads`] reads
+//! wait for the disk while their replicas are removed (I-8).
 //!
 //! *Two sites.* [`sites`] runs a primary, its standby and a view service, with a network between the three.
 //!
@@ -48,6 +49,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod admin;
+mod cold_reads;
 mod copies;
 mod disk;
 mod faults;
@@ -72,6 +74,7 @@ mod upgrades;
 mod voters;
 mod world;
 
+pub use cold_reads::cold_reads;
 pub use copies::{Shopped, copies};
 pub use liveness::{equally_slow, liveness};
 pub use moves::{Moved, Moves, moves};

@@ -46,6 +46,8 @@ pub struct Options {
     pub at: Option<NodeId>,
     /// Whether anything goes wrong, or is operated on.
     pub faults: bool,
+    /// Whether reads and steps miss the caches, and wait for the readers.
+    pub misses: bool,
 }
 
 impl Default for Options {
@@ -57,6 +59,7 @@ impl Default for Options {
             clients: 5,
             at: None,
             faults: true,
+            misses: false,
         }
     }
 }
@@ -186,6 +189,10 @@ impl Run {
         let mut rng = stream(seed, 1);
         let chosen = [3, 3, 4, 5][rng.random_range(0..4)];
         let world = World::new(options.nodes.unwrap_or(chosen), &mut rng, planted);
+        if options.misses {
+            let one_in = rng.random_range(6..30);
+            world.miss_caches(&mut rng, one_in);
+        }
         let place = |node: NodeId| Arc::new(NodePlace { node, faces: world.faces.clone() }) as Arc<dyn Place>;
         let places = world.node_ids().into_iter().map(place).collect();
         Run { seed, world, places }

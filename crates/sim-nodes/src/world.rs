@@ -110,6 +110,11 @@ impl World {
         self.hosts.get_mut(&node).expect("a node of this cluster")
     }
 
+    /// From now on one in `one_in` reads from memory misses, at every node.
+    pub(crate) fn miss_caches(&self, rng: &mut SmallRng, one_in: u64) {
+        self.hosts.values().for_each(|host| host.data().miss_by(rng.random(), one_in));
+    }
+
     /// Snapshots installed, and gone on with after a connection broke.
     pub(crate) fn snapshots(&self) -> (u64, u64) {
         let each = self.hosts.values().map(Host::snapshots);

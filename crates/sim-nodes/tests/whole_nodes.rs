@@ -48,6 +48,7 @@ fn leaders_follow_their_clients() {
             clients: 20,
             at,
             faults: false,
+            misses: false,
         };
         let report = run(u64::from(node), &options).unwrap_or_else(|violation| panic!("{violation}"));
         assert_eq!(report.counts.unknown, 0, "{report}");
@@ -174,6 +175,23 @@ fn cached_results_are_those_of_their_timestamps() {
             .unwrap_or_else(|violation| panic!("{violation}"));
         println!("seed {seed}: {hits} hits");
         assert!(hits > 10, "seed {seed}: {hits} hits");
+    }
+}
+
+#[test]
+fn a_read_that_waits_for_the_disk_outlives_its_replica_and_shows_no_wrong_rows() {
+    listen();
+    let outdated = meridian_sim_nodes::cold_reads(1, Planted::default());
+    assert!(outdated.unwrap_or_else(|violation| panic!("{violation}")) > 0, "no read has met a removal");
+}
+
+#[test]
+fn reads_and_steps_that_miss_the_caches_break_no_promise() {
+    listen();
+    for seed in 1..=if more_seeds() { 30 } else { 2 } {
+        let options = Options { misses: true, time: Duration::from_secs(20), ..Options::default() };
+        let report = run(seed, &options).unwrap_or_else(|violation| panic!("{violation}"));
+        assert!(report.counts.ok > 0, "{report}");
     }
 }
 

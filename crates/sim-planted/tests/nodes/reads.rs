@@ -1,9 +1,9 @@
-//! The bugs of the result cache in the store, and those of tied requests. Each must be found within 10 seeds.
+//! The bugs of the result cache in the store, and those of tied and of cold reads. Each must be found within 10 seeds.
 
 use meridian_kv::Planted as Gateway;
 use meridian_node::Planted as Store;
 use meridian_shard::Planted as Shard;
-use meridian_sim_nodes::{Planted, Violation, results, ties};
+use meridian_sim_nodes::{Planted, Violation, cold_reads, results, ties};
 
 fn hunt(run: fn(u64, Planted) -> Result<u64, Violation>, planted: Planted, says: &str) {
     let found = (1..=10).find_map(|seed| run(seed, planted).err());
@@ -25,6 +25,11 @@ fn shards_that_confirm_changed_results_are_found() {
     for bug in [Shard::LookPassesOverPrepared, Shard::ForgottenIsUnchanged, Shard::SplitResetsLastCommit] {
         hunt(results, in_store(Store::Shard(bug)), "C-1");
     }
+}
+
+#[test]
+fn a_read_that_ignores_the_rows_epoch_is_found() {
+    hunt(cold_reads, in_store(Store::IgnoreRowsEpoch), "I-8");
 }
 
 #[test]
