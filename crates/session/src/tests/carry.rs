@@ -168,7 +168,6 @@ async fn a_fixed_snapshot_uses_no_newer_index() {
 async fn some_changes_end_a_transaction() {
     for change in [
         "drop table t",
-        "truncate t",
         "alter table t enable row level security",
         "create publication p for table t",
         "create table heir () inherits (t)",

@@ -11,12 +11,11 @@ use crate::planted::Bug;
 use crate::session::Session;
 use crate::tests::World;
 
-const PLAIN: &str = "create table t (id int primary key, a int, b text, spare int)";
+const PLAIN: &str = "create table t (id int primary key, a int, b text, spare int, doc text)";
 const PARTITIONED: &str =
-    "create table t (id int primary key, a int, b text, spare int) partition by range (id);
+    "create table t (id int primary key, a int, b text, spare int, doc text) partition by range (id);
     create table low partition of t for values from (0) to (4); create table high partition of t default";
-const PUBLISHED: &str =
-    "create table t (id int primary key, a int, b text, spare int); create publication p for table t";
+const PUBLISHED: &str = "create table t (id int primary key, a int, b text, spare int, doc text); create publication p for table t";
 const ROWS: &str =
     "create index old on t (b); insert into t select g, g * 10, 'b' || g from generate_series(1, 6) g;
     create table c (id int primary key, t int references t deferrable initially deferred, u int);
@@ -33,7 +32,7 @@ const TRANSACTIONS: [&[&str]; 11] = [
     &["delete from t where id = 5", "insert into t (id, a, b) values (8, 50, 'b5')"],
     &["update t set id = 9 where id = 2", "update t set a = a + 1 where id > 4"],
     &[
-        "insert into t (id, a, b) values (6, 0, '') on conflict (id) do update set a = 61",
+        "insert into t (id, a, b) values (6, 1, '') on conflict (id) do update set a = 61",
         "delete from t where b = 'b4'",
     ],
     &[
@@ -46,7 +45,10 @@ const TRANSACTIONS: [&[&str]; 11] = [
     ],
     &["insert into c values (2, 7, 2)", "insert into t (id, a, b) values (7, 70, 'parent')"],
     &["update t set a = 11 where id = 1", "declare k cursor for select id from t", "fetch k", "fetch all k"],
-    &["insert into c values (2, 2, 3)", "update t set b = repeat('large', 20000) || id, a = 41 where id = 4"],
+    &[
+        "insert into c values (2, 2, 3)",
+        "update t set doc = repeat('large', 20000) || id, a = 41 where id = 4",
+    ],
     &["update t set a = 32 where id = 3", "prepare transaction 'p'"],
 ];
 
