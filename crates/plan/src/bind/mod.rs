@@ -70,6 +70,7 @@ mod operator;
 mod ops;
 mod order;
 mod ordered_set;
+mod overload;
 mod params;
 mod part;
 mod partition;
