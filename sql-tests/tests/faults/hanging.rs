@@ -47,7 +47,7 @@ fn heal(cluster: &Cluster) {
     std::fs::remove_file(cluster.data().join("hang")).unwrap();
 }
 
-async fn others_take_over(name: &str, kind: char, engine: &str, is_at_rest: bool) -> (Cluster, Client) {
+async fn others_take_over(name: &str, kind: char, engine: &str, is_at_rest: bool) {
     let (cluster, client) = led_by_the_first(name).await;
     let shards = cluster.metric(0, "meridian_replicas").unwrap();
     hang(&cluster, kind, &cluster.folder(0).join(engine));
@@ -72,13 +72,20 @@ async fn others_take_over(name: &str, kind: char, engine: &str, is_at_rest: bool
     .await;
     let n: i32 = client.query_one("SELECT n FROM counter", &[]).await.unwrap().get(0);
     assert_eq!(n, if is_at_rest { 2 } else { 3 });
-    (cluster, client)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_syncs_hang_gives_way_and_exits_in_the_end() {
-    let (mut cluster, client) = others_take_over("hanging-syncs", 's', "", false).await;
+async fn a_node_whose_syncs_hang_gives_way() {
+    others_take_over("hanging-syncs", 's', "", false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_disk_goes_on_hanging_exits() {
+    let (mut cluster, _) = led_by_the_first("hanging-exit").await;
+    // At the node itself, which then knows the setting at once.
+    let client = connect(&cluster.url(0)).await.unwrap();
     client.batch_execute("SET CLUSTER SETTING disks.exit_after = '5s'").await.unwrap();
+    hang(&cluster, 's', &cluster.folder(0));
     let began = std::time::Instant::now();
     while cluster.ended(0).is_none() {
         assert!(began.elapsed() < PATIENCE, "the node does not exit");
