@@ -98,7 +98,8 @@ impl Case {
     }
 
     async fn world(&self) -> (World, Session, Session) {
-        let world = World::new().await;
+        // PREPARE TRANSACTION needs a node that knows the cluster's version.
+        let world = crate::tests::merging::node(World::new().await.kv, false).await;
         let (mut tool, mut app) = (world.session().await, world.session().await);
         run(&mut tool, self.table).await;
         run(&mut tool, ROWS).await;
