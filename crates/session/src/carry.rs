@@ -323,7 +323,12 @@ async fn carry(session: &mut Session, newest: CatalogGuard) -> Result<(), SqlErr
     // The transaction's own schema changes are a part of both catalogs.
     let old = t.draft().map_or_else(|| lease.committed().clone(), |draft| draft.catalog().clone());
     let awaited = t.deferred.footprint(|footprint| footprint.written()[..t.carry.awaited].to_vec());
-    let rewrites = find_rewrites(&session.shared.catalog, &old, &newest, &used).await?;
+    // Only rows and locks have to follow a table to another storage.
+    let mut touched = used.clone();
+    t.deferred.footprint(|footprint| {
+        touched.retain(|id| footprint.locked().contains(id) || footprint.written().contains(&TableId(id.0)));
+    });
+    let rewrites = find_rewrites(&session.shared.catalog, &old, &newest, &touched).await?;
 
     let (savepoint, deferred, was_running) = (kv.savepoint(), t.deferred.mark(), t.carry.is_running);
     t.move_to(newest);
