@@ -485,8 +485,13 @@ pub(crate) async fn before_commit(
             return Ok(Some(permit));
         }
         permit.end();
-        let left = limit.since(now.earliest().min(limit)) + Duration::from_micros(1);
-        session.cancel.guard(tokio::time::sleep(left.into())).await?;
+        // The store's clock decides, which may lag behind the timer.
+        let mut earliest = now.earliest();
+        while earliest <= limit {
+            let left = limit.since(earliest) + Duration::from_micros(1);
+            session.cancel.guard(tokio::time::sleep(left.into())).await?;
+            earliest = session.shared.kv.now().map_err(sql_error)?.earliest();
+        }
     }
     Ok(None)
 }
