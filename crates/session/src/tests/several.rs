@@ -154,9 +154,10 @@ async fn reads_before_a_write_that_were_sent_hold_or_are_a_conflict() {
     let (world, mut a, mut b) = world().await;
     {
         let (mut sink, permits) = Gate::new();
+        let reached = sink.reached.clone();
         let sql = "select b from t where b < 2 order by b; update t set b = 0 where a = 2";
         let mut message = pin!(a.simple_query(sql, &mut sink));
-        assert!(poll!(&mut message).is_pending(), "the rows of the first one are being sent");
+        until_sending(&mut message, &reached).await;
         assert_eq!(run(&mut b, "update t set b = 0 where a = 1").await, "UPDATE 1\n");
         permits.add_permits(9);
         let e = message.await.expect_err("the first row was 1 and is 0");
