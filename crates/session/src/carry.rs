@@ -195,11 +195,9 @@ pub(crate) fn after_activation<'a>(
 async fn undo(session: &mut Session, mark: StatementMark, drawn: usize) -> Result<(), SqlError> {
     mark.kv.rollback_to(mark.savepoint).await.map_err(sql_error)?;
     let t = session.transaction.as_mut().expect("the transaction is open");
-    t.deferred.restore(&mark.deferred);
+    t.forget_undone_statement(&mark.deferred, drawn, &session.locks, &session.sequences);
     // Without this, a carry that is refused from now on would be tried after each run.
     t.carry.refused = session.shared.catalog.version();
-    session.locks.restart_statement();
-    session.sequences.run_again(drawn);
     drop(mark);
     if let Ok(Some(newest)) = session.shared.catalog.try_acquire() {
         follow(session, newest).await;

@@ -333,6 +333,19 @@ impl Txn {
         restarts
     }
 
+    /// Like [`Txn::restart_statement`], for a statement whose writes a savepoint has undone.
+    pub(crate) fn forget_undone_statement(
+        &self,
+        before: &meridian_exec::DeferredMark,
+        drawn_before: usize,
+        locks: &SessionLocks,
+        sequences: &SessionSequences,
+    ) {
+        self.deferred.restore(before);
+        locks.restart_statement();
+        sequences.run_again(drawn_before);
+    }
+
     /// Continues a routine after its COMMIT or ROLLBACK, with the id and the retries of the transaction before. A
     /// routine that has committed cannot be retried, so it avoids conflicts as a retry does: by its age and by read
     /// locks.
