@@ -204,8 +204,8 @@ fn only_the_retry_loop_restarts_a_transaction() {
         // These define or forward the method.
         ("run_again", "advisory/session.rs sequences/session.rs"),
         ("begin_again", "temporary/rows.rs"),
-        // A rollback ends a transaction: at ROLLBACK, after an error, or with the connection.
-        ("roll_back", "control.rs routines.rs session.rs transaction.rs"),
+        // A rollback ends a transaction: at ROLLBACK, after an error, with the connection, or after a batch of a walk.
+        ("roll_back", "control.rs routines.rs session.rs transaction.rs walk/walker.rs"),
         ("roll_back_kv", "control/savepoints.rs"),
     ] {
         let outside: BTreeSet<_> = files(name).into_iter().filter(|file| !file.starts_with("txn/")).collect();
