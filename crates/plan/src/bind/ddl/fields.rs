@@ -151,7 +151,8 @@ impl DdlBinder<'_> {
                 let using = self.with_binder(|b| {
                     b.bind_stored(&crate::parse::parse_expression(&text)?, &d, Clause::IndexExpression)
                 })?;
-                let (ty, text) = (desc.ty.clone(), Some(text));
+                // Other writers cannot compute the new values, because their type still has all its fields.
+                let (ty, text) = (desc.ty.clone(), None);
                 actions.push(AlterAction::SetType { column, ty, using, text, is_relabel: false });
             }
             rewrites.push(Ddl::AlterTable { table: table.clone(), actions });
