@@ -303,6 +303,7 @@ impl Weather {
                     | Fault::Load
                     | Fault::Merge
                     | Fault::Thrift
+                    | Fault::Misses
             );
             if is_late && !options.faults.has(fault) {
                 continue;
