@@ -84,10 +84,7 @@ pub(super) async fn judge(urls: &[String], answers: Vec<(i64, Answer)>) -> Count
                 if let Some(receipt) = receipt {
                     let outcome: String =
                         client.query_one("SELECT meridian.outcome($1)", &[&receipt]).await.unwrap().get(0);
-                    // A cart's item may have been deleted on another side.
-                    let fitting: &[&str] =
-                        if is_committed { &["committed", "partial"] } else { &["rejected"] };
-                    assert!(fitting.contains(&outcome.as_str()), "write {id} is {outcome}");
+                    assert_eq!(outcome, if is_committed { "committed" } else { "rejected" }, "write {id}");
                 }
             }
         }

@@ -47,9 +47,6 @@ pub struct Conflict {
     /// The error's detail is left out, because it may show rows of another owner.
     #[prost(string, tag = "12")]
     pub(super) reason: String,
-    /// A change of the write itself had no effect, because its row was gone. Such conflicts come first in a write's list.
-    #[prost(bool, tag = "105")]
-    pub is_missed: bool,
 }
 
 impl Conflict {

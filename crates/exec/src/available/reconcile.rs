@@ -212,7 +212,6 @@ impl Reconciler {
         stmt.settle().await?;
         let mut conflicts = findings.conflicts;
         conflicts.extend(turn.end_cascades());
-        conflicts.sort_by_key(|conflict| !conflict.is_missed);
         stmt.look_at_deferred(true).await?;
         conflicts.iter_mut().for_each(|conflict| conflict.role.clone_from(&write.role));
         Ok(conflicts)

@@ -154,8 +154,7 @@ impl<'a> TableTurn<'a> {
             self.findings.lost.extend(ways.into_iter().map(|way| (way, table.name.clone())));
         }
         // A deletion is listed too: its row may live on under another key.
-        let missed = Conflict::new(DELETED, table, &row.key, Legend::of_table(table).change_json(row));
-        self.findings.conflicts.push(Conflict { is_missed: true, ..missed });
+        self.list(DELETED, row);
         Ok(())
     }
 

@@ -115,17 +115,8 @@ pub(super) fn conflict_key(database: DatabaseId, dot: Dot, part: u32) -> Key {
 
 /// The error with which a decided write was rejected, for as long as its conflicts are kept.
 pub(super) async fn rejection(txn: &dyn KvTxn, database: DatabaseId, dot: Dot) -> Result<Option<SqlError>> {
-    Ok(first_conflict(txn, database, dot).await?.and_then(|conflict| conflict.rejection()))
-}
-
-/// The first conflict of a decided write tells whether it was rejected, or has missed a row.
-pub(super) async fn first_conflict(
-    txn: &dyn KvTxn,
-    database: DatabaseId,
-    dot: Dot,
-) -> Result<Option<Conflict>> {
     let first = txn.get(conflict_key(database, dot, 0), Locking::PLAIN).await.map_err(sql_error)?;
-    first.map(|bytes| Conflict::from_bytes(&bytes)).transpose()
+    Ok(first.map(|bytes| Conflict::from_bytes(&bytes)).transpose()?.and_then(|conflict| conflict.rejection()))
 }
 
 /// Each origin's conflicts are in the order of their turns, so a page that ends with a young one ends its origin.

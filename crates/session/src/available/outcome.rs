@@ -21,17 +21,14 @@ const SEARCH_MAX: Duration = Duration::from_secs(2);
 
 async fn outcome_in(rows: &dyn KvTxn, database: DatabaseId, trace: &Trace) -> Result<Outcome> {
     let applied = merging::applied(rows, database).await?;
-    let mut decided = Outcome::Committed;
-    for dot in trace.own.iter().filter(|dot| applied.contains(**dot)) {
-        match merging::first_conflict(rows, database, *dot).await? {
-            Some(conflict) if conflict.rejection().is_some() => return Ok(Outcome::Rejected),
-            Some(conflict) if conflict.is_missed => decided = Outcome::Partial,
-            _ => {}
+    for dot in &trace.own {
+        if applied.contains(*dot) && merging::rejection(rows, database, *dot).await?.is_some() {
+            return Ok(Outcome::Rejected);
         }
     }
     let is_committed =
         applied.covers(&trace.context.seen) && trace.own.iter().all(|dot| applied.contains(*dot));
-    Ok(if is_committed { decided } else { Outcome::Tentative })
+    Ok(if is_committed { Outcome::Committed } else { Outcome::Tentative })
 }
 
 impl Shared {

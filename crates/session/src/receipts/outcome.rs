@@ -8,8 +8,6 @@ use super::token::{Receipt, Stamp};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Outcome {
     Committed,
-    /// A write to available tables is committed without its changes of rows that were gone.
-    Partial,
     /// The site will know later.
     Pending,
     /// A write to available tables awaits its commit.
@@ -26,7 +24,6 @@ impl Outcome {
     pub(super) fn name(self) -> &'static str {
         match self {
             Outcome::Committed => "committed",
-            Outcome::Partial => "partial",
             Outcome::Pending => "pending",
             Outcome::Unknown => "unknown",
             Outcome::Tentative => "tentative",

@@ -53,9 +53,7 @@ async fn at_site(kv: &dyn Kv, receipt: &Receipt, newest: Timestamp) -> Result<()
     loop {
         let site = kv.site();
         match Outcome::of(receipt, &site) {
-            None | Some(Outcome::Committed | Outcome::Partial | Outcome::Tentative | Outcome::Rejected) => {
-                return Ok(());
-            }
+            None | Some(Outcome::Committed | Outcome::Tentative | Outcome::Rejected) => return Ok(()),
             Some(Outcome::Lost) => {
                 return Err(refusal("a commit of the receipt was lost in a failover")
                     .with_hint("RESET after_receipt, and repeat the work that is missing."));

@@ -149,7 +149,7 @@ async fn races_a_change_of_key(write: &str) {
     nodes.split([0; 4]);
     settle().await;
     let outcome = "SELECT meridian.outcome(current_setting('receipt'))";
-    assert_eq!(ask(&mut far, outcome).await, "partial", "{write}");
+    assert_eq!(ask(&mut far, outcome).await, "committed", "{write}");
     let listed = "SELECT string_agg(kind || ' ' || (key->>'id'), ', ') FROM meridian.conflicts";
     assert_eq!(ask(&mut strict, listed).await, "deleted 2", "{write}");
     run(&mut far, LIKE).await;
@@ -158,7 +158,7 @@ async fn races_a_change_of_key(write: &str) {
 }
 
 #[tokio::test]
-async fn a_deletion_that_misses_its_row_is_listed_and_partial() {
+async fn a_deletion_that_misses_its_row_is_listed() {
     races_a_change_of_key("DELETE FROM likes WHERE id = 2").await;
 }
 
