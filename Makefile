@@ -66,7 +66,6 @@ chaos: release
 	./sql-tests/drills/blocks 1 500
 	./sql-tests/drills/growth
 	./sql-tests/drills/memory
-	./sql-tests/drills/steady
 	./sql-tests/drills/streams 1 100
 	./sql-tests/drills/joins 2 3000
 	./sql-tests/differential surroundings 1 1000

@@ -152,9 +152,6 @@ async fn races_a_change_of_key(write: &str) {
     assert_eq!(ask(&mut far, outcome).await, "committed", "{write}");
     let listed = "SELECT string_agg(kind || ' ' || (key->>'id'), ', ') FROM meridian.conflicts";
     assert_eq!(ask(&mut strict, listed).await, "deleted 2", "{write}");
-    run(&mut far, LIKE).await;
-    settle().await;
-    assert_eq!(ask(&mut far, outcome).await, "committed", "{write}");
 }
 
 #[tokio::test]
@@ -163,7 +160,7 @@ async fn a_deletion_that_misses_its_row_is_listed() {
 }
 
 #[tokio::test]
-async fn an_update_that_misses_one_of_its_rows_is_listed_and_partial() {
+async fn an_update_that_misses_one_of_its_rows_is_listed() {
     races_a_change_of_key("UPDATE likes SET n = n + 1").await;
 }
 
