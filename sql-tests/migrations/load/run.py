@@ -86,7 +86,7 @@ def main() -> int:
     parser.add_argument("--no-times", action="store_true", help="for a busy machine or an unoptimised build")
     parser.add_argument("--port", type=int, default=16400, help="the first of 50 ports")
     options = parser.parse_args()
-    found = []
+    found = 0
     with Postgres() as postgres, Meridian(options.port) as meridian:
         meridian.start(3)
         both = [postgres.start_quorum(options.port + 40)], meridian.urls
@@ -96,8 +96,10 @@ def main() -> int:
             for migration, theirs, ours in zip(MIGRATIONS, *measures, strict=True):
                 waits = (f"{each.longest_request * 1000:,.0f}" for each in (theirs, ours))
                 row(tool, migration, f"{theirs.seconds:.1f}", f"{ours.seconds:.1f}", *waits)
-                found += [f"{tool}, {migration}: {fault}" for fault in faults(theirs, ours, not options.no_times)]
-    print("\n".join(found) or "no request has failed, and no write is lost")
+                for fault in faults(theirs, ours, not options.no_times):
+                    print(f"{tool}, {migration}: {fault}", flush=True)
+                    found += 1
+    print(f"{found} faults")
     return 1 if found else 0
 
 
