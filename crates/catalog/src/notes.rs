@@ -55,7 +55,7 @@ pub struct Notes {
     pub switched: BTreeMap<u32, Enabled>,
     /// Of a table: `DISABLE TRIGGER ALL`. Foreign keys, which are triggers in PostgreSQL, do not look at writes to it.
     pub skips_keys: bool,
-    /// Of a table: the jobs of partitioned DML for which writers must note changed keys.
+    /// A table's jobs of partitioned DML, for which writers must note changed keys.
     pub walks: std::collections::BTreeSet<meridian_keys::JobId>,
     /// A table's parents and type. Only ALTER TABLE changes them, because plans depend on them.
     pub lineage: Lineage,
@@ -71,7 +71,7 @@ pub struct Notes {
     pub placements: BTreeMap<Part, Placement>,
     /// Counts what was taken from roles. Transactions under way must not go on past that as if they still had it.
     pub revocations: u64,
-    /// Of a table: counts the changes over which no uncommitted row may be carried (docs/decisions/0118).
+    /// Counts a table's changes over which no uncommitted row may be carried (docs/decisions/0118).
     pub barriers: u64,
 }
 

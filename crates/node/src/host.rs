@@ -1,4 +1,4 @@
-//! What the services of a node may ask of the rest of it.
+//! The interface through which a node's services reach the rest of it.
 //!
 //! Upkeep, snapshots and copies own their state, and keep the disk and the clock. They reach replicas, peers and threads
 //! through [`Host`] alone, so they depend on nothing that depends on them.

@@ -27,7 +27,7 @@ pub struct Footprint {
     locked: Vec<ObjectId>,
     /// The keys that those statements have locked exclusively.
     held: Vec<Key>,
-    /// Those statements hold locks that `held` lacks.
+    /// Locking reads hold locks that `held` lacks.
     pub has_unlisted_locks: bool,
 }
 

@@ -47,7 +47,7 @@ pub(crate) enum Side {
 pub struct DiskHealth {
     /// The age of the oldest operation under way, among those that should be short.
     pub age: Duration,
-    /// That age, the median of the last probes, or the delay that has lately cost a lease, whichever is greatest.
+    /// `age`, the median of the last probes, or the delay that has lately cost a lease, whichever is greatest.
     pub delay: Duration,
     /// The delay is too long for a sound disk.
     pub is_late: bool,

@@ -1,6 +1,6 @@
 //! Times the operations of a disk, also while they are still under way.
 //!
-//! An operation ages only while somebody [looks](Timings::look) at it. So a process that was suspended does not blame
+//! An operation ages only while the node [looks](Timings::look) at it. So a process that was suspended does not blame
 //! its disk for that time.
 
 use std::sync::Arc;

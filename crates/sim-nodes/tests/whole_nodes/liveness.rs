@@ -1,4 +1,4 @@
-//! What holds while faults last.
+//! Checkers of progress while faults last.
 
 use meridian_sim_nodes::{Planted, equally_slow, liveness};
 
