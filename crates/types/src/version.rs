@@ -69,6 +69,8 @@ pub enum Gate {
     Migrations4,
     /// The additions of version 4 between nodes: a log link for each turn, the delays of disks, and extensions of votes.
     Replication4,
+    /// The additions of version 4 for faults of machines: repairs of spans, clocks in beats, and relayed calls.
+    Machines4,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -76,7 +78,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 14] = [
+    pub const ALL: [Gate; 15] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
@@ -90,6 +92,7 @@ impl Gate {
         Gate::Available4,
         Gate::Migrations4,
         Gate::Replication4,
+        Gate::Machines4,
         Gate::Rehearsal,
     ];
 
@@ -108,7 +111,8 @@ impl Gate {
             | Gate::Jobs4
             | Gate::Available4
             | Gate::Migrations4
-            | Gate::Replication4 => 4,
+            | Gate::Replication4
+            | Gate::Machines4 => 4,
             Gate::Rehearsal => 1_000_000,
         })
     }
@@ -234,7 +238,7 @@ mod tests {
     fn numbers_are_frozen() {
         assert_eq!(
             Gate::ALL.map(|gate| gate.version().get()),
-            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 1_000_000]
+            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 1_000_000]
         );
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
