@@ -1,7 +1,8 @@
 """All nodes lose power at once, again and again, under load, index builds and moves of replicas.
 
-After each loss, all acknowledged transactions must be there, each whole, and the indexes must match the rows. The
-status is 1 otherwise. With --without-log-syncs the drill tests itself: the status is then 1 unless it finds a fault.
+After each loss the cluster must serve again, all acknowledged transactions must be there, each whole, and the indexes
+must match the rows. The status is 1 otherwise. With --without-log-syncs the drill tests itself: the status is then 1
+unless it finds one of these faults after a loss.
 """
 
 import argparse
@@ -41,6 +42,7 @@ class Fault(Exception):
 class Load:
     def __init__(self, urls: list[str], seed: int) -> None:
         self.urls, self.random = urls, random.Random(seed)
+        self.patience = 120
         self.keys = itertools.count(1)
         self.acknowledged: list[int] = []
         self.done: Counter[str] = Counter()
@@ -75,18 +77,22 @@ class Load:
 
     def start(self) -> list[threading.Thread]:
         works = [*[self.transfer] * NODES, self.build_index, self.move_replica]
-        clients = [threading.Thread(target=self.repeat, args=pair) for pair in zip(itertools.cycle(self.urls), works)]
+        pairs = zip(itertools.cycle(self.urls), works)
+        clients = [threading.Thread(target=self.repeat, args=pair, daemon=True) for pair in pairs]
         for client in clients:
             client.start()
         enough = len(self.acknowledged) + 50
-        until("writes go on", lambda: len(self.acknowledged) >= enough)
+        until("writes go on", lambda: len(self.acknowledged) >= enough, self.patience)
         return clients
 
     def check(self) -> None:
-        url = self.urls[0]
+        bounded = f"?connect_timeout={self.patience}&options=-cstatement_timeout%3D{self.patience}s"
+        urls = [url + bounded for url in self.urls]
+        until("all nodes serve", lambda: all(sql(url, "SELECT true") for url in urls), self.patience)
+        url = urls[0]
         # Transactions that were in doubt may end between two statements, so one statement reads both tables.
         both = "SELECT (SELECT array_agg(id) FROM debits WHERE id > 0), (SELECT array_agg(id) FROM credits)"
-        until("the tables can be read", lambda: sql(url, both, "SELECT true"))
+        until("the tables can be read", lambda: sql(url, both, "SELECT true"), self.patience)
         with psycopg.connect(url) as db:
             debits, credits = (set(keys or []) for keys in db.execute(both).fetchall()[0])
         if lost := set(self.acknowledged) - credits:
@@ -112,20 +118,32 @@ def drill(meridian: Meridian, options: argparse.Namespace) -> None:
         for node, disk in enumerate(disks):
             turns = str(draws.choice([1, 2, 4]))
             meridian.start_node(node, LD_PRELOAD=str(library), MERIDIAN_TURNS=turns, **disk.variables(), **ignored)
-        meridian.await_nodes(NODES)
-        load.check()
-        if losses == options.losses:
-            break
-        clients = load.start()
+        try:
+            load.check()
+            if losses == options.losses:
+                break
+            clients = load.start()
+        except (TimeoutError, psycopg.Error) as error:
+            if losses == 0:
+                raise
+            raise Fault(f"the cluster does not serve after loss {losses}: {error}") from error
         time.sleep(draws.uniform(0, 5))
         meridian.end(*names)
         for client in clients:
             client.join()
         undone += sum(disk.lose_power() for disk in disks)
+        if options.without_log_syncs:
+            # Replicas that have forgotten their promises often never serve again.
+            load.patience = 45
     print(
         f"{losses} losses of power undid {undone} writes to files, and none of {len(load.acknowledged)} transactions;",
         f"{load.done['build_index']} indexes were built, and {load.done['move_replica']} replicas moved",
     )
+
+
+def print_logs(meridian: Meridian) -> None:
+    for log in sorted(meridian.folder.glob("node*.log")):
+        print(log.name, *log.read_text().splitlines()[-8:], sep="\n    ")
 
 
 def main() -> int:
@@ -140,10 +158,12 @@ def main() -> int:
             drill(meridian, options)
         except Fault as fault:
             print(fault)
-            return int(not options.without_log_syncs)
+            if options.without_log_syncs:
+                return 0
+            print_logs(meridian)
+            return 1
         except (TimeoutError, psycopg.Error):
-            for log in sorted(meridian.folder.glob("node*.log")):
-                print(log.name, *log.read_text().splitlines()[-8:], sep="\n    ")
+            print_logs(meridian)
             raise
     return int(options.without_log_syncs)
 
