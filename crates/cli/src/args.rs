@@ -55,6 +55,9 @@ pub(crate) enum Command {
     /// Look after the members of a cluster.
     #[command(subcommand)]
     Node(NodeCommand),
+    /// Decide about a time that the nodes doubt.
+    #[command(subcommand)]
+    Clock(ClockCommand),
     /// Look after a standby cluster at a second site.
     #[command(subcommand)]
     Standby(StandbyArgs),
@@ -225,6 +228,9 @@ pub(crate) struct StartArgs {
     /// With `--clock system`: where chronyd is asked how far off the clock is.
     #[arg(long, env = "MERIDIAN_CHRONYD", default_value_t = DEFAULT_CHRONYD)]
     chronyd: SocketAddr,
+    /// Follow a jump of the time source by more than 10 s without waiting for `meridian clock accept`.
+    #[arg(long, env = "MERIDIAN_FOLLOW_CLOCK_JUMPS")]
+    follow_clock_jumps: bool,
     /// Folder of ca.crt, node.crt and node.key: everything is encrypted, and clients need a certificate or a password.
     #[arg(long, env = "MERIDIAN_CERTS", conflicts_with = "insecure")]
     certs: Option<PathBuf>,
@@ -290,6 +296,7 @@ impl TryFrom<StartArgs> for StartOptions {
             zone: or_default(args.zone),
             machine: args.machine,
             clock,
+            follows_clock_jumps: args.follow_clock_jumps,
             certs: args.certs,
             hba: args.hba,
             http_login: args.http_login,
@@ -331,6 +338,21 @@ impl From<HostArgs> for Target {
 pub(crate) enum UpgradeCommand {
     /// Say whether the next node may be renewed with this binary, and what keeps the cluster's version from rising.
     Check(HostArgs),
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum ClockCommand {
+    /// Say that the time sources are right, so that the nodes follow a jump. Shows their times, and asks.
+    Accept(AcceptArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct AcceptArgs {
+    #[command(flatten)]
+    pub(crate) target: HostArgs,
+    /// Do not ask.
+    #[arg(long)]
+    pub(crate) yes: bool,
 }
 
 #[derive(Subcommand, Debug)]

@@ -20,7 +20,7 @@ use clap::Parser;
 use meridian_server::{Runtimes, ServerError};
 use tokio::runtime::Builder;
 
-use crate::args::{Cli, Command, DemoCommand, NodeCommand, UpgradeCommand};
+use crate::args::{Cli, ClockCommand, Command, DemoCommand, NodeCommand, UpgradeCommand};
 
 #[global_allocator]
 static ALLOCATOR: meridian_kernel::CountingAllocator = meridian_kernel::CountingAllocator;
@@ -152,6 +152,9 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         }
         Command::Node(NodeCommand::Recover(args)) => {
             meridian_server::node_recover(&args.target.into(), &args.lost, args.yes).await
+        }
+        Command::Clock(ClockCommand::Accept(args)) => {
+            meridian_server::clock_accept(&args.target.into(), args.yes).await
         }
         Command::Status(args) => meridian_server::status(&args.target.into(), args.json).await,
         Command::Sim(_) | Command::Completion(_) | Command::Man(_) => {

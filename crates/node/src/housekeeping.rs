@@ -101,6 +101,7 @@ impl Inner {
         }
         self.turns.watch_leaders(rounds.done, || self.replicas.cells().busy_leaders());
         self.broadcast_closed();
+        self.keep_clock(rounds.done);
         let awaited = self.peers.awaited();
         self.replicas.send_beats(self, rounds.done, &awaited);
         if rounds.done.is_multiple_of(IDLE_LINKS_EVERY)
@@ -111,8 +112,6 @@ impl Inner {
         self.peers.others().into_iter().for_each(|peer| self.peers.ask_for_agreement(peer));
         let stretch = 1 + (self.replicas.cells().count() / REPLICAS_A_LOOK) as u64;
         if rounds.done.is_multiple_of(SWEEP_EVERY) {
-            let inner = self.clone();
-            self.upkeep.start(self, Job::Marks, move |_, _| inner.keep_marks());
             // Only reads wait at replicas that rest, and hold nothing meanwhile.
             let is_all = rounds.done.is_multiple_of(SWEEP_EVERY * stretch);
             self.sweep(if is_all { self.replicas.cells().all() } else { self.replicas.cells().awake() });
@@ -141,6 +140,21 @@ impl Inner {
         {
             rounds.last_sync = rounds.done;
             rounds.log_bytes = written;
+        }
+    }
+
+    /// Stores the marks and the clock's past once a second, and a refusal at once.
+    fn keep_clock(self: &Arc<Self>, round: u64) {
+        // With an empty book `set_peers` has spoken, or is still to come: the node may not be alone.
+        if !self.peers.others().is_empty() {
+            self.choose_referees();
+        }
+        if round.is_multiple_of(SWEEP_EVERY) || self.clock.is_refusal_unstored() {
+            let inner = self.clone();
+            self.upkeep.start(self, Job::Marks, move |_, _| {
+                inner.keep_marks();
+                inner.store_clock();
+            });
         }
     }
 

@@ -58,7 +58,7 @@ pub use background::Hurry;
 pub use clock::chronyd::DEFAULT_CHRONYD;
 pub use clock::oscillator::{Oscillator, detects_migrations};
 pub use clock::system_clock::{CheckedMaster, KernelClock};
-pub use clock::{NodeClock, SimulatedMaster, TimeMaster, machine_time};
+pub use clock::{ClockPolicy, NodeClock, SimulatedMaster, TimeMaster, machine_time};
 pub use copies::CopyStore;
 pub use counters::{Counter, Counters};
 pub use disk::damage::{Damage, forget as forget_damage, verify};

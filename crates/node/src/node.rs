@@ -109,6 +109,7 @@ impl Node {
     /// # Panics
     /// If the driver has had another node, or [`NodeOptions::turns`] is impossible.
     pub fn open(config: NodeConfig, driver: Arc<dyn Driver>) -> Result<Arc<Node>, StorageError> {
+        config.clock.open(&*config.log, config.seed)?;
         let inner = Arc::new(Inner::new(config, driver.clone())?);
         let handler = Arc::new(Handler(inner.clone()));
         // If the recovery fails, dropping the node stops the driver.
@@ -151,7 +152,9 @@ impl Node {
             self.inner.replicas.insert(&self.inner, &cell);
         }
         drop(place);
-        if campaign && let Some(cell) = self.inner.replicas.cells().get(descriptor.group) {
+        if campaign && self.inner.clock.is_comparing() {
+            self.inner.campaign_after_comparing(descriptor.group);
+        } else if campaign && let Some(cell) = self.inner.replicas.cells().get(descriptor.group) {
             self.inner.replicas.step(&self.inner, &cell, Input::Campaign);
         }
         Ok(())
@@ -169,6 +172,7 @@ impl Node {
     pub fn set_peers(&self, peers: &[NodeAddress]) {
         self.inner.peers.set_book(peers);
         self.inner.scans.set_regions(peers);
+        self.inner.choose_referees();
     }
 
     /// The number of other nodes in the address book.

@@ -1,6 +1,6 @@
 //! The acceptor: promises, accepts and lease votes, which must survive a crash (I-3).
 
-use meridian_types::{Ballot, NodeId, Slot};
+use meridian_types::{Ballot, NodeId, Slot, TtInterval, limits};
 
 use crate::core::Core;
 use crate::planted::Planted;
@@ -11,6 +11,12 @@ impl LeaseRequest {
     /// True for a pre-vote, which only asks whether a vote would be granted.
     pub(crate) fn is_canvass(&self) -> bool {
         self.length.as_nanos() == 0
+    }
+
+    /// True if the request was made well after the voter's `now`, so that one of the two clocks is wrong. It gets no
+    /// vote: a leader that is ahead would commit in the future, and all later commits would wait for that time.
+    pub fn is_from_the_future(&self, now: TtInterval) -> bool {
+        self.leader_earliest > now.latest() + limits::EPSILON_MAX
     }
 }
 
@@ -203,7 +209,7 @@ impl Core {
             self.refuse(from, ballot, None, out);
             return self.on_catch_up(from, from_slot, out);
         }
-        if !self.voter.abstains() && now.tt.is_some() {
+        if !self.voter.abstains() && now.tt.is_some_and(|tt| !lease.is_from_the_future(tt)) {
             let lease = LeaseGrant { leader_earliest: lease.leader_earliest, length: lease.length };
             let chosen = self.log.chosen();
             let promise = Message::Promise { ballot, accepted: Vec::new(), chosen, lease: Some(lease) };

@@ -122,7 +122,7 @@ impl LeaseVoter {
         request: LeaseRequest,
         tt: Option<TtInterval>,
     ) -> Option<(LeaseGrant, bool)> {
-        let tt = tt?;
+        let tt = tt.filter(|tt| !request.is_from_the_future(*tt))?;
         if request.length > self.length || !self.would_grant(ballot.node, Some(tt)) {
             return None;
         }

@@ -140,6 +140,15 @@ pub struct ClockStatus {
     pub detects_migrations: Option<bool>,
     /// What it hears.
     pub sources: Vec<ClockSourceStatus>,
+    /// The latest time that the node has stored or used. It serves no earlier one.
+    pub past: Timestamp,
+    /// The masters' steady time, also while the node is unsure of it.
+    pub source: Option<Timestamp>,
+    /// The size of a jump of the source that the node refuses; negative for one back.
+    pub jump_ns: Option<i64>,
+    /// The nodes that contradict the source, each with the nanoseconds by which the source is ahead of it. A sure clock
+    /// lists only nodes that are sure too.
+    pub contradictions: Vec<(NodeId, i64)>,
 }
 
 /// The device of a node's data folder. A node of an earlier build tells nothing: zeros.
@@ -300,6 +309,11 @@ pub trait AdminHandler: Send + Sync + 'static {
 
     /// Gives leaderships away; answers how many are left.
     async fn drain(&self) -> Result<u64, AdminError>;
+
+    /// An operator says that this node's time source is right. The node follows a jump that it has refused.
+    async fn accept_clock(&self) -> Result<(), AdminError> {
+        Err(AdminError::NotInitialised)
+    }
 
     /// Cancels what a session of this node runs, where the secret is the session's.
     async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError>;

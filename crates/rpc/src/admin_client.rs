@@ -171,6 +171,11 @@ impl AdminClient {
         Ok(self.ask(self.client.get().drain(proto::DrainRequest {})).await?.leaders_left)
     }
 
+    /// See [`crate::admin::AdminHandler::accept_clock`].
+    pub async fn accept_clock(&self) -> Result<(), AdminError> {
+        self.ask(self.client.get().accept_clock(proto::AcceptClockRequest {})).await.map(drop)
+    }
+
     /// Asks the node to cancel what one of its sessions runs.
     pub async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError> {
         self.ask(self.client.get().cancel(proto::CancelRequest { pid, secret })).await.map(drop)

@@ -246,6 +246,11 @@ impl Admin for AdminService {
         Ok(Response::new(proto::DrainReply { leaders_left }))
     }
 
+    async fn accept_clock(&self, _: Request<proto::AcceptClockRequest>) -> Answer<proto::AcceptClockReply> {
+        self.0.accept_clock().await.map_err(status_of)?;
+        Ok(Response::new(proto::AcceptClockReply {}))
+    }
+
     async fn cancel(&self, request: Request<proto::CancelRequest>) -> Answer<proto::CancelReply> {
         let proto::CancelRequest { pid, secret } = request.into_inner();
         self.0.cancel(pid, secret).await.map_err(status_of)?;

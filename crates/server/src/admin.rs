@@ -39,6 +39,9 @@ pub(crate) trait Running: Send + Sync {
     /// The id of the node that has this folder: the one that it has been given, or a new one.
     async fn admit(&self, node: &NodeAddress) -> Result<NodeId, AdminError>;
     async fn drain(&self) -> Result<u64, AdminError>;
+    async fn accept_clock(&self) -> Result<(), AdminError> {
+        Ok(())
+    }
     fn cancel(&self, pid: i32, secret: i32);
     fn sessions(&self) -> Vec<SessionStatus>;
     fn usage(&self) -> Vec<Usage>;
@@ -310,6 +313,10 @@ impl AdminHandler for Admin {
 
     async fn drain(&self) -> Result<u64, AdminError> {
         self.running()?.drain().await
+    }
+
+    async fn accept_clock(&self) -> Result<(), AdminError> {
+        self.running()?.accept_clock().await
     }
 
     async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError> {

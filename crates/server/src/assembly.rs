@@ -346,6 +346,11 @@ impl Running for RunningMember {
         Ok(self.store.drain().await)
     }
 
+    async fn accept_clock(&self) -> Result<(), AdminError> {
+        self.store.node.accept_clock();
+        Ok(())
+    }
+
     async fn recover(&self, lost: &[NodeId], is_confirmed: bool) -> Result<Vec<String>, AdminError> {
         let losses = self.store.cluster.recover_from(lost, is_confirmed).await;
         let mut losses = losses.map_err(|e| AdminError::Failed { detail: e.to_string() })?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_node::{
-    CheckedMaster, KernelClock, NodeClock, Oscillator, SimulatedMaster, TimeMaster, machine_time,
+    CheckedMaster, ClockPolicy, KernelClock, NodeClock, Oscillator, SimulatedMaster, TimeMaster, machine_time,
 };
 use meridian_rpc::{Security, TimeClient, TimeService, serve_time_master};
 use meridian_truetime::{MasterFault, MasterModel};
@@ -64,6 +64,7 @@ const CLOCK_PATIENCE: Duration = Duration::from_secs(1);
 /// A clock that its sources discipline until the guard is dropped.
 pub(crate) fn start(
     source: &ClockSource,
+    follows_jumps: bool,
     security: &Security,
 ) -> (Arc<NodeClock>, tokio_util::sync::DropGuard) {
     let master = |address: &String| {
@@ -73,16 +74,19 @@ pub(crate) fn start(
         };
         Box::new(client) as Box<dyn TimeMaster>
     };
+    let policy = ClockPolicy { follows_jumps, ..ClockPolicy::default() };
     match source {
         // Masters on this machine serve its time of day, which is slewed, and so must be what it is compared with.
         ClockSource::Masters(masters) if masters.iter().all(|address| is_this_machine(address)) => {
             let oscillator = Oscillator::beside_time_of_day(0, 0);
-            discipline(masters.iter().map(master).collect(), oscillator)
+            discipline(masters.iter().map(master).collect(), oscillator, policy)
         }
-        ClockSource::Masters(masters) => discipline(masters.iter().map(master).collect(), Oscillator::os()),
+        ClockSource::Masters(masters) => {
+            discipline(masters.iter().map(master).collect(), Oscillator::os(), policy)
+        }
         ClockSource::System(clock) => {
             let kernel = KernelClock::new(clock.chronyd, clock.error.map(Into::into));
-            discipline(vec![Box::new(kernel)], Oscillator::os())
+            discipline(vec![Box::new(kernel)], Oscillator::os(), policy)
         }
     }
 }
@@ -91,8 +95,9 @@ pub(crate) fn start(
 pub(crate) fn discipline(
     masters: Vec<Box<dyn TimeMaster>>,
     oscillator: Oscillator,
+    policy: ClockPolicy,
 ) -> (Arc<NodeClock>, tokio_util::sync::DropGuard) {
-    let clock = NodeClock::new(oscillator, &masters, CLOCK_PATIENCE.into());
+    let clock = NodeClock::with_policy(oscillator, &masters, CLOCK_PATIENCE.into(), policy);
     let guard = clock.discipline(masters, CLOCK_POLL);
     (clock, guard)
 }

@@ -37,6 +37,10 @@ const MASTERS: u64 = 3;
 /// How fast the nodes' oscillators run, so that the clocks of a demo differ as those of real machines do.
 const DRIFTS_PPM: [i64; 4] = [12, -35, 60, -8];
 
+/// A demo has no operator, and its time is that of its one machine.
+const CLOCK_POLICY: meridian_node::ClockPolicy =
+    meridian_node::ClockPolicy { follows_jumps: true, shares_source: true };
+
 /// Runs a cluster until a signal. Time is told and asked for on the threads of replication: a statement that computes for
 /// long must not make the clocks unsure.
 ///
@@ -130,7 +134,7 @@ async fn run(
         let oscillator = Oscillator::beside_time_of_day(0, DRIFTS_PPM[i % DRIFTS_PPM.len()]);
         let (disciplined, guard) = {
             let _entered = replication.enter();
-            discipline(masters.iter().map(time_client).collect(), oscillator)
+            discipline(masters.iter().map(time_client).collect(), oscillator, CLOCK_POLICY)
         };
         guards.push(guard);
         start_one(

@@ -13,6 +13,7 @@
 mod admin;
 mod assembly;
 mod certificates;
+mod clock_commands;
 mod clocks;
 mod commands;
 mod cuts;
@@ -43,6 +44,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+pub use clock_commands::clock_accept;
 pub use commands::{Target, init, node_decommission, node_drain, node_list, status, time_master};
 pub use cuts::{demo_cut, demo_heal};
 pub use demo::demo;
@@ -125,6 +127,8 @@ pub struct StartOptions {
     pub machine: Option<String>,
     /// Where time comes from.
     pub clock: ClockSource,
+    /// The node follows a jump of that source without an operator.
+    pub follows_clock_jumps: bool,
     /// Certificates; without them nothing is encrypted and anybody is let in.
     pub certs: Option<PathBuf>,
     /// Rules for who may connect from where; without them whoever shows who it is.

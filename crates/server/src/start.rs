@@ -142,7 +142,7 @@ async fn run(
     let http_server = tokio::spawn(http::serve(http, pages, shutdown.clone()));
     let (clock, _discipline) = {
         let _entered = replication.enter();
-        clocks::start(&options.clock, &security)
+        clocks::start(&options.clock, options.follows_clock_jumps, &security)
     };
 
     if let Some(identity) = folder.identity()? {

@@ -74,6 +74,7 @@ mod message;
 mod outcomes;
 mod overlay;
 mod participant;
+mod past;
 mod planted;
 mod quiet;
 mod reads;

@@ -1,6 +1,7 @@
 //! One node: what survives its crashes, and what runs between them.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -90,6 +91,7 @@ pub(crate) struct Host {
     data: Arc<MemoryEngine>,
     log: Arc<MemoryEngine>,
     trouble: Troubles,
+    clock_offset: Arc<AtomicI64>,
     request: BootstrapRequest,
     rng: SmallRng,
     log_retain: u64,
@@ -108,6 +110,7 @@ impl Host {
             data: Arc::default(),
             log: Arc::default(),
             trouble: Arc::default(),
+            clock_offset: Arc::default(),
             request,
             rng: SmallRng::seed_from_u64(seed),
             log_retain: if seed.is_multiple_of(2) { 20 } else { NodeOptions::default().log_retain },
@@ -151,13 +154,19 @@ impl Host {
         let ways: Vec<Box<dyn TimeMaster>> = masters
             .iter()
             .enumerate()
-            .map(|(number, master)| Box::new(Way::new(number, master, now, self.rng.random())) as Box<_>)
+            .map(|(number, master)| {
+                Box::new(Way::new(number, master, now, &self.clock_offset, self.rng.random())) as Box<_>
+            })
             .collect();
         let oscillator = Oscillator::of_runtime(
             self.rng.random_range(-1_000_000_000..1_000_000_000),
             self.rng.random_range(-80..80),
         );
         let clock = NodeClock::new(oscillator, &ways, PATIENCE);
+        #[cfg(feature = "planted-bugs")]
+        if let Some(bug) = self.surroundings.planted.clock {
+            clock.plant(bug);
+        }
         let discipline = clock.discipline(ways, POLL_INTERVAL);
         let spoken = self.draw_build();
         let version = Arc::new(self.surroundings.planted.version(spoken));
@@ -279,6 +288,26 @@ impl Host {
         if let Some(process) = &mut self.process {
             process.frozen = false;
             self.surroundings.network.freeze(self.me.node, false);
+        }
+    }
+
+    /// From now on all time masters are off by so much, for this node alone.
+    pub(crate) fn set_clock_offset(&self, nanos: i64) {
+        self.clock_offset.store(nanos, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_clock_sure(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| {
+            let _entered = process.runtime.enter();
+            process.member.node.clock().now().tt.is_some()
+        })
+    }
+
+    /// See [`meridian_node::Node::accept_clock`].
+    pub(crate) fn accept_clock(&self) {
+        if let Some(process) = &self.process {
+            let _entered = process.runtime.enter();
+            process.member.node.accept_clock();
         }
     }
 

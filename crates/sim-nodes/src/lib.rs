@@ -34,6 +34,8 @@
 //!
 //! *Liveness.* [`liveness()`] writes while a fault lasts, and [`equally_slow`] finds leaders that move for nothing.
 //!
+//! *Clocks.* In [`wrong_clocks()`] time sources jump, are set back, or differ between nodes.
+//!
 //! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (T-1). In [`cold_reads`] reads
 //! wait for the disk while their replicas are removed (I-8).
 //!
@@ -73,6 +75,7 @@ mod time;
 mod upgrades;
 mod voters;
 mod world;
+mod wrong_clocks;
 
 pub use cold_reads::cold_reads;
 pub use copies::{Shopped, copies};
@@ -87,3 +90,4 @@ pub use sites::{Scenario, SitesReport, sites};
 pub use ties::ties;
 pub use upgrades::upgrades;
 pub use voters::voters;
+pub use wrong_clocks::wrong_clocks;

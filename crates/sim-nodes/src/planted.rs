@@ -12,6 +12,9 @@ pub struct Planted {
     /// In their stores.
     #[cfg(feature = "planted-bugs")]
     pub store: Option<meridian_node::Planted>,
+    /// In their clocks.
+    #[cfg(feature = "planted-bugs")]
+    pub clock: Option<meridian_truetime::Planted>,
     /// In their dealings with a second site.
     #[cfg(feature = "planted-bugs")]
     pub standby: Option<meridian_standby::planted::Bug>,

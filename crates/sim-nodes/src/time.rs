@@ -1,6 +1,7 @@
 //! Absolute time, and the masters that know it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration as StdDuration;
 
 use async_trait::async_trait;
@@ -30,16 +31,19 @@ pub(crate) struct Way {
     name: String,
     /// When the host's clock started to count, and absolute time then.
     origin: (Instant, u64),
+    /// All masters are off by so many nanoseconds, for this host alone.
+    offset: Arc<AtomicI64>,
     rng: SmallRng,
 }
 
 impl Way {
     /// From the host whose runtime this is called in, at `ms` of the run.
-    pub(crate) fn new(number: usize, master: &Master, ms: u64, seed: u64) -> Way {
+    pub(crate) fn new(number: usize, master: &Master, ms: u64, offset: &Arc<AtomicI64>, seed: u64) -> Way {
         Way {
             master: master.clone(),
             name: format!("master-{number}"),
             origin: (Instant::now(), ms),
+            offset: offset.clone(),
             rng: SmallRng::seed_from_u64(seed),
         }
     }
@@ -66,6 +70,8 @@ impl TimeMaster for Way {
         self.travel().await;
         let (started, ms) = self.origin;
         let now = absolute(ms) + started.elapsed().into();
+        let now =
+            Timestamp::from_nanos(now.as_nanos().saturating_add_signed(self.offset.load(Ordering::Relaxed)));
         let answer = self.master.lock().answer(now);
         self.travel().await;
         answer.ok_or_else(|| PollError { master: self.name.clone(), detail: "stopped".to_owned() })

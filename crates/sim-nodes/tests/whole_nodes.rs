@@ -4,6 +4,8 @@
 mod liveness;
 #[path = "whole_nodes/sites.rs"]
 mod sites;
+#[path = "whole_nodes/wrong_clocks.rs"]
+mod wrong_clocks;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -12,6 +12,7 @@
 //! | [`clock`] | the clocks of both |
 //! | [`growth`] | hundreds of nodes without faults, to count messages and entries |
 //! | [`windows`] | one node, whose reads do not lock their replica |
+//! | [`wrong_clocks`] | clocks alone, whose sources jump, are set back, or differ |
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod clock;
@@ -20,6 +21,7 @@ pub mod growth;
 pub mod paxos;
 mod scheduler;
 pub mod windows;
+pub mod wrong_clocks;
 
 pub use clock::{ClockConfig, ErraticClock};
 pub use scheduler::Scheduler;

@@ -1,9 +1,12 @@
 //! The clock that time masters keep right.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::mem::discriminant;
 
-use meridian_types::{Duration, Timestamp, TtInterval, limits};
+use meridian_types::{Duration, NodeId, Timestamp, TtInterval, limits};
 
+use crate::checks::{Checks, ClockMemory};
+use crate::peers::{ClockReport, Peers};
 use crate::planted::Planted;
 use crate::status::{ClockStatus, MasterStatus, Unsure};
 use crate::{
@@ -12,6 +15,9 @@ use crate::{
 
 /// Agreements that are remembered to find out about drift.
 const HISTORY_MAX: usize = 64;
+
+/// Covers the nodes of a cluster that start one after the other.
+const PEER_PATIENCE: Duration = Duration::from_secs(5);
 
 /// How a clock is set up. [`ClockConfig::new`] derives everything from the poll interval.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,6 +38,10 @@ pub struct ClockConfig {
     pub drift_window: Duration,
     /// After a contradiction agreements must be consistent for this long.
     pub recovery_time: Duration,
+    /// A jump of any size is followed without an operator.
+    pub follows_jumps: bool,
+    /// A clock that its peers have not confirmed waits this long for the silent ones.
+    pub peer_patience: Duration,
     /// The bug that the simulation must find.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<crate::Planted>,
@@ -50,6 +60,8 @@ impl ClockConfig {
             agreement_timeout: polls(10),
             drift_window: polls(60),
             recovery_time: polls(10),
+            follows_jumps: false,
+            peer_patience: PEER_PATIENCE,
             #[cfg(feature = "planted-bugs")]
             planted: None,
         }
@@ -57,7 +69,7 @@ impl ClockConfig {
 }
 
 /// What happened.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClockInput {
     /// A master answered.
     PollResult {
@@ -73,6 +85,26 @@ pub enum ClockInput {
     },
     /// The oscillator skipped ahead ([`crate::Continuity`]): what was known before does not hold any more.
     Skipped(Skip),
+    /// The node opens its folder, and has not used the clock yet. The clock is unsure until it knows its referees.
+    Opened {
+        /// As the node's last process left it.
+        memory: ClockMemory,
+        /// A random number.
+        salt: u64,
+    },
+    /// A replica of the node holds a commit with this timestamp.
+    Committed(Timestamp),
+    /// The peers with which the clock is compared.
+    Referees(Vec<NodeId>),
+    /// A beat has come.
+    Heard {
+        /// Its sender.
+        from: NodeId,
+        /// `None` from an older release.
+        report: Option<ClockReport>,
+    },
+    /// An operator says that the source is right.
+    Accepted,
 }
 
 /// What operators should hear of.
@@ -104,14 +136,6 @@ struct Master {
     failures: u64,
 }
 
-/// Contradicting agreements: nothing is answered until they have been consistent for a while.
-#[derive(Clone, Copy)]
-struct Drifting {
-    since: Mono,
-    /// The greatest `earliest` that was ever answered: answers resume above it.
-    floor: Timestamp,
-}
-
 /// The clock's state machine.
 ///
 /// Invariants: while sure, the snapshot's bounds hold absolute time (I-1) provided at most `(n - 1) / 2` masters lie and
@@ -120,16 +144,20 @@ struct Drifting {
 pub struct DisciplinedClock {
     config: ClockConfig,
     masters: BTreeMap<MasterId, Master>,
+    /// The masters' time. Readers get it once it has passed the checks.
     snapshot: Option<ClockSnapshot>,
+    checks: Checks,
     /// Half the width and the moment of the agreement that the snapshot is from.
     sampled: (Duration, Mono),
     history: VecDeque<(Mono, TtInterval)>,
-    drifting: Option<Drifting>,
+    /// When agreements last contradicted each other, until they have been consistent for a while.
+    drifting: Option<Mono>,
     drift_faults: u64,
     disagreement: Disagreement,
     /// No majority has agreed since the oscillator skipped.
     skipped: bool,
-    was_sure: bool,
+    /// The state that the last event told of.
+    told: Option<Unsure>,
     last_step: Mono,
 }
 
@@ -144,6 +172,7 @@ impl DisciplinedClock {
         assert!(masters.len() == config.masters.len(), "a time master is named twice");
         let disagreement = Disagreement { reporting: 0, agreeing: 0, needed: majority(masters.len()) };
         DisciplinedClock {
+            checks: Checks::new(ClockMemory::default(), Peers::new(Some(Vec::new()), 0), &config),
             config,
             masters,
             snapshot: None,
@@ -153,7 +182,7 @@ impl DisciplinedClock {
             drift_faults: 0,
             disagreement,
             skipped: false,
-            was_sure: false,
+            told: Some(Unsure::Starting(disagreement)),
             last_step: Mono::default(),
         }
     }
@@ -170,29 +199,75 @@ impl DisciplinedClock {
             ClockInput::PollResult { master, sample } if sample.is_well_formed() => {
                 assert!(sample.received_mono <= mono, "a sample comes from the future");
                 self.take_sample(master, sample);
+                self.reconsider(mono, &mut events);
             }
             ClockInput::PollResult { master, .. } | ClockInput::PollFailed { master } => {
                 self.master(master).failures += 1;
+                self.reconsider(mono, &mut events);
             }
-            ClockInput::Skipped(skip) => self.forget(skip, mono),
+            ClockInput::Skipped(skip) => {
+                self.forget(skip, mono);
+                self.reconsider(mono, &mut events);
+            }
+            ClockInput::Opened { memory, salt } => {
+                self.checks = Checks::new(memory, Peers::new(None, salt), &self.config);
+                self.told = Some(Unsure::Comparing);
+            }
+            ClockInput::Committed(at) => self.checks.note_commit(at, &self.config),
+            ClockInput::Referees(referees) => self.checks.peers.referees = Some(referees),
+            ClockInput::Heard { from, report } => self.checks.peers.hear(from, report, mono, &self.config),
+            ClockInput::Accepted => self.checks.accept(mono),
         }
-        self.reconsider(mono, &mut events);
+        self.checks.judge(self.snapshot, mono, &self.config);
         let unsure = self.unsure(mono);
-        if self.was_sure != unsure.is_none() {
-            self.was_sure = unsure.is_none();
+        let is_news = match (self.told, unsure) {
+            (Some(told), Some(why)) => why.is_conflict() && discriminant(&told) != discriminant(&why),
+            (told, unsure) => told.is_some() != unsure.is_some(),
+        };
+        if is_news {
+            self.told = unsure;
             events.push(unsure.map_or(ClockEvent::Sure, ClockEvent::Unsure));
         }
-        ClockOutput { snapshot: self.snapshot, events }
+        ClockOutput { snapshot: self.checks.served, events }
     }
 
     /// Absolute time at `mono`, `None` while unsure.
     pub fn now(&self, mono: Mono) -> Option<TtInterval> {
+        self.checks.served?.now(mono)
+    }
+
+    /// The masters' steady time, whether or not it passes the checks.
+    fn source(&self, mono: Mono) -> Option<TtInterval> {
         self.snapshot?.now(mono)
+    }
+
+    /// The report for a beat that leaves at or after `mono`.
+    pub fn report(&mut self, to: NodeId, mono: Mono) -> ClockReport {
+        let source = self.source(mono);
+        self.checks.report(to, source, mono)
+    }
+
+    /// The peers that should get a report now: those that asked, and the referees if they are due or awaited.
+    pub fn addressees(&self, are_referees_due: bool) -> Vec<NodeId> {
+        let is_due = are_referees_due || !self.checks.is_admitted();
+        let referees = self.checks.peers.referees.iter().flatten().filter(|_| is_due);
+        self.checks.peers.owed().chain(referees.copied()).collect()
+    }
+
+    /// The state that the node stores for [`ClockInput::Opened`].
+    pub fn memory(&self, mono: Mono) -> ClockMemory {
+        self.checks.memory(mono)
+    }
+
+    /// Gives the clock a bug for the simulation to find, before it is opened.
+    #[cfg(feature = "planted-bugs")]
+    pub fn plant(&mut self, bug: Planted) {
+        self.config.planted = Some(bug);
     }
 
     /// The clock and its masters at `mono`, which is at or after the last step.
     pub fn status(&self, mono: Mono) -> ClockStatus {
-        let now = self.now(mono);
+        let (now, source) = (self.now(mono), self.source(mono));
         let epsilon = now.map(TtInterval::epsilon);
         let sampled = epsilon.map(|e| e.min(self.sampled.0));
         ClockStatus {
@@ -203,6 +278,12 @@ impl DisciplinedClock {
             epsilon_drift: epsilon.zip(sampled).map(|(whole, part)| whole.saturating_sub(part)),
             masters: self.masters.iter().map(|(id, m)| self.master_status(*id, m, mono)).collect(),
             drift_faults: self.drift_faults,
+            source,
+            past: self.checks.floor(),
+            jump: self.checks.jumps.refused(mono),
+            contradictions: source
+                .map(|source| self.checks.peers.contradictions(source, mono, now.is_some()))
+                .unwrap_or_default(),
         }
     }
 
@@ -220,6 +301,9 @@ impl DisciplinedClock {
     }
 
     fn unsure(&self, mono: Mono) -> Option<Unsure> {
+        if let Some(by) = self.checks.jumps.refused(mono) {
+            return Some(Unsure::Jumped { by });
+        }
         if self.drifting.is_some() {
             return Some(Unsure::Drifting);
         }
@@ -230,7 +314,7 @@ impl DisciplinedClock {
             return Some(Unsure::Starting(self.disagreement));
         };
         if mono <= snapshot.valid_until {
-            return None;
+            return self.checks.objection;
         }
         let epsilon = TtInterval::new(snapshot.earliest_at(mono), snapshot.latest_at(mono)).epsilon();
         if epsilon > self.config.epsilon_max {
@@ -245,9 +329,8 @@ impl DisciplinedClock {
         self.masters.values_mut().for_each(|master| master.sample = None);
         self.history.clear();
         self.skipped = true;
-        if let Some(drifting) = &mut self.drifting {
-            drifting.since = mono;
-        }
+        self.drifting = self.drifting.map(|_| mono);
+        self.checks.note_break(skip.from, mono, &self.config);
         self.snapshot = self.snapshot.map(|s| {
             let floor = s.earliest_at(skip.from.min(s.valid_until));
             ClockSnapshot {
@@ -318,22 +401,20 @@ impl DisciplinedClock {
 
     fn take_agreement(&mut self, agreed: TtInterval, mono: Mono) {
         self.skipped = false;
+        if agreed.epsilon() <= self.config.epsilon_max {
+            self.checks.see(agreed, mono, &self.config);
+        }
         if !self.is_consistent(agreed, mono) {
-            let floor = self.snapshot.map_or(Timestamp::ZERO, |s| s.earliest_at(mono.min(s.valid_until)));
-            let floor = self.drifting.map_or(floor, |d| d.floor.max(floor));
-            self.drifting = Some(Drifting { since: mono, floor });
+            self.drifting = Some(mono);
             self.drift_faults += 1;
             self.snapshot = None;
             self.history.clear();
         }
         self.remember(agreed, mono);
-        if let Some(drifting) = self.drifting {
-            let long_enough = mono.since(drifting.since) >= self.config.recovery_time;
-            if !long_enough || agreed.earliest() <= drifting.floor {
-                return;
-            }
-            self.drifting = None;
+        if self.drifting.is_some_and(|since| mono.since(since) < self.config.recovery_time) {
+            return;
         }
+        self.drifting = None;
         self.snapshot = Some(self.extend(agreed, mono));
         self.sampled = (agreed.epsilon(), mono);
     }

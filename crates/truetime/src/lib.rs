@@ -22,6 +22,9 @@
 //! oscillator then skips ahead ([`Continuity`]), so that everything that was known expires, and the masters are asked anew.
 //! A machine's own clock can be a master, too, where its error has been measured ([`SystemClock`]).
 //!
+//! The masters may be wrong together, so readers get their time only after it was checked against the oscillator, the
+//! node's stored past ([`ClockMemory`]) and its peers ([`ClockReport`]); see docs/decisions/0122.
+//!
 //! The crate is a set of state machines and pure functions: it reads no clock, sends nothing and draws no random
 //! numbers. A driver polls the masters, feeds [`DisciplinedClock::step`] and publishes the snapshot that it returns.
 //!
@@ -36,10 +39,14 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod agreement;
+mod checks;
 mod clock;
 mod continuity;
+mod jumps;
+mod line;
 mod master;
 mod mono;
+mod peers;
 mod planted;
 mod sample;
 mod snapshot;
@@ -47,10 +54,14 @@ mod status;
 mod system;
 
 pub use agreement::{Agreement, Disagreement, agree, majority};
+pub use checks::ClockMemory;
 pub use clock::{ClockConfig, ClockEvent, ClockInput, ClockOutput, DisciplinedClock};
 pub use continuity::{Continuity, Counters, SKIP, Skip};
+pub use jumps::{JUMP_MIN, Refusal};
+pub use line::Offset;
 pub use master::{MasterFault, MasterKind, MasterModel};
 pub use mono::{Mono, drift_allowance};
+pub use peers::ClockReport;
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use sample::Sample;

@@ -15,6 +15,34 @@ pub enum Planted {
     TrustKernelBound,
     /// A leap second is not spread: the clock jumps (breaks I-1).
     LeapIgnored,
+    /// A large jump of the source is followed (the cluster commits in the future).
+    JumpFollowed,
+    /// A restart ends a refusal.
+    RefusalForgotten,
+    /// A refusal stays when the source is right again.
+    RefusalKept,
+    /// The time after a break that the kernel reported is taken for a jump.
+    BreakRefused,
+    /// A refusal stays although the peers are sure of the new time.
+    VouchingIgnored,
+    /// One sure peer ends a refusal.
+    OnePeerVouches,
+    /// The stored past is not read back (a node without replicas reads old rows).
+    PastForgotten,
+    /// The past leaves out the commits since it was last stored.
+    CommitsForgotten,
+    /// A commit that lies in the future by design counts as a time that has passed.
+    FutureCommitBelieved,
+    /// A time is stored as past although no peer has confirmed it.
+    PastUnconfirmed,
+    /// Clocks are not compared.
+    PeersIgnored,
+    /// A starting clock is sure before its peers can answer.
+    PeersNotAwaited,
+    /// A majority of the peers that are heard dismisses a clock (one wrong node stops another).
+    MajorityOfHeard,
+    /// A beat is taken to arrive at once (a late one dismisses a right clock).
+    LateBeatBelieved,
 }
 
 impl crate::ClockConfig {

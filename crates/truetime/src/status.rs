@@ -1,8 +1,8 @@
 //! What the clock says about itself, for system tables, metrics and logs.
 
-use meridian_types::{Duration, TtInterval};
+use meridian_types::{Duration, NodeId, Timestamp, TtInterval};
 
-use crate::{Disagreement, MasterId};
+use crate::{Disagreement, MasterId, Offset};
 
 /// Why the clock answers nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,6 +21,27 @@ pub enum Unsure {
     Drifting,
     /// The machine was suspended, moved or restored, and no majority has agreed since.
     Skipped,
+    /// The source has jumped, and the clock does not follow.
+    Jumped {
+        /// The source against the oscillator.
+        by: Offset,
+    },
+    /// The source shows less than a time that the node has used.
+    BehindPast {
+        /// The source against that time.
+        by: Offset,
+    },
+    /// The peers in [`ClockStatus::contradictions`] outnumber those that agree.
+    Contradicted,
+    /// The clock waits a moment for its peers, or for a commit that lies in the future by design.
+    Comparing,
+}
+
+impl Unsure {
+    /// True if the source tells a time, and the node has evidence against it.
+    pub fn is_conflict(self) -> bool {
+        matches!(self, Unsure::Jumped { .. } | Unsure::BehindPast { .. } | Unsure::Contradicted)
+    }
 }
 
 impl std::fmt::Display for Unsure {
@@ -35,7 +56,19 @@ impl std::fmt::Display for Unsure {
                 d.reporting, d.agreeing, d.needed
             ),
             Unsure::EpsilonTooLarge { epsilon } => write!(f, "epsilon of {epsilon:?} is above its limit"),
-            Unsure::Drifting => f.write_str("the node's oscillator drifts beyond its bound"),
+            Unsure::Drifting => {
+                f.write_str("the time source has stepped, or the node's oscillator drifts beyond its bound")
+            }
+            Unsure::Jumped { by } => write!(
+                f,
+                "the time source has jumped, and is {by} the node's own count: correct the source, or run `meridian \
+                 clock accept` if it is right"
+            ),
+            Unsure::BehindPast { by } => write!(f, "the time source is {by} a time that this node has used"),
+            Unsure::Contradicted => f.write_str("other nodes contradict the time source"),
+            Unsure::Comparing => {
+                f.write_str("starting: the time is being compared with other nodes and the past")
+            }
             Unsure::Skipped => {
                 f.write_str("the machine was suspended or moved, and no time master has answered since")
             }
@@ -79,4 +112,12 @@ pub struct ClockStatus {
     pub masters: Vec<MasterStatus>,
     /// How often successive agreements contradicted each other.
     pub drift_faults: u64,
+    /// The masters' steady time, also while the checks withhold it.
+    pub source: Option<TtInterval>,
+    /// The latest time that the node has stored or used.
+    pub past: Timestamp,
+    /// The size of a refused jump.
+    pub jump: Option<Offset>,
+    /// The source against each referee that contradicts it. A sure clock lists only referees that are sure too.
+    pub contradictions: Vec<(NodeId, Offset)>,
 }

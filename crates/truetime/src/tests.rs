@@ -1,6 +1,6 @@
 use std::fmt::Write as _;
 
-use meridian_types::{Duration, SeededRng, Timestamp, TtInterval};
+use meridian_types::{Duration, NodeId, SeededRng, Timestamp, TtInterval};
 use proptest::prelude::*;
 
 use super::*;
@@ -231,6 +231,8 @@ fn a_jump_of_the_oscillator_is_found_out_at_once() {
 #[test]
 fn after_a_clock_ran_ahead_answers_resume_above_the_last_one() {
     let mut world = World::new(1);
+    let config = ClockConfig { follows_jumps: true, ..ClockConfig::new(vec![MasterId(0)], POLL) };
+    world.clock = DisciplinedClock::new(config);
     world.seconds(3);
     world.masters[0].fault = MasterFault::Lie { offset_ns: 30 * SECOND as i64 };
     world.seconds(15);
@@ -238,13 +240,40 @@ fn after_a_clock_ran_ahead_answers_resume_above_the_last_one() {
     assert!(ahead > world.absolute(), "the only master is believed after a while");
     world.masters[0].fault = MasterFault::None;
     world.seconds(20);
-    assert_eq!(
-        world.unsure(),
-        Some(Unsure::Drifting),
-        "recovered, but absolute time is below what was answered"
-    );
+    assert!(matches!(world.unsure(), Some(Unsure::BehindPast { .. })), "{:?}", world.unsure());
     world.seconds(20);
     assert!(world.now().unwrap().earliest() > ahead);
+}
+
+#[test]
+fn a_refusal_outlasts_the_allowance_for_drift() {
+    let mut world = World::new(1);
+    world.seconds(3);
+    world.masters[0].fault = MasterFault::Lie { offset_ns: 12 * SECOND as i64 };
+    world.seconds(1);
+    let why = world.unsure().unwrap().to_string();
+    assert!(why.contains("is 12 s ahead of"), "{why}");
+    for _ in 0..2 * 86_400 / 4 {
+        world.pass(Duration::from_secs(3));
+        world.second();
+    }
+    assert!(matches!(world.unsure(), Some(Unsure::Jumped { .. })), "{:?}", world.unsure());
+    world.masters[0].fault = MasterFault::None;
+    world.seconds(12);
+    assert_eq!(world.unsure(), None);
+    world.check();
+}
+
+#[test]
+fn peers_of_an_older_release_hold_up_no_start() {
+    let mut world = World::new(1);
+    world.seconds(1);
+    let peers = vec![NodeId::new(2), NodeId::new(3)];
+    world.clock.step(ClockInput::Opened { memory: ClockMemory::default(), salt: 7 }, world.mono());
+    world.clock.step(ClockInput::Referees(peers.clone()), world.mono());
+    assert_eq!(world.unsure(), Some(Unsure::Comparing));
+    world.clock.step(ClockInput::Heard { from: peers[0], report: None }, world.mono());
+    assert_eq!(world.unsure(), None);
 }
 
 #[test]

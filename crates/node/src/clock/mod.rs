@@ -6,8 +6,10 @@
 //! A poll reads the oscillator before it asks and after it is answered; everything that follows from that is
 //! `meridian-truetime`'s business. Reading the clock takes no lock.
 
+mod checks;
 pub(crate) mod chronyd;
 pub(crate) mod oscillator;
+pub(crate) mod past;
 pub(crate) mod system_clock;
 
 use std::sync::Arc;
@@ -18,8 +20,8 @@ use meridian_paxos::Now;
 use meridian_rpc::admin::{ClockSourceStatus, ClockStatus, EpsilonParts};
 use meridian_rpc::{PollError, TimeClient, TimeReading, TimeService};
 use meridian_truetime::{
-    ClockConfig, ClockEvent, ClockInput, ClockSnapshot, DisciplinedClock, MasterId, MasterModel, Mono,
-    Sample, SharedClock, Unsure,
+    ClockConfig, ClockEvent, ClockInput, ClockMemory, ClockSnapshot, DisciplinedClock, MasterId, MasterModel,
+    Mono, Sample, SharedClock, Unsure,
 };
 use meridian_types::{Duration, Timestamp, TtInterval};
 use parking_lot::Mutex;
@@ -127,6 +129,15 @@ fn is_usual(usual: &mut Option<Duration>, round_trip: Duration) -> bool {
     round_trip.as_nanos() <= known.as_nanos() + known.as_nanos() / 2
 }
 
+/// The checks that a clock leaves out.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClockPolicy {
+    /// It follows every jump of its source without an operator.
+    pub follows_jumps: bool,
+    /// All nodes have its masters and its machine, so it does not wait for their word at a start.
+    pub shares_source: bool,
+}
+
 /// The clock of a node, shared by everything on it.
 pub struct NodeClock {
     oscillator: Oscillator,
@@ -135,6 +146,8 @@ pub struct NodeClock {
     masters: Vec<String>,
     /// Why the last poll of each master had no answer; empty where it had one.
     failures: Mutex<Vec<String>>,
+    /// The record in the node's folder.
+    stored: Mutex<ClockMemory>,
 }
 
 impl NodeClock {
@@ -144,14 +157,29 @@ impl NodeClock {
     /// # Panics
     /// Without masters.
     pub fn new(oscillator: Oscillator, masters: &[Box<dyn TimeMaster>], patience: Duration) -> Arc<Self> {
-        let ids = (0..masters.len() as u32).map(MasterId).collect();
-        let disciplined = DisciplinedClock::new(ClockConfig::new(ids, patience));
+        Self::with_policy(oscillator, masters, patience, ClockPolicy::default())
+    }
+
+    /// Like [`NodeClock::new`], with fewer checks.
+    pub fn with_policy(
+        oscillator: Oscillator,
+        masters: &[Box<dyn TimeMaster>],
+        patience: Duration,
+        policy: ClockPolicy,
+    ) -> Arc<Self> {
+        let mut config = ClockConfig::new((0..masters.len() as u32).map(MasterId).collect(), patience);
+        config.follows_jumps = policy.follows_jumps;
+        if policy.shares_source {
+            config.peer_patience = Duration::ZERO;
+        }
+        let disciplined = DisciplinedClock::new(config);
         Arc::new(NodeClock {
             oscillator,
             shared: SharedClock::new(),
             disciplined: Some(Mutex::new(disciplined)),
             masters: masters.iter().map(|m| m.name()).collect(),
             failures: Mutex::new(vec![String::new(); masters.len()]),
+            stored: Mutex::default(),
         })
     }
 
@@ -182,6 +210,7 @@ impl NodeClock {
             disciplined: None,
             masters: Vec::new(),
             failures: Mutex::default(),
+            stored: Mutex::default(),
         })
     }
 
@@ -234,12 +263,11 @@ impl NodeClock {
             for polls in 1..=POLLS_MAX {
                 let polled = poll_once(&self.oscillator, &mut *master).await;
                 self.note_failure(id, polled.as_ref().err());
-                let input = match polled {
-                    Ok(sample) => ClockInput::PollResult { master: id, sample },
-                    Err(_) => ClockInput::PollFailed { master: id },
+                let Ok(sample) = polled else {
+                    self.feed(ClockInput::PollFailed { master: id });
+                    break;
                 };
-                self.feed(input);
-                let ClockInput::PollResult { sample, .. } = input else { break };
+                self.feed(ClockInput::PollResult { master: id, sample });
                 let is_cold = polls < POLLS_NEARBY && sample.round_trip() < NEARBY;
                 if is_usual(&mut usual, sample.round_trip()) && !is_cold {
                     break;
@@ -272,61 +300,84 @@ impl NodeClock {
         *known = detail;
     }
 
-    fn feed(&self, input: ClockInput) {
-        let Some(disciplined) = &self.disciplined else { return };
-        let mut clock = disciplined.lock();
-        // A reading notices a break of the oscillator; the clock hears of it before anything that came after.
-        self.oscillator.now();
-        if let Some(skip) = self.oscillator.take_skip() {
-            clock.step(ClockInput::Skipped(skip), self.oscillator.now());
-        }
+    /// Calls `work` with the state machine and the oscillator's reading; `None` for a clock that nothing disciplines.
+    fn with_clock<T>(&self, work: impl FnOnce(&mut DisciplinedClock, Mono) -> T) -> Option<T> {
+        let mut clock = self.disciplined.as_ref()?.lock();
         // Read under the lock: steps come in order of the oscillator.
-        let output = clock.step(input, self.oscillator.now());
-        self.shared.publish(output.snapshot);
-        drop(clock);
-        for event in output.events {
-            self.log(&event);
+        let mut mono = self.oscillator.now();
+        // A reading notices a break of the oscillator; the clock hears of it before anything that came after.
+        while let Some(skip) = self.oscillator.take_skip() {
+            self.shared.publish(clock.step(ClockInput::Skipped(skip), self.oscillator.now()).snapshot);
+            mono = self.oscillator.now();
         }
+        Some(work(&mut clock, mono))
+    }
+
+    pub(crate) fn feed(&self, input: ClockInput) {
+        let events = self.with_clock(|clock, mono| {
+            let output = clock.step(input, mono);
+            self.shared.publish(output.snapshot);
+            output.events
+        });
+        events.iter().flatten().for_each(|event| self.log(event));
     }
 
     fn log(&self, event: &ClockEvent) {
         let name = |id: &MasterId| self.masters.get(id.0 as usize).map_or("", String::as_str);
         match event {
             ClockEvent::Sure => tracing::info!("clock is sure"),
-            ClockEvent::Unsure(why) => tracing::error!(%why, "clock is unsure: no leases and no timestamps"),
+            ClockEvent::Unsure(why) => {
+                let why = self.core_status().map_or(why.to_string(), |status| self.why_unsure(*why, &status));
+                tracing::error!(%why, "clock is unsure: no leases and no timestamps");
+            }
             ClockEvent::Rejected(id) => tracing::warn!(master = name(id), "time master disagrees"),
             ClockEvent::Accepted(id) => tracing::info!(master = name(id), "time master agrees"),
         }
     }
 
+    fn core_status(&self) -> Option<meridian_truetime::ClockStatus> {
+        self.with_clock(|clock, mono| clock.status(mono))
+    }
+
     /// What operators see.
     pub fn status(&self) -> ClockStatus {
-        let Some(disciplined) = &self.disciplined else {
+        let Some(status) = self.core_status() else {
             let interval = self.now().tt.map(|tt| (tt.earliest(), tt.latest()));
             return ClockStatus { interval, detects_migrations: Some(false), ..ClockStatus::default() };
         };
-        let clock = disciplined.lock();
-        let status = clock.status(self.oscillator.now());
-        drop(clock);
+        let unsure = status.unsure.map(|why| self.why_unsure(why, &status));
         let failures = self.failures.lock();
         let source = |m| source_status(&self.masters, &failures, m, status.now);
-        let sources = status.masters.iter().map(source).collect();
-        let unsure = status.unsure.map(|why| why_unsure(why, &self.masters, &failures));
         ClockStatus {
             interval: status.now.map(|tt| (tt.earliest(), tt.latest())),
             unsure: unsure.unwrap_or_default(),
             parts: parts(&status),
             drift_faults: status.drift_faults,
             detects_migrations: Some(oscillator::detects_migrations()),
-            sources,
+            sources: status.masters.iter().map(source).collect(),
+            past: status.past,
+            source: status.source.map(TtInterval::midpoint),
+            jump_ns: status.jump.map(|jump| jump.0),
+            contradictions: status.contradictions.iter().map(|(node, offset)| (*node, offset.0)).collect(),
         }
     }
-}
 
-/// Why the clock is unsure, with what keeps its masters from telling the time.
-fn why_unsure(why: Unsure, masters: &[String], failures: &[String]) -> String {
-    let failed = masters.iter().zip(failures).filter(|(_, failure)| !failure.is_empty());
-    failed.fold(why.to_string(), |text, (master, failure)| format!("{text}; {master}: {failure}"))
+    /// Why the clock is unsure: with the nodes that contradict it, the masters that tell the doubted time, and what keeps
+    /// the others from telling any.
+    fn why_unsure(&self, why: Unsure, status: &meridian_truetime::ClockStatus) -> String {
+        let mut parts = vec![why.to_string()];
+        if why.is_conflict() {
+            parts.extend(status.contradictions.iter().map(|(node, by)| format!("it is {by} node {node}")));
+            let agreeing =
+                status.masters.iter().zip(&self.masters).filter(|(m, _)| m.interval.is_some() && !m.rejected);
+            let names: Vec<&str> = agreeing.map(|(_, name)| name.as_str()).collect();
+            parts.extend((!names.is_empty()).then(|| format!("the time comes from {}", names.join(", "))));
+        }
+        let failures = self.failures.lock();
+        let failed = self.masters.iter().zip(&*failures).filter(|(_, failure)| !failure.is_empty());
+        parts.extend(failed.map(|(master, failure)| format!("{master}: {failure}")));
+        parts.join("; ")
+    }
 }
 
 /// What epsilon is made of. Of what came with the last agreement the masters themselves are charged with what the best of

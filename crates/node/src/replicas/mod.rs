@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 use meridian_paxos::Envelope;
 use meridian_shard::{Config, ReadMode, ReadOp, Recovery, Replica};
 use meridian_storage::StorageError;
+use meridian_truetime::ClockInput;
 use meridian_types::{GroupId, NodeId};
 use parking_lot::Mutex;
 
@@ -137,6 +138,7 @@ impl Replicas {
         recovered.hard = log.hard;
         recovered.truncated = log.truncated;
         recovered.entries = log.entries;
+        self.clock.feed(ClockInput::Committed(recovered.latest_commit()));
         let applied = recovered.applied;
         let seed = self.seed ^ group.get().rotate_left(32) ^ u64::from(self.node.get());
         let mut config = Config::new(group, self.node, seed);

@@ -16,6 +16,7 @@ use meridian_paxos::Now;
 use meridian_rpc::peer::PeerMessage;
 use meridian_shard::Input;
 use meridian_shard::beats::{Beat, BeatAnswer, Following, Leading, Standing};
+use meridian_truetime::ClockInput;
 use meridian_types::{Duration, GroupId, NodeId, Slot, Timestamp, limits};
 use parking_lot::Mutex;
 
@@ -205,7 +206,12 @@ impl Replicas {
     pub(crate) fn send_beats(&self, host: &impl Parts, round: u64, awaited: &BTreeSet<NodeId>) {
         self.counters.beat_rounds.add(1);
         let now = self.clock.now();
-        let peers = self.peers.contacts().due(round, awaited);
+        let mut peers = self.peers.contacts().due(round, awaited);
+        for peer in self.clock.addressees(round.is_multiple_of(ASK_EVERY)) {
+            if peers.iter().all(|(due, _)| *due != peer) {
+                peers.push((peer, false));
+            }
+        }
         let mut rouse = Vec::new();
         let mut beats = Vec::with_capacity(peers.len());
         {
@@ -226,7 +232,7 @@ impl Replicas {
         self.resting.beats.fetch_add(1, Ordering::Release);
         let (room, disk) = (self.disk.rooms().room(), self.disk.health().report());
         for (peer, beat) in beats {
-            let beat = Beat { room, disk, ..beat };
+            let beat = Beat { room, disk, clock: self.clock.report(peer), ..beat };
             self.peers.round_trips().note_sent(peer, &beat, now.mono);
             // Without a sure clock a beat asks for nothing, and gets no answer.
             if now.tt.is_none() && !self.peers.contacts().is_partner(peer) {
@@ -241,6 +247,7 @@ impl Replicas {
     }
 
     pub(crate) fn on_beat(&self, host: &impl Parts, from: NodeId, beat: &Beat) {
+        self.clock.feed(ClockInput::Heard { from, report: beat.clock });
         self.disk.rooms().hear(from, beat.room);
         if host.has(Planted::IgnorePeersDisks) {
             self.disk.health().hear(from, &Beat { disk: None, ..beat.clone() }, self.clock.mono());

@@ -20,6 +20,14 @@ fn ask(voter: &mut LeaseVoter, ballot: Ballot, at: Option<TtInterval>) -> bool {
 }
 
 #[test]
+fn a_leader_whose_clock_is_ahead_gets_no_vote() {
+    let mut voter = LeaseVoter::new(L, None, false);
+    let request = LeaseRequest { leader_earliest: Timestamp::ZERO + Duration::from_secs(5), length: L };
+    assert_eq!(voter.grant(ballot(1, 1), request, tt(1_000, 1_010)), None);
+    assert!(voter.grant(ballot(1, 1), request, tt(4_990, 5_000)).is_some());
+}
+
+#[test]
 fn single_vote_until_the_end_has_surely_passed() {
     let mut voter = LeaseVoter::new(L, None, false);
     assert!(ask(&mut voter, ballot(1, 1), tt(1_000, 1_010)));

@@ -165,6 +165,14 @@ impl From<ClockStatus> for proto::Clock {
             }),
             drift_faults: c.drift_faults,
             detects_migrations: c.detects_migrations,
+            past: c.past.as_nanos(),
+            source: c.source.map(Timestamp::as_nanos),
+            jump_ns: c.jump_ns,
+            contradictions: c
+                .contradictions
+                .into_iter()
+                .map(|(node, offset_ns)| proto::clock::Contradiction { node: node.get(), offset_ns })
+                .collect(),
         }
     }
 }
@@ -190,6 +198,10 @@ impl TryFrom<proto::Clock> for ClockStatus {
             drift_faults,
             detects_migrations: c.detects_migrations,
             sources,
+            past: Timestamp::from_nanos(c.past),
+            source: c.source.map(Timestamp::from_nanos),
+            jump_ns: c.jump_ns,
+            contradictions: c.contradictions.iter().map(|c| (NodeId::new(c.node), c.offset_ns)).collect(),
         })
     }
 }

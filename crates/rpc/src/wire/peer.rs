@@ -2,9 +2,9 @@
 
 use meridian_paxos::Envelope;
 use meridian_shard::ClosedTimestamp;
-use meridian_shard::beats::{Beat, BeatAnswer, DiskDelay, Join, Room};
+use meridian_shard::beats::{Beat, BeatAnswer, ClockReport, DiskDelay, Join, Room};
 use meridian_trace::Context;
-use meridian_types::{Duration, GroupId, Slot, Timestamp};
+use meridian_types::{Duration, GroupId, Slot, Timestamp, TtInterval};
 
 use super::proto::peer_message as p;
 use super::{WireError, all, each, need, proto};
@@ -59,6 +59,36 @@ impl TryFrom<p::Join> for Join {
     }
 }
 
+impl From<ClockReport> for p::ClockReport {
+    fn from(r: ClockReport) -> Self {
+        p::ClockReport {
+            earliest: r.time.earliest().as_nanos(),
+            latest: r.time.latest().as_nanos(),
+            is_sure: r.is_sure,
+            token: r.token,
+            echo: r.echo.map(|(token, _)| token),
+            held_ns: r.echo.map_or(0, |(_, held)| held.as_nanos()),
+            asks: r.asks,
+        }
+    }
+}
+
+impl TryFrom<p::ClockReport> for ClockReport {
+    type Error = WireError;
+    fn try_from(r: p::ClockReport) -> Result<Self, WireError> {
+        if r.earliest > r.latest {
+            return Err(WireError::OutOfRange { field: "clock_report.earliest" });
+        }
+        Ok(ClockReport {
+            time: TtInterval::new(Timestamp::from_nanos(r.earliest), Timestamp::from_nanos(r.latest)),
+            is_sure: r.is_sure,
+            token: r.token,
+            echo: r.echo.map(|token| (token, Duration::from_nanos(r.held_ns))),
+            asks: r.asks,
+        })
+    }
+}
+
 impl From<Beat> for p::Beat {
     fn from(b: Beat) -> Self {
         p::Beat {
@@ -71,6 +101,7 @@ impl From<Beat> for p::Beat {
             room: b.room.number().into(),
             disk_delay_ns: b.disk.map(|disk| disk.delay.as_nanos()),
             disk_recovering: b.disk.is_some_and(|disk| disk.is_recovering),
+            clock: b.clock.map(Into::into),
         }
     }
 }
@@ -90,6 +121,7 @@ impl TryFrom<p::Beat> for Beat {
                 delay: Duration::from_nanos(nanos),
                 is_recovering: b.disk_recovering,
             }),
+            clock: b.clock.map(TryInto::try_into).transpose()?,
         })
     }
 }

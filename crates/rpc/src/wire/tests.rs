@@ -330,6 +330,13 @@ fn peer_messages() -> Vec<PeerMessage> {
             joins: vec![Join { group, ballot: ballot(), through: Slot::new(8) }],
             room: Room::Scarce,
             disk: Some(DiskDelay { delay: Duration::from_millis(7), is_recovering: true }),
+            clock: Some(meridian_shard::beats::ClockReport {
+                time: meridian_types::TtInterval::new(ts(5), ts(6)),
+                is_sure: true,
+                token: u64::MAX,
+                echo: Some((9, Duration::from_millis(3))),
+                asks: true,
+            }),
         }),
         PeerMessage::BeatAnswer(BeatAnswer {
             stream: 1,

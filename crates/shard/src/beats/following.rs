@@ -111,7 +111,7 @@ impl Following {
         }
         stream.closed = stream.closed.max(beat.closed.unwrap_or_default());
         let request = beat.lease?;
-        let tt = now.tt.filter(|_| may_grant);
+        let tt = now.tt.filter(|tt| may_grant && !request.is_from_the_future(*tt));
         let lease = tt.map(|tt| {
             let end = tt.latest() + request.length;
             stream.vote_end = stream.vote_end.max(Some(end));

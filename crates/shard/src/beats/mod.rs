@@ -33,6 +33,7 @@ pub use leading::{Leading, Settled};
 
 use meridian_paxos::{FollowerBeats, LeaderBeats, LeaseGrant, LeaseRequest};
 pub use meridian_storage::Room;
+pub use meridian_truetime::ClockReport;
 use meridian_types::{Ballot, Duration, GroupId, Slot, Timestamp};
 
 /// A group that begins to rest in a stream.
@@ -65,6 +66,8 @@ pub struct Beat {
     pub room: Room,
     /// How slow the sender's disk is. Needs `Gate::Replication4`.
     pub disk: Option<DiskDelay>,
+    /// The sender's time. Older releases send none, and ignore it.
+    pub clock: Option<ClockReport>,
 }
 
 /// A node's report on the speed of its disk.

@@ -181,7 +181,9 @@ fn sources(source: &Source) -> u32 {
 }
 
 fn config(source: &Source) -> ClockConfig {
-    ClockConfig::new((0..sources(source)).map(MasterId).collect(), POLL_INTERVAL)
+    // These runs have no operator. Refusals are tested by `crate::wrong_clocks`.
+    let config = ClockConfig::new((0..sources(source)).map(MasterId).collect(), POLL_INTERVAL);
+    ClockConfig { follows_jumps: true, ..config }
 }
 
 /// One way between a node and a master: mostly short, now and then stuck in a queue.

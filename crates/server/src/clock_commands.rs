@@ -1,0 +1,61 @@
+//! `meridian clock accept`: an operator says that the nodes' time sources are right.
+
+use std::time::Duration;
+
+use chrono::{DateTime, SecondsFormat};
+use meridian_rpc::admin::{AdminError, ClockStatus};
+use meridian_truetime::Offset;
+
+use crate::commands::ask_all;
+use crate::{ServerError, Target};
+
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
+
+const WARNING: &str = "Compare these times with a clock that you trust. After a commit at a time in the future, the cluster \
+                       cannot simply go back.";
+
+/// Shows each node's time, asks unless `is_confirmed`, and lets all nodes follow the jumps that they have refused. It
+/// needs no sure clock.
+///
+/// # Errors
+/// The answer is not yes, or some node was not reached. The others have accepted then.
+pub async fn clock_accept(target: &Target, is_confirmed: bool) -> Result<(), ServerError> {
+    let nodes = ask_all(target).await?;
+    for seen in &nodes {
+        let time =
+            seen.status.as_ref().map_or("does not answer".to_owned(), |status| describe(&status.clock));
+        println!("n{}: {time}", seen.address.node);
+    }
+    println!("{WARNING}");
+    if !is_confirmed && !crate::recover::ask() {
+        return Err(AdminError::Failed { detail: "nothing was changed".into() }.into());
+    }
+    let accepting = nodes.iter().map(|seen| async move {
+        let node = seen.address.node;
+        // The operator has not seen this node's time, and another node may have its address by now.
+        if seen.status.is_none() {
+            return Some(format!("node {node} does not answer"));
+        }
+        accept_at(target, &seen.address.address).await.err().map(|error| format!("node {node}: {error}"))
+    });
+    let missed: Vec<String> = futures::future::join_all(accepting).await.into_iter().flatten().collect();
+    println!("accepted at {} of {} nodes", nodes.len() - missed.len(), nodes.len());
+    if missed.is_empty() { Ok(()) } else { Err(AdminError::Failed { detail: missed.join("; ") }.into()) }
+}
+
+async fn accept_at(target: &Target, address: &str) -> Result<(), ServerError> {
+    let node = Target { host: address.to_owned(), ..target.clone() };
+    Ok(node.client(ACCEPT_TIMEOUT)?.accept_clock().await?)
+}
+
+fn describe(clock: &ClockStatus) -> String {
+    let time = clock.source.map_or("no steady time yet".to_owned(), |time| {
+        let time = DateTime::from_timestamp_nanos(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX));
+        time.to_rfc3339_opts(SecondsFormat::Secs, true)
+    });
+    match clock.jump_ns {
+        Some(jump) => format!("{time}, {} the node's own count", Offset(jump)),
+        None if clock.unsure.is_empty() => time,
+        None => format!("{time}; {}", clock.unsure),
+    }
+}
