@@ -19,6 +19,7 @@ mod cluster;
 mod copy;
 mod earlier;
 mod error;
+mod forward;
 mod fragment;
 mod hold;
 mod memory;

@@ -41,6 +41,31 @@ impl Modify {
         self.table.notes.triggers.iter().any(|trigger| trigger.time == TriggerTime::Instead)
     }
 
+    /// `true` if a stable function, or a subquery that may call one, is among the expressions that are evaluated while
+    /// rows are written. The input is read before that.
+    pub fn may_call_stable_late(&self) -> bool {
+        let checks = self.checks.iter().map(|check| &check.condition);
+        let mut exprs: Vec<&Expr> = checks.chain(self.returning.iter().flatten()).collect();
+        if let ModifyAction::Insert { source, on_conflict } = &self.action {
+            if let InsertSource::Rows(rows) = source {
+                exprs.extend(rows.iter().skip(1).flatten());
+            }
+            if let Some(OnConflict { action, view_checks, allowed, update_checks, .. }) = on_conflict {
+                exprs.extend(
+                    view_checks.iter().chain(update_checks).map(|check| &check.condition).chain(allowed),
+                );
+                if let ConflictAction::Update { assignments, filter, .. } = action {
+                    exprs.extend(assignments.iter().map(|(_, e)| e).chain(filter));
+                }
+            }
+        }
+        // The triggers of a view run between the batches of its assignments.
+        if let (ModifyAction::Update { assignments, .. }, true) = (&self.action, self.is_instead()) {
+            exprs.extend(assignments.iter().map(|(_, e)| e));
+        }
+        exprs.into_iter().any(|e| e.calls_stable() || e.has_subquery())
+    }
+
     /// How many columns a row has that is written.
     pub fn width(&self) -> usize {
         self.table.columns.len()

@@ -7,16 +7,17 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
-    KvError, KvTxn, KvWrite, Locking, ReadLock, Reads, Savepoint, ScanPage, ScanRequest, SpansRequest,
+    EarlierRead, FragmentPage, KvError, KvTxn, KvWrite, Loading, Locking, NewRows, ReadLock, Savepoint,
+    ScanPage, ScanRequest, SpansRequest, forward,
 };
-use meridian_types::{Key, Timestamp, TxnId};
+use meridian_types::{Key, Span, Timestamp};
 use parking_lot::Mutex;
 
 /// Keys that the transaction has locked and not written, with their values.
 pub(super) type LockedKeys = Arc<Mutex<HashMap<Key, (ReadLock, Option<Bytes>)>>>;
 
 pub(super) struct TurnTxn {
-    txn: Arc<dyn KvTxn>,
+    kv: Arc<dyn KvTxn>,
     locked: LockedKeys,
     /// The locked keys that this write has written. Their known values hold again if it is rejected.
     written: Mutex<HashSet<Key>>,
@@ -24,8 +25,8 @@ pub(super) struct TurnTxn {
 }
 
 impl TurnTxn {
-    pub(super) fn new(txn: Arc<dyn KvTxn>, locked: LockedKeys) -> Arc<TurnTxn> {
-        Arc::new(TurnTxn { txn, locked, written: Mutex::default(), failure: Mutex::default() })
+    pub(super) fn new(kv: Arc<dyn KvTxn>, locked: LockedKeys) -> Arc<TurnTxn> {
+        Arc::new(TurnTxn { kv, locked, written: Mutex::default(), failure: Mutex::default() })
     }
 
     /// The write stays, so the transaction's buffer answers for its keys from now on.
@@ -56,20 +57,9 @@ impl TurnTxn {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl KvTxn for TurnTxn {
-    fn id(&self) -> Option<TxnId> {
-        self.txn.id()
-    }
-
-    fn read_timestamp(&self) -> Option<Timestamp> {
-        self.txn.read_timestamp()
-    }
-
-    fn reads(&self) -> Reads {
-        self.txn.reads()
-    }
-
     async fn get(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
         Ok(self.multi_get(vec![key], locking).await?.pop().flatten())
     }
@@ -79,7 +69,7 @@ impl KvTxn for TurnTxn {
         let rest: Vec<Key> =
             keys.into_iter().zip(&known).filter(|(_, known)| known.is_none()).map(|(k, _)| k).collect();
         let read =
-            if rest.is_empty() { Vec::new() } else { self.noted(self.txn.multi_get(rest, locking).await)? };
+            if rest.is_empty() { Vec::new() } else { self.noted(self.kv.multi_get(rest, locking).await)? };
         let mut read = read.into_iter();
         Ok(known.into_iter().map(|known| known.or_else(|| read.next()).flatten()).collect())
     }
@@ -90,15 +80,15 @@ impl KvTxn for TurnTxn {
         locking: Locking,
         most: usize,
     ) -> Result<Vec<Option<Bytes>>, KvError> {
-        self.noted(self.txn.lock_free(keys, locking, most).await)
+        self.noted(self.kv.lock_free(keys, locking, most).await)
     }
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError> {
-        self.noted(self.txn.scan(request).await)
+        self.noted(self.kv.scan(request).await)
     }
 
     async fn scan_spans(&self, request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
-        self.noted(self.txn.scan_spans(request).await)
+        self.noted(self.kv.scan_spans(request).await)
     }
 
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
@@ -108,34 +98,45 @@ impl KvTxn for TurnTxn {
                 .lock()
                 .extend(writes.iter().map(|w| &w.key).filter(|key| locked.contains_key(*key)).cloned());
         }
-        self.noted(self.txn.write(writes).await)
-    }
-
-    fn savepoint(&self) -> Savepoint {
-        self.txn.savepoint()
-    }
-
-    fn release(&self, savepoint: Savepoint) {
-        self.txn.release(savepoint);
+        self.noted(self.kv.write(writes).await)
     }
 
     async fn rollback_to(&self, savepoint: Savepoint) -> Result<(), KvError> {
-        self.noted(self.txn.rollback_to(savepoint).await)
+        self.noted(self.kv.rollback_to(savepoint).await)
     }
 
-    fn limit_commit_timestamp(&self, max: Timestamp) {
-        self.txn.limit_commit_timestamp(max);
+    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
+        self.scan_spans(SpansRequest { spans, reverse: false, limit: usize::MAX, locking }).await
     }
 
-    fn raise_commit_timestamp(&self, min: Timestamp) {
-        self.txn.raise_commit_timestamp(min);
+    /// The failures of other nodes could not be noted, so all reads and writes stay here.
+    async fn run_fragment(&self, _: ScanRequest, _: Bytes) -> Option<FragmentPage> {
+        None
     }
 
-    async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
-        self.txn.commit().await
+    async fn share_snapshot(&self, _: &[Span]) -> Option<Timestamp> {
+        None
     }
 
-    async fn rollback(&self) {
-        self.txn.rollback().await;
+    fn knows_changes(&self) -> bool {
+        false
+    }
+
+    async fn are_unchanged(&self, reads: &[EarlierRead]) -> Result<Vec<bool>, KvError> {
+        Ok(vec![false; reads.len()])
+    }
+
+    async fn begin_load(self: Arc<Self>, _: NewRows) -> Result<Loading, KvError> {
+        Ok(Box::pin(std::future::ready(Ok(false))))
+    }
+
+    forward! {
+        id, read_timestamp, reads, begin_statement, swap_snapshot, begin_again, refresh, catch_up,
+        may_have_read, take_precedence, set_batching, has_late_locks, take_late_locks, end_statement,
+        stretches, savepoint, release, set_lock_timeout, set_hedging, set_tying, read_nearby,
+        leave_locks, limit_bytes, limit_commit_timestamp, raise_commit_timestamp, written_bytes,
+        may_have_written, buffered, discard_writes, is_large, expect_several_reads, held_bytes, send_buffer,
+        send_ahead, lock_for_hold, hold, commit, take_traffic, take_waits, stop_commit, rollback,
+        rollback_confirmed
     }
 }

@@ -9,7 +9,7 @@
 //!   written already ---------------------->|  read next
 //! ```
 //! An UPDATE that moves entries of the scanned index, or keys that must be unique, could write ahead of the scan, or needs to know
-//! all new keys at once. A subquery could look anywhere. Those read everything first.
+//! all new keys at once. A subquery or a stable function could look anywhere. Those read everything first.
 
 use meridian_catalog::IndexId;
 use meridian_plan::{Expr, Operator as Op, Plan};
@@ -41,7 +41,9 @@ fn reads_forward(target: &Target<'_>, plan: &Plan, changed: &[usize]) -> bool {
         Op::IndexJoin(join) => {
             !looks_elsewhere(join.filter.iter()) && reads_forward(target, &join.input, changed)
         }
-        Op::Filter { input, condition } => !condition.has_subquery() && reads_forward(target, input, changed),
+        Op::Filter { input, condition } => {
+            !looks_elsewhere([condition].into_iter()) && reads_forward(target, input, changed)
+        }
         Op::Project { input, exprs } => {
             !looks_elsewhere(exprs.iter()) && reads_forward(target, input, changed)
         }
@@ -49,8 +51,8 @@ fn reads_forward(target: &Target<'_>, plan: &Plan, changed: &[usize]) -> bool {
     }
 }
 
-fn looks_elsewhere<'e>(mut exprs: impl Iterator<Item = &'e Expr>) -> bool {
-    exprs.any(Expr::has_subquery)
+pub(super) fn looks_elsewhere<'e>(mut exprs: impl Iterator<Item = &'e Expr>) -> bool {
+    exprs.any(|e| e.has_subquery() || e.calls_stable())
 }
 
 /// Whether the entries of an index keep their keys.

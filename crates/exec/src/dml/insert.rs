@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use meridian_catalog::TriggerEvent;
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState};
 use meridian_kv_api::{KvWrite, Locking};
-use meridian_plan::modify::{InsertSource, OnConflict};
+use meridian_plan::modify::{ConflictAction, InsertSource, OnConflict};
 use meridian_plan::{Operator as Op, Plan};
 use meridian_types::Key;
 
@@ -106,6 +106,10 @@ impl<'t, 'a> Inserter<'t, 'a> {
         // A BEFORE trigger must see the rows inserted before its own, so they are written one by one.
         let rows_max = if self.has_before_triggers { 1 } else { WRITE_ROWS };
         if self.rows.len() >= rows_max || self.bytes >= crate::ops::BATCH_BYTES {
+            // A target with triggers expects that from the start.
+            if !self.has_before_triggers {
+                self.target.expect_several_writes();
+            }
             self.flush(out).await
         } else {
             Ok(())
@@ -181,6 +185,11 @@ impl<'t, 'a> Inserter<'t, 'a> {
         } else {
             rows
         };
+        if rows.len() > 1
+            && self.on_conflict.is_some_and(|c| matches!(c.action, ConflictAction::Update { .. }))
+        {
+            self.target.expect_several_writes();
+        }
         if let Some(parts) = &self.target.parts {
             let count = rows.len();
             let written = Box::pin(partitioned::insert(self.target, parts, rows, &mut self.upsert)).await;

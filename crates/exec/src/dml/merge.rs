@@ -40,6 +40,9 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClaus
         deeds.extend(decide(target, clauses, &targets, &batch).await?);
     }
     drop(op);
+    if deeds.len() > 1 {
+        targets.iter().flatten().for_each(Target::expect_several_writes);
+    }
     let mut touched = HashSet::new();
     if target.triggers.is_some() || target.parts.as_ref().is_some_and(|parts| parts.have_triggers()) {
         let mut affected = 0;

@@ -119,7 +119,18 @@ impl<'a> Target<'a> {
         let parts = plan.routing.as_deref().map(|routing| Parts::new(ctx, routing));
         let triggers = Triggers::of(ctx.stmt, &plan.table);
         let watch = watch.filter(|_| !ctx.stmt.session.is_replica());
-        Target { ctx, plan, writer, constraints, watch, triggers, parts }
+        let target = Target { ctx, plan, writer, constraints, watch, triggers, parts };
+        if target.triggers.is_some() || target.parts.as_ref().is_some_and(Parts::have_triggers) {
+            target.expect_several_writes();
+        }
+        target
+    }
+
+    /// Announces that expressions of the statement will be evaluated after a write of it or of its triggers.
+    fn expect_several_writes(&self) {
+        if self.plan.may_call_stable_late() {
+            self.ctx.stmt.hide_own_writes();
+        }
     }
 
     /// Refuses UPDATE and DELETE on a published table without a replica identity: subscribers could not find the rows.
@@ -363,6 +374,9 @@ impl<'a> ModifyOp<'a> {
 
     async fn run(&mut self) -> Result<()> {
         if self.plan.is_instead() {
+            if self.plan.may_call_stable_late() {
+                self.ctx.stmt.hide_own_writes();
+            }
             let affected = Box::pin(instead::run(self.ctx, self.plan, &mut self.out)).await?;
             return self.end(affected).await;
         }

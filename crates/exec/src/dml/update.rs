@@ -8,7 +8,7 @@ use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::{Expr, Plan};
 use meridian_types::Key;
 
-use super::along::{keys_stay, may_write_along};
+use super::along::{keys_stay, looks_elsewhere, may_write_along};
 use super::insert::check_parents;
 use super::{ROWS_AT_ONCE, TableRow, Target, WRITE_ROWS, duplicate_key, partitioned};
 use crate::changes::Written;
@@ -50,16 +50,20 @@ pub(super) async fn run(
 ) -> Result<u64> {
     let (assigned, changed) = columns(target);
     let writes_along =
-        !assignments.iter().any(|(_, e)| e.has_subquery()) && may_write_along(target, input, &changed);
+        !looks_elsewhere(assignments.iter().map(|(_, e)| e)) && may_write_along(target, input, &changed);
     let rows_max = if writes_along { ROWS_AT_ONCE } else { usize::MAX };
     let mut reader = Reader::new(target, input, assignments)?;
     let mut updated = 0;
     if !writes_along && keys_stay(target, &changed) && !target.ctx.stmt.planned.writes_apart {
         // All rows must be read first. But no keys change, so the rows can spill to disk and be written batch by batch.
         let stmt = target.ctx.stmt;
-        let mut rows = RowStore::new(stmt);
+        let (mut rows, mut batches) = (RowStore::new(stmt), 0);
         while let Some(batch) = reader.next().await? {
             rows.push(stmt, batch).await?;
+            batches += 1;
+        }
+        if batches > 1 {
+            target.expect_several_writes();
         }
         let (mut rows, mut next) = (rows.finish(stmt).await?, 0);
         while let Some(batch) = rows.take(stmt, next).await? {
@@ -73,6 +77,9 @@ pub(super) async fn run(
     while !reader.is_done {
         let mut memory = target.ctx.stmt.memory.reservation();
         let changes = reader.read(rows_max, &mut memory).await?;
+        if !reader.is_done {
+            target.expect_several_writes();
+        }
         updated += apply_all(target, &input.types, changes, (&assigned, &changed), out).await?;
     }
     Ok(updated)

@@ -1,28 +1,55 @@
-//! Hides the writes of a statement's volatile functions from its stable functions.
+//! Hides a statement's writes, and those of its triggers and volatile functions, from its stable functions.
 //!
 //! A stable function sees the tables as they were when the calling statement began, but a transaction reads its own
-//! writes. So a statement that calls both kinds keeps the before-images of the keys that its functions write, and its
-//! stable functions read through them. Other statements keep nothing.
+//! writes. So a statement that may call one after a write keeps the before-images of the written keys, and its stable
+//! functions read through them. Other statements keep nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_catalog::{Object, RoutineVolatility};
 use meridian_datum::Result;
-use meridian_kv_api::{KvError, KvTxn, KvWrite, Locking, Reads, Savepoint, ScanPage, ScanRequest};
+use meridian_keys::{IndexKey, TableId};
+use meridian_kv_api::{
+    EarlierRead, FragmentPage, KvError, KvTxn, KvWrite, Loading, Locking, NewRows, ScanPage, ScanRequest,
+    SpansRequest, forward, scan_each,
+};
 use meridian_plan::StatementPlan;
-use meridian_types::{Key, Span, Timestamp, TxnId};
+use meridian_types::{Key, Span, Timestamp};
 use parking_lot::Mutex;
 
 use crate::context::{Environment, Statement};
 use crate::memory::Reservation;
 
+/// The size of one statement's images. Few stable functions read a table that a large statement writes, so only such
+/// a read fails beyond this size.
+const IMAGE_BYTES_MAX: usize = 64 << 20;
+
 /// The values that keys had before their first write; `None` for a key that was absent.
 struct BeforeImages {
     values: BTreeMap<Key, Option<Bytes>>,
+    bytes: usize,
+    /// The tables of the keys that were written after `bytes` had reached its limit.
+    incomplete: BTreeSet<Option<TableId>>,
     memory: Reservation,
+}
+
+fn table_of(key: &Key) -> Option<TableId> {
+    IndexKey::parse(key.as_bytes()).ok().map(|key| key.table)
+}
+
+impl BeforeImages {
+    /// Refuses a read at `key` if images of its table are missing.
+    fn check_complete(&self, key: &Key) -> Result<(), KvError> {
+        if self.incomplete.is_empty() || !self.incomplete.contains(&table_of(key)) {
+            return Ok(());
+        }
+        let what = "a write that must be hidden from a stable function";
+        Err(KvError::TooLarge { what, size: self.bytes, limit: IMAGE_BYTES_MAX })
+    }
 }
 
 type Images = Arc<Mutex<BeforeImages>>;
@@ -30,8 +57,10 @@ type Images = Arc<Mutex<BeforeImages>>;
 /// A statement's part in hiding writes.
 #[derive(Default)]
 pub(crate) struct Visibility {
-    /// Decided at the first volatile call; `None` inside if the statement calls no stable function.
+    /// Decided before the first write to hide; `None` inside if the statement calls no stable function.
     own: OnceLock<Option<Images>>,
+    /// The statement's own writes add to `own`, like those of its functions.
+    hides_own_writes: AtomicBool,
     /// The images of enclosing statements, to which this statement's writes add.
     outer: Vec<Images>,
     /// Within a stable function that reads through images, the transaction beneath them.
@@ -45,11 +74,17 @@ impl Visibility {
         let mut outer = self.outer.clone();
         outer.extend(self.own.get().cloned().flatten());
         let own = if is_copy { OnceLock::from(None) } else { OnceLock::new() };
-        Visibility { own, outer, beneath: self.beneath.clone() }
+        Visibility { own, hides_own_writes: AtomicBool::new(false), outer, beneath: self.beneath.clone() }
     }
 
     pub(crate) fn keeps_rows(&self) -> bool {
-        !self.outer.is_empty()
+        !self.outer.is_empty() || self.hides_own_writes.load(Ordering::Relaxed)
+    }
+
+    /// The images to which the statement's writes add.
+    fn kept(&self) -> Vec<&Images> {
+        let own = self.own.get().filter(|_| self.hides_own_writes.load(Ordering::Relaxed));
+        self.outer.iter().chain(own.and_then(Option::as_ref)).collect()
     }
 
     /// The statement for a function that this one calls, if it needs another transaction than `host` has.
@@ -65,7 +100,7 @@ impl Visibility {
         let latest = self.beneath.clone().filter(|_| newer.is_none()).unwrap_or_else(|| host.txn.clone());
         let (txn, beneath): (Arc<dyn KvTxn>, _) = match images {
             Some(images) => {
-                (Arc::new(Earlier { txn: host.txn.clone(), images: images.clone() }), Some(latest))
+                (Arc::new(Earlier { kv: host.txn.clone(), images: images.clone() }), Some(latest))
             }
             // A volatile function sees all writes, whichever function calls it.
             None => (latest, None),
@@ -87,16 +122,27 @@ impl Statement {
             // The statement of a CALL or a schema change is the host of whole bodies.
             let is_query = !matches!(self.planned.plan, StatementPlan::Session(_) | StatementPlan::Ddl(_));
             (is_query && self.planned.uses.iter().copied().any(is_stable)).then(|| {
-                Arc::new(Mutex::new(BeforeImages { values: BTreeMap::new(), memory: self.memory.reservation() }))
+                let (values, incomplete, memory) = (BTreeMap::new(), BTreeSet::new(), self.memory.reservation());
+                Arc::new(Mutex::new(BeforeImages { values, bytes: 0, incomplete, memory }))
             })
         });
     }
 
-    /// Adds the present values of the keys of `writes` to the images of the enclosing statements.
+    /// Hides the statement's further writes, and those of its triggers, from its stable functions.
+    pub(crate) fn hide_own_writes(&self) {
+        self.keep_overwritten_rows();
+        self.visibility.hides_own_writes.store(true, Ordering::Relaxed);
+    }
+
+    /// Adds the present values of the keys of `writes` to the images of the statements that must not see them.
     pub(crate) async fn keep_before(&self, writes: &[KvWrite]) -> Result<()> {
-        for images in &self.visibility.outer {
+        for images in self.visibility.kept() {
             let keys: Vec<Key> = {
-                let known = images.lock();
+                let mut known = images.lock();
+                if known.bytes > IMAGE_BYTES_MAX {
+                    known.incomplete.extend(writes.iter().map(|write| table_of(&write.key)));
+                    continue;
+                }
                 writes
                     .iter()
                     .map(|write| &write.key)
@@ -110,7 +156,9 @@ impl Statement {
             let values = self.wait(self.txn.multi_get(keys.clone(), Locking::PLAIN)).await?;
             let mut known = images.lock();
             for (key, value) in keys.into_iter().zip(values) {
-                known.memory.grow(meridian_kv_api::write_bytes(&key, value.as_ref()))?;
+                let bytes = meridian_kv_api::write_bytes(&key, value.as_ref());
+                known.memory.grow(bytes)?;
+                known.bytes += bytes;
                 known.values.entry(key).or_insert(value);
             }
         }
@@ -120,31 +168,21 @@ impl Statement {
 
 /// A transaction whose reads show the before-images.
 struct Earlier {
-    txn: Arc<dyn KvTxn>,
+    kv: Arc<dyn KvTxn>,
     images: Images,
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl KvTxn for Earlier {
-    fn id(&self) -> Option<TxnId> {
-        self.txn.id()
-    }
-
-    fn read_timestamp(&self) -> Option<Timestamp> {
-        self.txn.read_timestamp()
-    }
-
-    fn reads(&self) -> Reads {
-        self.txn.reads()
-    }
-
     async fn get(&self, key: Key, locking: Locking) -> Result<Option<Bytes>, KvError> {
         Ok(self.multi_get(vec![key], locking).await?.pop().flatten())
     }
 
     async fn multi_get(&self, keys: Vec<Key>, locking: Locking) -> Result<Vec<Option<Bytes>>, KvError> {
-        let values = self.txn.multi_get(keys.clone(), locking).await?;
+        let values = self.kv.multi_get(keys.clone(), locking).await?;
         let images = self.images.lock();
+        keys.iter().try_for_each(|key| images.check_complete(key))?;
         Ok(keys
             .iter()
             .zip(values)
@@ -158,13 +196,14 @@ impl KvTxn for Earlier {
         locking: Locking,
         most: usize,
     ) -> Result<Vec<Option<Bytes>>, KvError> {
-        self.txn.lock_free(keys, locking, most).await
+        self.kv.lock_free(keys, locking, most).await
     }
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, KvError> {
         let (span, reverse, limit) = (request.span.clone(), request.reverse, request.limit.max(1));
-        let page = self.txn.scan(request).await?;
+        let page = self.kv.scan(request).await?;
         let (covered, images) = (page.covered(&span, reverse), self.images.lock());
+        images.check_complete(&span.start)?;
         let within = images.values.range(covered.start.clone()..);
         let mut within = within.take_while(|(key, _)| covered.contains(key.as_bytes())).peekable();
         if within.peek().is_none() {
@@ -193,34 +232,45 @@ impl KvTxn for Earlier {
     }
 
     async fn write(&self, writes: Vec<KvWrite>) -> Result<(), KvError> {
-        self.txn.write(writes).await
+        self.kv.write(writes).await
     }
 
-    fn savepoint(&self) -> Savepoint {
-        self.txn.savepoint()
+    async fn scan_spans(&self, request: SpansRequest) -> Result<Vec<ScanPage>, KvError> {
+        scan_each(self, request).await
     }
 
-    fn release(&self, savepoint: Savepoint) {
-        self.txn.release(savepoint);
+    async fn scan_many(&self, spans: Vec<Span>, locking: Locking) -> Result<Vec<ScanPage>, KvError> {
+        self.scan_spans(SpansRequest { spans, reverse: false, limit: usize::MAX, locking }).await
     }
 
-    async fn rollback_to(&self, savepoint: Savepoint) -> Result<(), KvError> {
-        self.txn.rollback_to(savepoint).await
+    /// Other nodes do not have the images.
+    async fn run_fragment(&self, _: ScanRequest, _: Bytes) -> Option<FragmentPage> {
+        None
     }
 
-    fn limit_commit_timestamp(&self, max: Timestamp) {
-        self.txn.limit_commit_timestamp(max);
+    async fn share_snapshot(&self, _: &[Span]) -> Option<Timestamp> {
+        None
     }
 
-    fn raise_commit_timestamp(&self, min: Timestamp) {
-        self.txn.raise_commit_timestamp(min);
+    fn knows_changes(&self) -> bool {
+        false
     }
 
-    async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
-        self.txn.commit().await
+    async fn are_unchanged(&self, reads: &[EarlierRead]) -> Result<Vec<bool>, KvError> {
+        Ok(vec![false; reads.len()])
     }
 
-    async fn rollback(&self) {
-        self.txn.rollback().await;
+    async fn begin_load(self: Arc<Self>, _: NewRows) -> Result<Loading, KvError> {
+        Ok(Box::pin(std::future::ready(Ok(false))))
+    }
+
+    forward! {
+        id, read_timestamp, reads, begin_statement, swap_snapshot, begin_again, refresh, catch_up,
+        may_have_read, take_precedence, set_batching, has_late_locks, take_late_locks, end_statement,
+        stretches, savepoint, release, rollback_to, set_lock_timeout, set_hedging, set_tying, read_nearby,
+        leave_locks, limit_bytes, limit_commit_timestamp, raise_commit_timestamp, written_bytes,
+        may_have_written, buffered, discard_writes, is_large, expect_several_reads, held_bytes, send_buffer,
+        send_ahead, lock_for_hold, hold, commit, take_traffic, take_waits, stop_commit, rollback,
+        rollback_confirmed
     }
 }

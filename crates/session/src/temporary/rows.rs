@@ -13,14 +13,12 @@ use bytes::Bytes;
 use meridian_catalog::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, TableId};
 use meridian_keys::{DescriptorId, SystemKey, table_span};
 use meridian_kv_api::{
-    EarlierRead, KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, SpansRequest,
+    EarlierRead, KvError, KvTxn, KvWrite, Locking, Savepoint, ScanPage, ScanRequest, SpansRequest, forward,
     write_bytes,
 };
 use meridian_types::limits::SCAN_PAGE_BYTES;
 use meridian_types::{Key, Span, Timestamp};
 use parking_lot::Mutex;
-
-use crate::txn::forward::forward;
 
 /// What the temporary tables of one session may take.
 const BYTES_MAX: usize = 256 << 20;

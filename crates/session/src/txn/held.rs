@@ -7,11 +7,9 @@ use bytes::Bytes;
 use meridian_exec::Deferred;
 use meridian_kv_api::{
     EarlierRead, FragmentPage, KvError, KvTxn, KvWrite, Loading, Locking, NewRows, ReadLock, ScanPage,
-    ScanRequest, SpansRequest,
+    ScanRequest, SpansRequest, forward,
 };
 use meridian_types::{Key, Span, Timestamp};
-
-use super::forward::forward;
 
 /// The store's transaction as a statement with a locking clause sees it.
 pub(crate) struct Holding {

@@ -17,7 +17,6 @@
 pub(crate) mod carry;
 pub(crate) mod copied;
 pub(crate) mod digest;
-pub(crate) mod forward;
 pub(crate) mod guards;
 pub(crate) mod held;
 pub(crate) mod journal;

@@ -6,12 +6,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
     EarlierRead, FragmentPage, KvError, KvTxn, KvWrite, Loading, Locking, NewRows, Reads, ScanPage,
-    ScanRequest, SpansRequest,
+    ScanRequest, SpansRequest, forward,
 };
 use meridian_types::{Key, Span, Timestamp};
 
 use super::Guarded;
-use crate::txn::forward::forward;
 
 impl Guarded {
     /// `true` if other nodes may read at `key` for the transaction. They cannot report a failed wait for a lock, so
