@@ -303,12 +303,22 @@ impl Ddl {
         is_attached && before.iter().all(is_index)
     }
 
-    /// `true` for a unique index of several partitions. Made in steps, one partition's index would serve ON CONFLICT
-    /// while another's can still fail.
+    /// `true` for a unique index of several partitions, and for ATTACH PARTITION that builds one. Made in steps, an
+    /// index would serve ON CONFLICT while a later step can still fail.
     pub fn is_unique_across_partitions(&self) -> bool {
         let Ddl::Several(changes) = self else { return false };
         let is_unique = |change: &Ddl| matches!(change, Ddl::CreateIndex { index, .. } if index.unique);
-        changes.len() > 2 && changes.iter().all(is_unique)
+        match changes.last() {
+            Some(Ddl::AlterTable { actions, .. })
+                if matches!(actions.last(), Some(AlterAction::Attach { .. })) =>
+            {
+                let is_key = |a: &AlterAction| {
+                    matches!(a, AlterAction::AddUnique { .. } | AlterAction::AddPrimaryKey { .. })
+                };
+                changes.iter().any(is_unique) || actions.iter().any(is_key)
+            }
+            _ => changes.len() > 2 && changes.iter().all(is_unique),
+        }
     }
 
     /// The same change on a catalog in which those before it are made: its tables have other versions there, and nothing else that
