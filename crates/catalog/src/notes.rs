@@ -57,6 +57,8 @@ pub struct Notes {
     pub skips_keys: bool,
     /// A table's jobs of partitioned DML, for which writers must note changed keys.
     pub walks: std::collections::BTreeSet<meridian_keys::JobId>,
+    /// A table's dropped columns, each with the oid of a type of the same length and alignment.
+    pub dropped_columns: BTreeMap<ColumnId, u32>,
     /// A table's parents and type. Only ALTER TABLE changes them, because plans depend on them.
     pub lineage: Lineage,
     /// Of a database: the extensions that were made in it, and in which schema.
@@ -102,7 +104,16 @@ impl Notes {
         repeat(&mut self.security.policies, &before.security.policies, &after.security.policies, |policy| {
             policy.oid
         });
+        self.dropped_columns.extend(&after.dropped_columns);
         self.revocations += after.revocations - before.revocations;
+    }
+
+    /// Keeps what `pg_attribute` still shows of a column that is dropped.
+    pub fn note_dropped(&mut self, column: &crate::ColumnDesc) {
+        let ty = column.ty.base();
+        // The type may be dropped too. An enum has four bytes, and other types of users have no fixed length.
+        let oid = if ty.is_enum() { meridian_datum::DataType::Int4.oid() } else { ty.oid() };
+        self.dropped_columns.insert(column.id, oid);
     }
 
     /// Forgets what is said of parts that there are not any more.
@@ -250,6 +261,8 @@ pub(crate) struct NotesRecord {
     skips_keys: bool,
     #[prost(message, repeated, tag = "13")]
     switched: Vec<SwitchRecord>,
+    #[prost(btree_map = "uint32, uint32", tag = "180")]
+    dropped_columns: BTreeMap<u32, u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -348,6 +361,7 @@ impl NotesRecord {
             revocations: notes.revocations,
             barriers: notes.barriers,
             skips_keys: notes.skips_keys,
+            dropped_columns: notes.dropped_columns.iter().map(|(id, ty)| (id.0, *ty)).collect(),
             walks: notes.walks.iter().map(|job| job.get()).collect(),
             lineage: LineageRecord::of(&notes.lineage),
             security: SecurityRecord::of(&notes.security),
@@ -380,6 +394,7 @@ impl NotesRecord {
             defaults: defaults.into_iter().map(default).collect::<Result<_, CodecError>>()?,
             revocations,
             barriers: record.barriers,
+            dropped_columns: record.dropped_columns.into_iter().map(|(id, ty)| (ColumnId(id), ty)).collect(),
             skips_keys,
             walks: record.walks.into_iter().map(meridian_keys::JobId::new).collect(),
             hints: hints.into_iter().map(HintRecord::hint).collect::<Result<_, CodecError>>()?,

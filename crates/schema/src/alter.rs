@@ -339,7 +339,10 @@ impl Alteration {
                 let id = self.slots[*column].column.as_ref().map(|c| c.id);
                 let dropped = sequence::dropped_with(&statement.catalog, self.table.id, id.as_slice());
                 self.sequences.extend(dropped);
-                self.slots[*column].column = None;
+                let gone = self.slots[*column].column.take();
+                if let Some(gone) = gone.filter(|_| statement.catalog.has(meridian_types::Gate::Catalog4)) {
+                    self.table.notes.note_dropped(&gone);
+                }
                 self.table.indexes.retain(|i| !indexes.contains(&i.id));
                 self.table.checks.retain(|c| !checks.contains(&c.name));
                 self.dropped_indexes.extend(indexes);

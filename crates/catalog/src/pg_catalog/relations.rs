@@ -95,7 +95,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             persistence(t),
             text(if t.materialized.is_some() { "m" } else { "r" }),
             // Numbers of dropped columns count, as in PostgreSQL: attnum goes up to relnatts.
-            int(columns(t).map(|c| t.attnum(c.id)).max().unwrap_or(0)),
+            int(last_attnum(t)),
             int(t.checks.len()),
             flag(has_foreign_keys(ctx.scope.snapshot, t) || !ctx.scope.snapshot.triggers(t).is_empty()),
             flag(t.materialized.as_ref().is_none_or(|m| m.is_populated)),
@@ -186,10 +186,18 @@ pub(super) struct Attribute<'a> {
     pub(super) generated: bool,
 }
 
+/// `attbyval`, `attalign` and `attstorage`
+fn storage_of(ty: &DataType) -> (bool, char, char) {
+    let info = ty.info();
+    match ty {
+        DataType::Array(_) => (false, if info.align == 'd' { 'd' } else { 'i' }, 'x'),
+        _ => (info.by_value, info.align, info.storage),
+    }
+}
+
 pub(super) fn push_attribute(rows: &mut Maker, relation: u32, a: &Attribute<'_>) {
     let is_array = matches!(a.ty, DataType::Array(_));
-    let info = a.ty.info();
-    let align = if is_array && info.align != 'd' { 'i' } else { info.align };
+    let (by_value, align, storage) = storage_of(a.ty);
     rows.push([
         oid(relation),
         text(a.name),
@@ -200,9 +208,9 @@ pub(super) fn push_attribute(rows: &mut Maker, relation: u32, a: &Attribute<'_>)
         int(i64::from(is_array)),
         int(-1),
         int(a.ty.type_modifier()),
-        flag(!is_array && info.by_value),
+        flag(by_value),
         text(align.to_string()),
-        text(if is_array { 'x' } else { info.storage }.to_string()),
+        text(storage.to_string()),
         flag(a.not_null),
         flag(a.has_default),
         flag(a.missing.is_some()),
@@ -301,18 +309,36 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows
 }
 
+fn last_attnum(table: &TableDesc) -> u32 {
+    let ids = columns(table).map(|c| c.id).chain(table.notes.dropped_columns.keys().copied());
+    ids.map(|id| table.attnum(id)).max().unwrap_or(0)
+}
+
 /// The columns that tables had: numbers go on behind them, and dumps count on having a row for each.
 fn dropped_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let mut rows =
-        Maker::new(table, "attrelid attname attnum attlen attcacheoff atttypmod attalign attisdropped");
+    let names =
+        "attrelid attname attnum attlen attcacheoff atttypmod attbyval attalign attstorage attisdropped";
+    let mut rows = Maker::new(table, names);
     for (t, _) in ctx.tables() {
         let mut numbers: Vec<u32> = columns(t).map(|c| t.attnum(c.id)).collect();
         numbers.sort_unstable();
-        let last = numbers.last().copied().unwrap_or(0);
-        for number in (1..last).filter(|n| numbers.binary_search(n).is_err()) {
-            let name = text(format!("........pg.dropped.{number}........"));
-            // The type is not kept, so the column counts as one of variable length.
-            rows.push([oid(t.id.oid()), name, int(number), int(-1), int(-1), int(-1), text("i"), flag(true)]);
+        for number in (1..=last_attnum(t)).filter(|n| numbers.binary_search(n).is_err()) {
+            let known = t.notes.dropped_columns.get(&t.numbered(number));
+            // Earlier releases kept no type.
+            let ty = known.and_then(|ty| DataType::from_oid(*ty, -1)).unwrap_or(DataType::Text);
+            let (by_value, align, storage) = storage_of(&ty);
+            rows.push([
+                oid(t.id.oid()),
+                text(format!("........pg.dropped.{number}........")),
+                int(number),
+                int(ty.len()),
+                int(-1),
+                int(-1),
+                flag(by_value),
+                text(align.to_string()),
+                text(storage.to_string()),
+                flag(true),
+            ]);
         }
     }
     rows.finish()
