@@ -68,7 +68,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     };
     match function {
         F::GetPartkeydef => {
-            let text = |t: &TableRef| t.partitioning.as_ref().map(|p| key_text(p, t));
+            let text = |t: &TableRef| t.partitioning.as_ref().map(|p| key_text(scope.snapshot, p, t));
             return Ok(table.and_then(text).into());
         }
         F::GetPartitionConstraintdef => {

@@ -3,7 +3,7 @@
 use meridian_datum::{DataType, Datum, EvalContext, Result, to_text};
 
 use super::{Bound, Edge, PartitionKey, PartitionMap, Partitioning, Strategy, ValueBound};
-use crate::collation::KeyCollation;
+use crate::collation::{C, DEFAULT, KeyCollation};
 use crate::descriptor::TableDesc;
 use crate::functions::quote_ident;
 use crate::snapshot::CatalogSnapshot;
@@ -61,18 +61,33 @@ pub(crate) fn bound_text(bound: &ValueBound, types: &[DataType]) -> String {
 }
 
 /// `RANGE (a, lower(b))`
-pub(crate) fn key_text(partitioning: &Partitioning, table: &TableDesc) -> String {
+pub(crate) fn key_text(snapshot: &CatalogSnapshot, partitioning: &Partitioning, table: &TableDesc) -> String {
     let part = |part: &PartitionKey| match part {
         PartitionKey::Column(id) => quote_ident(&table.part_name(table.ordinal(*id))),
         PartitionKey::Expression { text, is_call: true, .. } => text.clone(),
         PartitionKey::Expression { text, .. } => format!("({text})"),
     };
-    let collated = |(at, key)| part(key) + &KeyCollation::clause(partitioning.collation(at));
+    let collated = |(at, key)| part(key) + &partitioning.clause(snapshot, table, at);
     let parts: Vec<String> = partitioning.keys.iter().enumerate().map(collated).collect();
     format!("{} ({})", partitioning.strategy.word().to_uppercase(), parts.join(", "))
 }
 
 impl Partitioning {
+    /// The COLLATE clause of a part of the key. Release 0.3 ordered `citext` by its bytes in any collation, so the
+    /// ranges that it made under a language's are those of `"C"`.
+    fn clause(&self, snapshot: &CatalogSnapshot, table: &TableDesc, at: usize) -> String {
+        let (own, ty) = (self.collation(at), &self.types(table)[at]);
+        let rules = || match own.map(|own| own.oid).filter(|oid| *oid != DEFAULT) {
+            Some(oid) => snapshot.collation(oid)?.1.rules().ok(),
+            None => snapshot.default_collation(table.schema),
+        };
+        let is_citext = matches!(ty, DataType::Plain(_)) && ty.is_collatable();
+        if self.strategy == Strategy::Range && is_citext && rules().is_some_and(|r| r.collator.is_some()) {
+            return KeyCollation::clause(Some(KeyCollation { oid: C, is_named: true, collator: None }));
+        }
+        KeyCollation::clause(own)
+    }
+
     /// The parts of the key as they stand in expressions.
     pub fn texts(&self, table: &TableDesc) -> Vec<String> {
         let text = |part: &PartitionKey| match part {
@@ -119,12 +134,7 @@ impl CatalogSnapshot {
     ) -> Result<Vec<String>> {
         let Some(partitioning) = &parent.partitioning else { return Ok(Vec::new()) };
         let types = partitioning.types(parent);
-        let is_citext = |at: usize| matches!(types[at], DataType::Plain(_)) && types[at].is_collatable();
-        let collated = |(at, text): (usize, String)| match KeyCollation::clause(partitioning.collation(at)) {
-            // Rows are routed by the bytes of a `citext`.
-            _ if reader != Reader::Client && partitioning.strategy == Strategy::Range && is_citext(at) => {
-                format!("({text} COLLATE \"C\")")
-            }
+        let collated = |(at, text): (usize, String)| match partitioning.clause(self, parent, at) {
             clause if clause.is_empty() => text,
             clause => format!("({text}{clause})"),
         };
