@@ -321,7 +321,7 @@ pub(crate) fn with_names(
     name: impl Fn(&str) -> Option<String>,
 ) -> String {
     let mut out = String::with_capacity(text.len());
-    let mut text = with_nested_labels(text.to_owned(), snapshot);
+    let mut text = with_nested_labels(crate::collation::without_cases(text), snapshot);
     while let Some(start) = text.find(LABELS)
         && let Some(end) = text[start..].find(']').map(|length| start + length)
         && let Some(literal) = labels_literal(&text[start..end], snapshot)

@@ -42,7 +42,7 @@ pub fn check_dimensions(count: usize) -> Result<()> {
 
 impl ArrayValue {
     /// An array of the same shape with other elements.
-    pub(crate) fn mapped(&self, element_type: DataType, f: impl Fn(&Datum) -> Datum) -> ArrayValue {
+    pub fn mapped(&self, element_type: DataType, f: impl Fn(&Datum) -> Datum) -> ArrayValue {
         ArrayValue {
             element_type,
             dimensions: self.dimensions.clone(),

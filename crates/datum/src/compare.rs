@@ -118,25 +118,31 @@ fn incomparable(a: &Datum, b: &Datum) -> ! {
     panic!("a value of type {a} is compared with one of type {b} without a cast")
 }
 
-/// The planner does not know the types of an anonymous row's fields, so fields that differ in type are the statement's
+/// The planner does not know the types of an anonymous row's fields, so rows that differ in them are the statement's
 /// mistake. `Ord` has no errors: this one unwinds, without the panic hook, to where the statement's panics are caught.
 fn compare_fields(a: &[Datum], b: &[Datum]) -> Ordering {
     for (at, (x, y)) in a.iter().zip(b).enumerate() {
         if x.rank() != y.rank() && !x.is_null() && !y.is_null() {
             let (x, y) = (crate::format::natural_type(x), crate::format::natural_type(y));
-            let message =
-                format!("cannot compare dissimilar column types {x} and {y} at record column {}", at + 1);
-            std::panic::resume_unwind(Box::new(crate::SqlError::new(
-                crate::SqlState::DATATYPE_MISMATCH,
-                message,
-            )));
+            mismatch(format!(
+                "cannot compare dissimilar column types {x} and {y} at record column {}",
+                at + 1
+            ));
         }
         match x.cmp(y) {
             Ordering::Equal => {}
             order => return order,
         }
     }
-    a.len().cmp(&b.len())
+    if a.len() != b.len() {
+        mismatch("cannot compare record types with different numbers of columns".to_owned());
+    }
+    Ordering::Equal
+}
+
+#[cold]
+fn mismatch(message: String) -> ! {
+    std::panic::resume_unwind(Box::new(crate::SqlError::new(crate::SqlState::DATATYPE_MISMATCH, message)))
 }
 
 impl PartialOrd for Datum {

@@ -22,14 +22,17 @@ enum Form {
 }
 
 impl RecordValue {
-    /// A row that knows the name and the type of each field.
-    pub fn described(values: Vec<Datum>, fields: &[(Arc<str>, DataType)]) -> RecordValue {
-        let field = |(name, ty): &(Arc<str>, DataType)| Field::new(&**name, ty.of_values());
-        RecordValue::of_type(values, DataType::record_of(fields.iter().map(field).collect()))
+    /// A row that knows its type, and so the name, the type and the collation of each field.
+    pub fn of_type(values: Vec<Datum>, ty: DataType) -> RecordValue {
+        RecordValue(Form::Described(Arc::new((values, ty))))
     }
 
-    pub(crate) fn of_type(values: Vec<Datum>, ty: DataType) -> RecordValue {
-        RecordValue(Form::Described(Arc::new((values, ty))))
+    /// A row with other values, which keeps the type that this one knows.
+    pub(crate) fn with_values(&self, values: Vec<Datum>) -> RecordValue {
+        match &self.0 {
+            Form::Bare(_) => values.into(),
+            Form::Described(described) => RecordValue::of_type(values, described.1.clone()),
+        }
     }
 
     /// The type that describes the fields: `declared`, unless that is plain `record` and the value knows more.

@@ -7,6 +7,7 @@ use meridian_datum::collation::{
 };
 use meridian_datum::{DataType, Datum, FunctionDef, ResolvedFunction, Result};
 
+use crate::bind::OWN_KEY;
 use crate::expr::Expr;
 use crate::optimize::strip_relabel;
 
@@ -35,6 +36,8 @@ pub(crate) enum Keying {
     Text(Collator),
     /// Values that hold texts, with the layout that [`PARTS_KEY`] takes.
     Parts(Datum),
+    /// The same where rows carry their collations, with the further arguments of [`OWN_KEY`].
+    Own { layout: Datum, is_for_order: bool, collators: Datum },
 }
 
 impl Keying {
@@ -44,6 +47,20 @@ impl Keying {
         unlabel(&mut value);
         match self {
             Keying::Text(collator) => key(&value, *collator),
+            Keying::Own { layout, is_for_order, collators } => {
+                let ty = if value.ty().base().is_array() {
+                    DataType::array(DataType::Record)
+                } else {
+                    DataType::Record
+                };
+                let constant =
+                    |value: &Datum| Expr::Const(value.clone(), meridian_datum::natural_type(value));
+                call(
+                    &OWN_KEY,
+                    vec![value, constant(layout), Expr::bool(*is_for_order), constant(collators)],
+                    ty,
+                )
+            }
             Keying::Parts(layout) => {
                 let own = value.ty().base();
                 let is_text = own.element().as_ref().unwrap_or(&own).is_collatable();
@@ -59,6 +76,10 @@ impl Keying {
         match self {
             Keying::Text(collator) => Ok(collator.key(value)),
             Keying::Parts(layout) => key_of_parts(value, layout),
+            Keying::Own { layout, is_for_order, collators } => {
+                let args = [value.clone(), layout.clone(), Datum::Bool(*is_for_order), collators.clone()];
+                (OWN_KEY.eval)(&meridian_datum::EvalContext::default(), &args)
+            }
         }
     }
 }
@@ -87,7 +108,7 @@ pub(crate) fn as_key(e: &Expr) -> Option<(&Expr, Collator)> {
 
 /// `true` for an expression that [`Keying::of`] has made.
 pub(crate) fn is_keyed(e: &Expr) -> bool {
-    arguments(e, &KEY).or(arguments(e, &PARTS_KEY)).is_some()
+    arguments(e, &KEY).or(arguments(e, &PARTS_KEY)).or(arguments(e, &OWN_KEY)).is_some()
 }
 
 /// The operand that a key part with this collator can be searched for: a text, or the text within its sort key.

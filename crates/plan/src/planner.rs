@@ -140,6 +140,8 @@ pub fn plan_default(ctx: &PlanContext<'_>, column: &meridian_catalog::ColumnDesc
 pub struct PlannedValue {
     /// The value.
     pub expr: Expr,
+    /// Its domain, if it has one.
+    pub domain: Option<DataType>,
     /// What the role that runs it has to be allowed.
     pub needs: Needs,
     /// What the plan depends on.
@@ -175,10 +177,11 @@ pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<
         if !binder.draft.ctes.is_empty() || expr.has_subquery() {
             return Ok(None);
         }
-        expr = Lowerer::new(ctx.snapshot).expr_alone(&expr)?;
+        expr = Lowerer::new(ctx.snapshot).expr_alone(&binder.with_own_collations(expr)?)?;
+        let domain = binder.domain_of(e);
         parameters_to_columns(&mut expr);
         let mut effects = binder.finish().effects;
-        Ok(Some(PlannedValue { expr, needs: effects.take_needs().into(), uses: effects.uses }))
+        Ok(Some(PlannedValue { expr, domain, needs: effects.take_needs().into(), uses: effects.uses }))
     })
     .ok()
     .flatten()
@@ -267,6 +270,9 @@ fn query_statement(
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
     }
     binder.name_objects(&mut bound)?;
+    if !ctx.variables.0.is_empty() {
+        binder.describe_records(&mut bound)?;
+    }
     failing_constants::check(ctx.eval, &bound.rel)?;
     let wire_types = WireTypes::of_result(&bound);
     let mut guide = Guide::new(ctx.steering, parsed.hints.as_deref(), ctx.eval, binder.draft.next_col);

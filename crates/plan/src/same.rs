@@ -127,7 +127,8 @@ fn alike(a: &Expr, b: &Expr, also: Also) -> bool {
             f == g && (volatile || !f.is_volatile()) && list(x, y)
         }
         (E::Routine { routine: f, args: x }, E::Routine { routine: g, args: y }) => {
-            (f.desc.head.id, f.collation) == (g.desc.head.id, g.collation)
+            (f.desc.head.id, f.collation, f.has_unicode_cases)
+                == (g.desc.head.id, g.collation, g.has_unicode_cases)
                 && (volatile || f.desc.volatility != meridian_catalog::RoutineVolatility::Volatile)
                 && list(x, y)
         }

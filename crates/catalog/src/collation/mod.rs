@@ -31,6 +31,23 @@ pub const TEMPLATE: &str = "template1";
 
 pub(crate) const MARK: &str = "\0collation ";
 
+/// The name in a COLLATE clause that marks a stored expression: within it, `"C"` has the cases and classes of ASCII.
+/// Without the mark it has Unicode's, which the indexes and rows of release 0.3 rely on.
+pub const ASCII_CASES: &str = "\0ascii cases";
+
+/// The clause that ends an expression with the mark [`ASCII_CASES`].
+pub const ASCII_CASES_CLAUSE: &str = " COLLATE \"\0ascii cases\"";
+
+/// A stored text without that clause, which clients do not see.
+pub(crate) fn without_cases(text: &str) -> String {
+    text.replace(ASCII_CASES_CLAUSE, "")
+}
+
+/// The definition of a collation that every database has.
+pub fn predefined_locale(oid: u32) -> Option<&'static Locale> {
+    predefined::by_oid(oid).map(|found| &found.locale)
+}
+
 /// A collation that a user has made.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CollationDesc {

@@ -65,7 +65,7 @@ pub type Pretty = fn(&str) -> String;
 
 /// An expression in the pretty form, or else as it is stored.
 pub(crate) fn in_form(expr: &str, pretty: Option<Pretty>) -> String {
-    pretty.map_or_else(|| expr.to_owned(), |pretty| pretty(expr))
+    pretty.map_or_else(|| expr.to_owned(), |pretty| pretty(&crate::collation::without_cases(expr)))
 }
 
 /// Calls a function. The arguments are of the types that [`lookup_catalog_function`] gave.

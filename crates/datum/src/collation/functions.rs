@@ -28,6 +28,12 @@ pub static LABEL: FunctionDef = def("collate", &[Any, Oid, Bool], Any, |_, a| Ok
 pub static LOWER: FunctionDef =
     def("lower", &[Text, Text], Text, |_, a| Ok(cased(text(a), language(a)?, false).into()));
 
+/// `(texts, collator)`: [`LOWER`] of each element.
+pub static LOWER_EACH: FunctionDef = def("lower_each", &[Any, Text], Any, |_, a| {
+    let language = language(a)?;
+    Ok(each_text(&a[0], &|text| cased(text, language, false)))
+});
+
 /// `(text, collator)`: `upper` in the collator's language.
 pub static UPPER: FunctionDef =
     def("upper", &[Text, Text], Text, |_, a| Ok(cased(text(a), language(a)?, true).into()));
@@ -36,9 +42,17 @@ pub static UPPER: FunctionDef =
 pub static INITCAP: FunctionDef =
     def("initcap", &[Text, Text], Text, |_, a| Ok(capitalized(text(a), language(a)?).into()));
 
-/// `(pattern)`: the regular expression in which only ASCII has cases and classes.
-pub static ASCII_PATTERN: FunctionDef =
-    def("ascii_pattern", &[Text], Text, |_, a| Ok([crate::regex::ASCII_MARK, text(a)].concat().into()));
+/// `(pattern)`: the regular expression, or the array of them, in which only ASCII has cases and classes.
+pub static ASCII_PATTERN: FunctionDef = def("ascii_pattern", &[Any], Any, |_, a| {
+    Ok(each_text(&a[0], &|pattern| [crate::regex::ASCII_MARK, pattern].concat()))
+});
+
+fn each_text(value: &Datum, change: &dyn Fn(&str) -> String) -> Datum {
+    match value {
+        Datum::Array(array) => Datum::Array(array.mapped(DataType::Text, |e| each_text(e, change)).into()),
+        _ => value.as_str().map_or(Datum::Null, |text| change(text).into()),
+    }
+}
 
 fn text(args: &[Datum]) -> &str {
     args[0].as_str().unwrap_or_default()

@@ -39,7 +39,8 @@ pub fn key_of_parts(value: &Datum, layout: &Datum) -> Result<Datum> {
         (_, Datum::Text(_)) => key_under(value, collator(layout)?),
         (Datum::Record(fields), Datum::Record(layouts)) => {
             let layouts = layouts.iter().chain(std::iter::repeat(&Datum::Null));
-            Datum::Record(fields.iter().zip(layouts).map(|(f, l)| key_of_parts(f, l)).collect::<Result<_>>()?)
+            let keys = fields.iter().zip(layouts).map(|(f, l)| key_of_parts(f, l)).collect::<Result<_>>()?;
+            Datum::Record(fields.with_values(keys))
         }
         (Datum::Array(array), Datum::Record(_)) => {
             let keys = array.elements().iter().map(|row| key_of_parts(row, layout)).collect::<Result<_>>()?;
@@ -59,7 +60,7 @@ pub fn is_document_without_texts(value: &Datum) -> bool {
 /// An array keeps its element type, which only the restored value needs.
 fn each_part(value: &Datum, f: impl Fn(&Datum) -> Datum) -> Datum {
     match value {
-        Datum::Record(fields) => Datum::Record(fields.iter().map(f).collect()),
+        Datum::Record(fields) => Datum::Record(fields.with_values(fields.iter().map(f).collect())),
         Datum::Array(array) => Datum::Array(Arc::new(array.mapped(array.element_type().clone(), f))),
         other => other.clone(),
     }

@@ -145,13 +145,13 @@ pub(crate) async fn value(stmt: &Statement, routine: &Arc<Routine>, args: Vec<Da
     Ok(as_value(routine, row))
 }
 
-/// A row as the value that an expression sees.
+/// A row as the value that an expression sees. A row without values is NULL as a whole.
 fn as_value(routine: &Routine, mut row: Vec<Datum>) -> Datum {
     // A `record` without declared columns is one value already.
     if routine.columns.is_empty() {
         return row.pop().unwrap_or_default();
     }
-    if row.iter().all(Datum::is_null) { Datum::Null } else { Datum::Record(row.into()) }
+    if row.is_empty() { Datum::Null } else { Datum::Record(row.into()) }
 }
 
 /// The rows of a function in FROM.
@@ -164,8 +164,11 @@ pub(crate) async fn rows(
     if !routine.desc.returns_set {
         rows.truncate(1);
         if rows.is_empty() {
-            rows.push(vec![Datum::Null; routine.output_types().len()]);
+            rows.push(Vec::new());
         }
+    }
+    for row in rows.iter_mut().filter(|row| row.is_empty()) {
+        row.resize(routine.output_types().len(), Datum::Null);
     }
     Ok(rows)
 }

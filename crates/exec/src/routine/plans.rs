@@ -76,6 +76,7 @@ pub(super) enum Usage {
 pub(super) struct Value {
     pub(super) expr: Expr,
     pub(super) ty: DataType,
+    pub(super) domain: Option<DataType>,
     pub(super) calls: Calls,
     /// It has nothing but integers, booleans and their operators.
     pub(super) is_integral: bool,
@@ -97,7 +98,7 @@ impl Value {
             true if expr.is_volatile() => Calls::Volatile,
             true => Calls::Stable,
         };
-        Value { ty: expr.ty(), is_integral: super::integers::is_integral(&expr), expr, calls }
+        Value { ty: expr.ty(), domain: None, is_integral: super::integers::is_integral(&expr), expr, calls }
     }
 }
 
@@ -316,7 +317,7 @@ impl<'b> Run<'_, 'b> {
         if usage != Usage::Statement
             && let Some((planned, has_read_clock)) = self.with_context(variables, types, &[], value)
         {
-            let value = Value::new(planned.expr);
+            let value = Value { domain: planned.domain, ..Value::new(planned.expr) };
             // The functions that a statement calls read that statement's snapshot.
             if usage == Usage::Expression || value.calls == Calls::Nothing {
                 self.authorize(&planned.needs)?;

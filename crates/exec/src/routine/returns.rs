@@ -1,7 +1,10 @@
 //! RETURN, RETURN NEXT and RETURN QUERY.
 
-use meridian_catalog::Returns;
-use meridian_datum::{DataType, Datum, RecordValue, Result, SqlError, SqlState};
+use std::sync::Arc;
+
+use meridian_catalog::collation::DEFAULT;
+use meridian_catalog::{CatalogSnapshot, Returns};
+use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::Sql;
 
 use super::assign::Assigned;
@@ -9,7 +12,7 @@ use super::is_void;
 use super::plans::{Calls, Form, Usage};
 use super::sql::{Conversion, Rows};
 use super::steps::{Flow, Run};
-use super::variables::Place;
+use super::variables::{Fields, Place};
 
 impl Run<'_, '_> {
     /// The row of the parameters that go out, as they are now.
@@ -21,7 +24,7 @@ impl Run<'_, '_> {
             [only] if routine.gives_rows() && routine.desc.returns != Returns::Value(DataType::Record) => {
                 match value(only) {
                     Datum::Record(fields) => fields.to_vec(),
-                    _ => vec![Datum::Null; routine.columns.len()],
+                    _ => Vec::new(),
                 }
             }
             slots => slots.iter().map(value).collect(),
@@ -68,7 +71,7 @@ impl Run<'_, '_> {
         self.row_to_return(value).await.map(Flow::Return)
     }
 
-    /// The row that RETURN or RETURN NEXT gives.
+    /// The row that RETURN or RETURN NEXT gives. It has no values if it is NULL as a whole.
     async fn row_to_return(&mut self, value: Option<&Sql>) -> Result<Vec<Datum>> {
         let routine = self.routine.expect("only functions return rows");
         let Some(sql) = value else {
@@ -96,16 +99,14 @@ impl Run<'_, '_> {
         }
         let wanted = routine.output_types();
         let (values, types): (Vec<Datum>, Vec<DataType>) = match assigned {
-            Assigned::NullRow(_) if routine.columns.is_empty() => return Ok(vec![Datum::Null]),
+            Assigned::NullRow(_) | Assigned::Value(Datum::Null, _) => return Ok(Vec::new()),
             Assigned::Row(row) if routine.columns.is_empty() => {
-                return Ok(vec![Datum::Record(RecordValue::described(row.values, &row.fields))]);
+                return Ok(vec![described(&self.host.statement().catalog, row.values, &row.fields)]);
             }
             Assigned::Value(row @ Datum::Record(_), ty) if routine.columns.is_empty() => {
-                return Ok(vec![with_type(row, &ty)]);
+                return Ok(vec![with_type(&self.host.statement().catalog, row, &ty)]);
             }
-            Assigned::Row(row) | Assigned::NullRow(row) => {
-                (row.values, row.fields.iter().map(|(_, ty)| ty.clone()).collect())
-            }
+            Assigned::Row(row) => (row.values, row.fields.iter().map(|(_, ty)| ty.clone()).collect()),
             Assigned::Value(Datum::Record(values), ty) => {
                 let known = values.type_within(&ty).fields();
                 let types = values.iter().enumerate();
@@ -114,7 +115,6 @@ impl Run<'_, '_> {
                 });
                 (values.to_vec(), types.collect())
             }
-            Assigned::Value(Datum::Null, _) => return Ok(vec![Datum::Null; wanted.len()]),
             Assigned::Value(..) => {
                 let message = "cannot return non-composite value from function returning composite type";
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
@@ -168,14 +168,23 @@ impl Run<'_, '_> {
 }
 
 /// A row that leaves a function as `record`, with the names and types that `ty` gives its fields.
-pub(super) fn with_type(row: Datum, ty: &DataType) -> Datum {
+pub(super) fn with_type(catalog: &CatalogSnapshot, row: Datum, ty: &DataType) -> Datum {
     match row {
         Datum::Record(values) if !ty.fields().is_empty() => {
-            let fields: Vec<_> = ty.fields().iter().map(|f| (f.name.as_str().into(), f.ty.clone())).collect();
-            Datum::Record(RecordValue::described(values.to_vec(), &fields))
+            described(catalog, values.to_vec(), &Fields::of(ty.fields()))
         }
         other => other,
     }
+}
+
+/// A row that knows the names, the types and the collations of its fields.
+pub(super) fn described(catalog: &CatalogSnapshot, values: Vec<Datum>, fields: &Fields) -> Datum {
+    let field = |((name, ty), collation): (&(Arc<str>, DataType), Option<u32>)| Field {
+        collation: collation.or_else(|| Some(catalog.type_collation(ty)).filter(|oid| *oid > DEFAULT)),
+        ..Field::new(&**name, ty.of_values())
+    };
+    let ty = DataType::record_of(fields.iter().zip(fields.collations()).map(field).collect());
+    Datum::Record(RecordValue::of_type(values, ty))
 }
 
 fn cannot_return(message: &'static str) -> SqlError {

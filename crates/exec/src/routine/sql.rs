@@ -32,12 +32,12 @@ pub(super) struct Rows {
 
 impl Rows {
     /// Each row as one value, for a function that returns `record` and declares no columns.
-    pub(super) fn into_records(self) -> Vec<Vec<Datum>> {
+    pub(super) fn into_records(self, catalog: &meridian_catalog::CatalogSnapshot) -> Vec<Vec<Datum>> {
         let record = |mut row: Vec<Datum>| match &*self.fields {
             [(_, ty)] if ty.is_composite() || *ty == DataType::Record => {
-                super::returns::with_type(row.pop().unwrap_or_default(), ty)
+                super::returns::with_type(catalog, row.pop().unwrap_or_default(), ty)
             }
-            fields => Datum::Record(meridian_datum::RecordValue::described(row, fields)),
+            _ => super::returns::described(catalog, row, &self.fields),
         };
         self.rows.into_iter().map(|row| vec![record(row)]).collect()
     }
@@ -54,7 +54,7 @@ impl Rows {
             for row in &mut self.rows {
                 *row = match row.pop() {
                     Some(Datum::Record(fields)) => fields.to_vec(),
-                    _ => vec![Datum::Null; wanted.len()],
+                    _ => Vec::new(),
                 };
             }
             // Nothing but the values tells the types of `ROW(...)`.
@@ -65,8 +65,12 @@ impl Rows {
                     known.map_or_else(|| ty.clone(), natural_type)
                 }
             };
-            let width =
-                self.rows.iter().map(Vec::len).find(|len| *len != wanted.len()).unwrap_or(wanted.len());
+            let width = self
+                .rows
+                .iter()
+                .map(Vec::len)
+                .find(|len| ![0, wanted.len()].contains(len))
+                .unwrap_or(wanted.len());
             let types = wanted.iter().cycle().take(width).enumerate().map(found);
             self.fields = types.map(|ty| (Arc::from(""), ty)).collect();
         }

@@ -138,6 +138,10 @@ impl<'h, 'b> Run<'h, 'b> {
                 let planned = self.planned(sql, Usage::Result).map_err(of)?;
                 if let Form::Value(result) = &planned.form {
                     let value = self.at_once(result).map_err(of)?;
+                    // A value of the result's own domain is not checked again: it may be the NULL of an outer join.
+                    if result.domain.as_ref() == Some(&routine.result) {
+                        return Ok(vec![vec![value]]);
+                    }
                     return Ok(vec![vec![
                         self.convert(value, &result.ty, &routine.result).await.map_err(of)?,
                     ]]);
@@ -163,7 +167,7 @@ impl<'h, 'b> Run<'h, 'b> {
         };
         let wanted = routine.output_types();
         if routine.gives_rows() && routine.columns.is_empty() {
-            return Ok(last.into_records());
+            return Ok(last.into_records(&self.host.statement().catalog));
         }
         let last = last.shaped_for(routine);
         if last.fields.len() != wanted.len() {

@@ -38,6 +38,30 @@ impl Binder<'_> {
         let cols = self.draft.new_cols(table.columns.len());
         let row = Row { table, cols: &cols };
         let scope = Scope { from: self.written_scope(table, alias, &cols)?.0, ..Scope::default() };
+        // The clause means an index with or without the mark for ASCII's cases.
+        let mut readings = vec![self.with_mark(true, |b| b.wanted(row, names, &scope))?];
+        if self.draft.collations.depends_on_mark.get() || self.effects.calls_routine {
+            readings.push(self.wanted(row, names, &scope)?);
+        }
+        let mut found = Vec::new();
+        // A deferrable constraint is found, too, and refused for what it is.
+        for index in table.all_indexes().filter(|i| i.is_shown_unique() && i.state != IndexState::DeleteOnly)
+        {
+            for wanted in &readings {
+                if !table.is_scaffold_index(index.id) && self.is_meant(row, index, wanted)? {
+                    found.push(index.id);
+                    break;
+                }
+            }
+        }
+        if found.is_empty() && !self.only_defines {
+            let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+        }
+        Ok(found)
+    }
+
+    fn wanted(&mut self, row: Row<'_>, names: &[ast::Ident], scope: &Scope<'_>) -> Result<Wanted> {
         let mut wanted = Wanted {
             columns: Vec::new(),
             expressions: Vec::new(),
@@ -52,9 +76,9 @@ impl Binder<'_> {
                         e = expr;
                     }
                     match super::expr::strip_nested(e) {
-                        ast::Expr::Identifier(name) => self.want_column(row, name, &scope, &mut wanted)?,
+                        ast::Expr::Identifier(name) => self.want_column(row, name, scope, &mut wanted)?,
                         other => {
-                            let mut cx = Cx::new(&scope, Clause::IndexExpression);
+                            let mut cx = Cx::new(scope, Clause::IndexExpression);
                             let mut bound = self.typed_expr(other, &mut cx)?;
                             crate::collated::unlabel(&mut bound);
                             wanted.expressions.push(bound);
@@ -63,7 +87,7 @@ impl Binder<'_> {
                 }
                 if let Some(e) = &target.predicate {
                     // PostgreSQL asks no boolean of it.
-                    let condition = self.typed_expr(e, &mut Cx::new(&scope, Clause::IndexPredicate))?;
+                    let condition = self.typed_expr(e, &mut Cx::new(scope, Clause::IndexPredicate))?;
                     wanted.conds = match condition {
                         Expr::And(parts) => parts,
                         single => vec![single],
@@ -72,25 +96,13 @@ impl Binder<'_> {
             }
             None => {
                 for name in names {
-                    self.want_column(row, name, &scope, &mut wanted)?;
+                    self.want_column(row, name, scope, &mut wanted)?;
                 }
             }
         }
         wanted.columns.sort_unstable();
         wanted.columns.dedup();
-        let mut found = Vec::new();
-        // A deferrable constraint is found, too, and refused for what it is.
-        for index in table.all_indexes().filter(|i| i.is_shown_unique() && i.state != IndexState::DeleteOnly)
-        {
-            if !table.is_scaffold_index(index.id) && self.is_meant(row, index, &wanted)? {
-                found.push(index.id);
-            }
-        }
-        if found.is_empty() && !self.only_defines {
-            let message = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
-        }
-        Ok(found)
+        Ok(wanted)
     }
 
     /// Adds a column of the target. That of a view is a column of its table, or an expression.

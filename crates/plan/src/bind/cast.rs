@@ -50,7 +50,7 @@ impl Binder<'_> {
                     self.resolver.routines_named(&function.name()).first().map_or(1, |r| r.inputs().count());
                 let modifier = Expr::Const(Datum::Int(i64::from(to.type_modifier())), DataType::Int4);
                 let args = [value, modifier, Expr::bool(cast.context == CastContext::Explicit)];
-                self.call_callee(function, args.into_iter().take(count).collect(), at)?
+                self.call_callee(function, args.into_iter().take(count).collect(), &[], at)?
             }
         };
         self.built_in_cast(value, to, CastContext::Assignment, at)

@@ -24,6 +24,8 @@ pub(super) struct Domains {
     exprs: BTreeMap<usize, DataType>,
     /// The operands whose domain is that of the expression around them.
     kept: RefCell<BTreeSet<usize>>,
+    /// The results of users' aggregates, by the address of the first argument. Other clauses of a call are bound later.
+    aggregates: BTreeMap<usize, DataType>,
     /// The domain that the cast, the field or the call that is being bound gives its result.
     result: Option<DataType>,
 }
@@ -86,7 +88,7 @@ impl Binder<'_> {
     }
 
     /// The domain of an expression that has just been bound.
-    pub(super) fn domain_of(&self, e: &ast::Expr) -> Option<DataType> {
+    pub(crate) fn domain_of(&self, e: &ast::Expr) -> Option<DataType> {
         self.draft.domains.exprs.get(&address(e)).cloned()
     }
 
@@ -114,6 +116,11 @@ impl Binder<'_> {
         self.draft.domains.result = ty.is_domain().then(|| ty.clone());
     }
 
+    /// Notes the type that a user's aggregate declares for its result.
+    pub(super) fn declare_aggregate(&mut self, first: &ast::Expr, ty: &DataType) {
+        self.draft.domains.aggregates.insert(address(first), ty.clone());
+    }
+
     /// Takes back what [`Self::declare_result`] has noted.
     pub(super) fn take_declared(&mut self) -> Option<DataType> {
         self.draft.domains.result.take()
@@ -129,9 +136,9 @@ impl Binder<'_> {
     pub(super) fn note_domain(&mut self, e: &ast::Expr, bound: &Expr) {
         use ast::Expr as A;
         let result = self.take_declared();
-        let Domains { columns, exprs, .. } = &self.draft.domains;
+        let Domains { columns, exprs, aggregates, .. } = &self.draft.domains;
         let is_first = result.is_some() || matches!(bound, Expr::Param { .. });
-        if !is_first && exprs.is_empty() && columns.borrow().is_empty() {
+        if !is_first && exprs.is_empty() && aggregates.is_empty() && columns.borrow().is_empty() {
             return;
         }
         let domain = match e {
@@ -155,14 +162,6 @@ impl Binder<'_> {
             Some(domain) => self.draft.domains.exprs.insert(address(e), domain),
             None => self.draft.domains.exprs.remove(&address(e)),
         };
-    }
-
-    /// The type of a value whose syntax is not at hand, with its domain as far as the value shows it.
-    pub(super) fn declared_type_of(&self, value: &Expr) -> DataType {
-        match value {
-            Expr::Domain { rules, .. } => rules.ty.clone(),
-            _ => self.domain_of_value(value).unwrap_or_else(|| value.ty()),
-        }
     }
 
     /// The domain of a column, a variable or a subquery.
@@ -201,6 +200,13 @@ impl Binder<'_> {
             }
             // A user's function that yields rows is a column here.
             name if self.yields_rows(name) => self.domain_of_value(bound),
+            _ if self.names_aggregate(&call.written) => self
+                .draft
+                .domains
+                .aggregates
+                .get(&address(call.args.first()?))
+                .cloned()
+                .filter(DataType::is_domain),
             _ => None,
         }
     }

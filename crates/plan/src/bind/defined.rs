@@ -7,16 +7,27 @@ use super::{At, Binder};
 use crate::expr::Expr;
 
 impl Binder<'_> {
-    /// A call of such a function.
-    pub(super) fn call_callee(&mut self, callee: &Callee, args: Vec<Expr>, at: u32) -> Result<Expr> {
+    /// A call of such a function. `domains` are those of the arguments, as far as they are known.
+    pub(super) fn call_callee(
+        &mut self,
+        callee: &Callee,
+        args: Vec<Expr>,
+        domains: &[Option<DataType>],
+        at: u32,
+    ) -> Result<Expr> {
         let name = callee.name();
         let Some(function) = callee.routine().and_then(|_| self.resolver.routines_named(&name).pop()) else {
             return self.call_named(&name, args, at);
         };
         let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
         let is_variadic = function.inputs().any(|p| p.mode == meridian_catalog::Mode::Variadic);
-        let call =
-            self.user_function(&name, args.into_iter().map(|a| (None, a)).collect(), is_variadic, at)?;
+        let call = self.function_over_domains(
+            &name,
+            args.into_iter().map(|a| (None, a)).collect(),
+            domains,
+            is_variadic,
+            at,
+        )?;
         call.ok_or_else(|| super::user_type::no_function(&function.head.name, &types).at(at))
     }
 

@@ -9,6 +9,7 @@ use meridian_catalog::{DomainCheck, Object, ObjectId};
 use meridian_datum::{CastContext, DataType, Result, SqlError, UserType};
 use sqlparser::ast;
 
+use super::collation::{marked_like, unmarked};
 use super::expr::{Clause, Cx};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{Binder, Resolver, deparse};
@@ -83,7 +84,9 @@ impl Binder<'_> {
         checks.sort_by(|a, b| a.name.cmp(&b.name));
         for check in checks {
             let ast = crate::parse::parse_expression(&check.expr)?;
-            rules.checks.push((check.name.clone(), self.value_condition(&ast, &domain.base)?.0));
+            // The check has its own mark, whichever definition casts to the domain.
+            let (condition, _) = self.with_mark(false, |b| b.value_condition(&ast, &domain.base))?;
+            rules.checks.push((check.name.clone(), condition));
         }
         Ok(())
     }
@@ -121,7 +124,8 @@ impl Binder<'_> {
             &[deparse::Named { col, name: deparse::VALUE.to_owned(), ty: ty.clone() }],
             self.ctx.snapshot,
         );
-        Ok((lowered, text.map_or_else(|| self.pinned_text(ast), Ok)?))
+        let text = text.map_or_else(|| self.pinned_text(unmarked(ast)), Ok)?;
+        Ok((lowered, marked_like(ast, text)))
     }
 
     /// The value for existing rows of a new column without a default: that of its domain, or a NULL that the domain

@@ -110,6 +110,7 @@ impl Binder<'_> {
         self.draft.collations.in_filter = was_filter;
         self.draft.collations.in_definition = outer;
         let bound = bound?;
+        self.refuse_implied_operator(e)?;
         self.note_domain(e, &bound);
         let bound = self.with_collation(bound).map_err(|error| error.at(position(e)))?;
         if let Some(findings) = &mut self.findings {
@@ -175,6 +176,9 @@ impl Binder<'_> {
             A::Tuple(items) => {
                 let items = items.iter().map(|i| self.expr(i, cx)).collect::<Result<Vec<_>>>()?;
                 Ok(Expr::Row(items))
+            }
+            A::Collate { expr, .. } if super::collation::below_mark(e).is_some() => {
+                self.with_mark(true, |b| b.expr(expr, cx))
             }
             A::Collate { expr, collation } => self.collate(expr, collation, cx),
             A::Extract { .. }
@@ -267,7 +271,10 @@ impl Binder<'_> {
             other => return Err(SqlError::unsupported(format!("operator {other}")).at(position(whole))),
         };
         let operand = self.expr(e, cx)?;
-        self.prefix_operator(symbol, operand, position(whole))
+        match self.call_over_domains(None, symbol, &[(e, &operand)], position(whole))? {
+            Some(call) => Ok(call),
+            None => self.prefix_operator(symbol, operand, position(whole)),
+        }
     }
 
     fn is_null(&mut self, e: &ast::Expr, negated: bool, cx: &mut Cx<'_, '_>) -> Result<Expr> {

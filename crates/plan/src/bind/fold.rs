@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{Callee, Fold};
-use meridian_datum::{CastContext, Datum, Result, is_aggregate, parse_text};
+use meridian_datum::{CastContext, DataType, Datum, Result, is_aggregate, parse_text};
 
 use super::Binder;
 use super::func::CallSyntax;
@@ -27,13 +27,20 @@ impl Binder<'_> {
         args: &[(Expr, u32)],
     ) -> Result<Option<(Arc<Folding>, Vec<Expr>)>> {
         let at = call.position;
-        let types: Vec<_> = args.iter().map(|(a, _)| (None, a.ty())).collect();
+        let declared = |(place, (a, _)): (usize, &(Expr, u32))| {
+            let domain = call.args.get(place).and_then(|written| self.domain_of(written));
+            (None, domain.filter(|domain| domain.same_type(&a.ty())).unwrap_or_else(|| a.ty()))
+        };
+        let types: Vec<_> = args.iter().enumerate().map(declared).collect();
         let Some(routine) = self.find_routine(&call.written, &types, call.variadic, false, at)? else {
             return Ok(None);
         };
         let Some(aggregate) = &routine.desc.aggregate else { return Ok(None) };
         let given = args.iter().map(|(a, _)| (None, a.clone())).collect();
         let args = self.routine_arguments(&routine, given, call.variadic, at)?;
+        if let Some(first) = call.args.first() {
+            self.declare_aggregate(first, &routine.result);
+        }
         let first_need = self.effects.needs.len();
         let mut folding = self.folding_of(&routine, (&aggregate.forward, None), &args, at)?;
         if let Some((fold, inverse)) = &aggregate.moving {
@@ -46,6 +53,8 @@ impl Binder<'_> {
                 *need = Need::Of(routine.desc.head.owner.clone(), Box::new(need.clone()));
             }
         }
+        // The calls of its functions have declared their own results.
+        self.take_declared();
         Ok(Some((Arc::new(folding), args)))
     }
 
@@ -60,24 +69,29 @@ impl Binder<'_> {
         let cols = self.draft.new_cols(1 + args.len());
         let types = std::iter::once(fold.state.of_values()).chain(args.iter().map(Expr::ty));
         let row: Vec<Expr> = cols.iter().zip(types).map(|(col, ty)| Expr::column(*col, ty)).collect();
-        let step = self.call_callee(&fold.step, row.clone(), at)?;
+        let declared = std::iter::once(&fold.state).chain(routine.desc.inputs().map(|p| &p.ty));
+        let domains: Vec<_> = declared.map(|ty| ty.is_domain().then(|| ty.clone())).collect();
+        // The functions check their own results, and the state of an empty group is NULL in any domain.
+        let beneath = |ty: &DataType| if ty.is_domain() { ty.of_values() } else { ty.clone() };
+        let state = beneath(&fold.state);
+        let step = self.call_callee(&fold.step, row.clone(), &domains, at)?;
         let is_strict = match (fold.step.routine().and_then(|id| self.ctx.snapshot.object(id)), &step) {
             (Some(meridian_catalog::Object::Routine(step)), _) => step.is_strict,
             (_, Expr::Call { function, .. }) => function.def.strict,
             _ => false,
         };
-        let step = self.coerce(step, &fold.state, CastContext::Assignment, at)?;
-        let inverse = inverse.map(|inverse| self.call_callee(inverse, row.clone(), at)).transpose()?;
+        let step = self.coerce(step, &state, CastContext::Assignment, at)?;
         let inverse =
-            inverse.map(|e| self.coerce(e, &fold.state, CastContext::Assignment, at)).transpose()?;
+            inverse.map(|inverse| self.call_callee(inverse, row.clone(), &domains, at)).transpose()?;
+        let inverse = inverse.map(|e| self.coerce(e, &state, CastContext::Assignment, at)).transpose()?;
         let finish = match &fold.finish {
             Some(finish) => {
                 let extra = args.iter().filter(|_| fold.finish_takes_arguments).map(|a| Expr::null(a.ty()));
-                self.call_callee(finish, row[..1].iter().cloned().chain(extra).collect(), at)?
+                self.call_callee(finish, row[..1].iter().cloned().chain(extra).collect(), &domains, at)?
             }
             None => row[0].clone(),
         };
-        let finish = self.coerce(finish, &routine.result, CastContext::Assignment, at)?;
+        let finish = self.coerce(finish, &beneath(&routine.result), CastContext::Assignment, at)?;
         let initial =
             fold.initial.as_ref().map(|text| parse_text(self.ctx.eval, text, &fold.state)).transpose()?;
         let lowered = |e: &Expr| Lowerer::new(self.ctx.snapshot).expr_over(e, &cols);

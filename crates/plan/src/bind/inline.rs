@@ -36,7 +36,7 @@ fn query_of(desc: &RoutineDesc) -> Option<String> {
 pub(super) fn variables_of(desc: &RoutineDesc, collation: Option<u32>) -> Variables {
     let values = desc.inputs().map(|p| Variable {
         name: p.name.as_str().into(),
-        ty: p.ty.of_values(),
+        ty: if p.ty.is_domain() { p.ty.clone() } else { p.ty.of_values() },
         is_bare: true,
         collation,
     });
@@ -155,8 +155,13 @@ impl Binder<'_> {
         };
         let mut inner = Binder::new(&ctx, &text);
         inner.nesting = self.nesting.for_inlined(desc.head.id);
-        let body = inner.value(strip_nested(only_value(statement)?), &variables).ok()?;
-        let body = inner.coerce(body, result, CastContext::Assignment, 0).ok()?;
+        inner.draft.collations.in_unmarked_body = routine.has_unicode_cases;
+        let value = strip_nested(only_value(statement)?);
+        let body = inner.value(value, &variables).ok()?;
+        // A value of the result's own domain is not checked again: it may be the NULL of an outer join.
+        let is_checked = desc.language == Language::Sql && inner.domain_of(value).as_ref() == Some(result);
+        let to = if is_checked { result.of_values() } else { result.clone() };
+        let body = inner.coerce(body, &to, CastContext::Assignment, 0).ok()?;
         let needs_more = |e: &Expr| match e {
             Expr::Param { index, .. } => *index >= types.len(),
             // Calls that a query may skip would be made by others than the function's callers.
@@ -170,6 +175,9 @@ impl Binder<'_> {
             || body.any(&mut |e| needs_more(e))
         {
             return None;
+        }
+        if inner.draft.collations.depends_on_mark.get() {
+            self.draft.collations.depends_on_mark.set(true);
         }
         let effects = inner.finish().effects;
         effects.uses.into_iter().for_each(|id| self.effects.note_use(id));

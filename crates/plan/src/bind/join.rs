@@ -37,8 +37,8 @@ impl Binder<'_> {
 
     fn join(
         &mut self,
-        left: FromItem,
-        right: FromItem,
+        mut left: FromItem,
+        mut right: FromItem,
         operator: &JoinOperator,
         outside: &FromScope,
         parent: &Scope<'_>,
@@ -58,6 +58,12 @@ impl Binder<'_> {
             let message = "invalid reference to FROM-clause entry";
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
                 .with_detail("The combining JOIN type must be INNER or LEFT for a LATERAL reference."));
+        }
+        if matches!(kind, JoinKind::Right | JoinKind::Full) {
+            left = self.with_witness(left);
+        }
+        if matches!(kind, JoinKind::Left | JoinKind::Full) {
+            right = self.with_witness(right);
         }
         let left_tables = left.scope.tables.len();
         let (on, mut scope) = match constraint {

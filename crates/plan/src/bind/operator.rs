@@ -6,9 +6,10 @@ use meridian_catalog::OperatorDesc;
 use meridian_datum::{
     CastContext, DataType, ResolvedFunction, Result, SqlError, SqlState, can_cast, lookup_operator,
 };
-use sqlparser::ast::BinaryOperator;
+use sqlparser::ast::{self, BinaryOperator};
 
-use super::{Binder, Resolver};
+use super::expr::position;
+use super::{At, Binder, Resolver};
 use crate::expr::Expr;
 
 /// The built-in operator for one operand or two.
@@ -91,6 +92,11 @@ impl Binder<'_> {
             }
         }
         fits.retain(|(exact, _)| *exact == best);
+        // An operator over domains gives way to one over their base types, unless the operands have those domains.
+        let is_plain = |operator: &OperatorDesc| !operator.operands.iter().any(DataType::is_domain);
+        if fits.iter().any(|(_, operator)| is_plain(operator)) {
+            fits.retain(|(_, operator)| is_plain(operator));
+        }
         if fits.iter().any(|(_, other)| other.operands != fits[0].1.operands) {
             let message = format!("operator is not unique: {}", shown(symbol, operands));
             return Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_hint(
@@ -100,11 +106,84 @@ impl Binder<'_> {
         Ok(Some(fits.swap_remove(0).1))
     }
 
+    /// The user's operator for operands of which one has a domain: that over their very types, or else the usual one.
+    pub(super) fn operator_over_domains(
+        &self,
+        schema: Option<&str>,
+        symbol: &str,
+        operands: &[DataType],
+        domains: &[Option<DataType>],
+    ) -> Result<Option<Arc<OperatorDesc>>> {
+        if let Some(domain) = domains.iter().flatten().next() {
+            // An untyped literal is taken to be like the other operand.
+            let oid = |(ty, own): (&DataType, &Option<DataType>)| match own {
+                Some(own) => own.oid(),
+                None if *ty == DataType::Unknown => domain.oid(),
+                None => ty.oid(),
+            };
+            let is_exact = |o: &Arc<OperatorDesc>| {
+                o.operands.iter().map(DataType::oid).eq(operands.iter().zip(domains).map(oid))
+            };
+            if let Some(exact) = self.resolver.operators_named(schema, symbol).into_iter().find(is_exact) {
+                return Ok(Some(exact));
+            }
+        }
+        self.user_operator(schema, symbol, operands)
+    }
+
+    /// A written operator as a call of a user's, if an operand has a domain and there is such an operator.
+    pub(super) fn call_over_domains(
+        &mut self,
+        schema: Option<&str>,
+        symbol: &str,
+        operands: &[(&ast::Expr, &Expr)],
+        at: u32,
+    ) -> Result<Option<Expr>> {
+        if schema == Some("pg_catalog")
+            || operands.iter().all(|(written, _)| self.domain_of(written).is_none())
+        {
+            return Ok(None);
+        }
+        let domains: Vec<_> = operands.iter().map(|(written, _)| self.domain_of(written)).collect();
+        let types: Vec<DataType> = operands.iter().map(|(_, value)| value.ty()).collect();
+        let Some(found) = self.operator_over_domains(schema, symbol, &types, &domains).at(at)? else {
+            return Ok(None);
+        };
+        let values = operands.iter().map(|(_, value)| (*value).clone()).collect();
+        self.apply_operator(&found, values, &domains, at).map(Some)
+    }
+
+    /// Refuses the forms that imply an operator, if a user has defined that operator for the operand's domain.
+    pub(super) fn refuse_implied_operator(&self, e: &ast::Expr) -> Result<()> {
+        use ast::Expr as A;
+        let (operand, symbol) = match e {
+            A::InList { expr, negated, .. } => (expr, if *negated { "<>" } else { "=" }),
+            A::InSubquery { expr, .. }
+            | A::IsDistinctFrom(expr, _)
+            | A::IsNotDistinctFrom(expr, _)
+            | A::Case { operand: Some(expr), .. }
+            | A::AnyOp { left: expr, compare_op: BinaryOperator::Eq, .. } => (expr, "="),
+            A::Between { expr, .. } => (expr, ">="),
+            A::Like { expr, negated, .. } => (expr, if *negated { "!~~" } else { "~~" }),
+            _ => return Ok(()),
+        };
+        let Some(domain) = self.domain_of(operand).filter(|_| self.resolver.stored.is_none()) else {
+            return Ok(());
+        };
+        let operators = self.resolver.operators_named(None, symbol);
+        if operators.iter().any(|o| o.operands.len() == 2 && o.operands[0].oid() == domain.oid()) {
+            let what = format!("a form that implies the operator {symbol} of domain {domain}");
+            return Err(SqlError::unsupported(what).with_hint("Write the operator itself.").at(position(e)));
+        }
+        Ok(())
+    }
+
     /// A use of a user's operator, which is a call of its function.
     pub(super) fn apply_operator(
         &mut self,
         operator: &OperatorDesc,
         operands: Vec<Expr>,
+        domains: &[Option<DataType>],
         at: u32,
     ) -> Result<Expr> {
         self.effects.note_use(operator.head.id);
@@ -113,6 +192,6 @@ impl Binder<'_> {
             None => self.coerce(operand, ty, CastContext::Implicit, at),
         };
         let args = operands.into_iter().zip(&operator.operands).map(cast).collect::<Result<_>>()?;
-        self.call_callee(&operator.function, args, at)
+        self.call_callee(&operator.function, args, domains, at)
     }
 }

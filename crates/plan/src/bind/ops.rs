@@ -54,11 +54,17 @@ impl Binder<'_> {
             return self.overlaps(l, r, at);
         }
         let symbol = operator_symbol(op).map_err(|e| e.at(at))?;
-        if let Some(schema) = &super::operator::operator_schema(op)
+        let schema = super::operator::operator_schema(op);
+        if let Some(call) =
+            self.call_over_domains(schema.as_deref(), &symbol, &[(left, &l), (right, &r)], at)?
+        {
+            return Ok(call);
+        }
+        if let Some(schema) = &schema
             && schema != "pg_catalog"
         {
             if let Some(found) = self.user_operator(Some(schema), &symbol, &[l.ty(), r.ty()]).at(at)? {
-                return self.apply_operator(&found, vec![l, r], at);
+                return self.apply_operator(&found, vec![l, r], &[], at);
             }
             self.check_operator_schema(schema, &symbol, [&l.ty(), &r.ty()]).at(at)?;
         }
@@ -211,7 +217,7 @@ impl Binder<'_> {
     fn operator_call(&mut self, symbol: &str, operands: Vec<Expr>, at: u32) -> Result<Expr> {
         let types: Vec<DataType> = operands.iter().map(Expr::ty).collect();
         if let Some(found) = self.user_operator(None, symbol, &types).at(at)? {
-            return self.apply_operator(&found, operands, at);
+            return self.apply_operator(&found, operands, &[], at);
         }
         match built_in(symbol, &types) {
             Ok(function) => self.call(function, operands, at),

@@ -37,7 +37,8 @@ pub(super) fn fit(
     let Some(places) = places(&desc, given, is_variadic) else { return Ok(None) };
     let declared = desc.clone();
     let desc = if is_polymorphic(&desc) {
-        let given: Vec<_> = places.iter().copied().zip(given.iter().map(|(_, ty)| ty.clone())).collect();
+        let given: Vec<_> =
+            places.iter().copied().zip(with_domains.iter().map(|(_, ty)| ty.clone())).collect();
         let Some(made) = made_for(&desc, &given, is_variadic)? else { return Ok(None) };
         made
     } else {

@@ -35,6 +35,14 @@ fn fits(kind: Polymorphic, ty: &DataType) -> bool {
     }
 }
 
+/// The type of the elements of an array, or of a domain over an array.
+fn element_with_domain(ty: &DataType) -> Option<DataType> {
+    match ty {
+        DataType::User(user) => element_with_domain(user.base()?),
+        _ => ty.element(),
+    }
+}
+
 /// A cast to a polymorphic type checks that the value fits, and leaves it its own type.
 pub(super) fn cast(value: Expr, to: &DataType) -> Result<Expr> {
     let from = value.ty();
@@ -84,7 +92,9 @@ pub(super) fn made_for(
             }
             continue;
         }
-        let ty = ty.without_modifier();
+        let declared = ty.without_modifier();
+        let ty =
+            if declared.is_domain() { declared.of_values().without_modifier() } else { declared.clone() };
         if !fits(kind, &ty) {
             return Ok(None);
         }
@@ -97,20 +107,28 @@ pub(super) fn made_for(
         }
         let element = match range {
             Some(range) => element_of(&range),
-            _ if kind.is_array() => ty.base().element(),
-            _ => Some(ty),
+            _ if kind.is_array() => element_with_domain(&declared),
+            _ if kind == Polymorphic::Enum => Some(ty),
+            _ => Some(declared),
         };
         let Some(element) = element else { return Ok(None) };
         if kind.is_compatible() {
             compatible.push(element);
-        } else if found.element.as_ref().is_some_and(|known| !known.same_type(&element)) {
-            return Ok(None);
-        } else {
-            found.element = Some(element);
+            continue;
         }
+        found.element = Some(match found.element.take() {
+            Some(known) if !known.same_type(&element) => return Ok(None),
+            // PostgreSQL refuses a domain beside its base type. Earlier releases took it as the base type.
+            Some(known) if known.oid() != element.oid() => element.of_values().without_modifier(),
+            _ => element,
+        });
     }
     if !compatible.is_empty() {
-        let Ok(common) = common_type("", &compatible) else { return Ok(None) };
+        let beneath: Vec<DataType> = compatible.iter().map(DataType::of_values).collect();
+        let Ok(common) = common_type("", &beneath) else { return Ok(None) };
+        let mut typed = compatible.iter().filter(|ty| **ty != DataType::Unknown);
+        let shared = typed.next().filter(|first| first.is_domain() && typed.all(|ty| ty == *first));
+        let common = shared.cloned().unwrap_or(common);
         // The elements of a range are not cast.
         if found.ranges[1].as_ref().and_then(element_of).is_some_and(|own| !own.same_type(&common)) {
             return Ok(None);
@@ -144,7 +162,7 @@ impl Found {
         if !kind.is_array() {
             return Ok(found);
         }
-        if found.is_array() {
+        if found.base().is_array() {
             let message = format!("could not find array type for data type {found}");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         }

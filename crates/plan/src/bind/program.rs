@@ -1,5 +1,6 @@
 //! Makes a [`Program`] of the body of an immutable function. `None` stands for anything that a program cannot do.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use meridian_catalog::{Authority, CatalogFunction, CatalogSnapshot, Language, Part, quote_ident};
@@ -23,18 +24,26 @@ const CALLS_MAX: usize = 6;
 /// How deep blocks, branches and loops may lie in each other.
 const DEPTH_MAX: usize = 16;
 
-/// Gives the calls in an expression their programs, where these can be made.
-pub(super) fn with_programs(ctx: &PlanContext<'_>, mut e: Expr) -> Expr {
-    attach(ctx, &mut e, 0);
-    e
+impl Binder<'_> {
+    /// Gives the calls in an expression their programs, where these can be made.
+    pub(super) fn with_programs(&self, mut e: Expr) -> Expr {
+        attach(self.ctx, &mut e, 0, &self.draft.collations.depends_on_mark);
+        e
+    }
 }
 
-fn attach(ctx: &PlanContext<'_>, e: &mut Expr, calls: usize) {
-    e.for_each_child_mut(&mut |child| attach(ctx, child, calls));
+/// Sets `depends_on_mark` if a program has cases that the mark for ASCII's changes.
+fn attach(ctx: &PlanContext<'_>, e: &mut Expr, calls: usize, depends_on_mark: &Cell<bool>) {
+    e.for_each_child_mut(&mut |child| attach(ctx, child, calls, depends_on_mark));
     match e {
         Expr::Routine { routine, .. } if calls < CALLS_MAX => {
-            let program = stacker::maybe_grow(1 << 20, 8 << 20, || compile(ctx, routine, calls + 1));
-            Arc::make_mut(routine).program = program.map(Arc::new);
+            let made = stacker::maybe_grow(1 << 20, 8 << 20, || compile(ctx, routine, calls + 1));
+            let Some((program, depends)) = made else { return };
+            let routine = Arc::make_mut(routine);
+            routine.program = Some(Arc::new(program));
+            // Otherwise the call is the same as that of a query, which an index can then serve.
+            routine.has_unicode_cases &= depends;
+            depends_on_mark.set(depends_on_mark.get() || depends);
         }
         Expr::Session { function: CatalogFunction::RegroleIn, args } if calls > 0 => {
             *e = role_named(ctx.snapshot, std::mem::take(args));
@@ -79,7 +88,8 @@ fn role_named(snapshot: &CatalogSnapshot, mut args: Vec<Expr>) -> Expr {
     Expr::Call { function: Arc::new(ResolvedFunction { def: &FIND, arg_types, result_type }), args }
 }
 
-fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<Program> {
+/// The program, and `true` if it depends on the mark for ASCII's cases.
+fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Program, bool)> {
     let desc = &routine.desc;
     if desc.returns_set
         || routine.has_outputs()
@@ -104,12 +114,15 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<Pro
         result: routine.result.clone(),
         variables,
         blocks: Vec::new(),
+        has_unicode_cases: routine.has_unicode_cases,
+        depends_on_mark: Cell::new(false),
     };
     let op = match desc.language {
         Language::Sql => Op::Return(compiler.query(&desc.code(), Some(&routine.result))?),
         Language::PlPgSql => compiler.block(&parse_body(&desc.body).ok()?)?,
     };
-    Some(Program { variables: compiler.variables.0[0].values.len(), ops: vec![op] })
+    let program = Program { variables: compiler.variables.0[0].values.len(), ops: vec![op] };
+    Some((program, compiler.depends_on_mark.get()))
 }
 
 /// The effect of leaving a block.
@@ -131,6 +144,8 @@ struct Compiler<'a> {
     variables: Variables,
     /// The blocks around this place with their labels. A block's number is its place here.
     blocks: Vec<(Ends, Option<String>)>,
+    has_unicode_cases: bool,
+    depends_on_mark: Cell<bool>,
 }
 
 impl Compiler<'_> {
@@ -141,6 +156,7 @@ impl Compiler<'_> {
         let types = self.variables.types();
         let ctx = PlanContext { param_types: &types, variables: &self.variables, ..self.ctx.clone() };
         let mut binder = Binder::new(&ctx, text);
+        binder.draft.collations.in_unmarked_body = self.has_unicode_cases;
         let mut value = binder.value(only_value(statement)?, &self.variables).ok()?;
         if let Some(to) = to {
             let assigned = binder.coerce(value.clone(), to, CastContext::Assignment, 0);
@@ -157,7 +173,8 @@ impl Compiler<'_> {
             return None;
         }
         let mut value = Lowerer::new(ctx.snapshot).expr_alone(&value).ok()?;
-        attach(&self.ctx, &mut value, self.calls);
+        self.depends_on_mark.set(self.depends_on_mark.get() || binder.draft.collations.depends_on_mark.get());
+        attach(&self.ctx, &mut value, self.calls, &self.depends_on_mark);
         let needs_more = value.any(&mut |e| match e {
             Expr::Param { index, .. } => *index >= types.len(),
             _ => matches!(e, Expr::Session { .. }),

@@ -148,7 +148,7 @@ impl Binder<'_> {
         is_variadic: bool,
         at: u32,
     ) -> Result<Vec<Expr>> {
-        let inputs: Vec<Parameter> = routine.desc.inputs().cloned().collect();
+        let inputs: Vec<&Parameter> = routine.desc.inputs().collect();
         let mut places: Vec<Option<Expr>> = vec![None; inputs.len()];
         let mut rest = Vec::new();
         for (i, (name, value)) in given.into_iter().enumerate() {
@@ -165,11 +165,28 @@ impl Binder<'_> {
         }
         let mut args = Vec::with_capacity(inputs.len());
         let last = inputs.len().saturating_sub(1);
-        for (i, (parameter, value)) in inputs.iter().zip(places).enumerate() {
+        let declared = match self.ctx.snapshot.object(routine.desc.head.id) {
+            Some(Object::Routine(declared)) => declared.clone(),
+            _ => routine.desc.clone(),
+        };
+        // A polymorphic parameter has the domain of its typed arguments, which may be the NULLs of an outer join.
+        let wanted = |parameter: &Parameter, ty: &DataType, value: &Expr| {
+            let place = routine.desc.parameters.iter().position(|p| std::ptr::eq(p, parameter));
+            let is_found = place.is_some_and(|at| declared.parameters[at].ty.polymorphic().is_some());
+            if is_found && ty.is_domain() && value.ty() != DataType::Unknown {
+                ty.of_values()
+            } else {
+                ty.clone()
+            }
+        };
+        for (i, (parameter, value)) in inputs.iter().copied().zip(places).enumerate() {
             if i == last && !rest.is_empty() {
                 let element = parameter.ty.element().unwrap_or(DataType::Text);
                 let elements = std::mem::take(&mut rest).into_iter();
-                let elements = elements.map(|e| self.coerce(e, &element, CastContext::Implicit, at));
+                let elements = elements.map(|e| {
+                    let to = wanted(parameter, &element, &e);
+                    self.coerce(e, &to, CastContext::Implicit, at)
+                });
                 args.push(Expr::Array {
                     elements: elements.collect::<Result<_>>()?,
                     ty: parameter.ty.clone(),
@@ -184,7 +201,9 @@ impl Binder<'_> {
                 }
                 (None, None) => Expr::null(parameter.ty.clone()),
             };
-            let value = self.coerce(value, &parameter.ty, CastContext::Implicit, at)?;
+            let to = wanted(parameter, &parameter.ty, &value);
+            let value = self.coerce(value, &to, CastContext::Implicit, at)?;
+            let value = self.with_own_collations(value)?;
             args.push(self.collated_as(value, &parameter.ty)?);
         }
         Ok(args)
@@ -216,7 +235,7 @@ impl Binder<'_> {
     }
 
     /// The same for arguments whose domains are known.
-    fn function_over_domains(
+    pub(super) fn function_over_domains(
         &mut self,
         name: &str,
         given: Vec<(Option<String>, Expr)>,
@@ -237,7 +256,8 @@ impl Binder<'_> {
         };
         refuse_aggregate(&routine, at)?;
         let args = self.routine_arguments(&routine, given, is_variadic, at)?;
-        let routine = Routine { collation: self.collation_of_call(&args)?, ..routine };
+        let (collation, has_unicode_cases) = (self.collation_of_call(&args)?, self.keeps_unicode_cases());
+        let routine = Routine { collation, has_unicode_cases, ..routine };
         let result = routine.result.clone();
         self.declare_result(&result);
         match self.inlined(&routine, &args) {
@@ -254,12 +274,20 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         (args, names): (&[(Expr, u32)], &[Option<String>]),
+        domains: &[Option<DataType>],
         alias: Option<&ast::TableAlias>,
         at: u32,
     ) -> Result<Option<(SetFunction, Vec<Expr>, Vec<(Arc<str>, DataType)>)>> {
         let name_of = |i: usize| names.get(i).cloned().flatten();
-        let given: Vec<_> =
-            args.iter().enumerate().map(|(i, (a, _))| (name_of(i), self.declared_type_of(a))).collect();
+        let declared = |i: usize, a: &Expr| {
+            domains
+                .get(i)
+                .cloned()
+                .flatten()
+                .filter(|domain| domain.same_type(&a.ty()))
+                .unwrap_or_else(|| a.ty())
+        };
+        let given: Vec<_> = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), declared(i, a))).collect();
         let Some(mut routine) = self.find_routine(name, &given, false, false, at)? else { return Ok(None) };
         refuse_aggregate(&routine, at)?;
         if routine.columns.is_empty() && routine.result == DataType::Record {

@@ -9,6 +9,7 @@ use sqlparser::ast;
 
 use super::Binder;
 use super::expr::disjunction;
+use super::from::FromItem;
 use super::scope::{ScopeColumn, ScopeTable};
 use crate::expr::Expr;
 use crate::parse::markers::is_whole_row;
@@ -71,6 +72,15 @@ pub(crate) fn is_expanded(e: &ast::Expr) -> bool {
 /// The hidden column whose type is that of a function's rows.
 const ROW_TYPE: &str = "\0row type";
 
+/// The hidden column that is NULL only where an outer join has found no row.
+const WITNESS: &str = "\0witness";
+
+/// The value that tells a table's missing row from a row of NULLs.
+fn witness_of(table: &ScopeTable) -> Option<&Expr> {
+    let hidden = table.columns.iter().rev().filter(|c| c.hidden && matches!(&*c.name, "tableoid" | WITNESS));
+    hidden.map(|c| &c.expr).find(|value| value.as_const().is_none())
+}
+
 /// The hidden column of the row type, if the function returns a row type or a composite type.
 pub(super) fn type_column(ty: &DataType) -> Option<ScopeColumn> {
     let column =
@@ -107,9 +117,23 @@ impl Binder<'_> {
         if !table.is_optional {
             return packed(items, ty);
         }
-        // The rows of a subquery have no key: one of NULLs alone is taken for a missing one.
-        let witness = table_oid.filter(|c| c.expr.as_const().is_none()).map(|c| vec![c.expr.clone()]);
-        optional(&witness.unwrap_or_else(|| items.clone()), items, ty)
+        // A routine's variable has no witness. It is optional only while all its fields are NULL.
+        let witnesses = witness_of(table).map_or_else(|| items.clone(), |witness| vec![witness.clone()]);
+        optional(&witnesses, items, ty)
+    }
+
+    /// Gives the nullable side of an outer join a witness, if one of its tables has none. The optimizer removes it
+    /// unless a whole row is read.
+    pub(super) fn with_witness(&mut self, mut side: FromItem) -> FromItem {
+        if side.scope.tables.iter().all(|table| witness_of(table).is_some()) {
+            return side;
+        }
+        let col = self.draft.new_col();
+        for table in side.scope.tables.iter_mut().filter(|table| witness_of(table).is_none()) {
+            let expr = Expr::column(col, DataType::Bool);
+            table.columns.push(ScopeColumn { name: WITNESS.into(), expr, hidden: true, origin: (0, 0) });
+        }
+        FromItem { rel: side.rel.extended(vec![(col, Expr::bool(true))]), ..side }
     }
 
     /// `row IS NULL` holds when all fields are NULL, and `row IS NOT NULL` when none is.

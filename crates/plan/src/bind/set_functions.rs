@@ -107,7 +107,7 @@ impl Binder<'_> {
         }
         let base = args.first().map(|(a, _)| a.ty()).filter(|_| JsonRows::named(&call.name).is_some());
         let (function, args, outputs) =
-            self.function_rows(&call.written, args, &call.names, None, call.position)?;
+            self.function_rows(&call.written, args, (&call.args, &call.names), None, call.position)?;
         if let SetFunction::Routine(routine) = &function {
             self.note_unseen_reads(routine);
         }

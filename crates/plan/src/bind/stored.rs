@@ -13,7 +13,6 @@ use sqlparser::ast;
 
 use super::definition::{Definition, definition_of};
 use super::expr::{Clause, Cx, position};
-use super::program::with_programs;
 use super::{At, Binder};
 use crate::PlanContext;
 use crate::ddl::NewColumn;
@@ -34,7 +33,7 @@ impl Binder<'_> {
             let message = format!("cannot use subquery in {}", noun(clause));
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position(e)));
         }
-        Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols).map(|e| with_programs(self.ctx, e))
+        Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols).map(|e| self.with_programs(e))
     }
 
     /// The value of a generated column over the row, of the column's type.
@@ -58,7 +57,7 @@ impl Binder<'_> {
             SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                 .with_hint("You will need to rewrite or cast the expression.")
         })?;
-        Lowerer::new(self.ctx.snapshot).expr_over(&assigned, &cols).map(|e| with_programs(self.ctx, e))
+        Lowerer::new(self.ctx.snapshot).expr_over(&assigned, &cols).map(|e| self.with_programs(e))
     }
 }
 

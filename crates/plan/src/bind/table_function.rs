@@ -272,17 +272,18 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         mut args: Vec<(Expr, u32)>,
-        names: &[Option<String>],
+        (written, names): (&[&ast::Expr], &[Option<String>]),
         alias: Option<&ast::TableAlias>,
         at: u32,
     ) -> Result<Rows> {
+        let domains: Vec<_> = written.iter().map(|arg| self.domain_of(arg)).collect();
         let mut names = names.to_vec();
         super::params::drop_out_placeholders(&mut args, &mut names);
         let (written, name) = (name, name.trim_start_matches("pg_catalog."));
         if let Some(rows) = JsonRows::named(name) {
             return self.json_rows(name, rows, args, alias, at);
         }
-        match self.routine_rows(written, (&args, &names), alias, at)? {
+        match self.routine_rows(written, (&args, &names), &domains, alias, at)? {
             Some(found) => Ok(found),
             None => {
                 let (function, mut args, outputs) = self.set_function(name, args, at)?;
@@ -305,7 +306,8 @@ impl Binder<'_> {
         at: u32,
     ) -> Result<Rows> {
         let bound = args.iter().map(|a| Ok((self.expr(a, cx)?, position(a)))).collect::<Result<_>>()?;
-        let (mut function, mut args, mut outputs) = self.function_rows(name, bound, names, alias, at)?;
+        let (mut function, mut args, mut outputs) =
+            self.function_rows(name, bound, (args, names), alias, at)?;
         if let SetFunction::Routine(routine) = &function
             && self.resolver.stored.is_some()
             && alias.is_some_and(|alias| names_whole_domain(alias, &routine.result))

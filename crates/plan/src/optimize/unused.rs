@@ -8,10 +8,10 @@ use crate::logical::{ColId, ColSet, Rel};
 use crate::lower::partial::comparable;
 use crate::physical::JoinKind;
 
-/// `false` for the many statements that have neither a left join nor a subquery in a select list.
+/// `false` for the many statements that have neither an outer join nor a subquery in a select list.
 pub(super) fn may_apply(rel: &Rel) -> bool {
     rel.any(&|rel| match rel {
-        Rel::Join { kind, .. } => *kind == JoinKind::Left,
+        Rel::Join { kind, .. } => matches!(kind, JoinKind::Left | JoinKind::Right | JoinKind::Full),
         Rel::Project { exprs, .. } => exprs.iter().any(|(_, e)| e.has_subquery()),
         _ => false,
     })
@@ -20,6 +20,10 @@ pub(super) fn may_apply(rel: &Rel) -> bool {
 /// Trims a tree of which only the columns in `needed` are read.
 pub(super) fn trim(rel: &mut Rel, mut needed: ColSet) {
     match rel {
+        Rel::Project { input, exprs } if adds_unread_witness(exprs, &needed) => {
+            *rel = std::mem::replace(&mut **input, Rel::single_row());
+            return trim(rel, needed);
+        }
         Rel::Project { exprs, .. } => {
             exprs.retain(|(col, e)| needed.contains(*col) || has_effects(e));
             needed = ColSet::new();
@@ -57,6 +61,12 @@ pub(super) fn trim(rel: &mut Rel, mut needed: ColSet) {
     }
     rel.for_each_own_expr(&mut |e| e.collect_cols(&mut needed));
     rel.for_each_input_mut(&mut |input| trim(input, needed.clone()));
+}
+
+/// `true` for a projection that only adds the constant by which an outer join's missing rows are told, if it is not read.
+fn adds_unread_witness(exprs: &[(ColId, Expr)], needed: &ColSet) -> bool {
+    let [rest @ .., (col, Expr::Const(meridian_datum::Datum::Bool(true), _))] = exprs else { return false };
+    !needed.contains(*col) && rest.iter().all(|(col, e)| e.as_column() == Some(*col))
 }
 
 /// Whether an expression or a subquery in it is volatile or locks rows.

@@ -110,6 +110,8 @@ pub struct Routine {
     pub program: Option<Arc<program::Program>>,
     /// The collation of the call's arguments, unless that is the default.
     pub collation: Option<u32>,
+    /// A definition of release 0.3 makes the call, so the program has Unicode's cases under the collation `"C"`.
+    pub has_unicode_cases: bool,
 }
 
 impl Routine {
@@ -129,6 +131,7 @@ impl Routine {
                     columns: outputs,
                     program: None,
                     collation: None,
+                    has_unicode_cases: false,
                 };
             }
             Returns::Value(ty) => ty.clone(),
@@ -137,7 +140,7 @@ impl Routine {
         // A single value is checked against its domain as a whole. The binder has the rows of a set checked.
         let row = if desc.returns_set { result.base() } else { result.clone() };
         let columns = row.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
-        Routine { desc, result, columns, program: None, collation: None }
+        Routine { desc, result, columns, program: None, collation: None, has_unicode_cases: false }
     }
 
     /// The name of its only parameter that goes out, which names its column in FROM.

@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::collation::{DEFAULT, Locale, is_collatable};
-use meridian_datum::collation::{
-    ASCII, ASCII_PATTERN, INITCAP, LOWER, UPPER, has_keys, is_document_without_texts,
-};
+use meridian_catalog::collation::{DEFAULT, is_collatable};
+use meridian_datum::collation::{INITCAP, LOWER, UPPER, has_keys, is_document_without_texts};
 use meridian_datum::{
-    AggregateFn, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError, SqlState,
-    lookup_aggregate, lookup_function, lookup_operator, lookup_ordered_set,
+    AggregateFn, DataType, Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_aggregate,
+    lookup_function, lookup_operator, lookup_ordered_set,
 };
 
+use super::cases::has_cases;
 use super::shape::{Shape, has_rows};
-use super::{Derived, Need, indeterminate};
-use crate::bind::{Binder, conjunction};
+use super::{Derived, Need};
+use crate::bind::Binder;
 use crate::collated::{self, Keying, as_label, unlabel};
 use crate::expr::Expr;
 use crate::physical::{AggregateCall, Aggregation, WindowCall, WindowFunction};
@@ -42,7 +41,7 @@ fn compared_arguments(name: &str) -> usize {
 }
 
 /// The kind of search that a function makes, if it matches parts of texts.
-fn search_of(name: &str) -> Option<&'static str> {
+pub(super) fn search_of(name: &str) -> Option<&'static str> {
     match name {
         "~~" | "!~~" | "like" | "notlike" => Some("LIKE"),
         "~~*" | "!~~*" => Some("ILIKE"),
@@ -73,7 +72,11 @@ impl Binder<'_> {
             }
             Expr::AnyAll { function, left, array, .. } if self.may_collate(&left.ty()) => {
                 let name = function.def.name;
-                self.check_search(name, self.common_collation([&**left, &**array])?)?;
+                let derived = self.common_collation([&**left, &**array])?;
+                self.check_search(name, derived)?;
+                if has_cases(name) && has_keys(&left.ty()) {
+                    return self.with_patterns(e, derived);
+                }
                 if let Some(keying) = self.keying_of_call(name, [&**left, &**array])? {
                     (**left, **array) = (keying.of(left), keying.of(array));
                     *function = Arc::new(lookup_operator(name, Some(&left.ty()), &left.ty())?);
@@ -103,7 +106,10 @@ impl Binder<'_> {
         mut args: Vec<Expr>,
     ) -> Result<Expr> {
         let name = function.def.name;
-        if self.verbatim || !(function.arg_types.iter().any(has_rows) || self.has_collations()) {
+        // The type `name` has the collation "C".
+        let has_name = || args.iter().any(|a| a.any(&mut |e| e.ty() == DataType::Name));
+        let may_collate = function.arg_types.iter().any(has_rows) || self.has_collations();
+        if self.verbatim || !(may_collate || (has_cases(name) && has_name())) {
             return Ok(self.folded(function, args));
         }
         if let [first, second, ..] = args.as_slice()
@@ -124,13 +130,11 @@ impl Binder<'_> {
         for a in args.iter_mut().filter(|a| !has_rows(&a.ty())) {
             unlabel(a);
         }
-        let cases =
-            (derived, matches!(name, "lower" | "upper" | "initcap") && self.names_ascii(derived, &args));
         let call = match (name, args.as_slice()) {
             (_, [first, ..]) if !has_keys(&first.ty()) => self.folded(function, args),
-            ("lower", [_]) => self.cased(&LOWER, function, args, cases)?,
-            ("upper", [_]) => self.cased(&UPPER, function, args, cases)?,
-            ("initcap", [_]) => self.cased(&INITCAP, function, args, cases)?,
+            ("lower", [_]) => self.cased(&LOWER, function, args, derived)?,
+            ("upper", [_]) => self.cased(&UPPER, function, args, derived)?,
+            ("initcap", [_]) => self.cased(&INITCAP, function, args, derived)?,
             ("=", [_, _]) if self.draft.collations.in_filter => self.equality(function, args)?,
             ("~~*" | "!~~*", [_, _]) => self.ilike(function, args, derived)?,
             // Without a delimiter, nothing is searched for.
@@ -176,31 +180,7 @@ impl Binder<'_> {
         Ok(if gives_keys { collated::text(call, function.result_type.clone()) } else { call })
     }
 
-    /// `true` if COLLATE, or a column among `args`, has a collation in which only ASCII has cases and classes. Definitions
-    /// and the variables of routines have Unicode's, because stored indexes on `lower(x)` and `f(x)` hold those.
-    fn names_ascii(&self, derived: Derived, args: &[Expr]) -> bool {
-        let oid = match derived {
-            Derived::Explicit(oid) => oid,
-            Derived::Implicit(oid) if oid != DEFAULT && args.iter().any(|a| !a.cols().is_empty()) => oid,
-            _ => return false,
-        };
-        let is_c = |(_, locale): (&str, &Locale)| matches!(locale.ctype.as_str(), "C" | "POSIX");
-        !self.draft.collations.in_definition && self.ctx.snapshot.collation(oid).is_some_and(is_c)
-    }
-
-    /// Gives the regular expression among a call's arguments the cases and classes of a collation.
-    pub(in crate::bind) fn collate_pattern(&self, name: &str, args: &mut [Expr], derived: Derived) {
-        let is_regular = search_of(name) == Some("regular expressions") || name == "substring";
-        let is_ascii = is_regular && self.names_ascii(derived, args);
-        let Some(pattern) = args.get_mut(1).filter(|p| is_ascii && p.ty().is_string()) else { return };
-        // A constant without classes stays one, so that indexes can serve it.
-        let is_plain = |text: &str| text.is_ascii() && !text.contains('\\') && !text.contains("[:");
-        if !pattern.as_const().and_then(Datum::as_str).is_some_and(is_plain) {
-            *pattern = collated::call(&ASCII_PATTERN, vec![pattern.clone()], DataType::Text);
-        }
-    }
-
-    fn check_search(&self, name: &str, derived: Derived) -> Result<()> {
+    pub(super) fn check_search(&self, name: &str, derived: Derived) -> Result<()> {
         match search_of(name) {
             Some(what) if self.collator(derived, Need::Equality)?.is_some() => {
                 let message = format!("nondeterministic collations are not supported for {what}");
@@ -208,67 +188,6 @@ impl Binder<'_> {
             }
             _ => Ok(()),
         }
-    }
-
-    fn cased(
-        &mut self,
-        def: &'static FunctionDef,
-        mut function: ResolvedFunction,
-        mut args: Vec<Expr>,
-        (derived, is_ascii): (Derived, bool),
-    ) -> Result<Expr> {
-        let conflict = |_, _| indeterminate(&format!("{}() function", def.name));
-        let cases = self.agreed(derived, |rules| rules.cases, conflict)?;
-        if let Some(cases) = cases.or(is_ascii.then_some(ASCII)) {
-            args.push(Expr::Const(Datum::text(cases), DataType::Text));
-            function =
-                ResolvedFunction { def, arg_types: vec![DataType::Text; 2], result_type: DataType::Text };
-        }
-        Ok(self.folded(function, args))
-    }
-
-    /// An index on `lower(x)` holds Unicode's cases. If `lower(x) = value` holds in those of ASCII, both sides are also
-    /// equal in Unicode's, so that condition is added for the index.
-    fn equality(&mut self, function: ResolvedFunction, args: Vec<Expr>) -> Result<Expr> {
-        let implied = [(&args[0], &args[1]), (&args[1], &args[0])].into_iter().find_map(|(cased, value)| {
-            let Expr::Call { function, args } = cased else { return None };
-            let [text, cases] = args.as_slice() else { return None };
-            let is_cased = [&LOWER, &UPPER].into_iter().any(|def| std::ptr::eq(def, function.def));
-            let is_plain = matches!(text, Expr::Column { .. } | Expr::Cast { .. })
-                && !text.cols().is_empty()
-                && value.cols().is_empty()
-                && [text, value].iter().all(|e| !e.is_volatile() && !e.has_subquery());
-            (is_cased && is_plain && cases.as_const().and_then(Datum::as_str) == Some(ASCII))
-                .then(|| (function.def.name, [text.clone(), value.clone()]))
-        });
-        // A database whose own cases are those of ASCII has them in its indexes too.
-        let Some((name, sides)) = implied.filter(|_| self.default_collation().cases != Some(ASCII)) else {
-            return Ok(self.folded(function, args));
-        };
-        let unicode = lookup_function(name, &[DataType::Text])?;
-        let sides = sides.map(|side| self.folded(unicode.clone(), vec![side]));
-        Ok(conjunction(vec![self.folded(function.clone(), sides.into()), self.folded(function, args)]))
-    }
-
-    /// ILIKE is LIKE over lower case. The operator stays where it agrees with that, because indexes serve it.
-    fn ilike(&mut self, function: ResolvedFunction, args: Vec<Expr>, derived: Derived) -> Result<Expr> {
-        self.check_search(function.def.name, derived)?;
-        let rules = derived.oid().map(|oid| self.collation_rules(oid)).transpose()?.unwrap_or_default();
-        let is_ascii = rules.cases == Some(ASCII) || self.names_ascii(derived, &args);
-        if !is_ascii && !rules.collator.is_some_and(|c| c.has_own_cases()) {
-            return Ok(self.folded(function, args));
-        }
-        let lower = lookup_function("lower", &[DataType::Text])?;
-        let lowered =
-            args.iter().map(|a| self.cased(&LOWER, lower.clone(), vec![a.clone()], (derived, is_ascii)));
-        let lowered = lowered.collect::<Result<Vec<_>>>()?;
-        let like =
-            lookup_operator(function.def.name.trim_end_matches('*'), Some(&DataType::Text), &DataType::Text)?;
-        let like = self.folded(like, lowered);
-        let is_implied = is_ascii
-            && function.def.name == "~~*"
-            && !args.iter().any(|a| a.is_volatile() || a.has_subquery());
-        Ok(if is_implied { conjunction(vec![self.folded(function, args), like]) } else { like })
     }
 
     /// Turns an expression that rows are sorted or grouped by into its sort key, if it needs one.

@@ -3,9 +3,11 @@
 //! The collation of a column is kept by its id. COLLATE puts a *label* around its operand. A label moves to the root of
 //! each enclosing expression of a text type, and vanishes in one of another type, so plans have none. [`calls`] and
 //! [`rels`] turn the operations that a collation changes into operations on sort keys. [`shape`] has the collations within
-//! rows.
+//! rows, and [`carried`] those that only a row's value can tell.
 
 mod calls;
+mod carried;
+mod cases;
 mod rels;
 mod shape;
 
@@ -20,6 +22,8 @@ use meridian_datum::collation::{Collator, LABEL};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
+pub(crate) use self::carried::OWN_KEY;
+pub(super) use self::cases::{below_mark, marked_like, unmarked};
 use self::shape::{Shape, has_rows};
 use super::definition::{Definition, row_scope};
 use super::expr::{Cx, position};
@@ -81,6 +85,12 @@ pub(super) struct Collations {
     has_labels: bool,
     /// The expression that is being bound is part of a table's or a domain's definition.
     pub(super) in_definition: bool,
+    /// It lies below the mark for ASCII's [`cases`].
+    is_below_mark: bool,
+    /// It is part of a function's body, which a definition without that mark inlines or compiles.
+    pub(super) in_unmarked_body: bool,
+    /// An expression has been bound whose meaning that mark changes.
+    pub(super) depends_on_mark: Cell<bool>,
     /// It is a condition on single rows, which an index may serve and GROUP BY does not have to match.
     pub(super) in_filter: bool,
     /// COLLATE has named the order of a language.

@@ -7,6 +7,7 @@ use meridian_catalog::collation::is_collatable;
 use meridian_datum::collation::has_keys;
 use meridian_datum::{DataType, Datum, Field, Result};
 
+use super::carried::OWN_LAYOUT;
 use super::{Derived, Need, USUAL};
 use crate::bind::Binder;
 use crate::bind::composite::as_field;
@@ -25,6 +26,8 @@ pub(in crate::bind) enum Shape {
     Caseless(Derived),
     /// A `jsonb`, or a row of unknown fields. All its texts have the database's collation.
     Opaque,
+    /// A `record` from a routine or a variable, whose value has its [collations](super::carried).
+    Carried,
     Row(Vec<Shape>),
 }
 
@@ -49,6 +52,11 @@ fn of_text(ty: &DataType, derived: Derived) -> Shape {
 }
 
 impl Shape {
+    fn has_carried(&self) -> bool {
+        matches!(self, Shape::Carried)
+            || matches!(self, Shape::Row(fields) if fields.iter().any(Shape::has_carried))
+    }
+
     /// The shape of a column or a field of type `ty` whose values had this one.
     pub(super) fn for_type(self, ty: &DataType) -> Shape {
         match self {
@@ -123,7 +131,7 @@ impl Binder<'_> {
     pub(super) fn note_shape(&self, col: ColId, ty: &DataType, shape: Shape) {
         match shape {
             Shape::Text(derived) | Shape::Caseless(derived) => self.note_collation(col, ty, derived),
-            Shape::Row(_) if is_record(ty) => {
+            Shape::Row(_) | Shape::Carried if is_record(ty) => {
                 self.draft.collations.rows.borrow_mut().insert(col, shape);
             }
             _ => {}
@@ -144,15 +152,20 @@ impl Binder<'_> {
             return items.iter().map(field).collect::<Result<_>>().map(Shape::Row);
         }
         if let Some((row, at)) = as_field(e) {
-            let Shape::Row(fields) = self.shape(row)? else { return Ok(Shape::Opaque) };
-            return Ok(fields.into_iter().nth(at).unwrap_or(Shape::Opaque));
+            return Ok(match self.shape(row)? {
+                Shape::Row(fields) => fields.into_iter().nth(at).unwrap_or(Shape::Opaque),
+                other => other,
+            });
         }
         match e {
             Expr::Column { index, .. } => Ok(self.shape_of_column(*index, &ty)),
             Expr::Unplanned(query) if matches!(query.kind, UnplannedKind::Scalar | UnplannedKind::Array) => {
                 Ok(self.shape_of_column(query.cols[0], &ty))
             }
-            Expr::Routine { .. } => Ok(self.shape_of_type(&ty)),
+            Expr::Routine { .. } | Expr::Param { .. } => Ok(match self.shape_of_type(&ty) {
+                Shape::Opaque => Shape::Carried,
+                known => known,
+            }),
             _ => {
                 let mut operands = Vec::new();
                 e.for_each_child(&mut |child| operands.push(child));
@@ -168,7 +181,7 @@ impl Binder<'_> {
         operands: impl IntoIterator<Item = &'e Expr>,
     ) -> Result<Shape> {
         match self.common_shape(operands.into_iter().filter(|e| has_rows(&e.ty())))? {
-            shape @ Shape::Row(_) => Ok(shape),
+            shape @ (Shape::Row(_) | Shape::Carried) => Ok(shape),
             _ => Ok(self.shape_of_type(ty)),
         }
     }
@@ -192,7 +205,8 @@ impl Binder<'_> {
                 Shape::Row(long)
             }
             (Shape::Fixed, known) | (known, Shape::Fixed) => known,
-            (Shape::Opaque, known) | (known, _) => known,
+            (Shape::Carried, Shape::Opaque) => Shape::Carried,
+            (Shape::Opaque | Shape::Carried, known) | (known, _) => known,
         })
     }
 
@@ -201,7 +215,11 @@ impl Binder<'_> {
         if let Shape::Text(derived) = shape {
             return Ok(self.collator(*derived, need)?.map(Keying::Text));
         }
-        Ok(Some(self.layout(shape, need)?).filter(|layout| !layout.is_null()).map(Keying::Parts))
+        let layout = self.layout(shape, need)?;
+        if shape.has_carried() {
+            return self.own_keying(layout, need);
+        }
+        Ok((!layout.is_null()).then_some(Keying::Parts(layout)))
     }
 
     /// The same for a clause that sorts or groups.
@@ -223,6 +241,7 @@ impl Binder<'_> {
             Shape::Text(derived) => self.collator(*derived, need)?,
             Shape::Caseless(derived) if need == Need::Order => self.collator(*derived, need)?,
             Shape::Opaque => self.collator(USUAL, need)?,
+            Shape::Carried => return Ok(OWN_LAYOUT),
             Shape::Fixed | Shape::Caseless(_) => None,
             Shape::Row(fields) => {
                 let layouts: Vec<Datum> =

@@ -7,6 +7,7 @@ use sqlparser::ast;
 
 use super::DdlBinder;
 use super::name::choose_name;
+use crate::bind::collation::{marked_like, unmarked};
 use crate::bind::definition::Definition;
 use crate::bind::expr::Clause;
 use crate::bind::{At, name_of, pos};
@@ -40,7 +41,8 @@ impl DdlBinder<'_> {
                 Ok(())
             }
             ConstraintKind::Check { condition, no_inherit } => {
-                self.check(name, condition, not_valid, d)?;
+                let condition = self.with_cases(condition, |b| b.row_condition(condition, d))?;
+                self.check(name, &condition, not_valid, d)?;
                 // Nodes of the last release accept the clause, but could not read the hint.
                 if *no_inherit && self.ctx.snapshot.has(Gate::Catalog3) {
                     let name = d.checks.last().expect("it was just defined").name.clone();
@@ -189,7 +191,9 @@ impl DdlBinder<'_> {
         d.constraints.push(name.clone());
         let expr = match self.verbatim_text(e, d, Clause::Check) {
             Some(text) => text,
-            None => self.with_binder(|b| b.pinned_text(&super::stored::unqualified(e)))?,
+            None => {
+                marked_like(e, self.with_binder(|b| b.pinned_text(&super::stored::unqualified(unmarked(e))))?)
+            }
         };
         d.checks.push(NewCheck { name, expr, condition, not_valid });
         Ok(())

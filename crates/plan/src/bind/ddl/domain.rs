@@ -93,7 +93,8 @@ impl DdlBinder<'_> {
         name: Option<&str>,
         condition: &ast::Expr,
     ) -> Result<DomainCheck> {
-        let (_, expr) = self.with_binder(|b| b.value_condition(condition, &domain.base))?;
+        let marked = self.with_cases(condition, |b| b.value_condition(condition, &domain.base))?;
+        let (_, expr) = self.with_binder(|b| b.value_condition(&marked, &domain.base))?;
         let is_taken = |n: &str| domain.checks.iter().any(|c| c.name == n);
         let name = match name {
             Some(name) if is_taken(name) => {
@@ -141,7 +142,8 @@ impl DdlBinder<'_> {
                 let mut check = self.domain_check(own, domain, name.as_deref(), condition)?;
                 check.validated = !not_valid;
                 if !not_valid {
-                    proven = Some(self.with_binder(|b| b.value_condition(condition, &domain.base))?.0);
+                    let stored = crate::parse::parse_expression(&check.expr)?;
+                    proven = Some(self.with_binder(|b| b.value_condition(&stored, &domain.base))?.0);
                 }
                 domain.checks.push(check);
             }

@@ -1,11 +1,13 @@
 //! Validates the expressions of indexes and generated columns, and produces the text that the catalog stores.
 
+use meridian_catalog::collation::ASCII_CASES;
 use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc, quote_ident};
 use meridian_datum::{DataType, Result, SqlError, SqlState, Volatility};
 use meridian_types::Gate;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::DdlBinder;
+use crate::bind::collation::{marked_like, unmarked};
 use crate::bind::definition::Definition;
 use crate::bind::deparse::Named;
 use crate::bind::expr::{Clause, Cx, position};
@@ -17,21 +19,42 @@ use crate::expr::Expr;
 use crate::same::same_expr;
 use crate::walk::{rewrite_exprs, try_rewrite_exprs};
 
-impl DdlBinder<'_> {
+impl<'a> DdlBinder<'a> {
+    /// A new definition, with the mark for ASCII's cases if that changes what `bind` makes of it.
+    pub(super) fn with_cases<T>(
+        &mut self,
+        e: &ast::Expr,
+        bind: impl FnOnce(&mut Binder<'a>) -> Result<T>,
+    ) -> Result<ast::Expr> {
+        self.draft.collations.depends_on_mark.set(false);
+        self.with_binder(bind)?;
+        if !(self.draft.collations.depends_on_mark.get() && self.ctx.snapshot.has(Gate::Catalog4)) {
+            return Ok(e.clone());
+        }
+        let collation = vec![ast::Ident::with_quote('"', ASCII_CASES)].into();
+        Ok(ast::Expr::Collate { expr: Box::new(e.clone()), collation })
+    }
+
+    /// Like [`Self::stored_text`], for an expression that the statement has written.
+    fn new_text(&mut self, e: &ast::Expr, d: &Definition, clause: Clause) -> Result<(String, DataType)> {
+        let e = self.with_cases(e, |b| b.bind_stored(e, d, clause))?;
+        self.stored_text(&e, d, clause)
+    }
+
     /// The condition of a partial index to be made, as text.
     pub(super) fn index_predicate(&mut self, e: &ast::Expr, d: &Definition) -> Result<String> {
-        self.stored_text(e, d, Clause::IndexPredicate).map(|(text, _)| text)
+        self.new_text(e, d, Clause::IndexPredicate).map(|(text, _)| text)
     }
 
     /// An expression in the key of an index to be made.
     pub(super) fn index_expression(&mut self, e: &ast::Expr, d: &Definition) -> Result<NewExpression> {
-        let (text, ty) = self.stored_text(e, d, Clause::IndexExpression)?;
+        let (text, ty) = self.new_text(e, d, Clause::IndexExpression)?;
         if crate::bind::row::is_record(&ty) {
             return Err(SqlError::unsupported("a row value in the key of an index").at(position(e)));
         }
         let name = crate::bind::column_name::column_name(e).unwrap_or_else(|| "expr".to_owned());
         // A user's operator has become a call of its function.
-        let is_call = is_call(e) || is_call(&crate::parse::parse_expression(&text)?);
+        let is_call = is_call(e) || is_call(unmarked(&crate::parse::parse_expression(&text)?));
         Ok(NewExpression { name, text, ty, is_call })
     }
 
@@ -64,7 +87,10 @@ impl DdlBinder<'_> {
         }
         let text = match self.verbatim_text(e, d, clause) {
             Some(text) => text,
-            None => self.with_binder(|b| b.pinned_text(&canonical(e, &d.columns).at(at)?))?,
+            None => marked_like(
+                e,
+                self.with_binder(|b| b.pinned_text(&canonical(unmarked(e), &d.columns).at(at)?))?,
+            ),
         };
         // Such texts are bound wherever rows are written, on stacks of ordinary size.
         if crate::parse::is_deep_expression(&text)? {
@@ -98,7 +124,7 @@ impl DdlBinder<'_> {
         let named =
             |(col, c): (&usize, &'_ NewColumn)| Named { col: *col, name: c.name.clone(), ty: c.ty.clone() };
         let names: Vec<_> = cols.iter().zip(&d.columns).map(named).collect();
-        let text = crate::bind::deparse::deparse(&bound.ok()?, &names, self.ctx.snapshot)?;
+        let text = marked_like(e, crate::bind::deparse::deparse(&bound.ok()?, &names, self.ctx.snapshot)?);
         let again = crate::parse::parse_expression(&text).ok()?;
         let read = |b: &mut Binder<'_>, e: &ast::Expr| b.typed_expr(e, &mut Cx::new(&scope, clause)).ok();
         self.with_binder(|b| same_expr(&read(b, e)?, &read(b, &again)?).then_some(text))
@@ -111,7 +137,7 @@ impl DdlBinder<'_> {
         column: &NewColumn,
         d: &Definition,
     ) -> Result<(String, Vec<usize>)> {
-        let (text, _) = self.stored_text(e, d, Clause::Generated)?;
+        let (text, _) = self.new_text(e, d, Clause::Generated)?;
         let value =
             self.with_binder(|b| b.generated_value(&crate::parse::parse_expression(&text)?, column, d))?;
         let reads =

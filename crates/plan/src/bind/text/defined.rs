@@ -52,7 +52,10 @@ impl<'q> Writer<'_, 'q> {
         operands: &[&'q ast::Expr],
     ) -> Result<Option<Node<'q>>> {
         let types: Vec<DataType> = operands.iter().map(|e| self.ty(e)).collect();
-        let Some(operator) = self.b.user_operator(schema, symbol, &types)? else { return Ok(None) };
+        let domains: Vec<_> = operands.iter().map(|e| self.b.domain_of(e)).collect();
+        let Some(operator) = self.b.operator_over_domains(schema, symbol, &types, &domains)? else {
+            return Ok(None);
+        };
         self.reference(operator.head.id, Part::Whole);
         let typed = operands.iter().zip(&operator.operands).map(|(e, ty)| self.argument(e, Some(ty.clone())));
         let args = typed.collect::<Result<Vec<_>>>()?;
