@@ -19,6 +19,41 @@ pub struct Silence {
 /// # Errors
 /// It is no TCP socket.
 pub fn silence(socket: BorrowedFd<'_>) -> io::Result<Silence> {
+    let info = info(socket)?;
+    Ok(Silence {
+        attempts: info.tcpi_retransmits.saturating_add(info.tcpi_probes),
+        since: Duration::from_millis(info.tcpi_last_ack_recv.into()),
+    })
+}
+
+/// How the packets of this end fare.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Sending {
+    /// The segments that were sent again, since the connection began.
+    pub resent: u32,
+    /// The segments that await their acknowledgement.
+    pub unacknowledged: u32,
+    /// The payload of a full segment.
+    pub segment_bytes: usize,
+    /// The smoothed round trip.
+    pub round_trip: Duration,
+}
+
+/// Asks how a TCP socket's packets fare.
+///
+/// # Errors
+/// It is no TCP socket.
+pub fn sending(socket: BorrowedFd<'_>) -> io::Result<Sending> {
+    let info = info(socket)?;
+    Ok(Sending {
+        resent: info.tcpi_total_retrans,
+        unacknowledged: info.tcpi_unacked,
+        segment_bytes: info.tcpi_snd_mss as usize,
+        round_trip: Duration::from_micros(info.tcpi_rtt.into()),
+    })
+}
+
+fn info(socket: BorrowedFd<'_>) -> io::Result<libc::tcp_info> {
     // SAFETY: `tcp_info` is a C structure of integers, for which all zeroes is a value.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
     let mut size = libc::socklen_t::try_from(size_of::<libc::tcp_info>()).expect("it is a small structure");
@@ -35,10 +70,7 @@ pub fn silence(socket: BorrowedFd<'_>) -> io::Result<Silence> {
     if code < 0 {
         return Err(io::Error::last_os_error());
     }
-    Ok(Silence {
-        attempts: info.tcpi_retransmits.saturating_add(info.tcpi_probes),
-        since: Duration::from_millis(info.tcpi_last_ack_recv.into()),
-    })
+    Ok(info)
 }
 
 #[cfg(test)]

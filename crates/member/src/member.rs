@@ -454,7 +454,8 @@ impl Member {
     pub fn may_lead(&self) -> bool {
         let is_well = !self.node.is_disk_failed()
             && self.node.space().room == Room::Ample
-            && !self.node.disk_health().is_unfit;
+            && !self.node.disk_health().is_unfit
+            && !self.node.links_status().is_unfit;
         !self.is_drained() && is_well && self.node.clock().now().tt.is_some()
     }
 

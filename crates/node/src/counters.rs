@@ -85,8 +85,12 @@ counters! {
     disk_probes,
     /// Probes among them that ended in an error.
     disk_probes_failed,
-    /// Leases that this node has let go because of its disk.
+    /// Leases that this node has let go because of its disk or its links.
     leases_given_up,
+    /// Probes of links to other nodes.
+    link_probes,
+    /// Probes among them that were lost.
+    link_probes_lost,
     /// Messages sent to other nodes.
     messages_sent,
     /// Messages that found no connection or a full queue.

@@ -6,6 +6,7 @@ use meridian_keys::local;
 use meridian_paxos::Message;
 use meridian_rpc::Call;
 use meridian_rpc::peer::{Lane, Mark, PeerHandler, PeerMessage, SnapshotPart};
+use meridian_rpc::probes::{LinkReport, Probed};
 use meridian_shard::{ClosedTimestamp, Input, ReadMode, ReadOp, Request, Response, ShardError};
 use meridian_storage::{Family, WriteBatch};
 use meridian_types::{Ballot, GroupId, NodeId};
@@ -186,6 +187,7 @@ impl<'a> Dispatch<'a> {
                 self.inner.replicas.on_not_member(self.inner, group, generation)
             }
             PeerMessage::Copy(message) => self.inner.copies.receive(from, message),
+            PeerMessage::Links(report) => self.inner.peers.link_health().hear(from, report),
             PeerMessage::Marks(marks) => {
                 if let Err(mark) = self.inner.peers.on_marks(from, marks) {
                     self.stop_voting_for_good(from, mark);
@@ -279,6 +281,18 @@ impl PeerHandler for Handler {
 
     fn has_mark(&self, mark: Mark) -> bool {
         self.0.peers.has_mark(mark)
+    }
+
+    fn probed(&self, peer: NodeId, probed: Probed) {
+        self.0.peers.link_health().note(peer, probed);
+    }
+
+    fn link_report(&self) -> LinkReport {
+        self.0.peers.link_health().report()
+    }
+
+    fn hear_links(&self, from: NodeId, report: LinkReport) {
+        self.0.peers.link_health().hear(from, report);
     }
 
     fn answers_lost(&self, peer: NodeId, lane: Lane) {

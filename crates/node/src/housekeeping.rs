@@ -94,7 +94,7 @@ impl Inner {
     /// One round, due every [`CLOSE_INTERVAL`].
     pub(crate) fn keep_house(self: &Arc<Self>, rounds: &mut Rounds) {
         rounds.done += 1;
-        giving_way::watch(self, &self.disk, self.clock.mono());
+        giving_way::watch(self, &self.disk, self.peers.link_health(), self.clock.mono());
         self.upkeep.start(self, Job::Room, Upkeep::look_for_room);
         if rounds.done.is_multiple_of(PROBE_EVERY) {
             self.upkeep.probe(self);
@@ -104,6 +104,7 @@ impl Inner {
         self.keep_clock(rounds.done);
         let awaited = self.peers.awaited();
         self.replicas.send_beats(self, rounds.done, &awaited);
+        self.peers.watch_links(rounds.done, &awaited, giving_way::can_lead(&self.disk, self.clock.now()));
         if rounds.done.is_multiple_of(IDLE_LINKS_EVERY)
             && let Some(links) = self.peers.links()
         {

@@ -212,7 +212,13 @@ impl Node {
 
     /// Tells the node its cluster's version, once. Until then it behaves as the oldest release does.
     pub fn set_version(&self, version: Arc<meridian_types::ClusterVersion>) {
+        self.inner.peers.link_health().set_version(version.clone());
         self.inner.disk.health().set_version(version);
+    }
+
+    /// How the direct paths to other nodes are doing.
+    pub fn links_status(&self) -> meridian_rpc::probes::LinksStatus {
+        self.inner.peers.link_health().status()
     }
 
     /// How the disk is doing. It waits neither for the disk nor for a replica.

@@ -32,6 +32,20 @@ pub enum Planted {
     IgnoreDisk,
     /// A node takes all other disks for quick (leaders move although all disks are equally slow).
     IgnorePeersDisks,
+    /// A leader keeps its lease on links that lose packets.
+    IgnoreLinks,
+    /// A probe counts as lost after a fixed time (leaders leave a far region).
+    JudgeByDistance,
+    /// A probe counts as lost if it is late, although no packet was sent again (leaders leave a busy link).
+    BlameQueues,
+    /// A node ignores what its peers' probes say about the way to it.
+    JudgeOneDirection,
+    /// A node takes the links between its peers for clean (leaders move although all links are bad).
+    IgnorePeersLinks,
+    /// A link that was lossy counts as sound at once (leaders flap).
+    ForgetLoss,
+    /// A node dials its peers only directly.
+    NoDetour,
     /// All replicas of the node have this bug.
     #[cfg(feature = "planted-bugs")]
     Shard(meridian_shard::Planted),

@@ -215,6 +215,8 @@ pub struct NodeStatus {
     pub forked: Vec<(String, u64)>,
     /// How long it takes to other nodes and back, in nanoseconds.
     pub round_trips: Vec<(NodeId, u64)>,
+    /// Its direct paths to other nodes.
+    pub links: crate::probes::LinksStatus,
     /// What its build speaks.
     pub spoken: Spoken,
     /// The cluster's version, as it knows it.

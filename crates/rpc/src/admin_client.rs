@@ -6,6 +6,7 @@ use std::time::Duration;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_shard::LockStatus;
 use meridian_types::{NodeId, Span, TxnId};
+use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -13,7 +14,8 @@ use crate::admin::{
     AdminError, BootstrapRequest, CatalogNews, Departure, InitReply, JoinReply, JoinRequest, NodeAddress,
     NodeStatus, SessionStatus, Signal, TransactionStatus,
 };
-use crate::grpc::{MESSAGE_BYTES_MAX, connector, endpoint};
+use crate::grpc::tunnels::{Connector, Detour};
+use crate::grpc::{MESSAGE_BYTES_MAX, PeerEndpoint, endpoint};
 use crate::on_demand::OnDemand;
 use crate::security::Security;
 use crate::wire::proto::admin_client::AdminClient as WireClient;
@@ -23,8 +25,30 @@ use crate::wire::{WireError, proto};
 #[derive(Clone)]
 pub struct AdminClient {
     address: String,
-    client: Arc<OnDemand<WireClient<Channel>>>,
+    client: Arc<Routed>,
     timeout: Duration,
+}
+
+/// Finds the detour to a node, if it has one.
+type FindDetour = Arc<dyn Fn() -> Option<Detour> + Send + Sync>;
+
+/// A client that takes the same way as the stream to its node. Requests under way end on their old connection.
+struct Routed {
+    client: Arc<OnDemand<WireClient<Channel>>>,
+    detour: FindDetour,
+    /// The third node at the last request.
+    via: Mutex<Option<NodeId>>,
+}
+
+impl Routed {
+    fn get(&self) -> WireClient<Channel> {
+        let mut before = self.via.lock();
+        let via = (self.detour)().map(|detour| detour.via);
+        if std::mem::replace(&mut *before, via) != via {
+            self.client.renew();
+        }
+        self.client.get()
+    }
 }
 
 /// The field of an answer that names an error of Meridian. Statuses alone are ambiguous: tonic uses them for its own
@@ -60,17 +84,39 @@ impl AdminClient {
     /// # Panics
     /// Outside of a tokio runtime.
     pub fn new(address: &str, security: &Security, timeout: Duration) -> Result<Self, AdminError> {
+        Self::routed(address, security, timeout, Arc::new(|| None))
+    }
+
+    /// The same for a node's client of another member, which follows the detours of that node's transport.
+    pub fn of_peer(
+        peer: &NodeAddress,
+        own: Arc<PeerEndpoint>,
+        security: &Security,
+        timeout: Duration,
+    ) -> Result<Self, AdminError> {
+        let node = peer.node;
+        Self::routed(&peer.address, security, timeout, Arc::new(move || own.detour_to(node)))
+    }
+
+    fn routed(
+        address: &str,
+        security: &Security,
+        timeout: Duration,
+        detour: FindDetour,
+    ) -> Result<Self, AdminError> {
         let endpoint = endpoint(address, security).map_err(|error| AdminError::Unreachable {
             address: address.to_owned(),
             detail: format!("{error:?}"),
         })?;
         // Every node may have a client of every other, so an idle one sends no pings.
         let endpoint = endpoint.keep_alive_while_idle(false);
+        let find = detour.clone();
         let client = OnDemand::new(move || {
-            let channel = endpoint.connect_with_connector_lazy(connector());
+            let channel = endpoint.connect_with_connector_lazy(Connector::new(find()));
             // A node's status grows with its replicas, and locks with their keys.
             WireClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
         });
+        let client = Arc::new(Routed { client, detour, via: Mutex::default() });
         Ok(AdminClient { address: address.to_owned(), client, timeout })
     }
 

@@ -4,12 +4,15 @@
 //!   dialling --connected, Hello--> streaming --broken or closed--> backing off --> dialling
 //! ```
 //! The stream pulls from the peer's queue when HTTP/2 can take more, so frames grow with load and the queue, not the
-//! network buffer, is where the bound is. What was queued when a stream breaks is dropped.
+//! network buffer, is where the bound is. What was queued when a stream breaks is dropped. Where the node has chosen
+//! a detour, the stream is dialled through [`tunnels`].
 //!
 //! Invariant: `disconnected(peer)` is called after every end of a stream from or to the peer, so that nobody waits for
 //! an answer that a broken stream took with it.
 
 pub(crate) mod links;
+mod probing;
+pub(crate) mod tunnels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -24,16 +27,19 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use meridian_kernel::Poller;
 use meridian_types::{ClusterId, ClusterVersion, NodeId, Spoken, Version};
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::Sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use self::links::{PeerTurns, Socket, TcpLinks};
+use self::probing::{Probing, StreamSocket};
+use self::tunnels::{Connector, Detour, TUNNELS_MAX};
 use crate::admin::NodeAddress;
 use crate::latency::LatencyTable;
 use crate::peer::{LIVENESS, Links, PeerHandler, PeerMessage, SendError, Transport};
+use crate::probes::Prober;
 use crate::queue::{Epoch, SendQueue, Taken};
 use crate::security::Security;
 use crate::wire::proto::peer_client::PeerClient;
@@ -97,8 +103,9 @@ struct Way {
     queue: Arc<SendQueue>,
     /// Milliseconds since the transport's start at which the peer was last heard; zero for never.
     heard: AtomicU64,
-    /// Dropping it ends the way's task.
-    _stop: watch::Sender<()>,
+    /// The node that carries the connections to the peer. Dropping the sender ends the way's task.
+    detour: watch::Sender<Option<NodeId>>,
+    socket: Arc<StreamSocket>,
 }
 
 /// Streams to and from all other nodes. Its tasks end with [`Transport::shutdown`], or when the peer leaves the address
@@ -111,6 +118,9 @@ pub struct GrpcTransport {
     incoming: Mutex<BTreeMap<NodeId, oneshot::Sender<()>>>,
     links: OnceLock<Arc<TcpLinks>>,
     peer_turns: Arc<PeerTurns>,
+    probing: Probing,
+    /// The free places for the tunnels of other nodes.
+    tunnels: Arc<Semaphore>,
     handler: OnceLock<Weak<dyn PeerHandler>>,
     runtime: tokio::runtime::Handle,
     stopped: AtomicBool,
@@ -130,6 +140,8 @@ impl GrpcTransport {
             incoming: Mutex::default(),
             links: OnceLock::new(),
             peer_turns: Arc::default(),
+            probing: Probing::default(),
+            tunnels: Arc::new(Semaphore::new(TUNNELS_MAX)),
             handler: OnceLock::new(),
             runtime,
             stopped: AtomicBool::new(false),
@@ -137,6 +149,12 @@ impl GrpcTransport {
             stop: watch::channel(()).0,
             this: this.clone(),
         })
+    }
+
+    /// Lowers the number of tunnels that this node carries for others, each of which takes two files. To be called once,
+    /// before the transport serves.
+    pub fn limit_tunnels(&self, most: usize) {
+        self.tunnels.forget_permits(TUNNELS_MAX.saturating_sub(most));
     }
 
     fn handler(&self) -> Option<Arc<dyn PeerHandler>> {
@@ -162,6 +180,11 @@ impl GrpcTransport {
 
     fn address_of(&self, peer: NodeId) -> Option<String> {
         Some(self.ways.read().get(&peer)?.address.clone())
+    }
+
+    fn detour_to(&self, to: NodeId) -> Option<Detour> {
+        let via = (*self.ways.read().get(&to)?.detour.borrow())?;
+        Some(Detour { transport: self.this.clone(), via, to })
     }
 
     fn hello(&self, to: NodeId) -> proto::Hello {
@@ -201,8 +224,8 @@ impl GrpcTransport {
     }
 
     fn connect(&self, peer: NodeId, address: &NodeAddress) -> Arc<Way> {
-        let (stop, stopped) = watch::channel(());
-        let queue = Arc::new(SendQueue::new());
+        let (detour, detours) = watch::channel(None);
+        let (queue, socket) = (Arc::new(SendQueue::new()), Arc::new(StreamSocket::default()));
         queue.set_delay(self.config.latency.get(&self.config.region, &address.region));
         // The task is owned by the way: it ends when the way's sender is dropped.
         self.runtime.spawn(keep_stream(
@@ -210,9 +233,10 @@ impl GrpcTransport {
             peer,
             (address.address.clone(), self.config.security.clone()),
             queue.clone(),
-            stopped,
+            socket.clone(),
+            detours,
         ));
-        Arc::new(Way { address: address.address.clone(), queue, heard: AtomicU64::new(0), _stop: stop })
+        Arc::new(Way { address: address.address.clone(), queue, heard: AtomicU64::new(0), detour, socket })
     }
 
     /// Reads one incoming stream to its end.
@@ -327,6 +351,7 @@ impl Transport for GrpcTransport {
         }
         drop(ways);
         self.close_links(|node| gone.contains(&node));
+        self.probing.close(|node| gone.contains(&node));
     }
 
     fn is_live(&self, node: NodeId) -> bool {
@@ -351,12 +376,17 @@ impl Transport for GrpcTransport {
         Some(Box::new(links))
     }
 
+    fn prober(&self) -> Option<&dyn Prober> {
+        Some(self)
+    }
+
     fn shutdown(&self) {
         self.stopped.store(true, Ordering::Release);
         for way in std::mem::take(&mut *self.ways.write()).into_values() {
             way.queue.close();
         }
         self.close_links(|_| true);
+        self.probing.close(|_| true);
         self.stop.send_replace(());
     }
 }
@@ -367,7 +397,8 @@ async fn keep_stream(
     peer: NodeId,
     (address, security): (String, Security),
     queue: Arc<SendQueue>,
-    mut stop: watch::Receiver<()>,
+    socket: Arc<StreamSocket>,
+    mut detours: watch::Receiver<Option<NodeId>>,
 ) {
     let mut backoff = BACKOFF_MIN;
     let mut refused = false;
@@ -376,10 +407,15 @@ async fn keep_stream(
         else {
             return;
         };
+        let via = *detours.borrow_and_update();
+        let detour = via.map(|via| Detour { transport: transport.clone(), via, to: peer });
+        let connector = Connector::new(detour).watched_by(&socket);
         let streamed = tokio::select! {
-            streamed = stream_to(&address, &security, hello, ping_every, &queue) => streamed,
-            _ = stop.changed() => return,
+            streamed = stream_to(&address, &security, connector, hello, ping_every, &queue) => Some(streamed),
+            changed = detours.changed() => changed.ok().map(Ok),
         };
+        socket.release();
+        let Some(streamed) = streamed else { return };
         queue.close();
         match streamed {
             Ok(()) => backoff = BACKOFF_MIN,
@@ -397,7 +433,7 @@ async fn keep_stream(
         }
         tokio::select! {
             () = tokio::time::sleep(backoff) => {}
-            _ = stop.changed() => return,
+            changed = detours.changed() => if changed.is_err() { return },
         }
         backoff = (backoff * 2).min(BACKOFF_MAX);
     }
@@ -407,12 +443,13 @@ async fn keep_stream(
 async fn stream_to(
     address: &str,
     security: &Security,
+    connector: Connector,
     hello: proto::Hello,
     ping_every: Duration,
     queue: &Arc<SendQueue>,
 ) -> Result<(), DialError> {
     let endpoint = endpoint(address, security)?.http2_keep_alive_interval(ping_every);
-    let channel = endpoint.connect_with_connector(connector()).await?;
+    let channel = endpoint.connect_with_connector(connector).await?;
     let mut client = PeerClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -500,6 +537,11 @@ impl PeerEndpoint {
     /// Streams are accepted from here on.
     pub fn set(&self, transport: Arc<GrpcTransport>) {
         assert!(self.transport.set(transport).is_ok(), "an endpoint has one transport");
+    }
+
+    /// The detour that this node's connections to a peer take at present.
+    pub(crate) fn detour_to(&self, peer: NodeId) -> Option<Detour> {
+        self.transport.get()?.detour_to(peer)
     }
 
     /// Takes a connection that wants to be a link.

@@ -24,6 +24,7 @@ mod incoming;
 mod latency;
 mod on_demand;
 pub mod peer;
+pub mod probes;
 mod queue;
 pub mod security;
 mod server;

@@ -37,6 +37,14 @@ impl<T: Clone + Send + 'static> OnDemand<T> {
         client
     }
 
+    /// Gives later requests a new client.
+    pub(crate) fn renew(&self) {
+        if let Some((client, _)) = &mut *self.kept.lock() {
+            let _entered = self.runtime.enter();
+            *client = (self.make)();
+        }
+    }
+
     async fn expire(this: Weak<Self>) {
         while let Some(expiry) = this.upgrade().and_then(|this| this.drop_expired()) {
             tokio::time::sleep_until(expiry).await;

@@ -19,6 +19,7 @@ use meridian_shard::{
 use meridian_types::{Change, Duration, GroupId, KeyVersion, NodeId, Slot, Span};
 
 use crate::admin::NodeAddress;
+use crate::probes::{LinkReport, Probed, Prober};
 
 /// Bytes that may wait for one peer. A peer that is this far behind gains nothing from older messages.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
@@ -181,6 +182,8 @@ pub enum PeerMessage {
     },
     /// Where the sender's history has got to, and what it remembers of the receiver's.
     Marks(PeerMarks),
+    /// The sender's links, for a peer whose probes may not get through. Needs `Gate::Machines4`.
+    Links(LinkReport),
     /// Between the copies of available tables.
     Copy(crate::CopyMessage),
     /// A snapshot is ready to be streamed.
@@ -241,6 +244,7 @@ impl PeerMessage {
                 }
                 PeerMessage::Copy(message) => message.weight(),
                 PeerMessage::Closed(groups) => groups.len() * 32,
+                PeerMessage::Links(report) => 8 * report.links.len(),
                 PeerMessage::Beat(beat) => 8 * beat.leaves.len() + 32 * beat.joins.len(),
                 PeerMessage::BeatAnswer(answer) => 8 * answer.left.len(),
                 PeerMessage::Answer { .. }
@@ -423,6 +427,11 @@ pub trait Transport: Send + Sync {
         None
     }
 
+    /// Probes and detours, if the transport has a network below it. Their use needs `Gate::Machines4`.
+    fn prober(&self) -> Option<&dyn Prober> {
+        None
+    }
+
     /// Ends all connections and drops what is queued. No delivery begins after the return; one under way may still end.
     fn shutdown(&self);
 }
@@ -452,6 +461,17 @@ pub trait PeerHandler: Send + Sync {
     fn has_mark(&self, _mark: Mark) -> bool {
         false
     }
+
+    /// The result of one of this node's probes.
+    fn probed(&self, _peer: NodeId, _probed: Probed) {}
+
+    /// This node's report, for a probe or its answer.
+    fn link_report(&self) -> LinkReport {
+        LinkReport::default()
+    }
+
+    /// A peer's report came with a probe or its answer.
+    fn hear_links(&self, _from: NodeId, _report: LinkReport) {}
 
     /// A link ended, and this node's calls in it get no answer.
     fn answers_lost(&self, _peer: NodeId, _lane: Lane) {}

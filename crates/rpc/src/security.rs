@@ -116,8 +116,8 @@ impl Security {
         Some(ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&c.authorities)).identity(identity))
     }
 
-    /// The same for a link; `None` without certificates.
-    pub(crate) fn link_connector(&self) -> Result<Option<TlsConnector>, SecurityError> {
+    /// The same for a link; `None` without certificates. The first message has at least `padding` bytes.
+    pub(crate) fn link_connector(&self, padding: usize) -> Result<Option<TlsConnector>, SecurityError> {
         let Some(credentials) = self.0.as_ref().map(|credentials| credentials.read()) else {
             return Ok(None);
         };
@@ -127,6 +127,9 @@ impl Security {
             .with_root_certificates(roots(&credentials.authorities)?)
             .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&credentials.key)?)?;
         config.alpn_protocols.push(LINK_PROTOCOL.into());
+        // Servers skip the names of protocols that they do not know. rustls offers no other padding.
+        let filler = vec![b'-'; u8::MAX.into()];
+        config.alpn_protocols.extend(std::iter::repeat_n(filler, padding.div_ceil(u8::MAX.into())));
         Ok(Some(Arc::new(config).into()))
     }
 

@@ -41,7 +41,7 @@ impl PeerNodes {
             self.reported.lock().insert(node, known);
         }
         Some(NodeLoad {
-            takes: !status.draining && is_disk_well(&status),
+            takes: !status.draining && is_well(&status),
             free: status.disk.free,
             total: status.disk.total,
             replicas: status.replicas,
@@ -55,9 +55,9 @@ impl PeerNodes {
     }
 }
 
-/// True if a node's disk allows it to take replicas and leadership.
-fn is_disk_well(status: &meridian_rpc::admin::NodeStatus) -> bool {
-    !status.disk_failed && !status.disk.is_unfit && status.disk.room == Room::Ample
+/// True if a node's disk and links allow it to take replicas and leadership.
+fn is_well(status: &meridian_rpc::admin::NodeStatus) -> bool {
+    !status.disk_failed && !status.disk.is_unfit && status.disk.room == Room::Ample && !status.links.is_unfit
 }
 
 /// A status that comes in time, and not from another node at the same address.
@@ -186,7 +186,7 @@ impl NodeAdmin for PeerNodes {
 
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {
         let status = self.peer(node)?.node_status(NO_REPLICAS).await.map_err(unavailable)?;
-        Ok(!status.draining && is_disk_well(&status) && status.clock.interval.is_some())
+        Ok(!status.draining && is_well(&status) && status.clock.interval.is_some())
     }
 
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {

@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use meridian_rpc::admin::{
     AdminError, AdminHandler, CatalogNews, NodeAddress, NodeStatus, SessionStatus, Signal, Usage,
 };
-use meridian_rpc::{AdminClient, Security};
+use meridian_rpc::{AdminClient, PeerEndpoint, Security};
 use meridian_types::{NodeId, Span, TxnId};
 use parking_lot::RwLock;
 
@@ -34,13 +34,23 @@ pub(crate) enum Peer {
 pub(crate) struct Peers {
     me: OnceLock<NodeId>,
     security: Security,
+    endpoint: Arc<PeerEndpoint>,
     nodes: RwLock<BTreeMap<NodeId, (NodeAddress, Peer)>>,
 }
 
 impl Peers {
     /// An empty book, of nodes that are asked so.
     pub(crate) fn new(security: Security) -> Arc<Peers> {
-        Arc::new(Peers { me: OnceLock::new(), security, nodes: RwLock::default() })
+        Arc::new(Peers { me: OnceLock::new(), security, endpoint: Arc::default(), nodes: RwLock::default() })
+    }
+
+    /// The place of this node's transport, whose detours the clients of the book follow.
+    pub(crate) fn endpoint(&self) -> Arc<PeerEndpoint> {
+        self.endpoint.clone()
+    }
+
+    fn member_client(&self, member: &NodeAddress) -> Result<AdminClient, AdminError> {
+        AdminClient::of_peer(member, self.endpoint(), &self.security, PUBLISH_TIMEOUT)
     }
 
     /// When this node's certificate ends, if it has one.
@@ -74,7 +84,7 @@ impl Peers {
         }
         let peer = match local {
             Some(handler) => Peer::Local(handler),
-            None => match self.client(&address.address, PUBLISH_TIMEOUT) {
+            None => match self.member_client(&address) {
                 Ok(client) => Peer::Remote(client),
                 Err(error) => {
                     tracing::warn!(%node, %error, "node has an address that can't be used");
@@ -89,7 +99,7 @@ impl Peers {
     pub(crate) fn renew_clients(&self) {
         for (address, peer) in self.nodes.write().values_mut() {
             if matches!(peer, Peer::Remote(_))
-                && let Ok(client) = self.client(&address.address, PUBLISH_TIMEOUT)
+                && let Ok(client) = self.member_client(address)
             {
                 *peer = Peer::Remote(client);
             }

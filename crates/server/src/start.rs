@@ -11,7 +11,7 @@ use meridian_member::{Decommissioned, Refused};
 use meridian_pgwire_server::{AccessRules, PgSecurity, PgServer, PgServerOptions};
 use meridian_rpc::admin::{AdminError, AdminHandler, JoinRequest, NodeAddress};
 use meridian_rpc::peer::Transport;
-use meridian_rpc::{GrpcConfig, GrpcTransport, LatencyTable, NodeServices, PeerEndpoint, serve_node};
+use meridian_rpc::{GrpcConfig, GrpcTransport, LatencyTable, NodeServices, serve_node};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -129,7 +129,7 @@ async fn run(
         starts: folder.incarnation,
     };
     let admin = Admin::new(me, options.join.clone(), folder.clone(), peers.clone());
-    let endpoint = Arc::new(PeerEndpoint::default());
+    let endpoint = peers.endpoint();
     let ready = Arc::new(AtomicBool::new(false));
     let site = SiteHost::new(peers.clone(), security.clone(), ready.clone());
     // Both end with the shutdown.

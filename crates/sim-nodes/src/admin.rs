@@ -86,7 +86,9 @@ impl NodeAdmin for WorldAdmin {
         }
         let mut reports = Vec::new();
         for address in &self.surroundings.book {
-            let load = |replicas| NodeLoad { takes: true, free: 0, total: 0, replicas };
+            let face = self.surroundings.faces.lock().get(&address.node).cloned();
+            let takes = face.is_some_and(|face| !face.member.node.links_status().is_unfit);
+            let load = |replicas| NodeLoad { takes, free: 0, total: 0, replicas };
             reports.push(NodeReport {
                 node: address.node,
                 region: address.region.clone(),

@@ -36,6 +36,8 @@
 //!
 //! *Clocks.* In [`wrong_clocks()`] time sources jump, are set back, or differ between nodes.
 //!
+//! *Links.* [`sick_links()`] checks that leaders give way on lossy links alone, and that a third node bridges a cut.
+//!
 //! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (T-1). In [`cold_reads`] reads
 //! wait for the disk while their replicas are removed (I-8).
 //!
@@ -69,11 +71,13 @@ mod results;
 mod run;
 mod scrubs;
 mod set_back;
+mod sick_links;
 mod sites;
 mod ties;
 mod time;
 mod upgrades;
 mod voters;
+mod wires;
 mod world;
 mod wrong_clocks;
 
@@ -86,6 +90,7 @@ pub use results::results;
 pub use run::{Options, Report, Violation, run, run_with_bugs};
 pub use scrubs::{scrubs, scrubs_beside_changes};
 pub use set_back::set_back;
+pub use sick_links::{LinkTrial, sick_links};
 pub use sites::{Scenario, SitesReport, sites};
 pub use ties::ties;
 pub use upgrades::upgrades;

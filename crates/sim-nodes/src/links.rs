@@ -139,7 +139,7 @@ impl State {
     }
 
     fn send_frame(&mut self, from: NodeId, key: Key, messages: Vec<PeerMessage>) {
-        let arrival = self.now + self.delay();
+        let arrival = self.now + self.delay() + self.wires.cross((from, other_end(key, from))).0;
         let link = self.all_links.open.get_mut(&key).expect("a link takes its unsent messages along");
         link.frames[usize::from(from != key.0)].push_back((arrival, messages));
     }
@@ -151,7 +151,7 @@ impl State {
             self.passes(node, peer)
                 && self.handler(peer).zip(mark).is_some_and(|(handler, mark)| handler.has_mark(mark))
         };
-        knows(dialler, acceptor) && knows(acceptor, dialler)
+        self.wires.via(dialler, acceptor).is_none() && knows(dialler, acceptor) && knows(acceptor, dialler)
     }
 
     /// The next millisecond of all links.
@@ -176,7 +176,11 @@ impl State {
                     is_stalled = true;
                     continue;
                 }
-                while frames.front().is_some_and(|(at, _)| *at <= now) {
+                while let Some((_, first)) = frames.front().filter(|(at, _)| *at <= now) {
+                    if self.wires.swallows((from, to), first) {
+                        is_stalled = true;
+                        break;
+                    }
                     let (_, messages) = frames.pop_front().expect("the front was just seen");
                     self.deliver(key, to, messages, arrivals.entry(to).or_default());
                 }

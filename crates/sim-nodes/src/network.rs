@@ -19,6 +19,7 @@ use meridian_member::SYSTEM_GROUP;
 use meridian_node::check_promises;
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{LIVENESS, Lane, Links, PeerHandler, PeerMessage, Poller, SendError, Transport};
+use meridian_rpc::probes::Prober;
 use meridian_storage::MemoryEngine;
 use meridian_types::{ClusterVersion, NodeId};
 use parking_lot::Mutex;
@@ -26,6 +27,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::links::{AllLinks, NodeLinks};
+use crate::wires::Wires;
 
 /// Messages on one link; more are refused, as by a full queue.
 const LINK_MAX: usize = 100_000;
@@ -52,7 +54,8 @@ pub(crate) struct State {
     pub(crate) ports: BTreeMap<NodeId, Port>,
     pub(crate) all_links: AllLinks,
     links: BTreeMap<(NodeId, NodeId), Link>,
-    cut: BTreeSet<(NodeId, NodeId)>,
+    pub(crate) cut: BTreeSet<(NodeId, NodeId)>,
+    pub(crate) wires: Wires,
     /// Nodes that stand still take nothing.
     pub(crate) frozen: BTreeSet<NodeId>,
     /// Who is to be told that a connection ended, and whose.
@@ -91,6 +94,7 @@ impl Network {
                 ports: BTreeMap::new(),
                 links: BTreeMap::new(),
                 cut: BTreeSet::new(),
+                wires: Wires::default(),
                 frozen: BTreeSet::new(),
                 lost: BTreeSet::new(),
                 starved: None,
@@ -126,6 +130,7 @@ impl Network {
         }
         state.frozen.remove(&node);
         state.all_links.remove_node(node);
+        state.wires.remove_node(node);
         state.links.retain(|(from, to), _| *from != node && *to != node);
         let others: Vec<NodeId> = state.ports.keys().copied().collect();
         state.lost.extend(others.into_iter().map(|other| (other, node)));
@@ -138,7 +143,9 @@ impl Network {
 
     /// Everything passes again.
     pub(crate) fn mend(&self) {
-        self.state.lock().cut.clear();
+        let mut state = self.state.lock();
+        state.cut.clear();
+        state.wires.heal();
     }
 
     /// Drops the replication of user data to one node, which still hears everything else.
@@ -161,10 +168,12 @@ impl Network {
         let state = self.state.lock();
         let passes = |from, to| !state.cut.contains(&(from, to));
         from == to
-            || (state.ports.contains_key(&to)
-                && !state.frozen.contains(&to)
-                && passes(from, to)
-                && passes(to, from))
+            || state.wires.paths(from, to).all(|(from, to)| {
+                state.ports.contains_key(&to)
+                    && !state.frozen.contains(&to)
+                    && passes(from, to)
+                    && passes(to, from)
+            })
     }
 
     /// Messages that arrived so far.
@@ -181,10 +190,20 @@ impl Network {
         if let Some(broken) = state.broken_promise.take() {
             panic!("I-3: {broken}");
         }
-        let State { ports, links, all_links, cut, frozen, lost, delivered, .. } = &mut *state;
+        let State { ports, links, all_links, cut, wires, frozen, lost, delivered, .. } = &mut *state;
         let mut arrivals: BTreeMap<NodeId, Arrivals> = BTreeMap::new();
         for (&(from, to), link) in links.iter_mut() {
-            let is_stalled = cut.contains(&(from, to)) || frozen.contains(&from) || frozen.contains(&to);
+            let is_swallowed = |message: &PeerMessage| {
+                wires.paths(from, to).any(|path| wires.swallows(path, std::slice::from_ref(message)))
+            };
+            let is_blocked = |path: (NodeId, NodeId)| {
+                cut.contains(&path)
+                    || frozen.contains(&path.0)
+                    || frozen.contains(&path.1)
+                    || !ports.contains_key(&path.1)
+            };
+            let is_stalled = wires.paths(from, to).any(is_blocked)
+                || link.messages.front().is_some_and(|(_, message)| is_swallowed(message));
             match (is_stalled, link.stalled) {
                 (false, _) => {
                     link.stalled = None;
@@ -203,7 +222,7 @@ impl Network {
                 continue;
             }
             let mut due = Vec::new();
-            while link.messages.front().is_some_and(|(at, _)| *at <= now) {
+            while link.messages.front().is_some_and(|(at, message)| *at <= now && !is_swallowed(message)) {
                 due.extend(link.messages.pop_front().map(|(_, message)| message));
             }
             if !due.is_empty() {
@@ -218,6 +237,7 @@ impl Network {
             all_links.close_between(node, peer);
         }
         state.tick_links(now, &mut arrivals);
+        state.tick_probes(now);
         state.now = now;
         arrivals
     }
@@ -238,6 +258,14 @@ impl State {
         !self.cut.contains(&(from, to)) && !self.frozen.contains(&from) && !self.frozen.contains(&to)
     }
 
+    /// Ends the stream from one node to another, which is dialled again at once. Both are told.
+    pub(crate) fn end_stream(&mut self, from: NodeId, to: NodeId) {
+        if let Some(link) = self.links.get_mut(&(from, to)) {
+            link.messages.clear();
+            self.lost.extend([(from, to), (to, from)]);
+        }
+    }
+
     /// Mostly a millisecond or two, now and then much longer.
     pub(crate) fn delay(&mut self) -> u64 {
         if self.rng.random_ratio(1, 500) { self.rng.random_range(5..80) } else { self.rng.random_range(1..3) }
@@ -255,9 +283,9 @@ fn connection_of(message: &PeerMessage) -> u8 {
 }
 
 /// One node's end.
-struct End {
-    network: Arc<Network>,
-    node: NodeId,
+pub(crate) struct End {
+    pub(crate) network: Arc<Network>,
+    pub(crate) node: NodeId,
     log: Arc<MemoryEngine>,
 }
 
@@ -278,7 +306,7 @@ impl Transport for End {
             ControlFlow::Break(sent) => return sent,
             ControlFlow::Continue(message) => message,
         };
-        let delay = state.delay();
+        let delay = state.delay() + state.wires.delay_stream(self.node, to);
         let now = state.now;
         let link = state.links.get_mut(&(self.node, to)).filter(|link| !link.broken);
         let link = link.ok_or(SendError::Disconnected)?;
@@ -308,6 +336,10 @@ impl Transport for End {
     fn open_links(&self, turns: usize, _: &[Arc<Poller>]) -> Option<Box<dyn Links>> {
         self.network.state.lock().ports.get_mut(&self.node)?.turns = turns;
         Some(Box::new(NodeLinks { network: self.network.clone(), node: self.node }))
+    }
+
+    fn prober(&self) -> Option<&dyn Prober> {
+        self.network.state.lock().wires.are_watched().then_some(self as &dyn Prober)
     }
 
     fn shutdown(&self) {

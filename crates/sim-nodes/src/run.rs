@@ -20,6 +20,7 @@ use crate::leftovers::forget_past;
 use crate::operator::{Done, operate};
 use crate::place::NodePlace;
 use crate::planted::Planted;
+use crate::sick_links::LinkFaults;
 use crate::world::{PATIENCE_MS, World, stream};
 
 /// Virtual milliseconds between two looks at what is kept.
@@ -48,6 +49,8 @@ pub struct Options {
     pub faults: bool,
     /// Whether reads and steps miss the caches, and wait for the readers.
     pub misses: bool,
+    /// Whether links also lose packets or are cut singly, and nodes probe them.
+    pub sick_links: bool,
 }
 
 impl Default for Options {
@@ -60,6 +63,7 @@ impl Default for Options {
             at: None,
             faults: true,
             misses: false,
+            sick_links: false,
         }
     }
 }
@@ -231,6 +235,8 @@ impl Run {
         };
         let mut faults = Faults::new(stream(self.seed, 3));
         let mut disk_faults = DiskFaults::new(stream(self.seed, 50));
+        let mut link_faults =
+            options.sick_links.then(|| LinkFaults::new(&self.world, stream(self.seed, 151)));
         let mut operator = None;
         if options.faults {
             let work = operate(self.places.clone(), stream(self.seed, 4), done.clone());
@@ -245,8 +251,12 @@ impl Run {
                     *faults.counts.entry(kind).or_default() += 1;
                 }
             }
+            if let Some(kind) = link_faults.as_mut().and_then(|faults| faults.tick(&self.world)) {
+                *faults.counts.entry(kind).or_default() += 1;
+            }
             self.world.step();
         }
+        self.world.network.mend();
         let leaders = self.world.leaders();
         disk_faults.heal(&mut self.world);
         faults.heal_all(&mut self.world);

@@ -4,6 +4,8 @@
 mod clocks;
 #[path = "nodes/disks.rs"]
 mod disks;
+#[path = "nodes/links.rs"]
+mod links;
 #[path = "nodes/reads.rs"]
 mod reads;
 #[path = "nodes/sites.rs"]

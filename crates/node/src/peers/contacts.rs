@@ -32,6 +32,19 @@ struct Contact {
     asked_in: AtomicU64,
 }
 
+/// How much another node concerns this one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Concern {
+    /// It shares a group.
+    Partner,
+    /// It shares none, and a call waits for it.
+    Awaited,
+    /// It has left a question unanswered for a second.
+    Missing,
+    /// None of these.
+    Stranger,
+}
+
 #[derive(Default)]
 pub(crate) struct Contacts {
     all: ReadMostly<BTreeMap<NodeId, Contact>>,
@@ -78,6 +91,18 @@ impl Contacts {
     /// True for a node that was heard once, and has given no reason for doubt since.
     pub(crate) fn is_trusted(&self, node: NodeId) -> bool {
         self.all.read().get(&node).is_some_and(|contact| contact.is_trusted.load(Relaxed))
+    }
+
+    /// All other nodes, in the order of their ids.
+    pub(crate) fn concerns(&self, round: u64, awaited: &BTreeSet<NodeId>) -> Vec<(NodeId, Concern)> {
+        let (all, partners) = (self.all.read(), self.partners.lock());
+        let concern = |node: &NodeId, contact: &Contact| match contact.unanswered_since.load(Relaxed) {
+            _ if partners.contains_key(node) => Concern::Partner,
+            _ if awaited.contains(node) => Concern::Awaited,
+            since if since > 0 && round >= since + 2 * ASK_EVERY => Concern::Missing,
+            _ => Concern::Stranger,
+        };
+        all.iter().map(|(node, contact)| (*node, concern(node, contact))).collect()
     }
 
     /// The nodes that get a beat in this round, each with whether it is a partner. Calls wait for the `awaited` ones.

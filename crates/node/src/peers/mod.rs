@@ -4,6 +4,7 @@
 
 mod calls;
 pub(crate) mod contacts;
+pub(crate) mod link_health;
 pub(crate) mod marks;
 pub(crate) mod round_trips;
 pub(crate) mod traces;
@@ -25,6 +26,7 @@ use tokio::sync::oneshot;
 
 use self::calls::{Calls, OnReply};
 use self::contacts::Contacts;
+use self::link_health::LinkHealth;
 use self::marks::Marks;
 use self::round_trips::RoundTrips;
 use self::traces::Traces;
@@ -50,6 +52,7 @@ pub(crate) struct Peers {
     calls: Calls,
     contacts: Contacts,
     round_trips: RoundTrips,
+    link_health: LinkHealth,
     /// Where this node's history has got to, and the others' as they have said.
     marks: Marks,
     traces: Traces,
@@ -78,6 +81,7 @@ impl Peers {
             calls: Calls::new(config.seed),
             contacts: Contacts::default(),
             round_trips: RoundTrips::default(),
+            link_health: LinkHealth::new(config.node, counters.clone(), bugs.clone()),
             traces: Traces::default(),
             clock: config.clock.clone(),
             counters: counters.clone(),
@@ -99,6 +103,10 @@ impl Peers {
 
     pub(crate) fn round_trips(&self) -> &RoundTrips {
         &self.round_trips
+    }
+
+    pub(crate) fn link_health(&self) -> &LinkHealth {
+        &self.link_health
     }
 
     pub(crate) fn traces(&self) -> &Traces {

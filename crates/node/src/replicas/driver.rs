@@ -226,7 +226,9 @@ impl Replicas {
         while let Some(input) = next.take() {
             let (now, epoch) = (self.clock.now(), cell.rows_epoch());
             self.before_step(cell, core, &input, now);
-            if let Some(first) = giving_way::before_step(host, &self.disk, core, now.mono) {
+            if let Some(first) =
+                giving_way::before_step(host, &self.disk, self.peers.link_health(), core, now.mono)
+            {
                 core.replica.step(first, now, &self.disk.cached(), &mut core.outputs);
             }
             core.replica.step(input, now, &self.disk.cached(), &mut core.outputs);

@@ -315,6 +315,7 @@ impl From<NodeStatus> for proto::NodeStatusReply {
             speaks_from: s.spoken.oldest.get(),
             speaks_to: s.spoken.newest.get(),
             cluster_version: s.version.get(),
+            links: Some(s.links.into()),
             round_trips: s
                 .round_trips
                 .into_iter()
@@ -355,6 +356,7 @@ impl TryFrom<proto::NodeStatusReply> for NodeStatus {
             forked: s.forked.into_iter().map(|c| (c.name, c.value)).collect(),
             spoken: Spoken { oldest: version(s.speaks_from), newest: version(s.speaks_to) },
             version: version(s.cluster_version),
+            links: s.links.map(Into::into).unwrap_or_default(),
             round_trips: s.round_trips.into_iter().map(|r| (NodeId::new(r.node), r.ns)).collect(),
         })
     }

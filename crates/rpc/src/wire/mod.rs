@@ -7,6 +7,7 @@ mod admin;
 mod copy;
 mod paxos;
 mod peer;
+mod probes;
 mod shard;
 #[cfg(test)]
 mod tests;

@@ -284,6 +284,7 @@ impl From<PeerMessage> for proto::PeerMessage {
             PeerMessage::BeatAnswer(answer) => K::BeatAnswer(answer.into()),
             PeerMessage::Copy(message) => K::Copy(message.into()),
             PeerMessage::Marks(marks) => K::Marks(marks.into()),
+            PeerMessage::Links(report) => K::Links(report.into()),
             PeerMessage::NotMember { group, generation } => {
                 K::NotMember(p::NotMember { group: group.get(), generation })
             }
@@ -349,6 +350,7 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
             K::BeatAnswer(a) => PeerMessage::BeatAnswer(a.into()),
             K::Copy(message) => PeerMessage::Copy(message.try_into()?),
             K::Marks(marks) => PeerMessage::Marks(marks.into()),
+            K::Links(report) => PeerMessage::Links(report.into()),
             K::NotMember(m) => {
                 PeerMessage::NotMember { group: GroupId::new(m.group), generation: m.generation }
             }

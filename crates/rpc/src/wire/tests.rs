@@ -367,6 +367,18 @@ fn peer_messages() -> Vec<PeerMessage> {
         }),
         PeerMessage::Copy(crate::CopyMessage::AskLog { id: 1, after: "k".into(), erase: true }),
         PeerMessage::Copy(crate::CopyMessage::Log { id: 1, records: vec![("k".into(), "v".into())] }),
+        PeerMessage::Links(crate::probes::LinkReport {
+            can_lead: true,
+            links: vec![crate::probes::LinkNote {
+                peer: NodeId::new(2),
+                condition: crate::probes::Condition::Lossy,
+                loses_outgoing: true,
+                is_recovering: false,
+                is_awaited: true,
+                is_peer_unable: false,
+                via: Some(NodeId::new(3)),
+            }],
+        }),
         PeerMessage::Marks(PeerMarks {
             latest: Mark { number: 3, token: u64::MAX },
             yours: Mark::NONE,

@@ -2,6 +2,8 @@
 //!
 //! A node that does not find that mark in its own history has gone back in time, and drops the link (I-3). So the
 //! messages of an open link need no further admission.
+//!
+//! Connections for probes and tunnels open in the same way. They carry no messages, so they compare no marks.
 
 use std::io;
 use std::time::Duration;
@@ -12,6 +14,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
+use tokio_rustls::rustls::Connection;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_util::either::Either;
 
@@ -26,7 +29,7 @@ use crate::wire::proto::LinkHello;
 pub(crate) const MAGIC: u8 = 0xD1;
 
 /// An opening that takes longer is given up.
-const OPEN_WITHIN: Duration = Duration::from_secs(4);
+pub(super) const OPEN_WITHIN: Duration = Duration::from_secs(4);
 
 /// An idle link is probed after this time, so that a caller learns of an end that only the peer has seen.
 const PROBE_AFTER: Duration = Duration::from_secs(5);
@@ -34,61 +37,103 @@ const PROBE_AFTER: Duration = Duration::from_secs(5);
 /// A connection in clear text, or an encrypted one.
 pub(crate) type Socket = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
-/// The use of a link, as the dialler names it and the other end repeats it.
+/// The use of a connection, as the dialler names it and the other end repeats it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Purpose {
+pub(crate) struct Purpose {
     lane: u32,
     log_link: u32,
+    probes: bool,
+    /// A node, or zero.
+    tunnel_to: u32,
+}
+
+impl Purpose {
+    const LINK: Purpose = Purpose { lane: 0, log_link: 0, probes: false, tunnel_to: 0 };
+
+    pub(crate) const PROBES: Purpose = Purpose { probes: true, ..Purpose::LINK };
+
+    pub(crate) fn tunnel_to(node: NodeId) -> Purpose {
+        Purpose { tunnel_to: node.get(), ..Purpose::LINK }
+    }
+
+    /// The far end of a tunnel.
+    pub(super) fn far_end(self) -> Option<NodeId> {
+        (self.tunnel_to != 0).then(|| NodeId::new(self.tunnel_to))
+    }
+
+    fn carries_messages(self) -> bool {
+        !self.probes && self.tunnel_to == 0
+    }
+
+    /// The role of a link at the node that accepts it.
+    pub(super) fn role(self) -> io::Result<Role> {
+        match self.lane {
+            _ if !self.carries_messages() => Err(malformed("a connection has two purposes")),
+            0 if (self.log_link as usize) < TURNS_MAX => Ok(Role::Log(self.log_link as u8)),
+            0 => Err(malformed("no such log link")),
+            lane if (lane as usize) < Lane::COUNT => Ok(Role::Serving(Lane(lane as u8))),
+            _ => Err(malformed("no such lane")),
+        }
+    }
 }
 
 pub(super) async fn dial(transport: &GrpcTransport, peer: NodeId, role: Role) -> io::Result<Link> {
     let purpose = match role {
-        Role::Calling(lane) | Role::Serving(lane) => Purpose { lane: lane.0.into(), log_link: 0 },
-        Role::Log(number) => Purpose { lane: 0, log_link: number.into() },
+        Role::Calling(lane) | Role::Serving(lane) => Purpose { lane: lane.0.into(), ..Purpose::LINK },
+        Role::Log(number) => Purpose { log_link: number.into(), ..Purpose::LINK },
     };
-    let hello = hello_for(transport, peer, purpose)?;
+    // No connection is made before the nodes have compared their histories.
+    hello_for(transport, peer, purpose)?;
     let address = transport.address_of(peer).ok_or(io::ErrorKind::NotFound)?;
     let opening = async {
         let stream = TcpStream::connect(&address).await?;
-        stream.set_nodelay(true)?;
-        let mut socket = match transport.config.security.link_connector().map_err(malformed)? {
-            None => Either::Left(stream),
-            Some(connector) => {
-                let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
-                let name =
-                    ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(malformed)?;
-                Either::Right(Box::new(connector.connect(name, stream).await?.into()))
-            }
-        };
-        write(&mut socket, &hello).await?;
-        if read(transport, &mut socket).await? != (peer, purpose) {
-            return Err(malformed("another node answers"));
-        }
-        into_link(peer, socket)
+        into_link(peer, open(transport, peer, stream, purpose, 0).await?)
     };
     tokio::time::timeout(OPEN_WITHIN, opening).await?
 }
 
-pub(super) async fn accept(transport: &GrpcTransport, mut socket: Socket) -> io::Result<(Role, Link)> {
-    let opening = async {
-        let (peer, purpose) = read(transport, &mut socket).await?;
-        let role = match purpose.lane {
-            0 if (purpose.log_link as usize) < TURNS_MAX => Role::Log(purpose.log_link as u8),
-            0 => return Err(malformed("no such log link")),
-            lane if (lane as usize) < Lane::COUNT => Role::Serving(Lane(lane as u8)),
-            _ => return Err(malformed("no such lane")),
-        };
-        write(&mut socket, &hello_for(transport, peer, purpose)?).await?;
-        Ok((role, into_link(peer, socket)?))
+/// The dialler's part on a new connection. With TLS, its first message has at least `padding` bytes.
+pub(crate) async fn open(
+    transport: &GrpcTransport,
+    peer: NodeId,
+    stream: TcpStream,
+    purpose: Purpose,
+    padding: usize,
+) -> io::Result<Socket> {
+    stream.set_nodelay(true)?;
+    let mut socket = match transport.config.security.link_connector(padding).map_err(malformed)? {
+        None => Either::Left(stream),
+        Some(connector) => {
+            let address = transport.address_of(peer).ok_or(io::ErrorKind::NotFound)?;
+            let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
+            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(malformed)?;
+            Either::Right(Box::new(connector.connect(name, stream).await?.into()))
+        }
     };
-    tokio::time::timeout(OPEN_WITHIN, opening).await?
+    greet(transport, peer, &mut socket, purpose).await?;
+    if read(transport, &mut socket).await? != (peer, purpose) {
+        return Err(malformed("another node answers"));
+    }
+    Ok(socket)
+}
+
+/// Sends this end's hello.
+pub(crate) async fn greet(
+    transport: &GrpcTransport,
+    peer: NodeId,
+    socket: &mut Socket,
+    purpose: Purpose,
+) -> io::Result<()> {
+    write(socket, &hello_for(transport, peer, purpose)?).await
 }
 
 fn hello_for(transport: &GrpcTransport, peer: NodeId, purpose: Purpose) -> io::Result<LinkHello> {
-    let mark = transport.handler().and_then(|handler| handler.agreed_mark(peer));
-    let mark = mark.ok_or_else(|| io::Error::other("the nodes have not compared their histories yet"))?;
-    let Purpose { lane, log_link } = purpose;
-    Ok(LinkHello { hello: Some(transport.hello(peer)), lane, log_link, yours: Some(mark.into()) })
+    let yours = transport.handler().and_then(|handler| handler.agreed_mark(peer)).map(Into::into);
+    if yours.is_none() && purpose.carries_messages() {
+        return Err(io::Error::other("the nodes have not compared their histories yet"));
+    }
+    let Purpose { lane, log_link, probes, tunnel_to } = purpose;
+    Ok(LinkHello { hello: Some(transport.hello(peer)), lane, log_link, yours, probes, tunnel_to })
 }
 
 async fn write(socket: &mut Socket, hello: &LinkHello) -> io::Result<()> {
@@ -100,7 +145,7 @@ async fn write(socket: &mut Socket, hello: &LinkHello) -> io::Result<()> {
 }
 
 /// Reads and checks the other end's hello. Returns its node and the purpose of the link.
-async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::Result<(NodeId, Purpose)> {
+pub(super) async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::Result<(NodeId, Purpose)> {
     if let Either::Right(tls) = socket
         && !is_node(tls.get_ref().1.peer_certificates().unwrap_or_default())
     {
@@ -111,19 +156,28 @@ async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::Result<(Nod
     }
     let mut bytes = vec![0; socket.read_u16().await?.into()];
     socket.read_exact(&mut bytes).await?;
-    let LinkHello { hello, lane, log_link, yours } = LinkHello::decode(&bytes[..])?;
+    let LinkHello { hello, lane, log_link, yours, probes, tunnel_to } = LinkHello::decode(&bytes[..])?;
+    let purpose = Purpose { lane, log_link, probes, tunnel_to };
     let peer = transport.check_hello(hello.as_ref()).map_err(malformed)?;
     if transport.address_of(peer).is_none() {
         return Err(io::Error::other("the node is not in the address book"));
     }
-    if !transport.handler().zip(yours).is_some_and(|(handler, mark)| handler.has_mark(mark.into())) {
+    if purpose.carries_messages()
+        && !transport.handler().zip(yours).is_some_and(|(handler, mark)| handler.has_mark(mark.into()))
+    {
         return Err(io::Error::other("the peer remembers another history of this node"));
     }
-    Ok((peer, Purpose { lane, log_link }))
+    Ok((peer, purpose))
 }
 
-fn into_link(peer: NodeId, socket: Socket) -> io::Result<Link> {
-    let (stream, tls) = match socket {
+pub(super) fn into_link(peer: NodeId, socket: Socket) -> io::Result<Link> {
+    let (stream, tls) = into_parts(socket);
+    notice_silence(&stream)?;
+    Ok(Link::new(peer, stream.into_std()?, tls))
+}
+
+pub(crate) fn into_parts(socket: Socket) -> (TcpStream, Option<Connection>) {
+    match socket {
         Either::Left(stream) => (stream, None),
         Either::Right(tls) => match *tls {
             TlsStream::Client(tls) => {
@@ -135,9 +189,12 @@ fn into_link(peer: NodeId, socket: Socket) -> io::Result<Link> {
                 (stream, Some(tls.into()))
             }
         },
-    };
-    let options = SockRef::from(&stream);
+    }
+}
+
+/// Lets a connection fail when the other machine acknowledges nothing, whether data is under way or not.
+pub(crate) fn notice_silence(stream: &TcpStream) -> io::Result<()> {
+    let options = SockRef::from(stream);
     options.set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
-    options.set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_AFTER).with_interval(UNACKNOWLEDGED))?;
-    Ok(Link::new(peer, stream.into_std()?, tls))
+    options.set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_AFTER).with_interval(UNACKNOWLEDGED))
 }

@@ -8,11 +8,12 @@
 //!
 //! A link is dialled when it is first wanted. Until it stands, and below [`Gate::Replication3`], its messages take the
 //! stream. The dialler closes an idle link, so that links and their probes grow with the work and not with the nodes.
+//! No link is dialled to a peer that is reached by a detour, which keeps the third node's tunnels few.
 //!
 //! Invariant: the handler hears of each call link's end before that link has a successor.
 
 mod calls;
-mod handshake;
+pub(super) mod handshake;
 mod link;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,8 +30,9 @@ use meridian_types::{ClusterVersion, Gate, NodeId, ReadMostly};
 use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::handshake::{MAGIC, Socket};
+use self::handshake::{OPEN_WITHIN, Purpose};
 use self::link::{Flushed, Link};
-use super::GrpcTransport;
+use super::{GrpcTransport, probing, tunnels};
 use crate::peer::{
     Lane, Links, PeerHandler, PeerMessage, SendError, TURNS_MAX, current_turn, request_weight, share_of,
 };
@@ -213,10 +215,11 @@ impl TcpLinks {
     }
 
     fn dial(self: &Arc<Self>, peer: NodeId, role: Role) {
-        if !self.version.has(Gate::Replication3) || !self.dialling.lock().insert((peer, role)) {
+        let Some(transport) = self.transport.upgrade() else { return };
+        let is_possible = self.version.has(Gate::Replication3) && transport.detour_to(peer).is_none();
+        if !is_possible || !self.dialling.lock().insert((peer, role)) {
             return;
         }
-        let Some(transport) = self.transport.upgrade() else { return };
         let runtime =
             meridian_loops::runtime().filter(|_| !role.is_log()).unwrap_or(&transport.runtime).clone();
         let links = self.clone();
@@ -231,10 +234,23 @@ impl TcpLinks {
     }
 
     /// Takes a connection that another node has dialled.
-    pub(crate) async fn accept(self: &Arc<Self>, socket: Socket) {
+    pub(crate) async fn accept(self: &Arc<Self>, mut socket: Socket) {
         let Some(transport) = self.transport.upgrade() else { return };
-        let accepted = handshake::accept(&transport, socket).await;
-        if let Err(error) = accepted.and_then(|(role, link)| self.adopt(role, link)) {
+        let opening = async {
+            let (peer, purpose) = handshake::read(&transport, &mut socket).await?;
+            if let Some(to) = purpose.far_end() {
+                return tunnels::carry(&transport, socket, peer, to).await;
+            }
+            let role = if purpose == Purpose::PROBES { None } else { Some(purpose.role()?) };
+            handshake::greet(&transport, peer, &mut socket, purpose).await?;
+            let Some(role) = role else {
+                probing::answer(&transport, peer, socket);
+                return Ok(());
+            };
+            self.adopt(role, handshake::into_link(peer, socket)?)
+        };
+        let opened = tokio::time::timeout(OPEN_WITHIN, opening).await;
+        if let Err(error) = opened.unwrap_or_else(|late| Err(late.into())) {
             tracing::debug!(%error, "refused a link");
         }
     }

@@ -1,0 +1,126 @@
+//! Connections to a peer by way of a third node (docs/decisions/0125).
+//!
+//! ```text
+//!   A --hello: "to B"--> C                 C checks A's certificate, and dials B's address from its own book
+//!   A <------hello------ C --connects--> B
+//!   A <====== TLS, HTTP/2 ==============> B     C copies bytes, and can neither read nor forge them
+//! ```
+//! A and B therefore see each other's certificates, and all that they exchange works as on a direct connection.
+//!
+//! Invariants: the third node dials directly, so a tunnel has one hop. It carries at most [`TUNNELS_MAX`] tunnels, each
+//! with two fixed buffers; TCP holds a sender back while they are full.
+
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+use hyper_util::rt::TokioIo;
+use meridian_types::NodeId;
+use tokio::net::TcpStream;
+use tonic::codegen::{Service, StdError};
+use tonic::transport::Uri;
+
+use super::links::handshake::{self, Purpose, Socket};
+use super::probing::StreamSocket;
+use super::{CONNECT_TIMEOUT, GrpcTransport, connector};
+
+/// A pair of nodes needs four: a stream and a connection for administration in each direction.
+pub(super) const TUNNELS_MAX: usize = 128;
+
+const BUFFER_BYTES: usize = 32 << 10;
+
+/// The way to a peer through a third node.
+#[derive(Clone)]
+pub(crate) struct Detour {
+    pub(super) transport: Weak<GrpcTransport>,
+    pub(crate) via: NodeId,
+    pub(super) to: NodeId,
+}
+
+impl Detour {
+    async fn dial(self) -> io::Result<TcpStream> {
+        let transport = self.transport.upgrade().ok_or(ErrorKind::NotConnected)?;
+        let stream = connect(&transport, self.via).await?;
+        let socket = handshake::open(&transport, self.via, stream, Purpose::tunnel_to(self.to), 0).await?;
+        without_tls(socket)
+    }
+}
+
+async fn connect(transport: &GrpcTransport, peer: NodeId) -> io::Result<TcpStream> {
+    let address = transport.address_of(peer).ok_or(ErrorKind::NotFound)?;
+    tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await?
+}
+
+/// The bare connection, once the hellos have been exchanged. TLS has read nothing beyond them: the dialler is silent
+/// until it has the reply, and the far end until it hears from the dialler.
+fn without_tls(socket: Socket) -> io::Result<TcpStream> {
+    let stream = handshake::into_parts(socket).0;
+    handshake::notice_silence(&stream)?;
+    Ok(stream)
+}
+
+/// Connects the node `from`, whose hello has been read, with the node `to`.
+pub(super) async fn carry(
+    transport: &GrpcTransport,
+    mut socket: Socket,
+    from: NodeId,
+    to: NodeId,
+) -> io::Result<()> {
+    let place = transport.tunnels.clone().try_acquire_owned().map_err(io::Error::other)?;
+    let mut far = connect(transport, to).await?;
+    far.set_nodelay(true)?;
+    handshake::notice_silence(&far)?;
+    handshake::greet(transport, from, &mut socket, Purpose::tunnel_to(to)).await?;
+    let (mut near, mut stop) = (without_tls(socket)?, transport.stop.subscribe());
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            _ = stop.changed() => {}
+            _ = tokio::io::copy_bidirectional_with_sizes(&mut near, &mut far, BUFFER_BYTES, BUFFER_BYTES) => {}
+        }
+        drop(place);
+    });
+    Ok(())
+}
+
+/// Makes the connections of a gRPC client, directly or through a tunnel. TLS comes on top in both cases.
+pub(crate) struct Connector {
+    detour: Option<Detour>,
+    /// Gets the socket of a direct connection.
+    socket: Option<Arc<StreamSocket>>,
+}
+
+impl Connector {
+    pub(crate) fn new(detour: Option<Detour>) -> Connector {
+        Connector { detour, socket: None }
+    }
+
+    pub(super) fn watched_by(self, socket: &Arc<StreamSocket>) -> Connector {
+        Connector { socket: Some(socket.clone()), ..self }
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<TcpStream>;
+    type Error = StdError;
+    type Future = BoxFuture<'static, Result<Self::Response, StdError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), StdError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let (detour, socket) = (self.detour.clone(), self.socket.clone());
+        Box::pin(async move {
+            if let Some(detour) = detour {
+                return Ok(TokioIo::new(detour.dial().await?));
+            }
+            let stream = connector().call(uri).await?;
+            if let Some(socket) = socket {
+                socket.watch(stream.inner());
+            }
+            Ok(stream)
+        })
+    }
+}
