@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use meridian_types::Timestamp;
+use meridian_types::{Duration, Timestamp};
 
 /// One start of a copy, named by a random token. Strict writers stamp rows with origin 0, which no copy has.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -34,6 +34,16 @@ impl fmt::Display for Dot {
 pub struct Stamp {
     pub at: Timestamp,
     pub origin: Origin,
+}
+
+impl Stamp {
+    /// A stamp that lies further ahead of the clock is older than a time shift (docs/decisions/0124), or follows such a one.
+    pub const AHEAD_MAX: Duration = Duration::from_secs(2);
+
+    /// The least commit timestamp for a change that is stamped `at`. Commit wait covers only stamps of the present.
+    pub fn commit_floor(at: Timestamp, now: Timestamp) -> Timestamp {
+        if at > now + Self::AHEAD_MAX { now } else { at }
+    }
 }
 
 /// A set of writes that has, with each one, the earlier ones of its origin.

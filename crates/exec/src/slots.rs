@@ -61,7 +61,8 @@ impl Slots {
     /// # Errors
     /// The clock can't be read.
     pub async fn is_lost(&self, slot: &Slot, catalog: &CatalogSnapshot) -> Result<bool> {
-        if slot.is_lost(self.now()?, self.kept) || slot.has_forked(self.kv.site().runs.as_ref()) {
+        let now = self.now()?;
+        if slot.is_lost(now, self.kept_at(now)?) || slot.has_forked(self.kv.site().runs.as_ref()) {
             return Ok(true);
         }
         let is_here = |schema| catalog.schema_by_id(schema).is_some_and(|s| s.database == slot.database);
@@ -262,7 +263,7 @@ impl Slots {
                 let message = format!("replication slot \"{name}\" was not created in this database");
                 return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
             }
-            slot.take(reader, now, self.kept)
+            slot.take(reader, now, self.kept_at(now)?)
         })
         .await
     }
@@ -310,6 +311,11 @@ impl Slots {
 
     fn now(&self) -> Result<TtInterval> {
         self.kv.now().map_err(sql_error)
+    }
+
+    /// How far the kept changes reach back from `now`. The retention counts from the trusted time.
+    fn kept_at(&self, now: TtInterval) -> Result<Duration> {
+        Ok(self.kept + now.earliest().since(self.kv.trusted_time().map_err(sql_error)?))
     }
 
     /// All of them, those included whose sessions have ended.

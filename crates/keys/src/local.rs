@@ -43,6 +43,9 @@
 //! | Node | `10 group` | [`node_replica`]: a replica lives here | when it is created |
 //! | Node | `11 group chunk` | [`snapshot_chunk`]: a part of a snapshot that is being received | as it comes |
 //! | Node | `12 group` | [`snapshot_complete`]: all chunks are here, to be put in place | until they are |
+//! | Node | `20` | [`NODE_SHIFT`]: the total of the time shifts that this folder has made | when one is complete |
+//! | Node | `21` | [`NODE_SHIFT_ORDERED`]: the total that it has to reach at the next start | synced, with the log |
+//! | Node | `22` | [`NODE_SHIFT_PROGRESS`]: how far an engine has been rewritten | with each batch of a shift |
 
 use bytes::Bytes;
 use meridian_types::{GroupId, Key, NodeId, Slot, Span, Timestamp, TxnId};
@@ -97,6 +100,12 @@ pub const NODE_CLOCK: &[u8] = &[0x0d];
 const NODE_REPLICA: u8 = 0x10;
 const NODE_SNAPSHOT_CHUNK: u8 = 0x11;
 const NODE_SNAPSHOT_COMPLETE: u8 = 0x12;
+/// Node: the total of the time shifts that this folder has made.
+pub const NODE_SHIFT: &[u8] = &[0x20];
+/// Node: the total that the folder has to reach at the next start.
+pub const NODE_SHIFT_ORDERED: &[u8] = &[0x21];
+/// Node: how far this engine has been rewritten for a time shift.
+pub const NODE_SHIFT_PROGRESS: &[u8] = &[0x22];
 
 fn group_kind(group: GroupId, kind: u8, room: usize) -> Vec<u8> {
     let mut key = Vec::with_capacity(9 + room);

@@ -63,6 +63,12 @@ pub trait Kv: Send + Sync {
     /// TrueTime on this node.
     fn now(&self) -> Result<TtInterval, KvError>;
 
+    /// The time from which retentions count back (docs/decisions/0123). It is `now().earliest`, unless the clock has
+    /// leapt and this time has not caught up yet. Code that deletes by age must use it instead of [`Kv::now`].
+    fn trusted_time(&self) -> Result<Timestamp, KvError> {
+        Ok(self.now()?.earliest())
+    }
+
     /// Begins a read-write transaction. Nothing is sent until it reads, locks or commits.
     fn begin(&self, options: ReadWriteOptions) -> Box<dyn KvTxn>;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
-use meridian_types::{GroupId, Key};
+use meridian_types::{GroupId, Key, Timestamp};
 use serde_json::Value;
 
 use crate::gateway::Gateway;
@@ -43,6 +43,13 @@ impl Annotation {
     pub(crate) fn key(self, group: GroupId) -> Key {
         SystemKey::Placement(format!("{}/{}", self.name(), group.get())).encode()
     }
+}
+
+/// True for a stored annotation that a clock has dated beyond `now`: a proof of a scrub, or the lease of a departure.
+pub(crate) fn is_ahead(name: &str, stored: &[u8], now: Timestamp) -> bool {
+    let Ok(Value::Object(fields)) = serde_json::from_slice(stored) else { return false };
+    let is_dated = [Annotation::Scrub, Annotation::Leaving].iter().any(|kind| name.starts_with(kind.name()));
+    is_dated && fields.values().filter_map(Value::as_u64).any(|number| number > now.as_nanos())
 }
 
 pub(crate) async fn get(

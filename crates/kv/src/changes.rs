@@ -26,6 +26,7 @@ impl Core {
         safe: Timestamp,
     ) -> Result<ChangesPage, KvError> {
         let ChangesRequest { span, after, until, max_bytes } = request;
+        self.check_past(after.at)?;
         self.catch_up(until).await?;
         let mut page = FirstChanges::new(after.clone(), ChangePosition::end_of(until), max_bytes);
         let (mut rest, mut tries) = (vec![span], Tries::new());

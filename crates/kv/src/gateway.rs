@@ -59,6 +59,9 @@ pub(crate) struct Core {
     pub(crate) slow_until: std::sync::atomic::AtomicU64,
     pub(crate) finished: crate::conclude::Finished,
     pub(crate) site: SiteGate,
+    pub(crate) trusted: crate::trusted::TrustedTime,
+    /// A time shift has given up the past below this timestamp.
+    pub(crate) past_begins: OnceLock<Timestamp>,
     pub(crate) hedging: Hedging,
     pub(crate) ties: crate::snapshot::tied::Ties,
     pub(crate) deadlocks: Detector,
@@ -89,6 +92,8 @@ impl Gateway {
             slow_until: Default::default(),
             finished: Default::default(),
             site: SiteGate::new(),
+            trusted: Default::default(),
+            past_begins: OnceLock::new(),
             hedging: Hedging::default(),
             ties: Default::default(),
             deadlocks: Detector::default(),
@@ -243,10 +248,14 @@ impl Kv for Gateway {
         self.core.now()
     }
 
+    fn trusted_time(&self) -> Result<Timestamp, KvError> {
+        Ok(self.core.trusted.at(self.core.now()?.earliest()))
+    }
+
     fn begin(&self, mut options: ReadWriteOptions) -> Box<dyn KvTxn> {
         let epoch = self.is_gated.then(|| self.core.site.epoch());
         // An earlier snapshot would need a safe time, which these reads do not name.
-        options.old = options.old.map(|old| old.max(self.core.site.beginning()));
+        options.old = options.old.map(|old| old.max(self.core.site.beginning()).max(self.past_begins()));
         Box::new(Txn::begin(Arc::clone(&self.core), options, epoch))
     }
 

@@ -58,6 +58,8 @@ impl Core {
                 self.wait_past(commit_ts).await;
                 Ok(commit_ts)
             }
+            // Records expire by the timestamps of later decisions, so a leap of the clock may have taken this one.
+            _ if self.trusted.has_just_leapt(self.now().ok()) => Err(Failure::GaveUp(KvError::Ambiguous)),
             _ if group == asked.group() => {
                 Err(Failure::Refused(ShardError::Aborted { reason: AbortReason::ByRecovery }))
             }

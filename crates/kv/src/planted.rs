@@ -21,6 +21,14 @@ pub enum Planted {
     YieldedIsEmpty,
     /// A twin that has yielded is not asked again (a read hangs on a replica that stalls).
     NoTimerAfterYield,
+    /// A node that starts trusts its clock (a jump between two starts destroys the past).
+    TrustAtStart,
+    /// A time shift leaves the timestamps inside records (the catalog never takes effect).
+    ShiftSkipsRecords,
+    /// A time shift keeps the runs (breaks H-2: a backup continues one of the old history).
+    ShiftKeepsRuns,
+    /// The past before a time shift can be read (breaks I-8: it shows the rows of another moment).
+    ShiftKeepsPast,
 }
 
 impl Core {

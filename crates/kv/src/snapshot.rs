@@ -181,8 +181,9 @@ impl Snapshot {
         let at = match self.options.bound {
             ReadBound::Strong => frontier.unwrap_or(now.latest()),
             ReadBound::At(at) => at,
-            ReadBound::AtLeast(at) => at.max(frontier.unwrap_or(closed)),
+            ReadBound::AtLeast(at) => at.max(frontier.unwrap_or(closed)).max(self.core.past_begins()),
         };
+        self.core.check_past(at)?;
         *chosen = Some(Chosen { at, is_closed: at <= closed, by_leader: false });
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use meridian_catalog::CatalogCache;
 use meridian_catalog::{Licence, Reinstate};
 use meridian_keys::SystemKey;
-use meridian_kv::{Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
+use meridian_kv::{ClampRecord, Clock, ClusterAdmin, Gateway, GatewayConfig, NodeAdmin, Recoverer, Urgency};
 use meridian_kv::{lessees, nodes};
 use meridian_kv_api::{CopyHost, KvError};
 use meridian_node::{Driver, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
@@ -110,6 +110,8 @@ pub struct Member {
     session_seed: Option<u64>,
     version: Arc<ClusterVersion>,
     log: Arc<dyn Engine>,
+    /// The total of the folder's time shifts.
+    shift: Duration,
     /// Leadership was given away, and is not to come back.
     drained: AtomicBool,
 }
@@ -229,6 +231,7 @@ impl Member {
             memory,
             session_seed,
             version: config.version,
+            shift: meridian_node::shift::made(&*config.log)?,
             log: config.log,
             drained: AtomicBool::new(false),
         })
@@ -314,7 +317,18 @@ impl Member {
     /// Waits until the cluster works, and starts all that needs it.
     async fn join(&self, first: Option<Vec<NodeId>>, shutdown: &CancellationToken) -> Result<(), Refused> {
         let versions = Versions { cluster: self.version.clone(), log: self.log.clone(), node: self.me.node };
+        if self.shift > Duration::ZERO {
+            let clamp: ClampRecord = |key, record, now, by| match key.encode() == copies::pause_key() {
+                true => Ok(None),
+                false => meridian_schema::clamp_record(key, record, now, by),
+            };
+            let complete = || self.gateway.complete_shift(self.shift, clamp);
+            records::retry("complete the time shift", complete).await;
+        }
         records::ensure(&self.gateway, first, &self.me, &versions).await?;
+        records::retry("read the trusted time", || self.gateway.load_trusted_time()).await;
+        let trusting = self.gateway.clone().keep_trusted_time(|| None);
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(trusting));
         let settings = self.settings.clone();
         if let Some(site) = &self.site {
             site.start(shutdown);

@@ -138,7 +138,7 @@ pub(crate) async fn heed_settings(
             tracing::debug!(%error, "cluster settings could not be read");
         }
         let (all, dropped) = gateway.horizon_ceilings();
-        horizons.set_ceilings(all, dropped);
+        horizons.set_ceilings(all.min(gateway.trusted_ceiling()), dropped);
         pin(&horizons);
         // Defaults could let versions go that the stored settings keep.
         if settings.is_complete() {

@@ -152,7 +152,7 @@ impl Versions {
         let all: Vec<Noted> = members(gateway).await?.iter().map(|(_, record)| Noted::of(record)).collect();
         let Some(common) = all.iter().map(|noted| noted.newest).min() else { return Ok(()) };
         let last = all.iter().map(|noted| noted.renewed).max().unwrap_or_default();
-        let is_tried = last + TRIAL <= seconds(gateway)?;
+        let is_tried = last + TRIAL <= gateway.trusted_time()?.as_nanos() / 1_000_000_000;
         if common > self.cluster.get() && is_tried {
             tracing::info!(
                 version = common.get(),

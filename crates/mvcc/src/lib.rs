@@ -34,6 +34,7 @@ mod kept;
 mod marks;
 mod rows;
 mod scan;
+mod shift;
 mod vacuum;
 
 pub use changes::has_changed;
@@ -47,6 +48,7 @@ pub use marks::{
 };
 pub use rows::Rows;
 pub use scan::{Page, ScanOptions, Scanner, scan};
+pub use shift::shifted_version;
 pub use vacuum::{Expired, expired_in};
 
 use bytes::Bytes;

@@ -189,6 +189,7 @@ impl<'a> Dispatch<'a> {
             PeerMessage::Copy(message) => self.inner.copies.receive(from, message),
             PeerMessage::Links(report) => self.inner.peers.link_health().hear(from, report),
             PeerMessage::Marks(marks) => {
+                let marks = self.inner.heed_shift(from, marks);
                 if let Err(mark) = self.inner.peers.on_marks(from, marks) {
                     self.stop_voting_for_good(from, mark);
                 }

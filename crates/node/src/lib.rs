@@ -45,6 +45,7 @@ mod peers;
 mod planted;
 mod replicas;
 mod scans;
+pub mod shift;
 mod simulated;
 mod snapshots;
 #[cfg(test)]

@@ -46,6 +46,13 @@ pub enum Planted {
     ForgetLoss,
     /// A node dials its peers only directly.
     NoDetour,
+    /// A time shift leaves the entries of the log as they are (a replica that lags waits for the future).
+    ShiftSkipsLog,
+    /// A time shift that was interrupted begins anew (breaks I-6: some versions are shifted twice).
+    #[cfg(feature = "planted-bugs")]
+    ShiftBeginsAnew,
+    /// A node talks to peers whose folders have made other time shifts (breaks I-6).
+    TalkAcrossShifts,
     /// All replicas of the node have this bug.
     #[cfg(feature = "planted-bugs")]
     Shard(meridian_shard::Planted),

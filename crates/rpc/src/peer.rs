@@ -115,6 +115,8 @@ pub struct PeerMarks {
     pub confirms: Option<Mark>,
     /// The sender wants `yours` confirmed.
     pub asks: bool,
+    /// The total of the time shifts of the sender's folder. Nodes agree only if theirs are equal.
+    pub shift: meridian_types::Duration,
 }
 
 /// A message between two nodes.

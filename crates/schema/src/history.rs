@@ -98,7 +98,7 @@ fn changes_schema(change: &CatalogChange) -> bool {
 /// # Errors
 /// Those of the store.
 pub async fn trim_history(kv: &dyn Kv) -> Result<()> {
-    let now = kv.now().map_err(sql_error)?.earliest();
+    let now = kv.trusted_time().map_err(sql_error)?;
     let snapshot = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
     let expired = SchemaChange::expired(&*snapshot, now).await.map_err(catalog_error)?;
     for some in expired.chunks(TRIMMED_ROWS) {

@@ -61,6 +61,7 @@ mod roles;
 mod rows;
 mod scaffold;
 mod sequence;
+mod shifted;
 mod small;
 pub mod stored;
 mod truncate;
@@ -72,6 +73,7 @@ pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedule
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
 pub use pace::Pace;
 pub use scaffold::{Scaffolding, Scaffolds};
+pub use shifted::clamp_record;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -35,4 +35,9 @@ impl WallClock {
             }
         }
     }
+
+    /// [`Kv::trusted_time`] in the same unit; the start of 1970 while the clock is unsure.
+    pub(crate) fn trusted(&self) -> i64 {
+        (self.kv.trusted_time().unwrap_or_default().as_nanos() / 1_000) as i64 - POSTGRES_EPOCH_MICROS
+    }
 }

@@ -34,13 +34,13 @@ pub struct Seal {
 }
 
 impl Seal {
-    fn encode(self) -> Bytes {
+    pub(crate) fn encode(self) -> Bytes {
         let mut e = Encoder::with_capacity(32);
         e.varint(self.left_generation).timestamp(self.floor).varint(self.slot.get());
         e.finish()
     }
 
-    fn decode(bytes: Bytes) -> Result<Self, CodecError> {
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut d = Decoder::new(bytes)?;
         let seal = Seal { left_generation: d.varint()?, floor: d.timestamp()?, slot: Slot::new(d.varint()?) };
         d.finish(seal)

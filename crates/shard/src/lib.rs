@@ -82,6 +82,7 @@ mod recent;
 mod replica;
 mod resting;
 mod scrub;
+pub mod shift;
 mod skip_locked;
 mod split;
 mod standby;

@@ -20,7 +20,7 @@ use crate::state::{self, State};
 
 /// Outcomes are dropped a whole epoch at a time, by one span deletion: they live for one to two epochs. A gateway asks
 /// for a lost answer within seconds.
-const OUTCOME_EPOCH: Duration = Duration::from_secs(600);
+pub(crate) const OUTCOME_EPOCH: Duration = Duration::from_secs(600);
 
 fn epoch_start(t: Timestamp) -> Timestamp {
     let epoch = OUTCOME_EPOCH.as_nanos();

@@ -135,7 +135,7 @@ impl Position {
         bytes.into()
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, StorageError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StorageError> {
         let words: [u8; 48] = bytes.try_into().map_err(|_| corrupt("applied position", CodecError::Short))?;
         let word = |i: usize| u64::from_be_bytes(words[i..i + 8].try_into().expect("a word has eight bytes"));
         let time = |i| Timestamp::from_nanos(word(i));

@@ -123,6 +123,12 @@ impl Timestamp {
         Timestamp(self.0.saturating_sub(d.0))
     }
 
+    /// This stored timestamp after a time shift of `by` (docs/decisions/0124). [`Timestamp::MAX`] and timestamps up to
+    /// `by` stay, since they are bounds and no readings of a clock.
+    pub const fn shifted_back(self, by: Duration) -> Self {
+        if self.0 == u64::MAX || self.0 <= by.0 { self } else { Timestamp(self.0 - by.0) }
+    }
+
     /// The time from `earlier` to `self`, or zero where `earlier` is later.
     pub const fn since(self, earlier: Timestamp) -> Duration {
         Duration(self.0.saturating_sub(earlier.0))

@@ -327,7 +327,8 @@ pub struct Job {
 }
 
 impl Job {
-    fn read(key: &Key, bytes: &[u8]) -> Result<Job, CatalogError> {
+    /// Decodes a stored record.
+    pub fn read(key: &Key, bytes: &[u8]) -> Result<Job, CatalogError> {
         let corrupt = |detail: String| CatalogError::Corrupt {
             key: meridian_keys::Pretty(key.as_bytes()).to_string(),
             detail,
@@ -337,6 +338,11 @@ impl Job {
             _ => return Err(corrupt("not a job".to_owned())),
         };
         codec::decode(id, bytes).map_err(|e| corrupt(e.to_string()))
+    }
+
+    /// The stored record. A runner writes it with [`Job::put`], which checks its claim.
+    pub fn to_bytes(&self) -> Bytes {
+        codec::encode(self)
     }
 
     /// It can stop and go on later. A rewrite can't, since its table is locked, nor a statement that waits for its turn.

@@ -139,6 +139,14 @@ impl TableDesc {
         Descriptor::Table(Box::new(self)).encode(0)
     }
 
+    /// Clamps its timestamps to `now`, after a time shift. Returns `true` if one was later.
+    pub fn clamp_times(&mut self, now: Timestamp) -> bool {
+        let is_later = self.valid_from > now || self.dropped_at > Some(now);
+        self.valid_from = self.valid_from.min(now);
+        self.dropped_at = self.dropped_at.map(|at| at.min(now));
+        is_later
+    }
+
     /// The inverse of [`TableDesc::into_bytes`]. Users' types stay unresolved.
     pub fn from_bytes(bytes: &[u8]) -> Option<TableDesc> {
         match Descriptor::decode(bytes) {
@@ -309,6 +317,13 @@ pub(crate) fn decode_version(bytes: &[u8]) -> Result<(CatalogVersion, Changes), 
         cluster: record.cluster.map_or(Version::FIRST, Version::new),
     };
     Ok((version, Changes(record.changes.into_iter().map(|c| (c.version, c.ids)).collect())))
+}
+
+/// A stored descriptor whose timestamps are clamped to `now`.
+pub(crate) fn clamp_descriptor(bytes: Bytes, now: Timestamp) -> Result<Bytes, CodecError> {
+    let changed = DescriptorRecord::decode(&bytes[..])?.changed;
+    let Descriptor::Table(mut table) = Descriptor::decode(&bytes)? else { return Ok(bytes) };
+    Ok(if table.clamp_times(now) { Descriptor::Table(table).encode(changed) } else { bytes })
 }
 
 pub(crate) fn encode_fence(at: Timestamp) -> Bytes {

@@ -31,6 +31,7 @@ mod draft;
 mod error;
 mod gated;
 mod history;
+mod shifted;
 #[cfg(test)]
 mod tests;
 

@@ -133,9 +133,10 @@ fn next_stamp(stmt: &Statement, newest: Stamp) -> Result<(Stamp, bool)> {
     if stmt.deferred.is_tentative() {
         return Ok((OPEN, true));
     }
-    let at = stmt.kv.now().map_err(sql_error)?.latest().max(newest.at.next());
+    let now = stmt.kv.now().map_err(sql_error)?.latest();
+    let at = now.max(newest.at.next());
     // Commit wait then covers the stamp, so every later write has a greater one.
-    stmt.txn.raise_commit_timestamp(at);
+    stmt.txn.raise_commit_timestamp(Stamp::commit_floor(at, now));
     Ok((Stamp { at, origin: Origin::default() }, false))
 }
 

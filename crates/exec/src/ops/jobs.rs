@@ -75,7 +75,8 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
     let listed: std::collections::HashSet<u64> =
         jobs.iter().filter(is_change).map(|job| job.id.get()).collect();
     let txn = stmt.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
-    let history = SchemaChange::all(&*txn, now).await.map_err(|e| e.into_sql(sql_error))?;
+    let trusted = stmt.kv.trusted_time().map_err(sql_error)?;
+    let history = SchemaChange::all(&*txn, trusted).await.map_err(|e| e.into_sql(sql_error))?;
     let history =
         history.iter().filter(|change| !listed.contains(&change.id)).map(|change| past_row(change, now));
     let without_job =

@@ -194,6 +194,13 @@ pub fn sweep(kv: &dyn Kv) -> BoxFuture<'_, Result<Backlog>> {
     })
 }
 
+/// The records under one key after a time shift, with their ages counting from `now` at the latest.
+pub fn clamped(stored: Bytes, now: Timestamp) -> Result<Bytes> {
+    let mut bucket: Bucket = decode(stored)?;
+    bucket.records.iter_mut().for_each(|record| record.since = record.since.min(now.as_nanos()));
+    Ok(bucket.encode_to_vec().into())
+}
+
 /// The names under which prepared transactions hold their locks.
 pub async fn txn_names(kv: &dyn Kv) -> Result<Vec<String>> {
     Ok(list(kv, ReadBound::Strong).await?.iter().map(|record| txn_name(record.id())).collect())

@@ -19,6 +19,7 @@ const DIGEST_STEP_BYTES: usize = 256 << 10;
 impl Core {
     pub(super) async fn versions(&self, request: VersionsRequest) -> Result<VersionsPage, KvError> {
         let VersionsRequest { span, after, until, resume, max_bytes } = request;
+        self.check_past(after.unwrap_or(until))?;
         let is_inside = |place: &VersionsResume| span.contains(place.key.as_bytes());
         let first = resume.filter(|place| place.key >= span.start);
         let first = first.unwrap_or_else(|| VersionsResume::before(span.start.clone()));

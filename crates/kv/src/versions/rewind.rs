@@ -15,6 +15,7 @@ const SHARDS_AT_ONCE: usize = 32;
 impl Core {
     pub(super) async fn rewind(&self, rewind: Rewind, lease: LeaseEnd<'_>) -> Result<Timestamp, KvError> {
         let Rewind { span, cut, upto, is_full } = rewind;
+        self.check_past(cut)?;
         let now = self.now()?.latest();
         let spans = if is_full {
             self.rewrite_spans(vec![span.clone()], Rewrite::Reset { cut }, lease).await?;

@@ -55,7 +55,7 @@ impl Wishes {
 }
 
 /// The key of the time until which all nodes act as if there were no lists.
-fn pause_key() -> Key {
+pub(crate) fn pause_key() -> Key {
     SystemKey::SiteNote("copies.paused".into()).encode()
 }
 

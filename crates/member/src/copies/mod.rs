@@ -29,7 +29,7 @@ use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::{CopyMessage, ShardClient};
 use meridian_session::ClusterSettings;
 use meridian_storage::{Family, StorageError, WriteBatch};
-use meridian_types::{Duration, NodeId, SeededRng, Timestamp};
+use meridian_types::{Duration, NodeId, SeededRng, Timestamp, TtInterval};
 use parking_lot::Mutex;
 
 use self::bases::{Layouts, Pins};
@@ -37,7 +37,7 @@ use self::logs::Questions;
 use self::reads::BaseTxn;
 use self::record::Record;
 
-pub(crate) use choice::{choose, watch};
+pub(crate) use choice::{choose, pause_key, watch};
 pub use logs::describe_logs;
 
 /// The leaders count as out of reach once the news of the system shard is this old.
@@ -266,7 +266,9 @@ impl CopyHost for Copies {
     }
 
     async fn wait_out(&self, stamp: Timestamp) {
-        if let Some(now) = self.node.clock().now().tt.filter(|now| now.earliest() < stamp) {
+        // A stamp that follows one from before a time shift cannot be waited out.
+        let is_near = |now: &TtInterval| now.earliest() < stamp && stamp <= now.latest() + COMMIT_WAIT_MAX;
+        if let Some(now) = self.node.clock().now().tt.filter(is_near) {
             meridian_loops::sleep(COMMIT_WAIT_MAX.min(stamp.next().since(now.earliest())).into()).await;
         }
     }

@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes};
 use meridian_keys::local;
 use meridian_paxos::{Command, Envelope, HardState, LogEntry, MemberKind, Membership, Message, Persist};
 use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
-use meridian_types::{Ballot, GroupId, NodeId, Slot, Span, Timestamp};
+use meridian_types::{Ballot, Duration, GroupId, NodeId, Slot, Span, Timestamp};
 
 /// Version of the encoding.
 const FORMAT: u8 = 1;
@@ -50,13 +50,19 @@ pub(crate) fn push(batch: &mut WriteBatch, group: GroupId, persist: Vec<Persist>
 }
 
 fn put(batch: &mut WriteBatch, key: Bytes, body: impl FnOnce(&mut Vec<u8>)) {
+    let record = sealed(&key, body);
+    batch.put(Family::Log, key, record);
+}
+
+/// The record for `key`, with its checksum.
+fn sealed(key: &[u8], body: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut record = Vec::with_capacity(64);
     record.put_u32_le(0);
     record.put_u8(FORMAT);
     body(&mut record);
-    let sum = checksum(&key, &record[4..]);
+    let sum = checksum(key, &record[4..]);
     record[..4].copy_from_slice(&sum.to_le_bytes());
-    batch.put(Family::Log, key, record);
+    record
 }
 
 fn checksum(key: &[u8], body: &[u8]) -> u32 {
@@ -247,6 +253,29 @@ pub fn check_promises(log: &dyn Engine, sent: &Envelope) -> Result<(), String> {
             Err(format!("node {node} sends {:?} for group {group} before it is durable", sent.message))
         }
         Err(error) => Err(error.to_string()),
+    }
+}
+
+/// A record of the family Log with its lease vote `by` earlier, and its command passed through `shift_command`.
+pub(crate) fn shifted(
+    key: Bytes,
+    record: Bytes,
+    by: Duration,
+    shift_command: impl Fn(Bytes) -> Result<Bytes, StorageError>,
+) -> Result<Bytes, StorageError> {
+    let body = Body::open(&key, record.clone()).ok_or_else(|| corrupt(&key))?;
+    if let Ok((_, slot)) = local::decode_log_entry(&key) {
+        let mut entry = body.entry(slot).ok_or_else(|| corrupt(&key))?;
+        if let Command::Normal(bytes) = &mut entry.command {
+            *bytes = shift_command(std::mem::take(bytes))?;
+        }
+        Ok(sealed(&key, |b| put_entry(b, &entry)).into())
+    } else if local::group_of(&key).is_ok_and(|group| key == local::hard_state(group)) {
+        let hard = body.hard().ok_or_else(|| corrupt(&key))?;
+        let vote = hard.vote.map(|(ballot, end)| (ballot, end.shifted_back(by)));
+        Ok(sealed(&key, |b| put_hard(b, &HardState { vote, ..hard })).into())
+    } else {
+        Ok(record)
     }
 }
 

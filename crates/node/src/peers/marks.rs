@@ -17,6 +17,8 @@
 //! The others hear of a start's mark before they heed the node, so a copy that was made while the node was stopped is
 //! always found. One of a running node is, as soon as that has gone on for a second. Marks that were heard are written
 //! once a second, too, so a cluster that was stopped as a whole finds its memory again.
+//!
+//! Two nodes also agree only if their folders have made the same [time shifts](crate::shift).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -84,6 +86,10 @@ pub(super) struct Marks {
     state: Mutex<State>,
     /// Another node remembers more of this one than it does itself.
     went_back: AtomicBool,
+    /// The total of this folder's time shifts.
+    shift: Duration,
+    /// A peer that has agreed on an earlier mark may have done so before a time shift.
+    first_after_shift: u64,
 }
 
 fn corrupt(what: &str) -> StorageError {
@@ -113,7 +119,9 @@ impl Marks {
             state.peers.insert(node, peer);
             more = cursor.next()?;
         }
-        Ok(Marks { state: Mutex::new(state), ..Marks::default() })
+        let shift = crate::shift::made(log)?;
+        let first_after_shift = if shift == Duration::ZERO { 0 } else { state.latest().number + 1 };
+        Ok(Marks { state: Mutex::new(state), shift, first_after_shift, ..Marks::default() })
     }
 
     /// A connection to or from the peer ended, and who is at the other end of the next one must agree again. What came
@@ -140,7 +148,9 @@ impl Marks {
 
     /// True for a mark in this node's own past, unless it is known to have gone back.
     pub(super) fn has(&self, mark: Mark) -> bool {
-        self.state.lock().has(mark) && !self.went_back.load(Ordering::Acquire)
+        mark.number >= self.first_after_shift
+            && self.state.lock().has(mark)
+            && !self.went_back.load(Ordering::Acquire)
     }
 
     /// What of a peer's messages may be heeded now; the rest waits until it has agreed.
@@ -176,7 +186,7 @@ impl Marks {
         let is_due = !peer.agrees && (peer.asked == Timestamp::ZERO || now >= peer.asked + ASK_EVERY);
         is_due.then(|| {
             peer.asked = now;
-            PeerMarks { latest, yours: peer.heard, confirms: None, asks: true }
+            PeerMarks { latest, yours: peer.heard, confirms: None, asks: true, shift: self.shift }
         })
     }
 
@@ -184,7 +194,7 @@ impl Marks {
     pub(super) fn probe(&self, to: NodeId) -> PeerMarks {
         let state = self.state.lock();
         let yours = state.peers.get(&to).map_or(Mark::NONE, |peer| peer.heard);
-        PeerMarks { latest: state.latest(), yours, confirms: None, asks: true }
+        PeerMarks { latest: state.latest(), yours, confirms: None, asks: true, shift: self.shift }
     }
 
     /// Takes in what a peer says; what to answer. `Err` where it remembers a mark that is not in this node's past.
@@ -196,6 +206,14 @@ impl Marks {
         }
         let latest = state.latest();
         let peer = state.peers.entry(from).or_default();
+        if marks.shift != self.shift {
+            peer.agrees = false;
+            peer.held.clear();
+            // The answer tells a peer that is behind how far it has to shift.
+            let answer =
+                PeerMarks { latest, yours: peer.heard, confirms: None, asks: false, shift: self.shift };
+            return Ok(marks.asks.then_some(answer));
+        }
         peer.agrees |= peer.heard == Mark::NONE || marks.confirms == Some(peer.heard);
         if peer.agrees && marks.latest.number > peer.heard.number {
             peer.heard = marks.latest;
@@ -206,6 +224,7 @@ impl Marks {
             yours: peer.heard,
             confirms: Some(marks.yours),
             asks: !peer.agrees,
+            shift: self.shift,
         }))
     }
 }
@@ -214,6 +233,11 @@ impl Peers {
     /// See [`meridian_rpc::peer::PeerHandler::agreed_mark`].
     pub(crate) fn agreed_mark(&self, peer: NodeId) -> Option<Mark> {
         self.marks.agreed(peer)
+    }
+
+    /// The total of this folder's time shifts.
+    pub(crate) fn shift(&self) -> Duration {
+        self.marks.shift
     }
 
     pub(crate) fn has_mark(&self, mark: Mark) -> bool {
@@ -322,7 +346,8 @@ impl Peers {
         drop(state);
         // Only what is durable is told: a crash must not look like a way back.
         for (node, yours) in tell.into_iter().filter(|(node, _)| self.contacts.is_partner(*node)) {
-            let marks = PeerMarks { latest: mark, yours, confirms: None, asks: false };
+            let marks =
+                PeerMarks { latest: mark, yours, confirms: None, asks: false, shift: self.marks.shift };
             self.send(node, PeerMessage::Marks(marks));
         }
         Ok(())
@@ -387,6 +412,15 @@ mod tests {
             assert_eq!(talk(&a, &b), Some(B), "{tokens:?}");
             assert!(!a.state.lock().peers[&B].agrees, "what it sends is not heeded");
         }
+    }
+
+    #[test]
+    fn nodes_with_different_shifts_do_not_agree() {
+        let (a, mut b) = (with_marks(&[11]), with_marks(&[21, 22]));
+        (b.shift, b.first_after_shift) = (Duration::from_secs(600), 2);
+        assert_eq!(talk(&a, &b), None);
+        assert_eq!(agree(&a, &b), (false, false));
+        assert!(!b.has(Mark { number: 1, token: 21 }) && b.has(Mark { number: 2, token: 22 }));
     }
 
     #[test]

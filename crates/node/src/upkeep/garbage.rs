@@ -80,7 +80,7 @@ impl Horizons {
     }
 
     /// Counts the retentions back from these timestamps where they precede the present: `all` for both, and `dropped` for
-    /// that of dropped tables. A node that may belong to a pair sets them before its first retention.
+    /// that of dropped tables. A member sets them before its first retention.
     pub fn set_ceilings(&self, all: Timestamp, dropped: Timestamp) {
         *self.ceilings.write() = (all, dropped.min(all));
     }
@@ -92,6 +92,7 @@ impl Horizons {
 
     /// The greatest horizon that [`Horizons::pin`] allows a shard at `now`.
     pub(crate) fn limit(&self, shard: &Span, now: Timestamp) -> Timestamp {
+        let now = now.min(self.ceilings.read().0);
         let (keys, age) = &*self.pinned.read();
         if keys.overlaps(shard) { now.saturating_sub(*age) } else { Timestamp::MAX }
     }

@@ -169,6 +169,7 @@ impl From<PeerMarks> for p::Marks {
             yours: Some(marks.yours.into()),
             confirms: marks.confirms.map(Into::into),
             asks: marks.asks,
+            shift_ns: marks.shift.as_nanos(),
         }
     }
 }
@@ -180,6 +181,7 @@ impl From<p::Marks> for PeerMarks {
             yours: marks.yours.map(Into::into).unwrap_or_default(),
             confirms: marks.confirms.map(Into::into),
             asks: marks.asks,
+            shift: Duration::from_nanos(marks.shift_ns),
         }
     }
 }

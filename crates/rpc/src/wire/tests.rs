@@ -384,6 +384,7 @@ fn peer_messages() -> Vec<PeerMessage> {
             yours: Mark::NONE,
             confirms: Some(Mark { number: 1, token: 9 }),
             asks: true,
+            shift: Duration::from_secs(600),
         }),
         PeerMessage::SnapshotOffer {
             id: 1,

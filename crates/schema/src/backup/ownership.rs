@@ -70,6 +70,12 @@ impl DdlServices {
 
     /// Warns a restore of the backup `picked` if the location also has the same objects from another history.
     pub(super) async fn note_histories(&self, found: &[Found], picked: &Manifest) -> Result<()> {
+        if picked.moment() > self.timestamp()? {
+            self.note(format!(
+                "backup {} was taken by a clock that was ahead, so a later backup may have an earlier name",
+                picked.name
+            ));
+        }
         let Some(provenance) = &picked.provenance else { return Ok(()) };
         let is_here = provenance.lineage == self.kv.site().lineage.to_be_bytes();
         let is_lost = is_here && !self.history_owner(Timestamp::ZERO).await?.owns(picked);

@@ -6,6 +6,7 @@ use meridian_backup::{
 use meridian_catalog::{Job, JobError, JobState, JobWish, JobWork};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::timestamptz;
+use meridian_exec::sql_error;
 use meridian_types::{Duration, Timestamp};
 
 use super::file_error;
@@ -113,7 +114,8 @@ impl DdlServices {
         let found: Vec<Found> = backups(&*folder).await.map_err(file_error)?;
         let found = self.history_owner(Timestamp::ZERO).await?.own_chains(found);
         let scope = last.scope.unwrap_or_default();
-        let since = now.saturating_sub(Duration::from_nanos(plan.keep));
+        let trusted = self.kv.trusted_time().map_err(sql_error)?;
+        let since = now.min(trusted).saturating_sub(Duration::from_nanos(plan.keep));
         let old = expired(&found, &last.origin, &scope, since);
         // The chain that replaces the old ones must still have its full backup.
         let is_heir = |m: &&Manifest| {

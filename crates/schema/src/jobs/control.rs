@@ -358,7 +358,7 @@ impl DdlServices {
     /// Claims jobs that have no runner, with the clean-up of at most `room` dropped tables, and deletes old records. Every
     /// node calls this periodically and runs the returned jobs.
     pub async fn adopt_jobs(&self, room: usize) -> Result<Vec<Job>> {
-        let now = self.kv.now().map_err(sql_error)?;
+        let (now, trusted) = (self.kv.now().map_err(sql_error)?, self.kv.trusted_time().map_err(sql_error)?);
         let jobs = self.without_inherited(self.jobs().await?).await?;
         let mut over: Vec<&Job> = jobs.iter().filter(|j| j.state.is_over()).collect();
         over.sort_by_key(|job| std::cmp::Reverse(job.finished));
@@ -368,7 +368,7 @@ impl DdlServices {
             let is_drop = matches!(job.work, JobWork::Clean { forget: true, .. });
             let of_kind = kept.entry((job.work.name(), is_drop)).or_default();
             *of_kind += 1;
-            if *of_kind > KEEP_MAX || job.finished.is_some_and(|end| end + KEEP < now.earliest()) {
+            if *of_kind > KEEP_MAX || job.finished.is_some_and(|end| end + KEEP < trusted) {
                 // A writer's open transaction may still hold the checkpoint's lock.
                 if matches!(job.work, JobWork::PartitionedDml { .. })
                     && self.walks().forget(job.id).await.is_err()

@@ -36,6 +36,7 @@ mod writes;
 
 pub use control::is_outage;
 pub(crate) use control::{NOTICE_INTERVAL, POLL_INTERVAL, describe};
+pub(crate) use schedule::clamp_schedule;
 pub use schedule::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use walk::{WALK_PATIENCE, Walks};
 

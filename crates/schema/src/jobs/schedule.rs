@@ -164,6 +164,15 @@ fn next_run(plan: &SchedulePlan, passed: Timestamp, is_missed: bool) -> Timestam
     if is_missed { next.min(passed + AGAIN) } else { next }
 }
 
+/// Brings a schedule's next time back from the future, after a time shift.
+pub(crate) fn clamp_schedule(job: &mut Job, now: Timestamp) -> Result<()> {
+    let mut plan = plan_of(job)?;
+    [plan.due, plan.succeeded] = [plan.due, plan.succeeded].map(|at| at.min(now.as_nanos()));
+    job.start_at = job.start_at.map(|at| at.min(next_run(&plan, now, false)));
+    job.plan = plan.to_bytes();
+    Ok(())
+}
+
 /// The records of schedules.
 pub struct Schedules<'a> {
     services: &'a DdlServices,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_available::{Dot, VersionVector, Write};
+use meridian_available::{Dot, Stamp, VersionVector, Write};
 use meridian_catalog::{CatalogGuard, DatabaseId, ObjectId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::available::{Conflict, Merged, Reconciler, Turn};
@@ -249,7 +249,7 @@ impl Committer {
             decided.add(write.dot);
             // Copies take a base for an upper bound of its writes' stamps.
             if !start.after(write.stamp.at) {
-                txn.raise_commit_timestamp(write.stamp.at);
+                txn.raise_commit_timestamp(Stamp::commit_floor(write.stamp.at, start.latest()));
             }
             if Instant::now() > deadline || txn.written_bytes() > 2 * BATCH_BYTES {
                 break;

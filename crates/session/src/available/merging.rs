@@ -65,8 +65,8 @@ impl SessionFactory {
         let kv = &*self.shared.kv;
         loop {
             tokio::time::sleep(TRIM_EVERY).await;
-            let Ok(now) = kv.now() else { continue };
-            if let Err(error) = trim_conflicts(kv, now.earliest().saturating_sub(CONFLICTS_KEPT)).await {
+            let Ok(now) = kv.trusted_time() else { continue };
+            if let Err(error) = trim_conflicts(kv, now.saturating_sub(CONFLICTS_KEPT)).await {
                 tracing::debug!(%error, "old conflicts could not be removed");
             }
         }

@@ -3,6 +3,7 @@
 use meridian_catalog::{CatalogSnapshot, TableDesc, quote_ident, settings_in};
 use meridian_datum::Result;
 use meridian_schema::{Declaration, ScheduleSource};
+use meridian_types::Timestamp;
 
 use crate::api::SessionParams;
 use crate::factory::SessionFactory;
@@ -20,6 +21,20 @@ const SETTINGS: [(&str, &str); 7] = [
     ("timezone", "UTC"),
 ];
 
+/// The end of a declared statement.
+const NOW: &str = "pg_catalog.now()";
+
+/// The statement of one run. Its bound is a constant, so that a run which is resumed after a leap of the clock keeps it.
+pub(super) fn statement(declaration: &Declaration, trusted: Timestamp) -> String {
+    let start = declaration.statement.strip_suffix(NOW).expect("an expiry compares with the present");
+    let micros = trusted.as_nanos() / 1_000;
+    format!(
+        "{start}pg_catalog.to_timestamp({}.{:06}::pg_catalog.float8)",
+        micros / 1_000_000,
+        micros % 1_000_000
+    )
+}
+
 /// The schedule that a table declares, if its rows expire.
 pub(super) fn declaration(catalog: &CatalogSnapshot, table: &TableDesc) -> Option<Declaration> {
     let ttl = table.ttl().filter(|_| table.dropped_at.is_none())?;
@@ -33,10 +48,7 @@ pub(super) fn declaration(catalog: &CatalogSnapshot, table: &TableDesc) -> Optio
         source: ScheduleSource::Expiry(table.id),
         name: format!("ttl {}.{name}", quote_ident(&database)),
         times: ttl.times.to_owned(),
-        statement: format!(
-            "DELETE FROM {only}{name} WHERE ({}{end_of_comment}) <= pg_catalog.now()",
-            ttl.expression
-        ),
+        statement: format!("DELETE FROM {only}{name} WHERE ({}{end_of_comment}) <= {NOW}", ttl.expression),
         user: table.owner.clone(),
         database,
     })

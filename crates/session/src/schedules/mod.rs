@@ -139,7 +139,9 @@ impl Scheduler {
             (Some(declaration), Some(tables)) => tables.run(running, declaration).await?,
             (Some(declaration), None) => {
                 let session = expiry::open(&self.factory, &catalog, declaration);
-                unless_outage(run_statement(session, running, &declaration.statement, true).await)?
+                let trusted = self.factory.shared.kv.trusted_time().map_err(sql_error)?;
+                let statement = expiry::statement(declaration, trusted);
+                unless_outage(run_statement(session, running, &statement, true).await)?
             }
             // A backup that is under way is completed.
             (None, _) => unless_outage(

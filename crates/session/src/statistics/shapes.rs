@@ -183,10 +183,11 @@ impl Statistics {
     }
 
     /// The records of the shapes that have run within the retention: the most valuable first, up to [`BYTES_MAX`].
-    pub(super) fn records(&self, now: i64) -> Vec<StatementRecord> {
+    /// The retention counts from `trusted`.
+    pub(super) fn records(&self, now: i64, trusted: i64) -> Vec<StatementRecord> {
         self.note_time(now);
         let mut records: Vec<StatementRecord> = self.all().iter().map(|shape| shape.record()).collect();
-        records.retain(|record| record.executions() > 0 && record.last_seen >= now - RETENTION);
+        records.retain(|record| record.executions() > 0 && record.last_seen >= trusted - RETENTION);
         records.sort_by_key(|r| (r.last_seen < now - DAY, std::cmp::Reverse(r.executions()), r.id));
         let mut bytes = 0;
         records.retain(|record| {
@@ -324,7 +325,7 @@ mod tests {
         assert!(statistics.of_other_application(&planned, "a").is_none());
         let other = statistics.of_other_application(&planned, "b").unwrap();
         assert!(Arc::ptr_eq(&other, &shape(&statistics, "select 3, 4", "b")));
-        let records = statistics.records(0);
+        let records = statistics.records(0, 0);
         assert_eq!(records.len(), 1, "only one shape has run");
         assert_eq!((&*records[0].statement, &records[0].counts[..4]), ("select _, _", &[3, 0, 0, 3][..]));
     }
@@ -340,13 +341,16 @@ mod tests {
         }
         assert!(statistics.all().iter().map(|shape| shape.size()).sum::<usize>() <= BYTES_MAX + 1_000);
         assert!(Arc::ptr_eq(&held, &shape(&statistics, "select held", "")));
-        assert_eq!(statistics.records(0)[0].statement, "select busy");
+        assert_eq!(statistics.records(0, 0)[0].statement, "select busy");
     }
 
     #[test]
     fn a_statement_is_dropped_after_the_retention() {
         let statistics = Statistics::default();
         shape(&statistics, "select 1", "").note(&Ok(()), true, 0, Took::default());
-        assert_eq!([5, 5 + RETENTION, 6 + RETENTION].map(|now| statistics.records(now).len()), [1, 1, 0]);
+        assert_eq!(
+            [5, 5 + RETENTION, 6 + RETENTION].map(|now| statistics.records(now, now).len()),
+            [1, 1, 0]
+        );
     }
 }

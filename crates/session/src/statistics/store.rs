@@ -100,7 +100,7 @@ impl StatementStore {
         if std::mem::replace(&mut self.resets, resets) != resets {
             self.stored.values_mut().for_each(|executions| *executions = 0);
         }
-        let records = statistics.records(now);
+        let records = statistics.records(now, shared.clock.trusted());
         let key = |id: u64| SystemKey::Statement { node, id }.encode();
         let current: HashMap<u64, u64> =
             records.iter().map(|record| (record.id, record.executions())).collect();
@@ -134,7 +134,7 @@ impl StatementStore {
         let live =
             shared.cluster.nodes().await?.into_iter().filter(|info| info.is_live).map(|info| info.node);
         let records = read(&*shared.kv, spans_without(live.collect())).await?;
-        let oldest = shared.clock.now() - RETENTION;
+        let oldest = shared.clock.trusted() - RETENTION;
         let expired = records.into_iter().filter(|(_, record)| record.last_seen < oldest);
         write(&*shared.kv, expired.map(|(key, _)| KvWrite { key, value: None }).collect()).await
     }
@@ -146,7 +146,10 @@ fn is_open(shared: &Shared) -> bool {
 
 fn own_report(shared: &Shared) -> StatementReport {
     let is_complete = shared.statistics.is_restored();
-    StatementReport { records: shared.statistics.records(shared.clock.now()), is_complete }
+    StatementReport {
+        records: shared.statistics.records(shared.clock.now(), shared.clock.trusted()),
+        is_complete,
+    }
 }
 
 /// The records of all nodes: the counts of those that answer, and the stored records of the others.

@@ -67,6 +67,8 @@ async fn write_files(
     stem: &str,
 ) -> Result<Lost, SiteError> {
     let (after, until) = (is_complete.then_some(cut), site.gateway.now()?.latest().max(cut));
+    // A time shift has moved the lost changes below the cut, so all versions are written out.
+    let cut = if cut < site.gateway.past_begins() { Timestamp::ZERO } else { cut };
     site.wait_past(until.next()).await;
     let mut describer = site.sql.describer(after.unwrap_or(until), until).await?;
     let (mut lost, mut text) = (Lost { changes: 0, files: Vec::new(), is_complete }, String::new());

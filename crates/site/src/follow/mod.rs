@@ -106,6 +106,10 @@ async fn answer(site: &Arc<Site>, mut request: FollowRequest) -> Result<FollowRe
     match kind.clone() {
         // Such a round asks only for the time.
         Kind::Round(round) if round.after == 0 => reply = serve::round(site, round).await?,
+        // A time shift has begun a new history, which must not pass for a horizon that the standby has fallen below.
+        Kind::Round(round) if request.run != 0 && round.after < site.gateway.past_begins().as_nanos() => {
+            reply = history::attest(site, &request, reply).await?
+        }
         Kind::Round(round) => {
             reply = history::attest(site, &request, serve::round(site, round).await?).await?
         }
