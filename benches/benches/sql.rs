@@ -125,7 +125,7 @@ fn planning(c: &mut Criterion) {
         snapshot: &snapshot,
         database: "defaultdb",
         user: "root",
-        session_user: "root",
+        session_user: &meridian_datum::Observed::new("root"),
         row_security: true,
         search_path: &path,
         param_types: &[],

@@ -210,7 +210,8 @@ pub struct IndexDesc {
     pub excluded: Option<Excluded>,
     /// The index is one of vectors, and finds those that are near.
     pub near: Option<NearDesc>,
-    /// Made for a foreign key, to find the rows that refer to a parent. It is in no listing, and nobody can name it.
+    /// It is in no listing, and nobody can name it. It finds the rows that refer to a foreign key's parent, or is being
+    /// built to replace an index of vectors.
     pub is_internal: bool,
     /// How far it has come.
     pub state: IndexState,

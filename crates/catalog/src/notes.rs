@@ -1,6 +1,7 @@
 //! What is said of objects beside what they are.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 
 use prost::Message;
 
@@ -95,6 +96,19 @@ impl Notes {
             Some(text) => drop(self.comments.insert(part, text)),
             None => drop(self.comments.remove(&part)),
         }
+    }
+
+    /// Moves the comment, the hints and the placement of an index to its replacement.
+    pub fn pass_on(&mut self, old: Part, new: Part) {
+        let passed = |part: Part| if part == old { new } else { part };
+        self.comments =
+            take(&mut self.comments).into_iter().map(|(part, text)| (passed(part), text)).collect();
+        self.hints = take(&mut self.hints)
+            .into_iter()
+            .map(|((part, hint), text)| ((passed(part), hint), text))
+            .collect();
+        self.placements =
+            take(&mut self.placements).into_iter().map(|(part, place)| (passed(part), place)).collect();
     }
 
     /// Repeats what an ALTER TABLE did to triggers and policies, which follow their columns when these are renamed or

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::date_style::DateStyle;
 use crate::formats::Formats;
+use crate::observed::Observed;
 use crate::timezone::TimeZone;
 
 /// Tells the time in microseconds since 2000-01-01 00:00 UTC.
@@ -80,11 +81,11 @@ const WORKING_BYTES: usize = 32 << 20;
 #[derive(Debug)]
 pub struct EvalContext {
     /// The session's `TimeZone`.
-    pub time_zone: TimeZone,
+    pub time_zone: Observed<TimeZone>,
     /// The session's `DateStyle`.
-    pub date_style: DateStyle,
+    pub date_style: Observed<DateStyle>,
     /// The session's other settings of how values are written and read.
-    pub formats: Formats,
+    pub formats: Observed<Formats>,
     /// `now()`: microseconds since 2000-01-01 00:00 UTC. Functions read it through [`Self::now`].
     pub transaction_timestamp: i64,
     /// `statement_timestamp()`, in the same unit.
@@ -181,9 +182,9 @@ impl EvalContext {
     /// The same for a session that writes and reads values so.
     pub fn with_formats(time_zone: TimeZone, formats: Formats, now: i64, seed: u64) -> Self {
         EvalContext {
-            time_zone,
-            date_style: DateStyle::default(),
-            formats,
+            time_zone: Observed::new(time_zone),
+            date_style: Observed::new(DateStyle::default()),
+            formats: Observed::new(formats),
             transaction_timestamp: now,
             statement_timestamp: now,
             clock: None,
@@ -217,9 +218,9 @@ impl EvalContext {
             *word ^= u32::from(byte[0]) << 8 | u32::from(byte[1]);
         }
         EvalContext {
-            time_zone: self.time_zone.clone(),
-            date_style: self.date_style,
-            formats: self.formats,
+            time_zone: Observed::new(self.time_zone.clone()),
+            date_style: Observed::new(*self.date_style),
+            formats: Observed::new(*self.formats),
             transaction_timestamp: self.transaction_timestamp,
             statement_timestamp: self.statement_timestamp,
             clock: self.clock.clone(),
@@ -277,15 +278,15 @@ impl EvalContext {
         z ^ (z >> 31)
     }
 
-    /// The key of a new row in a table without a primary key. A session counts up from a random number of 63 bits: its rows lie
-    /// in the order in which it made them, and those of other sessions elsewhere.
+    /// A [wide](crate::row_id) key for a new row in a table without a primary key. A session counts up from a random number:
+    /// its rows lie in the order in which it made them, and those of other sessions elsewhere.
     pub fn next_row_id(&self) -> i64 {
         self.note(Input::Random);
         let id = self
             .row_ids
             .as_ref()
             .map_or_else(|| self.next_random(), |next| next.fetch_add(1, Ordering::Relaxed));
-        (id & (u64::MAX >> 1)) as i64
+        crate::row_id::wide(id)
     }
 
     /// Random bytes that can't be guessed from any others.

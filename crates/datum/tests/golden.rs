@@ -275,8 +275,8 @@ fn answer(ctx: &EvalContext, expression: &str) -> String {
 /// A line `# name: value` changes a setting for the lines below it.
 fn set(ctx: &mut EvalContext, name: &str, value: &str) {
     match name {
-        "TimeZone" => ctx.time_zone = TimeZone::parse(value).unwrap(),
-        "DateStyle" => ctx.date_style = DateStyle::parse(value, ctx.date_style).unwrap(),
+        "TimeZone" => *ctx.time_zone = TimeZone::parse(value).unwrap(),
+        "DateStyle" => *ctx.date_style = DateStyle::parse(value, *ctx.date_style).unwrap(),
         "IntervalStyle" => ctx.formats.interval_style = IntervalStyle::named(value).unwrap(),
         "bytea_output" => ctx.formats.escapes_bytea = value == "escape",
         "extra_float_digits" => ctx.formats.extra_float_digits = value.parse().unwrap(),

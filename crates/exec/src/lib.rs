@@ -104,7 +104,7 @@ pub use ops::standby::refuse_on_standby;
 pub use panics::contained;
 pub use point::CompiledPoint;
 pub use run::Execution;
-pub use run_context::{NO_LOGIN, Owner, RunClock, RunContext, RunProfile};
+pub use run_context::{NO_LOGIN, Owner, PlanInputs, RunClock, RunContext, RunProfile};
 pub use session_view::{Rows, SequenceCall, SessionView};
 pub use slots::{Slots, lsn_text};
 pub use spill::{Tape, TemporaryFiles};

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{Authority, CatalogSnapshot};
-use meridian_datum::{Clock, DateStyle, EvalContext, Formats, TimeZone};
+use meridian_datum::{Clock, DateStyle, EvalContext, Formats, Observed, TimeZone};
 use meridian_plan::routine::Conflict;
 use meridian_plan::{EnabledMethods, NO_VARIABLES, PlanContext, Steering};
 
@@ -28,8 +28,52 @@ pub struct Owner {
     pub is_restricted: bool,
 }
 
-/// The part of a context that lasts from statement to statement. Equal profiles give equal plans on one catalog, unless
-/// planning reads the clock.
+/// A set of a profile's parts. A plan serves each profile that differs from its own in none of the parts that planning has
+/// read, unless planning has read the clock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PlanInputs(u8);
+
+impl PlanInputs {
+    /// The empty set.
+    pub const NONE: PlanInputs = PlanInputs(0);
+    /// The role, the search path and the planner's switches. They count as read by every plan.
+    pub const BASIC: PlanInputs = PlanInputs(1);
+    const LOGIN: PlanInputs = PlanInputs(1 << 1);
+    const TIME_ZONE: PlanInputs = PlanInputs(1 << 2);
+    const DATE_STYLE: PlanInputs = PlanInputs(1 << 3);
+    const FORMATS: PlanInputs = PlanInputs(1 << 4);
+    /// Settings that the planner is not given.
+    const OTHER: PlanInputs = PlanInputs(1 << 5);
+
+    fn those(parts: impl IntoIterator<Item = (PlanInputs, bool)>) -> PlanInputs {
+        PlanInputs(parts.into_iter().filter(|(_, is_in)| *is_in).fold(0, |all, (part, _)| all | part.0))
+    }
+
+    /// The parts that planning has read so far from a context of [`RunContext::plan`].
+    pub fn read_from(ctx: &PlanContext<'_>) -> PlanInputs {
+        PlanInputs::those([
+            (Self::BASIC, true),
+            (Self::LOGIN, ctx.session_user.was_read()),
+            (Self::TIME_ZONE, ctx.eval.time_zone.was_read()),
+            (Self::DATE_STYLE, ctx.eval.date_style.was_read()),
+            (Self::FORMATS, ctx.eval.formats.was_read()),
+        ])
+    }
+
+    /// `true` if no part is in both sets.
+    #[inline]
+    pub fn is_disjoint(self, other: PlanInputs) -> bool {
+        self.0 & other.0 == 0
+    }
+
+    /// `true` if two profiles agree in these parts.
+    #[inline]
+    pub fn are_equal_in(self, then: &Arc<RunProfile>, now: &Arc<RunProfile>) -> bool {
+        Arc::ptr_eq(then, now) || self.is_disjoint(then.differences(now))
+    }
+}
+
+/// The part of a context that lasts from statement to statement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RunProfile {
     /// `session_user`
@@ -104,6 +148,48 @@ impl RunProfile {
         }
     }
 
+    /// The parts in which two profiles differ.
+    pub(crate) fn differences(&self, other: &RunProfile) -> PlanInputs {
+        // All fields are named, so a new one does not compile until it has a part.
+        let RunProfile {
+            session_user,
+            role,
+            is_unlisted,
+            is_restricted,
+            time_zone,
+            date_style,
+            formats,
+            search_path,
+            row_security,
+            checks_bodies,
+            random_serials,
+            plan_methods,
+            has_custom_plans,
+            conflict,
+            checks_asserts,
+            has_extra_checks,
+        } = other;
+        let is_basically_equal = self.role == *role
+            && self.is_unlisted == *is_unlisted
+            && self.is_restricted == *is_restricted
+            && self.search_path == *search_path
+            && self.row_security == *row_security
+            && self.checks_bodies == *checks_bodies
+            && self.random_serials == *random_serials
+            && self.plan_methods == *plan_methods
+            && self.has_custom_plans == *has_custom_plans
+            && self.conflict == *conflict;
+        PlanInputs::those([
+            (PlanInputs::BASIC, !is_basically_equal),
+            (PlanInputs::LOGIN, self.session_user != *session_user),
+            (PlanInputs::TIME_ZONE, self.time_zone != *time_zone),
+            (PlanInputs::DATE_STYLE, self.date_style != *date_style),
+            (PlanInputs::FORMATS, self.formats != *formats),
+            (PlanInputs::OTHER, self.checks_asserts != *checks_asserts),
+            (PlanInputs::OTHER, self.has_extra_checks != *has_extra_checks),
+        ])
+    }
+
     /// The search path without the schemas on which the role lacks USAGE.
     pub fn open_path(&self, catalog: &CatalogSnapshot, database: &str) -> Vec<String> {
         let who = Authority::of(catalog, &self.role, database, self.is_unlisted);
@@ -112,12 +198,14 @@ impl RunProfile {
 
     /// `true` if `eval` reads and writes values as this profile says.
     pub(crate) fn governs(&self, eval: &EvalContext) -> bool {
-        eval.time_zone == self.time_zone && eval.date_style == self.date_style && eval.formats == self.formats
+        *eval.time_zone == self.time_zone
+            && *eval.date_style == self.date_style
+            && *eval.formats == self.formats
     }
 
     /// Makes `eval` read and write values as this profile says.
     pub(crate) fn govern(&self, mut eval: EvalContext) -> EvalContext {
-        (eval.time_zone, eval.date_style, eval.formats) =
+        (*eval.time_zone, *eval.date_style, *eval.formats) =
             (self.time_zone.clone(), self.date_style, self.formats);
         eval
     }
@@ -164,14 +252,15 @@ impl RunContext {
         let RunContext { profile, clock } = self;
         let mut eval =
             EvalContext::with_formats(profile.time_zone.clone(), profile.formats, clock.statement, seed);
-        eval.date_style = profile.date_style;
+        *eval.date_style = profile.date_style;
         (eval.transaction_timestamp, eval.clock) = (clock.transaction, clock.source.clone());
         eval
     }
 
     /// Calls `plan` with the planner's inputs. The caller adds those of its statement, such as parameter types.
     ///
-    /// The evaluation context is a new one, so its `has_told_time` says whether this planning has read the clock.
+    /// The evaluation context is a new one, so its `has_told_time` says whether this planning has read the clock, and
+    /// [`PlanInputs::read_from`] which parts of the profile.
     pub fn plan<T>(
         &self,
         catalog: &CatalogSnapshot,
@@ -183,7 +272,7 @@ impl RunContext {
             snapshot: catalog,
             database,
             user: &profile.role,
-            session_user: &profile.session_user,
+            session_user: &Observed::new(&*profile.session_user),
             row_security: profile.row_security,
             search_path: &profile.open_path(catalog, database),
             param_types: &[],

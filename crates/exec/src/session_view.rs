@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use meridian_catalog::advisory::AdvisoryCall;
 use meridian_catalog::{
-    CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionInfo, SessionTable, TableId,
-    VirtualTable,
+    CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionInfo, SessionTable, TableDesc,
+    TableId, VirtualTable,
 };
 use meridian_datum::{Datum, Result, SqlError};
 use meridian_keys::AdvisoryKey;
@@ -153,6 +153,12 @@ pub trait SessionView: SessionInfo + Send + Sync {
         catalog: &CatalogSnapshot,
         cancel: &CancelHandle,
     ) -> Result<i64>;
+
+    /// Takes `count` consecutive [narrow](meridian_datum::row_id) ids for new rows of a table without a primary key, and
+    /// returns the first. `None` if the table has wide ids.
+    async fn row_ids(&self, _: &CatalogSnapshot, _: &TableDesc, _count: u64) -> Result<Option<i64>> {
+        Ok(None)
+    }
 
     /// What a sequence has given so far.
     async fn counter(&self, of: &SequenceDesc, cancel: &CancelHandle) -> Result<Counter>;

@@ -50,7 +50,7 @@ mod wire_types;
 mod writes;
 
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{DataType, EvalContext};
+use meridian_datum::{DataType, EvalContext, Observed};
 use routine::Variables;
 
 pub use accesses::{Accesses, IndexRead};
@@ -84,7 +84,7 @@ pub struct PlanContext<'a> {
     /// The current role; `$user` in the search path.
     pub user: &'a str,
     /// The role that has logged in.
-    pub session_user: &'a str,
+    pub session_user: &'a Observed<&'a str>,
     /// `row_security`. If `false`, a query that a policy would filter fails instead.
     pub row_security: bool,
     /// The schemas that unqualified names are looked for in, in order.
@@ -110,11 +110,12 @@ impl<'a> PlanContext<'a> {
     /// A context for stored SQL, which must mean the same in every session. It has no search path, because stored SQL
     /// refers to user-defined objects by id.
     pub(crate) fn fixed(snapshot: &'a CatalogSnapshot, eval: &'a EvalContext) -> Self {
+        static NO_LOGIN: Observed<&str> = Observed::new("");
         PlanContext {
             snapshot,
             database: "",
             user: "",
-            session_user: "",
+            session_user: &NO_LOGIN,
             row_security: true,
             search_path: &[],
             param_types: &[],

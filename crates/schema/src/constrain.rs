@@ -214,7 +214,7 @@ impl<'a> Conditions<'a> {
             snapshot: &statement.catalog,
             database: &services.job_session.database,
             user: &services.job_session.user,
-            session_user: &services.job_session.user,
+            session_user: &meridian_datum::Observed::new(&*services.job_session.user),
             row_security: true,
             search_path: &services.session.search_path(),
             param_types: &[],

@@ -129,6 +129,7 @@ pub(crate) async fn run(services: &DdlServices, running: &Running, ids: &[IndexI
             if !next.indexes.iter().any(|i| i.is_internal && ids.contains(&i.id)) {
                 changes.extend(foreign_key::drop_replaced_finders(services, &mut next).await?);
             }
+            changes.extend(near::exchange(services, &mut next, ids).await?);
         } else {
             next.indexes.retain(|i| !ids.contains(&i.id));
             for id in ids {

@@ -71,6 +71,7 @@ pub use backup::{LostPart, Names};
 pub use history::trim_history;
 pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
+pub use near::outgrown_indexes;
 pub use pace::Pace;
 pub use scaffold::{Scaffolding, Scaffolds};
 pub use shifted::clamp_record;

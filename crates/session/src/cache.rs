@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use meridian_catalog::{CatalogSnapshot, Object, TableId};
 use meridian_datum::DataType;
 use meridian_exec::statements::Sample;
-use meridian_exec::{CompiledPoint, RunProfile};
+use meridian_exec::{CompiledPoint, PlanInputs, RunProfile};
 use meridian_plan::ddl::{Ddl, NewIndex};
 use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::KEY_COLUMN;
@@ -56,6 +56,8 @@ pub(crate) struct CachedPlan {
     pub(crate) point: Option<CompiledPoint>,
     /// The role and the settings that it was planned under.
     pub(crate) profile: Option<Arc<RunProfile>>,
+    /// The parts of `profile` that planning has read.
+    pub(crate) read: PlanInputs,
     /// Custom plans for particular parameter values.
     pub(crate) custom: Mutex<crate::custom::CustomPlans>,
     catalog_version: u64,
@@ -109,6 +111,7 @@ impl CachedPlan {
             shape: None,
             defer: None,
             profile: None,
+            read: PlanInputs::BASIC,
             custom: Mutex::default(),
             point,
             catalog_version: catalog.version(),
@@ -137,7 +140,7 @@ impl CachedPlan {
 
     /// `true` if planning the text under `now` would give this plan.
     pub(crate) fn is_planned_under(&self, now: &Arc<RunProfile>) -> bool {
-        self.profile.as_ref().is_some_and(|then| Arc::ptr_eq(then, now) || then == now)
+        self.profile.as_ref().is_some_and(|then| self.read.are_equal_in(then, now))
     }
 
     /// Merges the indexes of the following statements into a CREATE INDEX.

@@ -59,7 +59,12 @@ impl Session {
         if magnitudes.iter().all(Option::is_none) {
             return Ok(generic);
         }
+        let profile = self.settings.lock().effective().profile.clone();
         let mut plans = generic.custom.lock();
+        // A custom plan may have read a setting that the generic one has not.
+        if generic.is_planned_under(&profile) {
+            plans.retain(|(_, plan)| plan.is_planned_under(&profile));
+        }
         if let Some((_, plan)) = plans.iter().find(|(known, _)| *known == magnitudes) {
             return Ok(plan.clone());
         }

@@ -442,6 +442,11 @@ impl Session {
         if named.is_empty() || !now.is_empty() {
             self.ddl_services().analyze(&self.database, &now, columns).await?;
             self.shared.note_upkeep_of(&self.database, &now, meridian_kv_api::Upkeep::Analyze);
+            let analyzed: Vec<&TableRef> =
+                if named.is_empty() { own.tables().collect() } else { now.iter().collect() };
+            self.shared
+                .learner
+                .note(&self.shared.catalog.latest(), analyzed.into_iter().map(|table| table.id));
         }
         Ok(())
     }

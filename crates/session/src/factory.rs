@@ -23,7 +23,7 @@ use crate::cluster_settings::ClusterSettings;
 use crate::notify::NodeNotifications;
 use crate::replication::Replication;
 use crate::roles::{self, Login};
-use crate::sequences::NodeSequences;
+use crate::sequences::{NodeRowIds, NodeSequences};
 use crate::session::Session;
 use crate::settings::{Effective, Setter, Settings};
 use crate::statistics::{Distribution, Statistics};
@@ -69,6 +69,8 @@ pub(crate) struct Shared {
     pub(crate) copies: crate::available::NodeCopies,
     pub(crate) locks: Arc<NodeLocks>,
     pub(crate) sequences: Arc<NodeSequences>,
+    pub(crate) row_ids: NodeRowIds,
+    pub(crate) learner: crate::learner::Learner,
     pub(crate) notifications: Arc<NodeNotifications>,
     pub(crate) sessions: Mutex<BTreeMap<u64, Arc<Mutex<SessionInfo>>>>,
     pub(crate) retries: RetryCounters,
@@ -269,11 +271,14 @@ impl SessionFactory {
     ) -> Self {
         let rng = Mutex::new(server.seed.map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64));
         let clock = Arc::new(WallClock::new(kv.clone()));
+        let sequences = NodeSequences::new(kv.clone());
         SessionFactory {
             shared: Arc::new(Shared {
                 copies: crate::available::NodeCopies::new(),
                 locks: NodeLocks::new(kv.clone(), cluster.local_node()),
-                sequences: NodeSequences::new(kv.clone()),
+                row_ids: NodeRowIds::new(kv.clone(), sequences.clone(), cluster.local_node()),
+                sequences,
+                learner: Default::default(),
                 results: crate::results::ResultCache::new(&server.memory, &server.cluster),
                 notifications: NodeNotifications::new(kv.clone(), cluster.clone()),
                 kv,

@@ -61,6 +61,7 @@ mod held;
 mod jobs;
 mod large_objects;
 mod late_locks;
+mod learner;
 mod measure;
 mod notify;
 mod pipeline;

@@ -372,19 +372,24 @@ impl Session {
         let begun = Instant::now();
         let snapshot = self.snapshot();
         let context = self.context();
-        let (planned, defer, has_read_clock) = context.plan(&snapshot, &self.database, |ctx| {
+        let (planned, defer, read, has_read_clock) = context.plan(&snapshot, &self.database, |ctx| {
             let steering = meridian_plan::Steering { values, ..ctx.steering };
             let planned =
                 meridian_plan::plan_statement(&PlanContext { param_types: types, steering, ..ctx }, parsed);
             let mut planned = planned.map_err(|e| self.past.annotate(e))?;
             let defer = self.defer(parsed, &mut planned, ctx.eval)?;
-            Ok::<_, SqlError>((planned, defer, ctx.eval.has_told_time()))
+            Ok::<_, SqlError>((
+                planned,
+                defer,
+                meridian_exec::PlanInputs::read_from(&ctx),
+                ctx.eval.has_told_time(),
+            ))
         })?;
         let point = CompiledPoint::new(&planned.plan, &snapshot)?;
         let source = Some((parsed.clone(), types.to_vec()));
         let mut plan = CachedPlan::new(planned, source, point, &snapshot, self.private_catalog().as_ref());
         plan.profile = Some(context.profile.clone());
-        plan.has_read_clock = has_read_clock;
+        (plan.read, plan.has_read_clock) = (read, has_read_clock);
         if let StatementPlan::Session(s) = &plan.planned.plan {
             match s.as_ref() {
                 SessionStatement::Fetch { name, is_move: false, .. } => plan.rows = self.cursor_rows(name),

@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use async_trait::async_trait;
 use meridian_catalog::advisory::{AdvisoryAction, AdvisoryCall};
 use meridian_catalog::{
-    CatalogSnapshot, ClusterTable, Counter, CursorPlace, Relation, SequenceDesc, SessionTable, TableId,
-    VirtualTable,
+    CatalogSnapshot, ClusterTable, Counter, CursorPlace, Relation, SequenceDesc, SessionTable, TableDesc,
+    TableId, VirtualTable,
 };
 use meridian_datum::{ArrayValue, DataType, Datum, SqlError};
 use meridian_exec::{CancelHandle, Owner, Rows, RunProfile, SequenceCall, SessionView, sql_error};
@@ -35,6 +36,8 @@ pub(crate) struct View {
     info: Arc<Mutex<SessionInfo>>,
     locks: Arc<SessionLocks>,
     sequences: Arc<SessionSequences>,
+    /// How many row ids the session's temporary tables have taken.
+    temporary_rows: AtomicU64,
 }
 
 impl View {
@@ -47,7 +50,8 @@ impl View {
         locks: Arc<SessionLocks>,
         sequences: Arc<SessionSequences>,
     ) -> Self {
-        View { shared, user, is_unlisted, database, settings, info, locks, sequences }
+        let temporary_rows = AtomicU64::new(0);
+        View { shared, user, is_unlisted, database, settings, info, locks, sequences, temporary_rows }
     }
 
     /// Sets a mode of the transaction from within a query, when it can only become read-only. `None` for other settings.
@@ -305,6 +309,15 @@ impl SessionView for View {
             return Err(read_only_violation(function));
         }
         cancel.guard(self.sequences.call(call, catalog)).await?
+    }
+
+    async fn row_ids(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &TableDesc,
+        count: u64,
+    ) -> Result<Option<i64>, SqlError> {
+        self.shared.row_ids.take(catalog, table, count, &self.temporary_rows).await
     }
 
     async fn counter(&self, of: &SequenceDesc, cancel: &CancelHandle) -> Result<Counter, SqlError> {

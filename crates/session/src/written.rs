@@ -80,13 +80,21 @@ impl Written {
 }
 
 impl SessionFactory {
-    /// Analyzes tables in which much has changed, until `shutdown` resolves. The server spawns it once per node.
+    /// Analyzes tables in which much has changed, and renews the lists of their vectors, until `shutdown` resolves. The server spawns it once per node.
     pub async fn keep_statistics(self, shutdown: impl Future<Output = ()> + Send) {
-        tokio::pin!(shutdown);
         let services = match self.job_services() {
             Ok(services) => services,
             Err(error) => return tracing::error!(%error, "statistics cannot be kept on this node"),
         };
+        // The learner runs whenever this loop waits.
+        let shutdown = async {
+            tokio::select! {
+                biased;
+                () = shutdown => {}
+                () = self.shared.learner.run(&services) => {}
+            }
+        };
+        tokio::pin!(shutdown);
         loop {
             tokio::select! {
                 biased;
@@ -97,6 +105,7 @@ impl SessionFactory {
             self.shared.usage.keep_those_of(&snapshot);
             self.shared.written.forget_dropped(|table| snapshot.table(table).is_some());
             self.shared.sequences.forget_idle();
+            self.shared.row_ids.keep_those_of(&snapshot);
             let few = |table| {
                 let rows = snapshot.statistics(table).map_or(0.0, |known| known.rows);
                 FEW.max((rows * PART) as u64)
@@ -115,6 +124,7 @@ impl SessionFactory {
                     };
                     if matches!(analyzed, Ok(Ok(true))) {
                         self.shared.note_upkeep(id.0, meridian_kv_api::Upkeep::AutoAnalyze);
+                        self.shared.learner.note(&self.shared.catalog.latest(), [id]);
                     }
                     if let Ok(Err(error)) = analyzed {
                         tracing::debug!(%error, table = id.0, "a table was not analyzed");

@@ -168,7 +168,10 @@ impl Applier<'_> {
                 Ok(old) => {
                     let span = SystemKey::statistics_of(meridian_keys::TableId::new(u64::from(id.0)));
                     let known = super::scan(self.txn, span).await?;
-                    let dropped = known.into_iter().map(|(key, _)| KvWrite { key, value: None }).collect();
+                    let row_ids =
+                        SystemKey::Sequence(meridian_keys::DescriptorId::new(u64::from(id.0))).encode();
+                    let keys = known.into_iter().map(|(key, _)| key).chain([row_ids]);
+                    let dropped = keys.map(|key| KvWrite { key, value: None }).collect();
                     self.txn.write(dropped).await?;
                     self.remove(&old).await
                 }

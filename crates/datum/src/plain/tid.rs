@@ -1,9 +1,9 @@
 //! `tid`: the name of a row, as a block and an offset.
 //!
-//! PostgreSQL has 32 bits for the block and 16 for the offset. A `ctid` is made of the primary key here, and two rows
-//! must never share one. A key that 48 bits can't hold therefore gets a *wide* value: two numbers of 64 bits, of which
-//! the first has its highest bit set. Wide values have no binary form for clients, and count as rows of the first page
-//! when they meet a range of pages.
+//! PostgreSQL has 32 bits for the block and 16 for the offset. A `ctid` is made of the primary key or of the
+//! [row id](row_id) here, and two rows must never share one. A key that 48 bits can't hold therefore gets a *wide*
+//! value: two numbers of 64 bits, of which the first has its highest bit set. Wide values have no binary form for
+//! clients, and count as rows of the first page when they meet a range of pages.
 
 use std::cmp::Ordering;
 
@@ -12,6 +12,7 @@ use crate::cast::CastContext::Implicit;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::{FunctionDef, ScalarFn, Ty, def};
+use crate::row_id;
 use crate::types::{TypeCategory, TypeInfo};
 
 pub(crate) static TID: PlainType = PlainType {
@@ -90,6 +91,20 @@ pub(crate) fn of_key(key: &[Datum], digest: fn(&[Datum]) -> u128) -> Datum {
     TID.value(stored(block, offset))
 }
 
+/// The `ctid` of a row of a table without a primary key.
+fn of_row_id(id: i64) -> Datum {
+    let (block, offset) = row_id::place(id).unwrap_or((WIDE, id as u64));
+    TID.value(stored(block, offset))
+}
+
+/// The only row id that a row with this `ctid` can have.
+fn row_id_of(value: &Datum) -> i64 {
+    match parts(plain(value).bytes()) {
+        (WIDE.., offset) => offset as i64,
+        (block, offset) => row_id::at(block, offset),
+    }
+}
+
 /// Refuses to send a wide `tid` to a client in the binary format, also within an array or a row. Drivers read six bytes
 /// of it, and would then name another row or none.
 ///
@@ -100,7 +115,7 @@ pub fn check_binary_tids(value: &Datum) -> Result<()> {
     match value {
         Datum::Plain(tid) if tid.is_of(&TID) && parts(tid.bytes()).0 >= WIDE => {
             Err(SqlError::unsupported("the binary format of a ctid that does not fit six bytes")
-                .with_hint("Select ctid::text, or give the table a primary key of one integer."))
+                .with_hint("Select ctid::text, or use a table with an integer primary key or a new one without a primary key."))
         }
         Datum::Array(array) => array.elements().iter().try_for_each(check_binary_tids),
         Datum::Record(fields) => fields.iter().try_for_each(check_binary_tids),
@@ -161,6 +176,8 @@ const JOIN: ScalarFn = |_, parts| {
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(key_of(&a[0])))),
+    def("meridian_row_ctid", &[Ty::Int8], T, |_, a| Ok(a[0].as_int().map_or(Datum::Null, of_row_id))),
+    def("meridian_row_ctid_key", &[T], Ty::Int8, |_, a| Ok(Datum::Int(row_id_of(&a[0])))),
     def("meridian_tid_order", &[T, T], Ty::Int4, |_, a| {
         order(parts(plain(&a[0]).bytes()), parts(plain(&a[1]).bytes())).map(|order| Datum::Int(order as i64))
     }),

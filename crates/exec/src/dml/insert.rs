@@ -54,6 +54,23 @@ fn reads_table(plan: &Plan, target: &Target<'_>) -> bool {
     }
 }
 
+impl Target<'_> {
+    /// Gives new rows narrow row ids in place of the wide ones that they were made with, if the table has such. Call it
+    /// before the rows are completed, because a rewrite's columns copy the id.
+    pub(super) async fn number(&self, rows: &mut [TableRow]) -> Result<()> {
+        let (stmt, table) = (self.ctx.stmt, &self.plan.table);
+        if self.parts.is_some() || !table.has_row_id() {
+            return Ok(());
+        }
+        let taking = stmt.session.row_ids(&stmt.catalog, table, rows.len() as u64);
+        if let Some(first) = stmt.cancel.guard(taking).await?? {
+            let at = table.ordinal(table.primary.columns[0].column);
+            rows.iter_mut().zip(first..).for_each(|(row, id)| row[at] = Datum::Int(id));
+        }
+        Ok(())
+    }
+}
+
 /// Adds rows in batches.
 pub(crate) struct Inserter<'t, 'a> {
     target: &'t Target<'a>,
@@ -100,6 +117,12 @@ impl<'t, 'a> Inserter<'t, 'a> {
 
     /// Adds a row; writes when a batch is full.
     pub(crate) async fn push(&mut self, mut row: TableRow, out: &mut Vec<Batch>) -> Result<()> {
+        self.target.number(std::slice::from_mut(&mut row)).await?;
+        self.push_numbered(row, out).await
+    }
+
+    /// Like [`Self::push`], for a row that has its final row id.
+    pub(super) async fn push_numbered(&mut self, mut row: TableRow, out: &mut Vec<Batch>) -> Result<()> {
         self.target.writer.complete_change(self.target.ctx.stmt, None, &mut row, [])?;
         self.bytes += row.iter().map(meridian_datum::Datum::heap_size).sum::<usize>();
         self.rows.push(row);

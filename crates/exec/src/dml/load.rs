@@ -179,6 +179,7 @@ impl<T> Loader<T> {
             }
             if let Some(at) = row_id {
                 rows.iter_mut().for_each(|row| row[at] = Datum::Int(stmt.eval.next_row_id()));
+                target.number(&mut rows).await?;
             }
             if rows.iter_mut().any(|row| writer.complete(row).is_err())
                 || target.constraints.check(target.ctx, &rows).await.is_err()

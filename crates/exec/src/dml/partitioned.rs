@@ -125,6 +125,16 @@ impl<'a> Parts<'a> {
         Ok(own)
     }
 
+    /// Like [`Self::lower`], for a row that is new to the partition. Each partition counts its own row ids.
+    async fn lower_new(&self, leaf: usize, row: &[Datum]) -> Result<TableRow> {
+        let (mut own, target) = (self.lower(leaf, row)?, self.target(leaf)?);
+        if target.plan.table.has_row_id() {
+            target.number(std::slice::from_mut(&mut own)).await?;
+            target.writer.complete(&mut own)?;
+        }
+        Ok(own)
+    }
+
     /// Puts values that the partition has given back into the row.
     pub(super) fn raise(&self, leaf: usize, own: &[Datum], row: &mut TableRow) {
         let Leaf { write, columns } = &self.routing.leaves[leaf];
@@ -187,9 +197,9 @@ pub(super) async fn insert(
         let mut none = Vec::new();
         let mut outcome = Ok(());
         for &row in &own {
-            let lowered = parts.lower(leaf, &rows[row]).map_err(other)?;
+            let lowered = parts.lower_new(leaf, &rows[row]).await.map_err(other)?;
             parts.raise(leaf, &lowered, &mut rows[row]);
-            outcome = inserter.push(lowered, &mut none).await;
+            outcome = inserter.push_numbered(lowered, &mut none).await;
             if outcome.is_err() {
                 break;
             }
@@ -224,9 +234,11 @@ async fn upsert_all(
     let mut rows = rows.into_iter();
     for run in places.chunk_by(|a, b| a == b) {
         let leaf = run[0];
-        let own = rows.by_ref().take(run.len()).map(|row| parts.lower(leaf, &row)).collect::<Result<_>>()?;
+        let mut own = Vec::with_capacity(run.len());
+        for row in rows.by_ref().take(run.len()) {
+            own.push(parts.lower_new(leaf, &row).await?);
+        }
         let target = parts.target(leaf)?;
-        let own: Vec<TableRow> = own;
         target.constraints.check(target.ctx, &own).await.map_err(|(_, e)| e)?;
         let conflict = conflict_of(&parts.routing.leaves[leaf]);
         let conflict =
@@ -277,7 +289,7 @@ pub(super) async fn change(
             let last = new.len() - 1;
             new[last] = Datum::Null;
         }
-        let lowered = parts.lower(to, new)?;
+        let lowered = if from == to { parts.lower(to, new)? } else { parts.lower_new(to, new).await? };
         parts.raise(to, &lowered, new);
         let before = parts.lower(from, old)?;
         if from == to {

@@ -244,7 +244,7 @@ pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>)
         snapshot: &stmt.catalog,
         database: stmt.session.database(),
         user: &stmt.session.user(),
-        session_user: &stmt.session.user(),
+        session_user: &meridian_datum::Observed::new(&*stmt.session.user()),
         row_security: true,
         search_path: &stmt.session.search_path(),
         param_types: &[],

@@ -202,6 +202,15 @@ impl SessionView for AsOwner {
         self.session.sequence(call, catalog, cancel).await
     }
 
+    async fn row_ids(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &meridian_catalog::TableDesc,
+        count: u64,
+    ) -> Result<Option<i64>> {
+        self.session.row_ids(catalog, table, count).await
+    }
+
     async fn counter(&self, of: &SequenceDesc, cancel: &CancelHandle) -> Result<Counter> {
         self.session.counter(of, cancel).await
     }

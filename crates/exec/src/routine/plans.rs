@@ -1,5 +1,6 @@
 //! Plans of a body. A text is planned when it is first reached. The plan is kept beside the text, and serves all calls that
-//! have the same catalog, profile and layout of variables. A plan that has read the clock serves one transaction at most.
+//! have the same catalog and layout of variables, and agree in the settings that planning has read. A plan that has read the
+//! clock serves one transaction at most.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -20,15 +21,17 @@ use super::sql::is_name;
 use super::steps::Run;
 use super::variables::{Fields, Layout};
 use crate::point::CompiledPoint;
-use crate::run_context::{RunClock, RunContext, RunProfile};
+use crate::run_context::{PlanInputs, RunClock, RunContext, RunProfile};
 
 /// The longest text of an EXECUTE whose plan is kept. Longer ones hold lists of values, and seldom come twice.
 const COMMAND_BYTES_MAX: usize = 4096;
 
-/// Everything that a plan's planning could observe. Privileges follow from it, so they are checked when the plan is made.
+/// Everything that a plan's planning has observed. Privileges follow from it, so they are checked when the plan is made.
 struct Basis {
     catalog: Weak<CatalogSnapshot>,
     profile: Arc<RunProfile>,
+    /// The parts of `profile` that planning has read.
+    read: PlanInputs,
     /// The value of `now()`, if planning has read it, as for the literal `'today'`.
     now: Option<i64>,
 }
@@ -111,6 +114,7 @@ pub struct Query {
     pub(super) fields: Fields,
     /// Holds its [`Point`] and its [`Custom`] plans.
     kept: Kept,
+    read: PlanInputs,
     has_read_clock: bool,
     /// The input for planning again, if the values of its parameters may call for other plans.
     source: Option<(ParsedStatement, Variables, Vec<DataType>)>,
@@ -125,16 +129,19 @@ pub(super) struct Point {
 /// The plan for values whose conditions keep so many rows, in powers of ten.
 pub(super) struct Custom {
     magnitudes: Vec<Option<u8>>,
+    /// Its planning may have read more of the profile than that of the general plan.
+    profile: Arc<RunProfile>,
     pub(super) query: Query,
 }
 
 impl Query {
-    fn new(text: &Arc<str>, planned: PlannedStatement) -> Query {
+    fn new(text: &Arc<str>, planned: PlannedStatement, read: PlanInputs) -> Query {
         Query {
             text: text.clone(),
             fields: fields_of(&planned),
             planned: Arc::new(planned),
             kept: Kept::default(),
+            read,
             has_read_clock: false,
             source: None,
         }
@@ -196,27 +203,45 @@ impl<'b> Run<'_, 'b> {
         if let Some(statement) = self.host.statement().caught_up() {
             self.host.adopt(statement);
         }
-        self.profile = present_profile(self.host);
+        let profile = present_profile(self.host);
+        if !Arc::ptr_eq(&profile, &self.profile) {
+            (self.profile, self.compared) = (profile, None);
+        }
         self.is_stale = false;
     }
 
-    fn basis(&self) -> Basis {
+    fn basis(&self, read: PlanInputs) -> Basis {
         let catalog = Arc::downgrade(&self.host.statement().catalog);
-        Basis { catalog, profile: self.profile.clone(), now: None }
+        Basis { catalog, profile: self.profile.clone(), read, now: None }
     }
 
     #[inline]
     fn has_basis(&mut self, basis: &Basis) -> bool {
-        if !Arc::ptr_eq(&basis.profile, &self.profile) {
-            if basis.profile != self.profile {
-                return false;
-            }
-            // The next comparison is then one of addresses.
-            self.profile = basis.profile.clone();
+        if !Arc::ptr_eq(&basis.profile, &self.profile)
+            && !basis.read.is_disjoint(self.differences(&basis.profile))
+        {
+            return false;
         }
         let stmt = self.host.statement();
         std::ptr::eq(basis.catalog.as_ptr(), Arc::as_ptr(&stmt.catalog))
             && basis.now.is_none_or(|now| now == stmt.eval.now())
+    }
+
+    /// The parts in which a plan's profile differs from this run's. The next comparison with it is one of addresses.
+    #[inline]
+    fn differences(&mut self, other: &Arc<RunProfile>) -> PlanInputs {
+        if let Some((known, differences)) = &self.compared
+            && Arc::ptr_eq(known, other)
+        {
+            return *differences;
+        }
+        let differences = self.profile.differences(other);
+        if differences == PlanInputs::NONE {
+            self.profile = other.clone();
+        } else {
+            self.compared = Some((other.clone(), differences));
+        }
+        differences
     }
 
     /// The collation that a declaration names.
@@ -233,13 +258,14 @@ impl<'b> Run<'_, 'b> {
             })
     }
 
+    /// Returns the result of `plan`, and the parts of the profile that it has read.
     fn with_context<T>(
         &self,
         variables: &Variables,
         types: &[DataType],
         values: &[Datum],
         plan: impl FnOnce(&PlanContext<'_>) -> T,
-    ) -> T {
+    ) -> (T, PlanInputs) {
         let stmt = self.host.statement();
         let context = RunContext { profile: self.profile.clone(), clock: RunClock::of(&stmt.eval) };
         context.plan(&stmt.catalog, stmt.session.database(), |ctx| {
@@ -249,7 +275,7 @@ impl<'b> Run<'_, 'b> {
                 // The calling query's result depends on the clock too.
                 stmt.eval.note(Input::Clock);
             }
-            planned
+            (planned, PlanInputs::read_from(&ctx))
         })
     }
 
@@ -276,12 +302,12 @@ impl<'b> Run<'_, 'b> {
         }
         self.refresh();
         let plan = |ctx: &PlanContext<'_>| (plan_statement(ctx, &statement), ctx.eval.has_told_time());
-        let (planned, has_read_clock) = self.with_context(variables, types, &[], plan);
+        let ((planned, has_read_clock), read) = self.with_context(variables, types, &[], plan);
         let planned = planned.map_err(|e| in_statement(e, text))?;
         self.authorize(&planned.needs)?;
         let depends = self.profile.has_custom_plans && !planned.probes.is_empty();
         let source = depends.then(|| (statement, variables.clone(), types.to_vec()));
-        Ok(Query { source, has_read_clock, ..Query::new(text, planned) })
+        Ok(Query { source, has_read_clock, ..Query::new(text, planned, read) })
     }
 
     /// The plan that these values call for, unless it is the general one.
@@ -297,12 +323,21 @@ impl<'b> Run<'_, 'b> {
         if magnitudes.iter().all(Option::is_none) {
             return Ok(None);
         }
-        if let Some(known) = query.kept.find(|known: &Custom| known.magnitudes == magnitudes) {
+        let serves = |known: &Custom| {
+            known.magnitudes == magnitudes && known.query.read.are_equal_in(&known.profile, &self.profile)
+        };
+        if let Some(known) = query.kept.find(serves) {
             return Ok(Some(known));
         }
-        let planned = self.with_context(variables, types, values, |ctx| plan_statement(ctx, statement));
+        let (planned, read) =
+            self.with_context(variables, types, values, |ctx| plan_statement(ctx, statement));
         let planned = planned.map_err(|e| in_statement(e, &query.text))?;
-        Ok(Some(query.kept.put(Custom { magnitudes, query: Query::new(&query.text, planned) }, |_| false)))
+        let custom = Custom {
+            magnitudes,
+            profile: self.profile.clone(),
+            query: Query::new(&query.text, planned, read),
+        };
+        Ok(Some(query.kept.put(custom, |_| false)))
     }
 
     fn plan_form(
@@ -315,18 +350,19 @@ impl<'b> Run<'_, 'b> {
         let statement = parse_one(text)?;
         let value = |ctx: &PlanContext<'_>| Some((plan_value(ctx, &statement)?, ctx.eval.has_told_time()));
         if usage != Usage::Statement
-            && let Some((planned, has_read_clock)) = self.with_context(variables, types, &[], value)
+            && let (Some((planned, has_read_clock)), read) = self.with_context(variables, types, &[], value)
         {
             let value = Value { domain: planned.domain, ..Value::new(planned.expr) };
             // The functions that a statement calls read that statement's snapshot.
             if usage == Usage::Expression || value.calls == Calls::Nothing {
                 self.authorize(&planned.needs)?;
                 let now = has_read_clock.then(|| self.host.statement().eval.now());
-                return Ok((Form::Value(value), Basis { now, ..self.basis() }));
+                return Ok((Form::Value(value), Basis { now, ..self.basis(read) }));
             }
         }
         let query = self.plan_query(text, statement, variables, types)?;
-        Ok((Form::Statement(Box::new(query)), self.basis()))
+        let basis = self.basis(query.read);
+        Ok((Form::Statement(Box::new(query)), basis))
     }
 
     /// The plan of a text of the body.
@@ -379,7 +415,7 @@ impl<'b> Run<'_, 'b> {
         variables: Variables,
         types: Vec<DataType>,
     ) -> Found<'s, Executed> {
-        let executed = Executed { basis: self.basis(), variables, types, query };
+        let executed = Executed { basis: self.basis(query.read), variables, types, query };
         if !executed.query.planned.cacheable || executed.query.text.len() > COMMAND_BYTES_MAX {
             return Found::Shared(Arc::new(executed));
         }
@@ -427,11 +463,11 @@ impl<'b> Run<'_, 'b> {
         {
             return Ok(known.ty.clone());
         }
-        let ty = self.with_context(&NO_VARIABLES, &[], &[], |ctx| {
+        let (ty, read) = self.with_context(&NO_VARIABLES, &[], &[], |ctx| {
             plan_type(ctx, name).map(|ty| (ty, meridian_plan::plan_type_collation(ctx, name)))
         });
         let ty = ty.map_err(SqlError::without_position)?;
-        kept.put(PlannedType { basis: self.basis(), name: name.clone(), ty: ty.clone() }, |known| {
+        kept.put(PlannedType { basis: self.basis(read), name: name.clone(), ty: ty.clone() }, |known| {
             known.basis.is_outdated()
         });
         Ok(ty)

@@ -20,7 +20,7 @@ use super::sql::Rows;
 use super::variables::{Frame, Place, RowValue, Slot};
 use super::{Host, Wanted, is_void, shown};
 use crate::memory::Reservation;
-use crate::run_context::RunProfile;
+use crate::run_context::{PlanInputs, RunProfile};
 
 /// The steps between two checkpoints.
 const CHECKPOINT_STEPS: u32 = 128;
@@ -33,6 +33,8 @@ pub struct Run<'h, 'b> {
     /// The slots of the parameters that go out.
     pub(super) output_slots: Vec<usize>,
     pub(super) profile: Arc<RunProfile>,
+    /// The last other profile that a plan was made under, and how it differs from `profile`.
+    pub(super) compared: Option<(Arc<RunProfile>, PlanInputs)>,
     /// Something has run that may have changed `profile`.
     pub(super) is_stale: bool,
     /// The body's conversions that need the catalog.
@@ -71,6 +73,7 @@ impl<'h, 'b> Run<'h, 'b> {
     pub(super) fn new(host: &'h mut dyn Host, routine: Option<&'b Routine>, casts: &'b Kept) -> Self {
         Run {
             profile: present_profile(host),
+            compared: None,
             is_stale: false,
             host,
             routine,

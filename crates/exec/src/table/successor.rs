@@ -66,7 +66,7 @@ impl RowConverter {
 
     fn bind(catalog: &CatalogSnapshot, table: &TableDesc, successor: &Successor) -> Result<RowConverter> {
         let mut eval = EvalContext::new(TimeZone::parse(&successor.time_zone)?, successor.now, 0);
-        eval.date_style = DateStyle::parse(&successor.date_style, DateStyle::default()).unwrap_or_default();
+        *eval.date_style = DateStyle::parse(&successor.date_style, DateStyle::default()).unwrap_or_default();
         let exprs = plan_successor(catalog, table, successor, &eval)?;
         let refuses = successor.table.columns.iter().enumerate().filter(|(_, c)| !c.accepts_null());
         let key = exprs.values.iter().any(Expr::is_volatile);
@@ -113,7 +113,7 @@ impl RowConverter {
         let (seed, stream) =
             (digest(successor.seed, key.as_bytes()), digest(!successor.seed, key.as_bytes()));
         let mut own = EvalContext::with_stream(eval.time_zone.clone(), successor.now, seed, stream);
-        own.date_style = eval.date_style;
+        *own.date_style = *eval.date_style;
         Ok(own)
     }
 

@@ -30,7 +30,7 @@ impl Binder<'_> {
     fn existing_role(&self, name: &RoleName) -> Result<String> {
         match name {
             RoleName::Current => Ok(self.ctx.user.to_owned()),
-            RoleName::Session => Ok(self.ctx.session_user.to_owned()),
+            RoleName::Session => Ok((**self.ctx.session_user).to_owned()),
             RoleName::Named(name, _)
                 if name == self.ctx.user || self.ctx.snapshot.roles().named(name).is_some() =>
             {

@@ -97,7 +97,7 @@ mod special;
 mod stored;
 mod subquery;
 mod successor;
-mod system_column;
+pub(crate) mod system_column;
 mod table_function;
 mod target;
 mod text;

@@ -95,7 +95,8 @@ impl Binder<'_> {
                 (column(own[today.columns.len() + at]), column(cols[table.columns.len() + at]))
             };
             let mut pairs = Vec::new();
-            if has_tables_below && today.partitioning.is_none() {
+            // Only a primary key is unique across partitions. A row id is unique in its own table.
+            if has_tables_below && (today.partitioning.is_none() || today.has_row_id()) {
                 pairs.push(extra(0, DataType::Oid));
             }
             for &ordinal in key.iter() {

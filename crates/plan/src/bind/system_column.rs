@@ -2,7 +2,7 @@
 //!
 //! | column | use | what it is here |
 //! |---|---|---|
-//! | `ctid` | names a row: `DELETE ... WHERE ctid IN (SELECT ctid ... LIMIT 1000)` | made of the primary key |
+//! | `ctid` | names a row: `DELETE ... WHERE ctid IN (SELECT ctid ... LIMIT 1000)` | made of the primary key or the row id |
 //! | `xmin` | tells whether a row has changed: `UPDATE ... WHERE id = 1 AND xmin = $1` | made of the row's values |
 //! | `xmax` | tells what `INSERT ... ON CONFLICT ... RETURNING xmax = 0` has inserted | not 0 for a row that was there |
 
@@ -17,7 +17,17 @@ use crate::expr::Expr;
 use crate::logical::ColId;
 
 const CTID: &str = "meridian_ctid";
+const ROW_CTID: &str = "meridian_row_ctid";
 const XMAX: &str = "xmax";
+
+/// For a function that makes a `ctid` of an integer, the function that gives that integer back.
+pub(crate) fn inverse_of_ctid(function: &str) -> Option<&'static str> {
+    match function {
+        CTID => Some("meridian_ctid_key"),
+        ROW_CTID => Some("meridian_row_ctid_key"),
+        _ => None,
+    }
+}
 
 /// Whether stored rows have a column of this name without a definition.
 pub(super) fn is_system_column(name: &str) -> bool {
@@ -40,12 +50,13 @@ impl Binder<'_> {
         if let Expr::Call { function, args } = &condition
             && let [Expr::Call { function: left, args: key }, value @ (Expr::Const(..) | Expr::Param { .. })] =
                 args.as_slice()
-            && (left.def.name, function.def.name) == (CTID, "=")
+            && function.def.name == "="
+            && let Some(inverse) = inverse_of_ctid(left.def.name)
             && let [key] = key.as_slice()
             && key.ty().is_integer()
             && !self.verbatim
         {
-            let sought = self.call_named("meridian_ctid_key", vec![value.clone()], at)?;
+            let sought = self.call_named(inverse, vec![value.clone()], at)?;
             return Ok(Expr::And(vec![self.operator("=", key.clone(), sought, at)?, condition]));
         }
         Ok(condition)
@@ -54,7 +65,7 @@ impl Binder<'_> {
     /// Makes `<`, `<=`, `>` and `>=` on `tid` find a wide `ctid` in a range of pages. The `ctid`s of two rows keep the
     /// order of ORDER BY.
     pub(super) fn by_pages(&mut self, comparison: Expr, at: u32) -> Result<Expr> {
-        let is_ctid = |e: &Expr| matches!(e, Expr::Call { function, .. } if function.def.name == CTID);
+        let is_ctid = |e: &Expr| matches!(e, Expr::Call { function, .. } if matches!(function.def.name, CTID | ROW_CTID));
         if let Expr::Call { function, args } = &comparison
             && matches!(function.def.name, "<" | "<=" | ">" | ">=")
             && matches!(&function.arg_types[0], ty @ DataType::Plain(_) if ty.info().name == "tid")
@@ -91,6 +102,7 @@ impl Binder<'_> {
             desc.key_ordinals().into_iter().map(|ordinal| table.columns[ordinal].expr.clone()).collect();
         let Some(first) = args.first() else { return Ok(None) };
         let function = match name {
+            "ctid" if desc.has_row_id() => ROW_CTID,
             "ctid" => CTID,
             "xmin" => {
                 // The stamps of a row change when its write is committed, although its values stay.

@@ -59,7 +59,11 @@ impl Guide {
             hints,
             walked: Vec::new(),
             values: steering.values.to_vec(),
-            eval: Arc::new(EvalContext::new(eval.time_zone.clone(), eval.transaction_timestamp, 0)),
+            eval: Arc::new(EvalContext::new(
+                eval.time_zone.for_estimates().clone(),
+                eval.transaction_timestamp,
+                0,
+            )),
             notes: Some(Mutex::new(Notes { new_cols: next_col..next_col, ..Notes::default() })),
         }
     }

@@ -106,7 +106,8 @@ fn positive(u: &Unplanned) -> Option<SemiJoin> {
 fn by_ctid(ctid: &Expr, u: &Unplanned, spare: ColId) -> Option<SemiJoin> {
     let (Expr::Call { function, args }, [col]) = (ctid, u.cols.as_slice()) else { return None };
     let [key @ Expr::Column { .. }] = args.as_slice() else { return None };
-    if function.def.name != "meridian_ctid" || !key.ty().is_integer() || !u.rel.free_cols().is_empty() {
+    let inverse = crate::bind::system_column::inverse_of_ctid(function.def.name)?;
+    if !key.ty().is_integer() || !u.rel.free_cols().is_empty() {
         return None;
     }
     let equal = |a: Expr, b: Expr| {
@@ -114,9 +115,9 @@ fn by_ctid(ctid: &Expr, u: &Unplanned, spare: ColId) -> Option<SemiJoin> {
         Some(Expr::Call { function, args: vec![a, b] })
     };
     let given = Expr::column(*col, function.result_type.clone());
-    let sought = built_in("meridian_ctid_key", vec![given.clone()])?;
+    let sought = built_in(inverse, vec![given.clone()])?;
     // Not every tid is that of a key.
-    let is_valid = equal(built_in("meridian_ctid", vec![sought.clone()])?, given)?;
+    let is_valid = equal(built_in(function.def.name, vec![sought.clone()])?, given)?;
     let on = vec![equal(key.clone(), Expr::column(spare, sought.ty()))?];
     let value = Expr::Case {
         otherwise: Box::new(Expr::null(sought.ty())),

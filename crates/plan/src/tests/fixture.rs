@@ -330,11 +330,12 @@ impl Fixture {
     }
 
     pub(super) fn ctx(&self) -> PlanContext<'_> {
+        static LOGIN: meridian_datum::Observed<&str> = meridian_datum::Observed::new("root");
         PlanContext {
             snapshot: &self.snapshot,
             database: "defaultdb",
             user: "root",
-            session_user: "root",
+            session_user: &LOGIN,
             row_security: true,
             search_path: &self.path,
             param_types: &[],

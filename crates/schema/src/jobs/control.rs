@@ -14,12 +14,14 @@ use meridian_types::{Duration, Timestamp};
 use tokio::task::JoinHandle;
 
 use super::{Directive, LEASE, Running};
-use crate::{ATTEMPTS_MAX, DdlServices, backup, catalog_error, clean, constrain, index, rewrite};
+use crate::{ATTEMPTS_MAX, DdlServices, backup, catalog_error, clean, constrain, index, near, rewrite};
 
 /// How often a waiting statement checks its job.
 pub(crate) const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 /// How often a waiting client gets a progress notice.
 pub(crate) const NOTICE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
+/// How long a transaction block waits for a job that it has displaced. The job's end may need the block's own claims.
+const DISPLACE_WAIT: std::time::Duration = std::time::Duration::from_secs(10);
 /// How long the records of finished jobs are kept.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
 /// Most finished jobs kept of each kind. Every search for a job reads all records.
@@ -321,7 +323,8 @@ impl DdlServices {
     /// had to wait, so that the statement is planned on the new descriptor.
     pub(crate) async fn wait_turn(&self, tables: &[TableId]) -> Result<()> {
         let (mut waited, begun) = (false, tokio::time::Instant::now());
-        while self.job_on(tables).await?.is_some() {
+        while let Some(job) = self.job_on(tables).await? {
+            near::displace(self, &job).await?;
             waited = true;
             self.check_wait(begun.elapsed())?;
             self.cancel.guard(tokio::time::sleep(POLL_INTERVAL)).await?;
@@ -332,9 +335,15 @@ impl DdlServices {
     /// Replaces `wait_turn` in a transaction block. A block must not wait for a job, which may need the block's locks.
     ///
     /// # Errors
-    /// 55006 while there is a job on one of the tables.
+    /// 55006 while there is a job on one of the tables, and 40001 after one has given way.
     pub(crate) async fn check_turn(&self, tables: &[TableId]) -> Result<()> {
-        let Some(job) = self.job_on(tables).await? else { return Ok(()) };
+        let Some(mut job) = self.job_on(tables).await? else { return Ok(()) };
+        let begun = tokio::time::Instant::now();
+        while begun.elapsed() < DISPLACE_WAIT && near::displace(self, &job).await? {
+            self.check_wait(begun.elapsed())?;
+            self.cancel.guard(tokio::time::sleep(POLL_INTERVAL)).await?;
+            job = self.job_on(tables).await?.ok_or_else(outdated_plan)?;
+        }
         let message = format!("table \"{}\" is being changed by job {}", job.table_name, job.id);
         Err(SqlError::new(SqlState::OBJECT_IN_USE, message)
             .with_hint("Try again when meridian.schema_changes shows that the job is over."))

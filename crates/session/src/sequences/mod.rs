@@ -11,7 +11,9 @@
 //! after a conflict, it draws the same.
 
 mod node;
+mod row_ids;
 mod session;
 
 pub(crate) use node::NodeSequences;
+pub(crate) use row_ids::NodeRowIds;
 pub(crate) use session::{Drawn, SessionSequences};

@@ -180,7 +180,7 @@ impl NodeSequences {
     }
 
     /// Changes a counter, or leaves it. The change may be made again, so that its caller alone keeps what it returns.
-    async fn change<T>(
+    pub(super) async fn change<T>(
         &self,
         id: ObjectId,
         change: impl Fn(Option<Counter>) -> Result<(Option<Counter>, T), KvError>,

@@ -247,7 +247,7 @@ fn print_int(value: i64, unit: Unit) -> String {
 /// Six digits, as C's `%g` has them.
 pub(super) fn print_real(value: f64) -> String {
     let mut context = EvalContext::new(TimeZone::Utc, 0, 0);
-    context.formats = Formats { extra_float_digits: 6 - 15, ..Formats::default() };
+    *context.formats = Formats { extra_float_digits: 6 - 15, ..Formats::default() };
     meridian_datum::to_text(&context, &Datum::Float8(value), &meridian_datum::DataType::Float8)
 }
 

@@ -102,3 +102,25 @@ async fn a_job_that_is_taken_over_has_the_role_and_the_settings_of_its_session()
     let ended = job(&world, LEFT_BEHIND).await;
     assert_eq!(ended.state, JobState::Succeeded, "{:?}", ended.error);
 }
+
+#[tokio::test]
+async fn a_plan_outlives_exactly_the_settings_that_it_has_not_read() {
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run(&mut s, "create table t (k int primary key, at timestamptz, day date, n int[])").await;
+    let settings = ["timezone = 9", "datestyle = dmy", "array_nulls = off", "search_path = x, public"];
+    for (condition, is_kept) in [
+        ("k > 1", [true, true, true, false]),
+        ("at > '2020-02-01 00:00'", [false, true, true, false]),
+        ("day > '01/02/2020'", [true, false, true, false]),
+        ("n = '{1}'", [true, true, false, false]),
+    ] {
+        let text: Arc<str> = format!("select k from t where {condition}").into();
+        for (setting, is_kept) in settings.into_iter().zip(is_kept) {
+            run(&mut s, "reset all").await;
+            s.parse("", &text, &[]).await.unwrap();
+            run(&mut s, &format!("set {setting}; set application_name = a; set my.tenant = 7")).await;
+            assert_eq!(s.cached(&text, &[]).is_some(), is_kept, "{condition}, {setting}");
+        }
+    }
+}

@@ -24,7 +24,7 @@ impl DdlBinder<'_> {
         using: &Expr,
         ty: &DataType,
     ) -> bool {
-        let zone = &self.ctx.eval.time_zone;
+        let zone = &*self.ctx.eval.time_zone;
         let is_utc = matches!(zone, TimeZone::Fixed(0))
             || ["UTC", "Etc/UTC", "GMT", "Etc/GMT"].contains(&zone.name().as_str());
         let from = &table.columns[column].ty;

@@ -56,7 +56,7 @@ impl DdlBinder<'_> {
         if let Some(role) = self.ctx.snapshot.roles().named(word) {
             return Ok(role.clone());
         }
-        if word == self.ctx.user || word == self.ctx.session_user {
+        if word == self.ctx.user || word == **self.ctx.session_user {
             return Ok(Arc::new(RoleDesc::new(RoleId::of_name(word), word, Attributes::ALL)));
         }
         Err(undefined(word))
@@ -224,7 +224,7 @@ impl DdlBinder<'_> {
 
     fn rename_role(&mut self, name: &RoleName, to: &RoleName) -> Result<Vec<RoleChange>> {
         let role = self.role(name)?;
-        for (own, what) in [(self.ctx.session_user, "session"), (self.ctx.user, "current")] {
+        for (own, what) in [(**self.ctx.session_user, "session"), (self.ctx.user, "current")] {
             if role.name == own {
                 let message = format!("{what} user cannot be renamed");
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -304,7 +304,7 @@ impl DdlBinder<'_> {
                 self.effects.notices.push(format!("role \"{word}\" does not exist, skipping"));
                 continue;
             };
-            for (own, what) in [(self.ctx.user, "current"), (self.ctx.session_user, "session")] {
+            for (own, what) in [(self.ctx.user, "current"), (**self.ctx.session_user, "session")] {
                 if role.name == own {
                     let message = format!("{what} user cannot be dropped");
                     return Err(SqlError::new(SqlState::OBJECT_IN_USE, message));
