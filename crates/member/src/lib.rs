@@ -14,6 +14,7 @@
 mod bootstrap;
 mod copies;
 mod global;
+pub mod health;
 mod leaders;
 mod member;
 mod merges;
@@ -23,6 +24,7 @@ mod records;
 mod roles;
 mod scrubs;
 mod site;
+mod status;
 mod succession;
 mod vacuum;
 mod versions;

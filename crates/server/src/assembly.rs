@@ -7,16 +7,15 @@ use std::time::{Duration as StdDuration, Instant};
 
 use async_trait::async_trait;
 use meridian_member::{Decommissioned, Member as Store, MemberConfig};
-use meridian_node::{DiskHealth, NodeClock, NodeOptions};
+use meridian_node::{NodeClock, NodeOptions};
 use meridian_pgwire_server::{CancelElsewhere, CancelRegistry, PgServer, may_be_at};
 use meridian_rpc::admin::{
-    AdminError, BootstrapRequest, CatalogNews, Departure, DiskStatus, NodeAddress, NodeStatus, SessionStatus,
-    Signal, TransactionStatus, Usage,
+    AdminError, BootstrapRequest, CatalogNews, Departure, NodeAddress, NodeStatus, SessionStatus, Signal,
+    TransactionStatus, Usage,
 };
 use meridian_rpc::peer::Transport;
 use meridian_session::{SessionFactory, StatementStore};
 use meridian_shard::LockStatus;
-use meridian_storage::Space;
 use meridian_types::{NodeId, Span, TxnId};
 use tokio_util::sync::CancellationToken;
 
@@ -294,26 +293,9 @@ struct RunningMember {
 #[async_trait]
 impl Running for RunningMember {
     fn status(&self, status: &mut NodeStatus, within: &Span) {
-        let Store { node, gateway, .. } = &*self.store;
-        status.clock = node.clock().status();
-        status.replicas = node.status_within(within);
+        self.store.describe(status, within);
         status.sessions = (self.open_sessions)() as u64;
-        status.transactions = gateway.local_transactions(usize::MAX).len() as u64;
-        status.page_bytes = node.page_bytes() as u64;
-        status.draining = self.store.is_drained();
-        status.disk_failed = node.is_disk_failed();
-        let Space { free, total, room } = node.space();
-        let DiskHealth { delay, is_late, is_unfit, .. } = node.disk_health();
-        status.disk = DiskStatus { free, total, room, delay_ns: delay.as_nanos(), is_late, is_unfit };
         status.uptime_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        status.round_trips = node.round_trips().into_iter().map(|(n, took)| (n, took.as_nanos())).collect();
-        status.counters = node.counters().list();
-        status.counters.extend(gateway.counters().map(|(name, value)| (name.to_owned(), value)));
-        if let Some(site) = &self.store.site {
-            status
-                .counters
-                .extend(site.metrics().counters().map(|(name, _, value)| (name.to_owned(), value)));
-        }
         if let Some(sessions) = self.sessions.get() {
             status.counters.extend(sessions.counters());
             status.forked = sessions.forked();

@@ -8,6 +8,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper::Request;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use meridian_member::health::Seen;
 use meridian_rpc::AdminClient;
 use meridian_rpc::admin::AdminError;
 use meridian_types::{NodeId, Span};
@@ -16,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use crate::clocks::run_master;
-use crate::http::{Seen, cluster_json};
+use crate::http::cluster_json;
 use crate::{MasterOptions, ServerError, certificates, shutdown};
 
 /// The time in which a changed cluster setting reaches all nodes.

@@ -9,6 +9,7 @@ use meridian_kv_api::{
     ClockInfo, ClockSourceInfo, EpsilonInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus,
     Signal, Usage,
 };
+use meridian_member::health::Seen;
 use meridian_rpc::admin::{AdminError, CatalogNews, NO_REPLICAS, NodeAddress, NodeStatus};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus};
@@ -75,7 +76,7 @@ fn unavailable(error: AdminError) -> KvError {
 #[async_trait]
 impl NodeAdmin for PeerNodes {
     async fn nodes(&self) -> Result<Vec<NodeInfo>, KvError> {
-        let info = |seen: crate::http::Seen| NodeInfo {
+        let info = |seen: Seen| NodeInfo {
             node: seen.address.node,
             address: seen.address.address,
             sql_address: seen.address.sql_address,

@@ -6,14 +6,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use meridian_member::health::Seen;
 use meridian_rpc::admin::{
     AdminError, AdminHandler, CatalogNews, NodeAddress, NodeStatus, SessionStatus, Signal, Usage,
 };
 use meridian_rpc::{AdminClient, PeerEndpoint, Security};
 use meridian_types::{NodeId, Span, TxnId};
 use parking_lot::RwLock;
-
-use crate::http::Seen;
 
 /// A status page waits this long for a node that does not answer.
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,37 +1,22 @@
 //! The cluster as JSON: what the console draws and what `status --json` prints.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use meridian_keys::Pretty;
-use meridian_kv::VOTERS;
-use meridian_member::{REGIONS_TO_SURVIVE, SYSTEM_GROUP};
-use meridian_rpc::admin::{DiskStatus, NodeAddress, NodeStatus};
-use meridian_shard::beats::Room;
-use meridian_shard::{ReplicaStatus, ShardDescriptor};
+use meridian_member::health::{Seen, Survey};
+use meridian_rpc::admin::NodeStatus;
+use meridian_shard::ReplicaStatus;
 use serde_json::{Value, json};
-
-/// What is known of one node: its record, and its own answer if it gave one.
-pub(crate) struct Seen {
-    pub(crate) address: NodeAddress,
-    pub(crate) status: Option<NodeStatus>,
-}
 
 /// All nodes, clocks and shards. A shard is described by its leader where that answered, else by any replica.
 pub(crate) fn view(nodes: &[Seen]) -> Value {
-    let mut shards: BTreeMap<u64, &ReplicaStatus> = BTreeMap::new();
-    for replica in nodes.iter().filter_map(|n| n.status.as_ref()).flat_map(|s| &s.replicas) {
-        let known = shards.entry(replica.descriptor.group.get()).or_insert(replica);
-        let rank = |r: &ReplicaStatus| (r.is_leader, r.descriptor.generation, r.applied);
-        if rank(replica) > rank(known) {
-            *known = replica;
-        }
-    }
+    let survey = Survey::of(nodes);
     json!({
         "version": env!("CARGO_PKG_VERSION"),
-        "nodes": nodes.iter().map(|seen| node_row(seen, &shards)).collect::<Vec<_>>(),
+        "nodes": nodes.iter().map(|seen| node_row(seen, &survey)).collect::<Vec<_>>(),
         "clocks": nodes.iter().map(clock_row).collect::<Vec<_>>(),
-        "shards": shards.values().map(|r| shard_row(r)).collect::<Vec<_>>(),
-        "alerts": alerts(nodes, &shards),
+        "shards": survey.shards.values().map(|r| shard_row(r)).collect::<Vec<_>>(),
+        "alerts": survey.alerts().into_iter().map(|alert| alert.text).collect::<Vec<_>>(),
     })
 }
 
@@ -45,11 +30,11 @@ pub(crate) fn node(status: &NodeStatus) -> Value {
     })
 }
 
-fn node_row(seen: &Seen, shards: &BTreeMap<u64, &ReplicaStatus>) -> Value {
+fn node_row(seen: &Seen, survey: &Survey<'_>) -> Value {
     let status = seen.status.as_ref();
     // A node that does not answer is still a member of its shards, whose other replicas say so.
     let memberships = || {
-        let members = shards.values().flat_map(|shard| &shard.descriptor.replicas);
+        let members = survey.shards.values().flat_map(|shard| &shard.descriptor.replicas);
         members.filter(|(member, _)| *member == seen.address.node).count()
     };
     json!({
@@ -148,91 +133,9 @@ pub(super) fn hide_key_values(shards: &mut Value) {
     }
 }
 
-/// Free space below which an operator is told, unless it is a tenth of the disk and more.
-const FREE_BYTES_LOW: u64 = 32 << 30;
-
-/// What is to be said of a disk that fills up, before it is full and then.
-fn disk_alert(disk: &DiskStatus) -> Option<String> {
-    let mib = |bytes: u64| bytes >> 20;
-    let free = format!("{} of {} MiB are free", mib(disk.free), mib(disk.total));
-    match disk.room {
-        Room::Ample if disk.free < FREE_BYTES_LOW && disk.free < disk.total / 10 => {
-            Some(format!("its disk fills up: {free}"))
-        }
-        Room::Ample => None,
-        Room::Short => {
-            Some(format!("its disk is nearly full, and it gives its leadership to nodes with room: {free}"))
-        }
-        Room::Scarce => Some(format!("its disk is full but for what makes room, such as DROP TABLE: {free}")),
-        Room::Full => Some(format!("its disk is full, or a quota used up, and it stores nothing: {free}")),
-    }
-}
-
-fn delay_alert(disk: &DiskStatus) -> Option<String> {
-    let outcome =
-        if disk.is_unfit { "it leaves the lead to other nodes" } else { "no other nodes can lead instead" };
-    let millis = disk.delay_ns / 1_000_000;
-    disk.is_late.then(|| format!("its disk is late, with a delay of {millis} ms, and {outcome}"))
-}
-
-/// How many members of a shard vote, where they are too few to survive the loss of one and the cluster has nodes for more.
-pub(super) fn too_few_votes(shard: &ShardDescriptor, nodes: usize) -> Option<usize> {
-    let votes = shard.replicas.iter().filter(|(_, kind)| kind.votes()).count();
-    (votes < VOTERS && nodes >= VOTERS).then_some(votes)
-}
-
-/// The region whose loss would stop the system shard, although the voters of other shards lie in enough regions for it to
-/// survive.
-fn vital_region<'a>(nodes: &'a [Seen], shards: &BTreeMap<u64, &ReplicaStatus>) -> Option<&'a str> {
-    let region_of: BTreeMap<_, _> =
-        nodes.iter().map(|seen| (seen.address.node, seen.address.region.as_str())).collect();
-    let regions = |shard: &ReplicaStatus| -> Vec<&'a str> {
-        let voters = shard.descriptor.replicas.iter().filter(|(_, kind)| kind.votes());
-        voters.filter_map(|(node, _)| region_of.get(node).copied()).collect()
-    };
-    let used: BTreeSet<&str> = shards.values().flat_map(|shard| regions(shard)).collect();
-    let system = regions(shards.get(&SYSTEM_GROUP.get())?);
-    let is_vital = |region: &&str| 2 * system.iter().filter(|r| *r == region).count() >= system.len();
-    system.iter().copied().find(is_vital).filter(|_| used.len() >= REGIONS_TO_SURVIVE)
-}
-
-/// What an operator should look at.
-fn alerts(nodes: &[Seen], shards: &BTreeMap<u64, &ReplicaStatus>) -> Vec<String> {
-    let mut alerts = Vec::new();
-    for seen in nodes {
-        let id = seen.address.node.get();
-        match &seen.status {
-            None => alerts.push(format!("node {id} does not answer")),
-            Some(status) => {
-                if status.disk_failed {
-                    alerts.push(format!("node {id}: its disk failed, it votes and leads no more"));
-                }
-                alerts.extend(disk_alert(&status.disk).map(|alert| format!("node {id}: {alert}")));
-                alerts.extend(delay_alert(&status.disk).map(|alert| format!("node {id}: {alert}")));
-                if status.clock.interval.is_none() {
-                    alerts.push(format!("node {id}: its clock is unsure: {}", status.clock.unsure));
-                }
-            }
-        }
-    }
-    alerts.extend(super::forks::alerts(nodes.iter().filter_map(|seen| seen.status.as_ref())));
-    for (group, replica) in shards {
-        if replica.leader.is_none() {
-            alerts.push(format!("shard {group} has no leader"));
-        }
-        if let Some(votes) = too_few_votes(&replica.descriptor, nodes.len()) {
-            alerts
-                .push(format!("shard {group} has {votes} of {VOTERS} voters: the loss of one node stops it"));
-        }
-    }
-    alerts.extend(vital_region(nodes, shards).map(|region| {
-        format!("the system shard does not survive the loss of region {region}, and all regions need it")
-    }));
-    alerts
-}
-
 #[cfg(test)]
 pub(super) mod tests {
+    use meridian_rpc::admin::NodeAddress;
     use meridian_types::{Ballot, ClusterId, NodeId, Slot, Timestamp};
 
     use super::*;
@@ -289,44 +192,8 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn too_few_voters_are_an_alert_where_there_are_nodes_for_more() {
-        let alerts = |nodes, voters: &[u32]| view_of(nodes, voters)["alerts"].to_string();
-        assert!(alerts(3, &[1, 2]).contains("shard 1 has 2 of 3 voters"));
-        assert!(!alerts(3, &[1, 2, 3]).contains("voters"));
-        assert!(!alerts(1, &[1]).contains("voters"));
-    }
-
-    #[test]
-    fn a_system_shard_in_one_region_is_an_alert_beside_shards_in_three() {
-        let seen = |(n, region): (u32, &str)| Seen {
-            address: NodeAddress { region: region.into(), ..address(n) },
-            status: None,
-        };
-        let nodes = [(1, "us"), (2, "us"), (3, "us"), (4, "eu"), (5, "asia")].map(seen);
-        let vital = |system: &[u32], other: &[u32]| {
-            let (system, other) = (led_by_one(system), led_by_one(other));
-            vital_region(&nodes, &BTreeMap::from([(SYSTEM_GROUP.get(), &system), (7, &other)]))
-        };
-        assert_eq!(vital(&[1, 2, 3], &[1, 4, 5]), Some("us"));
-        assert_eq!(vital(&[1, 2, 4], &[1, 4, 5]), Some("us"));
-        assert_eq!(vital(&[1, 4, 5], &[1, 2, 3]), None);
-        assert_eq!(vital(&[1, 2, 3], &[1, 2, 4]), None, "two regions allow no better");
-    }
-
-    #[test]
     fn a_node_that_does_not_answer_has_the_replicas_that_others_know_of() {
         let view = view_of(3, &[1, 2]);
         assert_eq!([0, 1, 2].map(|at| view["nodes"][at]["replicas"].as_u64()), [1, 1, 0].map(Some));
-    }
-
-    #[test]
-    fn an_operator_is_told_before_a_disk_is_full() {
-        let alert = |free_gib: u64, room| {
-            disk_alert(&DiskStatus { free: free_gib << 30, total: 100 << 30, room, ..DiskStatus::default() })
-        };
-        assert_eq!(alert(10, Room::Ample), None);
-        assert!(alert(9, Room::Ample).unwrap().contains("fills up: 9216 of 102400 MiB"));
-        assert!(alert(0, Room::Full).unwrap().contains("is full"));
-        assert_eq!(disk_alert(&DiskStatus::default()), None, "a node of an earlier build");
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use chrono::{DateTime, Utc};
+use meridian_member::health::too_few_votes;
 use meridian_rpc::admin::NodeStatus;
 use meridian_session::Distribution;
 use meridian_storage_rocksdb::EngineMetrics;
@@ -10,8 +11,6 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-
-use super::cluster::too_few_votes;
 
 pub(super) fn write_gauge(out: &mut String, name: &str, help: &str, value: f64) {
     // Prometheus' own way to write it.

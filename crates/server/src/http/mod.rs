@@ -13,7 +13,6 @@ mod assets;
 mod cluster;
 mod connections;
 mod copies;
-mod forks;
 mod login;
 mod memory;
 mod metrics;
@@ -46,7 +45,7 @@ use crate::site::SiteHost;
 use connections::{Connections, Peer};
 use site::SiteSeen;
 
-pub(crate) use cluster::{Seen, view as cluster_json};
+pub(crate) use cluster::view as cluster_json;
 pub(crate) use login::Logins;
 
 /// Views that are asked at once: the console must not take the node from its clients.

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_keys::SystemKey;
+use meridian_member::health;
 use meridian_rpc::admin::NodeStatus;
 use meridian_shard::ReplicaStatus;
 use meridian_shard::beats::Room;
@@ -38,14 +39,10 @@ pub(super) async fn obstacle_for_copy(pages: &Pages, database: &str) -> Option<S
     member.copies.obstacle(database).await
 }
 
-/// Asks the node directly, since its status takes the locks of replicas. A disk that is late at all nodes is no
-/// obstacle: a balancer has no better node to choose.
+/// Asks the node directly, since its status takes the locks of replicas.
 fn late_disk(pages: &Pages) -> Option<String> {
-    let health = pages.site.member()?.node.disk_health();
-    let millis = health.delay.as_nanos() / 1_000_000;
-    health
-        .is_unfit
-        .then(|| format!("the disk is late, with a delay of {millis} ms: other nodes lead instead"))
+    let disk = pages.site.member()?.node.disk_health();
+    disk.is_unfit.then(|| health::unfit_disk(disk.delay.as_nanos()).text)
 }
 
 /// What keeps a node from serving, or `None`.
@@ -60,8 +57,8 @@ async fn obstacle(pages: &Pages) -> Option<String> {
         Ok(status) => status,
         Err(error) => return Some(error.to_string()),
     };
-    if let Some(own) = own_obstacle(&status) {
-        return Some(own);
+    if let Some(own) = health::own_obstacle(&status) {
+        return Some(own.text);
     }
     if leads_catalog(&status) || is_catalog_led(pages).await {
         return None;
@@ -101,20 +98,6 @@ fn lag(status: &NodeStatus, chosen: &BTreeMap<GroupId, Slot>) -> Option<String> 
     (behind > 0).then(|| format!("{behind} replicas of this node have not caught up yet"))
 }
 
-/// What a node can tell by itself.
-fn own_obstacle(status: &NodeStatus) -> Option<String> {
-    if status.disk_failed {
-        return Some("the disk failed: this node ends, and has to be started again".to_owned());
-    }
-    if status.disk.room == Room::Full {
-        return Some(format!("the disk is full, or a quota used up: {} bytes are free", status.disk.free));
-    }
-    if status.clock.interval.is_none() {
-        return Some(format!("the clock is unsure: {}", status.clock.unsure));
-    }
-    status.draining.then(|| "this node is drained".to_owned())
-}
-
 /// Every statement plans on the catalog.
 fn leads_catalog(status: &NodeStatus) -> bool {
     let version = SystemKey::CatalogVersion.encode();
@@ -136,9 +119,6 @@ async fn is_catalog_led(pages: &Pages) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use meridian_rpc::admin::{ClockStatus, DiskStatus};
-    use meridian_types::Timestamp;
-
     use super::*;
     use crate::http::cluster::tests::led_by_one;
 
@@ -156,20 +136,5 @@ mod tests {
             None,
             "a shard without a leader has nothing to catch up with"
         );
-    }
-
-    #[test]
-    fn a_node_names_what_is_wrong_with_it() {
-        let now = (Timestamp::from_nanos(1), Timestamp::from_nanos(2));
-        let clock = ClockStatus { interval: Some(now), ..ClockStatus::default() };
-        let well = NodeStatus { clock, ..NodeStatus::default() };
-        assert_eq!(own_obstacle(&well), None);
-        let short = DiskStatus { free: 7, total: 70, room: Room::Short, ..DiskStatus::default() };
-        assert_eq!(own_obstacle(&NodeStatus { disk: short, ..well.clone() }), None, "others lead for it");
-        let says = |status: NodeStatus, text: &str| assert!(own_obstacle(&status).unwrap().contains(text));
-        says(NodeStatus { disk: DiskStatus { room: Room::Full, ..short }, ..well.clone() }, "disk is full");
-        says(NodeStatus { disk_failed: true, ..well.clone() }, "disk failed");
-        says(NodeStatus { draining: true, ..well.clone() }, "drained");
-        says(NodeStatus { clock: ClockStatus::default(), ..well }, "clock is unsure");
     }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use meridian_rpc::admin::NodeStatus;
+use super::{Alert, Cause, Survey};
 
 /// One sentence for each kind of follower that any node reports.
-pub(super) fn alerts<'a>(nodes: impl Iterator<Item = &'a NodeStatus>) -> Vec<String> {
-    let forked = nodes.flat_map(|status| &status.forked).filter(|(_, count)| *count > 0);
+pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
+    let forked = survey.statuses().flat_map(|(_, status)| &status.forked).filter(|(_, count)| *count > 0);
     let kinds: BTreeSet<&str> = forked.map(|(kind, _)| kind.as_str()).collect();
     let advice = |kind| match kind {
         "standby" => "the standby is no copy of its primary; see `meridian standby status`",
@@ -16,5 +16,6 @@ pub(super) fn alerts<'a>(nodes: impl Iterator<Item = &'a NodeStatus>) -> Vec<Str
         "backup" => "a backup has met another history's in its location, and has begun a new chain",
         _ => "a follower has stopped",
     };
-    kinds.into_iter().map(|kind| format!("a history has forked: {}", advice(kind))).collect()
+    let alert = |kind| Alert::of_cluster(Cause::Forked, format!("a history has forked: {}", advice(kind)));
+    kinds.into_iter().map(alert).collect()
 }

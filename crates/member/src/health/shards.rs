@@ -1,0 +1,87 @@
+//! Shards that are down, or that one more loss would stop.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meridian_kv::VOTERS;
+use meridian_shard::{ReplicaStatus, ShardDescriptor};
+
+use super::{Alert, Cause, Survey};
+use crate::{REGIONS_TO_SURVIVE, SYSTEM_GROUP};
+
+pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
+    let mut alerts = Vec::new();
+    for (&group, replica) in &survey.shards {
+        if replica.leader.is_none() {
+            alerts.push(Alert::of_shard(group, Cause::NoLeader, "has no leader"));
+        }
+        if let Some(votes) = too_few_votes(&replica.descriptor, survey.nodes.len()) {
+            let text = format!("has {votes} of {VOTERS} voters: the loss of one node stops it");
+            alerts.push(Alert::of_shard(group, Cause::FewVoters, text));
+        }
+    }
+    alerts.extend(vital_region(survey).map(|region| {
+        let text =
+            format!("the system shard does not survive the loss of region {region}, and all regions need it");
+        Alert::of_cluster(Cause::VitalRegion, text)
+    }));
+    alerts
+}
+
+/// The number of a shard's voters, if they are too few to survive the loss of one and the cluster has nodes for more.
+pub fn too_few_votes(shard: &ShardDescriptor, nodes: usize) -> Option<usize> {
+    let votes = shard.replicas.iter().filter(|(_, kind)| kind.votes()).count();
+    (votes < VOTERS && nodes >= VOTERS).then_some(votes)
+}
+
+/// The region whose loss would stop the system shard, although the voters of other shards lie in enough regions for it
+/// to survive.
+fn vital_region<'a>(survey: &Survey<'a>) -> Option<&'a str> {
+    let region_of: BTreeMap<_, _> =
+        survey.nodes.iter().map(|seen| (seen.address.node, seen.address.region.as_str())).collect();
+    let regions = |shard: &ReplicaStatus| -> Vec<&'a str> {
+        let voters = shard.descriptor.replicas.iter().filter(|(_, kind)| kind.votes());
+        voters.filter_map(|(node, _)| region_of.get(node).copied()).collect()
+    };
+    let used: BTreeSet<&str> = survey.shards.values().flat_map(|shard| regions(shard)).collect();
+    let system = regions(survey.shards.get(&SYSTEM_GROUP)?);
+    let is_vital = |region: &&str| 2 * system.iter().filter(|r| *r == region).count() >= system.len();
+    system.iter().copied().find(is_vital).filter(|_| used.len() >= REGIONS_TO_SURVIVE)
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_rpc::admin::NodeStatus;
+
+    use super::super::testing::{led_by_one, seen, well};
+    use super::*;
+
+    #[test]
+    fn too_few_voters_are_an_alert_where_there_are_nodes_for_more() {
+        let said = |nodes: u32, voters: &[u32]| {
+            let status = |n| (n == 1).then(|| NodeStatus { replicas: led_by_one(voters), ..well() });
+            let nodes: Vec<_> = (1..=nodes).map(|n| seen(n, status(n))).collect();
+            format!("{:?}", alerts(&Survey::of(&nodes)))
+        };
+        assert!(said(3, &[1, 2]).contains("shard 1 has 2 of 3 voters"));
+        assert!(!said(3, &[1, 2, 3]).contains("voters"));
+        assert!(!said(1, &[1]).contains("voters"));
+    }
+
+    #[test]
+    fn a_system_shard_in_one_region_is_an_alert_beside_shards_in_three() {
+        let vital = |system: &[u32], other: &[u32]| {
+            let mut nodes = [(1, "us"), (2, "us"), (3, "us"), (4, "eu"), (5, "asia")].map(|(n, region)| {
+                let mut node = seen(n, None);
+                node.address.region = region.into();
+                node
+            });
+            let replicas = vec![led_by_one(system).remove(0), led_by_one(other).remove(1)];
+            nodes[0].status = Some(NodeStatus { replicas, ..well() });
+            vital_region(&Survey::of(&nodes)).map(str::to_owned)
+        };
+        assert_eq!(vital(&[1, 2, 3], &[1, 4, 5]).as_deref(), Some("us"));
+        assert_eq!(vital(&[1, 2, 4], &[1, 4, 5]).as_deref(), Some("us"));
+        assert_eq!(vital(&[1, 4, 5], &[1, 2, 3]), None);
+        assert_eq!(vital(&[1, 2, 3], &[1, 2, 4]), None, "two regions allow no better");
+    }
+}

@@ -1,0 +1,32 @@
+//! The facts that a member reports about itself. [`crate::health`] judges them.
+
+use meridian_node::DiskHealth;
+use meridian_rpc::admin::{DiskStatus, NodeStatus};
+use meridian_storage::Space;
+use meridian_types::Span;
+
+use crate::Member;
+
+impl Member {
+    /// Fills in the state of the store and the gateway, with the replicas that have keys in `within`.
+    pub fn describe(&self, status: &mut NodeStatus, within: &Span) {
+        let Member { node, gateway, .. } = self;
+        status.clock = node.clock().status();
+        status.replicas = node.status_within(within);
+        status.transactions = gateway.local_transactions(usize::MAX).len() as u64;
+        status.page_bytes = node.page_bytes() as u64;
+        status.draining = self.is_drained();
+        status.disk_failed = node.is_disk_failed();
+        let Space { free, total, room } = node.space();
+        let DiskHealth { delay, is_late, is_unfit, .. } = node.disk_health();
+        status.disk = DiskStatus { free, total, room, delay_ns: delay.as_nanos(), is_late, is_unfit };
+        status.round_trips = node.round_trips().into_iter().map(|(n, took)| (n, took.as_nanos())).collect();
+        status.counters = node.counters().list();
+        status.counters.extend(gateway.counters().map(|(name, value)| (name.to_owned(), value)));
+        if let Some(site) = &self.site {
+            status
+                .counters
+                .extend(site.metrics().counters().map(|(name, _, value)| (name.to_owned(), value)));
+        }
+    }
+}
