@@ -16,6 +16,7 @@ pub(crate) fn write_out_logs(folder: &Folder) {
             let mut file = std::fs::File::create(&path)?;
             lines.iter().try_for_each(|line| writeln!(file, "{line}"))?;
             file.sync_all()?;
+            meridian_kernel::sync_with_parents(folder.path())?;
         }
         Ok::<usize, std::io::Error>(lines.len())
     };

@@ -72,7 +72,9 @@ pub struct EngineMetrics {
 impl RocksEngine {
     /// Opens the engine in a folder, which is created if needed, and replays its write-ahead log.
     pub fn open(path: &Path, options: &Options) -> Result<Self, StorageError> {
-        std::fs::create_dir_all(path).map_err(io_error)?;
+        std::fs::create_dir_all(path)
+            .and_then(|()| meridian_kernel::sync_with_parents(path))
+            .map_err(io_error)?;
         let options = &options.clone().fit(space::device_of(path).map(|(_, total)| total));
         if options.all_synced {
             wal_check::check(path)?;

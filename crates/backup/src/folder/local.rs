@@ -91,8 +91,7 @@ fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
         let _ = std::fs::remove_file(&unfinished);
         return Err(error);
     }
-    // The name is durable when its folder is, and that one's when its own is.
-    folder.ancestors().take(3).try_for_each(|folder| std::fs::File::open(folder)?.sync_all())
+    meridian_kernel::sync_with_parents(folder)
 }
 
 /// Removes the half-written files of a folder that has no whole one. Lists do not show them.
