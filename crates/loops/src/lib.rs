@@ -11,6 +11,7 @@
 
 mod balance;
 mod exact;
+pub mod listener;
 mod usage;
 
 use std::cell::Cell;

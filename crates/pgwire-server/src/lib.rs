@@ -43,6 +43,6 @@ mod web;
 
 pub use cancel::{CancelRegistry, may_be_at};
 pub use hba::{AccessRules, RuleError};
-pub use server::{CancelElsewhere, PgServer, PgServerOptions, PgService, SqlStream};
+pub use server::{CancelElsewhere, PgServer, PgServerOptions, PgService, RESERVED, SqlStream};
 pub use tls::{CertificateError, PgSecurity};
 pub use web::EncryptedStream;

@@ -9,10 +9,11 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use futures::FutureExt;
 use meridian_datum::{SqlError, SqlState};
+use meridian_loops::listener::{Capacity, Listener, Pass, Slot};
 use meridian_session::{ResultSink, SessionFactory, SessionParams};
 use meridian_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadHalf, WriteHalf};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpSocket;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
@@ -40,9 +41,6 @@ const GRACE: Duration = Duration::from_secs(4);
 /// Sessions that are ended in the middle have this long.
 const END_WITHIN: Duration = Duration::from_secs(2);
 
-/// Connections that wait in the kernel to be accepted: enough for a burst of ten thousand clients.
-const LISTEN_BACKLOG: u32 = 4_096;
-
 /// How the server listens.
 #[derive(Clone)]
 pub struct PgServerOptions {
@@ -50,6 +48,8 @@ pub struct PgServerOptions {
     pub listen: SocketAddr,
     /// Sessions at once; further clients get 53300.
     pub max_connections: usize,
+    /// The bound of all connections, with or without a session.
+    pub capacity: Arc<Capacity>,
     /// Without it any user with any password is let in, in clear text.
     pub security: Option<Arc<PgSecurity>>,
     /// Who may connect from where.
@@ -58,7 +58,7 @@ pub struct PgServerOptions {
 
 /// The SQL port of a node: bound early, so that a port that is taken is known at once, and served once the node can.
 pub struct PgServer {
-    listener: TcpListener,
+    listener: Listener,
     max_connections: usize,
     security: Option<Arc<PgSecurity>>,
     rules: Arc<AccessRules>,
@@ -136,7 +136,7 @@ impl PgService {
 
     /// Serves one client until it leaves or the service shuts down.
     pub async fn serve(&self, stream: impl SqlStream, peer: SocketAddr) {
-        self.shared.connection(stream, peer).await;
+        self.shared.connection(stream, peer, None).await;
     }
 }
 
@@ -160,7 +160,8 @@ impl PgServer {
         let socket = if options.listen.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         socket.set_reuseaddr(true)?;
         socket.bind(options.listen)?;
-        let listener = socket.listen(LISTEN_BACKLOG)?;
+        // The listener sets the length of the queue.
+        let listener = Listener::new(socket.listen(1)?, options.capacity.clone());
         Ok(PgServer {
             listener,
             max_connections: options.max_connections,
@@ -227,29 +228,15 @@ impl PgServer {
         info!(address = ?self.listener.local_addr().ok(), "accepting SQL connections");
         let connections = TaskTracker::new();
         loop {
-            let accepted = tokio::select! {
+            let (stream, peer, slot) = tokio::select! {
                 accepted = self.listener.accept() => accepted,
                 () = shutdown.cancelled() => break,
             };
-            match accepted {
-                Ok((stream, peer)) => {
-                    let stream = match ClientSocket::new(stream) {
-                        Ok(stream) => stream,
-                        Err(error) => {
-                            debug!(%error, %peer, "client left at once");
-                            continue;
-                        }
-                    };
-                    let shared = shared.clone();
-                    meridian_loops::spawn(
-                        connections.track_future(async move { shared.connection(stream, peer).await }),
-                    );
+            match ClientSocket::new(stream) {
+                Ok(stream) => {
+                    meridian_loops::spawn(connections.track_future(shared.clone().client(stream, peer, slot)))
                 }
-                Err(error) => {
-                    // Out of file descriptors, most likely: accepting again at once would spin.
-                    warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
+                Err(error) => debug!(%error, %peer, "client left at once"),
             }
         }
         // Clients that connect now are refused at once.
@@ -265,7 +252,7 @@ impl PgServer {
     }
 }
 
-/// Counts a connection while it lives.
+/// Counts a session while it lives.
 struct OpenGuard<'a>(&'a AtomicUsize);
 
 impl Drop for OpenGuard<'_> {
@@ -275,18 +262,48 @@ impl Drop for OpenGuard<'_> {
 }
 
 impl Shared {
-    async fn connection<S: SqlStream>(&self, stream: S, peer: SocketAddr) {
+    /// Serves a client of the port. Until it has logged in, the listener may evict it.
+    async fn client(self: Arc<Self>, stream: ClientSocket, peer: SocketAddr, slot: Slot) {
+        let writer = stream.writer();
+        tokio::select! {
+            biased;
+            () = self.connection(stream, peer, Some(slot.pass())) => {}
+            () = slot.evicted() => {
+                // One try without waiting. A client within a TLS handshake only sees its connection fail.
+                WireSink::new(writer).fatal(&too_many(self.max_connections)).now_or_never();
+            }
+        }
+    }
+
+    /// Counts a client that has shown who it is as a session, if there is room.
+    fn admit(&self, user: &str, pass: Option<&Pass>) -> Result<OpenGuard<'_>, SqlError> {
         let number = self.open.fetch_add(1, Ordering::Relaxed) + 1;
-        let _guard = OpenGuard(&self.open);
+        let guard = OpenGuard(&self.open);
+        if has_room(number, self.max_connections, user) && pass.is_none_or(Pass::settle) {
+            Ok(guard)
+        } else {
+            Err(too_many(self.max_connections))
+        }
+    }
+
+    async fn connection<S: SqlStream>(&self, stream: S, peer: SocketAddr, pass: Option<&Pass>) {
         let mut input = BytesMut::with_capacity(8 << 10);
         let follow = stream.follow();
-        let opening = self.open(stream, peer, number, &mut input);
+        let opening = self.open(stream, peer, &mut input);
         let opened = tokio::select! {
             opened = tokio::time::timeout(STARTUP_TIMEOUT, opening) => opened,
             // Without a session there is nothing to end.
             () = self.shutdown.cancelled() => return,
         };
         let Ok(Some((stream, opening))) = opened else { return };
+        let admitted = opening.and_then(|opening| match &opening {
+            Opening::Session(params) => Ok((Some(self.admit(&params.user, pass)?), opening)),
+            _ => Ok((None, opening)),
+        });
+        let (_guard, opening) = match admitted {
+            Ok((guard, opening)) => (guard, Ok(opening)),
+            Err(error) => (None, Err(error)),
+        };
         match (opening, stream) {
             (Ok(Opening::Session(params)), Either::Left(stream)) => {
                 let (reader, writer) = stream.halves();
@@ -318,18 +335,13 @@ impl Shared {
         &self,
         stream: S,
         peer: SocketAddr,
-        number: usize,
         input: &mut BytesMut,
     ) -> Option<(Stream<S>, Result<Opening, SqlError>)> {
         let mut stream = stream;
         let Some(security) = &self.security else {
             let opening = match negotiate(&mut stream, input, Encryption::Declined).await {
                 Ok(Opening::Session(params)) => {
-                    let admitted = match admit(number, self.max_connections, &params.user) {
-                        Ok(()) => self.method(peer, false, &params).await,
-                        Err(error) => Err(error),
-                    };
-                    admitted.map(|_| Opening::Session(params))
+                    self.method(peer, false, &params).await.map(|_| Opening::Session(params))
                 }
                 opening => opening,
             };
@@ -352,9 +364,6 @@ impl Shared {
         };
         let opening = match negotiate(&mut stream, input, Encryption::On).await {
             Ok(Opening::Session(params)) => {
-                if let Err(error) = admit(number, self.max_connections, &params.user) {
-                    return Some((Either::Right(stream), Err(error)));
-                }
                 match self.authenticate(&keys, &mut stream, input, peer, &params).await {
                     Ok(Some(())) => Ok(Opening::Session(params)),
                     Ok(None) => return None,
@@ -485,20 +494,19 @@ where
 }
 
 /// Connections beyond the limit that are kept for the operator, who may have to find out why it was reached.
-const RESERVED: usize = 10;
+pub const RESERVED: usize = 10;
 
 /// The operator's name as a SQL user.
 const OPERATOR: &str = "root";
 
-/// Refuses the `number`th client at a time where that is too many.
-fn admit(number: usize, limit: usize, user: &str) -> Result<(), SqlError> {
-    let reserved = if user == OPERATOR { RESERVED } else { 0 };
-    if number <= limit.saturating_add(reserved) {
-        return Ok(());
-    }
-    let error = SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already");
-    Err(error
-        .with_hint(format!("A node serves {limit}. Put a connection pool in front, or use other nodes.")))
+/// True if the `number`th session at a time may open.
+fn has_room(number: usize, limit: usize, user: &str) -> bool {
+    number <= limit.saturating_add(if user == OPERATOR { RESERVED } else { 0 })
+}
+
+fn too_many(limit: usize) -> SqlError {
+    SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already")
+        .with_hint(format!("A node serves {limit}. Put a connection pool in front, or use other nodes."))
 }
 
 #[cfg(test)]
@@ -507,7 +515,7 @@ mod tests {
 
     #[test]
     fn the_operator_gets_in_when_others_do_not() {
-        assert!(admit(7, 7, "app").is_ok() && admit(8, 7, "app").is_err());
-        assert!(admit(8, 7, OPERATOR).is_ok() && admit(8 + RESERVED, 7, OPERATOR).is_err());
+        assert!(has_room(7, 7, "app") && !has_room(8, 7, "app"));
+        assert!(has_room(8, 7, OPERATOR) && !has_room(8 + RESERVED, 7, OPERATOR));
     }
 }

@@ -55,8 +55,12 @@ impl ClientSocket {
         self.vigil.wishes.clone()
     }
 
+    pub(crate) fn writer(&self) -> MovingSocket {
+        self.socket.clone()
+    }
+
     pub(crate) fn halves(self) -> (ClientSocket, MovingSocket) {
-        let writer = self.socket.clone();
+        let writer = self.writer();
         (self, writer)
     }
 }

@@ -3,16 +3,22 @@
 //! The gRPC library could shake hands by itself, but it would use the certificates that it was started with for ever.
 //! Links share the port, and are told apart here.
 
+use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
-use tokio::net::{TcpListener, TcpStream};
+use meridian_loops::listener::{Held, Listener, Pass};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::server::TlsStream;
-use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::server::TcpIncoming;
+use tonic::Request;
+use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
 use crate::grpc::PeerEndpoint;
@@ -25,52 +31,119 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// Connections whose handshake is done and that wait to be served.
 const WAITING: usize = 16;
 
+/// A gRPC connection.
+pub(crate) struct Connection<S> {
+    stream: Held<S>,
+    caller: Caller,
+}
+
+impl<S> Connected for Connection<S> {
+    type ConnectInfo = Caller;
+
+    fn connect_info(&self) -> Caller {
+        self.caller.clone()
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, data)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, data)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+}
+
+/// The facts of a connection that its requests carry.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pass: Pass,
+    /// The verified chain; `None` in clear text.
+    pub(crate) certificates: Option<Arc<[CertificateDer<'static>]>>,
+}
+
+/// Protects the connection of an admitted request from eviction, as far as the port has room.
+pub(crate) fn settle<T>(request: &Request<T>) {
+    if let Some(caller) = request.extensions().get::<Caller>() {
+        caller.pass.settle();
+    }
+}
+
 /// gRPC connections in clear text.
 pub(crate) fn plain(
-    listener: TcpListener,
+    listener: Listener,
     peers: Arc<PeerEndpoint>,
-) -> impl Stream<Item = std::io::Result<TcpStream>> {
-    opened(listener, move |stream| look_ahead(stream, peers.clone()))
+) -> impl Stream<Item = io::Result<Connection<TcpStream>>> {
+    opened(listener, move |stream| look_ahead(stream, peers.clone()), |_| None)
 }
 
 /// gRPC connections whose handshake has succeeded.
 pub(crate) fn encrypted(
-    listener: TcpListener,
+    listener: Listener,
     security: Security,
     peers: Arc<PeerEndpoint>,
-) -> impl Stream<Item = std::io::Result<TlsStream<TcpStream>>> {
-    opened(listener, move |stream| shake_hands(stream, security.clone(), peers.clone()))
+) -> impl Stream<Item = io::Result<Connection<TlsStream<TcpStream>>>> {
+    let open = move |stream| shake_hands(stream, security.clone(), peers.clone());
+    opened(listener, open, |stream| stream.get_ref().1.peer_certificates().map(Arc::from))
 }
 
-/// Connections are opened beside each other, so that a slow client holds up no other.
-fn opened<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
-    listener: TcpListener,
+/// Connections are opened beside each other, so that a slow client holds up no other. A link gives its slot back once
+/// it stands, since each peer has only one link for each use.
+fn opened<T: Send + Unpin + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+    listener: Listener,
     open: impl Fn(TcpStream) -> F + Send + 'static,
-) -> ReceiverStream<std::io::Result<T>> {
+    certificates: fn(&T) -> Option<Arc<[CertificateDer<'static>]>>,
+) -> ReceiverStream<io::Result<Connection<T>>> {
     let (ready, connections) = mpsc::channel(WAITING);
-    let mut incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     // Ends with the server, which drops the other end of the channel.
     tokio::spawn(async move {
         loop {
-            let accepted = tokio::select! {
-                accepted = incoming.next() => accepted,
+            let (stream, _, slot) = tokio::select! {
+                accepted = listener.accept() => accepted,
                 () = ready.closed() => return,
             };
-            match accepted {
-                Some(Ok(stream)) => {
-                    let (opening, ready) = (open(stream), ready.clone());
-                    tokio::spawn(async move {
-                        // The receiver is gone when the server has stopped.
-                        ready.send(Ok(opening.await?)).await.ok()
-                    });
-                }
-                Some(Err(error)) => {
-                    warn!(%error, "cannot accept a connection of a node");
-                    // Without file descriptors, trying again at once would spin.
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-                None => return,
+            if let Err(error) = stream.set_nodelay(true) {
+                debug!(%error, "a caller left at once");
+                continue;
             }
+            let (opening, ready) = (open(stream), ready.clone());
+            tokio::spawn(async move {
+                let stream = tokio::select! {
+                    biased;
+                    opened = opening => opened?,
+                    () = slot.evicted() => return None,
+                };
+                let caller = Caller { pass: slot.pass().clone(), certificates: certificates(&stream) };
+                // The receiver is gone when the server has stopped.
+                ready.send(Ok(Connection { stream: slot.hold(stream), caller })).await.ok()
+            });
         }
     });
     ReceiverStream::new(connections)

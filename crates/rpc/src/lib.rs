@@ -39,6 +39,7 @@ pub use copy::CopyMessage;
 pub use grpc::{GrpcConfig, GrpcTransport, PeerEndpoint};
 pub use latency::LatencyTable;
 pub use meridian_kv_api::Tie;
+pub use meridian_loops::listener::{Capacity, Listener};
 pub use queue::{Epoch, SendQueue, Taken};
 pub use security::{Credentials, Security};
 pub use server::{NodeServices, ServeError, serve_node, serve_time_master};

@@ -20,9 +20,10 @@ use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::{self, CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::service::Interceptor;
-use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 use tonic::{Request, Status};
+
+use crate::incoming::{Caller, settle};
 use x509_certificate::X509Certificate;
 
 /// The common name of nodes' certificates.
@@ -241,7 +242,9 @@ pub(crate) struct Gate {
 
 impl Interceptor for Gate {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        self.admit(&request).map(|()| request)
+        self.admit(&request)?;
+        settle(&request);
+        Ok(request)
     }
 }
 
@@ -251,8 +254,8 @@ impl Gate {
         if self.is_open {
             return Ok(());
         }
-        let info = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
-        let subject = info.and_then(|i| i.peer_certs()).and_then(|certs| common_name(certs.first()?));
+        let caller = request.extensions().get::<Caller>();
+        let subject = caller.and_then(|caller| common_name(caller.certificates.as_ref()?.first()?));
         match subject {
             Some(name) if self.subjects.contains(&name.as_str()) => Ok(()),
             Some(name) => {

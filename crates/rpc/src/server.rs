@@ -4,8 +4,8 @@ use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::future::Future;
 use std::sync::Arc;
 
+use meridian_loops::listener::Listener;
 use meridian_types::{NodeId, Span};
-use tokio::net::TcpListener;
 use tonic::metadata::MetadataValue;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
@@ -69,7 +69,7 @@ pub struct NodeServices {
 /// # Errors
 /// The certificates are of no use, or the listener broke.
 pub async fn serve_node(
-    listener: TcpListener,
+    listener: Listener,
     services: NodeServices,
     security: &Security,
     shutdown: impl Future<Output = ()> + Send + 'static,
@@ -99,7 +99,7 @@ pub async fn serve_node(
 /// # Errors
 /// The certificates are of no use, or the listener broke.
 pub async fn serve_time_master(
-    listener: TcpListener,
+    listener: Listener,
     time: Arc<dyn TimeService>,
     security: &Security,
     shutdown: impl Future<Output = ()> + Send + 'static,
@@ -110,7 +110,7 @@ pub async fn serve_time_master(
 
 async fn run(
     router: tonic::transport::server::Router,
-    listener: TcpListener,
+    listener: Listener,
     peers: Arc<PeerEndpoint>,
     security: &Security,
     shutdown: impl Future<Output = ()> + Send + 'static,
@@ -149,7 +149,8 @@ struct TimeMasterService(Arc<dyn TimeService>);
 
 #[tonic::async_trait]
 impl TimeMaster for TimeMasterService {
-    async fn now(&self, _: Request<proto::NowRequest>) -> Result<Response<proto::NowReply>, Status> {
+    async fn now(&self, request: Request<proto::NowRequest>) -> Result<Response<proto::NowReply>, Status> {
+        incoming::settle(&request);
         let reading = self.0.now().await.map_err(Status::unavailable)?;
         Ok(Response::new(proto::NowReply {
             time_ns: reading.time.as_nanos(),

@@ -148,6 +148,7 @@ async fn start(node: u32, cluster: u128) -> Node {
     let services = NodeServices { peers: endpoint, admin: Arc::new(NoAdmin), site: None, time: Some(time) };
     tokio::spawn(async move {
         let stop = async move { drop(stopped.await) };
+        let listener = meridian_rpc::Listener::new(listener, meridian_rpc::Capacity::new(64, 16));
         serve_node(listener, services, &Security::none(), stop).await
     });
     let address = NodeAddress { node: NodeId::new(node), address, ..NodeAddress::default() };

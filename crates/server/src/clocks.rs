@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meridian_loops::listener::Listener;
 use meridian_node::{
     CheckedMaster, ClockPolicy, KernelClock, NodeClock, Oscillator, SimulatedMaster, TimeMaster, machine_time,
 };
 use meridian_rpc::{Security, TimeClient, TimeService, serve_time_master};
 use meridian_truetime::{MasterFault, MasterModel};
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::{ClockSource, MasterOptions, MasterReference, ServerError};
@@ -33,7 +33,7 @@ fn model(options: &MasterOptions) -> MasterModel {
 /// # Errors
 /// The server broke.
 pub(crate) async fn run_master(
-    listener: TcpListener,
+    listener: Listener,
     options: &MasterOptions,
     security: &Security,
     shutdown: CancellationToken,

@@ -8,6 +8,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper::Request;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use meridian_loops::listener::Listener;
 use meridian_member::health::Seen;
 use meridian_rpc::AdminClient;
 use meridian_rpc::admin::AdminError;
@@ -108,6 +109,7 @@ pub async fn time_master(options: MasterOptions) -> Result<(), ServerError> {
         error,
     })?;
     tracing::info!(%address, "serving time");
+    let listener = Listener::new(listener, crate::open_files::of_time_master());
     run_master(listener, &options, &security, shutdown::on_signal()).await
 }
 

@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use meridian_kv_api::Kv;
+use meridian_loops::listener::Listener;
 use meridian_node::{LocalNetwork, Oscillator, TimeMaster};
 use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::{NodeServices, Security, TimeClient, serve_node};
@@ -190,6 +191,7 @@ async fn start_masters(
         let bound = replication.spawn(TcpListener::bind(listen)).await;
         let listener = bound.expect("binding a port does not panic").map_err(failed)?;
         addresses.push(listener.local_addr().map_err(failed)?.to_string());
+        let listener = Listener::new(listener, open_files::ports().nodes.clone());
         let options = MasterOptions {
             listen,
             uncertainty: None,
@@ -250,6 +252,7 @@ async fn prepare(
         let listener = TcpListener::bind(address).await;
         let listener =
             listener.map_err(|error| ServerError::Listen { what: "other sites", address, error })?;
+        let listener = Listener::new(listener, open_files::ports().nodes.clone());
         let services = NodeServices {
             peers: Arc::default(),
             admin: admin.clone(),

@@ -1,13 +1,16 @@
 //! How many files and connections a process may have open, and who gets them.
 //!
 //! ```text
-//!   limit = | 3/8: files of the nodes' engines | peers, HTTP | clients ... |
+//!   limit = | 3/8: files of the nodes' engines | own | port for nodes | HTTP | SQL logins | SQL sessions ... |
 //! ```
 //! The limit that a process begins with is often 1,024 for the sake of old programs, and may be raised. An engine that
-//! can't open a file has to stop, so the files have a part of their own, and clients beyond theirs are refused.
+//! can't open a file has to stop, so the files have a part of their own, and so has each port.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
+use meridian_loops::listener::Capacity;
+use meridian_pgwire_server::RESERVED;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Sessions of one node. Each takes a task and its buffers, tens of kilobytes.
@@ -16,7 +19,7 @@ pub(crate) const SESSIONS_MAX: usize = 10_000;
 /// With so many, an engine may keep all its files open: they hold more than a node's disks.
 const PLENTY: u64 = 1 << 18;
 
-/// Connections beside those of clients: of peers, of operators, of status pages.
+/// Files of the process itself: pollers, timers, links, and the connections that it dials.
 const OTHERS_MIN: u64 = 48;
 const OTHERS_MAX: u64 = 512;
 
@@ -34,17 +37,67 @@ pub(crate) struct OpenFiles {
     pub(crate) sessions: usize,
 }
 
+/// The connections that each kind of port may have open in the whole process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Shares {
+    sessions: u64,
+    /// SQL connections beside the sessions, which log in or are refused.
+    logins: u64,
+    http: u64,
+    /// Of other nodes, of operators, and of the clocks that ask a time master.
+    nodes: u64,
+}
+
+impl Shares {
+    fn of(limit: u64, nodes: u64) -> Shares {
+        let own = (limit / 16).clamp(OTHERS_MIN, OTHERS_MAX);
+        let logins = (limit / 128).clamp(16, 1_024);
+        let http = (limit / 64).clamp(16, 1_024);
+        let of_nodes = (limit / 32).min(8_192).max(32 + 8 * nodes);
+        let sessions = limit.saturating_sub(limit / 8 * 3 + own + logins + http + of_nodes + RESERVED as u64);
+        Shares { sessions: sessions.clamp(1, SESSIONS_MAX as u64 * nodes), logins, http, nodes: of_nodes }
+    }
+}
+
+/// The bounds of the listeners. The nodes of one process share them.
+pub(crate) struct Ports {
+    pub(crate) sql: Arc<Capacity>,
+    pub(crate) http: Arc<Capacity>,
+    pub(crate) nodes: Arc<Capacity>,
+}
+
+/// The bounds of this process, which runs nodes.
+pub(crate) fn ports() -> &'static Ports {
+    static PORTS: OnceLock<Ports> = OnceLock::new();
+    PORTS.get_or_init(|| {
+        let shares = Shares::of(raised(), NODES.load(Ordering::Relaxed));
+        Ports {
+            sql: Capacity::new(shares.sessions as usize + RESERVED, shares.logins as usize),
+            http: Capacity::new(0, shares.http as usize),
+            nodes: for_nodes(shares.nodes),
+        }
+    })
+}
+
+/// The bound of a process that only serves time, and so has no engines.
+pub(crate) fn of_time_master() -> Arc<Capacity> {
+    for_nodes(raised().saturating_sub(OTHERS_MIN).clamp(4, 16_384))
+}
+
+fn for_nodes(connections: u64) -> Arc<Capacity> {
+    let spare = connections as usize / 4;
+    Capacity::new(connections as usize - spare, spare)
+}
+
 impl OpenFiles {
     /// The parts of a limit, for each of so many nodes. Clients may all be at one of them.
     fn of(limit: u64, nodes: u64) -> OpenFiles {
         let engines = limit / 8 * 3;
         let bounded = |files: u64| (files < PLENTY).then(|| u32::try_from(files).unwrap_or(u32::MAX));
-        let others = (limit / 16).clamp(OTHERS_MIN, OTHERS_MAX);
-        let sessions = limit.saturating_sub(engines + others).max(1);
         OpenFiles {
             data: bounded(engines / nodes / 4 * 3),
             log: bounded(engines / nodes / 4),
-            sessions: usize::try_from(sessions).unwrap_or(usize::MAX).min(SESSIONS_MAX),
+            sessions: (Shares::of(limit, nodes).sessions as usize).min(SESSIONS_MAX),
         }
     }
 
@@ -87,14 +140,22 @@ mod tests {
     #[test]
     fn a_small_limit_is_divided_and_a_large_one_bounds_nothing() {
         let OpenFiles { data, log, sessions } = OpenFiles::of(256, 1);
-        assert_eq!((data, log, sessions), (Some(72), Some(24), 112));
+        assert_eq!((data, log, sessions), (Some(72), Some(24), 30));
         let usual = OpenFiles::of(1_024, 1);
-        assert_eq!((usual.data, usual.log, usual.sessions), (Some(288), Some(96), 576));
+        assert_eq!((usual.data, usual.log, usual.sessions), (Some(288), Some(96), 494));
         let large = OpenFiles::of(1 << 20, 1);
         assert_eq!((large.data, large.sessions), (None, SESSIONS_MAX));
         assert_eq!(OpenFiles::of(u64::MAX, 1).log, None);
         assert_eq!(OpenFiles::of(10, 1).sessions, 1);
         assert_eq!(OpenFiles::of(20_000, 3).sessions, SESSIONS_MAX);
+    }
+
+    #[test]
+    fn full_ports_leave_the_engines_their_files() {
+        for (limit, nodes) in [(256, 1), (1_024, 1), (1_024, 9), (20_000, 3), (1 << 20, 1)] {
+            let Shares { sessions, logins, http, nodes: of_nodes } = Shares::of(limit, nodes);
+            assert!(sessions + RESERVED as u64 + logins + http + of_nodes + OTHERS_MIN <= limit / 8 * 5);
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use meridian_loops::listener::Listener;
 use meridian_member::{Decommissioned, Refused};
 use meridian_pgwire_server::{AccessRules, PgSecurity, PgServer, PgServerOptions};
 use meridian_rpc::admin::{AdminError, AdminHandler, JoinRequest, NodeAddress};
@@ -20,7 +21,7 @@ use crate::assembly::{self, Parts};
 use crate::certificates::NodeSecurity;
 use crate::http::{self, Logins, Pages};
 use crate::identity::{Folder, Identity};
-use crate::open_files::{OpenFiles, SESSIONS_MAX};
+use crate::open_files::{OpenFiles, SESSIONS_MAX, ports};
 use crate::peers::Peers;
 use crate::site::SiteHost;
 use crate::{Runtimes, ServerError, StartOptions, certificates, clocks, shutdown};
@@ -116,6 +117,7 @@ async fn run(
     let address = options.listen;
     let rpc = replication.spawn(TcpListener::bind(address)).await.expect("binding a port does not panic");
     let rpc = rpc.map_err(|error| ServerError::Listen { what: "other nodes", address, error })?;
+    let rpc = Listener::new(rpc, ports().nodes.clone());
     let me = NodeAddress {
         node: Default::default(),
         address: options.advertise.clone(),
@@ -261,7 +263,8 @@ pub(crate) fn bind_pg(
     if max_connections < SESSIONS_MAX {
         tracing::warn!(max_connections, "the limit on open files leaves room for fewer clients");
     }
-    PgServer::bind(&PgServerOptions { listen, max_connections, security, rules })
+    let capacity = ports().sql.clone();
+    PgServer::bind(&PgServerOptions { listen, max_connections, capacity, security, rules })
         .map_err(|error| ServerError::Listen { what: "SQL", address: listen, error })
 }
 

@@ -124,6 +124,7 @@ impl Remote {
         endpoint.set(transport.clone());
         let services = NodeServices { peers: endpoint, admin: Arc::new(NoAdmin), site: None, time: None };
         self.runtime.spawn(async move {
+            let listener = meridian_rpc::Listener::new(listener, meridian_rpc::Capacity::new(64, 16));
             serve_node(listener, services, &Security::none(), std::future::pending()).await
         });
         let node = Node::open(

@@ -8,10 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
+use axum::extract::{ConnectInfo, Request};
+use axum::middleware::Next;
+use axum::response::Response;
 use axum::serve::{IncomingStream, Listener};
+use meridian_loops::listener::{Held, Listener as Port, Pass};
 use meridian_pgwire_server::{EncryptedStream, PgSecurity};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
 use tokio_util::either::Either;
 
 /// The record type of a handshake.
@@ -20,11 +25,14 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// Browsers open connections ahead of their use.
 const FIRST_BYTE_WITHIN: Duration = Duration::from_secs(60);
 
-/// Connections that are yet to begin.
-const BEGINNING_MAX: usize = 256;
+/// Connections that have begun, and wait to be served.
+const WAITING: usize = 16;
 
-/// After an accept that failed, as for want of file descriptors.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+/// The first request of a connection is safe from eviction for this long. A probe may wait a second for a silent node.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+
+/// The time to send the answer.
+const SEND_WITHIN: Duration = Duration::from_millis(20);
 
 type Stream = Either<TcpStream, Box<EncryptedStream>>;
 
@@ -35,9 +43,15 @@ pub(crate) struct Peer {
     pub(super) is_encrypted: bool,
     /// The user that its certificate names.
     pub(super) user: Option<String>,
+    /// Taken by the first request.
+    unused_pass: Arc<Mutex<Option<Pass>>>,
 }
 
 impl Peer {
+    fn clear(address: SocketAddr, pass: Option<Pass>) -> Peer {
+        Peer { address, is_encrypted: false, user: None, unused_pass: Arc::new(Mutex::new(pass)) }
+    }
+
     /// Nobody between the two ends can listen.
     pub(super) fn is_private(&self) -> bool {
         self.is_encrypted || self.address.ip().to_canonical().is_loopback()
@@ -52,14 +66,14 @@ impl Connected<IncomingStream<'_, Connections>> for Peer {
 
 /// Connections that have begun.
 pub(super) struct Connections {
-    begun: mpsc::Receiver<(Stream, Peer)>,
+    begun: mpsc::Receiver<(Held<Stream>, Peer)>,
     address: SocketAddr,
 }
 
 impl Connections {
     /// Accepts until it is dropped.
-    pub(super) fn accept_from(listener: TcpListener, security: Option<Arc<PgSecurity>>) -> io::Result<Self> {
-        let (sender, begun) = mpsc::channel(BEGINNING_MAX);
+    pub(super) fn accept_from(listener: Port, security: Option<Arc<PgSecurity>>) -> io::Result<Self> {
+        let (sender, begun) = mpsc::channel(WAITING);
         let address = listener.local_addr()?;
         // Ends when the receiver is gone.
         tokio::spawn(accept(listener, security, sender));
@@ -67,45 +81,34 @@ impl Connections {
     }
 }
 
-async fn accept(
-    listener: TcpListener,
-    security: Option<Arc<PgSecurity>>,
-    sender: mpsc::Sender<(Stream, Peer)>,
-) {
-    let room = Arc::new(Semaphore::new(BEGINNING_MAX));
+async fn accept(port: Port, security: Option<Arc<PgSecurity>>, sender: mpsc::Sender<(Held<Stream>, Peer)>) {
     loop {
-        let permit = room.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
+        let (stream, address, slot) = tokio::select! {
+            accepted = port.accept() => accepted,
             () = sender.closed() => return,
         };
-        let (stream, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::debug!(%error, "a connection for HTTP was not accepted");
-                tokio::time::sleep(ACCEPT_AGAIN).await;
-                continue;
-            }
-        };
         let (security, sender) = (security.clone(), sender.clone());
+        let clear = Peer::clear(address, Some(slot.pass().clone()));
         // Ends with the handshake, or after the time for it.
         tokio::spawn(async move {
-            let beginning = tokio::time::timeout(FIRST_BYTE_WITHIN, begin(stream, address, security));
-            if let Ok(Ok(begun)) = beginning.await {
+            let begun = tokio::select! {
+                biased;
+                begun = tokio::time::timeout(FIRST_BYTE_WITHIN, begin(stream, clear, security)) => begun,
+                () = slot.evicted() => return,
+            };
+            if let Ok(Ok((stream, peer))) = begun {
                 // A server that ends wants no more.
-                let _unless_ended = sender.send(begun).await;
+                let _unless_ended = sender.send((slot.hold(stream), peer)).await;
             }
-            drop(permit);
         });
     }
 }
 
 async fn begin(
     stream: TcpStream,
-    address: SocketAddr,
+    clear: Peer,
     security: Option<Arc<PgSecurity>>,
 ) -> io::Result<(Stream, Peer)> {
-    let clear = Peer { address, is_encrypted: false, user: None };
     let Some(security) = security else { return Ok((Either::Left(stream), clear)) };
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 || first != [TLS_HANDSHAKE] {
@@ -115,11 +118,25 @@ async fn begin(
     Ok((Either::Right(Box::new(stream)), Peer { is_encrypted: true, user, ..clear }))
 }
 
+/// HTTP needs no login, so its connections never settle. A full port keeps each one just for its first request.
+pub(super) async fn protect_first_request(
+    ConnectInfo(peer): ConnectInfo<Peer>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let pass = peer.unused_pass.lock().take();
+    let Some(pass) = pass else { return next.run(request).await };
+    pass.protect_for(ANSWER_WITHIN);
+    let response = next.run(request).await;
+    pass.protect_for(SEND_WITHIN);
+    response
+}
+
 impl Listener for Connections {
-    type Io = Stream;
+    type Io = Held<Stream>;
     type Addr = Peer;
 
-    async fn accept(&mut self) -> (Stream, Peer) {
+    async fn accept(&mut self) -> (Held<Stream>, Peer) {
         match self.begun.recv().await {
             Some(begun) => begun,
             // The runtime ends.
@@ -128,6 +145,6 @@ impl Listener for Connections {
     }
 
     fn local_addr(&self) -> io::Result<Peer> {
-        Ok(Peer { address: self.address, is_encrypted: false, user: None })
+        Ok(Peer::clear(self.address, None))
     }
 }
