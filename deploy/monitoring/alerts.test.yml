@@ -14,6 +14,20 @@ tests:
         exp_samples: [{labels: '{kind="backup"}', value: 2}]
   - interval: 10s
     input_series:
+      - {series: 'meridian_shards_without_replica{instance="well"}', values: 0 1 0x90}
+      - {series: 'meridian_shards_unserved{instance="well"}', values: 0x90}
+      - {series: 'meridian_system_shard_needs_region{instance="well"}', values: 0x60 1x30}
+      - {series: 'meridian_connections_evicted_total{instance="well"}', values: 7x90}
+      - {series: 'meridian_shards_without_replica{instance="ill"}', values: 1x90}
+      - {series: 'meridian_shards_unserved{instance="ill"}', values: 2x90}
+      - {series: 'meridian_system_shard_needs_region{instance="ill"}', values: 1x90}
+      - {series: 'meridian_connections_evicted_total{instance="ill"}', values: 0+1x90}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertstate="firing"})
+        eval_time: 14m
+        exp_samples: [{labels: '{instance="ill"}', value: 4}]
+  - interval: 10s
+    input_series:
       - {series: 'up{job="meridian", instance="well"}', values: 1x60}
       - {series: 'meridian_replicas_without_leader{instance="well"}', values: 0 3 0x60}
       - {series: 'meridian_shards_short_of_voters{instance="well"}', values: 0 1 1 0x60}

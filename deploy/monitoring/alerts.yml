@@ -10,6 +10,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} shards have no leader, and their rows can't be read or written"
           action: Start the nodes that are down. `meridian status` names the shards.
+      - alert: MeridianShardWithoutReplica
+        expr: meridian_shards_without_replica > 0
+        for: 10s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} shards have no replica on a node that answers"
+          action: Start the nodes that had them; `meridian status` names both. Remove no data directory.
+      - alert: MeridianShardUnserved
+        expr: meridian_shards_unserved > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: calls to {{ $value }} shards fail through this node"
+          action: "`meridian status` names the shards and the cause. If they have leaders, look at this node's links."
+      - alert: MeridianSystemShardNeedsRegion
+        expr: meridian_system_shard_needs_region > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of one region would stop the system shard, and with it all regions"
+          action: See that `placement.automatic` is on, and that three regions have a node with room.
+      - alert: MeridianPortFull
+        expr: increase(meridian_connections_evicted_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a port is full, and closes connections that have not logged in"
+          action: Find the program that opens them, or raise the node's limit on open files.
       - alert: MeridianShardShortOfVoters
         expr: meridian_shards_short_of_voters > 0
         for: 1m

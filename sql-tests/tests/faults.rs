@@ -38,6 +38,8 @@ mod memory;
 mod mending;
 #[path = "faults/operators.rs"]
 mod operators;
+#[path = "faults/outages.rs"]
+mod outages;
 #[path = "faults/prepared.rs"]
 mod prepared;
 #[path = "faults/roads.rs"]

@@ -290,6 +290,7 @@ impl Core {
                     Resend::Always => Failure::GaveUp(KvError::Stopped),
                 });
             };
+            self.suspects.note(shard, &answer);
             let error = match answer {
                 Ok(response) => {
                     shard.set_leader(node);
@@ -400,7 +401,7 @@ impl Core {
                     tries.pause(self, detail).await.map_err(Failure::GaveUp)?;
                     return Err(Failure::Moved);
                 }
-                SearchResult::SomeMissing | SearchResult::NoLeader => {}
+                SearchResult::SomeMissing | SearchResult::NoLeader => self.suspects.note_no_leader(shard),
             }
             let may_have_moved = shard.group() != ROOT_GROUP && !self.has(Planted::AskOldMembers);
             if may_have_moved && read_map_at <= Instant::now() {

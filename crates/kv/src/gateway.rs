@@ -63,6 +63,7 @@ pub(crate) struct Core {
     /// A time shift has given up the past below this timestamp.
     pub(crate) past_begins: OnceLock<Timestamp>,
     pub(crate) hedging: Hedging,
+    pub(crate) suspects: crate::unserved::Suspects,
     pub(crate) ties: crate::snapshot::tied::Ties,
     pub(crate) deadlocks: Detector,
     pub(crate) admin: OnceLock<Arc<dyn NodeAdmin>>,
@@ -95,6 +96,7 @@ impl Gateway {
             trusted: Default::default(),
             past_begins: OnceLock::new(),
             hedging: Hedging::default(),
+            suspects: Default::default(),
             ties: Default::default(),
             deadlocks: Detector::default(),
             admin: OnceLock::new(),

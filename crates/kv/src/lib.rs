@@ -82,6 +82,7 @@ mod traffic;
 mod trusted;
 mod two_phase;
 mod txn;
+mod unserved;
 mod urgency;
 mod versions;
 mod wait_limits;

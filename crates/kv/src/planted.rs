@@ -13,6 +13,10 @@ pub enum Planted {
     /// At its start a node takes the shards that the cluster began with for the newest ones, although the shard map has
     /// refused them (the same).
     LearnRefused,
+    /// A gateway does not report the shards that fail its calls (an outage without an alert).
+    FailInSilence,
+    /// A shard whose calls failed is not probed (the alert ends when clients leave, though the shard is still down).
+    NeverProbeSuspects,
     /// A move has no plan, and removes the old replica whenever the new node votes (two moves to one node cost a voter).
     MoveUnplanned,
     /// Nobody heeds that a node is being decommissioned (it is given replicas while it is emptied).

@@ -16,5 +16,6 @@ mod rounds;
 mod routing;
 mod site;
 mod snapshot;
+mod unserved;
 mod versions;
 mod wait_limits;

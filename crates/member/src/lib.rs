@@ -23,6 +23,7 @@ mod policy;
 mod records;
 mod roles;
 mod scrubs;
+mod shard_map;
 mod site;
 mod status;
 mod succession;

@@ -26,6 +26,7 @@ use crate::copies::{self, Copies};
 use crate::leaders::Leading;
 use crate::placement::Placing;
 use crate::roles::Host;
+use crate::shard_map::ShardMap;
 use crate::site::StoredSql;
 use crate::versions::Versions;
 use crate::{Refused, placement, records, scrubs, succession};
@@ -95,6 +96,7 @@ pub struct Member {
     pub site: Option<Arc<Site>>,
     /// The bases and logs of available tables.
     pub copies: Arc<Copies>,
+    pub(crate) shard_map: Arc<ShardMap>,
     settings: Arc<ClusterSettings>,
     /// The outcome of reaching the cluster, once there is one.
     joined: tokio::sync::watch::Sender<Option<Result<(), Refused>>>,
@@ -224,6 +226,7 @@ impl Member {
             described: config.described,
             sql: config.sql,
             copies,
+            shard_map: Arc::default(),
             settings,
             joined: tokio::sync::watch::Sender::new(None),
             long_statements: config.long_statements,
@@ -273,6 +276,9 @@ impl Member {
     ) -> Result<SessionFactory, Refused> {
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().answer()));
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.copies.clone().keep_time()));
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.gateway.clone().probe_suspects()));
+        let following = self.shard_map.clone().follow(self.node.clone(), self.gateway.clone());
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(following));
         if self.recall().await {
             self.catalog.hold_until_start();
             let (this, ending) = (self.clone(), shutdown.clone());

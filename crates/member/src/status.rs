@@ -13,6 +13,8 @@ impl Member {
         let Member { node, gateway, .. } = self;
         status.clock = node.clock().status();
         status.replicas = node.status_within(within);
+        status.mapped = self.shard_map.others(&status.replicas, within);
+        status.unserved = gateway.unserved();
         status.transactions = gateway.local_transactions(usize::MAX).len() as u64;
         status.page_bytes = node.page_bytes() as u64;
         status.draining = self.is_drained();

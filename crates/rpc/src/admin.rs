@@ -182,6 +182,17 @@ pub struct Report {
     pub gone: Vec<GroupId>,
 }
 
+/// A shard that does not answer a node's calls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct UnservedShard {
+    /// Its group.
+    pub group: GroupId,
+    /// How long all calls have failed.
+    pub seconds: u64,
+    /// The last call reached a replica, which was overloaded or unfit. Otherwise it found no leader.
+    pub is_refused: bool,
+}
+
 /// A node as operators see it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeStatus {
@@ -193,6 +204,10 @@ pub struct NodeStatus {
     pub clock: ClockStatus,
     /// Its replicas.
     pub replicas: Vec<ReplicaStatus>,
+    /// The shards of the shard map that have no replica here. Empty unless the node has a replica of the map.
+    pub mapped: Vec<ShardDescriptor>,
+    /// The shards that fail its calls.
+    pub unserved: Vec<UnservedShard>,
     /// See [`AdminHandler::node_report`].
     pub report: Report,
     /// Open SQL sessions.

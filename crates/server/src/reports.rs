@@ -40,6 +40,8 @@ impl Reported {
             is_listed
         });
         self.number = number;
+        // The placer reads the shard map itself.
+        status.mapped.clear();
         status.report = Report { number, is_partial, gone: before.into_keys().collect() };
     }
 

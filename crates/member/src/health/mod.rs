@@ -7,6 +7,7 @@ mod clocks;
 mod disks;
 mod forks;
 mod nodes;
+mod outages;
 mod shards;
 #[cfg(test)]
 mod testing;
@@ -19,6 +20,7 @@ use meridian_shard::ReplicaStatus;
 use meridian_types::{GroupId, NodeId};
 
 pub use disks::unfit_disk;
+pub use outages::{catalog_span, vouches_for_catalog};
 pub use shards::too_few_votes;
 
 /// The sources of alerts, in the order in which an operator reads them.
@@ -32,6 +34,7 @@ const ALERTS: &[fn(&Survey<'_>) -> Vec<Alert>] = &[
     // Histories.
     forks::alerts,
     // The consequences for shards.
+    outages::alerts,
     shards::alerts,
 ];
 
@@ -64,6 +67,10 @@ pub enum Cause {
     Forked,
     /// A shard has no leader.
     NoLeader,
+    /// No node that answers has a replica of a shard.
+    NoReplica,
+    /// A shard has a leader, and one node's calls to it fail.
+    Unserved,
     /// A shard would not survive the loss of one node.
     FewVoters,
     /// The system shard would not survive the loss of one region.

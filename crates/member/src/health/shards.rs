@@ -1,4 +1,4 @@
-//! Shards that are down, or that one more loss would stop.
+//! Shards that one more loss would stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +11,6 @@ use crate::{REGIONS_TO_SURVIVE, SYSTEM_GROUP};
 pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
     let mut alerts = Vec::new();
     for (&group, replica) in &survey.shards {
-        if replica.leader.is_none() {
-            alerts.push(Alert::of_shard(group, Cause::NoLeader, "has no leader"));
-        }
         if let Some(votes) = too_few_votes(&replica.descriptor, survey.nodes.len()) {
             let text = format!("has {votes} of {VOTERS} voters: the loss of one node stops it");
             alerts.push(Alert::of_shard(group, Cause::FewVoters, text));

@@ -293,6 +293,8 @@ impl From<NodeStatus> for proto::NodeStatusReply {
             cluster: s.cluster.map(Into::into),
             clock: Some(s.clock.into()),
             replicas: each(s.replicas),
+            mapped: each(s.mapped),
+            unserved: each(s.unserved),
             report: s.report.number,
             is_partial: s.report.is_partial,
             gone: s.report.gone.into_iter().map(GroupId::get).collect(),
@@ -333,6 +335,8 @@ impl TryFrom<proto::NodeStatusReply> for NodeStatus {
             cluster: s.cluster.map(Into::into),
             clock: need(s.clock, "node_status.clock")?.try_into()?,
             replicas: all(s.replicas)?,
+            mapped: all(s.mapped)?,
+            unserved: each(s.unserved),
             report: crate::admin::Report {
                 number: s.report,
                 is_partial: s.is_partial,
@@ -359,6 +363,18 @@ impl TryFrom<proto::NodeStatusReply> for NodeStatus {
             links: s.links.map(Into::into).unwrap_or_default(),
             round_trips: s.round_trips.into_iter().map(|r| (NodeId::new(r.node), r.ns)).collect(),
         })
+    }
+}
+
+impl From<crate::admin::UnservedShard> for proto::UnservedShard {
+    fn from(s: crate::admin::UnservedShard) -> Self {
+        proto::UnservedShard { group: s.group.get(), seconds: s.seconds, refused: s.is_refused }
+    }
+}
+
+impl From<proto::UnservedShard> for crate::admin::UnservedShard {
+    fn from(s: proto::UnservedShard) -> Self {
+        Self { group: GroupId::new(s.group), seconds: s.seconds, is_refused: s.refused }
     }
 }
 

@@ -5,17 +5,21 @@ use std::collections::BTreeMap;
 use meridian_keys::Pretty;
 use meridian_member::health::{Seen, Survey};
 use meridian_rpc::admin::NodeStatus;
-use meridian_shard::ReplicaStatus;
+use meridian_shard::{ReplicaStatus, ShardDescriptor};
+use meridian_types::{Ballot, Slot, Timestamp};
 use serde_json::{Value, json};
 
 /// All nodes, clocks and shards. A shard is described by its leader where that answered, else by any replica.
 pub(crate) fn view(nodes: &[Seen]) -> Value {
     let survey = Survey::of(nodes);
+    let lost = survey.lost_shards();
+    let mut shards: BTreeMap<_, _> = survey.shards.iter().map(|(group, r)| (*group, shard_row(r))).collect();
+    shards.extend(lost.into_iter().map(|shard| (shard.group, shard_row(&without_replica(shard)))));
     json!({
         "version": env!("CARGO_PKG_VERSION"),
         "nodes": nodes.iter().map(|seen| node_row(seen, &survey)).collect::<Vec<_>>(),
         "clocks": nodes.iter().map(clock_row).collect::<Vec<_>>(),
-        "shards": survey.shards.values().map(|r| shard_row(r)).collect::<Vec<_>>(),
+        "shards": shards.into_values().collect::<Vec<_>>(),
         "alerts": survey.alerts().into_iter().map(|alert| alert.text).collect::<Vec<_>>(),
     })
 }
@@ -97,6 +101,25 @@ fn clock_row(seen: &Seen) -> Value {
     })
 }
 
+/// A shard that only the map knows has the same fields as any other, for the programs that read them.
+fn without_replica(shard: &ShardDescriptor) -> ReplicaStatus {
+    ReplicaStatus {
+        descriptor: shard.clone(),
+        leader: None,
+        is_leader: false,
+        lease_end: None,
+        ballot: Ballot::ZERO,
+        committed: Slot::ZERO,
+        applied: Slot::ZERO,
+        safe_time: Timestamp::ZERO,
+        prepared: 0,
+        lock_holders: 0,
+        lock_waiters: 0,
+        bytes: 0,
+        work: Default::default(),
+    }
+}
+
 fn shard_row(replica: &ReplicaStatus) -> Value {
     let span = &replica.descriptor.span;
     json!({
@@ -136,7 +159,7 @@ pub(super) fn hide_key_values(shards: &mut Value) {
 #[cfg(test)]
 pub(super) mod tests {
     use meridian_rpc::admin::NodeAddress;
-    use meridian_types::{Ballot, ClusterId, NodeId, Slot, Timestamp};
+    use meridian_types::{ClusterId, NodeId};
 
     use super::*;
 
@@ -148,21 +171,8 @@ pub(super) mod tests {
     pub(in crate::http) fn led_by_one(voters: &[u32]) -> ReplicaStatus {
         let nodes: Vec<_> = voters.iter().copied().map(address).collect();
         let requests = meridian_member::requests(ClusterId::new(1), &nodes);
-        ReplicaStatus {
-            descriptor: requests[&NodeId::new(1)].shards[0].clone(),
-            leader: Some(NodeId::new(1)),
-            is_leader: true,
-            lease_end: None,
-            ballot: Ballot::ZERO,
-            committed: Slot::ZERO,
-            applied: Slot::ZERO,
-            safe_time: Timestamp::ZERO,
-            prepared: 0,
-            lock_holders: 0,
-            lock_waiters: 0,
-            bytes: 0,
-            work: Default::default(),
-        }
+        let shard = &requests[&NodeId::new(1)].shards[0];
+        ReplicaStatus { leader: Some(NodeId::new(1)), is_leader: true, ..without_replica(shard) }
     }
 
     /// The view of a cluster with one shard, in which node 1 alone answers.

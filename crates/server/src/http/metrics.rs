@@ -32,6 +32,14 @@ pub(crate) fn prepared((count, oldest): (usize, std::time::Duration)) -> String 
     out
 }
 
+pub(crate) fn evictions() -> String {
+    let ports = crate::open_files::ports();
+    let evicted: u64 = [&ports.sql, &ports.http, &ports.nodes].iter().map(|port| port.evicted()).sum();
+    format!(
+        "# TYPE meridian_connections_evicted_total counter\nmeridian_connections_evicted_total {evicted}\n"
+    )
+}
+
 pub(crate) fn result_cache(bytes: usize) -> String {
     let mut out = String::new();
     write_gauge(

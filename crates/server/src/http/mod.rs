@@ -16,6 +16,7 @@ mod copies;
 mod login;
 mod memory;
 mod metrics;
+mod outages;
 mod ready;
 mod schedules;
 mod site;
@@ -31,6 +32,7 @@ use axum::extract::{ConnectInfo, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
+use meridian_loops::listener::Listener;
 use meridian_session::SessionFactory;
 use meridian_types::Span;
 use tokio::net::TcpListener;
@@ -99,6 +101,7 @@ pub(crate) async fn bind(address: SocketAddr) -> Result<TcpListener, ServerError
 
 /// Serves until `shutdown`.
 pub(crate) async fn serve(listener: TcpListener, pages: Arc<Pages>, shutdown: CancellationToken) {
+    let listener = Listener::new(listener, crate::open_files::ports().http.clone());
     let connections = match Connections::accept_from(listener, pages.logins.security()) {
         Ok(connections) => connections,
         Err(error) => return tracing::error!(%error, "HTTP is not served"),
@@ -115,6 +118,7 @@ pub(crate) async fn serve(listener: TcpListener, pages: Arc<Pages>, shutdown: Ca
         .route("/api/v1/{view}", get(sql_view))
         .with_state(pages.clone())
         .merge(pages.cuts.get().map(Cuts::routes).unwrap_or_default())
+        .layer(axum::middleware::from_fn(connections::protect_first_request))
         .into_make_service_with_connect_info::<Peer>();
     let serving = axum::serve(connections, routes).with_graceful_shutdown(shutdown.clone().cancelled_owned());
     // A browser that polls keeps its connection: after the signal nobody waits for it.
@@ -151,6 +155,7 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
     match pages.peers.local_status().await {
         Ok(status) => {
             let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
+            let outages = outages::metrics(&pages.peers, &status).await + &metrics::evictions();
             let latencies = pages.sessions.get().map(SessionFactory::latencies).unwrap_or_default();
             let status =
                 metrics::render(&status, pages.peers.addresses().len(), pages.peers.certificate_ends());
@@ -172,7 +177,8 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let site = SiteSeen::of(&pages.site).map(|site| site.metrics()).unwrap_or_default();
             let copies =
                 copies::metrics(pages.sessions.get().map(SessionFactory::copies_status).unwrap_or_default());
-            (kind, status + &resources + &site + &copies + &metrics::latencies(latencies)).into_response()
+            (kind, status + &outages + &resources + &site + &copies + &metrics::latencies(latencies))
+                .into_response()
         }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response(),
     }

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use meridian_keys::SystemKey;
-use meridian_member::health;
+use meridian_member::health::{self, Seen, Survey};
 use meridian_rpc::admin::NodeStatus;
 use meridian_shard::ReplicaStatus;
 use meridian_shard::beats::Room;
@@ -57,13 +56,29 @@ async fn obstacle(pages: &Pages) -> Option<String> {
         Ok(status) => status,
         Err(error) => return Some(error.to_string()),
     };
-    if let Some(own) = health::own_obstacle(&status) {
-        return Some(own.text);
+    let nodes = survey(pages, &status).await;
+    Survey::of(&nodes).obstacle(&status).map(|obstacle| obstacle.text)
+}
+
+/// Asks no more than [`Survey::obstacle`] needs. A silent node delays the answer only if this one has trouble too.
+async fn survey(pages: &Pages, status: &NodeStatus) -> Vec<Seen> {
+    if health::own_obstacle(status).is_some() {
+        return Vec::new();
     }
-    if leads_catalog(&status) || is_catalog_led(pages).await {
-        return None;
+    if !status.unserved.is_empty() {
+        return pages.peers.all_statuses(Span::ALL).await;
     }
-    Some("the catalog has no leader: too many nodes are gone, or it is being elected".to_owned())
+    let vouches = |other: &NodeStatus| health::vouches_for_catalog(other, status.node.node);
+    if vouches(status) {
+        return vec![Seen { address: status.node.clone(), status: Some(status.clone()) }];
+    }
+    let mut answers: FuturesUnordered<_> = pages.peers.statuses(health::catalog_span()).collect();
+    while let Some(seen) = answers.next().await {
+        if seen.status.as_ref().is_some_and(vouches) {
+            return vec![seen];
+        }
+    }
+    Vec::new()
 }
 
 /// What keeps a node from serving or from standing in for another one, or `None`. Once it has caught up it is not compared
@@ -96,25 +111,6 @@ fn lag(status: &NodeStatus, chosen: &BTreeMap<GroupId, Slot>) -> Option<String> 
     };
     let behind = status.replicas.iter().filter(is_behind).count();
     (behind > 0).then(|| format!("{behind} replicas of this node have not caught up yet"))
-}
-
-/// Every statement plans on the catalog.
-fn leads_catalog(status: &NodeStatus) -> bool {
-    let version = SystemKey::CatalogVersion.encode();
-    let has_catalog = |replica: &ReplicaStatus| replica.descriptor.span.contains(version.as_bytes());
-    status.replicas.iter().any(|replica| replica.is_leader && has_catalog(replica))
-}
-
-/// Asks all nodes at once; the first that leads it settles the matter.
-async fn is_catalog_led(pages: &Pages) -> bool {
-    let mut answers: FuturesUnordered<_> =
-        pages.peers.statuses(Span::prefix(&SystemKey::CatalogVersion.encode())).collect();
-    while let Some(seen) = answers.next().await {
-        if seen.status.as_ref().is_some_and(leads_catalog) {
-            return true;
-        }
-    }
-    false
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(super) const VIEWS: &[(&str, &str)] = &[
          FROM pg_stat_activity ORDER BY state, query_start LIMIT 500",
     ),
     ("settings", "SELECT * FROM meridian.settings ORDER BY name"),
-    ("shards", "SELECT * FROM meridian.shards ORDER BY bytes DESC, shard LIMIT 500"),
+    ("shards", "SELECT * FROM meridian.shards ORDER BY leader IS NOT NULL, bytes DESC, shard LIMIT 500"),
     ("standby", "SELECT * FROM meridian.standby"),
     ("statements", "SELECT * FROM meridian.statements ORDER BY total_seconds DESC LIMIT 100"),
     ("subscriptions", "SELECT * FROM meridian.subscriptions ORDER BY name"),

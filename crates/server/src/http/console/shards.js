@@ -52,6 +52,6 @@ export const shards = {
     section('Moves', 'Replicas that the cluster moves by itself.', shown(moves, 'Moves', rows => table(MOVES, rows, 'Nothing was moved.'))),
     section('Copies', 'Nodes that serve available tables, as this node last heard of them.', shown(copies, 'Copies', rows =>
       table(COPIES, rows, 'No database has available tables.'))),
-    section('Shards', 'The largest first, 500 at most.', shown(shards, 'Shards', rows => table(SHARDS, rows, 'There are no shards.'))),
+    section('Shards', 'Those without a leader first, then the largest; 500 at most.', shown(shards, 'Shards', rows => table(SHARDS, rows, 'There are no shards.'))),
   ],
 };
