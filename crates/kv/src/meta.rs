@@ -16,6 +16,7 @@ use meridian_types::{GroupId, Key, NodeId, Span, Timestamp, limits::SCAN_PAGE_BY
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::{Core, Gateway};
 use crate::limits::META_PAGE_ROWS;
+use crate::planted::Planted;
 use crate::router::{Route, Router};
 use crate::shard_update::ShardUpdate;
 
@@ -261,7 +262,7 @@ impl Gateway {
     /// # Errors
     /// The node has no such replica, or it cannot read at that time.
     pub async fn local_map(&self, at: Timestamp) -> Result<Vec<ShardDescriptor>, KvError> {
-        let (mut all, mut rest) = (Vec::new(), Some(meta_span()));
+        let (mut all, mut rest) = (Vec::new(), (!self.core.has(Planted::ForgetMap)).then(meta_span));
         while let Some(span) = rest {
             let (limit_rows, limit_bytes) = (META_PAGE_ROWS * 16, SCAN_PAGE_BYTES);
             let ops = vec![ReadOp::Scan { span, reverse: false, limit_rows, limit_bytes }];

@@ -17,6 +17,8 @@ pub enum Planted {
     FailInSilence,
     /// A shard whose calls failed is not probed (the alert ends when clients leave, though the shard is still down).
     NeverProbeSuspects,
+    /// A node keeps no copy of the shard map (a shard without a replica is not listed).
+    ForgetMap,
     /// A move has no plan, and removes the old replica whenever the new node votes (two moves to one node cost a voter).
     MoveUnplanned,
     /// Nobody heeds that a node is being decommissioned (it is given replicas while it is emptied).

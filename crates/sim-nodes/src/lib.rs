@@ -33,6 +33,7 @@
 //! [`copies`] cuts the copies of available tables apart.
 //!
 //! *Liveness.* [`liveness()`] writes while a fault lasts, and [`equally_slow`] finds leaders that move for nothing.
+//! [`no_silent_outage`] mixes faults, and compares what is served with the alerts and with readiness.
 //!
 //! *Clocks.* In [`wrong_clocks()`] time sources jump, are set back, or differ between nodes.
 //!
@@ -83,7 +84,7 @@ mod wrong_clocks;
 
 pub use cold_reads::cold_reads;
 pub use copies::{Shopped, copies};
-pub use liveness::{equally_slow, liveness};
+pub use liveness::{equally_slow, liveness, no_silent_outage};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
 pub use results::results;

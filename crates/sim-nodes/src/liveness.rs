@@ -3,6 +3,11 @@
 //! - Once a quorum of each shard has had quick disks, sure clocks and working links for 6 s, a write of a fresh key
 //!   commits. By then no shard is led from a disk that hangs.
 //! - No leader moves while all disks are equally slow.
+//! - No outage is silent, under mixes of faults ([`outages`]).
+
+mod clients;
+mod harms;
+mod outages;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +25,8 @@ use crate::planted::Planted;
 use crate::run::{Violation, on_a_thread};
 use crate::scrubs::ask;
 use crate::world::{PATIENCE_MS, World, stream};
+
+pub use outages::no_silent_outage;
 
 /// The milliseconds in which the sound nodes must have taken over.
 const TAKE_OVER_MS: u64 = 6_000;

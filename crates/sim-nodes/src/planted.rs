@@ -1,6 +1,7 @@
 //! Bugs that the runs must find. There are some under the feature `planted-bugs` only.
 
 use meridian_member::Member;
+use meridian_member::health::{Seen, Survey};
 use meridian_types::{ClusterVersion, Spoken};
 
 /// What the nodes of a run do wrong: nothing, without the feature.
@@ -18,12 +19,24 @@ pub struct Planted {
     /// In their dealings with a second site.
     #[cfg(feature = "planted-bugs")]
     pub standby: Option<meridian_standby::planted::Bug>,
+    /// They are not ready while any shard fails their calls.
+    #[cfg(feature = "planted-bugs")]
+    pub leaves_for_any_outage: bool,
     /// They use gates before all folders know them.
     #[cfg(feature = "planted-bugs")]
     pub opens_gates_early: bool,
 }
 
 impl Planted {
+    /// The survey of these answers.
+    pub(crate) fn survey(self, nodes: &[Seen]) -> Survey<'_> {
+        #[cfg(feature = "planted-bugs")]
+        if self.leaves_for_any_outage {
+            return Survey { leaves_for_any_outage: true, ..Survey::of(nodes) };
+        }
+        Survey::of(nodes)
+    }
+
     /// The versions of a node that speaks these.
     #[cfg(feature = "planted-bugs")]
     pub(crate) fn version(self, spoken: Spoken) -> ClusterVersion {

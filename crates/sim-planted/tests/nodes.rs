@@ -6,6 +6,8 @@ mod clocks;
 mod disks;
 #[path = "nodes/links.rs"]
 mod links;
+#[path = "nodes/outages.rs"]
+mod outages;
 #[path = "nodes/reads.rs"]
 mod reads;
 #[path = "nodes/sites.rs"]

@@ -148,6 +148,9 @@ pub struct Survey<'a> {
     pub nodes: &'a [Seen],
     /// Each shard as its leader describes it, or else as its most advanced replica does.
     pub shards: BTreeMap<GroupId, &'a ReplicaStatus>,
+    /// A planted bug: a node is not ready while any shard fails its calls.
+    #[cfg(feature = "planted-bugs")]
+    pub leaves_for_any_outage: bool,
 }
 
 impl<'a> Survey<'a> {
@@ -161,7 +164,12 @@ impl<'a> Survey<'a> {
                 *known = replica;
             }
         }
-        Survey { nodes, shards }
+        Survey {
+            nodes,
+            shards,
+            #[cfg(feature = "planted-bugs")]
+            leaves_for_any_outage: false,
+        }
     }
 
     /// The nodes that answered.

@@ -94,6 +94,10 @@ impl<'a> Survey<'a> {
             let text = "the catalog has no leader: too many nodes are gone, or it is being elected";
             return Some(Obstacle::new(Cause::NoLeader, text));
         }
+        #[cfg(feature = "planted-bugs")]
+        if self.leaves_for_any_outage && !status.unserved.is_empty() {
+            return Some(Obstacle::new(Cause::Unserved, "a shard does not answer"));
+        }
         let missed = self.cut_off_from(status);
         let first = missed.first()?.get();
         let is_better =

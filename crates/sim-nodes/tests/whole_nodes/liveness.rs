@@ -1,6 +1,6 @@
 //! Checkers of progress while faults last.
 
-use meridian_sim_nodes::{Planted, equally_slow, liveness};
+use meridian_sim_nodes::{Planted, equally_slow, liveness, no_silent_outage};
 
 use super::{listen, more_seeds};
 
@@ -23,4 +23,21 @@ fn no_leader_moves_while_all_disks_are_equally_slow() {
     seeds()
         .try_for_each(|seed| equally_slow(seed, Planted::default()))
         .unwrap_or_else(|found| panic!("{found}"));
+}
+
+/// `SEED=a..b` runs a range, and goes on after a seed that fails.
+#[test]
+fn no_outage_is_silent_under_mixes_of_faults() {
+    listen();
+    let range = std::env::var("SEED").ok().and_then(|range| {
+        let (first, last) = range.split_once("..")?;
+        Some(first.parse().ok()?..=last.parse().ok()?)
+    });
+    let fails = |seed: &u64| {
+        let ended = no_silent_outage(*seed, Planted::default());
+        println!("{}", ended.as_ref().map_or_else(ToString::to_string, |()| format!("seed {seed}: passed")));
+        ended.is_err()
+    };
+    let failed: Vec<u64> = range.unwrap_or_else(seeds).filter(fails).collect();
+    assert!(failed.is_empty(), "seeds {failed:?} fail");
 }
