@@ -7,6 +7,7 @@ use rand::seq::IndexedRandom;
 
 use super::{Fault, Run};
 use crate::disk::Trouble;
+use crate::wires::Ailment;
 
 /// One fault of a mix.
 #[derive(Clone, Copy, Debug)]
@@ -14,6 +15,10 @@ pub(super) enum Harm {
     Node(NodeId, Fault),
     /// Nothing passes from the first node to the second.
     Cut(NodeId, NodeId),
+    /// The path from the first node to the second loses packets.
+    Loss(NodeId, NodeId, Ailment),
+    /// The time source of a node is off by so many seconds.
+    Clock(NodeId, i64),
 }
 
 impl Harm {
@@ -23,16 +28,16 @@ impl Harm {
 
     fn unfits(self, node: NodeId) -> bool {
         match self {
-            Harm::Node(_, Fault::Isolation) | Harm::Cut(..) => false,
-            Harm::Node(victim, _) => victim == node,
+            Harm::Node(_, Fault::Isolation) | Harm::Cut(..) | Harm::Loss(..) => false,
+            Harm::Node(victim, _) | Harm::Clock(victim, _) => victim == node,
         }
     }
 
     fn parts(self, a: NodeId, b: NodeId) -> bool {
         match self {
             Harm::Node(victim, Fault::Isolation) => victim == a || victim == b,
-            Harm::Cut(from, to) => (from, to) == (a, b) || (from, to) == (b, a),
-            Harm::Node(..) => false,
+            Harm::Cut(from, to) | Harm::Loss(from, to, _) => (from, to) == (a, b) || (from, to) == (b, a),
+            Harm::Node(..) | Harm::Clock(..) => false,
         }
     }
 
@@ -41,7 +46,8 @@ impl Harm {
         match self {
             Harm::Node(node, Fault::Crash | Fault::Standstill) => says(Cause::NodeSilent, node),
             Harm::Node(node, Fault::Hang(_) | Fault::Crawl(_)) => says(Cause::DiskLate, node),
-            Harm::Node(_, Fault::Isolation) | Harm::Cut(..) => {
+            Harm::Clock(node, _) => says(Cause::ClockUnsure, node),
+            Harm::Node(_, Fault::Isolation) | Harm::Cut(..) | Harm::Loss(..) => {
                 matches!(alert.cause, Cause::Unserved | Cause::NoLeader)
             }
         }
@@ -49,16 +55,18 @@ impl Harm {
 }
 
 /// The faults that last at one time.
-#[derive(Clone, Default, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Mix {
     pub(super) harms: Vec<Harm>,
+    /// Nodes probe their links and take detours. Below the gate they do not.
+    pub(super) has_detours: bool,
 }
 
 impl Mix {
     /// The part of the mix that these alerts name.
     pub(super) fn named_by(&self, alerts: &[Alert]) -> Mix {
         let is_named = |harm: &Harm| alerts.iter().any(|alert| harm.is_named_by(alert));
-        Mix { harms: self.harms.iter().copied().filter(is_named).collect() }
+        Mix { harms: self.harms.iter().copied().filter(is_named).collect(), ..*self }
     }
 
     pub(super) fn runs(&self, node: NodeId) -> bool {
@@ -88,22 +96,26 @@ impl Mix {
                 .collect()
         };
         let reaches_all = voters.iter().all(|voter| self.is_linked(node, *voter) || !self.runs(*voter));
+        let reaches = |some: &Vec<NodeId>| match self.has_detours {
+            true => some.iter().any(|voter| self.is_linked(node, *voter)),
+            false => reaches_all,
+        };
         self.is_sound(node)
-            && reaches_all
-            && (0..1 << voters.len()).map(subset).any(|some| is_sound_majority(&some))
+            && (0..1 << voters.len()).map(subset).any(|some| is_sound_majority(&some) && reaches(&some))
     }
 }
 
 impl Run {
     /// The harms of one fault. Half of the faults strike a leader.
-    pub(super) fn draw_harms(&mut self) -> Vec<Harm> {
+    pub(super) fn draw_harms(&mut self, mix: &Mix) -> Vec<Harm> {
         let (nodes, leaders) =
             (self.world.node_ids(), self.world.leaders().into_values().collect::<Vec<_>>());
         let among = if self.rng.random() && !leaders.is_empty() { &leaders } else { &nodes };
         let victim = *among.choose(&mut self.rng).expect("a cluster has nodes");
         let others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != victim).collect();
         let other = *others.choose(&mut self.rng).expect("a cluster has several nodes");
-        match self.rng.random_range(0..9) {
+        let has_right_time = !mix.harms.iter().any(|harm| matches!(harm, Harm::Clock(..)));
+        match self.rng.random_range(0..16) {
             0 => vec![Harm::Node(victim, Fault::Hang(Trouble::hang(&mut self.rng)))],
             1 => vec![Harm::Node(victim, Fault::Crawl(Trouble::crawl(&mut self.rng)))],
             2 => vec![Harm::Node(victim, Fault::Crash)],
@@ -111,6 +123,21 @@ impl Run {
             4 => vec![Harm::Node(victim, Fault::Isolation)],
             5 => vec![Harm::Cut(victim, other)],
             6 => vec![Harm::Cut(other, victim)],
+            7..11 if mix.has_detours => {
+                let ailment = if self.rng.random() { Ailment::LosesLarge } else { Ailment::LosesShare(20) };
+                let (peers, ways) =
+                    (if self.rng.random() { others } else { vec![other] }, self.rng.random_range(1..4));
+                let paths = |peer| [(ways & 1 != 0, victim, peer), (ways & 2 != 0, peer, victim)];
+                let sick = peers.into_iter().flat_map(paths).filter(|(is_sick, ..)| *is_sick);
+                sick.map(|(_, from, to)| Harm::Loss(from, to, ailment)).collect()
+            }
+            11..13 if has_right_time => {
+                vec![Harm::Clock(victim, [-3_600, -5, 5, 3_600][self.rng.random_range(0..4)])]
+            }
+            13 if has_right_time => {
+                let seconds = [-3_600, 60, 3_600][self.rng.random_range(0..3)];
+                nodes.into_iter().map(|node| Harm::Clock(node, seconds)).collect()
+            }
             _ => vec![Harm::Cut(victim, other), Harm::Cut(other, victim)],
         }
     }
@@ -119,13 +146,16 @@ impl Run {
         match harm {
             Harm::Node(victim, fault) => self.begin(victim, fault),
             Harm::Cut(from, to) => self.world.network.cut(from, to),
+            Harm::Loss(from, to, ailment) => self.world.network.afflict(from, to, ailment),
+            Harm::Clock(node, seconds) => self.world.host(node).set_clock_offset(seconds * 1_000_000_000),
         }
     }
 
     pub(super) fn heal_harm(&mut self, harm: Harm) {
         match harm {
             Harm::Node(victim, _) => self.heal(victim),
-            Harm::Cut(..) => self.world.network.mend(),
+            Harm::Cut(..) | Harm::Loss(..) => self.world.network.mend(),
+            Harm::Clock(node, _) => self.world.host(node).set_clock_offset(0),
         }
     }
 }

@@ -33,6 +33,9 @@ const OUTAGE_MS: u64 = 15_000;
 /// The milliseconds that a mix lasts beyond that, so that alerts must also stay.
 const LINGER_MS: u64 = 8_000;
 
+/// A clock trusts a corrected source only after ten times its patience.
+const CLOCK_RECOVERY_MS: u64 = 20_000;
+
 /// The milliseconds between two looks.
 const LOOK_MS: u64 = 500;
 
@@ -51,7 +54,7 @@ struct Watch {
     groups: BTreeMap<u64, GroupId>,
     voters: BTreeMap<GroupId, Vec<NodeId>>,
     mix: Mix,
-    /// The time at which the mix last changed.
+    /// The time at which the mix last changed, or at which corrected clocks have recovered.
     changed: u64,
     /// The time at which each node last served each part.
     served: BTreeMap<(NodeId, u64), u64>,
@@ -63,6 +66,10 @@ impl Watch {
     /// A cluster with running clients. Of five nodes, the last three have the second part.
     fn new(seed: u64, planted: Planted) -> Result<Watch, String> {
         let mut run = Run::new(seed, planted)?;
+        let mix = Mix { harms: Vec::new(), has_detours: !seed.is_multiple_of(4) };
+        if mix.has_detours {
+            run.world.network.watch_links(seed);
+        }
         let nodes = run.world.node_ids();
         let mut query = |sql: String| {
             let asked = run.world.clients.spawn(ask(run.place(nodes[0]), sql.clone()));
@@ -91,7 +98,7 @@ impl Watch {
             run.world.clients.spawn(client(run.place(node), node, part, ledger.clone()));
             served.insert((node, part), 0);
         }
-        let (changed, mix) = (run.world.now(), Mix::default());
+        let changed = run.world.now();
         Ok(Watch { run, planted, ledger, groups, voters, mix, changed, served, is_balanced: false })
     }
 
@@ -106,7 +113,7 @@ impl Watch {
                 true => {
                     self.voters[&self.groups[&2]].iter().map(|node| Harm::Node(*node, Fault::Crash)).collect()
                 }
-                false => self.run.draw_harms(),
+                false => self.run.draw_harms(&self.mix),
             };
             harms.iter().for_each(|harm| self.run.begin_harm(*harm));
             self.mix.harms.extend(harms);
@@ -116,12 +123,16 @@ impl Watch {
         let healed = std::mem::take(&mut self.mix.harms);
         healed.iter().for_each(|harm| self.run.heal_harm(*harm));
         self.changed = self.run.world.now();
+        if healed.iter().any(|harm| matches!(harm, Harm::Clock(..))) {
+            self.changed += CLOCK_RECOVERY_MS;
+        }
         self.recover().map_err(|what| format!("{what}, after {healed:?} healed"))
     }
 
     /// Waits until every node has served every part. Rule 2 ends the wait otherwise.
     fn recover(&mut self) -> Result<(), String> {
-        while self.served.values().any(|served| *served <= self.changed) {
+        let healed = self.run.world.now();
+        while self.served.values().any(|served| *served <= healed) {
             self.pass(LOOK_MS)?;
         }
         // A node that has started votes only after a lease.
