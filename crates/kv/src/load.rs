@@ -31,9 +31,10 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
+use meridian_keys::{IndexKey, table_span};
 use meridian_kv_api::{KvError, KvTxn, KvWrite, Loading, Locking, NewRows, RetryReason, Savepoint};
 use meridian_shard::{Registration, Request, Response, ShardError, TxnRef, Write};
-use meridian_types::{GroupId, Key, KeyValues, TxnId, limits};
+use meridian_types::{GroupId, Key, KeyValues, Span, SpanSet, TxnId, limits};
 
 use crate::ahead::Fills;
 use crate::call::{Failure, Resend, Tries, unexpected};
@@ -62,6 +63,8 @@ pub(crate) struct Load {
     layer: u32,
     /// A hidden key of each shard that has some.
     keys: BTreeMap<GroupId, Key>,
+    /// Covers all keys that were ever hidden, by whole storages.
+    spans: SpanSet,
     pub(crate) fills: Fills,
     savepoints: Vec<Place>,
     /// Some of the buffer may be at the shards, and not all of it is known to be.
@@ -112,6 +115,27 @@ impl Load {
 
     pub(crate) fn is_begun(&self) -> bool {
         !self.keys.is_empty()
+    }
+
+    /// `true` if a key of the span may be hidden at a shard.
+    pub(crate) fn may_have_hidden(&self, span: &Span) -> bool {
+        self.spans.overlaps(span)
+    }
+
+    /// Notes writes that are in order, before they are sent.
+    fn note_spans(&mut self, mut writes: &[Write]) {
+        let storage = |write: &Write| IndexKey::parse(write.key.as_bytes()).ok().map(|key| key.table);
+        while let Some(first) = writes.first() {
+            let span = match storage(first) {
+                Some(table) => table_span(table),
+                None => {
+                    let last = writes.iter().take_while(|write| storage(write).is_none()).last();
+                    Span::new(first.key.clone(), Some(last.unwrap_or(first).key.next()))
+                }
+            };
+            writes = &writes[writes.partition_point(|write| span.contains(write.key.as_bytes()))..];
+            self.spans.insert(span);
+        }
     }
 
     /// Names a savepoint that lies at this mark of the buffer.
@@ -223,6 +247,7 @@ impl Txn {
         wait_limits: &WaitLimits,
     ) -> Result<bool, KvError> {
         self.open()?.late.note_hidden(&writes);
+        self.open()?.load.note_spans(&writes);
         let (core, id) = (self.core(), self.open_id());
         let mut tries = Tries::with(wait_limits);
         while !writes.is_empty() {

@@ -57,3 +57,21 @@ async fn large_copies_and_inserts_are_all_or_nothing_and_name_the_row_that_fails
         assert_eq!(number(&client, &sum).await, ROWS * (ROWS + 1) / 2, "{table}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_block_that_has_loaded_one_table_changes_another_online() {
+    let cluster = Cluster::start(ClusterKind::Demo, "load-and-change").await;
+    let client = connect(&cluster.url(0)).await.unwrap();
+    let tables = "CREATE TABLE before (id int PRIMARY KEY, n int);
+                  CREATE TABLE t (id int PRIMARY KEY, code int, kind int);
+                  CREATE TABLE after (LIKE before); INSERT INTO before VALUES (1, 1); INSERT INTO after VALUES (1, 1)";
+    client.batch_execute(tables).await.unwrap();
+    client.batch_execute("SET schema_change_locking = refuse; COMMIT; BEGIN").await.unwrap();
+    copy(&client, lines(0..80_000)).await.unwrap();
+    client.batch_execute("CREATE INDEX ON before (n); CREATE INDEX ON after (n); SAVEPOINT s").await.unwrap();
+    let error = client.batch_execute("CREATE INDEX ON t (code)").await.unwrap_err();
+    let detail = error.as_db_error().unwrap().detail();
+    assert_eq!(detail, Some("It cannot run online, because the transaction has written table \"t\"."));
+    client.batch_execute("ROLLBACK TO s; COMMIT; SELECT meridian.check_table('before')").await.unwrap();
+    assert_eq!(number(&client, "SELECT count(*) FROM t").await, 80_000);
+}

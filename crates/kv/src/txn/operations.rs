@@ -395,7 +395,10 @@ impl KvTxn for Txn {
 
     fn may_have_written(&self, span: &Span) -> bool {
         let state = self.live.state.lock();
-        state.load.is_begun() || state.buffer.range(span).next().is_some()
+        // Rows that pass the buffer by are noted only once they are sorted.
+        state.load.check_whole().is_err()
+            || state.load.may_have_hidden(span)
+            || state.buffer.range(span).next().is_some()
     }
 
     fn buffered(&self, span: &Span) -> Option<Vec<KvWrite>> {
