@@ -10,7 +10,7 @@ pub const PG_CRON: &str = "pg_cron";
 
 /// The relations whose contents belong to the user, so that dumps have them.
 const WITH_DATA: [&str; 4] = ["job", "jobid_seq", "job_run_details", "runid_seq"];
-const VIEWS: [&str; 2] = ["own_jobs", "writable_jobs"];
+const VIEWS: [&str; 3] = ["job_ids", "own_jobs", "writable_jobs"];
 const ROUTINES: [&str; 6] =
     ["schedule", "schedule_in_database", "unschedule", "alter_job", "database_name", "store_job"];
 

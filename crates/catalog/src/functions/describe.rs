@@ -6,11 +6,13 @@ use meridian_datum::{ArrayValue, DataType, Datum, Result};
 
 use super::reg::{builtin_type_text, type_text_in};
 use super::visible::resolve_class;
-use super::{CatalogFunction, Scope};
+use super::{CatalogFunction, Scope, signed};
 use crate::descriptor::{Direction, IndexDesc};
+use crate::ids::ObjectId;
+use crate::notes::Part;
 use crate::object::Object;
 use crate::objects::{self, RelationRef};
-use crate::pg_catalog::{CLASS_OID, dependencies, role_name, schema_name, views};
+use crate::pg_catalog::{CLASS_OID, ROLE, dependencies, descriptions, role_name, schema_name, views};
 
 pub(super) fn array(element: DataType, elements: Vec<Datum>) -> Datum {
     Datum::Array(Arc::new(ArrayValue::new(element, elements)))
@@ -74,7 +76,7 @@ fn describe(args: &[Datum], scope: Scope<'_>) -> Datum {
     if class == CLASS_OID {
         let Some(object) = objects::relation(scope.snapshot, oid) else { return Datum::Null };
         let word = match object {
-            RelationRef::Table(_) => "table",
+            RelationRef::Table(t) => t.kind(),
             RelationRef::Index(..) => "index",
             RelationRef::Virtual(v) if v.is_view => "view",
             RelationRef::Virtual(_) => "table",
@@ -88,13 +90,39 @@ fn describe(args: &[Datum], scope: Scope<'_>) -> Datum {
         }
         return Datum::from(format!("{word} {}", object.name()));
     }
-    if let Some(part) = dependencies::part(scope.snapshot, class, oid) {
+    if let Some(part) = dependencies::part(scope.snapshot, class, oid).or_else(|| defined(class, oid, scope))
+    {
         return Datum::from(part);
     }
     if let Some(name) = schema_name(scope.snapshot, oid) {
         return Datum::from(format!("schema {name}"));
     }
     type_text_in(oid, scope).map(|name| format!("type {name}")).into()
+}
+
+/// An object that is no relation, type or schema, in the words of `pg_describe_object`.
+fn defined(class: u32, oid: u32, scope: Scope<'_>) -> Option<String> {
+    let type_text = |ty: &DataType| type_text_in(ty.oid(), scope).unwrap_or_else(|| ty.to_string());
+    Some(match class {
+        // PostgreSQL calls procedures and aggregates functions too.
+        descriptions::PROC => format!("function {}", signed::procedure_text(oid, scope)?),
+        dependencies::EXTENSION => format!("extension {}", dependencies::extension_name(oid)?),
+        ROLE => format!("role {}", role_name(scope, oid)?),
+        _ => {
+            let id = ObjectId(oid);
+            let is_of_class = dependencies::address(scope.snapshot, (id, Part::Whole))?.0 == class;
+            match scope.snapshot.object(id).filter(|_| is_of_class)? {
+                Object::Type(_) => return None,
+                Object::Operator(_) => {
+                    format!("operator {}", signed::operator_text(oid, &DataType::RegOperator, scope)?)
+                }
+                Object::Cast(cast) => {
+                    format!("cast from {} to {}", type_text(&cast.from), type_text(&cast.to))
+                }
+                other => format!("{} {}", other.kind(), other.head().name),
+            }
+        }
+    })
 }
 
 fn index_column_property(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {

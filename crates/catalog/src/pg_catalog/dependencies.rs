@@ -38,7 +38,7 @@ const PUBLISHED_TABLE: u32 = 6106;
 /// `pg_publication_namespace`
 const PUBLISHED_SCHEMA: u32 = 6237;
 /// `pg_extension`
-pub(super) const EXTENSION: u32 = 3079;
+pub(crate) const EXTENSION: u32 = 3079;
 
 /// The catalog that lists an object, its oid there, and a column's number.
 type Address = (u32, u32, u32);
@@ -55,7 +55,7 @@ fn user(snapshot: &CatalogSnapshot, from: (ObjectId, Part)) -> Option<Address> {
     address(snapshot, from)
 }
 
-pub(super) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<Address> {
+pub(crate) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<Address> {
     let table = || snapshot.table(TableId(id.0));
     if DataType::from_oid(id.0, -1).is_some_and(|ty| ty.extension().is_some()) {
         return Some((TYPE, id.0, 0));
@@ -99,6 +99,11 @@ pub(super) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) 
     }
 }
 
+/// The name of the extension with this row of `pg_extension`.
+pub(crate) fn extension_name(oid: u32) -> Option<&'static str> {
+    Some(EXTENSIONS.iter().find(|extension| extension_oid(extension) == oid)?.name)
+}
+
 /// What belongs to a relation, in the words of `pg_describe_object`.
 pub(crate) fn part(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<String> {
     let mut tables = snapshot.tables_with(id);
@@ -119,6 +124,14 @@ pub(crate) fn part(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<St
             let policy = t.notes.security.policies.iter().find(|p| p.oid == id)?;
             Some(format!("policy {} on {} {}", policy.name, t.kind(), t.name))
         })?,
+        TRIGGER => {
+            let of_tables = snapshot.tables().map(|t| (t.kind(), &t.name, &t.notes));
+            let of_views = snapshot.objects().map(|o| (o.kind(), &o.head().name, &o.head().notes));
+            of_tables.chain(of_views).find_map(|(kind, name, notes)| {
+                let trigger = notes.triggers.iter().find(|trigger| trigger.oid == id)?;
+                Some(format!("trigger {} on {kind} {name}", trigger.name))
+            })?
+        }
         REWRITE => {
             let view = snapshot.objects_with(id).find(|o| as_view(o).is_some() && rule_oid(o.id()) == id);
             let name = match view {

@@ -20,7 +20,7 @@ use crate::virtual_table::{VirtualTable, virtual_table};
 /// `pg_type`
 const TYPE: u32 = 1247;
 /// `pg_proc`
-pub(super) const PROC: u32 = 1255;
+pub(crate) const PROC: u32 = 1255;
 /// `pg_constraint`
 const CONSTRAINT: u32 = 2606;
 /// `pg_publication`

@@ -18,7 +18,7 @@ const CREATE: &str = include_str!("pg_cron.sql");
 
 /// Without CASCADE, so that an object of a user that depends on the extension refuses the statement.
 const DROP: &str = "DO $$ BEGIN
-    DROP VIEW cron.writable_jobs, cron.own_jobs;
+    DROP VIEW cron.writable_jobs, cron.own_jobs, cron.job_ids;
     DROP FUNCTION cron.schedule(text, text), cron.schedule(text, text, text), cron.schedule_in_database,
         cron.alter_job, cron.unschedule(bigint), cron.unschedule(text), cron.store_job, cron.database_name;
     DROP TABLE cron.job, cron.job_run_details;

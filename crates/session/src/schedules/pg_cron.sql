@@ -142,10 +142,12 @@ END $$;
 CREATE FUNCTION cron.unschedule(job_id bigint) RETURNS boolean LANGUAGE plpgsql STRICT AS $$
 BEGIN
     DELETE FROM cron.own_jobs WHERE jobid = job_id;
-    IF NOT FOUND THEN
-        RAISE internal_error USING MESSAGE = format('could not find valid entry for job %s', job_id);
+    IF FOUND THEN
+        RETURN true;
+    ELSIF EXISTS (SELECT FROM cron.job_ids WHERE jobid = job_id) THEN
+        RAISE insufficient_privilege USING MESSAGE = 'permission denied for table job';
     END IF;
-    RETURN true;
+    RAISE internal_error USING MESSAGE = format('could not find valid entry for job %s', job_id);
 END $$;
 
 CREATE FUNCTION cron.unschedule(job_name text) RETURNS boolean LANGUAGE plpgsql STRICT AS $$
@@ -168,6 +170,9 @@ CREATE VIEW cron.writable_jobs WITH (security_barrier) AS
         OR has_function_privilege('cron.schedule_in_database(text, text, text, text, text, boolean)', 'EXECUTE')
         OR has_function_privilege('cron.alter_job(bigint, text, text, text, text, boolean)', 'EXECUTE')
     WITH CASCADED CHECK OPTION;
+-- Tells another role's job from one that does not exist.
+CREATE VIEW cron.job_ids AS SELECT jobid FROM cron.job;
+GRANT SELECT ON cron.job_ids TO PUBLIC;
 GRANT SELECT, DELETE ON cron.own_jobs TO PUBLIC;
 -- ON CONFLICT reaches rows outside of a view, so callers may choose neither jobid nor username.
 GRANT SELECT, INSERT (jobname, schedule, command, database, active), UPDATE (schedule, command, database, active)
