@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use meridian_sql_tests::{Sites, connect, eventually, package_folder, skip};
+use tokio_postgres::Client;
 
 const EAST: usize = Sites::EAST;
 const WEST: usize = Sites::WEST;
@@ -249,5 +250,91 @@ async fn prepared_transactions_keep_their_locks_through_changes_of_role() {
             "SELECT count(*) = 4 AND sum(n) = 1 FROM (SELECT n FROM {name} FOR UPDATE SKIP LOCKED) t"
         );
         await_true(&sites.url(EAST, 0), &free);
+    }
+}
+
+/// The lines of a dump of a site's schema.
+fn schema(sites: &Sites, site: usize) -> Vec<String> {
+    let dump = patiently(|| run(Command::new("pg_dump").args(["-s", &url(sites, site, "defaultdb")])));
+    dump.unwrap().lines().filter(|line| !line.contains("restrict ")).map(str::to_owned).collect()
+}
+
+/// Opens a block with every kind of scaffold on a table.
+async fn migrate(url: &str, table: &str) -> Client {
+    let block = format!(
+        "BEGIN; ALTER TABLE {table} ADD c int DEFAULT 7; CREATE UNIQUE INDEX ON {table} (n, c);
+         ALTER TABLE {table} ADD CHECK (n > 0); ALTER TABLE {table} ADD FOREIGN KEY (parent) REFERENCES parents;
+         ALTER TABLE {table} ALTER label TYPE int USING label::int"
+    );
+    let began = Instant::now();
+    loop {
+        let tool = connect(url).await.unwrap();
+        match tool.batch_execute(&block).await {
+            Ok(()) => return tool,
+            Err(error) => assert!(began.elapsed() < PATIENCE, "{error:?}"),
+        }
+    }
+}
+
+/// The clients' connections need a thread while psql runs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn blocks_and_schedules_follow_changes_of_role() {
+    if ["psql", "pg_dump"].iter().any(|tool| run(Command::new(tool).arg("--version")).is_err()) {
+        return skip("psql and pg_dump are needed");
+    }
+    let sites = Sites::start("standby-blocks", 1).await;
+    let (east, west) = (sites.url(EAST, 0), sites.url(WEST, 0));
+    let tables = "CREATE TABLE IF NOT EXISTS parents (id int PRIMARY KEY);
+        CREATE TABLE IF NOT EXISTS made (id int PRIMARY KEY, n int, label text, parent int);
+        CREATE TABLE IF NOT EXISTS undone (LIKE made INCLUDING ALL); CREATE TABLE IF NOT EXISTS ticks (site text);
+        INSERT INTO parents VALUES (1) ON CONFLICT DO NOTHING;
+        INSERT INTO made SELECT g, g, g, 1 FROM generate_series(1, 300) g ON CONFLICT DO NOTHING;
+        INSERT INTO undone TABLE made ON CONFLICT DO NOTHING; CREATE EXTENSION IF NOT EXISTS pg_cron";
+    ask(&east, tables).unwrap();
+    let tick =
+        "SELECT cron.schedule('tick', '1 second', 'INSERT INTO ticks SELECT name FROM meridian.standby')";
+    ask(&east, tick).unwrap();
+    sites.pair().await;
+
+    // No dump shows an open block. Its commit reaches the standby with a row that was carried over it.
+    let before = schema(&sites, EAST);
+    let open = connect(&east).await.unwrap();
+    let insert = "BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO made VALUES (301, 301, '301', 1)";
+    let is_open = open.batch_execute(insert).await.is_ok();
+    let tool = migrate(&east, "made").await;
+    ask(&east, "UPDATE made SET n = 1000, label = '1000' WHERE id = 1").unwrap();
+    catch_up(&sites, EAST, WEST);
+    assert_eq!((schema(&sites, EAST), schema(&sites, WEST)), (before.clone(), before));
+    // Under overload a commit may fail, or its outcome be unknown. The sites must agree all the same.
+    let is_made = tool.batch_execute("COMMIT").await.is_ok();
+    let is_carried = is_open && open.batch_execute("COMMIT").await.is_ok();
+    catch_up(&sites, EAST, WEST);
+    let rows = "SELECT md5(string_agg(made::text, ' ' ORDER BY id)), meridian.check_table('made') FROM made";
+    assert_eq!(ask(&west, rows).unwrap(), ask(&east, rows).unwrap());
+    if is_made && is_carried {
+        let found = ask(&west, "SELECT sum(label), sum(c) FROM made WHERE n > 300");
+        assert_eq!(found.unwrap(), "1301|14");
+    }
+
+    // The new primary undoes an open block, after a switch-over and after a failover.
+    for (from, to, name) in [(EAST, WEST, "west"), (WEST, EAST, "east")] {
+        let (before, url) = (schema(&sites, from), sites.url(to, 0));
+        let tool = migrate(&sites.url(from, 0), "undone").await;
+        catch_up(&sites, from, to);
+        let since = ask(&url, &format!("SELECT count(*) FROM ticks WHERE site = '{name}'")).unwrap();
+        if from == EAST {
+            assert_eq!(since, "0", "a standby runs no schedule");
+            sites.insist(from, &["standby", "switch"]).await;
+        } else {
+            sites.kill(from);
+            sites.insist(to, &["standby", "promote", "--yes"]).await;
+        }
+        await_true(&url, "SELECT NOT pg_is_in_recovery()");
+        assert!(tool.batch_execute("COMMIT").await.is_err());
+        // The row fits no scaffold, so it waits until all are gone.
+        ask(&url, "BEGIN; INSERT INTO undone VALUES (0, -1, 'x', 9), (-1, 5, 'x', 9); ROLLBACK").unwrap();
+        assert_eq!(schema(&sites, to), before);
+        assert_eq!(ask(&url, "SELECT meridian.check_table('undone')").unwrap(), "t");
+        await_true(&url, &format!("SELECT count(*) > {since} FROM ticks WHERE site = '{name}'"));
     }
 }
