@@ -36,7 +36,7 @@ pub use layers::{Layers, Page};
 pub use manifest::{
     Counter, Epoch, FORMAT, File, History, Manifest, Omission, Omissions, Record, Scope, Table, backup_name,
 };
-pub use plan::{Attempt, BackupPlan, PlanError, RestorePlan, SchedulePlan};
+pub use plan::{Attempt, BackupPlan, LostPart, PlanError, RestorePlan, SchedulePlan};
 pub use provenance::Provenance;
 pub use rows::{FileIndex, Position, RowsWriter};
 pub use survey::Survey;

@@ -127,6 +127,29 @@ pub struct RestorePlan {
     /// The large-object storages of existing databases that were written to. They also hold objects of others.
     #[prost(uint32, repeated, tag = "135")]
     pub shared_storages: Vec<u32>,
+    /// For UNDROP TABLE, the parts that other tables get back afterwards.
+    #[prost(message, repeated, tag = "170")]
+    pub parts: Vec<LostPart>,
+    /// The id of the job that adds them; 0 for none. The restore's last transaction creates it.
+    #[prost(uint64, tag = "171")]
+    pub parts_job: u64,
+}
+
+/// A part of another table that went with a dropped table.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct LostPart {
+    /// Its kind and name, for notices.
+    #[prost(string, tag = "1")]
+    pub description: String,
+    /// The statement that adds it again.
+    #[prost(string, tag = "2")]
+    pub statement: String,
+    /// For a foreign key: the statement that adds it without validating the rows.
+    #[prost(string, optional, tag = "3")]
+    pub unvalidated: Option<String>,
+    /// The table that gets it.
+    #[prost(uint32, tag = "4")]
+    pub table: u32,
 }
 
 /// A statement that runs again and again: a backup, an expiry or a job of pg_cron.

@@ -4,9 +4,11 @@
 
 use std::sync::Arc;
 
+use meridian_datum::{DataType, Field};
+
 use crate::descriptor::{ColumnDesc, IndexDesc, IndexState, TableDesc, TableRef};
 use crate::ids::{ObjectId, TableId};
-use crate::object::Object;
+use crate::object::{Object, TypeKind};
 use crate::snapshot::CatalogSnapshot;
 use crate::store::{CatalogChange, CatalogError, Claims, Draft};
 use crate::trigger::{Enabled, TriggerDesc};
@@ -46,6 +48,22 @@ impl TableDesc {
     }
 }
 
+/// `true` if values are stored alike under both versions of a type, and writers fill in the same default.
+fn keeps_values(old: &TypeKind, new: &TypeKind) -> bool {
+    match (old, new) {
+        // Rows hold a label's place, and not its name.
+        (TypeKind::Enum(old), TypeKind::Enum(new)) => {
+            old.iter().all(|label| new.iter().any(|kept| kept.place == label.place))
+        }
+        (TypeKind::Domain(old), TypeKind::Domain(new)) => old.default == new.default,
+        (TypeKind::Composite(old), TypeKind::Composite(new)) => {
+            let stored = |field: &Field| (field.ty.oid(), field.ty.type_modifier());
+            old.dropped == new.dropped && old.fields.iter().map(stored).eq(new.fields.iter().map(stored))
+        }
+        _ => old == new,
+    }
+}
+
 impl CatalogSnapshot {
     /// `true` if statements that have used an object here may commit under `next`, once their rows are carried.
     pub fn can_carry(&self, next: &CatalogSnapshot, id: ObjectId) -> bool {
@@ -61,26 +79,44 @@ impl CatalogSnapshot {
                 self.keeps_rights(next, id)
             }
             (Some(Object::Type(old)), Some(Object::Type(new))) => {
-                let labels = old.labels().zip(new.labels());
-                labels.is_some_and(|(old, new)| old.iter().all(|label| new.contains(label)))
-                    && self.keeps_rights(next, id)
+                keeps_values(&old.kind, &new.kind) && self.keeps_rights(next, id)
             }
             _ => false,
         }
     }
 
     fn can_carry_table(&self, next: &CatalogSnapshot, old: &TableDesc, new: &TableDesc) -> bool {
-        // A column's type may be built on other types, any of which may have gained a constraint.
-        let keeps_types = || {
-            let mut types = self.objects().filter(|object| matches!(object, Object::Type(_)));
-            types.all(|ty| next.object(ty.id()).is_none() || self.can_carry(next, ty.id()))
-        };
         self.keeps_rights(next, old.id.into())
             && self.logs_the_same(next, old.id)
             && old.partition == new.partition
             && old.is_available() == new.is_available()
             && self.relatives(old) == next.relatives(new)
-            && (old.columns.iter().all(|column| column.ty.user_type().is_none()) || keeps_types())
+            && old.columns.iter().all(|column| self.can_carry_values(next, &column.ty))
+    }
+
+    /// `true` if buffered values of a type, and of the types within it, are values under `next`.
+    fn can_carry_values(&self, next: &CatalogSnapshot, ty: &DataType) -> bool {
+        let Some(own) = ty.user_type() else { return true };
+        let id = ObjectId(own.oid);
+        let element = ty.element().unwrap_or_else(|| ty.clone());
+        let mut within = own.base().into_iter().chain(element.fields().iter().map(|field| &field.ty));
+        // A table's row type is no object, and a dropped type has taken its columns along.
+        (next.object(id).is_none() || self.can_carry(next, id))
+            && within.all(|ty| self.can_carry_values(next, ty))
+    }
+
+    /// `true` if `next` asks more of the values of a domain, or of an array over it. The carry checks them again.
+    pub fn tightens_domain(&self, next: &CatalogSnapshot, ty: &DataType) -> bool {
+        let Some((own, base)) = ty.user_type().and_then(|own| Some((own, own.base()?))) else { return false };
+        let [old, new] = [self, next].map(|catalog| match catalog.object(ObjectId(own.oid)) {
+            Some(Object::Type(ty)) => ty.domain(),
+            _ => None,
+        });
+        let asks_more = old.zip(new).is_some_and(|(old, new)| {
+            (new.not_null && !old.not_null)
+                || new.checks.iter().any(|check| old.checks.iter().all(|known| known.expr != check.expr))
+        });
+        asks_more || self.tightens_domain(next, base)
     }
 
     /// The tables that share rows or keys with a table: all partitions of its tree, its heirs and interleaved children.

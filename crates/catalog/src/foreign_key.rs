@@ -15,10 +15,6 @@ use crate::notes::Part;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CodecError;
 
-/// The storage parameter that marks a foreign key with actions while its ALTER TABLE may still fail. Its value is the
-/// key's oid. Nodes of every release keep such a parameter, and their backups leave it out.
-const UNFINISHED_KEY: &str = "meridian_unfinished_key";
-
 /// What becomes of the rows that refer to a row which goes, or gets another key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum KeyAction {
@@ -126,20 +122,6 @@ fn begins_with(index: &IndexDesc, columns: &[ColumnId]) -> bool {
 }
 
 impl TableDesc {
-    /// Adds a foreign key that writers enforce while its ALTER TABLE runs.
-    pub(crate) fn add_unfinished(&mut self, key: ForeignKeyDesc) {
-        if key.on_update.writes() || key.on_delete.writes() {
-            self.storage_parameters.push((UNFINISHED_KEY.to_owned(), key.oid.to_string()));
-        }
-        self.foreign_keys.push(ForeignKeyDesc { validated: false, ..key });
-    }
-
-    /// `true` if the key's actions must not run, because the change that adds it may still fail.
-    pub fn is_unfinished(&self, key: &ForeignKeyDesc) -> bool {
-        let names_it = |(name, oid): &(String, String)| name == UNFINISHED_KEY && oid.parse() == Ok(key.oid);
-        self.is_scaffold_constraint(key.oid) || self.storage_parameters.iter().any(names_it)
-    }
-
     /// The index by which rows are found that have given values in a foreign key's columns; the smallest.
     ///
     /// Rows from before a column that is about to be added have NULL there, and refer to nothing: an index of such a column has all

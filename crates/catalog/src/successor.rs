@@ -13,6 +13,8 @@ pub enum Source {
     Same,
     /// SQL text over the row's columns by name, assigned to the column's type.
     Using(String),
+    /// SQL text of a ROW without the attributes that the column's type is about to lose. It is not cast.
+    Fields(String),
     /// The column's default, evaluated for each row.
     Default,
     /// The same for all rows.

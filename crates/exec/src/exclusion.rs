@@ -81,7 +81,8 @@ impl Exclusion {
     ) -> Result<Vec<Exclusion>> {
         let heeded =
             table.indexes.iter().filter(|i| i.excluded.is_some() && i.state != IndexState::DeleteOnly);
-        let own = heeded.map(|index| Entries::new(catalog, table, index)).collect::<Result<Vec<_>>>()?;
+        let entries = |index| Ok(Entries { table, index, writer: IndexWriter::new(catalog, table, index)? });
+        let own = heeded.map(entries).collect::<Result<Vec<_>>>()?;
         Exclusion::of(catalog, own.iter().chain(others))
     }
 

@@ -7,7 +7,7 @@
 pub use crate::check::{Check, Disagreement};
 pub use crate::eval::Row;
 pub use crate::exclusion::Exclusion;
-pub use crate::foreign_keys::Link;
+pub use crate::foreign_keys::KeyValidation;
 
 // Statements that change rows: TRUNCATE logs its changes and fires triggers, CREATE TABLE AS fills a table.
 pub use crate::changes::TableLog;

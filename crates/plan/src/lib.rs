@@ -68,7 +68,9 @@ pub use parse::{Generalized, with_escape_strings, without_literals};
 pub use parse::{ParsedStatement, SQL_BYTES_MAX, masked, parse, pretty, without_passwords};
 pub use physical::{Operator, Plan};
 pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};
-pub use planner::{PlannedValue, plan_check, plan_default, plan_routing, plan_statement, plan_value};
+pub use planner::{
+    PlannedValue, plan_check, plan_default, plan_domain_check, plan_routing, plan_statement, plan_value,
+};
 pub use same::{same_expr, same_value};
 pub use steering::{EnabledMethods, PlanMethod, Steering};
 pub use template::{Literal, Template};

@@ -48,6 +48,8 @@ pub struct PlannedStatement {
     pub locks_for_session: bool,
     /// It has a clause such as FOR UPDATE.
     pub locks_rows: bool,
+    /// Relations that a schema change [guards](Self::guarded_tables) by its syntax, even if its plan leaves them alone.
+    pub guarded: Vec<ObjectId>,
     /// It calls built-in functions whose effects have an order, such as `nextval`.
     pub has_effects: bool,
     /// The plan may be kept for the same text. False where a value of planning time is in it (`now()` is not one).
@@ -178,6 +180,7 @@ impl PlannedStatement {
             writes_apart: false,
             locks_for_session: false,
             locks_rows: false,
+            guarded: Vec::new(),
             has_effects: false,
             cacheable: false,
             as_of: None,

@@ -120,6 +120,11 @@ pub fn plan_check(ctx: &PlanContext<'_>, table: &meridian_catalog::TableRef, tex
     Binder::new(ctx, text).table_condition(table, &ast)
 }
 
+/// Checks the only value of a row against a domain, or against an array over one. It raises the domain's errors.
+pub fn plan_domain_check(ctx: &PlanContext<'_>, domain: &DataType) -> Result<Expr> {
+    Binder::new(ctx, "").domain_check(domain)
+}
+
 /// The routing of rows to the partitions of a table.
 pub fn plan_routing(
     ctx: &PlanContext<'_>,
@@ -338,6 +343,7 @@ fn query_statement(
         writes_apart,
         locks_for_session: false,
         locks_rows: false,
+        guarded: Vec::new(),
         has_effects: false,
         writes_by_calls: false,
         is_costly: false,
@@ -379,6 +385,7 @@ fn finish(
     planned.has_effects = effects.has_effects;
     planned.locks_for_session = effects.locks_for_session;
     planned.locks_rows = effects.locks_rows;
+    planned.guarded = effects.guarded;
     Ok(planned)
 }
 
@@ -406,6 +413,7 @@ fn plain(plan: StatementPlan, tag: CommandTag) -> PlannedStatement {
         writes_apart: false,
         locks_for_session: false,
         locks_rows: false,
+        guarded: Vec::new(),
         has_effects: false,
         writes_by_calls: false,
         is_costly: false,

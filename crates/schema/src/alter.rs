@@ -69,7 +69,10 @@ impl Slot {
     fn source(&self) -> Source {
         let column = self.column.as_ref();
         match (&self.using, &self.default, column.and_then(|c| c.missing.as_ref())) {
-            (Some((_, text)), ..) => Source::Using(text.clone().expect("without a text, writers wait")),
+            (Some((value, text)), ..) => {
+                let text = text.clone().expect("without a text, writers wait");
+                if value.ty() == DataType::Record { Source::Fields(text) } else { Source::Using(text) }
+            }
             _ if !self.is_added => Source::Same,
             (_, Some(_), None) if column.is_some_and(|c| c.generated) => {
                 Source::Using(column.and_then(|c| c.default.clone()).unwrap_or_default())

@@ -55,7 +55,7 @@ pub(crate) async fn spans(
 }
 
 /// All keys of an index.
-fn whole(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<Span> {
+pub(crate) fn whole(catalog: &CatalogSnapshot, table: &TableDesc, index: &IndexDesc) -> Result<Span> {
     Ok(Span::prefix(&Prefix::of(catalog, table, index)?.start().finish()))
 }
 

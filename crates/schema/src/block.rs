@@ -1,7 +1,5 @@
 //! Schema changes as a part of a transaction, and its commit (docs/decisions/0022).
 
-use std::collections::BTreeSet;
-
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
@@ -12,9 +10,9 @@ use meridian_kv_api::KvTxn;
 use meridian_plan::ddl::{AlterAction, CreateTable, Ddl};
 use meridian_types::Timestamp;
 
-use crate::scaffold::{self, Obstacle};
 use crate::{
     DdlOutcome, DdlServices, activate, catalog_error, check_changes, create, domain, index, roles, rows,
+    scaffold,
 };
 
 /// A block with more buffered writes sends them before it announces its activation, which then need not allow for them.
@@ -201,14 +199,7 @@ impl DdlServices {
                     self.apply(statement, committed, changes, &mut outcome).await?;
                 }
                 Ddl::AlterDomain(altered) => {
-                    let changes = vec![CatalogChange::ReplaceObject(altered.after.clone())];
-                    self.apply(statement, committed, changes, &mut outcome).await?;
-                    let tables: BTreeSet<TableId> = altered.columns.iter().map(|of| of.table.id).collect();
-                    for table in tables.into_iter().filter_map(|id| committed.table(id)) {
-                        self.refuse_locking(table, &Obstacle::Domain)?;
-                        self.announce_locking(table, &Obstacle::Domain).await?;
-                    }
-                    domain::check(statement, altered).await?;
+                    return Box::pin(domain::in_transaction(self, altered, statement, committed)).await;
                 }
                 _ => {
                     if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
@@ -226,7 +217,7 @@ impl DdlServices {
     }
 
     /// Runs changes one after the other, each on the catalog that those before it have left.
-    async fn run_several(
+    pub(crate) async fn run_several(
         &self,
         changes: &[Ddl],
         statement: &Statement,

@@ -11,7 +11,12 @@
 //! be read at different snapshots. That lets a job run for longer than old versions are kept, and lets another node
 //! continue it. No plan relies on a constraint before `T2`.
 //!
-//! The first page of rows is checked before `T1`, so that an obviously wrong constraint never makes a writer fail.
+//! The first page of rows is checked before `T1`, so that an obviously wrong constraint never makes a writer wait.
+//!
+//! The hidden index of a new foreign key is built before `T1`, by the same job (`prepare`).
+//!
+//! If only foreign keys are new, the job reads their indexes instead of the rows, and skips equal keys. After a missing
+//! parent it starts again on the rows, to name the first one that fails.
 
 use std::sync::Arc;
 
@@ -19,18 +24,18 @@ use std::time::Duration;
 
 use crate::alter::Alteration;
 use crate::failed_row::naming_row;
-use crate::foreign_key::Parents;
+use crate::foreign_key::{self, Parents};
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::rows::RowPages;
 use crate::violations::{has_nulls, is_violated};
-use crate::{DdlServices, backfill, index, null_columns, replace, rewrite};
-use meridian_catalog::{CatalogChange, Job, JobPhase, JobWork, TableRef, Transition};
-use meridian_datum::{Batch, Result, SqlError};
+use crate::{DdlServices, backfill, catalog_error, index, null_columns, replace, rewrite};
+use meridian_catalog::{CatalogChange, IndexId, IndexState, Job, JobPhase, JobWork, TableRef, Transition};
+use meridian_datum::{Batch, Result, SqlError, SqlState};
 use meridian_exec::table::{Decoded, IndexReader};
 use meridian_exec::{Statement, contained, sql_error};
 use meridian_kv_api::{Locking, ScanRequest};
 use meridian_plan::{Expr, PlanContext, PlannedStatement, plan_check};
-use meridian_types::Span;
+use meridian_types::{Gate, Span};
 
 /// Rows that are read at a time: about a millisecond's work.
 const PAGE_ROWS: usize = 1_024;
@@ -47,11 +52,12 @@ pub(crate) async fn online(
     check_first_page(&services.reading(planned).await?, old, &alteration).await?;
     let transition = Transition { before: old.as_ref().clone(), after: alteration.table };
     crate::refuse_fault(old, transition.fault())?;
-    let enforced = CatalogChange::ReplaceTable(Box::new(transition.enforced()));
+    let first = if transition.finders().is_empty() { transition.enforced() } else { transition.prepared() };
     let job = services.new_job(JobWork::Alter, JobPhase::Waiting, old).await?;
     let job = Job { transition: Some(Box::new(transition)), ..job };
     let set = CatalogChange::SetJob(Box::new(job.clone()));
-    let changes = [enforced, set].into_iter().chain(alteration.related).collect();
+    let changes =
+        [CatalogChange::ReplaceTable(Box::new(first)), set].into_iter().chain(alteration.related).collect();
     let at = services.change(changes).await?;
     let (id, runner) = (job.id, services.detached());
     // The task outlives the statement. It ends when the job ends or its lease is lost.
@@ -75,7 +81,12 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
         Directive::Go | Directive::Pause if transition.moves() => {
             contained(replace::validate(services, running)).await
         }
-        Directive::Go | Directive::Pause => contained(validate(services, running, &transition)).await,
+        Directive::Go | Directive::Pause => match contained(prepare(services, running, &transition)).await {
+            Ok(Directive::Go) => {
+                contained(validate(services, running, &transition, &transition.finders())).await
+            }
+            stopped => stopped,
+        },
     };
     let mut error = match validated {
         Ok(Directive::Go) => None,
@@ -100,7 +111,10 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
         changes.extend(crate::pieces::remove_later(services, &table, &end).await?);
         changes.extend([CatalogChange::ReplaceTable(Box::new(end)), running.over(error.as_ref())?]);
         for (storage, id) in &unused {
-            changes.push(services.clean_later(&running.job(), *storage, *id, error.is_some()).await?);
+            // Queries may have read a finder since it became complete.
+            let is_public = id.and_then(|id| table.index(id)).is_some_and(|i| i.state == IndexState::Public);
+            let unread = error.is_some() && !is_public;
+            changes.push(services.clean_later(&running.job(), *storage, *id, unread).await?);
         }
         match services.change(changes).await {
             Ok(_) => return error.map_or(Ok(Directive::Go), Err),
@@ -110,14 +124,48 @@ pub(crate) async fn run(services: &DdlServices, running: &Running) -> Result<Dir
     }
 }
 
-/// Validates the constraints, and then builds the new indexes, starting from the job's checkpoint. Between the two the
-/// phase is `Waiting` again, so a node that adopts the job just then repeats the validation.
+/// Builds the hidden indexes of new foreign keys, and then makes writers enforce the change.
+async fn prepare(services: &DdlServices, running: &Running, transition: &Transition) -> Result<Directive> {
+    let finders = transition.finders();
+    let is_prepared = |table: &TableRef| {
+        finders.iter().any(|id| table.index(*id).is_some_and(|index| index.state == IndexState::WriteOnly))
+    };
+    let Some(prepared) = services.current(running.table()).await?.filter(is_prepared) else {
+        return Ok(Directive::Go);
+    };
+    let filled = index::fill(services, running, &finders).await?;
+    if filled != Directive::Go {
+        return Ok(filled);
+    }
+    // No later heartbeat may store the backfill's phase, from which an adopter would skip the validation.
+    running.begin_phase(JobPhase::Waiting, None, Vec::new());
+    running.confirm().await?;
+    let planned_on = services.catalog.at(prepared.valid_from).await.map_err(catalog_error)?;
+    loop {
+        let catalog = services.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+        let Some(current) = catalog.table(prepared.id) else { return running.abandon().await };
+        transition.new_keys().try_for_each(|key| foreign_key::check_parent(key, &planned_on, &catalog))?;
+        let mut changes = foreign_key::parents(&catalog, transition.new_keys(), current.id)?;
+        changes.push(CatalogChange::ReplaceTable(Box::new(transition.enforced_after(current))));
+        changes.push(running.in_phase(JobPhase::Waiting));
+        match services.change(changes).await {
+            Ok(_) => return Ok(Directive::Go),
+            Err(e) if running.may_retry(&e).await? => {}
+            Err(e) => return Err(e),
+        }
+    }
+}
+
+/// Validates the constraints, and then builds the new indexes that are not `built`, starting from the job's checkpoint.
+/// Between the two the phase is `Waiting` again, so a node that adopts the job just then repeats the validation.
 pub(crate) async fn validate(
     services: &DdlServices,
     running: &Running,
     transition: &Transition,
+    built: &[IndexId],
 ) -> Result<Directive> {
-    let new_indexes = transition.new_indexes();
+    let mut new_indexes = transition.new_indexes();
+    new_indexes.retain(|id| !built.contains(id));
     if matches!(running.job().phase, JobPhase::Waiting | JobPhase::Constraints) {
         let checked = check_rows(services, running, transition).await?;
         if checked != Directive::Go || new_indexes.is_empty() {
@@ -143,9 +191,12 @@ async fn check_rows(services: &DdlServices, running: &Running, transition: &Tran
     if conditions.is_empty() {
         return Ok(running.directive());
     }
+    let total = statement.catalog.statistics(table.id).map(|known| known.rows as u64);
     if running.job().phase == JobPhase::Waiting {
-        let spans = backfill::spans(services, &statement.catalog, &table).await?;
-        let total = statement.catalog.statistics(table.id).map(|known| known.rows as u64);
+        let spans = match conditions.index_spans(&statement)? {
+            Some(spans) => spans,
+            None => backfill::spans(services, &statement.catalog, &table).await?,
+        };
         running.begin_phase(JobPhase::Constraints, total, spans);
     }
     let all: Vec<usize> = (0..table.columns.len()).collect();
@@ -160,14 +211,28 @@ async fn check_rows(services: &DdlServices, running: &Running, transition: &Tran
             statement = services.reading(&planned).await?;
             since = tokio::time::Instant::now();
         }
-        let (batch, left) = read(&statement, &table, &reader, rest[0].clone()).await?;
-        naming_row(&statement, &table, &batch, |rows| conditions.check(&statement, rows)).await?;
-        conditions.parents.check(&statement, &batch).await?;
+        statement.checkpoint().await?;
+        let (rows, left) = match conditions.parents.key_at(&statement.catalog, &rest[0])? {
+            Some(key) => match key.check_entries(&statement, rest[0].clone(), PAGE_ROWS).await {
+                Err(error) if error.state == SqlState::FOREIGN_KEY_VIOLATION => {
+                    rest = backfill::spans(services, &statement.catalog, &table).await?;
+                    running.begin_phase(JobPhase::Constraints, total, rest.clone());
+                    continue;
+                }
+                checked => checked?,
+            },
+            None => {
+                let (batch, left) = read(&statement, &table, &reader, rest[0].clone()).await?;
+                naming_row(&statement, &table, &batch, |rows| conditions.check(&statement, rows)).await?;
+                conditions.parents.check(&statement, &batch).await?;
+                (batch.len(), left)
+            }
+        };
         match left {
             Some(left) => rest[0] = left,
             None => drop(rest.remove(0)),
         }
-        running.advance(batch.len() as u64, rest.clone());
+        running.advance(rows as u64, rest.clone());
         services.pace.rest().await;
     }
     Ok(running.directive())
@@ -180,7 +245,6 @@ async fn read(
     reader: &IndexReader,
     span: Span,
 ) -> Result<(Batch, Option<Span>)> {
-    statement.checkpoint().await?;
     let request =
         ScanRequest { span: span.clone(), reverse: false, limit: PAGE_ROWS, locking: Locking::SHARED };
     let page = statement.wait(statement.txn.scan(request)).await?;
@@ -241,6 +305,16 @@ impl<'a> Conditions<'a> {
 
     fn is_empty(&self) -> bool {
         self.not_null.is_empty() && self.checks.is_empty() && self.parents.is_empty()
+    }
+
+    /// The index entries that can be read instead of the rows. An older node would take such a checkpoint for rows.
+    fn index_spans(&self, statement: &Statement) -> Result<Option<Vec<Span>>> {
+        let has_only_keys = self.not_null.is_empty() && self.checks.is_empty();
+        if has_only_keys && statement.catalog.has(Gate::Migrations4) {
+            self.parents.index_spans(&statement.catalog)
+        } else {
+            Ok(None)
+        }
     }
 
     async fn check(&self, statement: &Statement, rows: Batch) -> Result<()> {

@@ -1,22 +1,91 @@
 //! ALTER DOMAIN with a new constraint: writers enforce it first, and then all columns of the domain are checked.
 //!
-//! No job completes this if the node dies, so a CHECK is `NOT VALID` until the end, and such a CHECK stands in for NOT
-//! NULL. The last step changes only this constraint, because other statements may have altered the domain in between.
+//! In a transaction, each table gets the rule as a check of a scaffold. A lone statement runs in one too, unless a
+//! scaffold cannot express the rule or the upgrade is not finalized. It then changes the domain in two steps. No job
+//! completes these if the node dies, so a CHECK is `NOT VALID` until the end, and such a CHECK stands in for NOT NULL.
+//! The last step changes only this constraint, because other statements may have altered the domain in between.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use meridian_catalog::{CatalogChange, DomainCheck, DomainDesc, Object, TypeKind};
+use meridian_catalog::{CatalogChange, CatalogSnapshot, DomainCheck, DomainDesc, Object, TableId, TypeKind};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::Row;
 use meridian_exec::{Statement, is_retry, outdated_plan, sql_error};
 use meridian_kv_api::Locking;
-use meridian_plan::ddl::AlteredDomain;
+use meridian_plan::ddl::{AlterAction, AlteredDomain, Ddl, DomainColumn};
 use meridian_plan::{Expr, PlannedStatement};
 
 use crate::activate::not_retryable;
 use crate::rows::RowPages;
-use crate::{ATTEMPTS_MAX, DdlServices, catalog_error};
+use crate::scaffold::Obstacle;
+use crate::{ATTEMPTS_MAX, DdlOutcome, DdlServices, catalog_error};
+
+/// How a transaction validates the columns of a domain.
+pub(crate) struct Validation<'a> {
+    /// For each committed table that a scaffold can serve, a change that only looks at its rows.
+    pub(crate) changes: Vec<Ddl>,
+    /// The other columns, which are read under locks.
+    pub(crate) locked: Vec<&'a DomainColumn>,
+}
+
+impl<'a> Validation<'a> {
+    pub(crate) fn of(altered: &'a AlteredDomain, committed: &CatalogSnapshot) -> Self {
+        let mut tables: BTreeMap<TableId, Vec<&DomainColumn>> = BTreeMap::new();
+        altered.columns.iter().for_each(|of| tables.entry(of.table.id).or_default().push(of));
+        let (mut changes, mut locked) = (Vec::new(), Vec::new());
+        for (id, columns) in tables {
+            let actions: Option<Vec<AlterAction>> = columns.iter().map(|of| of.check.clone()).collect();
+            match actions.filter(|_| committed.table(id).is_some()) {
+                Some(actions) => changes.push(Ddl::AlterTable { table: columns[0].table.clone(), actions }),
+                None => locked.extend(columns),
+            }
+        }
+        Validation { changes, locked }
+    }
+}
+
+/// Changes a domain as a part of an open transaction.
+pub(crate) async fn in_transaction(
+    services: &DdlServices,
+    altered: &AlteredDomain,
+    statement: &Statement,
+    committed: &CatalogSnapshot,
+) -> Result<DdlOutcome> {
+    // The domain's claim comes first, and keeps other sessions from adding columns of it.
+    let (mut outcome, change) = (DdlOutcome::default(), CatalogChange::ReplaceObject(altered.after.clone()));
+    services.apply(statement, committed, vec![change], &mut outcome).await?;
+    let Validation { changes, locked } = Validation::of(altered, committed);
+    let mut catalog = outcome.catalog();
+    let step = services
+        .statement(statement.txn.clone(), catalog.clone(), &statement.planned)
+        .deferring_to(statement);
+    let validated = services.run_several(&changes, &step, committed).await;
+    outcome.absorb(validated.map_err(|error| as_violation(altered, error))?, &mut catalog);
+    for columns in locked.chunk_by(|a, b| a.table.id == b.table.id) {
+        if let Some(table) = committed.table(columns[0].table.id) {
+            services.refuse_locking(table, &Obstacle::Domain)?;
+            services.announce_locking(table, &Obstacle::Domain).await?;
+        }
+    }
+    check(statement, altered, &locked).await?;
+    Ok(outcome)
+}
+
+/// Gives the failure of a table's condition the words of the domain's.
+fn as_violation(altered: &AlteredDomain, error: SqlError) -> SqlError {
+    let has_failed = |of: &&DomainColumn| {
+        matches!(&of.check, Some(AlterAction::LookAtRows { name, .. }) if error.constraint.as_ref() == Some(name))
+            && error.table.as_ref() == Some(&of.table.name)
+    };
+    let Some(of) = altered.columns.iter().find(has_failed) else { return error };
+    let violation = violation(altered, &of.table.columns[of.column].name, &of.table.name);
+    match &error.detail {
+        Some(row) => violation.with_detail(row.clone()),
+        None => violation,
+    }
+}
 
 /// The check that refuses new NULLs while SET NOT NULL looks for old ones.
 fn not_null_check() -> DomainCheck {
@@ -54,7 +123,7 @@ pub(crate) async fn online(
     services.unrecorded().change(vec![CatalogChange::ReplaceObject(enforced)]).await?;
     let checked = async {
         let statement = services.reading(planned).await?;
-        check(&statement, altered).await
+        check(&statement, altered, &Vec::from_iter(&altered.columns)).await
     };
     let checked = checked.await;
     let (is_met, is_added) = (checked.is_ok(), !checks_of(&altered.before).iter().any(is_new));
@@ -119,12 +188,12 @@ async fn update(services: &DdlServices, domain: &Object, change: impl Fn(&mut Do
     }
 }
 
-/// Looks at all values of the domain.
+/// Looks at all values of some columns of the domain.
 ///
 /// # Errors
 /// 23514, or 23502 for a NULL that is refused now.
-pub(crate) async fn check(statement: &Statement, altered: &AlteredDomain) -> Result<()> {
-    for of in &altered.columns {
+async fn check(statement: &Statement, altered: &AlteredDomain, columns: &[&DomainColumn]) -> Result<()> {
+    for of in columns {
         // It may have gone, or have got more columns.
         let Some(table) = statement.catalog.table(of.table.id).cloned() else { continue };
         let id = of.table.columns[of.column].id;
@@ -139,7 +208,8 @@ pub(crate) async fn check(statement: &Statement, altered: &AlteredDomain) -> Res
                 };
                 for value in values {
                     if !meets(statement, altered, value).await? {
-                        return Err(violation(altered, &table.columns[ordinal].name, &table.name));
+                        let error = violation(altered, &table.columns[ordinal].name, &table.name);
+                        return Err(statement.name_row(error, &table, &batch.row(row)));
                     }
                 }
             }

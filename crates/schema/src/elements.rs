@@ -49,7 +49,7 @@ impl DdlServices {
                 return Err(SqlError::unsupported("a temporary object in CREATE SCHEMA"));
             }
             outcome.notices.extend(planned.notices.iter().map(|notice| notice.message.clone()));
-            outcome.guarded.extend(ddl.guarded_tables(&catalog));
+            outcome.guarded.extend(planned.guarded_tables(&catalog));
             let step =
                 self.statement(statement.txn.clone(), catalog.clone(), &planned).deferring_to(statement);
             outcome.absorb(self.run_in_transaction(ddl, &step, committed).await?, &mut catalog);

@@ -11,15 +11,17 @@ use meridian_catalog::{
     IndexDesc, IndexId, IndexState, Part, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Batch, Result, SqlError, SqlState};
-use meridian_exec::for_schema::Link;
+use meridian_exec::for_schema::KeyValidation;
 use meridian_exec::{Statement, outdated_plan};
 use meridian_kv_api::Locking;
 use meridian_plan::ddl::{NewForeignKey, NewIndex};
+use meridian_types::{Gate, Span};
 
-use crate::DdlServices;
 use crate::alter::Alteration;
 use crate::failed_row::naming_row;
 use crate::rows::RowPages;
+use crate::scaffold::compare_alike;
+use crate::{DdlServices, backfill};
 
 /// The descriptor of a foreign key to be made, of a table whose columns have these ids by ordinal.
 pub(crate) async fn desc(
@@ -201,6 +203,27 @@ pub(crate) fn check_own(table: &TableDesc) -> Result<()> {
     Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message))
 }
 
+/// Checks that a new key's parent is `now` as it was when the key was planned. Nothing protects it in between.
+pub(crate) fn check_parent(
+    key: &ForeignKeyDesc,
+    then: &CatalogSnapshot,
+    now: &CatalogSnapshot,
+) -> Result<()> {
+    let old = then.table(key.parent).ok_or_else(|| SqlError::internal("a new key has a parent"))?;
+    let Some(new) = now.table(key.parent) else {
+        return Err(SqlError::new(
+            SqlState::UNDEFINED_TABLE,
+            format!("relation \"{}\" was dropped", old.name),
+        ));
+    };
+    if compare_alike(old, new, &key.referenced) && new.without_scaffold().unique_on(&key.referenced).is_some()
+    {
+        return Ok(());
+    }
+    let message = format!("the key of referenced table \"{}\" was changed meanwhile", new.name);
+    Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message).with_hint("Run the statement again."))
+}
+
 /// The next versions of the parents of some foreign keys, but for a table that has its own already.
 pub(crate) fn parents<'a>(
     catalog: &CatalogSnapshot,
@@ -241,7 +264,7 @@ pub(crate) async fn related<'a>(
 
 /// Makes the indexes that a change needs for its foreign keys before the change itself: whoever deletes a parent from then on
 /// must find its children. The table as it is then; `None` where there is nothing to make. An index of columns that come with
-/// the change is made with it.
+/// the change is made with it. Once the upgrade is finalized, the job that adds a key builds its index instead.
 pub(crate) async fn make_finders(
     services: &DdlServices,
     table: &TableRef,
@@ -250,7 +273,12 @@ pub(crate) async fn make_finders(
     let is_old = |i: &&IndexDesc| i.columns.iter().all(|c| table.columns.iter().any(|k| k.id == c.column));
     let new = alteration.table.indexes.iter().filter(|i| alteration.new_indexes.contains(&i.id));
     let needed: Vec<&IndexDesc> = new.filter(|i| i.is_internal).filter(is_old).collect();
-    if needed.is_empty() || alteration.rewrites {
+    let adds_key =
+        alteration.table.foreign_keys.iter().any(|k| table.foreign_keys.iter().all(|b| b.oid != k.oid));
+    if needed.is_empty()
+        || alteration.rewrites
+        || (adds_key && services.catalog.latest().has(Gate::Migrations4))
+    {
         return Ok(None);
     }
     let mut desc = table.next();
@@ -287,13 +315,13 @@ pub(crate) async fn check_in_transaction(
 }
 
 /// The parents that rows from before must have.
-pub(crate) struct Parents(Vec<Link>);
+pub(crate) struct Parents(Vec<KeyValidation>);
 
 impl Parents {
     pub(crate) fn new(catalog: &CatalogSnapshot, table: TableId, keys: &[u32]) -> Result<Parents> {
         let table = catalog.table(table).ok_or_else(outdated_plan)?;
         let own = table.foreign_keys.iter().filter(|k| keys.contains(&k.oid));
-        Ok(Parents(own.map(|key| Link::new(catalog, table, key)).collect::<Result<_>>()?))
+        Ok(Parents(own.map(|key| KeyValidation::new(catalog, table, key)).collect::<Result<_>>()?))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -303,10 +331,35 @@ impl Parents {
     /// # Errors
     /// 23503 for a row without parent.
     pub(crate) async fn check(&self, statement: &Statement, rows: &Batch) -> Result<()> {
-        for link in &self.0 {
-            let check = |rows: Batch| link.check(statement, (0..rows.len()).map(move |r| rows.row(r)));
-            naming_row(statement, link.child(), rows, check).await?;
+        for key in &self.0 {
+            naming_row(statement, key.child(), rows, |rows| key.check_rows(statement, rows)).await?;
         }
         Ok(())
     }
+
+    /// For each key, the span of its index. `None` unless every key has an index of its own.
+    pub(crate) fn index_spans(&self, catalog: &CatalogSnapshot) -> Result<Option<Vec<Span>>> {
+        let mut spans = Vec::new();
+        for key in &self.0 {
+            match index_span(catalog, key)? {
+                Some(span) if !spans.contains(&span) => spans.push(span),
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some(spans))
+    }
+
+    /// The key in whose index a span begins.
+    pub(crate) fn key_at(&self, catalog: &CatalogSnapshot, span: &Span) -> Result<Option<&KeyValidation>> {
+        for key in &self.0 {
+            if index_span(catalog, key)?.is_some_and(|index| index.contains(span.start.as_bytes())) {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn index_span(catalog: &CatalogSnapshot, key: &KeyValidation) -> Result<Option<Span>> {
+    key.index().map(|index| backfill::whole(catalog, key.child(), index)).transpose()
 }

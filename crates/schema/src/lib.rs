@@ -67,7 +67,7 @@ pub mod stored;
 mod truncate;
 mod violations;
 
-pub use backup::{LostPart, Names};
+pub use backup::{LostParts, Names};
 pub use history::trim_history;
 pub use jobs::{Declaration, RunOutcome, ScheduleSource, ScheduleStatus, Schedules};
 pub use jobs::{Directive, Running, WALK_PATIENCE, Walks, is_outage};
@@ -407,6 +407,7 @@ impl DdlServices {
             | Ddl::RenameIndex { table, .. }
             | Ddl::AlterTable { table, .. } => vec![table.id],
             Ddl::DropIndex { indexes } => indexes.iter().map(|(table, _)| table.id).collect(),
+            Ddl::AlterDomain(altered) => altered.columns.iter().map(|of| of.table.id).collect(),
             Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } => {
                 let parts = dropped.parts.iter().map(|(id, _)| TableId(id.0));
                 dropped.tables.iter().map(|table| table.id).chain(parts).collect()
@@ -445,7 +446,6 @@ impl DdlServices {
             | Ddl::AlterSequence { .. }
             | Ddl::CreateObject(_)
             | Ddl::ReplaceObject(_)
-            | Ddl::AlterDomain(_)
             | Ddl::CreateTableAs { .. }
             | Ddl::Truncate { .. } => Vec::new(),
             // A job could move or change the table that the new one is interleaved in, refers to, or is a partition of.
@@ -484,6 +484,7 @@ fn placeholder() -> PlannedStatement {
         writes_apart: false,
         locks_for_session: false,
         locks_rows: false,
+        guarded: Vec::new(),
         has_effects: false,
         writes_by_calls: false,
         is_costly: false,

@@ -28,7 +28,7 @@ impl Txn {
             Ddl::CreateDatabase { .. } | Ddl::DropDatabase { .. } => false,
             _ if planted::has(Bug::ChangeRunsAlone) && !self.has_run => false,
             // Scaffolds build all of its parts online, and the commit publishes them together.
-            _ if ddl.is_unique_across_partitions()
+            _ if ddl.is_made_on_scaffolds()
                 && self
                     .lease
                     .as_ref()
@@ -343,7 +343,7 @@ impl Session {
         }
         // The guards come first, because triggers and functions of the change itself may read rows.
         let tables =
-            if plan.stands_alone() { BTreeSet::new() } else { ddl.guarded_tables(&statement.catalog) };
+            if plan.stands_alone() { BTreeSet::new() } else { planned.guarded_tables(&statement.catalog) };
         if let Some(txn) = t.guard(tables, (&self.shared.kv, &self.locks)) {
             let observer = statement.eval.observer.clone();
             statement = statement.observed(txn, observer);

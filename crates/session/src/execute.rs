@@ -66,6 +66,7 @@ pub(crate) fn write_placeholder() -> PlannedStatement {
         writes_apart: false,
         locks_for_session: false,
         locks_rows: false,
+        guarded: Vec::new(),
         has_effects: false,
         writes_by_calls: false,
         is_costly: false,

@@ -79,6 +79,7 @@ impl SessionFactory {
             JobWork::PartitionedDml { .. } => Walker::run(self, job).await,
             JobWork::Alter | JobWork::AddIndexes { .. } => self.run_change(job).await,
             JobWork::Schedule => crate::Scheduler::of(&self).run(services, job).await,
+            JobWork::Undrop => crate::undrop::adopt(&self, services, job).await,
             JobWork::Scaffold => services.run_job(job).await,
             JobWork::Rewrite { .. } | JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore => {
                 services.run_job(job).await
@@ -264,7 +265,7 @@ pub(crate) async fn commit_within_lease(running: &Running, kv: &dyn KvTxn) -> Re
 }
 
 /// The settings in a job's record, by name.
-fn settings_of(job: &JobSession) -> Vec<(String, String)> {
+pub(crate) fn settings_of(job: &JobSession) -> Vec<(String, String)> {
     // Only the jobs of sessions have these three, and a time zone is never empty.
     let named =
         [("search_path", &job.search_path), ("timezone", &job.time_zone), ("datestyle", &job.date_style)];

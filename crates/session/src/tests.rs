@@ -138,6 +138,14 @@ impl ResultSink for TextSink {
         writeln!(self.out, "{}: {}", severity.name(), notice.message).unwrap();
     }
 
+    /// A job reports its progress every two seconds, which depends on the machine's load.
+    async fn progress(&mut self, notice: &SqlError) {
+        if !notice.message.starts_with("job ") {
+            self.notice(Severity::Notice, notice);
+            self.flushed = self.out.len();
+        }
+    }
+
     fn parameter_status(&mut self, name: &str, value: &str) {
         writeln!(self.out, "PARAMETER {name}={value}").unwrap();
     }

@@ -89,18 +89,14 @@ enum End {
     Unknown,
 }
 
-/// Errors that clients of a cluster that loses nodes and changes its schema have to live with. `bad_` indexes refuse
-/// duplicates while they are built, as PostgreSQL's do.
+/// Errors that clients of a cluster that loses nodes and changes its schema have to live with. An index that is
+/// going to fail refuses no row.
 fn end_of(shared: &Shared, what: &str, error: &Error) -> End {
     let Some(db) = error.as_db_error() else { return End::Unknown };
     let code = db.code().code();
-    let is_bad = db.constraint().is_some_and(|name| name.starts_with("bad_"));
     match code {
         "40003" => End::Unknown,
         "40001" => End::Failed,
-        "23505" if is_bad => End::Failed,
-        // An index on an expression that fails for every row refuses them until it is given up.
-        "22012" => End::Failed,
         _ if code.starts_with("57P") || code.starts_with("08") => End::Unknown,
         _ => {
             shared.wrong(format!("{what} failed with {code}: {}", db.message()));

@@ -153,6 +153,7 @@ pub(super) fn encode(job: &Job) -> Bytes {
         JobWork::Backup => (6, None, 0, 0, false),
         JobWork::Restore => (7, None, 0, 0, false),
         JobWork::Schedule => (8, None, 0, 0, false),
+        JobWork::Undrop => (170, None, 0, 0, false),
         JobWork::Scaffold => (70, None, 0, 0, false),
     };
     let state = match job.state {
@@ -262,6 +263,7 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
         7 => JobWork::Restore,
         8 => JobWork::Schedule,
         70 => JobWork::Scaffold,
+        170 => JobWork::Undrop,
         value => return Err(JobCodecError::Unknown { field: "work", value }),
     };
     let state = match r.state {

@@ -83,6 +83,8 @@ pub enum JobWork {
     Backup,
     /// Makes what a backup has.
     Restore,
+    /// Follows the restore of UNDROP TABLE: gives other tables back the parts that went with the dropped one.
+    Undrop,
     /// Runs its statement again and again.
     Schedule,
     /// Builds and keeps the [scaffolds](crate::Scaffold) of an open transaction block. A node that adopts it undoes them.
@@ -102,6 +104,7 @@ impl JobWork {
             JobWork::Clean { .. } => "clean",
             JobWork::Backup => "backup",
             JobWork::Restore => "restore",
+            JobWork::Undrop => "undrop",
             JobWork::Schedule => "schedule",
             JobWork::Scaffold => "scaffold",
         }
@@ -355,7 +358,7 @@ impl Job {
             | JobWork::Clean { .. }
             | JobWork::Backup
             | JobWork::Schedule => true,
-            JobWork::Rewrite { .. } | JobWork::Restore | JobWork::Scaffold => false,
+            JobWork::Rewrite { .. } | JobWork::Restore | JobWork::Undrop | JobWork::Scaffold => false,
         }
     }
 

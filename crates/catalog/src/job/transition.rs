@@ -1,15 +1,31 @@
 //! The descriptor versions of a table during an online ALTER TABLE.
 
-use crate::descriptor::{CheckDesc, ColumnDesc, IndexDesc, IndexState, TableDesc};
+use crate::descriptor::{CheckDesc, ColumnDesc, IndexColumn, IndexDesc, IndexState, TableDesc};
 use crate::foreign_key::ForeignKeyDesc;
 use crate::ids::{IndexId, TableId};
 use crate::successor::Successor;
 
+/// The storage parameter that marks a check or a foreign key while its ALTER TABLE may still fail. Its value is the
+/// constraint's oid. Nodes of every release keep such a parameter, and their backups leave it out.
+const UNFINISHED: &str = "meridian_unfinished_key";
+
+impl TableDesc {
+    /// `true` for a check or a foreign key whose change may still fail. It must neither refuse a row nor act.
+    pub fn is_unfinished(&self, oid: u32) -> bool {
+        let names_it = |(name, value): &(String, String)| name == UNFINISHED && value.parse() == Ok(oid);
+        self.is_scaffold_constraint(oid) || self.storage_parameters.iter().any(names_it)
+    }
+
+    fn mark_unfinished(&mut self, oid: u32) {
+        self.storage_parameters.push((UNFINISHED.to_owned(), oid.to_string()));
+    }
+}
+
 /// The start and the goal of an ALTER TABLE that runs concurrently with reads and writes.
 ///
 /// ```text
-/// before ──> enforced ──┬──> after     all existing rows are valid
-///                       └──> before    a row is invalid, or the change was cancelled
+/// before ──> [prepared] ──> enforced ──┬──> after     all existing rows are valid
+///                                      └──> before    a row is invalid, or the change was cancelled
 /// ```
 ///
 /// Invariant: if both descriptors use the same storage, columns keep their names, and their values are stored alike
@@ -53,6 +69,32 @@ impl Transition {
         indexes_not_in(gone, kept).into_iter().map(|id| (gone.storage, Some(id))).collect()
     }
 
+    /// The hidden indexes that must be complete before writers enforce a new foreign key, because the deletion of a
+    /// parent looks for its children there. An index on a new column is complete for that purpose at once.
+    pub fn finders(&self) -> Vec<IndexId> {
+        let Transition { before, after } = self;
+        let is_old = |part: &IndexColumn| before.columns.iter().any(|column| column.id == part.column);
+        let has_new_key = self.new_keys().next().is_some() && !self.moves();
+        let new = after.indexes.iter().filter(|index| has_new_key && before.index(index.id).is_none());
+        new.filter(|index| index.is_internal && index.columns.iter().all(is_old))
+            .map(|index| index.id)
+            .collect()
+    }
+
+    /// The foreign keys that the change adds.
+    pub fn new_keys(&self) -> impl Iterator<Item = &ForeignKeyDesc> {
+        self.after.foreign_keys.iter().filter(|key| self.before.foreign_keys.iter().all(|b| b.oid != key.oid))
+    }
+
+    /// The version in which the job builds the [finders](Self::finders).
+    pub fn prepared(&self) -> TableDesc {
+        let (mut table, finders) =
+            (self.with_id_counters(&self.before, self.before.version + 1), self.finders());
+        let new = self.after.indexes.iter().filter(|index| finders.contains(&index.id)).cloned();
+        table.indexes.extend(new.map(|index| IndexDesc { state: IndexState::WriteOnly, ..index }));
+        table
+    }
+
     /// The intermediate version. Writers enforce the new constraints and maintain the new indexes, but readers do not
     /// rely on them yet. Dropped columns, indexes and constraints are still present.
     ///
@@ -72,14 +114,28 @@ impl Transition {
             table.columns.push(unvalidated(column.clone()));
             table.set_collation(column.id, after.collation(column.id));
         }
-        let new = self.new_indexes();
+        let (new, finders) = (self.new_indexes(), self.finders());
+        let state = |id| if finders.contains(&id) { IndexState::Public } else { IndexState::WriteOnly };
         let new = after.indexes.iter().filter(|i| new.contains(&i.id)).cloned();
-        table.indexes.extend(new.map(|index| IndexDesc { state: IndexState::WriteOnly, ..index }));
-        let new = after.checks.iter().filter(|c| before.checks.iter().all(|b| b.oid != c.oid)).cloned();
-        table.checks.extend(new.map(|check| CheckDesc { validated: false, ..check }));
-        let is_new = |k: &&ForeignKeyDesc| before.foreign_keys.iter().all(|b| b.oid != k.oid);
-        let new = after.foreign_keys.iter().filter(is_new).cloned();
-        new.for_each(|key| table.add_unfinished(key));
+        table.indexes.extend(new.map(|index| IndexDesc { state: state(index.id), ..index }));
+        for check in after.checks.iter().filter(|c| before.checks.iter().all(|b| b.oid != c.oid)) {
+            table.checks.push(CheckDesc { validated: false, ..check.clone() });
+            table.mark_unfinished(check.oid);
+        }
+        for key in self.new_keys() {
+            table.foreign_keys.push(ForeignKeyDesc { validated: false, ..key.clone() });
+            table.mark_unfinished(key.oid);
+        }
+        table
+    }
+
+    /// The same as the version after `current`, which is [prepared](Self::prepared) and may have got other notes.
+    pub fn enforced_after(&self, current: &TableDesc) -> TableDesc {
+        let (version, notes, owner) = (current.version + 1, current.notes.clone(), current.owner.clone());
+        let mut table = TableDesc { version, notes, owner, ..self.enforced() };
+        for column in self.after.columns.iter().filter(|c| current.columns.iter().all(|b| b.id != c.id)) {
+            table.set_collation(column.id, self.after.collation(column.id));
+        }
         table
     }
 

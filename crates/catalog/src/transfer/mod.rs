@@ -96,7 +96,8 @@ fn unchanging(table: &TableDesc) -> TableDesc {
     let mut table = table.without_scaffold();
     table.successor = None;
     table.notes.walks.clear();
-    table.foreign_keys = table.foreign_keys.iter().filter(|key| !table.is_unfinished(key)).cloned().collect();
+    table.foreign_keys = table.foreign_keys.iter().filter(|k| !table.is_unfinished(k.oid)).cloned().collect();
+    table.checks = table.checks.iter().filter(|check| !table.is_unfinished(check.oid)).cloned().collect();
     table.storage_parameters.retain(|(name, _)| !name.starts_with(OWN_PARAMETERS));
     let in_key: BTreeSet<_> = table.primary.columns.iter().map(|c| c.column).collect();
     // A column that is hidden and in no primary key is about to be added, with constraints that nothing meets yet.

@@ -21,13 +21,14 @@ use meridian_datum::Result;
 use meridian_keys as keys;
 use meridian_kv_api::Locking;
 use meridian_plan::modify::Check;
-use meridian_plan::plan_check;
+use meridian_plan::{plan_check, plan_domain_check, same_value};
 use meridian_types::{Key, Span, Timestamp};
 
 use crate::context::Statement;
 use crate::dml::{Constraints, TableRow, WRITE_ROWS, duplicate_key};
+use crate::eval::Row;
 use crate::foreign_keys::{Link, Watch, with_context};
-use crate::table::{IndexWriter, Prefix, TableWriter, check_writable, outdated_plan, pieces_span};
+use crate::table::{IndexWriter, Prefix, TableWriter, check_writable, corrupted, outdated_plan, pieces_span};
 pub use footprint::Footprint;
 pub(crate) use rows::RowChange;
 
@@ -63,7 +64,10 @@ impl Carry<'_> {
                 let watch = Watch::new(catalog, new)?;
                 let is_changed = old.meaning() != new.meaning();
                 let misses = self.old.adds_actions(catalog, new.id);
-                if !is_changed && !misses && !watch.has_link(|link| has_lost_locks || self.is_new(link)) {
+                let is_tightened = |at: &usize| self.old.tightens_domain(catalog, &new.columns[*at].ty);
+                let domains: Vec<usize> = (0..new.columns.len()).filter(is_tightened).collect();
+                let has_new_link = watch.has_link(|link| has_lost_locks || self.is_new(link));
+                if !is_changed && !misses && !has_new_link && domains.is_empty() {
                     continue;
                 }
                 rows::keep_locks(self, old, new).await?;
@@ -76,6 +80,7 @@ impl Carry<'_> {
                     return Err(outdated_plan());
                 }
                 has_missed |= misses;
+                self.check_domains(new, &domains, &changes).await?;
                 if is_changed {
                     self.carry_table(old, new, &changes).await?;
                 }
@@ -146,11 +151,32 @@ impl Carry<'_> {
                 txn.discard_writes(&keys::index_span(number(storage), keys::IndexId::new(index.id.0)));
             }
         }
+        if old.columns.iter().all(|known| new.columns.iter().any(|kept| kept.id == known.id)) {
+            return Ok(());
+        }
         // The job that removes the large values of a dropped column would miss buffered ones.
-        let loses_column = old.columns.iter().any(|gone| new.columns.iter().all(|kept| kept.id != gone.id));
-        let has_pieces =
-            || txn.buffered(&pieces_span(new)).is_none_or(|w| w.iter().any(|w| w.value.is_some()));
-        if loses_column && has_pieces() { Err(outdated_plan()) } else { Ok(()) }
+        for piece in txn.buffered(&pieces_span(new)).ok_or_else(outdated_plan)? {
+            let column = keys::pieces::column(piece.key.as_bytes()).map_err(corrupted)?;
+            if new.columns.iter().all(|kept| kept.id.0 != column) {
+                txn.discard_writes(&Span::point(&piece.key));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the values that the transaction has given to these columns, whose domains have new rules.
+    async fn check_domains(&self, table: &TableDesc, columns: &[usize], changes: &[RowChange]) -> Result<()> {
+        for &at in columns {
+            let check = with_context(self.statement, |ctx| plan_domain_check(ctx, &table.columns[at].ty))?;
+            for RowChange { before, after } in changes {
+                let Some(value) = after.as_ref().map(|row| &row[at]) else { continue };
+                // A rule that is NOT VALID spares the values that were there.
+                if before.as_ref().is_none_or(|row| !same_value(&row[at], value)) {
+                    self.statement.ctx().value(&check, Row::Values(std::slice::from_ref(value))).await?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Checks NOT NULL, and the CHECK constraints that are new.

@@ -33,8 +33,8 @@ impl<'a> Constraints<'a> {
     /// Checks rows, in their order. An error comes with the row that it is about.
     pub(crate) async fn check(&self, ctx: Ctx<'_>, rows: &[TableRow]) -> Result<(), (usize, SqlError)> {
         let results = self.evaluate_checks(ctx, rows).await.map_err(|error| {
-            let has_scaffold = self.checks.iter().any(|check| is_of_scaffold(self.table, &check.name));
-            (0, if has_scaffold { misfit(&self.table.name, error) } else { error })
+            let may_pass = self.checks.iter().any(|check| is_unfinished(self.table, &check.name));
+            (0, if may_pass { misfit(&self.table.name, error) } else { error })
         })?;
         for (at, row) in rows.iter().enumerate() {
             if let Some(&column) = self.not_null.iter().find(|&&c| row[c].is_null()) {
@@ -138,13 +138,13 @@ fn schema_name<'s>(stmt: &'s Statement, table: &TableDesc) -> &'s str {
     stmt.catalog.schema_name(table)
 }
 
-fn is_of_scaffold(table: &TableDesc, check: &str) -> bool {
-    table.checks.iter().any(|own| own.name == check && table.is_scaffold_constraint(own.oid))
+fn is_unfinished(table: &TableDesc, check: &str) -> bool {
+    table.checks.iter().any(|own| own.name == check && table.is_unfinished(own.oid))
 }
 
 #[cold]
 fn not_null_violation(stmt: &Statement, table: &TableDesc, column: usize, row: &[Datum]) -> SqlError {
-    if table.scaffold.as_ref().is_some_and(|scaffold| scaffold.not_null.contains(&table.columns[column].id)) {
+    if table.columns[column].refuses_null {
         return unfinished_change(table);
     }
     let name = &table.columns[column].name;
@@ -159,7 +159,7 @@ fn not_null_violation(stmt: &Statement, table: &TableDesc, column: usize, row: &
 
 #[cold]
 pub(super) fn check_violation(stmt: &Statement, table: &TableDesc, check: &str, row: &[Datum]) -> SqlError {
-    if is_of_scaffold(table, check) {
+    if is_unfinished(table, check) {
         return unfinished_change(table);
     }
     if check == POLICY_CHECK {

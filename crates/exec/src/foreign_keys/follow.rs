@@ -78,7 +78,7 @@ impl KeyEvent {
             gone.sort_unstable();
             self.keys.retain(|change| gone.binary_search(&change.key).is_ok());
         }
-        if self.writes() && self.link.child().is_unfinished(self.link.key()) {
+        if self.writes() && self.link.is_unfinished() {
             // The key may never come to exist, so the statement waits for the outcome if any row would follow.
             let finder = self.link.finder(stmt)?;
             let referred = referred_to(stmt, &finder, Locking::SHARED, self.keys).await?;
@@ -320,7 +320,7 @@ pub(super) async fn broken_by(
 #[cold]
 pub(super) fn violation(stmt: &Statement, link: &Link, cause: Cause, key: &[Datum]) -> SqlError {
     let (child, parent) = (link.child(), link.parent());
-    if child.is_scaffold_constraint(link.key().oid) {
+    if link.is_unfinished() {
         return unfinished_change(child);
     }
     let text = link.text(stmt, cause.side(), key);

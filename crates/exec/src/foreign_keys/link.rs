@@ -26,7 +26,7 @@ pub(crate) enum Side {
 
 /// A foreign key with its tables.
 #[derive(Debug)]
-pub struct Link {
+pub(crate) struct Link {
     child: TableRef,
     parent: TableRef,
     key: ForeignKeyDesc,
@@ -36,10 +36,12 @@ pub struct Link {
     to: Vec<usize>,
     /// Where parents have their entries.
     entries: Parents,
+    /// The link belongs to the change that adds the key, and not to a writer.
+    pub(super) validates: bool,
 }
 
 impl Link {
-    pub fn new(catalog: &CatalogSnapshot, child: &TableRef, key: &ForeignKeyDesc) -> Result<Link> {
+    pub(crate) fn new(catalog: &CatalogSnapshot, child: &TableRef, key: &ForeignKeyDesc) -> Result<Link> {
         let parent = catalog.table(key.parent).ok_or_else(|| broken(key, "its parent"))?;
         Self::to_rows_of(catalog, child, key, parent)
     }
@@ -60,14 +62,20 @@ impl Link {
             child: child.clone(),
             parent: table.clone(),
             key: key.clone(),
+            validates: false,
         })
+    }
+
+    /// `true` if a writer must wait for the end of the key's change, instead of failing or acting.
+    pub(super) fn is_unfinished(&self) -> bool {
+        !self.validates && self.child.is_unfinished(self.key.oid)
     }
 
     pub(crate) fn key(&self) -> &ForeignKeyDesc {
         &self.key
     }
 
-    pub fn child(&self) -> &TableRef {
+    pub(crate) fn child(&self) -> &TableRef {
         &self.child
     }
 
@@ -156,7 +164,11 @@ impl Link {
 
     /// The way back to rows that refer.
     pub(super) fn finder(&self, stmt: &Statement) -> Result<Finder<'_>> {
-        let index = self.child.finder(&self.key).ok_or_else(|| broken(&self.key, "its index"))?;
+        let index = self.child.finder(&self.key).ok_or_else(|| match self.is_unfinished() {
+            // The key's statement is still building a unique index that will serve it.
+            true => crate::table::unfinished_change(&self.child),
+            false => broken(&self.key, "its index"),
+        })?;
         // Columns that are about to be added: what rows from before read there has no entry yet.
         let is_unfilled =
             |o: &usize| self.child.columns[*o].hidden && self.child.columns[*o].missing.is_some();
@@ -206,7 +218,7 @@ impl<'a> Finder<'a> {
     }
 
     /// Where the entries lie of rows that refer to a key; `None` where no row can.
-    fn span(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Result<Option<Span>> {
+    pub(super) fn span(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Result<Option<Span>> {
         let mut own = Vec::with_capacity(values.len());
         for (value, (child, parent)) in values.iter().zip(self.link.types()) {
             let value = match side {

@@ -18,6 +18,7 @@ mod link;
 mod moving;
 mod parents;
 mod referenced;
+mod validation;
 
 use std::sync::Arc;
 
@@ -30,9 +31,9 @@ use meridian_types::Key;
 
 pub use deferred::{Deferred, DeferredMark};
 pub(crate) use follow::{Cause, KeyChange, KeyEvent, nested, with_context};
-pub use link::Link;
-pub(crate) use link::Side;
+pub(crate) use link::{Link, Side};
 pub(crate) use referenced::ReferencedEntries;
+pub use validation::KeyValidation;
 
 use crate::context::Statement;
 use crate::dml::TableRow;
@@ -227,27 +228,16 @@ fn push(stmt: &Statement, link: &Arc<Link>, cause: Cause, keys: Vec<KeyChange>) 
 }
 
 impl Link {
-    /// Looks for the parents of rows that were there before the constraint.
-    ///
-    /// # Errors
-    /// 23503 for one that has none.
-    pub async fn check(&self, stmt: &Statement, rows: impl Iterator<Item = TableRow>) -> Result<()> {
-        let mut keys = Vec::new();
-        for row in rows {
-            keys.extend(self.reference(stmt, &row)?);
-        }
-        keys.sort_unstable();
-        keys.dedup();
-        let orphans = self.without_parent(stmt, Side::Child, keys).await?;
-        orphans.first().map_or(Ok(()), |key| Err(follow::violation(stmt, self, Cause::Referring, key)))
-    }
-
     /// What a row refers to; `None` where it refers to nothing.
     ///
     /// # Errors
     /// 23503 for a row that MATCH FULL refuses.
     fn reference(&self, stmt: &Statement, row: &[Datum]) -> Result<Option<Vec<Datum>>> {
-        let values = pick(row, self.from());
+        self.reference_of(stmt, pick(row, self.from()))
+    }
+
+    /// The same for the values of the key's columns.
+    fn reference_of(&self, stmt: &Statement, values: Vec<Datum>) -> Result<Option<Vec<Datum>>> {
         match values.iter().filter(|v| v.is_null()).count() {
             0 => Ok(Some(values)),
             nulls if nulls < values.len() && self.key().matching == Matching::Full => Err(self
@@ -261,7 +251,7 @@ impl Link {
     #[cold]
     fn refused(&self, stmt: &Statement) -> SqlError {
         let (child, key) = (self.child(), self.key());
-        if child.is_scaffold_constraint(key.oid) {
+        if self.is_unfinished() {
             return crate::table::unfinished_change(child);
         }
         let message = format!(

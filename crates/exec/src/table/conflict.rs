@@ -30,7 +30,7 @@ pub(super) fn unfinished(table: &str) -> SqlError {
         .with_hint("The statement might succeed if retried.")
 }
 
-/// Replaces the error of a row that does not fit a scaffold of `table`. The scaffold's block may still roll back, so
+/// Replaces the error of a row that does not fit an unfinished change of `table`. The change may still fail, so
 /// the writer waits for its end and runs again.
 #[cold]
 pub(crate) fn misfit(table: &str, error: SqlError) -> SqlError {

@@ -16,9 +16,11 @@ pub struct Entries<'a> {
 }
 
 impl<'a> Entries<'a> {
-    /// For one of the table's own indexes.
+    /// For the build or the check of one of the table's own indexes. A row that does not fit is an error.
     pub fn new(catalog: &CatalogSnapshot, table: &'a TableDesc, index: &'a IndexDesc) -> Result<Self> {
-        Ok(Entries { table, index, writer: IndexWriter::new(catalog, table, index)? })
+        let mut writer = IndexWriter::new(catalog, table, index)?;
+        writer.unfinished_in = None;
+        Ok(Entries { table, index, writer })
     }
 }
 
@@ -33,8 +35,7 @@ pub fn all_entries<'a>(
     let entries = |index| {
         let mut entries = Entries::new(catalog, &successor.table, index)?;
         entries.writer.converter = Some((converter.clone(), occasion));
-        let is_of_block = table.scaffold.as_ref().is_some_and(|scaffold| scaffold.has_successor);
-        entries.writer.scaffold_of = is_of_block.then(|| table.name.as_str().into());
+        entries.writer.unfinished_in = (occasion == Occasion::Written).then(|| table.name.as_str().into());
         Ok(entries)
     };
     successor.table.all_indexes().map(entries).collect()

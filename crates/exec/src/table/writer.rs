@@ -69,8 +69,8 @@ pub struct IndexWriter {
     /// For an index of the table's successor: converts rows first. All other ordinals then refer to the converted row.
     pub(super) converter: Option<(RowConverter, Occasion)>,
     pub(crate) state: IndexState,
-    /// For an index of a scaffold: the name of its table.
-    pub(super) scaffold_of: Option<Arc<str>>,
+    /// For an index that may never come to exist: the name of its table. `None` in the job that builds it.
+    pub(super) unfinished_in: Option<Arc<str>>,
     /// The name of the index, for error messages.
     pub name: String,
     pub(crate) id: IndexId,
@@ -125,16 +125,16 @@ impl IndexWriter {
                 .map(|near| (table.ordinal(index.columns[0].column), near.lists.clone())),
             converter: None,
             state: index.state,
-            scaffold_of: table.is_scaffold_index(index.id).then(|| table.name.as_str().into()),
+            unfinished_in: (index.state != IndexState::Public).then(|| table.name.as_str().into()),
             name: index.name.clone(),
             id: index.id,
         })
     }
 
-    /// The error for a row that this index cannot take. A scaffold makes the writer wait instead.
+    /// The error for a row that this index cannot take. An unfinished index makes the writer wait instead.
     #[cold]
     pub(crate) fn refusal(&self, error: SqlError) -> SqlError {
-        match &self.scaffold_of {
+        match &self.unfinished_in {
             Some(table) => super::misfit(table, error),
             None => error,
         }
@@ -277,7 +277,7 @@ impl IndexWriter {
         let mut key = self.prefix.start();
         self.push_columns(&mut key, full, token)?;
         let key = key.finish();
-        match &self.scaffold_of {
+        match &self.unfinished_in {
             // The store would refuse the key, and with it the writer's row.
             Some(table) if key.as_bytes().len() > KEY_BYTES_MAX => Err(super::conflict::unfinished(table)),
             _ => Ok(key),

@@ -39,6 +39,14 @@ impl Binder<'_> {
         Ok(Expr::Domain { input: Box::new(input), rules: Arc::new(rules) })
     }
 
+    /// See [`crate::plan_domain_check`].
+    pub(crate) fn domain_check(&mut self, domain: &DataType) -> Result<Expr> {
+        let col = self.draft.new_col();
+        let value = Expr::column(col, domain.of_values());
+        let checked = self.make_domain(value, domain, CastContext::Assignment, 0)?;
+        Lowerer::new(self.ctx.snapshot).expr_over(&checked, &[col])
+    }
+
     /// A composite value, or an array of them, whose fields have to be what their domains ask. Values that come as text or
     /// as parameters have met no cast of their fields.
     pub(super) fn check_fields(&mut self, value: Expr, ty: &DataType) -> Result<Expr> {

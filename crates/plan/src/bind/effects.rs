@@ -28,6 +28,8 @@ pub(crate) struct Effects {
     pub(crate) locks_for_session: bool,
     /// The statement has a clause such as FOR UPDATE.
     pub(crate) locks_rows: bool,
+    /// Relations whose writers PostgreSQL stops even if the statement changes nothing, as ADD COLUMN IF NOT EXISTS.
+    pub(crate) guarded: Vec<ObjectId>,
     /// The statement calls a volatile built-in function of the session, such as `nextval`.
     pub(crate) has_effects: bool,
     /// The statement calls a user-defined routine.

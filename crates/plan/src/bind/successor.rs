@@ -46,6 +46,10 @@ pub fn plan_successor(
                 let ast = crate::parse::parse_expression(text)?;
                 binder.transformed(table, &ast, &column.ty)?
             }
+            Source::Fields(text) => {
+                let (ast, before) = (crate::parse::parse_expression(text)?, definition_of(snapshot, table));
+                binder.bind_stored(&ast, &before, Clause::IndexExpression)?
+            }
             Source::Default => match &new.default {
                 Some(text) => binder.default_value(&crate::parse::parse_expression(text)?, new)?,
                 None => binder.value_of_domain(new)?.unwrap_or_else(|| Expr::null(column.ty.clone())),

@@ -169,7 +169,7 @@ pub enum AlterAction {
         column: usize,
         /// The type to be.
         ty: DataType,
-        /// The value over all columns of the table as they were before the statement.
+        /// The value over all columns of the table as they were before the statement. A record for DROP ATTRIBUTE.
         using: Expr,
         /// The same as SQL text, for the table's writers. `None` if only the session can bind it, so that they must wait.
         text: Option<String>,

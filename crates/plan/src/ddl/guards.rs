@@ -11,14 +11,40 @@ use meridian_catalog::{
 };
 
 use super::{AlterAction, CreateTable, Ddl, Dropped};
+use crate::planned::{PlannedStatement, StatementPlan};
+
+impl PlannedStatement {
+    /// The tables whose writers PostgreSQL keeps waiting after this schema change. It locks them before it finds out
+    /// that there is nothing to do, so these may be more than [`Ddl::guarded_tables`].
+    pub fn guarded_tables(&self, catalog: &CatalogSnapshot) -> BTreeSet<TableId> {
+        let mut locked = Locked { catalog, relations: self.guarded.clone() };
+        if let StatementPlan::Ddl(ddl) = &self.plan {
+            locked.change(ddl);
+        }
+        locked.tables()
+    }
+}
 
 impl Ddl {
-    /// The tables whose writers PostgreSQL keeps waiting after this change. A write through a view, a partitioned table
-    /// or a parent lands in the tables behind it, so those are included.
+    /// The tables that are guarded for the effect of this change.
     pub fn guarded_tables(&self, catalog: &CatalogSnapshot) -> BTreeSet<TableId> {
         let mut locked = Locked { catalog, relations: Vec::new() };
         locked.change(self);
-        let (mut pending, mut seen, mut tables) = (locked.relations, BTreeSet::new(), BTreeSet::new());
+        locked.tables()
+    }
+}
+
+/// Collects the relations that PostgreSQL locks. Ids of other kinds of object may be among them.
+struct Locked<'a> {
+    catalog: &'a CatalogSnapshot,
+    relations: Vec<ObjectId>,
+}
+
+impl Locked<'_> {
+    /// A write through a view, a partitioned table or a parent lands in the tables behind it, so those are included.
+    fn tables(self) -> BTreeSet<TableId> {
+        let Locked { catalog, relations: mut pending } = self;
+        let (mut seen, mut tables) = (BTreeSet::new(), BTreeSet::new());
         while let Some(id) = pending.pop() {
             if !seen.insert(id) {
                 continue;
@@ -33,15 +59,7 @@ impl Ddl {
         }
         tables
     }
-}
 
-/// Collects the relations that PostgreSQL locks. Ids of other kinds of object may be among them.
-struct Locked<'a> {
-    catalog: &'a CatalogSnapshot,
-    relations: Vec<ObjectId>,
-}
-
-impl Locked<'_> {
     fn add(&mut self, id: impl Into<ObjectId>) {
         self.relations.push(id.into());
     }
@@ -209,7 +227,7 @@ impl Locked<'_> {
 }
 
 /// `false` for the hints that PostgreSQL sets under SHARE UPDATE EXCLUSIVE, and for those of databases.
-fn stops_writers(hint: Hint) -> bool {
+pub(crate) fn stops_writers(hint: Hint) -> bool {
     match hint {
         Hint::Storage
         | Hint::Compression

@@ -6,7 +6,7 @@
 mod alter;
 mod copy;
 pub mod events;
-mod guards;
+pub(crate) mod guards;
 mod relabel;
 mod table;
 
@@ -303,9 +303,13 @@ impl Ddl {
         is_attached && before.iter().all(is_index)
     }
 
-    /// `true` for a unique index of several partitions, and for ATTACH PARTITION that builds one. Made in steps, an
-    /// index would serve ON CONFLICT while a later step can still fail.
-    pub fn is_unique_across_partitions(&self) -> bool {
+    /// `true` for a change that runs in a transaction even if it is alone: a domain's new rule, a unique index of several
+    /// partitions, and ATTACH PARTITION that builds one. Made in steps, the rule would refuse rows and an index would
+    /// serve ON CONFLICT, while a later step can still fail.
+    pub fn is_made_on_scaffolds(&self) -> bool {
+        if let Ddl::AlterDomain(altered) = self {
+            return altered.fits_scaffolds();
+        }
         let Ddl::Several(changes) = self else { return false };
         let is_unique = |change: &Ddl| matches!(change, Ddl::CreateIndex { index, .. } if index.unique);
         match changes.last() {
@@ -367,6 +371,16 @@ pub struct DomainColumn {
     pub table: TableRef,
     /// The column's ordinal.
     pub column: usize,
+    /// The new rule as a condition of the table's rows, which a scaffold can enforce. `None` for an array, for a
+    /// composite value, and for a column with a collation of its own.
+    pub check: Option<AlterAction>,
+}
+
+impl AlteredDomain {
+    /// `true` if scaffolds can validate all columns while their writers go on.
+    pub fn fits_scaffolds(&self) -> bool {
+        self.columns.iter().all(|of| of.check.is_some() && !of.table.is_available())
+    }
 }
 
 /// A change of an access list.

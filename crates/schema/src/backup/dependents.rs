@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use meridian_backup::RestorePlan;
+use meridian_backup::{LostPart, RestorePlan};
 use meridian_catalog::{
     Carried, CatalogFunction, CatalogSnapshot, Enabled, Landing, Object, ObjectId, Part, Relation, TableDesc,
     TableId, TableRef, quote_ident, virtual_rows, virtual_table,
@@ -14,17 +14,6 @@ use meridian_datum::{Datum, Result};
 
 use super::load::wanted;
 use crate::DdlServices;
-
-/// A part of another table that went with a dropped table.
-#[derive(Clone, Debug)]
-pub struct LostPart {
-    /// Its kind and name, for notices.
-    pub description: String,
-    /// The statement that adds it again.
-    pub statement: String,
-    /// For a foreign key: the statement that adds it without validating the rows.
-    pub unvalidated: Option<String>,
-}
 
 /// The dependents of the tables of a restore.
 pub(super) struct Dependents<'a> {
@@ -211,7 +200,8 @@ impl Dependents<'_> {
             }
             _ => return Ok(None),
         };
-        Ok(Some(LostPart { description: self.describe((old.id.into(), part)), statement, unvalidated }))
+        let description = self.describe((old.id.into(), part));
+        Ok(Some(LostPart { description, statement, unvalidated, table: table.id.0 }))
     }
 
     fn policy(&self, old: &TableDesc, oid: u32, table: &str) -> Result<Option<String>> {

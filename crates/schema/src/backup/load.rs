@@ -182,7 +182,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
             spaces.push((from, into));
         }
     }
-    running.set_plan(RestorePlan { storages, shared_storages, ..plan }.to_bytes()).await?;
+    running.set_plan(RestorePlan { storages, shared_storages, ..plan.clone() }.to_bytes()).await?;
 
     // The new tables by the storages that the backup files their rows under.
     let mut families: BTreeMap<u32, Vec<_>> = BTreeMap::new();
@@ -239,6 +239,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     let planned_on = (!of_roles.is_empty()).then(|| latest.version());
     changes.extend(landed.changes.into_iter().chain(of_roles));
     changes.push(running.over(None)?);
+    changes.extend(super::lost_parts::follow_up(services, running, &plan)?);
     DdlServices { planned_on, ..services.clone() }.change(changes).await?;
     Ok(Directive::Go)
 }

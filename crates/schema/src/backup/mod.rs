@@ -13,6 +13,7 @@
 //! | `mod.rs` | `BACKUP`, `RESTORE`, `UNDROP TABLE`: choosing, and waiting for the job |
 //! | `names.rs` | what names mean, here and in a backup |
 //! | `dependents.rs` | the objects that CASCADE took along with a table |
+//! | `lost_parts.rs` | the job that gives other tables their parts back |
 //! | `pick.rs` | which backup of a folder a statement means |
 //! | `omissions.rs` | what is in no backup, so that a restore can say so |
 //! | `patience.rs` | how jobs wait for a store that is away |
@@ -34,6 +35,7 @@ mod inherited;
 mod large_objects;
 mod load;
 mod look;
+mod lost_parts;
 mod names;
 mod omissions;
 mod ownership;
@@ -46,8 +48,8 @@ mod template;
 mod versions;
 mod write;
 
-pub use dependents::LostPart;
 pub(crate) use load::{cancelled, run as load};
+pub use lost_parts::LostParts;
 pub use names::Names;
 pub(crate) use patience::is_away;
 pub(crate) use write::{remove_failed, run as write};
@@ -291,7 +293,7 @@ impl DdlServices {
         table: &'a [String],
         name: Option<&'a [String]>,
         names: &'a Names<'_>,
-    ) -> BoxFuture<'a, Result<(Vec<Datum>, Vec<LostPart>)>> {
+    ) -> BoxFuture<'a, Result<(Vec<Datum>, LostParts)>> {
         Box::pin(async move {
             let things = Things::Tables(vec![table.to_vec()]);
             // The removal of a dropped table is a job, whose record is from just before the table was gone.
@@ -319,6 +321,7 @@ impl DdlServices {
                         let dependents =
                             dependents::Dependents { services: self, carried: &carried, now: &now };
                         let parts = dependents.choose(&tables, &mut plan)?;
+                        let parts = self.plan_lost_parts(parts, &mut plan).await?;
                         Ok((self.run_restore(&manifest, plan, None, &now).await?, parts))
                     };
                     return restored.await.map_err(|e: SqlError| {

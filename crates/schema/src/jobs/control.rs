@@ -258,7 +258,7 @@ impl DdlServices {
                 JobWork::Scaffold => crate::scaffold::undo_abandoned(self, running).await,
                 JobWork::Backup => backup::write(self, running).await,
                 JobWork::Restore => backup::load(self, running).await,
-                JobWork::Statement | JobWork::Schedule | JobWork::PartitionedDml { .. } => {
+                JobWork::Statement | JobWork::Schedule | JobWork::PartitionedDml { .. } | JobWork::Undrop => {
                     Err(SqlError::internal("a statement is run by a session"))
                 }
             }

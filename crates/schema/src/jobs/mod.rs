@@ -14,6 +14,7 @@
 //! clean         starts again; data that is already deleted costs nothing
 //! backup        continues after the last complete file
 //! restore       starts again, and deletes what the dead node had loaded
+//! undrop        adds the parts of other tables that are still missing
 //! ```
 //!
 //! A runner that was wrongly taken for dead can do no harm (docs/decisions/0110):
@@ -88,6 +89,8 @@ struct State {
     directive: Directive,
     /// The runner's own statement has given up the work.
     is_stopped: bool,
+    /// In a block's job that is ready: the phase of its last work.
+    last_work: JobPhase,
 }
 
 impl Running {
@@ -101,8 +104,8 @@ impl Running {
     pub fn new(services: &DdlServices, job: Job) -> Arc<Self> {
         let directive = directive(job.wish);
         let (term, is_stranded) = (services.catalog.term(), services.is_stranded(&job));
-        let (services, state) =
-            (services.detached(), Mutex::new(State { job, directive, is_stopped: false }));
+        let state = Mutex::new(State { job, directive, is_stopped: false, last_work: JobPhase::Waiting });
+        let services = services.detached();
         Arc::new(Running { services, state, beat: Default::default(), term, is_stranded })
     }
 
@@ -142,9 +145,20 @@ impl Running {
         state.is_stopped = false;
     }
 
-    /// Names the phase, and keeps the counts of the one before.
-    pub(crate) fn set_phase(&self, phase: JobPhase) {
-        self.state.lock().job.phase = phase;
+    /// Makes a block's job wait for its block. It keeps the counts of its last work.
+    pub(crate) fn set_ready(&self) {
+        let state = &mut *self.state.lock();
+        if state.job.phase != JobPhase::Ready {
+            state.last_work = std::mem::replace(&mut state.job.phase, JobPhase::Ready);
+        }
+    }
+
+    /// The job's last record. A job that is over is ready for nothing, so it shows the phase of its last work.
+    fn ended(&self, error: Option<&SqlError>) -> Result<Job> {
+        let at = self.services.timestamp()?;
+        let state = self.state.lock();
+        let phase = if state.job.phase == JobPhase::Ready { state.last_work } else { state.job.phase };
+        Ok(Job { phase, ..state.job.ended(at, error) })
     }
 
     /// The runner's row writes must not take effect above this timestamp.
@@ -244,12 +258,11 @@ impl Running {
 
     /// A catalog change that ends the job, to commit together with its last descriptor change.
     pub(crate) fn over(&self, error: Option<&SqlError>) -> Result<CatalogChange> {
-        let at = self.services.timestamp()?;
         let message =
             "the schema change was cancelled because the other site became the primary; run it again";
         let stranded = self.is_stranded.then(|| SqlError::new(SqlState::QUERY_CANCELED, message));
         let error = error.map(|error| stranded.as_ref().unwrap_or(error));
-        Ok(CatalogChange::SetJob(Box::new(self.job().ended(at, error))))
+        Ok(CatalogChange::SetJob(Box::new(self.ended(error)?)))
     }
 
     /// `true` if a step has failed by a conflict and this node still has the job. Refreshes the catalog for the retry.
@@ -279,7 +292,7 @@ impl Running {
 
     /// Ends the job without a descriptor change.
     pub async fn end(&self, error: Option<&SqlError>) -> Result<()> {
-        let ended = self.job().ended(self.services.timestamp()?, error);
+        let ended = self.ended(error)?;
         let is_ours = |stored: &Job| stored.claim == ended.claim && stored.state == JobState::Running;
         // A deferred statement may have turned into another kind of job, whose own runner ends it.
         self.services

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use meridian_catalog::{
     CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexDesc, IndexId, IndexState, Notes,
-    Object, Part, Scaffold, Source, Successor, TableDesc, TableId, TableRef, Transition, quote_ident,
+    Object, ObjectId, Part, Scaffold, Source, Successor, TableDesc, TableId, TableRef, Transition,
+    quote_ident,
 };
 use meridian_datum::{DataType, Datum};
 use meridian_exec::table::TableWriter;
@@ -48,6 +49,10 @@ pub(super) fn stages(
     if is_on_successor && alteration.rewrites {
         return Err(Obstacle::SecondRewrite);
     }
+    if is_on_successor && own_successor.is_some_and(|successor| shortened(successor).next().is_some()) {
+        // Other sessions would read the successor's values by the old attributes.
+        return Err(Obstacle::Uncommitted);
+    }
     let moves = is_on_successor || alteration.rewrites;
     if moves && !alteration.keys.is_empty() {
         return Err(Obstacle::KeyOnRewritten);
@@ -68,6 +73,9 @@ pub(super) fn stages(
             return Err(Obstacle::OfSession);
         }
         let mut successor = alteration.successor(site.services);
+        if shortened(&successor).any(|id| site.statement.catalog.object(id) != site.committed.object(id)) {
+            return Err(Obstacle::Uncommitted);
+        }
         add_conditions(&mut successor.table, actions);
         design.add_successor(before, successor.clone())?;
         let subject = Transition { before: before.clone(), after: after.clone() }.replaced(successor);
@@ -77,6 +85,14 @@ pub(super) fn stages(
     };
     stages.iter().try_for_each(|stage| check_committed(site, &stage.host))?;
     Ok(stages)
+}
+
+/// The composite types whose values lose attributes in a successor.
+fn shortened(successor: &Successor) -> impl Iterator<Item = ObjectId> {
+    let columns = successor.table.columns.iter().zip(&successor.sources);
+    columns
+        .filter(|(_, source)| matches!(source, Source::Fields(_)))
+        .map(|(column, _)| ObjectId(column.ty.oid()))
 }
 
 /// Adds as checks the conditions that a change asks of all rows and does not keep, such as a partition's bound.
@@ -311,6 +327,7 @@ impl Design {
                 // A new generated column reads the successor.
                 (Source::Using(_), None, _) if column.generated => continue,
                 (Source::Using(text), ..) => Source::Using(self.translate(own, text)?),
+                (Source::Fields(text), ..) => Source::Fields(self.translate(own, text)?),
                 (Source::Default, ..) => continue,
                 (source, ..) => source.clone(),
             };
@@ -333,7 +350,7 @@ fn missing_value(column: &ColumnDesc) -> Source {
 }
 
 /// `true` if these columns compare alike in both descriptors, and a cast between their types changes no value.
-pub(super) fn compare_alike(stored: &TableDesc, own: &TableDesc, columns: &[ColumnId]) -> bool {
+pub(crate) fn compare_alike(stored: &TableDesc, own: &TableDesc, columns: &[ColumnId]) -> bool {
     let type_in = |table: &TableDesc, id| table.columns.iter().find(|c| c.id == id).map(|c| c.ty.of_values());
     let is_text = |ty: &DataType| matches!(ty, DataType::Text | DataType::Varchar(_));
     columns.iter().all(|id| {
@@ -361,7 +378,7 @@ fn check_committed(site: &Site<'_>, host: &TableDesc) -> Result<(), Obstacle> {
             && routines
                 .all(|routine| routine.id().is_temporary() || committed.object(routine.id()) == Some(routine))
     };
-    let agrees = |id: meridian_catalog::ObjectId| {
+    let agrees = |id: ObjectId| {
         let columns =
             |catalog: &CatalogSnapshot| catalog.table(TableId(id.0)).map(|t| t.without_scaffold().columns);
         own.object(id) == committed.object(id)

@@ -137,7 +137,9 @@ impl BlockJob {
         let threads = services.pace.threads();
         let work = async move {
             match &transition {
-                Some(transition) => contained(constrain::validate(&services, &running, transition)).await,
+                Some(transition) => {
+                    contained(constrain::validate(&services, &running, transition, &[])).await
+                }
                 None => contained(replace::validate(&services, &running)).await,
             }
         };
@@ -149,7 +151,7 @@ impl BlockJob {
 
     /// Records that the job waits for its block.
     async fn rest(&self) -> Result<()> {
-        self.running.set_phase(JobPhase::Ready);
+        self.running.set_ready();
         self.running.confirm().await.map_err(|_| outdated_plan())
     }
 
@@ -157,7 +159,7 @@ impl BlockJob {
     pub(super) async fn restore(&self, hosts: Vec<TableRef>) -> Result<()> {
         self.running.stop();
         let _turn = self.turn.lock().await;
-        self.running.set_phase(JobPhase::Ready);
+        self.running.set_ready();
         activate(&self.services, &self.running, |stored| {
             let earlier =
                 |table: &TableRef| hosts.iter().find(|host| host.id == table.id).unwrap_or(table).clone();

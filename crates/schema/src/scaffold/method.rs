@@ -57,7 +57,7 @@ impl fmt::Display for Obstacle {
             Obstacle::KeyOnRewritten => "the transaction rewrites a table of the foreign key",
             Obstacle::OfSession => "other sessions cannot compute the new rows",
             Obstacle::Available => "the table is available, so its writers may be offline",
-            Obstacle::Domain => "a domain's values are checked inside the transaction",
+            Obstacle::Domain => "a column of the domain is an array or a composite, or has a collation",
         })
     }
 }

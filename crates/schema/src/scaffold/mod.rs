@@ -18,6 +18,7 @@ mod job;
 mod method;
 mod needless;
 
+pub(crate) use design::compare_alike;
 pub(crate) use job::{fence_writers, undo_abandoned};
 pub(crate) use method::Obstacle;
 
@@ -407,10 +408,13 @@ impl DdlServices {
                         reasons.push(obstacle.to_string());
                     }
                 }
-                Ddl::AlterDomain(altered)
-                    if altered.columns.iter().any(|of| committed.table(of.table.id).is_some()) =>
-                {
-                    reasons.push(Obstacle::Domain.to_string());
+                Ddl::AlterDomain(altered) => {
+                    let validation = crate::domain::Validation::of(altered, committed);
+                    let changes = Ddl::Several(validation.changes);
+                    reasons = self.locking_reasons(&changes, statement, committed).await?;
+                    if validation.locked.iter().any(|of| committed.table(of.table.id).is_some()) {
+                        reasons.push(Obstacle::Domain.to_string());
+                    }
                 }
                 _ => {}
             }

@@ -165,6 +165,46 @@ async fn a_fixed_snapshot_uses_no_newer_index() {
 }
 
 #[tokio::test]
+async fn rows_are_carried_over_changes_of_their_types() {
+    let types = "commit; create domain d as int constraint small check (value < 9); create domain over as d;
+        create type e as enum ('x'); create type pair as (a int, b e); create domain unused as int;
+        create table u (d d, over over, list d[], e e, pair pair)";
+    for (change, fits) in [
+        ("alter domain d add check (value > 0)", true),
+        ("alter domain d add check (value <> 1)", false),
+        ("alter domain d add check (value <> 2) not valid", false),
+        ("alter domain d add check (value <> 3) not valid", false),
+        ("begin; alter domain over set not null; commit", true),
+        ("alter domain d drop constraint small", true),
+        ("alter domain unused set default 1", true),
+        ("alter type e rename value 'x' to 'y'", true),
+        ("alter type pair rename attribute a to c", true),
+    ] {
+        let (_world, mut tool, mut app) = begun(LEVELS[0], types).await;
+        run(&mut app, "begin isolation level read committed").await;
+        run(&mut app, "insert into u values (1, 2, '{3}', 'x', '(4,x)')").await;
+        run(&mut tool, change).await;
+        let told = run_block(&mut app, "commit").await;
+        assert_eq!(told.contains("ERROR"), !fits, "{change}: {told}");
+        let rows = value(&mut tool, "select count(*) from u where e = (pair).b").await;
+        assert_eq!(rows, if fits { "1" } else { "0" }, "{change}");
+    }
+}
+
+#[tokio::test]
+async fn large_values_of_a_dropped_column_are_not_committed() {
+    let (world, mut tool, mut app) = begun(LEVELS[0], "commit; alter table t add b text, add c text").await;
+    let large = "(select string_agg(md5(g::text), '') from generate_series(1, 9000) g)";
+    run(&mut app, "begin isolation level read committed").await;
+    run(&mut app, &format!("insert into t values (4, 4, {large}, {large})")).await;
+    run(&mut tool, "alter table t drop b").await;
+    run(&mut app, "commit").await;
+    assert_eq!(value(&mut tool, &format!("select c = {large} from t where id = 4")).await, "t");
+    run(&mut tool, "delete from t").await;
+    assert_eq!(super::jobs::keys(&world, super::jobs::table(&world, "t").await.storage).await, 0);
+}
+
+#[tokio::test]
 async fn some_changes_end_a_transaction() {
     for change in [
         "drop table t",

@@ -140,7 +140,8 @@ async fn a_runner_past_its_lease_deletes_no_rows() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_check_of_a_domain_was_never_valid_and_takes_back_only_itself() {
-    let world = World::new().await;
+    // After the upgrade, the statement runs in a transaction.
+    let world = World::before_upgrade().await;
     let (mut slow, mut other) = (world.session().await, world.session().await);
     run(&mut slow, "create domain d as int; create table t (v d); insert into t values (-1)").await;
     // The lock holds the check back until the other session is done.

@@ -10,6 +10,7 @@ use meridian_kv_api::{Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_types::{Key, Span};
 
 use super::jobs::{LEFT_BEHIND, commit_change, job, keys, left_behind, settle, table};
+use super::unfinished::assert_waits;
 use super::{World, run_block};
 use crate::session::Session;
 
@@ -116,8 +117,6 @@ async fn writers_go_on_while_rows_are_looked_at_and_heed_the_constraint() {
     ] {
         let writes = async {
             until(&world, JobPhase::Constraints).await;
-            let failed = run_block(&mut a, &format!("insert into t values {row}")).await;
-            assert!(failed.contains(refused), "{failed}");
             let mut written = 0;
             while super::jobs::all(&world).await.iter().any(|job| !job.state.is_over()) {
                 run(&mut a, "update t set a = a + 1 where id = 5").await;
@@ -126,7 +125,12 @@ async fn writers_go_on_while_rows_are_looked_at_and_heed_the_constraint() {
             }
             written
         };
-        let (_, written) = tokio::join!(run(&mut s, change), writes);
+        let misfit = async {
+            until(&world, JobPhase::Constraints).await;
+            run_block(&mut b, &format!("insert into t values {row}")).await
+        };
+        let (_, written, failed) = tokio::join!(run(&mut s, change), writes, misfit);
+        assert!(failed.contains(refused), "{failed}");
         assert!(written > 20, "{change}: {written} writes meanwhile");
     }
     let seen = run(&mut s, "select convalidated from pg_constraint where contype = 'c'").await;
@@ -223,16 +227,10 @@ async fn between_the_schemas_nothing_is_relied_on() {
         "update t set b = null where id = 1",
         "insert into t values (1, 0, 1) on conflict (id) do update set b = null",
     ] {
-        let failed = run_block(&mut s, write).await;
-        assert!(
-            failed.contains("23502") && failed.contains("violates not-null constraint"),
-            "{write}: {failed}"
-        );
+        assert_waits(&mut s, write).await;
     }
-    assert!(
-        run_block(&mut s, "update t set a = 7 where id = 6000").await.contains("23502"),
-        "it is a new row"
-    );
+    // An update writes a new row, whichever column it sets.
+    assert_waits(&mut s, "update t set a = 7 where id = 6000").await;
     let failed = settle(&world).await.into_iter().find(|j| j.id == LEFT_BEHIND).unwrap();
     assert_eq!((failed.state, failed.error.unwrap().code.as_str()), (JobState::Failed, "23502"));
     run(&mut s, "update t set a = 7 where id = 6000").await;
@@ -273,10 +271,7 @@ async fn a_cancelled_change_is_undone_and_a_paused_one_goes_on() {
         world.factory.clone().run_adopted(services.clone(), job).await;
     }
     assert_eq!(job(&world, LEFT_BEHIND).await.state, JobState::Paused);
-    assert!(
-        run_block(&mut s, "insert into t values (0, 0, -1)").await.contains("23514"),
-        "writers heed it still"
-    );
+    assert_waits(&mut s, "insert into t values (0, 0, -1)").await;
     run(&mut s, "cancel job 900").await;
     settle(&world).await;
     assert_eq!(job(&world, LEFT_BEHIND).await.state, JobState::Cancelled);
@@ -317,7 +312,7 @@ async fn a_column_that_is_added_with_a_constraint_shows_only_when_it_is_made() {
     let (world, mut s) = world("1").await;
     leave_behind(&world, to_have, |job| job).await;
     run(&mut s, "insert into t values (0, 0, 0)").await;
-    assert!(run_block(&mut s, "insert into t values (-1, 0, -7000)").await.contains("t_c_check"));
+    assert_waits(&mut s, "insert into t values (-1, 0, -7000)").await;
     assert_eq!(run(&mut s, "select * from t where id = 0").await, "[id | a | b]\n0 | 0 | 0\nSELECT 1\n");
     assert_eq!(
         run(&mut s, "update t set a = 1 where id = 1 returning *").await,

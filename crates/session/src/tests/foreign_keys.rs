@@ -3,6 +3,7 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use super::jobs::{all, forget_past, keys, settle, table};
 use super::{World, run_block};
 use crate::session::Session;
 
@@ -157,5 +158,80 @@ async fn a_parent_that_is_locked_or_deleted_gets_no_child_by_any_of_its_keys() {
         let free = run(&mut b, "select id from p order by id for update skip locked").await;
         assert_eq!(free, "[id]\n2\nSELECT 1\n");
         assert!(run_block(&mut b, "select from p where id = 1 for update nowait").await.contains("55P03"));
+    }
+}
+
+#[tokio::test]
+async fn a_new_key_skips_the_entries_of_a_parent_that_it_has_found() {
+    for block in ["", "begin;"] {
+        let world = World::new().await;
+        let mut s = world.session().await;
+        let tables =
+            "create table p (a int, b text, primary key (a, b)); insert into p values (0, 'x'), (1, 'x');
+            create table c (id int primary key, b text, a int);
+            insert into c select g, 'x', nullif(g % 3, 2) from generate_series(1, 9000) g";
+        run(&mut s, tables).await;
+        let add = format!("{block} alter table c add constraint k foreign key (a, b) references p");
+        run(&mut s, &add).await;
+        run(&mut s, "commit").await;
+        let job = all(&world).await.pop().unwrap();
+        assert_eq!(job.rows_done, 3 * 1024, "a page for each of two parents, and one for NULL");
+
+        run(&mut s, "alter table c drop constraint k").await;
+        let told = run_block(&mut s, &format!("{add} match full")).await;
+        assert!(told.contains("MATCH FULL"), "{told}");
+        for orphan in ["(-1, 'x')", "(0, 'y')", "(1, 'w')", "(7, 'x')"] {
+            run(&mut s, "rollback").await;
+            run(&mut s, &format!("update c set (a, b) = {orphan} where id = 8000")).await;
+            let told = run_block(&mut s, &add).await;
+            assert!(told.contains("ERROR 23503"), "{orphan}: {told}");
+        }
+    }
+}
+
+const CHILDREN: &str = "create table p (id int constraint k primary key); insert into p values (1);
+    create table c (id int primary key, p int); insert into c select g, 1 from generate_series(1, 3000) g";
+
+#[tokio::test]
+async fn a_key_and_its_hidden_index_are_one_job() {
+    for (last, state, indexes) in [(1, "succeeded", 1), (9, "failed", 0)] {
+        let world = World::new().await;
+        let mut s = world.session().await;
+        run(&mut s, &format!("{CHILDREN}; update c set p = {last} where id = 3000")).await;
+        run(&mut s, "set schema_change_mode = async").await;
+        run(&mut s, "alter table c add foreign key (p) references p").await;
+        settle(&world).await;
+        let listed =
+            run(&mut s, "select state from meridian.schema_changes where statement ~ 'foreign'").await;
+        assert_eq!(listed, format!("[state]\n{state}\nSELECT 1\n"));
+        let child = table(&world, "c").await;
+        assert_eq!((child.indexes.len(), child.foreign_keys.len()), (indexes, indexes));
+        forget_past(&world);
+        assert_eq!(keys(&world, child.storage).await, 3000 * (1 + indexes));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_fails_if_its_parent_changes_while_its_index_is_built() {
+    for (change, error) in [
+        ("drop table p", "ERROR 42P01"),
+        ("delete from p", "ERROR 23503"),
+        ("begin; lock p; alter table p drop constraint k; commit", "ERROR 42830"),
+        ("alter table p add n int", "ALTER TABLE"),
+    ] {
+        let world = World::new().await;
+        let (mut s, mut other) = (world.session().await, world.session().await);
+        run(&mut s, CHILDREN).await;
+        run(&mut s, "set cluster setting schema_changes.rest = '1s'").await;
+        let meanwhile = async {
+            while table(&world, "c").await.indexes.is_empty() {
+                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            }
+            run(&mut other, change).await;
+        };
+        let (told, ()) =
+            tokio::join!(run_block(&mut s, "alter table c add foreign key (p) references p"), meanwhile);
+        assert!(told.contains(error), "{change}: {told}");
+        assert_eq!(table(&world, "c").await.indexes.is_empty(), told.contains("ERROR"), "{change}");
     }
 }

@@ -11,6 +11,7 @@ use meridian_kv_api::Kv;
 use meridian_types::Span;
 
 use super::jobs::{LEFT_BEHIND, commit_change, forget_past, job, keys, left_behind, settle, table, versions};
+use super::unfinished::assert_waits;
 use super::{World, run_block};
 use crate::session::Session;
 
@@ -217,25 +218,22 @@ async fn small_world() -> (World, Session) {
 async fn in_between_writers_heed_both_and_readers_see_the_old_one() {
     let (world, mut s) = small_world().await;
     leave_behind(&world, |job| job).await;
-    for (write, code) in [
-        ("insert into t values (200, 0, null)", "23502"),
-        ("update t set b = null where id = 1", "23502"),
-        ("insert into t values (1, 0, 500)", "23505"),
-        ("insert into t values (201, 0, 500), (202, 0, 500)", "23505"),
-    ] {
-        let failed = run_block(&mut s, write).await;
-        assert!(failed.contains(code), "{write}: {failed}");
-    }
     run(&mut s, "insert into t values (203, 1, 203)").await;
-    let failed = run_block(&mut s, "insert into t values (204, 1, 203)").await;
-    assert!(failed.contains("\"t_pkey\"") && failed.contains("Key (b)=(k203) already exists"), "{failed}");
+    for write in [
+        "insert into t values (200, 0, null)",
+        "update t set b = null where id = 1",
+        "insert into t values (201, 0, 500), (202, 0, 500)",
+        "insert into t values (204, 1, 203)",
+    ] {
+        assert_waits(&mut s, write).await;
+    }
+    assert!(
+        run_block(&mut s, "insert into t values (1, 0, 500)").await.contains("23505"),
+        "the old key holds"
+    );
     run(&mut s, "insert into t values (203, 1, 1) on conflict (id) do update set a = 5, b = 205").await;
     // The new key may never come to exist, so it skips no row: the statement waits for the change.
-    run(&mut s, "set lock_timeout = '1ms'").await;
-    let skipping = "insert into t values (206, 1, 205) on conflict do nothing";
-    let failed = run_block(&mut s, skipping).await;
-    assert!(failed.contains("55P03"), "{failed}");
-    run(&mut s, "reset lock_timeout").await;
+    assert_waits(&mut s, "insert into t values (206, 1, 205) on conflict do nothing").await;
     run(&mut s, "update t set id = id + 1000, b = b + 1000 where id between 10 and 20").await;
     run(&mut s, "delete from t where a = 3").await;
     assert_eq!(run(&mut s, "select b from t where id = 203").await, "[b]\n205\nSELECT 1\n");

@@ -245,7 +245,8 @@ async fn a_failed_statement_has_the_names_of_the_block() {
     }
     run(&mut tool, "alter table u rename to t; alter table t rename q to p; commit").await;
     assert_eq!(contents(&world, &mut app).await, before);
-    assert_eq!(block_job(&world).await.unwrap().state, JobState::Failed);
+    let job = block_job(&world).await.unwrap();
+    assert_eq!((job.state, job.phase), (JobState::Failed, JobPhase::Rewrite));
 }
 
 #[tokio::test]
@@ -315,6 +316,7 @@ async fn cancel_job_fails_the_block() {
     run(&mut app, &format!("cancel job {}", block_job(&world).await.unwrap().id)).await;
     run(&mut app, "update t set a = -1").await;
     assert!(run_block(&mut tool, "commit").await.contains("57014"));
+    assert_eq!(block_job(&world).await.unwrap().phase, JobPhase::Constraints);
 }
 
 #[tokio::test]
@@ -527,5 +529,55 @@ async fn a_table_is_attached_online() {
         assert!(run_block(&mut app, "insert into n values (9)").await.contains("55P03"), "{key}");
         run(&mut tool, "commit").await;
         assert!(run(&mut app, "select sum(id), meridian.check_table('r') from r").await.contains("3 | t"));
+    }
+}
+
+#[tokio::test]
+async fn a_domain_gets_a_rule_online() {
+    for (rule, misfit, error) in [("set not null", "null", "23502"), ("add check (value > 0)", "-1", "23514")]
+    {
+        let (_world, mut tool, mut app) = world().await;
+        let tables = "create domain d as int; create domain over as d; create table v (id int primary key, x d, y over);
+            create table w (id int primary key, x d); insert into v values (1, 1, 1); insert into w values (1, 1)";
+        run(&mut tool, tables).await;
+        run(&mut tool, "set schema_change_locking = refuse").await;
+        run(&mut tool, &format!("begin; alter domain d {rule}")).await;
+        run(&mut app, "insert into v values (2, 2, 2); update w set x = 3").await;
+        let (of_v, of_w) =
+            (format!("update v set y = {misfit} where id = 2"), format!("update w set x = {misfit}"));
+        for write in [&of_v, &of_w, "create table more (x d)"] {
+            assert!(run_block(&mut app, write).await.contains("55P03"), "{rule}: {write}");
+        }
+        run(&mut tool, "rollback").await;
+
+        run(&mut app, &of_v).await;
+        let told = run_block(&mut tool, &format!("begin; alter domain d {rule}")).await;
+        let named = format!("ERROR {error}: column \"y\" of table \"v\" contains");
+        assert!(told.contains(&named) && told.contains("(id)=(2)"), "{told}");
+        run(
+            &mut tool,
+            &format!("rollback; delete from v where id = 2; commit; begin; alter domain d {rule}"),
+        )
+        .await;
+        run(&mut tool, "commit").await;
+        assert!(run_block(&mut app, &of_w).await.contains(error), "{rule}");
+    }
+}
+
+#[tokio::test]
+async fn an_attribute_is_dropped_online() {
+    for (end, rows) in [("commit", "(1,3) (4,66) (7,9)"), ("rollback", "(1,a,3) (4,b,66) (7,c,9)")] {
+        let (_world, mut tool, mut app) = world().await;
+        let tables =
+            "create type trio as (a int, b text, c int); create table v (id int primary key, x trio);
+            insert into v values (1, '(1,a,3)'), (2, '(4,b,6)'), (4, null)";
+        run(&mut tool, tables).await;
+        run(&mut tool, "set schema_change_locking = refuse").await;
+        run(&mut tool, "begin; alter type trio drop attribute b").await;
+        run(&mut app, "insert into v values (3, '(7,c,9)'); update v set x.c = 66 where id = 2").await;
+        run(&mut tool, end).await;
+        let found =
+            run(&mut app, "select string_agg(x::text, ' ' order by id), count(*) - count(x) from v").await;
+        assert!(found.contains(&format!("{rows} | 1")), "{end}: {found}");
     }
 }

@@ -1,8 +1,10 @@
-//! A schema change that has not finished neither changes nor skips a row.
+//! A schema change that has not finished neither changes, skips nor refuses a row.
 
-use meridian_catalog::{CatalogChange, ForeignKeyDesc, IndexDesc, IndexId, KeyAction, TableDesc, Transition};
+use meridian_catalog::{
+    CatalogChange, ForeignKeyDesc, IndexDesc, IndexId, JobState, KeyAction, TableDesc, Transition,
+};
 
-use super::jobs::{commit_change, table};
+use super::jobs::{all, commit_change, table};
 use super::{World, run_block};
 use crate::session::Session;
 
@@ -10,6 +12,14 @@ async fn run(session: &mut Session, sql: &str) -> String {
     let out = run_block(session, sql).await;
     assert!(!out.contains("ERROR"), "{sql}: {out}");
     out
+}
+
+/// Asserts that a write waits for an unfinished change.
+pub(super) async fn assert_waits(session: &mut Session, write: &str) {
+    run(session, "set lock_timeout = '1ms'").await;
+    let told = run_block(session, write).await;
+    assert!(told.contains("ERROR 55P03"), "{write}: {told}");
+    run(session, "reset lock_timeout").await;
 }
 
 /// Parents 1 and 2, a child of the first, and a session that gives up every wait.
@@ -137,8 +147,9 @@ async fn an_index_stays_if_an_event_trigger_refuses_its_concurrent_drop() {
 }
 
 #[tokio::test]
-async fn a_domain_is_nullable_until_its_columns_are_checked() {
-    let (world, mut s) = world().await;
+async fn before_the_upgrade_a_domain_is_nullable_until_its_columns_are_checked() {
+    let world = World::before_upgrade().await;
+    let mut s = world.session().await;
     run(
         &mut s,
         "reset lock_timeout; create domain d as int; create table v (x d); insert into v values (null)",
@@ -186,4 +197,59 @@ async fn no_partition_has_a_unique_index_that_another_one_fails() {
         tokio::task::yield_now().await;
     };
     assert!(told.contains("ERROR 23505"), "{told}");
+}
+
+/// The last of 3,000 rows decides whether the change succeeds. A row that does not fit arrives before that.
+#[tokio::test(start_paused = true)]
+async fn a_row_that_does_not_fit_meets_the_outcome_of_a_lone_change() {
+    for (change, spoiler, misfit, error) in [
+        ("alter table t alter a set not null", "a = null", "(0, null, 1, 1)", "23502"),
+        ("alter table t add check (a > 0)", "a = -1", "(0, -2, 1, 1)", "23514"),
+        ("create index on t ((1 / a))", "a = 0", "(0, 0, 1, 1)", "22012"),
+        ("create unique index on t (a)", "a = 1", "(0, 5000, 1, 1), (-1, 5000, 1, 1)", "23505"),
+        ("alter table t add exclude (a with =)", "a = 1", "(0, 5000, 1, 1), (-1, 5000, 1, 1)", "23P01"),
+        ("alter table t add foreign key (p) references p", "p = 9", "(0, 0, 8, 1)", "23503"),
+        ("alter table t alter a type smallint", "a = 40000", "(0, 50000, 1, 1)", "22003"),
+        ("alter domain d add check (value > 0)", "v = -1", "(0, 0, 1, -1)", "23514"),
+    ] {
+        for fails in [false, true] {
+            let world = World::new().await;
+            let (mut tool, mut app) = (world.session().await, world.session().await);
+            let tables =
+                "create domain d as int; create table p (id int primary key); insert into p values (1);
+                create table t (id int primary key, a int, p int, v d); create index on t (p);
+                insert into t select g, g, 1, 1 from generate_series(1, 3000) g";
+            run(&mut tool, tables).await;
+            if fails {
+                run(&mut tool, &format!("update t set {spoiler} where id = 3000")).await;
+            }
+            run(&mut tool, "set cluster setting schema_changes.rest = '100ms'").await;
+            let version = table(&world, "t").await.version;
+            let write = async {
+                while table(&world, "t").await.version == version {
+                    tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+                }
+                assert!(all(&world).await.iter().any(|job| job.state == JobState::Running), "{change}");
+                run_block(&mut app, &format!("insert into t values {misfit}")).await
+            };
+            let (changed, written) = tokio::join!(run_block(&mut tool, change), write);
+            let (refused, accepted) = if fails { (changed, written) } else { (written, changed) };
+            assert!(refused.contains(error) && !accepted.contains("ERROR"), "{change}: {refused}{accepted}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_backup_has_no_constraint_that_may_still_fail() {
+    let (world, mut s) = world().await;
+    run(&mut s, "reset lock_timeout").await;
+    begin_change(&world, |c| {
+        let (name, expr) = ("k".into(), "p > 5".into());
+        c.checks.push(meridian_catalog::CheckDesc { oid: 900_003, name, expr, validated: true });
+    })
+    .await;
+    let place = super::backups::Place::new("unfinished");
+    run(&mut s, &format!("backup table c into {}", place.url())).await;
+    run(&mut s, &format!("restore table c from {} into copy", place.url())).await;
+    run(&mut s, "insert into copy values (2, 2)").await;
 }

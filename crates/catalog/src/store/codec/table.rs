@@ -93,7 +93,7 @@ struct SuccessorRecord {
 
 #[derive(Clone, PartialEq, Message)]
 struct SourceRecord {
-    /// 1 the same column, 2 a text, 3 the default, 4 a value.
+    /// 1 the same column, 2 a text, 3 the default, 4 a value, 170 the text of a ROW.
     #[prost(uint32, tag = "1")]
     kind: u32,
     #[prost(string, tag = "2")]
@@ -303,6 +303,7 @@ fn source_record((source, column): (&Source, &ColumnDesc)) -> SourceRecord {
     let (kind, text, value) = match source {
         Source::Same => (1, String::new(), Vec::new()),
         Source::Using(text) => (2, text.clone(), Vec::new()),
+        Source::Fields(text) => (170, text.clone(), Vec::new()),
         Source::Default => (3, String::new(), Vec::new()),
         Source::Value(value) => (4, String::new(), kept_bytes(value, &column.ty)),
     };
@@ -315,6 +316,7 @@ fn successor(s: SuccessorRecord) -> Result<Successor, CodecError> {
         Ok(match source.kind {
             1 => Source::Same,
             2 => Source::Using(source.text),
+            170 => Source::Fields(source.text),
             3 => Source::Default,
             4 => {
                 let value = kept_value(&source.value, &column.ty)?;

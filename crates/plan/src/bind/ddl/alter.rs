@@ -40,6 +40,9 @@ impl DdlBinder<'_> {
         operations: &[TableAction],
         is_only: bool,
     ) -> Result<Ddl> {
+        if operations.iter().any(super::guarded::action_guards) {
+            self.guard(&table);
+        }
         if table.partition.is_some() || table.partitioning.is_some() {
             return self.alter_partitioned(table, operations, is_only);
         }
@@ -106,6 +109,9 @@ impl DdlBinder<'_> {
             AlterSyntax::SetParameters(list) => {
                 for (n, v) in list {
                     check_parameter(n, v.as_deref())?;
+                }
+                if super::guarded::parameters_guard(list) {
+                    self.guard(&table);
                 }
                 let mut actions = vec![AlterAction::SetStorageParameters(list.clone())];
                 self.alter_ttl(&table, &definition_of(self.ctx.snapshot, &table), &mut actions)?;

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{DomainCheck, DomainDesc, Object, ObjectId, Part, TableRef, TypeDesc, TypeKind};
+use meridian_catalog::{
+    DomainCheck, DomainDesc, Object, ObjectId, Part, TableRef, TypeDesc, TypeKind, quote_ident,
+};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -11,7 +13,7 @@ use super::name::choose_name;
 use super::user_type::{new_type, undefined_type};
 use crate::bind::At;
 use crate::bind::expr::position;
-use crate::ddl::{AlteredDomain, Ddl, DomainColumn};
+use crate::ddl::{AlterAction, AlteredDomain, Ddl, DomainColumn};
 use crate::expr::Expr;
 use crate::parse::{DomainChange, DomainRule, DomainSyntax, TableName};
 
@@ -133,17 +135,17 @@ impl DdlBinder<'_> {
                     return Ok(Ddl::Nothing);
                 }
                 domain.not_null = *not_null;
-                proven = not_null.then_some(Expr::IsNull {
-                    input: Box::new(Expr::column(0, domain.base.of_values())),
-                    negated: true,
-                });
+                let input = Box::new(Expr::column(0, domain.base.of_values()));
+                let rule = (Expr::IsNull { input, negated: true }, "(VALUE IS NOT NULL)".to_owned());
+                proven = not_null.then_some(rule);
             }
             DomainChange::Add(DomainRule::Check { name, condition, not_valid }) => {
                 let mut check = self.domain_check(own, domain, name.as_deref(), condition)?;
                 check.validated = !not_valid;
                 if !not_valid {
                     let stored = crate::parse::parse_expression(&check.expr)?;
-                    proven = Some(self.with_binder(|b| b.value_condition(&stored, &domain.base))?.0);
+                    let bound = self.with_binder(|b| b.value_condition(&stored, &domain.base))?.0;
+                    proven = Some((bound, check.expr.clone()));
                 }
                 domain.checks.push(check);
             }
@@ -181,15 +183,39 @@ impl DdlBinder<'_> {
                 let check = checks.iter_mut().find(|c| c.name == *name).ok_or_else(|| missing(name))?;
                 check.validated = true;
                 let ast = crate::parse::parse_expression(&check.expr)?;
-                proven = Some(self.with_binder(|b| b.value_condition(&ast, base))?.0);
+                proven = Some((self.with_binder(|b| b.value_condition(&ast, base))?.0, check.expr.clone()));
             }
         }
         let after = Object::Type(Arc::new(desc));
-        let Some(condition) = proven else { return Ok(Ddl::ReplaceObject(after)) };
+        let Some((condition, text)) = proven else { return Ok(Ddl::ReplaceObject(after)) };
         let before = Object::Type(found);
         self.refuse_use_in_fields(&before)?;
-        let columns = self.columns_of(before.id());
+        let mut columns = self.columns_of(before.id());
+        for of in &mut columns {
+            of.check = self.rule_on_column(&before, &text, of)?;
+        }
         Ok(Ddl::AlterDomain(Box::new(AlteredDomain { before, after, condition, columns })))
+    }
+
+    /// A domain's rule over VALUE as a condition of a table's rows, if that means the same.
+    fn rule_on_column(
+        &mut self,
+        domain: &Object,
+        rule: &str,
+        of: &DomainColumn,
+    ) -> Result<Option<AlterAction>> {
+        let (snapshot, column) = (self.ctx.snapshot, &of.table.columns[of.column]);
+        let values = column.ty.of_values();
+        let has_collation = of.table.collation(column.id).is_some()
+            || snapshot.type_collation(&column.ty) != snapshot.type_collation(&values);
+        if column.ty.is_array() || column.hidden || values.is_composite() || has_collation {
+            return Ok(None);
+        }
+        let mut replace = |name: &str| (name == "value").then(|| quote_ident(&column.name));
+        let text = crate::with_columns_replaced(rule, &mut replace)?.unwrap_or_else(|| rule.to_owned());
+        let condition = crate::plan_check(self.ctx, &of.table, &text)?;
+        let name = format!("{} of column {}", domain.head().name, column.name);
+        Ok(Some(AlterAction::LookAtRows { name, condition, text }))
     }
 
     /// Stored fields of composite values are not checked against a new rule, so the rule is refused, as in PostgreSQL.
@@ -221,7 +247,9 @@ impl DdlBinder<'_> {
         };
         let of_table = |table: &TableRef| {
             let columns = table.columns.iter().enumerate().filter(|(_, c)| is_on(&c.ty));
-            columns.map(|(column, _)| DomainColumn { table: table.clone(), column }).collect::<Vec<_>>()
+            columns
+                .map(|(column, _)| DomainColumn { table: table.clone(), column, check: None })
+                .collect::<Vec<_>>()
         };
         self.ctx.snapshot.tables().flat_map(of_table).collect()
     }

@@ -151,8 +151,8 @@ impl DdlBinder<'_> {
                 let using = self.with_binder(|b| {
                     b.bind_stored(&crate::parse::parse_expression(&text)?, &d, Clause::IndexExpression)
                 })?;
-                // Other writers cannot compute the new values, because their type still has all its fields.
-                let (ty, text) = (desc.ty.clone(), None);
+                // The value stays a record, because the column's type still has all its fields.
+                let (ty, text) = (desc.ty.clone(), Some(text));
                 actions.push(AlterAction::SetType { column, ty, using, text, is_relabel: false });
             }
             rewrites.push(Ddl::AlterTable { table: table.clone(), actions });

@@ -59,6 +59,7 @@ impl DdlBinder<'_> {
     /// Remembers the index of a CLUSTER, for later ones that name none.
     pub(super) fn mark_clustered(&mut self, table: &crate::parse::TableName, index: &str) -> Result<Ddl> {
         let table = self.resolver.stored_table(&table.parts, table.position)?;
+        self.guard(&table);
         let mut hints = table.notes.hints.clone();
         hints.retain(|(_, hint), _| *hint != Hint::Clustered);
         let named = table.all_indexes().filter(|i| i.name == index && table.partitioning.is_none());
@@ -78,6 +79,9 @@ impl DdlBinder<'_> {
             return Err(must_be_owner("table", &table.name));
         }
         check_hint(&table, &definition_of(self.ctx.snapshot, &table), &s.part, s.hint, s.value.as_deref())?;
+        if crate::ddl::guards::stops_writers(s.hint) {
+            self.guard(&table);
+        }
         let mut next = TableDesc::clone(&table);
         next.set_hint(&s.part, s.hint, s.value.clone());
         Ok(Ddl::Hint { table: table.id.into(), hints: next.notes.hints })

@@ -18,6 +18,9 @@ use crate::parse::ddl::{CreateIndex, IndexElement};
 impl DdlBinder<'_> {
     pub(super) fn create_index(&mut self, c: &CreateIndex) -> Result<Ddl> {
         let table = self.resolver.stored_table(&c.table.name.parts, c.table.name.position)?;
+        // The plan of a statement that skips its index names no table, so the owner is checked here.
+        self.owner_of(table.id.into())?;
+        self.guard(&table);
         if table.partitioning.is_some() {
             return self.create_partitioned_index(c, table);
         }

@@ -34,6 +34,7 @@ mod extension;
 mod fields;
 mod foreign_key;
 mod grant;
+mod guarded;
 mod hint;
 mod index;
 mod inherit;

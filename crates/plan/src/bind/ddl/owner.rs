@@ -53,6 +53,7 @@ impl DdlBinder<'_> {
         self.check_new_owner(id, &to)?;
         let snapshot = self.ctx.snapshot;
         if snapshot.owned(id).is_some_and(|(.., owner)| owner == to.name) {
+            self.effects.guarded.push(id);
             return Ok(Ddl::Nothing);
         }
         // A column's sequence belongs to the table's owner.

@@ -92,7 +92,7 @@ impl Case {
         let is_in_steps = self.table == PARTITIONED;
         (self.moves_rows && (self.level != LEVELS[0] || has("cursor") || defers || is_in_steps))
             || (self.change.starts_with("drop index") && (self.level == LEVELS[2] || has("cursor")))
-            || (self.change.contains("drop spare") && (has("large") || has("cursor")))
+            || (self.change.contains("drop spare") && has("cursor"))
             || (self.change.contains("bigint") && has("cursor"))
             || (self.pause.is_some() && has("prepare"))
     }

@@ -41,6 +41,33 @@ async fn a_migration_sends_each_row_as_its_statement_saw_it() {
 }
 
 #[tokio::test]
+async fn no_scaffold_is_sent_and_a_carried_row_is_sent_as_it_was_written() {
+    for end in ["COMMIT", "ROLLBACK"] {
+        let (world, mut client, mut replica) =
+            world(&[TABLE, "INSERT INTO t VALUES (1, 1)", PUBLICATION]).await;
+        let (mut tool, mut open) = (world.session().await, world.session().await);
+        let mut subscriber = start(&mut replica, Lsn(0), "p").await.unwrap();
+        run(&mut open, "SET transparent_retries = off").await;
+        run(&mut open, "BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO t VALUES (2, 2)").await;
+        let block = "BEGIN; ALTER TABLE t ADD c int DEFAULT 7; CREATE UNIQUE INDEX ON t (u, c);
+                     ALTER TABLE t ALTER u TYPE text USING 'x' || u";
+        run(&mut tool, block).await;
+        run(&mut client, "UPDATE t SET u = 9 WHERE id = 1").await;
+        let during = ["BEGIN", "RELATION public.t d (id*,u)", "U t N:1,9", "COMMIT"];
+        assert_eq!(read(&mut replica, &mut subscriber).await, during);
+        run(&mut open, "INSERT INTO t VALUES (3, 3)").await;
+        run(&mut tool, end).await;
+        run(&mut open, "INSERT INTO t (id) VALUES (4)").await;
+        run(&mut open, "COMMIT").await;
+        let mut sent = read(&mut replica, &mut subscriber).await;
+        sent.retain(|line| line != "RELATION public.t d (id*,u)");
+        let last: &[&str] =
+            if end == "COMMIT" { &["RELATION public.t d (id*,u,c)", "I t N:4,-,7"] } else { &["I t N:4,-"] };
+        assert_eq!(sent, [&["BEGIN", "I t N:2,2", "I t N:3,3"], last, &["COMMIT"]].concat(), "{end}");
+    }
+}
+
+#[tokio::test]
 async fn undone_changes_are_not_sent_however_large() {
     let statements = [
         "CREATE FUNCTION undone() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
