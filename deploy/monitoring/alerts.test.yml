@@ -28,6 +28,16 @@ tests:
         exp_samples: [{labels: '{instance="ill"}', value: 4}]
   - interval: 10s
     input_series:
+      - {series: 'meridian_links_lossy{instance="well"}', values: 0 1 0x60}
+      - {series: 'meridian_links_bypassed{instance="well"}', values: 0 1 1 0x60}
+      - {series: 'meridian_links_lossy{instance="ill"}', values: 1x60}
+      - {series: 'meridian_links_bypassed{instance="ill"}', values: 1x60}
+    promql_expr_test:
+      - expr: count by (instance) (last_over_time(ALERTS{alertstate="firing"}[9m]))
+        eval_time: 9m
+        exp_samples: [{labels: '{instance="ill"}', value: 2}]
+  - interval: 10s
+    input_series:
       - {series: 'up{job="meridian", instance="well"}', values: 1x60}
       - {series: 'meridian_replicas_without_leader{instance="well"}', values: 0 3 0x60}
       - {series: 'meridian_shards_short_of_voters{instance="well"}', values: 0 1 1 0x60}

@@ -50,6 +50,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           action: Start it. If it is lost for good, start another one, or take it out with `meridian node decommission`.
+      - alert: MeridianLinkLosesPackets
+        expr: meridian_links_lossy > 0
+        for: 20s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} links of {{ $labels.instance }} lose packets"
+          action: >-
+            meridian status names the links and their directions. Look at the MTU, the interface and the cable of the
+            node that they share. If all links lose packets, nothing moves, and the cause is in the network between them.
+      - alert: MeridianLinkBypassed
+        expr: meridian_links_bypassed > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reaches {{ $value }} nodes only by way of a third"
+          action: meridian status names the links. Look at the routes and firewalls between their nodes.
       - alert: MeridianDiskFailed
         expr: meridian_disk_failed > 0
         labels: {severity: critical}

@@ -107,7 +107,7 @@ impl Cluster {
             ClusterKind::Processes => Self::processes(data, None, None),
             ClusterKind::Secure => {
                 let certs = data.join("certs");
-                make_certificates(&certs);
+                make_certificates(&certs, &[]);
                 Self::processes(data, Some(certs), None)
             }
         };
@@ -168,14 +168,31 @@ impl Cluster {
         Self::start_apart_in(name, &["america", "europe", "asia"]).await
     }
 
-    async fn start_apart_in(name: &str, regions: &[&str]) -> Option<Cluster> {
-        let network = match Network::create(NODES) {
-            Ok(network) => network,
-            Err(error) => {
-                crate::skip(&format!("no network namespaces can be made here (needs root): {error}"));
-                return None;
-            }
+    /// The same with certificates everywhere, on a network that can also lose some of its packets.
+    pub async fn start_secure_apart(name: &str) -> Option<Cluster> {
+        let network = Self::new_network()?;
+        if !network.can_lose() {
+            crate::skip("nft is not installed (Debian: nftables)");
+            return None;
+        }
+        let data = new_folder(name);
+        let certs = data.join("certs");
+        let hosts = (0..NODES).map(|node| network.node(node)).chain([network.outside()]);
+        make_certificates(&certs, &hosts.map(|host| host.to_string()).collect::<Vec<_>>());
+        let mut cluster = Self::processes(data, Some(certs), Some(network));
+        cluster.begin(true).await;
+        Some(cluster)
+    }
+
+    fn new_network() -> Option<Network> {
+        let skip = |error: &String| {
+            crate::skip(&format!("no network namespaces can be made here (needs root): {error}"));
         };
+        Network::create(NODES).inspect_err(skip).ok()
+    }
+
+    async fn start_apart_in(name: &str, regions: &[&str]) -> Option<Cluster> {
+        let network = Self::new_network()?;
         let mut cluster = Self::processes(new_folder(name), None, Some(network));
         for (command, region) in cluster.commands.iter_mut().zip(regions) {
             command.extend(["--region", region].map(String::from));
@@ -555,10 +572,12 @@ pub fn package_folder() -> PathBuf {
     std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into()).into()
 }
 
-/// By the script that operators use: for nodes on this machine, for `root` and for `ann`.
-fn make_certificates(dir: &Path) {
+/// By the script that operators use: for nodes on this machine or on further `hosts`, for `root` and for `ann`.
+fn make_certificates(dir: &Path, hosts: &[String]) {
     let script = package_folder().join("../deploy/certs");
-    for what in [&["ca"][..], &["node", "localhost", "127.0.0.1"], &["client", "root"], &["client", "ann"]] {
+    let node: Vec<_> =
+        ["node", "localhost", "127.0.0.1"].into_iter().chain(hosts.iter().map(String::as_str)).collect();
+    for what in [&["ca"][..], &node[..], &["client", "root"], &["client", "ann"]] {
         let made = Command::new(&script).arg(dir).args(what).output().unwrap();
         assert!(made.status.success(), "{what:?}: {}", String::from_utf8_lossy(&made.stderr));
     }

@@ -8,6 +8,7 @@
 //! ```
 //! A way from one node to another is cut by a rule of the hub that drops what it should forward: nothing is refused, nobody
 //! is told, and connections that are there stay there, as when a cable is cut. Each direction has a rule of its own.
+//! Ways that lose only some packets have rules in the hub's firewall, which needs `nft`.
 //!
 //! Outside of its namespaces a network adds one interface and one route, to addresses that are reserved for tests of networks
 //! (RFC 2544); both go with the namespaces. K is a number that no other test process has.
@@ -23,6 +24,8 @@ pub struct Network {
     nodes: usize,
     /// The ways that are cut, from and to.
     cuts: BTreeSet<(usize, usize)>,
+    /// The hub has a firewall.
+    loses: bool,
     /// Held while the number is ours.
     _lock: File,
 }
@@ -56,7 +59,7 @@ impl Network {
     /// Makes the namespaces, or says why that is not possible here: there must be a right to (root), and `ip`.
     pub fn create(nodes: usize) -> Result<Network, String> {
         let (number, lock) = lock_number();
-        let network = Network { number, nodes, cuts: BTreeSet::new(), _lock: lock };
+        let network = Network { number, nodes, cuts: BTreeSet::new(), loses: false, _lock: lock };
         // A process that was killed leaves them behind.
         network.remove();
         let hub = network.hub();
@@ -120,8 +123,37 @@ impl Network {
         }
     }
 
+    /// True if ways can be made to lose some of their packets here.
+    pub fn can_lose(&self) -> bool {
+        ip(&["netns", "exec", &self.hub(), "nft", "list tables"]).is_ok()
+    }
+
+    /// Lets the way from one node to another lose its large packets, as one with too small an MTU does.
+    pub fn lose_large(&mut self, from: usize, to: usize) {
+        self.lose(from, to, "meta length > 1400");
+    }
+
+    /// Lets the way from one node to another lose a percentage of its packets.
+    pub fn lose_share(&mut self, from: usize, to: usize, percent: u32) {
+        self.lose(from, to, &format!("numgen random mod 100 < {percent}"));
+    }
+
+    fn lose(&mut self, from: usize, to: usize, which: &str) {
+        let rules = format!(
+            "add table ip hub; add chain ip hub ways {{ type filter hook forward priority 0; }}; \
+             add rule ip hub ways ip saddr {} ip daddr {} {which} drop",
+            self.node(from),
+            self.node(to)
+        );
+        must(&["netns", "exec", &self.hub(), "nft", &rules]);
+        self.loses = true;
+    }
+
     /// All ways are open again.
     pub fn heal(&mut self) {
+        if std::mem::take(&mut self.loses) {
+            must(&["netns", "exec", &self.hub(), "nft", "delete table ip hub"]);
+        }
         for (from, to) in std::mem::take(&mut self.cuts) {
             must(&["-n", &self.hub(), "rule", "del", "pref", &place(from, to)]);
         }

@@ -46,6 +46,8 @@ mod prepared;
 mod roads;
 #[path = "faults/schema.rs"]
 mod schema;
+#[path = "faults/sick_links.rs"]
+mod sick_links;
 #[path = "faults/standby.rs"]
 mod standby;
 #[path = "faults/standby_commands.rs"]

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use chrono::{DateTime, Utc};
 use meridian_member::health::too_few_votes;
 use meridian_rpc::admin::NodeStatus;
+use meridian_rpc::probes::{Condition, LinkNote};
 use meridian_session::Distribution;
 use meridian_storage_rocksdb::EngineMetrics;
 use prometheus_client::collector::Collector;
@@ -116,6 +117,19 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         "disk_late",
         "0 while the disk is quick enough, 1 while it is late, 2 while other nodes lead for that reason.",
         f64::from(u8::from(status.disk.is_late) + u8::from(status.disk.is_unfit)),
+    );
+    let links =
+        |holds: fn(&LinkNote) -> bool| status.links.troubled.iter().filter(|note| holds(note)).count() as f64;
+    gauge(
+        "links_lossy",
+        "Links to other nodes that lose packets.",
+        links(|note| note.condition == Condition::Lossy),
+    );
+    gauge("links_bypassed", "Nodes that are called by way of a third.", links(|note| note.via.is_some()));
+    gauge(
+        "links_unfit",
+        "1 while other nodes lead because of this node's links.",
+        f64::from(u8::from(status.links.is_unfit)),
     );
     gauge("disk_free_bytes", "Free on the device of the data folder.", status.disk.free as f64);
     gauge("disk_total_bytes", "Size of the device of the data folder.", status.disk.total as f64);
