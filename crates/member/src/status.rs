@@ -23,6 +23,7 @@ impl Member {
         let DiskHealth { delay, is_late, is_unfit, .. } = node.disk_health();
         status.disk = DiskStatus { free, total, room, delay_ns: delay.as_nanos(), is_late, is_unfit };
         status.round_trips = node.round_trips().into_iter().map(|(n, took)| (n, took.as_nanos())).collect();
+        status.links = node.links_status();
         status.counters = node.counters().list();
         status.counters.extend(gateway.counters().map(|(name, value)| (name.to_owned(), value)));
         if let Some(site) = &self.site {

@@ -19,7 +19,7 @@ pub(crate) const SESSIONS_MAX: usize = 10_000;
 /// With so many, an engine may keep all its files open: they hold more than a node's disks.
 const PLENTY: u64 = 1 << 18;
 
-/// Files of the process itself: pollers, timers, links, and the connections that it dials.
+/// Files of the process itself: pollers, timers, links, probes, tunnels, and the connections that it dials.
 const OTHERS_MIN: u64 = 48;
 const OTHERS_MAX: u64 = 512;
 
@@ -77,6 +77,11 @@ pub(crate) fn ports() -> &'static Ports {
             nodes: for_nodes(shares.nodes),
         }
     })
+}
+
+/// The tunnels that this process may carry between other nodes. Their files are at most half of its own.
+pub(crate) fn tunnels() -> usize {
+    usize::try_from(raised() / 128).unwrap_or(usize::MAX).max(4)
 }
 
 /// The bound of a process that only serves time, and so has no engines.

@@ -174,6 +174,7 @@ async fn run(
         version: folder.version.clone(),
     };
     let transport = GrpcTransport::new(config, replication.clone());
+    transport.limit_tunnels(crate::open_files::tunnels());
     endpoint.set(transport.clone());
     let transport: Arc<dyn Transport> = transport;
     let parts = Parts {

@@ -6,6 +6,7 @@
 mod clocks;
 mod disks;
 mod forks;
+mod links;
 mod nodes;
 mod outages;
 mod shards;
@@ -27,6 +28,8 @@ pub use shards::too_few_votes;
 const ALERTS: &[fn(&Survey<'_>) -> Vec<Alert>] = &[
     // Machines.
     nodes::alerts,
+    // Links between them.
+    links::alerts,
     // Disks.
     disks::alerts,
     // Time.
@@ -44,6 +47,8 @@ const OBSTACLES: &[fn(&NodeStatus) -> Option<Obstacle>] = &[
     disks::obstacle,
     // Time.
     clocks::obstacle,
+    // Links.
+    links::obstacle,
     // An operator's wish.
     nodes::obstacle,
 ];
@@ -53,6 +58,10 @@ const OBSTACLES: &[fn(&NodeStatus) -> Option<Obstacle>] = &[
 pub enum Cause {
     /// A node does not answer.
     NodeSilent,
+    /// A link between two nodes loses packets.
+    LinkLossy,
+    /// A link between two running nodes carries nothing.
+    LinkCut,
     /// An operator has drained a node.
     Drained,
     /// A node cannot write its log.
