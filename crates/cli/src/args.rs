@@ -58,6 +58,8 @@ pub(crate) enum Command {
     /// Decide about a time that the nodes doubt.
     #[command(subcommand)]
     Clock(ClockCommand),
+    /// Let a stopped node go on with damaged data that has no sound copy. Says what is lost, and asks.
+    Salvage(SalvageArgs),
     /// Look after a standby cluster at a second site.
     #[command(subcommand)]
     Standby(StandbyArgs),
@@ -365,6 +367,16 @@ pub(crate) enum NodeCommand {
     Decommission(DecommissionArgs),
     /// Bring back the shards that have lost a majority of their voters for good. Says what may be lost, and asks.
     Recover(RecoverArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct SalvageArgs {
+    /// The node's data folder.
+    #[arg(long)]
+    pub(crate) data: PathBuf,
+    /// Do not ask.
+    #[arg(long)]
+    pub(crate) yes: bool,
 }
 
 #[derive(Args, Debug)]

@@ -45,6 +45,8 @@ pub struct SqlErrorFields {
     pub context: Option<String>,
     /// Set in conflicts that wound-wait has decided.
     pub wounder: Option<Wounder>,
+    /// A key that a bad block has taken, for the session to name its table.
+    pub damaged_key: Option<Vec<u8>>,
     /// The transaction lost a conflict and may be retried. `false` for a 40001 that a function raises.
     pub is_conflict: bool,
 }
@@ -104,6 +106,7 @@ impl SqlError {
             routine: None,
             context: None,
             wounder: None,
+            damaged_key: None,
             is_conflict: false,
         }))
     }
@@ -119,6 +122,18 @@ impl SqlError {
     /// Names the transaction that has won a conflict.
     pub fn with_wounder(mut self, wounder: Option<Wounder>) -> Self {
         self.0.wounder = wounder;
+        self
+    }
+
+    /// Adds a key that a bad block has taken.
+    pub fn with_damaged_key(mut self, key: Vec<u8>) -> Self {
+        self.0.damaged_key = Some(key);
+        self
+    }
+
+    /// Replaces the damaged key by its table, and the message by one that names it.
+    pub fn of_damaged_table(mut self, message: String, table: String) -> Self {
+        (self.0.message, self.0.table, self.0.damaged_key) = (message.into(), Some(table), None);
         self
     }
 

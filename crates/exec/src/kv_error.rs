@@ -61,6 +61,12 @@ pub fn sql_error(e: KvError) -> SqlError {
              \"gc.dropped_ttl\" says for how long dropped tables take room.",
         ),
         KvError::Unavailable { .. } => SqlError::new(SqlState::CANNOT_CONNECT_NOW, e.to_string()),
+        KvError::Damaged { ref key } => SqlError::new(SqlState::DATA_CORRUPTED, e.to_string())
+            .with_damaged_key(key.as_bytes().to_vec())
+            .with_hint(
+                "Start the nodes that are down. If none is, drop and restore the table, or give the damaged rows up with \
+                 \"meridian salvage\".",
+            ),
         KvError::Internal { .. } => SqlError::new(SqlState::INTERNAL_ERROR, e.to_string()),
     }
 }

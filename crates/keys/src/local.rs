@@ -33,7 +33,7 @@
 //! | Node | `04` | [`NODE_PEERS`]: the address book as last known | when it changes |
 //! | Node | `05` | [`NODE_FOLDER`]: the folder's own id, in the log's and in the data's engine | when the folder is made |
 //! | Node | `06` | [`NODE_PLAN`]: the first nodes of the cluster, and whether this one has its first replicas | at `init` |
-//! | Node | `07` | [`NODE_DAMAGED`]: the data engine was found damaged, and how | when it is found |
+//! | Node | `07` | [`NODE_DAMAGED`]: the holes of the data engine | synced, before a bad block goes |
 //! | Node | `08 number` | [`mark`]: a sign of where this folder's history has got to | once a second, with the log |
 //! | Node | `09 node` | [`heard_mark`]: the last mark of another node | when it has changed, once a second |
 //! | Node | `0a` | [`NODE_WENT_BACK`]: another node remembers more of this one than its folder | when it is found |
@@ -86,7 +86,7 @@ pub const NODE_PEERS: &[u8] = &[0x04];
 pub const NODE_FOLDER: &[u8] = &[0x05];
 /// Node: the first nodes of the cluster, and whether this one has created its first replicas.
 pub const NODE_PLAN: &[u8] = &[0x06];
-/// Node: the data engine was found damaged: what was found.
+/// Node: the holes of the data engine. Release 0.3 wrote a text here, and rebuilds all data if it finds any value.
 pub const NODE_DAMAGED: &[u8] = &[0x07];
 const NODE_MARK: u8 = 0x08;
 const NODE_HEARD_MARK: u8 = 0x09;

@@ -97,6 +97,22 @@ pub fn user_key(row_prefix: &[u8]) -> Result<Key, KeyError> {
     Ok(Key::new(out))
 }
 
+/// The row prefix that arbitrary bytes begin with, such as the border of a block. `None` if they lie between rows.
+pub fn row_around(bytes: &[u8]) -> Option<&[u8]> {
+    // An escaped zero is followed by `ff`, so the first such pair is the terminator.
+    bytes
+        .windows(TERMINATOR.len())
+        .position(|pair| pair == TERMINATOR)
+        .map(|at| &bytes[..at + TERMINATOR.len()])
+}
+
+/// The user key of the row that arbitrary bytes lie in, or as much of a key as they have.
+pub fn user_key_around(bytes: &[u8]) -> Key {
+    let escaped = row_around(bytes).map_or(bytes, |row| &row[..row.len() - TERMINATOR.len()]);
+    let is_escape = |at: usize| at > 0 && escaped[at - 1..=at] == ESCAPED_ZERO;
+    Key::new((0..escaped.len()).filter(|at| !is_escape(*at)).map(|at| escaped[at]).collect::<Vec<u8>>())
+}
+
 /// Turns a row prefix into the first bytes beyond all of its versions, in place.
 pub fn make_row_end(row_prefix: &mut [u8]) {
     let last = row_prefix.last_mut().expect("a row prefix ends with its terminator");

@@ -90,6 +90,12 @@ pub enum KvError {
         /// What was tried.
         detail: String,
     },
+    /// A bad block has taken keys, and no replica that answers has a sound copy: XX001.
+    #[error("data is damaged, and no replica has a sound copy")]
+    Damaged {
+        /// At or near the first of them; empty if it is not known.
+        key: Key,
+    },
     /// A bug or a corrupted record: XX000.
     #[error("internal error: {detail}")]
     Internal {

@@ -90,6 +90,7 @@ pub(crate) fn error_of(error: ShardError) -> KvError {
         ShardError::LockTimeout => KvError::LockTimeout,
         ShardError::BelowHorizon { at, horizon } => KvError::SnapshotTooOld { at, horizon },
         ShardError::InFuture { at } => KvError::InFuture { at },
+        ShardError::Damaged { key } => KvError::Damaged { key },
         ShardError::OutcomeUnknown => KvError::Ambiguous,
         // The senders of commits handle this error.
         ShardError::Unproven => KvError::Retry { reason: RetryReason::Changed },
@@ -118,6 +119,7 @@ pub(crate) fn is_final(error: &ShardError) -> bool {
         | ShardError::UnsoundChange
         | ShardError::Unproven
         | ShardError::Outdated { .. }
+        | ShardError::Damaged { .. }
         | ShardError::InFuture { .. } => true,
         ShardError::NotLeader { .. }
         | ShardError::WrongShard { .. }
@@ -349,6 +351,7 @@ impl Core {
                 | ShardError::UnsoundChange
                 | ShardError::Unproven
                 | ShardError::Outdated { .. }
+                | ShardError::Damaged { .. }
                 | ShardError::InFuture { .. } => {
                     shard.set_leader(node);
                     return Err(Failure::Refused(error));

@@ -104,7 +104,9 @@ impl Pass<'_> {
                     }
                     tries.pause(core, "a replica is behind, or takes in an index").await?;
                 }
-                Err(CallError::Shard(error @ ShardError::BelowHorizon { .. })) => {
+                Err(CallError::Shard(
+                    error @ (ShardError::BelowHorizon { .. } | ShardError::Damaged { .. }),
+                )) => {
                     return Err(error_of(error));
                 }
                 Err(error) => return Err(KvError::Unavailable { detail: format!("node {node}: {error}") }),

@@ -178,6 +178,10 @@ impl Member {
         let node = Node::open(node_config, config.driver)?;
         node.set_version(config.version.clone());
         node.set_peers(&known);
+        node.allow_repairs(
+            config.version.clone(),
+            crate::folder_version(&*config.log)?.unwrap_or(meridian_types::Version::FIRST),
+        );
         let ids: Vec<NodeId> = known.iter().map(|n| n.node).collect();
         let gateway_config = GatewayConfig { bootstrap: ids, seed: seed.rotate_left(32) };
         let gateway = Gateway::new(node.clone(), Arc::new(GatewayClock(clock)), &gateway_config);

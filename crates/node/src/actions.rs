@@ -218,7 +218,7 @@ impl Work {
         if let Err(error) = &written
             && !matches!(error, StorageError::NoSpace { .. })
         {
-            node.data_failed(error);
+            node.disk_failed(error);
         }
         for part in &gathered.parts {
             let mut core = part.cell.core.lock();
@@ -241,7 +241,7 @@ impl Work {
         node.turns.applied_large(cell.group, job);
         if let Err(error) = written {
             cell.core.lock().applies_queued -= 1;
-            return node.data_failed(&error);
+            return node.disk_failed(&error);
         }
         // Loading reads both engines, so it comes before the parent's lock.
         let children: Vec<_> = job.create.iter().map(|child| (child, self.load_child(child))).collect();
@@ -269,8 +269,16 @@ impl Work {
         if self.node.replicas.cells().get(group).is_some() {
             return None;
         }
-        let loaded = self.node.replicas.load(group).inspect_err(|error| self.node.disk_failed(error)).ok()?;
-        Some(loaded.expect("a split writes the state of its child"))
+        match self.node.replicas.load(group) {
+            Ok(loaded) => Some(loaded.expect("a split writes the state of its child")),
+            Err(error) => {
+                self.node
+                    .repairs
+                    .note_unloaded(group, error)
+                    .unwrap_or_else(|error| self.node.disk_failed(&error));
+                None
+            }
+        }
     }
 
     /// Returns `true` if the child is a replica of this node from now on.

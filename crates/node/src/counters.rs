@@ -59,6 +59,14 @@ counters! {
     reads_outdated,
     /// Reads of the disk that steps have asked for.
     fetches,
+    /// Bytes of table files whose checksums were verified.
+    verified_bytes,
+    /// Bad blocks that were mended without a loss of keys.
+    blocks_restored,
+    /// Bad blocks whose keys were lost here.
+    blocks_removed,
+    /// Pieces of lost keys that came from other replicas.
+    pieces_repaired,
     /// Synced writes of the log.
     log_writes,
     /// Bytes of them.

@@ -36,7 +36,11 @@ impl<'a> Dispatch<'a> {
             return Call::Ready(Some(Ok(census)));
         }
         let Some(cell) = self.inner.replicas.cells().get(group) else {
-            return Call::Ready(Some(Err(ShardError::UnknownGroup { group }.into())));
+            return Call::Ready(Some(Err(self
+                .inner
+                .repairs
+                .refuse_unlisted(self.inner, group, &request)
+                .into())));
         };
         let mut receiver = None;
         let begun = self.inner.replicas.request(self.inner, &cell, request, self.inner.node, || {
@@ -188,6 +192,7 @@ impl<'a> Dispatch<'a> {
             }
             PeerMessage::Copy(message) => self.inner.copies.receive(from, message),
             PeerMessage::Links(report) => self.inner.peers.link_health().hear(from, report),
+            PeerMessage::Repair(message) => self.inner.repairs.receive(self.inner, from, message),
             PeerMessage::Marks(marks) => {
                 let marks = self.inner.heed_shift(from, marks);
                 if let Err(mark) = self.inner.peers.on_marks(from, marks) {

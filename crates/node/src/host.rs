@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use meridian_rpc::CallError;
 use meridian_rpc::peer::PeerMessage;
-use meridian_shard::{Input, Request, Response, ShardError};
+use meridian_shard::{Fetch, Input, Request, Response, ShardError};
 use meridian_storage::StorageError;
 use meridian_types::{GroupId, NodeId};
 use tokio::sync::oneshot;
@@ -50,16 +50,26 @@ pub(crate) trait Host: Send + Sync + 'static {
     fn remove_replica(&self, cell: &Arc<Cell>, generation: u64);
     /// True while a snapshot replaces some of the data.
     fn is_installing(&self) -> bool;
+    /// See [`Snapshots::between`].
+    fn between_snapshots(
+        &self,
+        drops_streams: bool,
+        work: &dyn Fn() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError>;
 
     fn send(&self, to: NodeId, message: PeerMessage);
     fn is_live(&self, node: NodeId) -> bool;
+    /// True if the address book has other nodes.
+    fn has_peers(&self) -> bool;
 
     /// Adds records to the next batch of the log.
     fn push_records(&self, records: Records);
     /// Stops voting and leading.
     fn disk_failed(&self, error: &StorageError);
-    /// The same for an error of the data engine, whose damage the next start mends.
-    fn data_failed(&self, error: &StorageError);
+    /// Handles an error of a read of a replica's data, and returns the answer for its client. Damage stops nothing else.
+    fn read_failed(&self, cell: &Arc<Cell>, error: &StorageError) -> ShardError;
+    /// The same for the fetch of a step.
+    fn fetch_failed(&self, cell: &Arc<Cell>, fetch: &Fetch, error: &StorageError);
 
     /// A handle for work that outlives the call.
     fn share(&self) -> Arc<dyn Host>;
@@ -141,6 +151,18 @@ impl Host for Arc<Inner> {
         self.snapshots.is_installing()
     }
 
+    fn between_snapshots(
+        &self,
+        drops_streams: bool,
+        work: &dyn Fn() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        self.snapshots.between(drops_streams, work)
+    }
+
+    fn has_peers(&self) -> bool {
+        !self.peers.others().is_empty()
+    }
+
     fn send(&self, to: NodeId, message: PeerMessage) {
         self.peers.send(to, message);
     }
@@ -157,8 +179,12 @@ impl Host for Arc<Inner> {
         Inner::disk_failed(self, error);
     }
 
-    fn data_failed(&self, error: &StorageError) {
-        Inner::data_failed(self, error);
+    fn read_failed(&self, cell: &Arc<Cell>, error: &StorageError) -> ShardError {
+        self.repairs.read_failed(self, cell, error)
+    }
+
+    fn fetch_failed(&self, cell: &Arc<Cell>, fetch: &Fetch, error: &StorageError) {
+        self.repairs.fetch_failed(self, cell, fetch, error);
     }
 
     fn share(&self) -> Arc<dyn Host> {

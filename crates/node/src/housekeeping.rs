@@ -96,6 +96,7 @@ impl Inner {
         rounds.done += 1;
         giving_way::watch(self, &self.disk, self.peers.link_health(), self.clock.mono());
         self.upkeep.start(self, Job::Room, Upkeep::look_for_room);
+        self.repairs.look(self);
         if rounds.done.is_multiple_of(PROBE_EVERY) {
             self.upkeep.probe(self);
         }

@@ -16,6 +16,7 @@ use crate::driver::Driver;
 use crate::node::NodeOptions;
 use crate::peers::Peers;
 use crate::planted::Bugs;
+use crate::repair::Repairs;
 use crate::replicas::Replicas;
 use crate::scans::Scans;
 use crate::snapshots::Snapshots;
@@ -32,6 +33,7 @@ pub(crate) struct Inner {
     pub(crate) peers: Arc<Peers>,
     pub(crate) turns: Turns,
     pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) repairs: Arc<Repairs>,
     pub(crate) upkeep: Arc<Upkeep>,
     pub(crate) scans: Arc<Scans>,
     pub(crate) copies: Arc<Copies>,
@@ -47,11 +49,25 @@ impl Inner {
         let (counters, planted) = (Arc::new(Counters::default()), Bugs::default());
         let turns = Turns::new(&config.options, driver.clone(), &planted);
         let peers = Arc::new(Peers::new(&config, &driver, &counters, &planted)?);
-        let disk = Arc::new(Disk::new(config.data, config.log, &config.options, &config.clock, &counters));
+        let disk = Arc::new(Disk::new(
+            config.data,
+            config.log,
+            &config.options,
+            &config.clock,
+            &counters,
+            &planted,
+        )?);
         let (node, clock, horizons) = (config.node, &config.clock, config.horizons);
         let snapshots = Snapshots::new(
             node,
             config.seed,
+            disk.clone(),
+            clock.clone(),
+            counters.clone(),
+            horizons.clone(),
+        );
+        let repairs = Repairs::new(
+            (node, config.seed),
             disk.clone(),
             clock.clone(),
             counters.clone(),
@@ -74,6 +90,7 @@ impl Inner {
             peers,
             turns,
             snapshots: Arc::new(snapshots),
+            repairs: Arc::new(repairs),
             upkeep: Arc::new(upkeep),
             scans: Arc::new(scans),
             copies,
@@ -93,18 +110,6 @@ impl Inner {
 
     pub(crate) fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::Acquire)
-    }
-
-    /// Like [`Inner::disk_failed`], for the data engine. Corruption is recorded, so that the next start rebuilds the
-    /// data from other replicas.
-    pub(crate) fn data_failed(self: &Arc<Self>, error: &StorageError) {
-        if let StorageError::Corruption { detail } = error {
-            tracing::error!(%error, "the data is damaged: start this node again, and it is rebuilt from the other replicas");
-            if let Err(error) = self.disk.note_damage(detail) {
-                tracing::error!(%error, "the damage can't be noted");
-            }
-        }
-        self.disk_failed(error);
     }
 
     /// Stops all groups from voting and leading here until the process restarts. The replicas are told in the

@@ -15,7 +15,6 @@ use tokio::sync::mpsc;
 use crate::actions::Work;
 use crate::clock::NodeClock;
 use crate::counters::Counters;
-use crate::disk::groups;
 use crate::disk::log_store::LogState;
 use crate::dispatch::{Dispatch, Handler};
 use crate::driver::Driver;
@@ -121,9 +120,16 @@ impl Node {
     }
 
     fn recover(inner: &Arc<Inner>) -> Result<(), StorageError> {
+        inner.repairs.prepare()?;
         inner.disk.recover_chunks()?;
-        for group in groups(inner.disk.reader())? {
-            let cell = inner.replicas.load(group)?.expect("a group with a descriptor has a state");
+        for group in inner.disk.stored_groups()? {
+            let loaded = inner.replicas.load(group);
+            // Records without a descriptor are the rest of a snapshot that was dropped.
+            let Some(cell) =
+                loaded.or_else(|error| inner.repairs.note_unloaded(group, error).map(|()| None))?
+            else {
+                continue;
+            };
             let (is_removed, descriptor) = {
                 let core = cell.core.lock();
                 (core.replica.is_removed(), core.replica.descriptor().clone())
@@ -210,6 +216,20 @@ impl Node {
         self.inner.disk.has_failed()
     }
 
+    /// The damage of the data that is not repaired yet.
+    pub fn damage(&self) -> crate::Damage {
+        self.inner.repairs.damage()
+    }
+
+    /// Tells the node the version of its folder, once, and where it finds the cluster's. Until then it repairs nothing.
+    pub fn allow_repairs(
+        &self,
+        cluster: Arc<meridian_types::ClusterVersion>,
+        folder: meridian_types::Version,
+    ) {
+        self.inner.repairs.set_versions(cluster, folder);
+    }
+
     /// Tells the node its cluster's version, once. Until then it behaves as the oldest release does.
     pub fn set_version(&self, version: Arc<meridian_types::ClusterVersion>) {
         self.inner.peers.link_health().set_version(version.clone());
@@ -227,7 +247,7 @@ impl Node {
     }
 
     /// True once another node has shown that this one went back in time: it forgot what it had promised, and neither
-    /// votes nor leads any more. Its folder says so at the next start ([`crate::verify`]).
+    /// votes nor leads any more. Its folder says so at the next start ([`crate::verify_log`]).
     pub fn went_back(&self) -> bool {
         self.inner.peers.went_back()
     }

@@ -53,6 +53,18 @@ pub enum Planted {
     ShiftBeginsAnew,
     /// A node talks to peers whose folders have made other time shifts (breaks I-6).
     TalkAcrossShifts,
+    /// A bad block is removed, so that compactions pass it, while its hole is only in memory (breaks I-10).
+    UnrecordedHole,
+    /// Reads pass holes (breaks I-10).
+    ServeHoles,
+    /// Snapshots and pieces are read across holes (breaks I-10).
+    SendHoles,
+    /// A hole is filled from a replica that has applied less (breaks I-6).
+    RepairFromBehind,
+    /// The keys of a hole are deleted before their replacement has arrived (breaks I-10).
+    EraseBeforeRepair,
+    /// A hole leaves the record before its repair is durable (breaks I-10).
+    UnmarkBeforeSync,
     /// All replicas of the node have this bug.
     #[cfg(feature = "planted-bugs")]
     Shard(meridian_shard::Planted),

@@ -188,6 +188,8 @@ pub enum PeerMessage {
     Links(LinkReport),
     /// Between the copies of available tables.
     Copy(crate::CopyMessage),
+    /// Between replicas, for the keys of a bad block.
+    Repair(crate::RepairMessage),
     /// A snapshot is ready to be streamed.
     SnapshotOffer {
         /// Names the stream.
@@ -244,6 +246,7 @@ impl PeerMessage {
                 PeerMessage::SnapshotChunk { rows, .. } => {
                     rows.iter().map(|r| r.key.len() + r.value.len() + 16).sum()
                 }
+                PeerMessage::Repair(message) => message.weight(),
                 PeerMessage::Copy(message) => message.weight(),
                 PeerMessage::Closed(groups) => groups.len() * 32,
                 PeerMessage::Links(report) => 8 * report.links.len(),

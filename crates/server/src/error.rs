@@ -77,6 +77,18 @@ pub enum ServerError {
         /// What was found.
         detail: String,
     },
+    /// The data engine does not open, and no other node has its rows.
+    #[error(
+        "data folder {}: the data is damaged ({detail}), and this node has no peers to rebuild it from; its files stay in \
+         place: try `meridian salvage`, or restore a backup into a new folder",
+        .path.display()
+    )]
+    DataLost {
+        /// Which.
+        path: PathBuf,
+        /// What was found.
+        detail: String,
+    },
     /// The other side refused or is not there.
     #[error("{0}")]
     Admin(#[from] meridian_rpc::admin::AdminError),

@@ -16,16 +16,19 @@ use meridian_keys::local::{
     NODE_FOLDER, NODE_IDENTITY, NODE_INCARNATION, NODE_PEERS, NODE_PLAN, NODE_WENT_BACK,
 };
 use meridian_member::{folder_version, raise_folder};
-use meridian_node::{Damage, Horizons, Sweep};
+use meridian_node::{Horizons, Sweep};
 use meridian_rpc::admin::NodeAddress;
 use meridian_session::TemporaryFiles;
-use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
-use meridian_storage_rocksdb::{GarbagePolicy, Options, RocksEngine, SharedCache, VersionFilter};
+use meridian_storage::{Durability, Engine, Family, Reader, StorageError, WriteBatch};
+use meridian_storage_rocksdb::{
+    GarbagePolicy, Options, RocksEngine, SharedCache, VersionFilter, check_manifest,
+};
 use meridian_types::{ClusterId, ClusterVersion, FolderId, NodeId, Version};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::ServerError;
+use crate::data_engine::{self, DATA};
 use crate::open_files::OpenFiles;
 use crate::private::make_private;
 
@@ -98,42 +101,11 @@ impl VersionFilter for Compaction {
     }
 }
 
-/// Why a folder does not open.
-enum Unfit {
-    /// Its data is damaged, and can be had again.
-    Data(StorageError),
-    /// Something that a new data engine would not mend.
-    Whole(ServerError),
-}
-
-impl Unfit {
-    /// What an error of the data engine means.
-    fn of_data(path: &Path, error: StorageError) -> Unfit {
-        match error {
-            StorageError::Corruption { .. } => Unfit::Data(error),
-            error => Unfit::Whole(ServerError::Storage { path: path.to_path_buf(), error }),
-        }
-    }
-
-    fn into_error(self, path: &Path) -> ServerError {
-        match self {
-            Unfit::Data(error) => ServerError::Storage { path: path.to_path_buf(), error },
-            Unfit::Whole(error) => error,
-        }
-    }
-}
-
-impl From<ServerError> for Unfit {
-    fn from(error: ServerError) -> Unfit {
-        Unfit::Whole(error)
-    }
-}
-
 /// Makes the folder where it does not exist, and locks it for as long as the file is held.
-fn lock(path: &Path) -> Result<Arc<File>, ServerError> {
+pub(crate) fn lock(path: &Path) -> Result<Arc<File>, ServerError> {
     let failed = |error| ServerError::Folder { path: path.to_path_buf(), error };
     make_private(path).map_err(failed)?;
-    let file = File::create(path.join("lock")).map_err(failed)?;
+    let file = File::options().append(true).create(true).open(path.join("lock")).map_err(failed)?;
     match file.try_lock() {
         Ok(()) => Ok(Arc::new(file)),
         Err(TryLockError::WouldBlock) => {
@@ -226,8 +198,7 @@ impl From<Peer> for NodeAddress {
 }
 
 impl Folder {
-    /// Opens the folder, making it where it does not exist, and counts the start. Damaged data is set aside: it comes back
-    /// from the other replicas.
+    /// Opens the folder, making it where it does not exist, and counts the start. See [`data_engine`] for damaged data.
     ///
     /// # Errors
     /// It is locked, not a folder, of another format, or its log is damaged.
@@ -236,32 +207,13 @@ impl Folder {
         Folder::open_locked(path, &lock)
     }
 
-    fn open_locked(path: &Path, lock: &Arc<File>) -> Result<Folder, ServerError> {
-        match Folder::try_open(path, lock) {
-            Err(Unfit::Data(error)) => {
-                let aside = set_aside(path, &["data"], "data.damaged")?;
-                tracing::error!(
-                    %error,
-                    aside = %aside.display(),
-                    "the data of this node is damaged: it is set aside, and rebuilt from the other replicas"
-                );
-                let log = Folder::open_log(path, &SharedCache::new(block_cache_bytes()))?;
-                meridian_node::forget_damage(&*log)
-                    .map_err(|error| ServerError::Storage { path: path.to_path_buf(), error })?;
-                drop(log);
-                Folder::try_open(path, lock).map_err(|unfit| unfit.into_error(path))
-            }
-            opened => opened.map_err(|unfit| unfit.into_error(path)),
-        }
-    }
-
     /// The same, where a folder whose log is lost or damaged is set aside too, and the node begins anew: it joins as
     /// another one, and takes the place of the one that it was.
     pub(crate) fn open_or_begin_anew(path: &Path) -> Result<Folder, ServerError> {
         let lock = lock(path)?;
         match Folder::open_locked(path, &lock) {
             Err(ServerError::LogLost { detail, .. }) => {
-                let aside = set_aside(path, &["log", "data"], "damaged")?;
+                let aside = set_aside(path, &["log", DATA], "damaged")?;
                 tracing::error!(
                     detail,
                     aside = %aside.display(),
@@ -282,7 +234,7 @@ impl Folder {
         TemporaryFiles::open(path.clone()).map_err(|error| ServerError::Folder { path, error })
     }
 
-    fn open_log(path: &Path, cache: &SharedCache) -> Result<Arc<RocksEngine>, ServerError> {
+    pub(crate) fn open_log(path: &Path, cache: &SharedCache) -> Result<Arc<RocksEngine>, ServerError> {
         let usual = Options::log(cache.clone());
         let state_memtable_bytes = crate::memory::share(usual.state_memtable_bytes, STATE_MEMTABLE_PARTS);
         let options = Options { open_files: OpenFiles::of_node().log, state_memtable_bytes, ..usual };
@@ -290,8 +242,16 @@ impl Folder {
         opened.map(Arc::new).map_err(|error| log_error(path, error))
     }
 
-    fn try_open(path: &Path, lock: &Arc<File>) -> Result<Folder, Unfit> {
+    fn open_locked(path: &Path, lock: &Arc<File>) -> Result<Folder, ServerError> {
         let cache = SharedCache::new(block_cache_bytes());
+        // Opening the log rewrites some of its files, and a lone node that can't start leaves all as they are.
+        if let Err(StorageError::Corruption { detail }) = check_manifest(&path.join(DATA)) {
+            let book =
+                RocksEngine::peek(&path.join("log"), &Options::log(cache.clone()), Family::Node, NODE_PEERS);
+            if !names_peers(book.map_err(|error| log_error(path, error))?) {
+                return Err(ServerError::DataLost { path: path.to_path_buf(), detail });
+            }
+        }
         let log = Folder::open_log(path, &cache)?;
         let horizons = Arc::new(Horizons::default());
         let garbage: Arc<dyn GarbagePolicy> = Arc::new(Collecting(horizons.clone()));
@@ -306,10 +266,8 @@ impl Folder {
             state_memtable_bytes,
             ..usual
         };
-        let data = match RocksEngine::open(&path.join("data"), &options) {
-            Ok(data) => Arc::new(data),
-            Err(error) => return Err(Unfit::of_data(path, error)),
-        };
+        let book = log.get(Family::Node, NODE_PEERS).map_err(|error| log_error(path, error))?;
+        let data = Arc::new(data_engine::open(path, &options, &log, names_peers(book))?);
         let mut folder = Folder {
             path: path.to_path_buf(),
             id: FolderId::default(),
@@ -323,11 +281,7 @@ impl Folder {
         };
         folder.check_version()?;
         folder.id = folder.own_id()?;
-        match meridian_node::verify(&*folder.log, &*folder.data) {
-            Ok(()) => {}
-            Err(Damage::Data(error)) => return Err(Unfit::of_data(path, error)),
-            Err(Damage::Log(error)) => return Err(folder.log_error(error).into()),
-        }
+        meridian_node::verify_log(&*folder.log).map_err(|error| folder.log_error(error))?;
         folder.incarnation = folder.read_u64(NODE_INCARNATION)?.unwrap_or(0) + 1;
         folder.write(NODE_INCARNATION, folder.incarnation.to_be_bytes().to_vec())?;
         Ok(folder)
@@ -353,8 +307,7 @@ impl Folder {
 
     /// Reads the folder's id, or draws it. The log has it first, so that data with an id and a log without one means that
     /// the log was lost.
-    fn own_id(&self) -> Result<FolderId, Unfit> {
-        use meridian_storage::Reader;
+    fn own_id(&self) -> Result<FolderId, ServerError> {
         let of = |engine: &RocksEngine| {
             let Some(record) = engine.get(Family::Node, NODE_FOLDER)? else { return Ok(None) };
             let malformed = |_| StorageError::Corruption { detail: "the folder's id is malformed".into() };
@@ -362,10 +315,14 @@ impl Folder {
             Ok::<_, StorageError>(Some(FolderId::new(u128::from_be_bytes(bytes))))
         };
         let log = of(&self.log).map_err(|error| self.log_error(error))?;
-        let data = of(&self.data).map_err(|error| Unfit::of_data(&self.path, error))?;
+        let data = match of(&self.data) {
+            // The id is written again, unless the log has none to vouch for this data.
+            Err(StorageError::Damaged { .. }) if log.is_some() => None,
+            found => found.map_err(|error| ServerError::Storage { path: self.path.clone(), error })?,
+        };
         if data.is_some() && data != log {
             let detail = "its log is not the one that its data belongs to".to_owned();
-            return Err(ServerError::LogLost { path: self.path.clone(), detail }.into());
+            return Err(ServerError::LogLost { path: self.path.clone(), detail });
         }
         let id = log.unwrap_or_else(|| FolderId::new(rand::random()));
         for (engine, known) in [(&self.log, log), (&self.data, data)] {
@@ -475,7 +432,6 @@ impl Folder {
     }
 
     fn read(&self, key: &[u8]) -> Result<Option<bytes::Bytes>, ServerError> {
-        use meridian_storage::Reader;
         self.log.get(Family::Node, key).map_err(|error| self.log_error(error))
     }
 
@@ -503,6 +459,12 @@ impl Folder {
     fn log_error(&self, error: StorageError) -> ServerError {
         log_error(&self.path, error)
     }
+}
+
+/// True if a stored address book has more nodes than this one.
+fn names_peers(book: Option<bytes::Bytes>) -> bool {
+    book.and_then(|record| serde_json::from_slice::<Vec<Peer>>(&record).ok())
+        .is_some_and(|peers| peers.len() > 1)
 }
 
 /// What an error of the log engine means.

@@ -205,6 +205,9 @@ impl State {
     pub(crate) fn emit(&mut self, bugs: Bugs, fetches: &mut Fetches, cx: &mut Step<'_>, out: &mut Emitted) {
         let tt = cx.now.tt;
         while let Some(front) = self.queue.front() {
+            if self.apply_limit.is_some_and(|limit| front.slot > limit) {
+                return;
+            }
             if let Content::Membership(membership) = &front.content
                 && self.needs_data_for(membership)
             {

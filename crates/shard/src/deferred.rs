@@ -6,13 +6,13 @@
 //! Invariant: the later requests of its transaction wait behind it. A `Rollback` that overtook a request for locks
 //! would leave those locks behind.
 
-use meridian_types::TxnId;
+use meridian_types::{Key, TxnId};
 
 use crate::fetch::{FetchId, Fetched, Missed};
 use crate::leader::{Leader, Work};
 use crate::load_files::FileStep;
 use crate::replica::{Replica, Step};
-use crate::{ReadMode, Request, RequestId, ShardError};
+use crate::{ReadMode, ReadOp, Request, RequestId, ShardError};
 
 /// The most fetches for one request. A cache may be too small for all that the request reads, so each caller has an
 /// answer that needs no read.
@@ -28,6 +28,15 @@ pub(crate) struct Deferred {
 }
 
 impl Request {
+    /// The first key that a read asks for.
+    pub fn first_key_read(&self) -> Option<Key> {
+        let Request::Read { ops, .. } = self else { return None };
+        match ops.first()? {
+            ReadOp::Get(key) => Some(key.clone()),
+            op => op.span().map(|span| span.start.clone()),
+        }
+    }
+
     /// The transaction whose other requests this one must not overtake.
     pub fn transaction(&self) -> Option<TxnId> {
         match self {
@@ -146,7 +155,14 @@ impl Replica {
         match deferred.find(|deferred| deferred.fetch == Some(fetched.id)) {
             Some(deferred) => {
                 deferred.fetch = None;
-                self.resume_deferred(cx);
+                let id = deferred.id;
+                match fetched.values {
+                    Ok(_) => self.resume_deferred(cx),
+                    Err(error) => {
+                        cx.reply(id, Err(error));
+                        self.cancel_deferred(id, cx);
+                    }
+                }
             }
             None => self.fetches.arrive(fetched),
         }

@@ -18,9 +18,9 @@ use meridian_storage::{Family, Reader, StorageError};
 use meridian_types::{GroupId, Key, Slot, Span, Timestamp, TxnId, limits};
 
 use crate::absorb::Neighbour;
-use crate::outcomes;
 use crate::replica::Step;
 use crate::standby::RewindPage;
+use crate::{ShardError, outcomes};
 
 /// One read of the data engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -164,7 +164,7 @@ pub struct Fetch {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fetched {
     pub(crate) id: FetchId,
-    values: Values,
+    pub(crate) values: Result<Values, ShardError>,
 }
 
 impl Fetch {
@@ -180,7 +180,15 @@ impl Fetch {
         for wanted in &self.reads {
             values = wanted.read(reader)?;
         }
-        Ok(Fetched { id: self.id, values })
+        Ok(Fetched { id: self.id, values: Ok(values) })
+    }
+
+    /// The result of a fetch that has met damage. A request that waits for it is refused with `error`. Other work
+    /// fetches again, so the driver should pause before it hands this over.
+    pub fn failed(&self, error: ShardError) -> Fetched {
+        // A transaction whose outcome can't be read may have committed, and overload says nothing about that.
+        let is_outcome = self.reads.iter().any(|wanted| matches!(wanted, Wanted::Outcome { .. }));
+        Fetched { id: self.id, values: Err(if is_outcome { ShardError::Overloaded } else { error }) }
     }
 }
 
@@ -244,8 +252,13 @@ impl Fetches {
 
     /// Keeps the values of a fetch for the next [`Fetches::get`], if they are still awaited.
     pub(crate) fn arrive(&mut self, fetched: Fetched) {
-        if let Some(awaited) = self.awaited.iter_mut().flatten().find(|awaited| awaited.id == fetched.id) {
-            awaited.values = Some(fetched.values);
+        let is_awaited = |place: &&mut Option<Box<Awaited>>| {
+            place.as_ref().is_some_and(|awaited| awaited.id == fetched.id)
+        };
+        let Some(place) = self.awaited.iter_mut().find(is_awaited) else { return };
+        match (place.as_mut(), fetched.values) {
+            (Some(awaited), Ok(values)) => awaited.values = Some(values),
+            _ => *place = None,
         }
     }
 

@@ -108,5 +108,5 @@ pub use message::*;
 pub use planted::Planted;
 pub use reads::serve;
 pub use replica::Replica;
-pub use state::{dataless_rows, initial_state, recover};
+pub use state::{StoredPosition, dataless_rows, initial_state, is_kept_by_witness, recover, stored_position};
 pub use window::{Published, Window};

@@ -10,7 +10,7 @@
 use meridian_mvcc::{Marks, ScanOptions};
 use meridian_paxos::{self as paxos, MemberKind};
 use meridian_storage::{Reader, StorageError};
-use meridian_types::{Key, Span, Timestamp, limits};
+use meridian_types::{Key, Slot, Span, Timestamp, limits};
 
 use crate::fetch::{Purpose, Values, Wanted};
 use crate::replica::{Replica, Step};
@@ -78,6 +78,12 @@ impl Replica {
             cx.reply(read.id, Err(self.not_leader()));
         }
         cx.reply(id, Ok(Response::Done));
+    }
+
+    /// Emits no entry beyond `limit`, so that the driver can put another replica's keys of that slot in the place of
+    /// damaged ones. The next step goes on up to a new limit. A snapshot lifts it.
+    pub fn hold_applies(&mut self, limit: Option<Slot>) {
+        self.state.apply_limit = limit;
     }
 
     /// True from a scrub's verdict until a snapshot has replaced the rows.

@@ -99,6 +99,8 @@ pub(crate) struct State {
     pub(crate) neighbour: Option<Values>,
     /// The driver has stopped that replica in this step.
     pub(crate) is_neighbour_stopped: bool,
+    /// No later entry is emitted: see [`crate::Replica::hold_applies`].
+    pub(crate) apply_limit: Option<Slot>,
     pub(crate) queue: VecDeque<QueuedEntry>,
     pub(crate) unconfirmed: VecDeque<(Slot, Effect)>,
     /// The commit wait of unconfirmed entries, for statistics.
@@ -197,9 +199,28 @@ pub fn dataless_rows(
     Ok(rows)
 }
 
-/// Loads the part of [`Recovered`] that lives in the data engine; `None` where the group has no replica here. The log
-/// engine's part is left empty for the driver to fill in.
-pub fn recover(reader: &dyn Reader, group: GroupId) -> Result<Option<Recovered>, StorageError> {
+/// True for the records of a replica with data that a witness has too: those that describe the group.
+pub fn is_kept_by_witness(group: GroupId, family: Family, key: &[u8]) -> bool {
+    let keys = [local::applied, local::descriptor, local::gc_horizon, local::seal, local::border];
+    family == Family::State && keys.iter().any(|of| of(group) == key)
+}
+
+/// The few records that say how far a replica's data has got.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredPosition {
+    /// The shard as of `applied`.
+    pub descriptor: ShardDescriptor,
+    /// The last slot whose effects are stored.
+    pub applied: Slot,
+    /// Versions at or below it may be collected.
+    pub gc_horizon: Timestamp,
+    /// `false` for a witness.
+    pub holds_data: bool,
+    position: Position,
+}
+
+/// `None` where the group has no replica here.
+pub fn stored_position(reader: &dyn Reader, group: GroupId) -> Result<Option<StoredPosition>, StorageError> {
     let Some(descriptor) = reader.get(Family::State, &local::descriptor(group))? else { return Ok(None) };
     let descriptor = ShardDescriptor::decode(descriptor).map_err(|e| corrupt("descriptor", e))?;
     let position = reader.get(Family::State, &local::applied(group))?;
@@ -208,18 +229,35 @@ pub fn recover(reader: &dyn Reader, group: GroupId) -> Result<Option<Recovered>,
     let horizon = horizon.as_deref().map(|b| b.try_into().map(u64::from_be_bytes));
     let gc_horizon =
         horizon.transpose().map_err(|_| corrupt("horizon", CodecError::Short))?.unwrap_or_default();
+    Ok(Some(StoredPosition {
+        descriptor,
+        applied: position.slot,
+        gc_horizon: Timestamp::from_nanos(gc_horizon),
+        holds_data: reader.get(Family::State, &local::dataless(group))?.is_none(),
+        position,
+    }))
+}
+
+/// Loads the part of [`Recovered`] that lives in the data engine; `None` where the group has no replica here. The log
+/// engine's part is left empty for the driver to fill in.
+pub fn recover(reader: &dyn Reader, group: GroupId) -> Result<Option<Recovered>, StorageError> {
+    let Some(StoredPosition { descriptor, gc_horizon, holds_data, position, .. }) =
+        stored_position(reader, group)?
+    else {
+        return Ok(None);
+    };
     let mut recovered = Recovered {
         hard: HardState::default(),
         truncated: Slot::ZERO,
         entries: Vec::new(),
         applied: position.slot,
         descriptor,
-        holds_data: reader.get(Family::State, &local::dataless(group))?.is_none(),
+        holds_data,
         last_commit: position.last_commit,
         floor: position.floor,
         decided: position.decided,
         epoch: position.epoch,
-        gc_horizon: Timestamp::from_nanos(gc_horizon),
+        gc_horizon,
         prepared: Vec::new(),
         outcomes: Vec::new(),
         aborts: Vec::new(),
@@ -337,6 +375,7 @@ impl State {
             awaits: None,
             neighbour: None,
             is_neighbour_stopped: false,
+            apply_limit: None,
             queue: VecDeque::new(),
             unconfirmed: VecDeque::new(),
             gated: VecDeque::new(),

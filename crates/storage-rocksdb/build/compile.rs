@@ -23,6 +23,24 @@ const DEFINITIONS: [&str; 9] = [
     "ROCKSDB_MALLOC_USABLE_SIZE",
 ];
 
+fn build() -> cc::Build {
+    let mut build = cc::Build::new();
+    build.cpp(true).std("c++17").opt_level(2).debug(false).inherit_rustflags(false).warnings(false);
+    for definition in DEFINITIONS {
+        build.define(definition, None);
+    }
+    build
+}
+
+/// Compiles and links `listener.cc`. No code calls it, so the linker is told to keep it.
+pub(crate) fn listener(sources: &Path) -> Result<()> {
+    const SOURCE: &str = "build/listener.cc";
+    println!("cargo::rerun-if-changed={SOURCE}");
+    let mut build = build();
+    build.include(sources.join("rocksdb/include")).file(SOURCE).link_lib_modifier("+whole-archive");
+    Ok(build.try_compile("meridian_listener")?)
+}
+
 pub(crate) struct Compiler {
     tool: cc::Tool,
     /// Folders of headers. They are no part of the [identity](Self::identity), since that of lz4 differs by profile.
@@ -32,14 +50,9 @@ pub(crate) struct Compiler {
 impl Compiler {
     /// The target's C++ compiler, with the same flags for every profile. `CXX` and `CXXFLAGS` are honoured.
     pub(crate) fn new(sources: &Path, lz4_headers: &Path) -> Result<Self> {
-        let mut build = cc::Build::new();
-        build.cpp(true).std("c++17").opt_level(2).debug(false).inherit_rustflags(false).warnings(false);
-        for definition in DEFINITIONS {
-            build.define(definition, None);
-        }
         let includes =
             [sources.join("rocksdb/include"), sources.join("rocksdb"), sources.into(), lz4_headers.into()];
-        Ok(Compiler { tool: build.try_get_compiler()?, includes })
+        Ok(Compiler { tool: build().try_get_compiler()?, includes })
     }
 
     /// The compiler's version and flags. Objects are reused while they stay the same.

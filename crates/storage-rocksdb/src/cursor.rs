@@ -14,7 +14,6 @@ use meridian_types::Span;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, ReadTier, Snapshot};
 
 use crate::engine::RocksEngine;
-use crate::failure::read_error;
 
 type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, DB>;
 
@@ -25,8 +24,22 @@ pub(crate) enum Source<'a> {
     Latest(&'a RocksEngine),
     /// The same, as far as memtables and the block cache have it.
     Cached(&'a RocksEngine),
-    /// A snapshot.
-    Snapshot(&'a RocksEngine, &'a Snapshot<'a>),
+    /// A snapshot, and the number of holes that the engine had made before it.
+    Snapshot(&'a RocksEngine, &'a Snapshot<'a>, usize),
+}
+
+impl<'a> Source<'a> {
+    fn engine(self) -> &'a RocksEngine {
+        let (Source::Latest(engine) | Source::Cached(engine) | Source::Snapshot(engine, ..)) = self;
+        engine
+    }
+
+    fn holes_known(self) -> usize {
+        match self {
+            Source::Snapshot(_, _, known) => known,
+            Source::Latest(engine) | Source::Cached(engine) => engine.mender.holes_made(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,22 +58,26 @@ pub(crate) struct RocksCursor<'a> {
     span: Span,
     order: Order,
     iterator: Option<RawIterator<'a>>,
+    /// Later holes are unknown to the cursor's owner, so the cursor itself fails on them.
+    holes_known: usize,
 }
 
 impl<'a> RocksCursor<'a> {
     pub(crate) fn new(source: Source<'a>, family: Family, span: &Span) -> Self {
         let order =
             if family == Family::Data && version::is_one_row(span) { Order::Row } else { Order::Total };
+        let holes_known = source.holes_known();
         // RocksDB takes bounds that are the wrong way round for a mistake; here such a span just holds no key.
         let iterator = (!span.is_empty()).then(|| open(source, family, span, order));
-        RocksCursor { source, family, span: span.clone(), order, iterator }
+        RocksCursor { source, family, span: span.clone(), order, iterator, holes_known }
     }
 
     /// A cursor that is moved from row to row.
     pub(crate) fn rows(source: Source<'a>) -> Self {
         let (family, span, order) = (Family::Data, Span::ALL, Order::EachRow);
+        let holes_known = source.holes_known();
         let iterator = Some(open(source, family, &span, order));
-        RocksCursor { source, family, span, order, iterator }
+        RocksCursor { source, family, span, order, iterator, holes_known }
     }
 
     /// A prefix iterator misses keys in moves other than forwards from its own prefix: goes on with a total-order one,
@@ -77,10 +94,14 @@ impl<'a> RocksCursor<'a> {
             return Ok(false);
         };
         f(iterator, &self.span);
+        let engine = self.source.engine();
+        engine.mender.check(self.holes_known, self.family, &self.span)?;
         if iterator.valid() {
             return Ok(true);
         }
-        iterator.status().map_err(read_error)?;
+        iterator
+            .status()
+            .map_err(|error| engine.read_failure(error, self.family, self.span.start.as_bytes()))?;
         Ok(false)
     }
 
@@ -105,7 +126,7 @@ fn open<'a>(source: Source<'a>, family: Family, span: &Span, order: Order) -> Ra
             options.set_read_tier(ReadTier::BlockCache);
             engine.db().raw_iterator_cf_opt(engine.handle(family), options)
         }
-        Source::Snapshot(engine, snapshot) => snapshot.raw_iterator_cf_opt(engine.handle(family), options),
+        Source::Snapshot(engine, snapshot, _) => snapshot.raw_iterator_cf_opt(engine.handle(family), options),
     }
 }
 

@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use meridian_storage::{
-    Cursor, Durability, Engine, Family, Mutation, NextRow, Reader, Room, Space, StorageError, WriteBatch,
+    Cursor, Durability, Engine, Family, MarkHole, Mutation, NextRow, Reader, Room, Scope, Space,
+    StorageError, Verified, WriteBatch,
 };
-use meridian_types::Span;
+use meridian_types::{Key, Span};
 use rocksdb::{
     ColumnFamily, CompactOptions, DB, DBPinnableSlice, ReadOptions, ReadTier, Snapshot, WriteOptions,
 };
@@ -14,6 +15,8 @@ use rocksdb::{
 use crate::cursor::{RocksCursor, Source};
 use crate::failure::{Health, io_error, open_error, read_error, storage_error};
 use crate::files::Files;
+use crate::manifest::check_manifest;
+use crate::mend::{self, Mender};
 use crate::probe::Probe;
 use crate::space::{self, Ballast, Reserve, SpaceGuard};
 use crate::{Options, SharedCache, small_files, wal_ahead, wal_check};
@@ -42,6 +45,9 @@ pub struct RocksEngine {
     probe: Probe,
     pub(crate) files: Files,
     pub(crate) health: Health,
+    pub(crate) mender: Mender,
+    /// `false` for the log, whose damage is never mended: it is the node's memory of its promises.
+    mends: bool,
 }
 
 /// What an engine says of its health; bytes unless said otherwise.
@@ -85,7 +91,9 @@ impl RocksEngine {
         if let Some(ballast) = &ballast {
             ballast.trim(space.look());
         }
-        let database = options.database().map_err(open_error)?;
+        let mends = !options.all_synced;
+        let base = if mends { mend::base_options(path, options)? } else { rocksdb::Options::default() };
+        let database = options.database(base).map_err(open_error)?;
         let db = DB::open_cf_descriptors(&database, path, options.descriptors()).map_err(open_error)?;
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
@@ -103,6 +111,8 @@ impl RocksEngine {
         let probe = Probe::new(path.join("probe"));
         let (path, health, cache) = (path.to_owned(), Health::default(), options.cache.clone());
         Ok(RocksEngine {
+            mender: Mender::new(&path),
+            mends,
             db,
             path,
             families,
@@ -116,6 +126,47 @@ impl RocksEngine {
             files,
             health,
         })
+    }
+
+    /// Opens a data engine, and first mends the table files that keep it from opening. See [`Engine::verify`] for `mark`.
+    pub fn open_mending(
+        path: &Path,
+        options: &Options,
+        mark: &mut MarkHole<'_>,
+    ) -> Result<Self, StorageError> {
+        check_manifest(path)?;
+        match Self::open(path, options) {
+            Err(StorageError::Corruption { .. } | StorageError::Io { .. })
+                if Mender::new(path).mend_closed(options, mark)? =>
+            {
+                Self::open(path, options)
+            }
+            opened => opened,
+        }
+    }
+
+    /// Reads one key of an engine that is not open, and changes no file. `None` also if there is no engine.
+    pub fn peek(
+        path: &Path,
+        options: &Options,
+        family: Family,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, StorageError> {
+        if !path.exists() {
+            return Ok(None);
+        }
+        let mut database = rocksdb::Options::default();
+        // A torn tail of a recycled log looks different from that of a new one.
+        database.set_recycle_log_file_num(options.wal_recycled);
+        let db = DB::open_cf_descriptors_read_only(&database, path, options.descriptors(), false)
+            .map_err(open_error)?;
+        let Some(handle) = db.cf_handle(family.name()) else { return Ok(None) };
+        db.get_pinned_cf(handle, key).map(to_bytes).map_err(storage_error)
+    }
+
+    /// Translates the error of a read that began at `key`.
+    pub(crate) fn read_failure(&self, error: rocksdb::Error, family: Family, key: &[u8]) -> StorageError {
+        if self.mends { self.mender.blame(error, family, key) } else { read_error(error) }
     }
 
     /// True once a synced write has failed; only a new process may go on.
@@ -265,11 +316,13 @@ impl Engine for RocksEngine {
     }
 
     fn snapshot(&self) -> Box<dyn Reader + '_> {
-        Box::new(RocksSnapshot { engine: self, snapshot: self.db.snapshot() })
+        let holes_known = self.mender.holes_made();
+        Box::new(RocksSnapshot { engine: self, snapshot: self.db.snapshot(), holes_known })
     }
 
     fn cached_get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.db.get_pinned_cf_opt(self.handle(family), key, &self.cached).map(to_bytes).map_err(read_error)
+        let found = self.db.get_pinned_cf_opt(self.handle(family), key, &self.cached);
+        found.map(to_bytes).map_err(|error| self.read_failure(error, family, key))
     }
 
     fn cached_cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
@@ -330,7 +383,23 @@ impl Engine for RocksEngine {
     }
 
     fn probe(&self) -> Result<(), StorageError> {
+        if self.mends {
+            self.mender.hear_compactions();
+        }
         self.probe.run().map_err(io_error)
+    }
+
+    fn verify(&self, scope: Scope, mark: &mut MarkHole<'_>) -> Result<Verified, StorageError> {
+        assert!(self.mends, "the log is not mended");
+        self.mender.verify(&self.db, scope, mark, |detail| self.health.give_up(detail))
+    }
+
+    fn has_suspects(&self) -> bool {
+        self.mender.has_suspects()
+    }
+
+    fn drop_remains(&self) {
+        self.mender.drop_remains();
     }
 
     fn is_throttled(&self) -> bool {
@@ -352,7 +421,8 @@ fn to_bytes(found: Option<DBPinnableSlice<'_>>) -> Option<Bytes> {
 
 impl Reader for RocksEngine {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.db.get_pinned_cf(self.handle(family), key).map(to_bytes).map_err(storage_error)
+        let found = self.db.get_pinned_cf(self.handle(family), key);
+        found.map(to_bytes).map_err(|error| self.read_failure(error, family, key))
     }
 
     fn cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
@@ -367,18 +437,26 @@ impl Reader for RocksEngine {
 struct RocksSnapshot<'a> {
     engine: &'a RocksEngine,
     snapshot: Snapshot<'a>,
+    /// See [`Mender::holes_made`].
+    holes_known: usize,
 }
 
 impl Reader for RocksSnapshot<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.snapshot.get_pinned_cf(self.engine.handle(family), key).map(to_bytes).map_err(storage_error)
+        let found = self.snapshot.get_pinned_cf(self.engine.handle(family), key);
+        self.engine.mender.check(self.holes_known, family, &Span::point(&Key::copy_from(key)))?;
+        found.map(to_bytes).map_err(|error| self.engine.read_failure(error, family, key))
     }
 
     fn cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
-        Box::new(RocksCursor::new(Source::Snapshot(self.engine, &self.snapshot), family, span))
+        Box::new(RocksCursor::new(
+            Source::Snapshot(self.engine, &self.snapshot, self.holes_known),
+            family,
+            span,
+        ))
     }
 
     fn rows<'a>(&'a self) -> Box<dyn Cursor + 'a> {
-        Box::new(RocksCursor::rows(Source::Snapshot(self.engine, &self.snapshot)))
+        Box::new(RocksCursor::rows(Source::Snapshot(self.engine, &self.snapshot, self.holes_known)))
     }
 }

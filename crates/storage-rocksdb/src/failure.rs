@@ -153,9 +153,9 @@ impl Health {
         }
     }
 
-    fn give_up(&self, detail: &str) {
+    pub(crate) fn give_up(&self, detail: &str) {
         if !self.needs_reopening.swap(true, Ordering::AcqRel) {
-            tracing::error!(detail, "no room for the engine: it has to be opened again when there is some");
+            tracing::error!(detail, "the engine has to be opened again, as soon as its disk has room");
         }
     }
 }

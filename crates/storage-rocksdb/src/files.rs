@@ -115,17 +115,19 @@ impl RocksEngine {
 
     fn ingest(&self, paths: &[PathBuf]) -> Result<(), StorageError> {
         let data = self.handle(Family::Data);
+        // An ingestion reads the blocks that its files may overlap.
+        let failed = |error| self.read_failure(error, Family::Data, &[]);
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
         options.set_allow_blocking_flush(false);
         match self.db().ingest_external_file_cf_opts(data, &options, paths.to_vec()) {
             // Memtables have to be flushed first, or else the second attempt fails likewise.
             Err(error) if error.kind() == ErrorKind::InvalidArgument => {}
-            done => return done.map_err(storage_error),
+            done => return done.map_err(failed),
         }
         self.db().flush_cf(data).map_err(storage_error)?;
         options.set_allow_blocking_flush(true);
-        self.db().ingest_external_file_cf_opts(data, &options, paths.to_vec()).map_err(storage_error)
+        self.db().ingest_external_file_cf_opts(data, &options, paths.to_vec()).map_err(failed)
     }
 
     /// Prepares what a batch does with files. The guard is to be held until the batch is written, and
@@ -134,7 +136,7 @@ impl RocksEngine {
         &self,
         batch: &WriteBatch,
     ) -> Result<Option<MutexGuard<'_, BTreeSet<Bytes>>>, StorageError> {
-        if !batch.moves_files() {
+        if !batch.moves_files() && !batch.replaces_rows() {
             return Ok(None);
         }
         if let Some(Mutation::Ingest { file, .. }) = batch.mutations().first() {
@@ -153,6 +155,9 @@ impl RocksEngine {
 
     /// The batch was written.
     pub(crate) fn forget_files(placed: &mut BTreeSet<Bytes>, batch: &WriteBatch) {
+        if batch.replaces_rows() {
+            placed.clear();
+        }
         for mutation in batch.mutations() {
             if let Mutation::Settle { files: span } | Mutation::DeleteSpan { family: Family::Files, span } =
                 mutation

@@ -31,6 +31,8 @@
 //! dropped. When it is full, puts are refused; reads and deletions pass. Should RocksDB meet the end of the device all the
 //! same, it refuses writes and tries every few seconds whether it can go on.
 //!
+//! **A bad block** of the data engine costs its keys, and stops nothing else (modules `mend` and `table_file`).
+//!
 //! **Garbage.** Old versions go in the compactions of the Data family, by a [`GarbagePolicy`] that knows the replicated
 //! horizons; without one nothing goes.
 
@@ -42,18 +44,24 @@ mod engine;
 mod failure;
 mod files;
 mod garbage;
+mod manifest;
+mod mend;
 mod options;
 mod probe;
 mod small_files;
 mod space;
+mod table_file;
 mod wal_ahead;
 mod wal_check;
 
 pub use build_flags::missing_build_flags;
 pub use engine::{EngineMetrics, RocksEngine};
 pub use garbage::{GarbagePolicy, VersionFilter};
+pub use manifest::{check_manifest, restore_current, restore_manifest};
 pub use options::{Options, SharedCache};
 
+#[cfg(test)]
+mod bad_blocks;
 #[cfg(test)]
 mod full_device;
 #[cfg(test)]

@@ -146,8 +146,7 @@ impl Options {
         self
     }
 
-    pub(crate) fn database(&self) -> Result<rocksdb::Options, rocksdb::Error> {
-        let mut db = rocksdb::Options::default();
+    pub(crate) fn database(&self, mut db: rocksdb::Options) -> Result<rocksdb::Options, rocksdb::Error> {
         db.set_env(&self.threads()?);
         db.create_if_missing(true);
         db.create_missing_column_families(true);

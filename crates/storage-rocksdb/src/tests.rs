@@ -267,7 +267,7 @@ fn a_corrupted_record_is_reported() {
         std::fs::write(&table, bytes).unwrap();
     }
     let found = RocksEngine::open(&folder.0, &all_families()).and_then(|e| e.get(Family::Data, &[0]));
-    assert!(matches!(found, Err(StorageError::Corruption { .. })), "{found:?}");
+    assert!(matches!(found, Err(StorageError::Damaged { family: Family::Data, .. })), "{found:?}");
 }
 
 #[test]

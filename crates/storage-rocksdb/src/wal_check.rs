@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use meridian_storage::StorageError;
 
-const BLOCK: usize = 32 << 10;
+pub(crate) const BLOCK: usize = 32 << 10;
 
 /// Checksum, length, type, log number.
 const HEADER: usize = 4 + 2 + 1 + 4;
@@ -48,7 +48,7 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
 }
 
 /// RocksDB stores checksums rotated, since it also checksums files that hold checksums.
-fn masked(sum: u32) -> u32 {
+pub(crate) fn masked(sum: u32) -> u32 {
     sum.rotate_right(15).wrapping_add(0xa282_ead8)
 }
 

@@ -58,6 +58,7 @@ pub struct WriteBatch {
     moves_files: bool,
     deletes_rows: bool,
     revives_rows: bool,
+    replaces_rows: bool,
 }
 
 impl WriteBatch {
@@ -134,12 +135,17 @@ impl WriteBatch {
         self.moves_files |= other.moves_files;
         self.deletes_rows |= other.deletes_rows;
         self.revives_rows |= other.revives_rows;
+        self.replaces_rows |= other.replaces_rows;
         self.mutations.append(&mut other.mutations);
     }
 
     /// A copy of some of the changes.
     pub fn part(&self, changes: std::ops::Range<usize>) -> WriteBatch {
-        let mut part = WriteBatch { revives_rows: self.revives_rows, ..WriteBatch::new() };
+        let mut part = WriteBatch {
+            revives_rows: self.revives_rows,
+            replaces_rows: self.replaces_rows,
+            ..WriteBatch::new()
+        };
         for mutation in self.mutations[changes].iter().cloned() {
             match mutation {
                 Mutation::Put { family, key, value } => part.put(family, key, value),
@@ -186,6 +192,17 @@ impl WriteBatch {
     /// True after [`WriteBatch::may_revive_rows`].
     pub fn revives_rows(&self) -> bool {
         self.revives_rows
+    }
+
+    /// Declares that the batch puts another replica's rows in the place of a span. They may lack the rows of files that
+    /// were [placed](crate::Engine::place) here, so those are taken in again when they are settled.
+    pub fn may_replace_rows(&mut self) {
+        self.replaces_rows = true;
+    }
+
+    /// True after [`WriteBatch::may_replace_rows`].
+    pub fn replaces_rows(&self) -> bool {
+        self.replaces_rows
     }
 
     /// True when something is put: the rest makes room, sooner or later.

@@ -28,6 +28,7 @@ mod batch;
 mod cached;
 pub mod conformance;
 mod gaps;
+mod holes;
 mod memory;
 mod narrowed;
 mod pages;
@@ -37,6 +38,7 @@ mod space;
 pub use batch::{Mutation, WriteBatch};
 pub use cached::Cached;
 pub use gaps::{DeadRun, Gaps, Survey};
+pub use holes::{Hole, Holes, MarkHole, Scope, Verified};
 pub use memory::{CrashPoint, Fault, MemoryEngine};
 pub use narrowed::Narrowed;
 pub use pages::{Filling, KeptPage, PageCache};
@@ -44,7 +46,7 @@ pub use recall::{Recall, Ticket};
 pub use space::{Room, Space};
 
 use bytes::Bytes;
-use meridian_types::{Span, Timestamp};
+use meridian_types::{Key, Span, Timestamp};
 
 /// A column family. The ordinals name families on disk and are frozen.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
@@ -120,6 +122,14 @@ pub enum StorageError {
     Corruption {
         /// Which record.
         detail: String,
+    },
+    /// A read has met a bad block or a [`Hole`] of the data engine. Other keys are readable.
+    #[error("keys of the family {} are damaged", .family.name())]
+    Damaged {
+        /// Where.
+        family: Family,
+        /// A key of the read. In a read that ascends, no key before it is affected.
+        key: Key,
     },
     /// The folder is in use by another process.
     #[error("data folder is locked by another process: {detail}")]
@@ -267,6 +277,20 @@ pub trait Engine: Reader {
     fn probe(&self) -> Result<(), StorageError> {
         Ok(())
     }
+
+    /// Reads files past the caches, and mends their bad blocks. A block that can't be restored is removed, so that
+    /// compactions get past it, but only after `mark` has made its hole durable. The engine does not remember holes.
+    fn verify(&self, _scope: Scope, _mark: &mut MarkHole<'_>) -> Result<Verified, StorageError> {
+        Ok(Verified { is_complete: true, ..Verified::default() })
+    }
+
+    /// True if [`Scope::Suspects`] has files. It touches none; [`Engine::probe`] learns those of compactions.
+    fn has_suspects(&self) -> bool {
+        false
+    }
+
+    /// Deletes the bytes of removed blocks, which are kept until all holes are repaired.
+    fn drop_remains(&self) {}
 
     /// True while the engine holds writes back, so that flushes or compactions catch up.
     fn is_throttled(&self) -> bool {

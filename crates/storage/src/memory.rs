@@ -26,7 +26,8 @@ use parking_lot::{Mutex, RwLock};
 use rpds::RedBlackTreeMapSync;
 
 use crate::{
-    Cursor, Durability, Engine, Family, Mutation, NextRow, Reader, Room, Space, StorageError, WriteBatch,
+    Cursor, Durability, Engine, Family, Hole, Holes, MarkHole, Mutation, NextRow, Reader, Room, Scope, Space,
+    StorageError, Verified, WriteBatch,
 };
 
 /// Buffered batches that are remembered one by one. Beyond it the oldest counts as durable, as a disk engine would
@@ -145,6 +146,16 @@ struct Disk {
     room: Room,
 }
 
+/// A block that has gone bad, and is not removed yet.
+#[derive(Clone)]
+struct BadBlock {
+    hole: Hole,
+    /// The keys that go with it.
+    keys: Vec<Bytes>,
+    /// A compaction has met it.
+    is_suspect: bool,
+}
+
 /// An engine in memory.
 pub struct MemoryEngine {
     /// Held by writers for the whole of a write, so that batches become visible in the order they became buffered.
@@ -152,6 +163,7 @@ pub struct MemoryEngine {
     visible: RwLock<Families>,
     /// Draws the misses of cached reads: one in so many.
     misses: Mutex<Option<(SeededRng, u64)>>,
+    bad: RwLock<Vec<BadBlock>>,
 }
 
 impl Default for MemoryEngine {
@@ -175,7 +187,12 @@ impl MemoryEngine {
             failed: false,
             room: Room::Ample,
         };
-        MemoryEngine { disk: Mutex::new(disk), visible: RwLock::new(durable), misses: Mutex::new(None) }
+        MemoryEngine {
+            disk: Mutex::new(disk),
+            visible: RwLock::new(durable),
+            misses: Mutex::new(None),
+            bad: RwLock::default(),
+        }
     }
 
     /// The engine as it would be found after the machine crashed at this moment. `self` is left as it is, so that a
@@ -187,7 +204,8 @@ impl MemoryEngine {
         for batch in maybe.take(at.surviving_batches) {
             found.apply_all(batch.iter().cloned());
         }
-        MemoryEngine { misses: Mutex::new(self.misses.lock().clone()), ..Self::from_durable(found) }
+        let (misses, bad) = (Mutex::new(self.misses.lock().clone()), RwLock::new(self.bad.read().clone()));
+        MemoryEngine { misses, bad, ..Self::from_durable(found) }
     }
 
     /// How many batches a crash could lose at this moment.
@@ -199,6 +217,22 @@ impl MemoryEngine {
     /// Makes the next write or sync fail.
     pub fn fail_next_write(&self, fault: Fault) {
         self.disk.lock().next_fault = Some(fault);
+    }
+
+    /// Lets a block go bad that spans `hole` and holds `keys`. Reads of the span fail until [`Engine::verify`] removes
+    /// the keys. With `is_suspect`, a compaction meets it at once.
+    pub fn spoil(&self, hole: Hole, keys: Vec<Bytes>, is_suspect: bool) {
+        assert!(keys.iter().all(|key| hole.span.contains(key)), "a key lies outside of its block");
+        // Only flushed keys are in blocks.
+        self.disk.lock().make_durable(&self.visible.read());
+        self.bad.write().push(BadBlock { hole, keys, is_suspect });
+    }
+
+    /// The spans of the bad blocks that are not removed yet.
+    pub fn bad_blocks(&self) -> Holes {
+        let mut holes = Holes::default();
+        self.bad.read().iter().for_each(|block| holes.insert(block.hole.clone()));
+        holes
     }
 
     /// Lets the device have so much room from here on. One that is full refuses whatever puts something.
@@ -302,7 +336,8 @@ impl Engine for MemoryEngine {
     }
 
     fn snapshot(&self) -> Box<dyn Reader + '_> {
-        Box::new(MemorySnapshot(self.snapshot_families()))
+        let bad = self.bad_blocks();
+        Box::new(MemorySnapshot(self.snapshot_families(), bad))
     }
 
     fn cached_get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
@@ -310,8 +345,12 @@ impl Engine for MemoryEngine {
     }
 
     fn cached_cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
-        let map = self.visible.read().map(family).clone();
-        Box::new(MemoryCursor { moves_to_miss: self.draw_miss(), ..MemoryCursor::new(map, span) })
+        let (bad, map) = (self.bad_blocks(), self.visible.read().map(family).clone());
+        bad.fence(
+            family,
+            span,
+            Box::new(MemoryCursor { moves_to_miss: self.draw_miss(), ..MemoryCursor::new(map, span) }),
+        )
     }
 
     fn sorted_file(&self, bytes: usize, next: &mut NextRow<'_>) -> Result<Bytes, StorageError> {
@@ -341,6 +380,28 @@ impl Engine for MemoryEngine {
         self.write_to(&mut disk, batch, Durability::Buffered)
     }
 
+    /// A read that fails suspects no block here, so each scope but that of records covers all of them.
+    fn verify(&self, scope: Scope, mark: &mut MarkHole<'_>) -> Result<Verified, StorageError> {
+        let mut verified = Verified::default();
+        let is_due = |block: &BadBlock| scope != Scope::Records || block.hole.family != Family::Data;
+        let due: Vec<BadBlock> = self.bad.read().iter().filter(|block| is_due(block)).cloned().collect();
+        for BadBlock { hole, keys, .. } in due {
+            mark(&hole)?;
+            // The removal is durable by itself, and makes no buffered batch durable.
+            let (mut disk, mut visible) = (self.disk.lock(), self.visible.write());
+            let deletions = keys.iter().map(|key| Mutation::Delete { family: hole.family, key: key.clone() });
+            disk.durable.apply_all(deletions.clone());
+            visible.apply_all(deletions);
+            self.bad.write().retain(|block| block.hole != hole || block.keys != keys);
+            verified.removed += 1;
+        }
+        Ok(Verified { is_complete: self.bad.read().is_empty(), ..verified })
+    }
+
+    fn has_suspects(&self) -> bool {
+        self.bad.read().iter().any(|block| block.is_suspect)
+    }
+
     fn space(&self) -> Space {
         Space { room: self.disk.lock().room, ..Space::default() }
     }
@@ -348,24 +409,27 @@ impl Engine for MemoryEngine {
 
 impl Reader for MemoryEngine {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        self.bad_blocks().check(family, key)?;
         Ok(self.visible.read().map(family).get(key).cloned())
     }
 
     fn cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
-        let map = self.visible.read().map(family).clone();
-        Box::new(MemoryCursor::new(map, span))
+        let (bad, map) = (self.bad_blocks(), self.visible.read().map(family).clone());
+        bad.fence(family, span, Box::new(MemoryCursor::new(map, span)))
     }
 }
 
-struct MemorySnapshot(Families);
+/// The families, and the spans of their bad blocks.
+struct MemorySnapshot(Families, Holes);
 
 impl Reader for MemorySnapshot {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        self.1.check(family, key)?;
         Ok(self.0.map(family).get(key).cloned())
     }
 
     fn cursor<'a>(&'a self, family: Family, span: &Span) -> Box<dyn Cursor + 'a> {
-        Box::new(MemoryCursor::new(self.0.map(family).clone(), span))
+        self.1.fence(family, span, Box::new(MemoryCursor::new(self.0.map(family).clone(), span)))
     }
 }
 

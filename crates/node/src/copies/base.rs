@@ -155,13 +155,17 @@ impl CopyStore {
 
     fn note_failure(&self, error: &StorageError) {
         if !matches!(error, StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) {
-            self.host.data_failed(error);
+            self.host.disk_failed(error);
         }
     }
 
     /// The last record of [`CopyStore::record_bases`].
     pub fn recorded_bases(&self) -> Result<Option<Bytes>, StorageError> {
-        self.copies.disk.reader().get(Family::Node, local::NODE_COPIES)
+        match self.copies.disk.reader().get(Family::Node, local::NODE_COPIES) {
+            // The bases are found again, as after the loss of all data.
+            Err(StorageError::Damaged { .. }) => Ok(None),
+            found => found,
+        }
     }
 
     /// Makes a record durable, and with it every entry that was applied before the call. It lies in the data

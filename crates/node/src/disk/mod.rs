@@ -22,16 +22,19 @@ use bytes::Bytes;
 use meridian_keys::local;
 use meridian_rpc::peer::SnapshotRow;
 use meridian_storage::{
-    Cached, Durability, Engine, Family, Gaps, NextRow, PageCache, Reader, Space, StorageError, WriteBatch,
+    Cached, Durability, Engine, Family, Gaps, Hole, Mutation, NextRow, PageCache, Reader, Scope, Space,
+    StorageError, Verified, WriteBatch,
 };
 use meridian_types::{GroupId, Slot, Span, Timestamp};
 
+use self::damage::Fenced;
 use self::health::{DiskHealth, Health, Side};
 use self::log_store::LogState;
 use self::no_wait::assert_may_wait;
 use self::room::Rooms;
 use self::row_cache::RowCache;
 use self::timing::{Operation, Throttled, Timed, Timings};
+use crate::planted::Bugs;
 use crate::{Counters, NodeClock, NodeOptions};
 
 /// The most memory for spans of deleted rows.
@@ -43,6 +46,9 @@ pub(crate) const SMALL_BYTES: usize = 256 << 10;
 /// The log engine and the data engine of a node, with the state of their devices.
 pub(crate) struct Disk {
     data: RowCache,
+    /// The engine beneath `data`.
+    fence: Arc<Fenced>,
+    counters: Arc<Counters>,
     log: Arc<dyn Engine>,
     rooms: Rooms,
     timings: Timings,
@@ -58,17 +64,21 @@ impl Disk {
         options: &NodeOptions,
         clock: &Arc<NodeClock>,
         counters: &Arc<Counters>,
-    ) -> Disk {
+        bugs: &Bugs,
+    ) -> Result<Disk, StorageError> {
+        let fence = Arc::new(Fenced::new(data, log.clone(), bugs.clone())?);
         let pages = PageCache::new(0, options.page_rows_min);
         let gaps = Gaps::new((options.row_cache_bytes / 4).min(GAP_BYTES_MAX), options.page_rows_min);
-        Disk {
-            data: RowCache::new(data, options.row_cache_bytes, pages, gaps),
+        Ok(Disk {
+            data: RowCache::new(fence.clone(), options.row_cache_bytes, pages, gaps),
+            fence,
+            counters: counters.clone(),
             log,
             rooms: Rooms::default(),
             timings: Timings::new(clock, counters),
             health: Health::default(),
             has_failed: AtomicBool::new(false),
-        }
+        })
     }
 
     pub(crate) fn rooms(&self) -> &Rooms {
@@ -168,10 +178,10 @@ impl Disk {
         log_store::forget(&*self.log, group, generation)
     }
 
-    /// Records that the data engine is damaged, so that the next start does without it.
-    pub(crate) fn note_damage(&self, detail: &str) -> Result<(), StorageError> {
-        let _timed = self.enter(Operation::LogWrite);
-        damage::note(&*self.log, detail)
+    /// True if this node was removed from the group, and has not come back.
+    pub(crate) fn has_left(&self, group: GroupId) -> Result<bool, StorageError> {
+        let log = self.load_log(group)?;
+        Ok(self.removed_at(group)? > 0 && log.entries.is_empty() && log.truncated == Slot::ZERO)
     }
 
     /// Frees the space of these groups' truncated entries. Most files of the log hold entries of one group alone.
@@ -220,7 +230,80 @@ impl Disk {
         let is_small =
             batch.bytes() <= SMALL_BYTES && !batch.moves_files() && durability == Durability::Buffered;
         let _timed = self.enter(if is_small { Operation::Apply } else { Operation::LargeWrite });
-        self.data.write_kept(batch, durability)
+        if batch.moves_files() {
+            self.write_files(batch, durability)
+        } else {
+            self.data.write_kept(batch, durability)
+        }
+    }
+
+    /// Only a batch that takes in files makes the engine read, and so it may meet a bad block.
+    fn write_files(&self, batch: &WriteBatch, durability: Durability) -> Result<(), StorageError> {
+        loop {
+            self.mark_rows_of_lost_files(batch)?;
+            match self.data.write_kept(batch, durability) {
+                Err(StorageError::Damaged { .. }) => {}
+                // The hole may have come during the write.
+                written => return written.and_then(|()| self.mark_rows_of_lost_files(batch)),
+            }
+            let mended = self.mend(Scope::Suspects)?;
+            if mended.removed + mended.restored == 0 {
+                // Another thread has mended the block, or the incoming file itself is bad.
+                self.mark_rows_of_lost_files(batch)?;
+                return self.data.write_kept(batch, durability);
+            }
+        }
+    }
+
+    /// A lost file may have had rows anywhere in its shard, so settling without it makes a hole of them all.
+    fn mark_rows_of_lost_files(&self, batch: &WriteBatch) -> Result<(), StorageError> {
+        for mutation in batch.mutations() {
+            if let Mutation::Settle { files } = mutation
+                && self.fence.holes().overlaps(Family::Files, files)
+            {
+                let span = self.data.versions_of(files);
+                self.fence.mark(&Hole { family: Family::Data, span })?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn fence(&self) -> &Fenced {
+        &self.fence
+    }
+
+    /// See [`Engine::has_suspects`].
+    pub(crate) fn has_suspects(&self) -> bool {
+        self.fence.has_suspects()
+    }
+
+    /// See [`Fenced::mend`].
+    pub(crate) fn mend(&self, scope: Scope) -> Result<Verified, StorageError> {
+        let _timed = self.enter(Operation::Background);
+        let verified = self.fence.mend(scope)?;
+        self.counters.verified_bytes.add(verified.bytes);
+        self.counters.blocks_restored.add(verified.restored);
+        self.counters.blocks_removed.add(verified.removed);
+        Ok(verified)
+    }
+
+    /// See [`Fenced::record_repairs`].
+    pub(crate) fn record_repairs(&self) -> Result<(), StorageError> {
+        let _timed = self.enter(Operation::Background);
+        self.fence.record_repairs()
+    }
+
+    /// The groups with records in the data engine, and those of the log whose records may all lie in holes.
+    pub(crate) fn stored_groups(&self) -> Result<Vec<GroupId>, StorageError> {
+        let _timed = self.enter(Operation::Background);
+        let (mut found, holes) = (groups(self.fence.unfenced(), Family::State)?, self.fence.holes());
+        if holes.overlaps(Family::State, &Span::ALL) {
+            let logged = groups(&*self.log, Family::Log)?.into_iter();
+            found.extend(logged.filter(|group| holes.overlaps(Family::State, &local::group_span(*group))));
+            found.sort_unstable();
+            found.dedup();
+        }
+        Ok(found)
     }
 
     pub(crate) fn sync_data(&self) -> Result<(), StorageError> {
@@ -273,6 +356,12 @@ impl Disk {
         snapshot_rows::discard(&self.data, group)
     }
 
+    /// True if all `count` chunks of a group can be read back.
+    pub(crate) fn has_chunks(&self, group: GroupId, count: u32) -> Result<bool, StorageError> {
+        let _timed = self.enter(Operation::Background);
+        Ok(snapshot_rows::count_chunks(&self.data, group)? == Some(count))
+    }
+
     /// Replaces the rows in `erase` by a group's chunks. On a full disk it waits for room, until `is_stopped`.
     pub(crate) fn install_chunks(
         &self,
@@ -295,10 +384,10 @@ impl Disk {
     }
 }
 
-/// The groups that the data engine holds, found by their descriptors.
-pub(crate) fn groups(data: &dyn Reader) -> Result<Vec<GroupId>, StorageError> {
+/// The groups that have records in a family.
+pub(crate) fn groups(engine: &dyn Reader, family: Family) -> Result<Vec<GroupId>, StorageError> {
     let mut found = Vec::new();
-    let mut cursor = data.cursor(Family::State, &Span::ALL);
+    let mut cursor = engine.cursor(family, &Span::ALL);
     let mut more = cursor.first()?;
     while more {
         let key = cursor.key();

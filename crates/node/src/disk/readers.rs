@@ -132,14 +132,12 @@ impl Readers {
         let ColdRead { cell, read, waiter, answers } = ended;
         let answer = match failure {
             None => self.check(host, &cell, &read, read.serve.join(answers.into_iter().flatten())),
-            Some(error) => {
-                match error {
-                    // Running out of file descriptors is temporary, so the disk is not marked as failed.
-                    StorageError::NoFiles { .. } => tracing::warn!(%error, "a read found no file to spare"),
-                    _ => host.data_failed(&error),
-                }
+            // Running out of file descriptors is temporary, so the disk is not marked as failed.
+            Some(error @ StorageError::NoFiles { .. }) => {
+                tracing::warn!(%error, "a read found no file to spare");
                 Err(ShardError::Unfit { reason: UnfitReason::Disk })
             }
+            Some(error) => Err(host.read_failed(&cell, &error)),
         };
         host.deliver(waiter, answer);
     }
@@ -183,8 +181,7 @@ impl Readers {
                     return;
                 }
                 Err(StorageError::NoFiles { .. }) => std::thread::sleep(FILES_PAUSE),
-                // The replica learns of the failure, and refuses the requests that wait for this fetch.
-                Err(error) => return host.data_failed(&error),
+                Err(error) => return host.fetch_failed(cell, part, &error),
             }
         }
     }

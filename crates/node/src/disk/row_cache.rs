@@ -202,7 +202,7 @@ impl RowCache {
     }
 
     /// The versions that a group's files can hold: those of its shard, since a split settles all files first.
-    fn versions_of(&self, files: &Span) -> Span {
+    pub(super) fn versions_of(&self, files: &Span) -> Span {
         let group =
             local::group_of(files.start.as_bytes()).ok().filter(|group| local::group_span(*group) == *files);
         let stored =

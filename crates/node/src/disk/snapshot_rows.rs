@@ -10,6 +10,9 @@
 //!   ^ crash: drop     ^ crash: do again
 //! ```
 //! Versions go in as sorted files. Where nothing was in their place, no compaction has to write them again.
+//!
+//! The chunks are read back before the old rows go, and the descriptors are written last. So a bad block among chunks
+//! or marks leaves the old replica or none, and never a part of one.
 
 use bytes::{Buf, BufMut, Bytes};
 use meridian_keys::{local, version};
@@ -125,6 +128,23 @@ pub(crate) fn keep_chunk(
     engine.write(batch, Durability::Buffered)
 }
 
+/// The number of a group's chunks. `None` if one is damaged or missing.
+pub(crate) fn count_chunks(engine: &dyn Engine, group: GroupId) -> Result<Option<u32>, StorageError> {
+    let mut cursor = engine.cursor(Family::Node, &local::snapshot_chunks(group));
+    let (mut count, mut moved) = (0, cursor.first());
+    loop {
+        match moved {
+            Ok(false) => return Ok(Some(count)),
+            Ok(true)
+                if cursor.key() == local::snapshot_chunk(group, count)
+                    && checked(cursor.value()).is_some() => {}
+            Ok(true) | Err(StorageError::Damaged { .. }) => return Ok(None),
+            Err(error) => return Err(error),
+        }
+        (count, moved) = (count + 1, cursor.next());
+    }
+}
+
 /// What makes room for a snapshot: all that a group has in a span. Its mark keeps one row for each.
 fn erasure_row((group, span): &(GroupId, Span)) -> SnapshotRow {
     let mut key = group.get().to_be_bytes().to_vec();
@@ -168,19 +188,24 @@ fn put_in_place(
         batch.delete_span(Family::Staged, local::group_span(*group));
         batch.delete_span(Family::Files, local::group_span(*group));
         // Files would come to lie above the deletion, and be merged with it.
-        if !meridian_mvcc::is_empty(engine, span)? {
-            erase_span(&mut batch, span);
+        match meridian_mvcc::is_empty(engine, span) {
+            Ok(true) => {}
+            Ok(false) | Err(StorageError::Damaged { .. }) => erase_span(&mut batch, span),
+            Err(error) => return Err(error),
         }
     }
     write(&batch)?;
     let mut cursor = engine.cursor(Family::Node, &local::snapshot_chunks(group));
-    let mut versions = Versions::default();
+    let (mut versions, mut last) = (Versions::default(), WriteBatch::new());
     let mut more = cursor.first()?;
     while more {
         let mut batch = WriteBatch::new();
         for row in decode_rows(cursor.value()).ok_or_else(|| corrupt(cursor.key()))? {
             match family_of(row.family).ok_or_else(|| corrupt(cursor.key()))? {
                 Family::Data => versions.push(row, engine, write)?,
+                Family::State if erase.iter().any(|(group, _)| row.key == local::descriptor(*group)) => {
+                    last.put(Family::State, row.key, row.value);
+                }
                 family => batch.put(family, row.key, row.value),
             }
         }
@@ -191,10 +216,9 @@ fn put_in_place(
     }
     drop(cursor);
     versions.write(engine, write)?;
-    let mut batch = WriteBatch::new();
-    batch.delete_span(Family::Node, local::snapshot_chunks(group));
-    batch.delete(Family::Node, local::snapshot_complete(group));
-    write(&batch)?;
+    last.delete_span(Family::Node, local::snapshot_chunks(group));
+    last.delete(Family::Node, local::snapshot_complete(group));
+    write(&last)?;
     engine.sync()
 }
 
@@ -248,23 +272,29 @@ impl Versions {
 pub(crate) fn recover(engine: &dyn Engine) -> Result<(), StorageError> {
     let mut complete = Vec::new();
     let mut cursor = engine.cursor(Family::Node, &local::snapshots_complete());
-    let mut more = cursor.first()?;
-    while more {
+    let mut moved = cursor.first();
+    while !matches!(moved, Ok(false) | Err(StorageError::Damaged { .. })) {
+        moved?;
         let key = cursor.key();
         let group = local::decode_snapshot_complete(key).map_err(|_| corrupt(key))?;
         let rows = decode_rows(cursor.value()).ok_or_else(|| corrupt(key))?;
         complete.push((group, rows));
-        more = cursor.next()?;
+        moved = cursor.next();
     }
     drop(cursor);
     for (group, rows) in complete {
         let erase: Option<Vec<_>> = rows.into_iter().map(erasure_of).collect();
         let erase = erase.ok_or_else(|| corrupt(&local::snapshot_complete(group)))?;
+        if count_chunks(engine, group)?.is_none_or(|count| count == 0) {
+            tracing::warn!(group = group.get(), "an interrupted snapshot is damaged, and is dropped");
+            continue;
+        }
         tracing::info!(group = group.get(), "an interrupted snapshot is installed");
         put_in_place(engine, group, &erase, &|batch| engine.write_kept(batch, Durability::Buffered))?;
     }
     let mut batch = WriteBatch::new();
     batch.delete_span(Family::Node, local::all_snapshot_chunks());
+    batch.delete_span(Family::Node, local::snapshots_complete());
     engine.write(batch, Durability::Buffered)
 }
 
@@ -299,12 +329,14 @@ fn encode_rows(rows: &[SnapshotRow]) -> Bytes {
     out.into()
 }
 
-fn decode_rows(bytes: &[u8]) -> Option<Vec<SnapshotRow>> {
+/// The bytes behind the checksum, if it fits them.
+fn checked(bytes: &[u8]) -> Option<&[u8]> {
     let (sum, body) = bytes.split_first_chunk::<4>()?;
-    if u32::from_le_bytes(*sum) != crc32c::crc32c(body) {
-        return None;
-    }
-    let mut rest = Bytes::copy_from_slice(body);
+    (u32::from_le_bytes(*sum) == crc32c::crc32c(body)).then_some(body)
+}
+
+fn decode_rows(bytes: &[u8]) -> Option<Vec<SnapshotRow>> {
+    let mut rest = Bytes::copy_from_slice(checked(bytes)?);
     let mut rows = Vec::new();
     while rest.has_remaining() {
         if rest.remaining() < 9 {

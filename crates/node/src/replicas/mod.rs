@@ -135,6 +135,12 @@ impl Replicas {
             return Ok(None);
         };
         let log = self.disk.load_log(group)?;
+        if recovered.applied < log.truncated {
+            let (applied, truncated) = (recovered.applied, log.truncated);
+            let detail =
+                format!("group {group} has applied slot {applied}, its log begins after {truncated}");
+            return Err(StorageError::Corruption { detail });
+        }
         recovered.hard = log.hard;
         recovered.truncated = log.truncated;
         recovered.entries = log.entries;

@@ -47,6 +47,14 @@ impl Snapshots {
     /// Installs a complete snapshot. Returns `false` if it is no longer needed.
     pub(super) async fn install(&self, host: &dyn Host, snapshot: &Receiving) -> Result<bool, StorageError> {
         let (group, applied) = (snapshot.main.descriptor.group, snapshot.main.applied);
+        if !self.disk.has_chunks(group, snapshot.next)? {
+            tracing::warn!(
+                group = group.get(),
+                "a snapshot was damaged on this disk, and must be sent again"
+            );
+            self.disk.discard_chunks(group)?;
+            return Ok(false);
+        }
         // Remove absorbed replicas only now that all rows are here: they may be among the last copies.
         self.remove_outlived(host, &snapshot.main.descriptor).await;
         // A concurrent split may create this replica, so look up its cell after checking the span.

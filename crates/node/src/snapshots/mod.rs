@@ -46,6 +46,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use meridian_rpc::peer::{SnapshotPart, SnapshotVerdict};
+use meridian_storage::StorageError;
 use meridian_types::{GroupId, NodeId, Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -159,6 +160,25 @@ impl Snapshots {
     pub(crate) fn stop(&self) {
         self.sending.lock().clear();
         self.receiving.lock().clear();
+    }
+
+    /// Runs `work` while no installation can begin, or not at all if one is under way. `drops_streams` ends the incoming
+    /// streams first, for work that deletes their chunks.
+    pub(crate) fn between(
+        &self,
+        drops_streams: bool,
+        work: &dyn Fn() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut receiving = self.receiving.lock();
+        if self.is_installing() {
+            return Ok(());
+        }
+        if drops_streams {
+            std::mem::take(&mut *receiving)
+                .into_keys()
+                .try_for_each(|group| self.disk.discard_chunks(group))?;
+        }
+        work()
     }
 
     pub(crate) fn is_installing(&self) -> bool {

@@ -17,6 +17,8 @@ use crate::background::Hurry;
 use crate::disk::snapshot_rows::{Chunks, Contents, Place};
 use crate::disk::{Disk, groups};
 use crate::host::Host;
+use crate::planted::Planted;
+use crate::replicas::cell::Cell;
 
 /// Most unacknowledged chunks: 4 MiB, which fills a link of 100 ms at 40 MB/s.
 const WINDOW: u32 = 16;
@@ -64,9 +66,16 @@ impl Snapshots {
 
     /// Streams a snapshot of `group` to `to`, unless one is under way.
     pub(crate) fn start(self: &Arc<Self>, host: &dyn Host, group: GroupId, to: NodeId) {
-        if host.is_stopped()
-            || host.cells().get(group).is_some_and(|cell| cell.core.lock().replica.is_distrusted())
-        {
+        let is_unsound = |cell: Arc<Cell>| {
+            let core = cell.core.lock();
+            let shard = core.replica.descriptor();
+            // The stream would fail at the hole, after the receiver has dropped that of a sound sender.
+            let has_hole =
+                self.disk.fence().holes().overlaps(Family::Data, &version::versions_in(&shard.span));
+            let needs_rows = shard.replicas.iter().any(|(node, kind)| *node == to && kind.holds_data());
+            core.replica.is_distrusted() || has_hole && needs_rows && !host.has(Planted::SendHoles)
+        };
+        if host.is_stopped() || host.cells().get(group).is_some_and(is_unsound) {
             return;
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
@@ -87,6 +96,11 @@ impl Snapshots {
                 Ok(()) => snapshots.counters.snapshots_sent.add(1),
                 Err(error) => {
                     tracing::info!(group = group.get(), to = to.get(), %error, "snapshot not installed");
+                    if let (StreamError::Storage(error @ StorageError::Damaged { .. }), Some(cell)) =
+                        (&error, host.cells().get(group))
+                    {
+                        host.read_failed(&cell, error);
+                    }
                 }
             }
             snapshots.sending.lock().remove(&id);
@@ -294,7 +308,7 @@ fn heirs(
     to: NodeId,
 ) -> Result<Vec<SnapshotPart>, StorageError> {
     let mut found = Vec::new();
-    for other in groups(reader)?.into_iter().filter(|other| *other != group) {
+    for other in groups(reader, Family::State)?.into_iter().filter(|other| *other != group) {
         let Some(part) = part_of(reader, other)? else { continue };
         let is_member = part.descriptor.replicas.iter().any(|(node, _)| *node == to);
         if is_member && span.contains_span(&part.descriptor.span) {

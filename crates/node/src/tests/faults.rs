@@ -14,8 +14,7 @@ use meridian_types::{Slot, Timestamp};
 
 use super::cluster::*;
 use super::troubled::Troubled;
-use crate::disk::damage::{self, Damage, verify};
-use crate::{Counter, Counters, NodeOptions, disk::log_store};
+use crate::{Counter, Counters, NodeOptions, disk::log_store, verify_log};
 
 fn text(n: usize) -> Option<Bytes> {
     Some(Bytes::from(n.to_string()))
@@ -147,30 +146,31 @@ fn a_snapshot_that_lacks_what_the_log_has_dropped_is_refused() {
 }
 
 #[test]
-fn damage_is_found_before_a_node_serves() {
+fn a_damaged_log_is_found_before_a_node_serves() {
+    let Engines { log, .. } = Engines::new();
+    assert_eq!(verify_log(&*log), Ok(()));
+    let mut batch = WriteBatch::new();
+    batch.put(Family::Log, local::hard_state(GROUP), b"xxxxxxxxx".to_vec());
+    log.write(batch, Durability::Synced).unwrap();
+    assert!(matches!(verify_log(&*log), Err(meridian_storage::StorageError::Corruption { .. })));
+}
+
+#[test]
+fn a_replica_that_is_behind_its_log_keeps_its_rows_until_a_snapshot_has_come() {
     let mut cluster = Cluster::new(NodeOptions::default());
     commit_many(&mut cluster, 10);
     cluster.await_caught_up(2, GROUP);
     cluster.stop(2);
     let Engines { log, data } = &cluster.engines[2];
-    assert_eq!(verify(&**log, &**data), Ok(()));
-    // The data engine is behind what the log needs.
     let applied = meridian_shard::recover(&**data, GROUP).unwrap().unwrap().applied;
     let mut batch = WriteBatch::new();
     log_store::push(&mut batch, GROUP, vec![Persist::Truncate(applied.next())]);
     log.write(batch, Durability::Synced).unwrap();
-    assert!(matches!(verify(&**log, &**data), Err(Damage::Data(_))));
-    // A running node met damage.
-    assert_eq!(verify(&**log, &*Engines::new().data), Ok(()));
-    damage::note(&**log, "a block").unwrap();
-    assert!(matches!(verify(&**log, &*Engines::new().data), Err(Damage::Data(_))));
-    damage::forget(&**log).unwrap();
-    assert_eq!(verify(&**log, &*Engines::new().data), Ok(()));
-    // A record of the log.
-    let mut batch = WriteBatch::new();
-    batch.put(Family::Log, local::hard_state(GROUP), b"xxxxxxxxx".to_vec());
-    log.write(batch, Durability::Synced).unwrap();
-    assert!(matches!(verify(&**log, &*Engines::new().data), Err(Damage::Log(_))));
+    let ts = commit_many(&mut cluster, 20);
+    cluster.start(2);
+    eventually("a snapshot arrives", || cluster.node(2).replica_status(GROUP));
+    assert_eq!(cluster.read_at(2, GROUP, ts, "k"), text(19));
+    assert_eq!(cluster.node(2).counters().snapshots_installed.get(), 1);
 }
 
 #[test]

@@ -144,7 +144,7 @@ impl Upkeep {
                 match upkeep.disk.place_files(cell.group) {
                     // Without room it is tried again as the entry is applied, which can wait.
                     Ok(()) | Err(StorageError::NoSpace { .. }) => {}
-                    Err(error) => host.data_failed(&error),
+                    Err(error) => drop(host.read_failed(&cell, &error)),
                 }
             }
             let mut core = cell.core.lock();

@@ -96,7 +96,7 @@ impl Upkeep {
             for cell in host.cells().all() {
                 match upkeep.vacuum_replica(&*host, &cell, fills).await {
                     Ok(()) | Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => {}
-                    Err(error) => host.data_failed(&error),
+                    Err(error) => drop(host.read_failed(&cell, &error)),
                 }
             }
             upkeep.is_vacuuming.store(false, Ordering::Release);

@@ -8,6 +8,7 @@ mod copy;
 mod paxos;
 mod peer;
 mod probes;
+mod repair;
 mod shard;
 #[cfg(test)]
 mod tests;

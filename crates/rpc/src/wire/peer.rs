@@ -285,6 +285,7 @@ impl From<PeerMessage> for proto::PeerMessage {
             PeerMessage::Beat(beat) => K::Beat(beat.into()),
             PeerMessage::BeatAnswer(answer) => K::BeatAnswer(answer.into()),
             PeerMessage::Copy(message) => K::Copy(message.into()),
+            PeerMessage::Repair(message) => K::Repair(message.into()),
             PeerMessage::Marks(marks) => K::Marks(marks.into()),
             PeerMessage::Links(report) => K::Links(report.into()),
             PeerMessage::NotMember { group, generation } => {
@@ -351,6 +352,7 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
             K::Beat(b) => PeerMessage::Beat(b.try_into()?),
             K::BeatAnswer(a) => PeerMessage::BeatAnswer(a.into()),
             K::Copy(message) => PeerMessage::Copy(message.try_into()?),
+            K::Repair(message) => PeerMessage::Repair(message.try_into()?),
             K::Marks(marks) => PeerMessage::Marks(marks.into()),
             K::Links(report) => PeerMessage::Links(report.into()),
             K::NotMember(m) => {

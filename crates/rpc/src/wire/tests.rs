@@ -304,6 +304,7 @@ fn errors() -> Vec<ShardError> {
         ShardError::Overloaded,
         ShardError::UnsoundChange,
         ShardError::InFuture { at: ts(1) },
+        ShardError::Damaged { key: meridian_types::Key::copy_from(b"k") },
         ShardError::Unfit { reason: UnfitReason::Clock },
         ShardError::Unfit { reason: UnfitReason::Disk },
     ]
@@ -403,6 +404,26 @@ fn peer_messages() -> Vec<PeerMessage> {
             }),
             bytes: 1 << 40,
         },
+        PeerMessage::Repair(crate::RepairMessage::Ask {
+            id: 1,
+            wanted: crate::PieceWanted {
+                group,
+                family: 3,
+                span: Span::ALL,
+                applied: Slot::new(4),
+                max_bytes: 5,
+            },
+        }),
+        PeerMessage::Repair(crate::RepairMessage::Answer {
+            id: 1,
+            answer: crate::PieceAnswer::Sound(crate::Piece {
+                applied: Slot::new(4),
+                span: Span::ALL,
+                rows: vec![row.clone()],
+            }),
+        }),
+        PeerMessage::Repair(crate::RepairMessage::Answer { id: 1, answer: crate::PieceAnswer::Damaged }),
+        PeerMessage::Repair(crate::RepairMessage::Answer { id: 1, answer: crate::PieceAnswer::Later }),
         PeerMessage::SnapshotChunk { id: 1, group, sequence: 2, rows: vec![row], last: true },
         reply(SnapshotVerdict::Received(3)),
         reply(SnapshotVerdict::Refused),

@@ -79,6 +79,9 @@ impl Conflicts {
 impl Session {
     /// Completes an error for the client. A conflict gets its opponent and, where it helps, the way to avoid it.
     pub(crate) fn for_client(&self, error: SqlError) -> SqlError {
+        if error.damaged_key.is_some() {
+            return super::damage::with_table(error, &self.shared.catalog.latest());
+        }
         if !is_retry(&error) {
             return error;
         }

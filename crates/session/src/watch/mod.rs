@@ -6,6 +6,7 @@
 
 mod comment;
 pub(crate) mod conflicts;
+mod damage;
 mod wounds;
 
 use std::sync::Arc;

@@ -65,6 +65,12 @@ pub enum ShardError {
     /// The shard can't make this timestamp safe, for it lies too far in the future.
     #[error("timestamp {at} is in the future")]
     InFuture { at: Timestamp },
+    /// A bad block has taken keys of the request, and no replica that answers has them. Needs `Gate::Machines4`.
+    #[error("keys are damaged, and no replica has a sound copy")]
+    Damaged {
+        /// At or near the first of them; empty if it is not known.
+        key: Key,
+    },
     /// The node can't bound its clock, or its disk failed.
     #[error("node is not fit to serve: {reason:?}")]
     Unfit { reason: UnfitReason },

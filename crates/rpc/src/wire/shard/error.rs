@@ -65,6 +65,7 @@ impl From<ShardError> for proto::ShardError {
             ShardError::Unproven => K::Unproven(proto::Empty {}),
             ShardError::UnsoundChange => K::UnsoundChange(proto::Empty {}),
             ShardError::InFuture { at } => K::InFuture(at.as_nanos()),
+            ShardError::Damaged { key } => K::Damaged(key.into_bytes()),
             ShardError::Unfit { reason } => K::Unfit(
                 match reason {
                     UnfitReason::Clock => e::UnfitReason::Clock,
@@ -98,6 +99,7 @@ impl TryFrom<proto::ShardError> for ShardError {
             K::Unproven(_) => ShardError::Unproven,
             K::UnsoundChange(_) => ShardError::UnsoundChange,
             K::InFuture(at) => ShardError::InFuture { at: ts(at) },
+            K::Damaged(key) => ShardError::Damaged { key: Key::new(key) },
             K::Unfit(reason) => ShardError::Unfit {
                 reason: match e::UnfitReason::try_from(reason) {
                     Ok(e::UnfitReason::Clock) => UnfitReason::Clock,

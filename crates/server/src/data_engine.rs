@@ -1,0 +1,67 @@
+//! Opens the data engine of a folder, and decides what becomes of one that does not open (docs/decisions/0121).
+//!
+//! | damage | a node with peers | a lone node |
+//! |---|---|---|
+//! | blocks of table files | mended, or marked as holes | the same |
+//! | `CURRENT`, beside one sound manifest | rewritten | exits, and changes no file |
+//! | the manifest, or anything else | set aside and kept; peers send snapshots | exits |
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use meridian_node::{record_holes, recorded_holes};
+use meridian_storage::{Holes, StorageError};
+use meridian_storage_rocksdb::{Options, RocksEngine, restore_current};
+
+use crate::ServerError;
+
+/// The engine's folder within the node's.
+pub(crate) const DATA: &str = "data";
+
+/// Opens the data engine of the node's folder `path`. Its holes are recorded in `log`.
+pub(crate) fn open(
+    path: &Path,
+    options: &Options,
+    log: &RocksEngine,
+    has_peers: bool,
+) -> Result<RocksEngine, ServerError> {
+    let failed = |error| ServerError::Storage { path: path.to_path_buf(), error };
+    let folder = path.join(DATA);
+    if has_peers && restore_current(&folder).map_err(failed)? {
+        tracing::warn!("the file CURRENT of the data was damaged, and is written again");
+    }
+    let mut holes = recorded_holes(log).map_err(failed)?;
+    let opened = RocksEngine::open_mending(&folder, options, &mut |hole| {
+        holes.insert(hole.clone());
+        record_holes(log, &holes)
+    });
+    match opened {
+        Err(StorageError::Corruption { detail }) if has_peers => {
+            let aside =
+                set_aside(path).map_err(|error| ServerError::Folder { path: path.to_path_buf(), error })?;
+            tracing::error!(
+                detail,
+                aside = %aside.display(),
+                "the data is damaged, and does not open: it is set aside, and rebuilt from the other replicas"
+            );
+            record_holes(log, &Holes::default()).map_err(failed)?;
+            RocksEngine::open(&folder, options).map_err(failed)
+        }
+        Err(StorageError::Corruption { detail }) => {
+            Err(ServerError::DataLost { path: path.to_path_buf(), detail })
+        }
+        opened => opened.map_err(failed),
+    }
+}
+
+/// Renames the engine's folder. Data that was set aside before stays: it may be the last copy of some rows.
+fn set_aside(path: &Path) -> std::io::Result<PathBuf> {
+    let name =
+        |number| if number == 1 { format!("{DATA}.damaged") } else { format!("{DATA}.damaged.{number}") };
+    let aside = (1u64..).map(|number| path.join(name(number))).find(|aside| !aside.exists());
+    let aside = aside.expect("some name is free");
+    std::fs::rename(path.join(DATA), &aside)?;
+    // The rename is durable before anything new is written.
+    File::open(path)?.sync_all()?;
+    Ok(aside)
+}

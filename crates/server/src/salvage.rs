@@ -1,0 +1,66 @@
+//! `meridian salvage`: lets a stopped node go on with what is left of damaged data that has no sound copy.
+
+use std::path::Path;
+
+use meridian_keys::{Pretty, version};
+use meridian_node::{record_holes, recorded_holes};
+use meridian_rpc::admin::AdminError;
+use meridian_storage::{Family, Hole, Holes};
+use meridian_storage_rocksdb::{SharedCache, check_manifest, restore_current, restore_manifest};
+use meridian_types::Key;
+
+use crate::ServerError;
+use crate::data_engine::DATA;
+use crate::identity::{Folder, block_cache_bytes, lock};
+
+const WARNING: &str = "Rows in these ranges may be missing, have older values, or be back after their deletion.\n\
+                       Other replicas will copy them. Run this on one node, and check the tables afterwards.";
+
+fn describe(Hole { family, span }: &Hole) -> String {
+    if *family != Family::Data {
+        return format!("records of replicas ({}), which may include transactions under way", family.name());
+    }
+    let name = |key: &Key| Pretty(version::user_key_around(key.as_bytes()).as_bytes()).to_string();
+    format!(
+        "rows from {} to {}",
+        name(&span.start),
+        span.end.as_ref().map_or_else(|| "the end".to_owned(), name)
+    )
+}
+
+/// Restores `CURRENT` and single bits of the manifest, and gives up the damaged keys of the folder `path`. Asks on the
+/// terminal before it gives anything up, unless `is_confirmed`.
+///
+/// # Errors
+/// A node runs on the folder, the manifest is beyond repair, or the answer is not yes.
+pub fn salvage(path: &Path, is_confirmed: bool) -> Result<(), ServerError> {
+    let failed = |error| ServerError::Storage { path: path.to_path_buf(), error };
+    let data = path.join(DATA);
+    if !data.is_dir() {
+        return Err(ServerError::Usage {
+            detail: format!("{} is not the data folder of a node", path.display()),
+        });
+    }
+    let _lock = lock(path)?;
+    if restore_manifest(&data).map_err(failed)? > 0 {
+        println!("restored the manifest");
+    }
+    if restore_current(&data).map_err(failed)? {
+        println!("restored CURRENT");
+    }
+    check_manifest(&data).map_err(failed)?;
+    let log = Folder::open_log(path, &SharedCache::new(block_cache_bytes()))?;
+    let holes = recorded_holes(&*log).map_err(failed)?;
+    if holes.is_empty() {
+        println!("no keys are marked as damaged: start the node");
+        return Ok(());
+    }
+    holes.list().iter().for_each(|hole| println!("{}", describe(hole)));
+    println!("{WARNING}");
+    if !is_confirmed && !crate::recover::ask() {
+        return Err(AdminError::Failed { detail: "no keys were given up".into() }.into());
+    }
+    record_holes(&*log, &Holes::default()).map_err(failed)?;
+    println!("given up: start the node");
+    Ok(())
+}

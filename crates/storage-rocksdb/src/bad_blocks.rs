@@ -1,0 +1,184 @@
+//! Tests of engines whose files are damaged.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use meridian_keys::version;
+use meridian_storage::{Durability, Engine, Family, Hole, Holes, Reader, Scope, StorageError, WriteBatch};
+use meridian_types::{Key, Span, Timestamp};
+
+use crate::{Options, RocksEngine, SharedCache, check_manifest, restore_current, restore_manifest};
+
+const ROWS: u32 = 1_500;
+
+fn key(row: u32) -> Vec<u8> {
+    version::encode(format!("row{row:06}").as_bytes(), Timestamp::from_nanos(5))
+}
+
+fn options() -> Options {
+    Options::data(SharedCache::new(1 << 20))
+}
+
+/// A folder that is deleted with its owner.
+struct Folder(PathBuf);
+
+impl Folder {
+    /// An engine with one table file of rows, which also has a range deletion.
+    fn filled(name: &str) -> Folder {
+        let folder = Folder(std::env::temp_dir().join(format!("meridian-{name}-{}", std::process::id())));
+        let engine = RocksEngine::open(&folder.0, &options()).unwrap();
+        let mut batch = WriteBatch::new();
+        batch.delete_span(Family::Data, Span::new(Key::new(key(0)), Some(Key::new(key(9)))));
+        for row in 0..ROWS {
+            let noise =
+                (0..8).flat_map(|part: u32| crc32c::crc32c(&(row * 8 + part).to_be_bytes()).to_be_bytes());
+            batch.put(Family::Data, key(row), noise.collect::<Vec<u8>>());
+        }
+        engine.write(batch, Durability::Synced).unwrap();
+        engine.db().flush_cf(engine.handle(Family::Data)).unwrap();
+        folder
+    }
+
+    fn file(&self, part_of_name: &str) -> PathBuf {
+        let paths = fs::read_dir(&self.0).unwrap().map(|entry| entry.unwrap().path());
+        let named = paths.filter(|path| path.file_name().unwrap().to_str().unwrap().contains(part_of_name));
+        named.max_by_key(|path| fs::metadata(path).unwrap().len()).unwrap()
+    }
+
+    fn open(&self, holes: &mut Holes) -> RocksEngine {
+        RocksEngine::open_mending(&self.0, &options(), &mut marking(holes)).unwrap()
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        fs::remove_dir_all(&self.0).ok();
+    }
+}
+
+fn marking(holes: &mut Holes) -> impl FnMut(&Hole) -> Result<(), StorageError> {
+    |hole| {
+        holes.insert(hole.clone());
+        Ok(())
+    }
+}
+
+fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = fs::read(path).unwrap();
+    change(&mut bytes);
+    fs::write(path, bytes).unwrap();
+}
+
+fn keys(reader: &dyn Reader) -> Result<BTreeSet<Vec<u8>>, StorageError> {
+    let (mut cursor, mut found) = (reader.cursor(Family::Data, &Span::ALL), BTreeSet::new());
+    let mut more = cursor.first()?;
+    while more {
+        found.insert(cursor.key().to_vec());
+        more = cursor.next()?;
+    }
+    Ok(found)
+}
+
+/// Adds a file that overlaps the first one, and merges both. Returns `true` if the compaction has succeeded.
+fn compacts(engine: &RocksEngine) -> bool {
+    let mut batch = WriteBatch::new();
+    batch.put(Family::Data, key(0), &b"new"[..]);
+    engine.write(batch, Durability::Synced).unwrap();
+    engine.compact(Family::Data, &Span::ALL);
+    engine.db().live_files().unwrap().len() == 1
+}
+
+/// Asserts that exactly the rows in holes are gone, before and after a compaction. Returns their number.
+fn lost_rows(engine: &RocksEngine, holes: &Holes) -> usize {
+    let is_sound = |key: &Vec<u8>| holes.check(Family::Data, key).is_ok();
+    let sound: BTreeSet<Vec<u8>> = (0..ROWS).map(key).filter(is_sound).collect();
+    assert!(keys(engine).unwrap().is_superset(&sound));
+    let mut rows = engine.rows();
+    assert!(
+        sound.iter().step_by(50).all(|key| rows.seek(key).unwrap() && rows.key() == key),
+        "a filter hides a row"
+    );
+    assert!(compacts(engine) && keys(engine).unwrap().is_superset(&sound));
+    ROWS as usize - sound.len()
+}
+
+#[test]
+fn a_bad_block_of_rows_stays_until_its_hole_is_marked() {
+    let (folder, mut holes) = (Folder::filled("bad-rows"), Holes::default());
+    change(&folder.file(".sst"), |bytes| bytes[30_000] ^= 4);
+    let engine = folder.open(&mut holes);
+    let older = engine.snapshot();
+    assert!(!compacts(&engine) && !engine.has_suspects());
+    engine.probe().unwrap();
+    assert!(engine.has_suspects(), "the compaction has named its files");
+    let refused = StorageError::NoSpace { detail: String::new() };
+    assert_eq!(engine.verify(Scope::Suspects, &mut |_| Err(refused.clone())), Err(refused));
+    assert!(!compacts(&engine), "the engine writes, and keeps the block");
+    assert!(matches!(keys(&engine), Err(StorageError::Damaged { .. })));
+    assert_eq!(engine.verify(Scope::Suspects, &mut marking(&mut holes)).unwrap().removed, 1);
+    assert!(matches!(keys(&*older), Err(StorageError::Damaged { .. })), "it does not know of the hole");
+    let gone = ROWS as usize - keys(&engine).unwrap().len();
+    assert!((1..300).contains(&gone) && lost_rows(&engine, &holes) == gone, "{gone} rows, {holes:?}");
+    assert_eq!(fs::read_dir(folder.0.join("remains")).unwrap().count(), 1);
+}
+
+/// The file ends with its filters, its index, range deletions, properties, the meta index and the footer.
+#[test]
+fn damage_in_the_tail_of_a_file_costs_nothing_for_one_bit_and_marked_keys_otherwise() {
+    let mut costs = BTreeSet::new();
+    for (back, is_one_bit) in [1, 30, 70, 400, 1_150, 1_200, 1_250, 1_300, 1_350, 1_500, 2_500]
+        .into_iter()
+        .flat_map(|at| [(at, true), (at, false)])
+    {
+        let (folder, mut holes) = (Folder::filled("bad-tail"), Holes::default());
+        change(&folder.file(".sst"), |bytes| {
+            let at = bytes.len() - back;
+            bytes[at] ^= if is_one_bit { 0x10 } else { 0x5b };
+        });
+        let engine = folder.open(&mut holes);
+        assert!(engine.verify(Scope::Next(u64::MAX), &mut marking(&mut holes)).unwrap().is_complete);
+        let lost = lost_rows(&engine, &holes);
+        assert!(lost == 0 || !is_one_bit, "{lost} rows for a bit {back} bytes before the end");
+        costs.extend((!is_one_bit).then_some(lost));
+    }
+    assert_eq!(costs, BTreeSet::from([0, ROWS as usize]));
+}
+
+#[test]
+fn a_file_that_is_missing_or_cut_costs_its_keys() {
+    for is_cut in [false, true] {
+        let (folder, mut holes) = (Folder::filled("bad-size"), Holes::default());
+        if is_cut {
+            change(&folder.file(".sst"), |bytes| bytes.truncate(9_000));
+        } else {
+            fs::remove_file(folder.file(".sst")).unwrap();
+        }
+        let engine = folder.open(&mut holes);
+        assert_eq!(lost_rows(&engine, &holes), ROWS as usize);
+    }
+}
+
+#[test]
+fn each_wrong_bit_of_a_manifest_is_found_and_restored() {
+    let folder = Folder::filled("bad-manifest");
+    let (path, current) = (folder.file("MANIFEST"), folder.file("CURRENT"));
+    let sound = fs::read(&path).unwrap();
+    // Bits of lengths, which RocksDB takes for a torn tail, are among these.
+    for at in 0..sound.len() {
+        change(&path, |bytes| bytes[at] ^= 0x40);
+        assert!(matches!(check_manifest(&folder.0), Err(StorageError::Corruption { .. })), "byte {at}");
+        if at % 97 == 5 {
+            assert_eq!(restore_manifest(&folder.0), Ok(1));
+            assert_eq!(fs::read(&path).unwrap(), sound);
+        }
+        fs::write(&path, &sound).unwrap();
+    }
+    change(&path, |bytes| bytes.truncate(sound.len() - 3));
+    assert_eq!(check_manifest(&folder.0), Ok(()), "a torn tail");
+    fs::write(&path, &sound).unwrap();
+    change(&current, |bytes| bytes[12] ^= 1);
+    assert!(check_manifest(&folder.0).is_err());
+    assert_eq!(restore_current(&folder.0), Ok(true));
+    assert_eq!(keys(&folder.open(&mut Holes::default())).unwrap().len(), ROWS as usize);
+}
