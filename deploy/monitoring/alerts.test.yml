@@ -94,3 +94,17 @@ tests:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
         exp_samples: [{labels: '{instance="ill"}', value: 24}]
+  - interval: 10s
+    input_series:
+      - {series: 'meridian_damaged_ranges{instance="repaired"}', values: 0 3 0x60}
+      - {series: 'meridian_damaged_replicas{instance="repaired"}', values: 0x62}
+      - {series: 'meridian_blocks_removed_total{instance="repaired"}', values: 0 3x60}
+      - {series: 'meridian_blocks_restored_total{instance="repaired"}', values: 0x62}
+      - {series: 'meridian_damaged_ranges{instance="lost"}', values: 1x60}
+      - {series: 'meridian_damaged_replicas{instance="lost"}', values: 0x60}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="MeridianBadBlocks", instance="repaired"}', value: 1}
+          - {labels: '{alertname="MeridianDataDamaged", instance="lost"}', value: 1}

@@ -81,6 +81,21 @@ groups:
           action: >-
             Look at the volume and its limits. If only this node is late, the others lead for it, and you can replace
             it. If all are late, nothing moves, and the cause is in the storage that they share.
+      - alert: MeridianDataDamaged
+        expr: meridian_damaged_ranges + meridian_damaged_replicas > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data that no other replica has repaired"
+          action: >-
+            Start the nodes that are down. If none is, drop and restore the tables whose reads fail with XX001, or give
+            the damaged rows up with `meridian salvage`.
+      - alert: MeridianBadBlocks
+        expr: increase(meridian_blocks_removed_total[1h]) + increase(meridian_blocks_restored_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has returned bad blocks"
+          action: The node mends them by itself. Replace the disk if more follow.
       - alert: MeridianDiskFills
         expr: meridian_disk_used_bytes / meridian_disk_total_bytes > 0.8
         for: 5m

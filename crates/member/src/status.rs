@@ -1,6 +1,6 @@
 //! The facts that a member reports about itself. [`crate::health`] judges them.
 
-use meridian_node::DiskHealth;
+use meridian_node::{Damage, DiskHealth};
 use meridian_rpc::admin::{DiskStatus, NodeStatus};
 use meridian_storage::Space;
 use meridian_types::Span;
@@ -21,7 +21,18 @@ impl Member {
         status.disk_failed = node.is_disk_failed();
         let Space { free, total, room } = node.space();
         let DiskHealth { delay, is_late, is_unfit, .. } = node.disk_health();
-        status.disk = DiskStatus { free, total, room, delay_ns: delay.as_nanos(), is_late, is_unfit };
+        let Damage { holes: damaged_ranges, lost: lost_ranges, unloaded: damaged_replicas } = node.damage();
+        status.disk = DiskStatus {
+            free,
+            total,
+            room,
+            delay_ns: delay.as_nanos(),
+            is_late,
+            is_unfit,
+            damaged_ranges,
+            lost_ranges,
+            damaged_replicas,
+        };
         status.round_trips = node.round_trips().into_iter().map(|(n, took)| (n, took.as_nanos())).collect();
         status.links = node.links_status();
         status.counters = node.counters().list();

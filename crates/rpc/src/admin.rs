@@ -166,6 +166,12 @@ pub struct DiskStatus {
     pub is_late: bool,
     /// It is late, and its node leaves the lead to others.
     pub is_unfit: bool,
+    /// Key ranges that bad blocks have taken, and that are not repaired yet.
+    pub damaged_ranges: u64,
+    /// Those of them for which no sound copy is found.
+    pub lost_ranges: u64,
+    /// Replicas whose state is damaged, and that wait for a snapshot.
+    pub damaged_replicas: u64,
 }
 
 /// The span for a status that lists no replica, and so costs the same with any number of them.

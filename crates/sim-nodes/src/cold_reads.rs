@@ -18,7 +18,7 @@ const ROWS: usize = 10;
 const MOVES: usize = 4;
 
 /// A node asks its own replica for all rows. The scan runs backwards, so that no page in memory answers it.
-fn scan(world: &World, node: NodeId, shard: &ShardDescriptor, at: Timestamp) -> Call {
+pub(crate) fn scan(world: &World, node: NodeId, shard: &ShardDescriptor, at: Timestamp) -> Call {
     let face = world.faces.lock()[&node].clone();
     let span = shard.span.intersect(&meridian_keys::user_span());
     let ops = vec![ReadOp::Scan { span, reverse: true, limit_rows: 2 * ROWS, limit_bytes: 1 << 20 }];

@@ -140,6 +140,10 @@ impl Host {
         &self.data
     }
 
+    pub(crate) fn log(&self) -> &MemoryEngine {
+        &self.log
+    }
+
     pub(crate) fn is_up(&self) -> bool {
         self.process.is_some()
     }

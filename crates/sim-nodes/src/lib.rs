@@ -42,6 +42,8 @@
 //! *Reads.* [`results`] checks the result cache (C-1), and [`ties`] tied requests (T-1). In [`cold_reads`] reads
 //! wait for the disk while their replicas are removed (I-8).
 //!
+//! *Disks.* In [`bad_blocks()`] blocks go bad and are repaired from other replicas (I-10).
+//!
 //! *Two sites.* [`sites`] runs a primary, its standby and a view service, with a network between the three.
 //!
 //! *Upgrades.* In all runs a node starts with a build that is drawn by lot, this one or the next; [`upgrades`] is a run that looks
@@ -54,6 +56,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod admin;
+mod bad_blocks;
 mod cold_reads;
 mod copies;
 mod disk;
@@ -82,13 +85,14 @@ mod wires;
 mod world;
 mod wrong_clocks;
 
+pub use bad_blocks::bad_blocks;
 pub use cold_reads::cold_reads;
 pub use copies::{Shopped, copies};
 pub use liveness::{equally_slow, liveness, no_silent_outage};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
 pub use results::results;
-pub use run::{Options, Report, Violation, run, run_with_bugs};
+pub use run::{Options, Report, Violation, run, run_with_bad_blocks, run_with_bugs};
 pub use scrubs::{scrubs, scrubs_beside_changes};
 pub use set_back::set_back;
 pub use sick_links::{LinkTrial, sick_links};

@@ -14,6 +14,7 @@ use meridian_workload::{Counts, Options as WorkloadOptions, Place, Recorder, Sum
 use parking_lot::Mutex;
 use rand::Rng;
 
+use crate::bad_blocks::{await_repairs, spoil};
 use crate::disk::DiskFaults;
 use crate::faults::Faults;
 use crate::leftovers::forget_past;
@@ -170,6 +171,18 @@ pub fn run_with_bugs(seed: u64, options: &Options, planted: Planted) -> Result<R
     })
 }
 
+/// As [`run`], while a block of some node goes bad about every second.
+///
+/// # Errors
+/// A promise was broken.
+pub fn run_with_bad_blocks(seed: u64, options: &Options) -> Result<Report, Violation> {
+    let options = options.clone();
+    on_a_thread(seed, move || {
+        let mut run = Run { blocks: Some(stream(seed, 121)), ..Run::new(seed, &options, Planted::default()) };
+        run.go(&options).map_err(|what| format!("{what}\n{}", run.world.describe()))
+    })
+}
+
 /// Runs a seed with the stack that sessions want.
 pub(crate) fn on_a_thread<T: Send + 'static>(
     seed: u64,
@@ -186,6 +199,8 @@ struct Run {
     seed: u64,
     world: World,
     places: Vec<Arc<dyn Place>>,
+    /// Draws the bad blocks, in a run that has any.
+    blocks: Option<rand::rngs::SmallRng>,
 }
 
 impl Run {
@@ -199,7 +214,7 @@ impl Run {
         }
         let place = |node: NodeId| Arc::new(NodePlace { node, faces: world.faces.clone() }) as Arc<dyn Place>;
         let places = world.node_ids().into_iter().map(place).collect();
-        Run { seed, world, places }
+        Run { seed, world, places, blocks: None }
     }
 
     fn go(&mut self, options: &Options) -> Result<Report, String> {
@@ -254,6 +269,12 @@ impl Run {
             if let Some(kind) = link_faults.as_mut().and_then(|faults| faults.tick(&self.world)) {
                 *faults.counts.entry(kind).or_default() += 1;
             }
+            if let Some(rng) = &mut self.blocks
+                && rng.random_ratio(1, 1_000)
+                && spoil(&mut self.world, rng)
+            {
+                *faults.counts.entry("bad block").or_default() += 1;
+            }
             self.world.step();
         }
         self.world.network.mend();
@@ -261,6 +282,7 @@ impl Run {
         disk_faults.heal(&mut self.world);
         faults.heal_all(&mut self.world);
         done.stop.store(true, Ordering::Relaxed);
+        await_repairs(&mut self.world, |_| Ok(()))?;
         if let Some(operator) = operator {
             self.world.until("the operator", operator)?;
         }

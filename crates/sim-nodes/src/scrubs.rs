@@ -37,7 +37,7 @@ pub(crate) async fn ask(place: Arc<dyn Place>, sql: String) -> Vec<String> {
     }
 }
 
-fn query(world: &mut World, place: &Arc<dyn Place>, sql: &str) -> Result<Vec<String>, String> {
+pub(crate) fn query(world: &mut World, place: &Arc<dyn Place>, sql: &str) -> Result<Vec<String>, String> {
     let asked = world.clients.spawn(ask(place.clone(), sql.to_owned()));
     world.until(sql, asked)
 }

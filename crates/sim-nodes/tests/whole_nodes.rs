@@ -1,5 +1,7 @@
 //! Seeds of whole nodes. `SEED=n` runs one alone, and `MORE_SEEDS=1` as many as `make chaos` does.
 
+#[path = "whole_nodes/bad_blocks.rs"]
+mod bad_blocks;
 #[path = "whole_nodes/links.rs"]
 mod links;
 #[path = "whole_nodes/liveness.rs"]

@@ -1,5 +1,7 @@
 //! Every planted bug of whole nodes must be found within a stated number of seeds.
 
+#[path = "nodes/blocks.rs"]
+mod blocks;
 #[path = "nodes/clocks.rs"]
 mod clocks;
 #[path = "nodes/disks.rs"]

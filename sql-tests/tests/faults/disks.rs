@@ -65,7 +65,6 @@ async fn damaged_records_are_reported_and_rebuilt_and_never_served() {
     cluster.wait_ready(second).await;
     cluster.kill(second);
     assert!(damage(&cluster.folder(second).join("data"), "sst", NEEDLE.as_bytes()) > 0, "no block to damage");
-    // It may meet the damage before it serves anything, and end.
     cluster.restart(second);
     let read = "SELECT body FROM note AS OF SYSTEM TIME '-1ms' WHERE id = 1";
     eventually("the damage is met, and nothing wrong is served", Duration::from_secs(60), || async {
@@ -77,22 +76,12 @@ async fn damaged_records_are_reported_and_rebuilt_and_never_served() {
         cluster.log(second).contains("the data is damaged")
     })
     .await;
-    let start = std::time::Instant::now();
-    let status = loop {
-        if let Some(status) = cluster.ended(second) {
-            break status;
-        }
-        assert!(start.elapsed() < Duration::from_secs(30), "a process that can't go on does not end");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    };
-    assert_eq!(status, 1, "it ends in a way that has it started again");
-    cluster.restart(second);
-    cluster.wait_ready(second).await;
-    eventually("the data is there again", Duration::from_secs(60), || async {
-        cluster.metric(second, "meridian_snapshots_installed_total") >= Some(2)
-            && cluster.metric(second, "meridian_replicas") == cluster.metric(0, "meridian_replicas")
+    eventually("the keys are there again", Duration::from_secs(60), || async {
+        cluster.metric(second, "meridian_pieces_repaired_total") > Some(0)
+            && cluster.metric(second, "meridian_damaged_ranges") == Some(0)
     })
     .await;
+    assert_eq!(cluster.ended(second), None, "a repair needs no restart");
     assert_eq!(cluster.metric(second, "meridian_disk_failed"), Some(0));
 
     let acknowledged = load.stop().await;

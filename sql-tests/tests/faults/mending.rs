@@ -117,18 +117,15 @@ async fn a_scrub_finds_a_flipped_bit_that_no_client_reads() {
     cluster.wait_ready(2).await;
     assert!(damage(&cluster.folder(2).join("data"), "sst", NEEDLE.as_bytes()) > 0, "no block to damage");
     eventually("the scrub meets the damage", PATIENCE, || async {
-        assert!(!matches!(scrub().await, Ok(true)), "a damaged replica is proved equal");
-        cluster.log(2).contains("the data is damaged")
+        let is_equal = matches!(scrub().await, Ok(true));
+        let is_found = cluster.log(2).contains("the data is damaged");
+        assert!(is_found || !is_equal, "a damaged replica is proved equal");
+        is_found
     })
     .await;
-    let begun = std::time::Instant::now();
-    while cluster.ended(2).is_none() {
-        assert!(begun.elapsed() < PATIENCE, "a process that can't go on does not end");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    cluster.restart(2);
     eventually("the replicas are equal again", PATIENCE, || async { matches!(scrub().await, Ok(true)) })
         .await;
+    assert_eq!(cluster.ended(2), None, "a repair needs no restart");
 }
 
 /// `meridian node recover` with an answer on its terminal: whether it succeeds, and all that it prints.

@@ -3,6 +3,7 @@
 //! An *alert* tells an operator about the cluster. An *obstacle* tells a balancer to send clients to another node. Each
 //! kind of cause has a file. The texts need no login, so they name no table and no key.
 
+mod blocks;
 mod clocks;
 mod disks;
 mod forks;
@@ -32,6 +33,7 @@ const ALERTS: &[fn(&Survey<'_>) -> Vec<Alert>] = &[
     links::alerts,
     // Disks.
     disks::alerts,
+    blocks::alerts,
     // Time.
     clocks::alerts,
     // Histories.
@@ -70,6 +72,8 @@ pub enum Cause {
     DiskFills,
     /// A disk's operations take too long.
     DiskLate,
+    /// Bad blocks have taken keys that are not repaired yet.
+    DataDamaged,
     /// A clock has no bound.
     ClockUnsure,
     /// A follower has met another history.

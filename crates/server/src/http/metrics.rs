@@ -130,6 +130,20 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         "links_unfit",
         "1 while other nodes lead because of this node's links.",
         f64::from(u8::from(status.links.is_unfit)),
+    gauge(
+        "damaged_ranges",
+        "Key ranges that bad blocks have taken, until their repair.",
+        status.disk.damaged_ranges as f64,
+    );
+    gauge(
+        "lost_ranges",
+        "Damaged key ranges for which no sound copy is found.",
+        status.disk.lost_ranges as f64,
+    );
+    gauge(
+        "damaged_replicas",
+        "Replicas whose state is damaged, until a copy arrives.",
+        status.disk.damaged_replicas as f64,
     );
     gauge("disk_free_bytes", "Free on the device of the data folder.", status.disk.free as f64);
     gauge("disk_total_bytes", "Size of the device of the data folder.", status.disk.total as f64);

@@ -14,5 +14,5 @@ pub(super) fn with_table(error: SqlError, catalog: &CatalogSnapshot) -> SqlError
         return error;
     };
     let message = format!("data of table \"{}\" is damaged, and no replica has a sound copy", table.name);
-    error.of_damaged_table(message, table.name.to_string())
+    error.of_damaged_table(message, table.name.clone())
 }
