@@ -10,15 +10,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use meridian_keys::local::NODE_DAMAGED;
+use meridian_keys::local::{self, NODE_DAMAGED};
+use meridian_keys::version;
 use meridian_storage::{
     Cursor, Durability, Engine, Family, Hole, Holes, Mutation, NextRow, Reader, Scope, Space, StorageError,
     Verified, WriteBatch,
 };
-use meridian_types::Span;
+use meridian_types::{Key, Span};
 use parking_lot::{Mutex, RwLock};
 
-use crate::disk::log_store;
+use crate::disk::{groups, log_store};
 use crate::peers::marks;
 use crate::planted::{Bugs, Planted};
 
@@ -57,6 +58,39 @@ pub fn record_holes(log: &dyn Engine, holes: &Holes) -> Result<(), StorageError>
         batch.put(Family::Node, NODE_DAMAGED, holes.encode());
     }
     log.write(batch, Durability::Synced)
+}
+
+/// Prepares a folder for a time shift, which reads all data without a fence, settles all files, and moves each version
+/// within its row. Bad blocks become holes, and holes grow to all keys that their contents can reach.
+pub(crate) fn prepare_shift(log: &dyn Engine, data: &dyn Engine) -> Result<(), StorageError> {
+    let mut holes = recorded_holes(log)?;
+    data.verify(Scope::Next(u64::MAX), &mut |hole| {
+        holes.insert(hole.clone());
+        record_holes(log, &holes)
+    })?;
+    if holes.is_empty() {
+        return Ok(());
+    }
+    let row = |key: &Key| version::user_key_around(key.as_bytes());
+    for span in holes.within(Family::Data, &Span::ALL) {
+        let rows = Span::new(row(&span.start), span.end.as_ref().map(|end| row(end).next()));
+        holes.insert(Hole { family: Family::Data, span: version::versions_in(&rows) });
+    }
+    for group in groups(data, Family::State)? {
+        let own = local::group_span(group);
+        // The keys of records contain timestamps, too.
+        for family in [Family::State, Family::Staged] {
+            if holes.overlaps(family, &own) {
+                holes.insert(Hole { family, span: own.clone() });
+            }
+        }
+        if holes.overlaps(Family::Files, &own)
+            && let Some(stored) = meridian_shard::stored_position(data, group)?
+        {
+            holes.insert(Hole { family: Family::Data, span: version::versions_in(&stored.descriptor.span) });
+        }
+    }
+    record_holes(log, &holes)
 }
 
 /// The data engine, with a fence around its holes. A read that would pass one fails with [`StorageError::Damaged`].

@@ -142,6 +142,7 @@ impl<'a> Shifter<'a> {
     }
 
     fn gather(&self, progress: &Progress) -> Result<(), StorageError> {
+        crate::disk::damage::prepare_shift(self.log, self.data)?;
         snapshot_rows::recover(self.data)?;
         let mut batch = WriteBatch::new();
         // No reader sees these rows before their entry `Settle`, so they may be put in place ahead of it.
