@@ -22,6 +22,8 @@ mod following;
 mod fragments;
 #[path = "faults/freshness.rs"]
 mod freshness;
+#[path = "faults/future.rs"]
+mod future;
 #[path = "faults/growth.rs"]
 mod growth;
 #[path = "faults/hanging.rs"]

@@ -126,6 +126,12 @@ pub(crate) struct DemoArgs {
     /// Keep the data here, and find it again at the next start; a temporary folder otherwise.
     #[arg(long, env = "MERIDIAN_DATA")]
     data: Option<PathBuf>,
+    /// Say that this machine's time is right, so that expiry and garbage collection catch up with a pause at once.
+    #[arg(long)]
+    accept_clock: bool,
+    /// Bring the data back from the future, after this machine's time was ahead. Gives up the past.
+    #[arg(long, requires = "data")]
+    shift_back: bool,
     /// SQL port of the first node.
     #[arg(long, env = "MERIDIAN_PG_PORT", default_value_t = 15432)]
     pg_port: u16,
@@ -178,6 +184,8 @@ impl From<DemoArgs> for DemoOptions {
             isolation: args.isolation,
             regions: args.regions,
             latency: args.latency,
+            accepts_clock: args.accept_clock,
+            shifts_back: args.shift_back,
             data: args.data,
             pg_port: args.pg_port,
             http_port: args.http_port,
@@ -345,11 +353,13 @@ pub(crate) enum UpgradeCommand {
 #[derive(Subcommand, Debug)]
 pub(crate) enum ClockCommand {
     /// Say that the time sources are right, so that the nodes follow a jump. Shows their times, and asks.
-    Accept(AcceptArgs),
+    Accept(ClockArgs),
+    /// Bring back a cluster that has committed in the future, once its time sources are right. Gives up the past, and asks.
+    ShiftBack(ClockArgs),
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct AcceptArgs {
+pub(crate) struct ClockArgs {
     #[command(flatten)]
     pub(crate) target: HostArgs,
     /// Do not ask.

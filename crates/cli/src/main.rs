@@ -157,6 +157,9 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
             meridian_server::clock_accept(&args.target.into(), args.yes).await
         }
         Command::Salvage(args) => meridian_server::salvage(&args.data, args.yes),
+        Command::Clock(ClockCommand::ShiftBack(args)) => {
+            meridian_server::clock_shift_back(&args.target.into(), args.yes).await
+        }
         Command::Status(args) => meridian_server::status(&args.target.into(), args.json).await,
         Command::Sim(_) | Command::Completion(_) | Command::Man(_) => {
             unreachable!("they need no runtime, and were run without")

@@ -75,24 +75,28 @@ impl Anchor {
 
 /// A gateway's trusted time. Until [`Gateway::load_trusted_time`] it is zero, so nothing expires.
 #[derive(Default)]
-pub(crate) struct TrustedTime(Mutex<Option<Anchor>>);
+pub(crate) struct TrustedTime {
+    anchor: Mutex<Option<Anchor>>,
+    /// A time that an operator has agreed to, until the clock is sure and the anchor has taken it.
+    accepted: Mutex<Option<Timestamp>>,
+}
 
 impl TrustedTime {
     /// The trusted time when the clock's is `now`.
     pub(crate) fn at(&self, now: Timestamp) -> Timestamp {
-        self.0.lock().map_or(Timestamp::ZERO, |anchor| anchor.at(now))
+        self.anchor.lock().map_or(Timestamp::ZERO, |anchor| anchor.at(now))
     }
 
     /// True for a minute after the clock has leapt.
     pub(crate) fn has_just_leapt(&self, now: Option<TtInterval>) -> bool {
-        self.0.lock().is_some_and(|anchor| {
+        self.anchor.lock().is_some_and(|anchor| {
             now.is_some_and(|now| anchor.is_leap(now.earliest()))
                 || anchor.leapt.is_some_and(|leapt| leapt.elapsed() < LEAP_IS_RECENT)
         })
     }
 
     fn change(&self, change: impl FnOnce(&mut Anchor)) -> Option<Anchor> {
-        let mut anchor = self.0.lock();
+        let mut anchor = self.anchor.lock();
         change(anchor.as_mut()?);
         *anchor
     }
@@ -127,7 +131,7 @@ impl Gateway {
     pub async fn load_trusted_time(&self) -> Result<(), KvError> {
         let stored = self.stored_trusted_time().await?.filter(|_| !self.core.has(Planted::TrustAtStart));
         let clock = self.core.now()?.earliest();
-        *self.core.trusted.0.lock() = Some(Anchor {
+        *self.core.trusted.anchor.lock() = Some(Anchor {
             trusted: stored.map_or(clock, |stored| stored.min(clock)),
             clock,
             taken: Instant::now(),
@@ -137,15 +141,20 @@ impl Gateway {
         Ok(())
     }
 
-    /// Advances and stores the trusted time for ever. `accepted` is the time that an operator has last agreed to.
-    pub async fn keep_trusted_time(self, accepted: impl Fn() -> Option<Timestamp>) {
+    /// Lets the trusted time leap to `time`, which an operator has found right. It is stored within a second.
+    pub fn trust(&self, time: Timestamp) {
+        *self.core.trusted.accepted.lock() = Some(time);
+    }
+
+    /// Advances and stores the trusted time for ever.
+    pub async fn keep_trusted_time(self) {
         let mut was_lagging = false;
         loop {
             let now = self.core.now().ok().map(TtInterval::earliest);
             let advanced = self.core.trusted.change(|anchor| {
                 *anchor = anchor.advanced(now);
-                // The running time since the agreement is made up at the usual rate.
-                anchor.trusted = anchor.trusted.max(accepted().unwrap_or_default().min(anchor.clock));
+                let accepted = self.core.trusted.accepted.lock().take_if(|_| now.is_some());
+                anchor.trusted = anchor.trusted.max(accepted.unwrap_or_default().min(anchor.clock));
             });
             if let Some(Anchor { trusted, clock, stored, .. }) = advanced.filter(|_| now.is_some()) {
                 let lag = clock.since(trusted);
@@ -189,7 +198,7 @@ impl Gateway {
 
     /// An upper bound of the trusted time, for a caller that compares with the clock later.
     pub fn trusted_ceiling(&self) -> Timestamp {
-        let Some(anchor) = *self.core.trusted.0.lock() else { return Timestamp::ZERO };
+        let Some(anchor) = *self.core.trusted.anchor.lock() else { return Timestamp::ZERO };
         match self.core.now().map(TtInterval::earliest) {
             Ok(now) if anchor.at(now) == now => now + GRACE,
             Ok(now) => anchor.at(now),
@@ -199,7 +208,8 @@ impl Gateway {
 
     /// How far the trusted time is behind the clock. Zero while either is unknown.
     pub fn trusted_lag(&self) -> Duration {
-        let (anchor, now) = (*self.core.trusted.0.lock(), self.core.now().ok().map(TtInterval::earliest));
+        let (anchor, now) =
+            (*self.core.trusted.anchor.lock(), self.core.now().ok().map(TtInterval::earliest));
         anchor.zip(now).map_or(Duration::ZERO, |(anchor, now)| now.since(anchor.at(now)))
     }
 }

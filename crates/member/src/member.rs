@@ -337,7 +337,7 @@ impl Member {
         }
         records::ensure(&self.gateway, first, &self.me, &versions).await?;
         records::retry("read the trusted time", || self.gateway.load_trusted_time()).await;
-        let trusting = self.gateway.clone().keep_trusted_time(|| None);
+        let trusting = self.gateway.clone().keep_trusted_time();
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(trusting));
         let settings = self.settings.clone();
         if let Some(site) = &self.site {
@@ -457,6 +457,14 @@ impl Member {
         }
         nodes::mark(&self.gateway, node).await?;
         Ok(None)
+    }
+
+    /// An operator says that the node's time source is right: the clock follows it, and retentions count from it.
+    pub fn accept_clock(&self) {
+        if let Some(source) = self.node.clock().status().source {
+            self.gateway.trust(source);
+        }
+        self.node.accept_clock();
     }
 
     /// Other nodes have come or gone.

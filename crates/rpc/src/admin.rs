@@ -151,6 +151,17 @@ pub struct ClockStatus {
     pub contradictions: Vec<(NodeId, i64)>,
 }
 
+/// The time shifts of a node's folder (docs/decisions/0124).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ShiftStatus {
+    /// The total of the shifts that are complete.
+    pub made: meridian_types::Duration,
+    /// The total that the folder has to reach.
+    pub ordered: meridian_types::Duration,
+    /// Why the node takes no operator's order; empty if it does.
+    pub refusal: String,
+}
+
 /// The device of a node's data folder. A node of an earlier build tells nothing: zeros.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DiskStatus {
@@ -335,6 +346,11 @@ pub trait AdminHandler: Send + Sync + 'static {
 
     /// An operator says that this node's time source is right. The node follows a jump that it has refused.
     async fn accept_clock(&self) -> Result<(), AdminError> {
+        Err(AdminError::NotInitialised)
+    }
+
+    /// Orders the node's folder to reach this total of time shifts. A total that it has reached, such as zero, only asks.
+    async fn shift_back(&self, _total: meridian_types::Duration) -> Result<ShiftStatus, AdminError> {
         Err(AdminError::NotInitialised)
     }
 

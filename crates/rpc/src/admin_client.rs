@@ -222,6 +222,17 @@ impl AdminClient {
         self.ask(self.client.get().accept_clock(proto::AcceptClockRequest {})).await.map(drop)
     }
 
+    /// See [`crate::admin::AdminHandler::shift_back`].
+    pub async fn shift_back(
+        &self,
+        total: meridian_types::Duration,
+    ) -> Result<crate::admin::ShiftStatus, AdminError> {
+        let request = proto::ShiftBackRequest { total_ns: total.as_nanos() };
+        let reply = self.ask(self.client.get().shift_back(request)).await?;
+        let [made, ordered] = [reply.made_ns, reply.ordered_ns].map(meridian_types::Duration::from_nanos);
+        Ok(crate::admin::ShiftStatus { made, ordered, refusal: reply.refusal })
+    }
+
     /// Asks the node to cancel what one of its sessions runs.
     pub async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError> {
         self.ask(self.client.get().cancel(proto::CancelRequest { pid, secret })).await.map(drop)

@@ -252,6 +252,13 @@ impl Admin for AdminService {
         Ok(Response::new(proto::AcceptClockReply {}))
     }
 
+    async fn shift_back(&self, request: Request<proto::ShiftBackRequest>) -> Answer<proto::ShiftBackReply> {
+        let total = meridian_types::Duration::from_nanos(request.into_inner().total_ns);
+        let status = self.0.shift_back(total).await.map_err(status_of)?;
+        let (made_ns, ordered_ns) = (status.made.as_nanos(), status.ordered.as_nanos());
+        Ok(Response::new(proto::ShiftBackReply { made_ns, ordered_ns, refusal: status.refusal }))
+    }
+
     async fn cancel(&self, request: Request<proto::CancelRequest>) -> Answer<proto::CancelReply> {
         let proto::CancelRequest { pid, secret } = request.into_inner();
         self.0.cancel(pid, secret).await.map_err(status_of)?;

@@ -16,10 +16,10 @@ use async_trait::async_trait;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_rpc::admin::{
     AdminError, AdminHandler, BootstrapRequest, CatalogNews, Departure, InitReply, JoinReply, JoinRequest,
-    NodeAddress, NodeStatus, SessionStatus, Signal, TransactionStatus, Usage,
+    NodeAddress, NodeStatus, SessionStatus, ShiftStatus, Signal, TransactionStatus, Usage,
 };
 use meridian_shard::LockStatus;
-use meridian_types::{ClusterId, FolderId, NodeId, Span, TxnId};
+use meridian_types::{ClusterId, Duration, FolderId, NodeId, Span, TxnId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -317,6 +317,10 @@ impl AdminHandler for Admin {
 
     async fn accept_clock(&self) -> Result<(), AdminError> {
         self.running()?.accept_clock().await
+    }
+
+    async fn shift_back(&self, total: Duration) -> Result<ShiftStatus, AdminError> {
+        crate::shift::order(&self.folder, total).map_err(failed)
     }
 
     async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError> {

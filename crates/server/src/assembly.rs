@@ -329,7 +329,7 @@ impl Running for RunningMember {
     }
 
     async fn accept_clock(&self) -> Result<(), AdminError> {
-        self.store.node.accept_clock();
+        self.store.accept_clock();
         Ok(())
     }
 

@@ -48,11 +48,14 @@ async fn accept_at(target: &Target, address: &str) -> Result<(), ServerError> {
     Ok(node.client(ACCEPT_TIMEOUT)?.accept_clock().await?)
 }
 
+/// A time for operators, in whole seconds.
+pub(crate) fn date(time: meridian_types::Timestamp) -> String {
+    let time = DateTime::from_timestamp_nanos(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX));
+    time.to_rfc3339_opts(SecondsFormat::Secs, true)
+}
+
 fn describe(clock: &ClockStatus) -> String {
-    let time = clock.source.map_or("no steady time yet".to_owned(), |time| {
-        let time = DateTime::from_timestamp_nanos(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX));
-        time.to_rfc3339_opts(SecondsFormat::Secs, true)
-    });
+    let time = clock.source.map_or("no steady time yet".to_owned(), date);
     match clock.jump_ns {
         Some(jump) => format!("{time}, {} the node's own count", Offset(jump)),
         None if clock.unsure.is_empty() => time,

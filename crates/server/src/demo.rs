@@ -125,6 +125,15 @@ async fn run(
         for i in 0..layout.nodes {
             cluster.push(prepare(options, layout, &regions[i % regions.len()], i, &cuts, &shutdown).await?);
         }
+        let folders: Vec<&Folder> = cluster.iter().map(|node| &*node.folder).collect();
+        if options.shifts_back {
+            crate::shift::order_all(&folders)?;
+        }
+        for folder in folders {
+            if !crate::shift::carry_out(folder, &stop)? {
+                return Ok(());
+            }
+        }
         form_cluster(&cluster)?;
         nodes.extend(cluster.into_iter().map(|node| (node, network.clone())));
     }
@@ -161,6 +170,9 @@ async fn run(
             paired = sites::pair(options, &layouts, &hosts) => paired?,
             () = stop.cancelled() => return Ok(()),
         }
+    }
+    for admin in admins.iter().filter(|_| options.accepts_clock) {
+        meridian_rpc::admin::AdminHandler::accept_clock(&**admin).await?;
     }
     if let Some(level) = options.isolation {
         // Set at each node, so that all have it before the first client comes.

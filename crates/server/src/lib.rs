@@ -33,6 +33,7 @@ mod private;
 mod recover;
 mod reports;
 mod salvage;
+mod shift;
 mod shutdown;
 mod site;
 mod standby;
@@ -60,6 +61,7 @@ pub use meridian_session::AUDIT;
 pub use otlp::Collector;
 pub use recover::node_recover;
 pub use salvage::salvage;
+pub use shift::clock_shift_back;
 pub use standby::{Pairing, StandbyCommand, init_standby, standby};
 pub use start::start;
 pub use upgrade::upgrade_check;
@@ -93,6 +95,10 @@ pub struct DemoOptions {
     pub regions: Vec<String>,
     /// Delays between regions.
     pub latency: Latency,
+    /// Do as `meridian clock accept` does, once the nodes serve.
+    pub accepts_clock: bool,
+    /// Do as `meridian clock shift-back` does, before the nodes start.
+    pub shifts_back: bool,
     /// Where the data stays; `None` for a temporary folder.
     pub data: Option<PathBuf>,
     /// SQL port of the first node.

@@ -24,7 +24,7 @@ use crate::identity::{Folder, Identity};
 use crate::open_files::{OpenFiles, SESSIONS_MAX, ports};
 use crate::peers::Peers;
 use crate::site::SiteHost;
-use crate::{Runtimes, ServerError, StartOptions, certificates, clocks, shutdown};
+use crate::{Runtimes, ServerError, StartOptions, certificates, clocks, shift, shutdown};
 
 /// How often a node that is no member yet makes itself known.
 const JOIN_INTERVAL: Duration = Duration::from_millis(200);
@@ -32,7 +32,7 @@ const JOIN_INTERVAL: Duration = Duration::from_millis(200);
 /// A peer that does not answer by then is asked again later.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a node looks whether another one has shown that its folder is an old copy.
+/// How often a node looks whether its folder has turned out to be an old copy, or has to make a time shift.
 const LOOK_BACK_EVERY: Duration = Duration::from_millis(200);
 
 /// Runs a node until a signal. Where another node shows that this one's folder is an older copy of itself, the process
@@ -52,6 +52,9 @@ pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), Ser
     let has_peers = options.join.iter().any(|address| *address != options.advertise);
     let folder =
         if has_peers { Folder::open_or_begin_anew(&options.data)? } else { Folder::open(&options.data)? };
+    if !shift::carry_out(&folder, &stop)? {
+        return Ok(());
+    }
     let folder = Arc::new(folder);
     let detail = tokio::select! {
         // A node that must not vote ends by itself, too.
@@ -65,15 +68,29 @@ pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), Ser
             }
         },
         detail = went_back(&folder) => detail,
+        () = shift_is_due(&folder) => {
+            tracing::warn!("a time shift is ordered: this process begins anew");
+            return Err(ServerError::Folder { path: folder.path().to_path_buf(), error: begin_anew() });
+        }
     };
     if has_peers {
         tracing::error!("{detail}; this process begins anew, and joins as a new node");
-        // In the place of this process, of which nothing can go on.
-        let mut anew = std::process::Command::new("/proc/self/exe");
-        let error = anew.args(std::env::args_os().skip(1)).exec();
-        tracing::error!(%error, "it can't: start it again");
+        begin_anew();
     }
     Err(ServerError::LogLost { path: folder.path().to_path_buf(), detail })
+}
+
+/// Starts the same command in the place of this process, of which nothing can go on. Returns only if that fails.
+fn begin_anew() -> std::io::Error {
+    let error = std::process::Command::new("/proc/self/exe").args(std::env::args_os().skip(1)).exec();
+    tracing::error!(%error, "it can't: start it again");
+    error
+}
+
+async fn shift_is_due(folder: &Folder) {
+    while !shift::is_due(folder) {
+        tokio::time::sleep(LOOK_BACK_EVERY).await;
+    }
 }
 
 /// Refuses a binary that would miss rows in the indexes of collated texts.

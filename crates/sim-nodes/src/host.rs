@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use meridian_member::{Member, MemberConfig, folder_version};
+use meridian_node::shift::Shifter;
 use meridian_node::{Horizons, NodeClock, NodeOptions, Oscillator, Simulated, TimeMaster};
 use meridian_pgwire_server::PgService;
 use meridian_rpc::admin::{BootstrapRequest, NodeAddress};
@@ -29,6 +30,9 @@ use crate::time::{Master, Way};
 /// How often a clock asks its masters, and how long it does without an answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PATIENCE: meridian_types::Duration = meridian_types::Duration::from_secs(2);
+
+/// So small that a crash meets a time shift in the middle of each stage.
+const SHIFT_BATCH_BYTES: usize = 2_000;
 
 /// What other hosts see of a node.
 #[derive(Clone)]
@@ -151,6 +155,7 @@ impl Host {
     /// Starts a process on what the disks hold, at `now` of the run.
     pub(crate) fn start(&mut self, now: u64) {
         assert!(self.process.is_none(), "a node runs once");
+        self.shift(usize::MAX);
         let node = self.me.node;
         let runtime = still_runtime();
         let entered = runtime.enter();
@@ -266,6 +271,27 @@ impl Host {
         self.log = Arc::new(self.log.crash(CrashPoint::NOTHING_BUFFERED));
     }
 
+    /// Its log engine, which has the orders of time shifts.
+    pub(crate) fn log(&self) -> &MemoryEngine {
+        &self.log
+    }
+
+    /// Takes at most so many small steps of the time shift that is due.
+    pub(crate) fn shift(&mut self, steps: usize) {
+        assert!(self.process.is_none(), "no process has the folder open");
+        let scratch = MemoryEngine::new();
+        let shifter = Shifter::new(&*self.log, &*self.data, &scratch).in_batches_of(SHIFT_BATCH_BYTES);
+        #[cfg(feature = "planted-bugs")]
+        if let Some(bug) = self.surroundings.planted.store {
+            shifter.plant(bug).expect("memory does not fail");
+        }
+        for _ in 0..steps {
+            if !shifter.step().expect("a shift understands every record") {
+                return;
+            }
+        }
+    }
+
     /// A copy of its folder, as a snapshot of its disks has it.
     pub(crate) fn copy(&self) -> (MemoryEngine, MemoryEngine) {
         let all = CrashPoint { surviving_batches: usize::MAX };
@@ -307,11 +333,11 @@ impl Host {
         })
     }
 
-    /// See [`meridian_node::Node::accept_clock`].
+    /// See [`Member::accept_clock`].
     pub(crate) fn accept_clock(&self) {
         if let Some(process) = &self.process {
             let _entered = process.runtime.enter();
-            process.member.node.accept_clock();
+            process.member.accept_clock();
         }
     }
 

@@ -35,7 +35,8 @@
 //! *Liveness.* [`liveness()`] writes while a fault lasts, and [`equally_slow`] finds leaders that move for nothing.
 //! [`no_silent_outage`] mixes faults, and compares what is served with the alerts and with readiness.
 //!
-//! *Clocks.* In [`wrong_clocks()`] time sources jump, are set back, or differ between nodes.
+//! *Clocks.* In [`wrong_clocks()`] time sources jump, are set back, or differ between nodes. In [`future()`] a cluster
+//! starts in the future, destroys nothing there, and comes back by a time shift.
 //!
 //! *Links.* [`sick_links()`] checks that leaders give way on lossy links alone, and that a third node bridges a cut.
 //!
@@ -61,6 +62,7 @@ mod cold_reads;
 mod copies;
 mod disk;
 mod faults;
+mod future;
 mod hiccups;
 mod host;
 mod leftovers;
@@ -89,6 +91,7 @@ pub use bad_blocks::bad_blocks;
 pub use cold_reads::cold_reads;
 pub use copies::{Shopped, copies};
 pub use liveness::{equally_slow, liveness, no_silent_outage};
+pub use future::future;
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;
 pub use results::results;

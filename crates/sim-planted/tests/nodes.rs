@@ -6,6 +6,8 @@ mod blocks;
 mod clocks;
 #[path = "nodes/disks.rs"]
 mod disks;
+#[path = "nodes/future.rs"]
+mod future;
 #[path = "nodes/links.rs"]
 mod links;
 #[path = "nodes/outages.rs"]

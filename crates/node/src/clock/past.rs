@@ -12,7 +12,7 @@ use super::NodeClock;
 use crate::disk::Disk;
 
 /// A folder of an older release has no record, and so only the past of its replicas.
-fn load(log: &dyn Reader) -> Result<ClockMemory, StorageError> {
+pub(crate) fn load(log: &dyn Reader) -> Result<ClockMemory, StorageError> {
     let Some(record) = log.get(Family::Node, local::NODE_CLOCK)? else { return Ok(ClockMemory::default()) };
     let numbers = record.chunks_exact(8).filter_map(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes);
     let times: Vec<Timestamp> = numbers.map(Timestamp::from_nanos).collect();
@@ -35,8 +35,7 @@ fn put(batch: &mut WriteBatch, memory: ClockMemory) {
 }
 
 /// Adds a write to `batch` that moves the stored past back and drops a refusal.
-#[allow(dead_code, reason = "for the way back from the future")]
-pub(crate) fn rewind(log: &dyn Reader, by: Duration, batch: &mut WriteBatch) -> Result<(), StorageError> {
+pub(crate) fn shift_back(log: &dyn Reader, by: Duration, batch: &mut WriteBatch) -> Result<(), StorageError> {
     put(batch, ClockMemory { past: load(log)?.past.saturating_sub(by), refusal: None });
     Ok(())
 }
@@ -85,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_record_is_read_back_and_rewound() {
+    fn the_record_is_read_back_and_shifted() {
         let (log, at) = (MemoryEngine::new(), Timestamp::from_nanos);
         assert_eq!(load(&log).unwrap(), ClockMemory::default());
         let refusal = Refusal { expected: TtInterval::new(at(10), at(11)), shown: at(99) };
@@ -95,7 +94,7 @@ mod tests {
         log.write(batch, Durability::Synced).unwrap();
         assert_eq!(load(&log).unwrap(), memory);
         let mut batch = WriteBatch::new();
-        rewind(&log, Duration::from_nanos(4), &mut batch).unwrap();
+        shift_back(&log, Duration::from_nanos(4), &mut batch).unwrap();
         log.write(batch, Durability::Synced).unwrap();
         assert_eq!(load(&log).unwrap(), ClockMemory { past: at(5), refusal: None });
     }

@@ -73,16 +73,22 @@ pub fn is_possible(total: Duration) -> bool {
     total <= TOTAL_MAX && total.as_nanos().is_multiple_of(UNIT.as_nanos())
 }
 
-/// The batch that records an order; `None` if the order is impossible, or the log has it already.
+/// The batch that records an order; `None` if the order is impossible, or the folder has reached it. A shift may be
+/// halfway while one is due, so a further order has to come again afterwards.
 fn order_batch(log: &dyn Reader, total: Duration) -> Result<Option<WriteBatch>, StorageError> {
     let mut batch = WriteBatch::new();
     put_total(&mut batch, NODE_SHIFT_ORDERED, total);
-    Ok((is_possible(total) && total > ordered(log)?).then_some(batch))
+    Ok((is_possible(total) && total > made(log)? && !is_due(log)?).then_some(batch))
 }
 
-/// Orders the folder to reach a [possible](is_possible) total. No [`Shifter`] may be halfway.
+/// Orders the folder to reach a [possible](is_possible) total, unless a shift [is due](is_due) already.
 pub fn order(log: &dyn Engine, total: Duration) -> Result<(), StorageError> {
     order_batch(log, total)?.map_or(Ok(()), |batch| log.write(batch, Durability::Synced))
+}
+
+/// The latest time that the clock of a stopped node has stored. Commits may lie a few seconds beyond it.
+pub fn stored_past(log: &dyn Reader) -> Result<Timestamp, StorageError> {
+    Ok(crate::clock::past::load(log)?.past)
 }
 
 /// The newest version of a key in a data engine. It needs neither a clock nor a leader, and may be out of date.

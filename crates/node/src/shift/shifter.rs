@@ -11,6 +11,7 @@ use meridian_storage::{Durability, Engine, Family, StorageError, WriteBatch};
 use meridian_types::{Duration, Key, Span};
 
 use super::{corrupt, made, ordered, put_total};
+use crate::clock::past;
 use crate::disk::{log_store, snapshot_rows};
 use crate::planted::{Bugs, Planted};
 
@@ -134,6 +135,7 @@ impl<'a> Shifter<'a> {
             }
             Stage::Finish => {
                 let mut batch = WriteBatch::new();
+                past::shift_back(self.log, by, &mut batch)?;
                 put_total(&mut batch, NODE_SHIFT, total);
                 self.log.write(batch, Durability::Synced)?;
             }

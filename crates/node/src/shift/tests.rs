@@ -59,10 +59,10 @@ fn a_crash_at_any_step_shifts_each_record_once() {
 #[test]
 fn orders_name_totals() {
     let log = MemoryEngine::new();
-    for total in [UNIT + UNIT, UNIT, UNIT + UNIT + Duration::from_secs(1), TOTAL_MAX + UNIT] {
+    for total in [Duration::from_secs(1), TOTAL_MAX + UNIT, UNIT, UNIT + UNIT] {
         order(&log, total).unwrap();
-        assert_eq!(ordered(&log), Ok(UNIT + UNIT));
     }
+    assert_eq!(ordered(&log), Ok(UNIT), "only the first possible order counts until it is carried out");
     assert_eq!(needed(UNIT, Duration::ZERO), UNIT);
     assert_eq!(needed(UNIT, Duration::from_secs(3_600)), Duration::from_secs(4_800));
 }

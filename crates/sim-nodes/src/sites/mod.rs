@@ -48,6 +48,8 @@ pub enum Scenario {
     LostWork,
     /// The primary returns to an earlier copy of its disks, after the standby has got later commits.
     SetBack,
+    /// The primary commits in the future and shifts its time back: once with its standby, and once after a failover.
+    Shifted,
 }
 
 impl Scenario {
@@ -71,13 +73,17 @@ impl Scenario {
             Scenario::Backfill => scenarios::backfill(pair),
             Scenario::LongOutage => scenarios::long_outage(pair),
             Scenario::LostWork => scenarios::lost_work(pair),
-            Scenario::SetBack => Ok(()),
+            Scenario::SetBack | Scenario::Shifted => Ok(()),
         }
     }
 
     /// The part that would break the clients' rules, and so follows their end.
     fn play_without_clients(self, pair: &mut Pair) -> Result<(), String> {
-        if self == Scenario::SetBack { forks::set_back(pair) } else { Ok(()) }
+        match self {
+            Scenario::SetBack => forks::set_back(pair),
+            Scenario::Shifted => forks::shift_back(pair),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -74,3 +74,8 @@ fn a_rejoin_undoes_a_load_and_a_drop() {
 fn a_standby_stops_when_its_primary_is_set_back() {
     play(Scenario::SetBack, |run| run.view == 1);
 }
+
+#[test]
+fn a_standby_notices_a_time_shift() {
+    play(Scenario::Shifted, |run| run.view == 1);
+}
