@@ -14,6 +14,14 @@ tests:
         exp_samples: [{labels: '{kind="backup"}', value: 2}]
   - interval: 10s
     input_series:
+      - {series: 'meridian_trusted_time_lag_seconds{instance="restarted"}', values: 300-90x3}
+      - {series: 'meridian_trusted_time_lag_seconds{instance="ahead"}', values: 3600-90x3}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertstate="firing"})
+        eval_time: 10s
+        exp_samples: [{labels: '{instance="ahead"}', value: 1}]
+  - interval: 10s
+    input_series:
       - {series: 'meridian_shards_without_replica{instance="well"}', values: 0 1 0x90}
       - {series: 'meridian_shards_unserved{instance="well"}', values: 0x90}
       - {series: 'meridian_system_shard_needs_region{instance="well"}', values: 0x60 1x30}

@@ -198,6 +198,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: synchronous commits are answered without the standby"
           action: Bring the standby back. Until then, the loss of this site loses commits.
+      - alert: MeridianRetentionLags
+        expr: meridian_trusted_time_lag_seconds > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: expiry and garbage collection are {{ $value | humanizeDuration }} behind the clock"
+          action: Check the time. If it is right, run `meridian clock accept`; if not, see docs/wrong-time.md.
       - alert: MeridianHistoryForked
         expr: meridian_forked > 0
         labels: {severity: critical}

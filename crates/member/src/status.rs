@@ -15,6 +15,7 @@ impl Member {
         status.replicas = node.status_within(within);
         status.mapped = self.shard_map.others(&status.replicas, within);
         status.unserved = gateway.unserved();
+        status.trusted_lag_ns = gateway.trusted_lag().as_nanos();
         status.transactions = gateway.local_transactions(usize::MAX).len() as u64;
         status.page_bytes = node.page_bytes() as u64;
         status.draining = self.is_drained();

@@ -194,7 +194,6 @@ impl<'a> Dispatch<'a> {
             PeerMessage::Links(report) => self.inner.peers.link_health().hear(from, report),
             PeerMessage::Repair(message) => self.inner.repairs.receive(self.inner, from, message),
             PeerMessage::Marks(marks) => {
-                let marks = self.inner.heed_shift(from, marks);
                 if let Err(mark) = self.inner.peers.on_marks(from, marks) {
                     self.stop_voting_for_good(from, mark);
                 }

@@ -243,6 +243,8 @@ pub struct NodeStatus {
     pub uptime_ns: u64,
     /// Counters by name.
     pub counters: Vec<(String, u64)>,
+    /// The nanoseconds by which the trusted time, from which retentions count, is behind the clock.
+    pub trusted_lag_ns: u64,
     /// The number of followers that have met another history, by kind.
     pub forked: Vec<(String, u64)>,
     /// How long it takes to other nodes and back, in nanoseconds.

@@ -13,6 +13,7 @@ mod outages;
 mod shards;
 #[cfg(test)]
 mod testing;
+mod trusted;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -38,6 +39,7 @@ const ALERTS: &[fn(&Survey<'_>) -> Vec<Alert>] = &[
     clocks::alerts,
     // Histories.
     forks::alerts,
+    trusted::alerts,
     // The consequences for shards.
     outages::alerts,
     shards::alerts,
@@ -78,6 +80,8 @@ pub enum Cause {
     ClockUnsure,
     /// A follower has met another history.
     Forked,
+    /// Expiry and garbage collection have not caught up with a leap of the clock.
+    RetentionLags,
     /// A shard has no leader.
     NoLeader,
     /// No node that answers has a replica of a shard.

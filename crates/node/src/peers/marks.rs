@@ -62,6 +62,8 @@ struct State {
     peers: BTreeMap<NodeId, Peer>,
     /// How often the log had been written when the last mark was drawn; `None` before the first one of this start.
     log_writes: Option<u64>,
+    /// The greatest total of time shifts that any peer has told.
+    peers_shift: Duration,
 }
 
 impl State {
@@ -205,6 +207,7 @@ impl Marks {
             return Err(marks.yours);
         }
         let latest = state.latest();
+        state.peers_shift = state.peers_shift.max(marks.shift);
         let peer = state.peers.entry(from).or_default();
         if marks.shift != self.shift {
             peer.agrees = false;
@@ -233,11 +236,6 @@ impl Peers {
     /// See [`meridian_rpc::peer::PeerHandler::agreed_mark`].
     pub(crate) fn agreed_mark(&self, peer: NodeId) -> Option<Mark> {
         self.marks.agreed(peer)
-    }
-
-    /// The total of this folder's time shifts.
-    pub(crate) fn shift(&self) -> Duration {
-        self.marks.shift
     }
 
     pub(crate) fn has_mark(&self, mark: Mark) -> bool {
@@ -283,6 +281,8 @@ impl Peers {
 
     /// Returns the peer's mark as an error if this node has gone back in time.
     pub(crate) fn on_marks(&self, from: NodeId, marks: PeerMarks) -> Result<(), Mark> {
+        let shift = if self.bugs.has(Planted::TalkAcrossShifts) { self.marks.shift } else { marks.shift };
+        let marks = PeerMarks { shift, ..marks };
         if !self.bugs.has(Planted::TrustFolder)
             && let Some(answer) = self.marks.take_in(from, marks)?
         {
@@ -296,6 +296,10 @@ impl Peers {
     pub(crate) fn keep_marks(&self, disk: &Disk) -> Result<(), StorageError> {
         if disk.has_failed() || disk.rooms().is_waited_for() {
             return Ok(());
+        }
+        let peers_shift = self.marks.state.lock().peers_shift;
+        if peers_shift > self.marks.shift {
+            crate::shift::follow(disk, peers_shift)?;
         }
         let log_writes = self.counters.log_writes.get();
         let mut batch = WriteBatch::new();

@@ -15,14 +15,12 @@ mod tests;
 
 use bytes::Bytes;
 use meridian_keys::local::{NODE_SHIFT, NODE_SHIFT_ORDERED};
-use meridian_rpc::peer::PeerMarks;
 use meridian_shard::shift::UNIT;
 use meridian_storage::{Durability, Engine, Family, Reader, StorageError, WriteBatch};
-use meridian_types::{Duration, NodeId, Timestamp};
+use meridian_types::{Duration, Timestamp};
 
 pub use self::shifter::Shifter;
-use crate::inner::Inner;
-use crate::planted::Planted;
+use crate::disk::Disk;
 
 /// The greatest total. Timestamps count from 1970, and the oldest ones must stay above zero.
 pub const TOTAL_MAX: Duration = Duration::from_secs(50 * 365 * 86_400);
@@ -96,23 +94,13 @@ pub fn newest_version(data: &dyn Reader, key: &[u8]) -> Result<Option<(Timestamp
     meridian_mvcc::get(data, key, Timestamp::MAX)
 }
 
-impl Inner {
-    /// Takes a peer's greater total as an order, so that a node which has missed the command follows.
-    pub(crate) fn heed_shift(&self, peer: NodeId, marks: PeerMarks) -> PeerMarks {
-        if self.has(Planted::TalkAcrossShifts) {
-            return PeerMarks { shift: self.peers.shift(), ..marks };
-        }
-        if marks.shift > self.peers.shift() {
-            let record = |batch: Option<WriteBatch>| {
-                let Some(batch) = batch else { return Ok(()) };
-                tracing::warn!(%peer, total = ?marks.shift, "the cluster has shifted its time back: this node follows");
-                self.disk.write_log(&batch)
-            };
-            // The peer says it again with its next question.
-            if let Err(error) = order_batch(self.disk.log_reader(), marks.shift).and_then(record) {
-                tracing::error!(%error, "the order of a time shift can't be recorded");
-            }
-        }
-        marks
+/// Takes the greatest total that a peer has told as an order, so that a node which has missed the command follows.
+pub(crate) fn follow(disk: &Disk, total: Duration) -> Result<(), StorageError> {
+    let Some(batch) = order_batch(disk.log_reader(), total)? else { return Ok(()) };
+    tracing::warn!(?total, "the cluster has shifted its time back: this node follows");
+    match disk.write_log(&batch) {
+        // Again in a second.
+        Err(StorageError::NoSpace { .. } | StorageError::NoFiles { .. }) => Ok(()),
+        written => written,
     }
 }

@@ -295,6 +295,7 @@ impl From<NodeStatus> for proto::NodeStatusReply {
             replicas: each(s.replicas),
             mapped: each(s.mapped),
             unserved: each(s.unserved),
+            trusted_lag_ns: s.trusted_lag_ns,
             report: s.report.number,
             is_partial: s.report.is_partial,
             gone: s.report.gone.into_iter().map(GroupId::get).collect(),
@@ -340,6 +341,7 @@ impl TryFrom<proto::NodeStatusReply> for NodeStatus {
             replicas: all(s.replicas)?,
             mapped: all(s.mapped)?,
             unserved: each(s.unserved),
+            trusted_lag_ns: s.trusted_lag_ns,
             report: crate::admin::Report {
                 number: s.report,
                 is_partial: s.is_partial,

@@ -203,6 +203,11 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         "How often the time masters' agreements contradicted each other.",
         status.clock.drift_faults as f64,
     );
+    gauge(
+        "trusted_time_lag_seconds",
+        "By how much expiry and garbage collection are behind a leap of the clock.",
+        (status.trusted_lag_ns / 1_000_000_000) as f64,
+    );
     writeln!(out, "# HELP meridian_clock_master_accepted 1 for masters inside of the majority's interval.")
         .expect("a string takes any text");
     writeln!(out, "# TYPE meridian_clock_master_accepted gauge").expect("a string takes any text");

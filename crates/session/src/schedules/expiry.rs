@@ -21,22 +21,25 @@ const SETTINGS: [(&str, &str); 7] = [
     ("timezone", "UTC"),
 ];
 
-/// The end of a declared statement.
-const NOW: &str = "pg_catalog.now()";
-
-/// The statement of one run. Its bound is a constant, so that a run which is resumed after a leap of the clock keeps it.
-pub(super) fn statement(declaration: &Declaration, trusted: Timestamp) -> String {
-    let start = declaration.statement.strip_suffix(NOW).expect("an expiry compares with the present");
-    let micros = trusted.as_nanos() / 1_000;
-    format!(
-        "{start}pg_catalog.to_timestamp({}.{:06}::pg_catalog.float8)",
-        micros / 1_000_000,
-        micros % 1_000_000
-    )
-}
-
 /// The schedule that a table declares, if its rows expire.
 pub(super) fn declaration(catalog: &CatalogSnapshot, table: &TableDesc) -> Option<Declaration> {
+    declaration_until(catalog, table, "pg_catalog.now()")
+}
+
+/// The statement of one run. Its bound is a constant, so a run that is resumed after a leap of the clock keeps it.
+pub(super) fn statement(
+    catalog: &CatalogSnapshot,
+    source: ScheduleSource,
+    trusted: Timestamp,
+) -> Option<String> {
+    let ScheduleSource::Expiry(table) = source else { return None };
+    let (seconds, micros) = (trusted.as_nanos() / 1_000_000_000, trusted.as_nanos() / 1_000 % 1_000_000);
+    let bound = format!("pg_catalog.to_timestamp({seconds}.{micros:06}::pg_catalog.float8)");
+    Some(declaration_until(catalog, catalog.table(table)?, &bound)?.statement)
+}
+
+/// The schedule that deletes the rows which expire up to the expression `bound`.
+fn declaration_until(catalog: &CatalogSnapshot, table: &TableDesc, bound: &str) -> Option<Declaration> {
     let ttl = table.ttl().filter(|_| table.dropped_at.is_none())?;
     let schema = catalog.schema_by_id(table.schema)?;
     let database = catalog.database_by_id(schema.database)?.name.clone();
@@ -48,7 +51,7 @@ pub(super) fn declaration(catalog: &CatalogSnapshot, table: &TableDesc) -> Optio
         source: ScheduleSource::Expiry(table.id),
         name: format!("ttl {}.{name}", quote_ident(&database)),
         times: ttl.times.to_owned(),
-        statement: format!("DELETE FROM {only}{name} WHERE ({}{end_of_comment}) <= {NOW}", ttl.expression),
+        statement: format!("DELETE FROM {only}{name} WHERE ({}{end_of_comment}) <= {bound}", ttl.expression),
         user: table.owner.clone(),
         database,
     })

@@ -140,7 +140,9 @@ impl Scheduler {
             (Some(declaration), None) => {
                 let session = expiry::open(&self.factory, &catalog, declaration);
                 let trusted = self.factory.shared.kv.trusted_time().map_err(sql_error)?;
-                let statement = expiry::statement(declaration, trusted);
+                let statement = expiry::statement(&catalog, source, trusted).ok_or_else(|| {
+                    SqlError::internal("a schedule is declared by neither a table nor a row")
+                })?;
                 unless_outage(run_statement(session, running, &statement, true).await)?
             }
             // A backup that is under way is completed.
