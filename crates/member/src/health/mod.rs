@@ -82,6 +82,8 @@ pub enum Cause {
     Forked,
     /// Expiry and garbage collection have not caught up with a leap of the clock.
     RetentionLags,
+    /// The cluster has used a time that its sources have not reached.
+    PastAhead,
     /// A shard has no leader.
     NoLeader,
     /// No node that answers has a replica of a shard.
