@@ -130,6 +130,7 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         "links_unfit",
         "1 while other nodes lead because of this node's links.",
         f64::from(u8::from(status.links.is_unfit)),
+    );
     gauge(
         "damaged_ranges",
         "Key ranges that bad blocks have taken, until their repair.",
