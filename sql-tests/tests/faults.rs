@@ -10,6 +10,8 @@ mod available_drill;
 mod backup;
 #[path = "faults/bank.rs"]
 mod bank;
+#[path = "faults/clocks.rs"]
+mod clocks;
 #[path = "faults/connections.rs"]
 mod connections;
 #[path = "faults/copy_away.rs"]

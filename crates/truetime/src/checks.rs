@@ -24,7 +24,7 @@ pub struct ClockMemory {
     pub refusal: Option<Refusal>,
 }
 
-/// Invariant: `earliest` of `served` is at or above `floor` as it was when `served` was last `None`.
+/// Invariant: `earliest` of `served` is at or above [`Checks::floor`] as it was when `served` was last `None`.
 pub(crate) struct Checks {
     /// The snapshot for readers.
     pub(crate) served: Option<ClockSnapshot>,
@@ -33,8 +33,10 @@ pub(crate) struct Checks {
     pub(crate) jumps: Jumps,
     pub(crate) peers: Peers,
     past: Timestamp,
-    /// The greatest of the past, the commits here, and the `earliest` of all snapshots that were withdrawn.
-    floor: Timestamp,
+    /// The greatest timestamp of a commit that the replicas had when they were loaded.
+    committed: Timestamp,
+    /// The greatest `earliest` of the snapshots that were withdrawn.
+    used: Timestamp,
     /// The peers have let the present time pass. A step of the source ends that.
     is_admitted: bool,
     /// Since when the clock waits for its peers.
@@ -52,7 +54,8 @@ impl Checks {
             jumps: refusal.map_or(Jumps::Unknown, Jumps::Inherited),
             peers,
             past,
-            floor: past,
+            committed: Timestamp::ZERO,
+            used: Timestamp::ZERO,
             is_admitted: false,
             waits_since: None,
         }
@@ -64,7 +67,7 @@ impl Checks {
 
     /// No time below this is served.
     pub(crate) fn floor(&self) -> Timestamp {
-        self.floor.max(self.past)
+        self.past.max(self.committed).max(self.used)
     }
 
     pub(crate) fn is_admitted(&self) -> bool {
@@ -76,7 +79,7 @@ impl Checks {
             return;
         }
         let lead = if config.has(Planted::FutureCommitBelieved) { Duration::ZERO } else { COMMIT_LEAD_MAX };
-        self.floor = self.floor.max(at);
+        self.committed = self.committed.max(at);
         self.past = self.past.max(at.saturating_sub(lead));
     }
 
@@ -149,10 +152,13 @@ impl Checks {
         }
         if self.served.is_none() && now.earliest() < self.floor() {
             let by = Offset::of(now, TtInterval::new(self.floor(), Timestamp::MAX));
-            return Some(if by.size() > COMMIT_LEAD_MAX {
-                Unsure::BehindPast { by }
-            } else {
+            let is_only_in_memory = now.earliest() >= self.past.max(self.committed);
+            return Some(if by.size() <= COMMIT_LEAD_MAX {
                 Unsure::Comparing
+            } else if is_only_in_memory && tally.is_some_and(Tally::confirms) {
+                Unsure::NeedsRestart { by }
+            } else {
+                Unsure::BehindPast { by }
             });
         }
         let Some(tally) = tally else { return Some(Unsure::Comparing) };
@@ -178,7 +184,7 @@ impl Checks {
 
     fn withdraw(&mut self, mono: Mono) {
         if let Some(served) = self.served.take() {
-            self.floor = self.floor.max(served.earliest_at(mono.min(served.valid_until)));
+            self.used = self.used.max(served.earliest_at(mono.min(served.valid_until)));
         }
     }
 

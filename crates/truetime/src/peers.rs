@@ -24,6 +24,9 @@ const FRESH: Duration = limits::LEASE;
 /// A wider interval would fit a wrong clock too, so it is no agreement.
 const AGREEMENT_WIDTH_MAX: Duration = Duration::from_secs(2);
 
+/// Earlier reports widen this fast beside new ones, so that a slightly wrong one does not stay.
+const FADE_PPM: u64 = 10_000;
+
 /// A node's word on the time, for one peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClockReport {
@@ -117,7 +120,8 @@ impl Peers {
             let sent = Mono::from_nanos(token.wrapping_sub(self.salt));
             let trip = (self.unbroken_since..=mono).contains(&sent).then(|| mono.since(sent))?;
             let allowance = drift_allowance(trip + held, limits::DRIFT_BOUND_PPM);
-            Some((trip + allowance).saturating_sub(held))
+            // A hold that is longer than the round trip shows that one of the oscillators is wrong.
+            (held <= trip + allowance).then(|| (trip + allowance).saturating_sub(held))
         });
         let trip = if config.has(Planted::LateBeatBelieved) { Some(Duration::ZERO) } else { trip };
         let told = TtInterval::new(
@@ -126,8 +130,10 @@ impl Peers {
         );
         // A late beat tells less than the ones before it, and must not replace them.
         let known = peer.evidence.filter(|known| Offset::of(told, known.line.at(mono)).is_zero());
-        let time = known.map(|known| known.line.at(mono)).map_or(told, |known| {
-            TtInterval::new(known.earliest().max(told.earliest()), known.latest().min(told.latest()))
+        let time = known.map_or(told, |known| {
+            let (before, faded) = (known.line.at(mono), mono.since(known.line.mono).ppm(FADE_PPM));
+            let earliest = before.earliest().saturating_sub(faded).max(told.earliest());
+            TtInterval::new(earliest, (before.latest() + faded).min(told.latest()))
         });
         let knows_only_its_past = report.time.latest() == Timestamp::MAX;
         let renewed = known.filter(|_| knows_only_its_past).map_or(mono, |known| known.renewed);

@@ -31,6 +31,12 @@ pub enum Unsure {
         /// The source against that time.
         by: Offset,
     },
+    /// The process has used a time in the future that no peer confirmed, and has not stored it. Its clock cannot go back,
+    /// but that of a new process starts from the source.
+    NeedsRestart {
+        /// The source against that time.
+        by: Offset,
+    },
     /// The peers in [`ClockStatus::contradictions`] outnumber those that agree.
     Contradicted,
     /// The clock waits a moment for its peers, or for a commit that lies in the future by design.
@@ -40,7 +46,13 @@ pub enum Unsure {
 impl Unsure {
     /// True if the source tells a time, and the node has evidence against it.
     pub fn is_conflict(self) -> bool {
-        matches!(self, Unsure::Jumped { .. } | Unsure::BehindPast { .. } | Unsure::Contradicted)
+        matches!(
+            self,
+            Unsure::Jumped { .. }
+                | Unsure::BehindPast { .. }
+                | Unsure::NeedsRestart { .. }
+                | Unsure::Contradicted
+        )
     }
 }
 
@@ -65,6 +77,12 @@ impl std::fmt::Display for Unsure {
                  clock accept` if it is right"
             ),
             Unsure::BehindPast { by } => write!(f, "the time source is {by} a time that this node has used"),
+            Unsure::NeedsRestart { by } => {
+                write!(
+                    f,
+                    "the time source is {by} a wrong time that this process began with, so it must start anew"
+                )
+            }
             Unsure::Contradicted => f.write_str("other nodes contradict the time source"),
             Unsure::Comparing => {
                 f.write_str("starting: the time is being compared with other nodes and the past")

@@ -78,6 +78,8 @@ pub enum Cause {
     DataDamaged,
     /// A clock has no bound.
     ClockUnsure,
+    /// Two clocks contradict each other, and both are sure.
+    ClocksDiffer,
     /// A follower has met another history.
     Forked,
     /// Expiry and garbage collection have not caught up with a leap of the clock.

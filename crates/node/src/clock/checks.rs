@@ -48,6 +48,11 @@ impl NodeClock {
         self.core_status().is_some_and(|status| status.unsure == Some(Unsure::Comparing))
     }
 
+    /// True if only a new process can use the corrected source; see [`Unsure::NeedsRestart`].
+    pub fn needs_restart(&self) -> bool {
+        self.core_status().is_some_and(|status| matches!(status.unsure, Some(Unsure::NeedsRestart { .. })))
+    }
+
     /// Gives the clock a bug for the simulation to find, before its node opens.
     #[cfg(feature = "planted-bugs")]
     pub fn plant(&self, bug: meridian_truetime::Planted) {

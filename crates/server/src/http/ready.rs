@@ -47,7 +47,9 @@ fn late_disk(pages: &Pages) -> Option<String> {
 /// What keeps a node from serving, or `None`.
 async fn obstacle(pages: &Pages) -> Option<String> {
     if !pages.ready.load(Ordering::Acquire) {
-        return Some("SQL is not served yet".to_owned());
+        let unsure = pages.site.member().map(|member| member.node.clock().status().unsure);
+        let why = unsure.filter(|why| !why.is_empty()).map(|why| format!("; the clock is unsure: {why}"));
+        return Some(format!("SQL is not served yet{}", why.unwrap_or_default()));
     }
     if let Some(late) = late_disk(pages) {
         return Some(late);

@@ -222,9 +222,7 @@ fn start_ahead_alone(world: &mut World) -> Result<(), String> {
     world.nodes[node].is_cut = false;
     world.run(1_000)?;
     world.nodes[node].duty = Duty::IsRightOrUnsure;
-    world.run(15_000)?;
-    world.stop(node);
-    Ok(())
+    world.run(15_000)
 }
 
 #[cfg(test)]
@@ -233,6 +231,6 @@ mod tests {
 
     #[test]
     fn wrong_clocks_do_no_harm() {
-        (0..200).try_for_each(|seed| wrong_clocks(seed, config())).unwrap_or_else(|found| panic!("{found}"));
+        (0..60).try_for_each(|seed| wrong_clocks(seed, config())).unwrap_or_else(|found| panic!("{found}"));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use meridian_truetime::{
     ClockConfig, ClockEvent, ClockInput, ClockMemory, ClockReport, DisciplinedClock, MasterId, Mono, SKIP,
-    Sample, Skip, majority,
+    Sample, Skip, Unsure, majority,
 };
 use meridian_types::{Duration, NodeId, SeededRng, Timestamp, TtInterval, limits};
 
@@ -206,6 +206,10 @@ impl World {
         while node.inbox.front().is_some_and(|beat| beat.arrives <= now) {
             let Some(Beat { from, report, .. }) = node.inbox.pop_front() else { break };
             node.step(ClockInput::Heard { from: id(from), report: Some(report) })?;
+        }
+        let unsure = || node.clock.as_ref()?.status(node.mono).unsure;
+        if phase.is_multiple_of(20) && matches!(unsure(), Some(Unsure::NeedsRestart { .. })) {
+            return self.start(number);
         }
         let Some(memory) = node.clock.as_ref().map(|clock| clock.memory(node.mono)) else { return Ok(()) };
         if phase.is_multiple_of(20) || memory.refusal.is_some() != node.stored.refusal.is_some() {
