@@ -14,6 +14,16 @@ tests:
         exp_samples: [{labels: '{kind="backup"}', value: 2}]
   - interval: 10s
     input_series:
+      - {series: 'meridian_clock_refused_jump_seconds{instance="well"}', values: 0x6}
+      - {series: 'meridian_clock_contradictions{instance="well"}', values: 0 1 0x4}
+      - {series: 'meridian_clock_refused_jump_seconds{instance="ill"}', values: 0 -3600x5}
+      - {series: 'meridian_clock_contradictions{instance="ill"}', values: 1x6}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertstate="firing"})
+        eval_time: 20s
+        exp_samples: [{labels: '{instance="ill"}', value: 2}]
+  - interval: 10s
+    input_series:
       - {series: 'meridian_trusted_time_lag_seconds{instance="restarted"}', values: 300-90x3}
       - {series: 'meridian_trusted_time_lag_seconds{instance="ahead"}', values: 3600-90x3}
     promql_expr_test:

@@ -131,6 +131,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not know its clock's error, and serves nothing"
           action: Look at chrony, or at the time masters. `meridian.clock` has the reason.
+      - alert: MeridianClockJumped
+        expr: meridian_clock_refused_jump_seconds != 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the time source has jumped by {{ $value | humanizeDuration }}"
+          action: Correct the source. If the new time is the right one, run `meridian clock accept`.
+      - alert: MeridianClocksDiffer
+        expr: meridian_clock_contradictions > 0
+        for: 10s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: other nodes contradict its time source"
+          action: "`meridian status` says by how much, and which nodes. Correct the wrong source."
       - alert: MeridianClockImprecise
         expr: meridian_clock_epsilon_seconds > 0.01
         for: 1m

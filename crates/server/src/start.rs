@@ -35,6 +35,9 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a node looks whether its folder has turned out to be an old copy, or has to make a time shift.
 const LOOK_BACK_EVERY: Duration = Duration::from_millis(200);
 
+/// How often a node looks whether its clock needs a new process.
+const LOOK_AT_CLOCK_EVERY: Duration = Duration::from_secs(1);
+
 /// Runs a node until a signal. Where another node shows that this one's folder is an older copy of itself, the process
 /// begins anew: it sets the folder aside and joins as a new node.
 ///
@@ -85,6 +88,16 @@ fn begin_anew() -> std::io::Error {
     let error = std::process::Command::new("/proc/self/exe").args(std::env::args_os().skip(1)).exec();
     tracing::error!(%error, "it can't: start it again");
     error
+}
+
+/// Replaces a process whose clock has run ahead, once its source is corrected. The clock has logged why.
+async fn begin_anew_for_clock(clock: Arc<meridian_node::NodeClock>) {
+    while !clock.needs_restart() {
+        tokio::time::sleep(LOOK_AT_CLOCK_EVERY).await;
+    }
+    // The log is written by another thread.
+    tokio::time::sleep(LOOK_AT_CLOCK_EVERY).await;
+    begin_anew();
 }
 
 async fn shift_is_due(folder: &Folder) {
@@ -163,6 +176,7 @@ async fn run(
         let _entered = replication.enter();
         clocks::start(&options.clock, options.follows_clock_jumps, &security)
     };
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(begin_anew_for_clock(clock.clone())));
 
     if let Some(identity) = folder.identity()? {
         admin.resume(identity, folder.peers()?)?;

@@ -65,9 +65,14 @@ impl Checks {
         ClockMemory { past: self.past, refusal: self.jumps.refusal(mono) }
     }
 
+    /// The floor that the node's next process would have too.
+    pub(crate) fn lasting_floor(&self) -> Timestamp {
+        self.past.max(self.committed)
+    }
+
     /// No time below this is served.
-    pub(crate) fn floor(&self) -> Timestamp {
-        self.past.max(self.committed).max(self.used)
+    fn floor(&self) -> Timestamp {
+        self.lasting_floor().max(self.used)
     }
 
     pub(crate) fn is_admitted(&self) -> bool {
@@ -152,7 +157,7 @@ impl Checks {
         }
         if self.served.is_none() && now.earliest() < self.floor() {
             let by = Offset::of(now, TtInterval::new(self.floor(), Timestamp::MAX));
-            let is_only_in_memory = now.earliest() >= self.past.max(self.committed);
+            let is_only_in_memory = now.earliest() >= self.lasting_floor();
             return Some(if by.size() <= COMMIT_LEAD_MAX {
                 Unsure::Comparing
             } else if is_only_in_memory && tally.is_some_and(Tally::confirms) {

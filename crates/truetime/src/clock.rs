@@ -279,7 +279,7 @@ impl DisciplinedClock {
             masters: self.masters.iter().map(|(id, m)| self.master_status(*id, m, mono)).collect(),
             drift_faults: self.drift_faults,
             source,
-            past: self.checks.floor(),
+            past: self.checks.lasting_floor(),
             jump: self.checks.jumps.refused(mono),
             contradictions: source
                 .map(|source| self.checks.peers.contradictions(source, mono, now.is_some()))

@@ -132,7 +132,7 @@ pub struct ClockStatus {
     pub drift_faults: u64,
     /// The masters' steady time, also while the checks withhold it.
     pub source: Option<TtInterval>,
-    /// The latest time that the node has stored or used.
+    /// The node's stored past, or the latest commit that it has found at its start.
     pub past: Timestamp,
     /// The size of a refused jump.
     pub jump: Option<Offset>,

@@ -199,6 +199,10 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
     }
     let rejected = status.clock.sources.iter().filter(|s| !s.accepted).count();
     gauge("clock_masters_rejected", "Time masters that are silent or disagree.", rejected as f64);
+    let jump = status.clock.jump_ns.unwrap_or(0) as f64 / 1e9;
+    gauge("clock_refused_jump_seconds", "The jump of the time source that this node does not follow.", jump);
+    let contradictions = status.clock.contradictions.len() as f64;
+    gauge("clock_contradictions", "Nodes whose clocks contradict this node's time source.", contradictions);
     gauge(
         "clock_drift_faults",
         "How often the time masters' agreements contradicted each other.",
