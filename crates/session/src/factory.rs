@@ -68,6 +68,7 @@ pub(crate) struct Shared {
     pub(crate) server: ServerSettings,
     pub(crate) copies: crate::available::NodeCopies,
     pub(crate) locks: Arc<NodeLocks>,
+    pub(crate) transaction_ids: crate::transaction_ids::TransactionIds,
     pub(crate) sequences: Arc<NodeSequences>,
     pub(crate) row_ids: NodeRowIds,
     pub(crate) learner: crate::learner::Learner,
@@ -169,8 +170,8 @@ pub struct SessionInfo {
     pub(crate) cancel: CancelHandle,
     /// The [term](CatalogCache::term) in which the session began.
     pub(crate) term: u64,
-    /// Counts the session's transactions.
-    pub transactions: i64,
+    /// The number of the open transaction, once it has been asked for.
+    pub(crate) transaction_id: Option<i64>,
     /// The counts that it adds to `pg_stat_database`.
     pub(crate) tally: crate::usage::Tally,
     /// Whether the open transaction has needed its number.
@@ -275,6 +276,9 @@ impl SessionFactory {
         SessionFactory {
             shared: Arc::new(Shared {
                 copies: crate::available::NodeCopies::new(),
+                transaction_ids: crate::transaction_ids::TransactionIds::new(
+                    cluster.local_node().get().into(),
+                ),
                 locks: NodeLocks::new(kv.clone(), cluster.local_node()),
                 row_ids: NodeRowIds::new(kv.clone(), sequences.clone(), cluster.local_node()),
                 sequences,

@@ -198,7 +198,7 @@ impl SessionFactory {
             waits_for: Vec::new(),
             cancel: CancelHandle::default(),
             term: shared.catalog.term(),
-            transactions: 0,
+            transaction_id: None,
             tally: crate::usage::Tally::default(),
             has_id: false,
             modes: None,

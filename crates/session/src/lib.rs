@@ -91,6 +91,7 @@ mod subscription;
 mod system_rows;
 mod temporary;
 mod transaction;
+mod transaction_ids;
 mod transaction_timeout;
 mod txn;
 mod undrop;

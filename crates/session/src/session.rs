@@ -147,7 +147,7 @@ impl Session {
             waits_for: Vec::new(),
             cancel: cancel.clone(),
             term: shared.catalog.term(),
-            transactions: 0,
+            transaction_id: None,
             tally: crate::usage::Tally::default(),
             has_id: false,
             modes: None,

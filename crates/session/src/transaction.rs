@@ -22,7 +22,7 @@ impl Session {
         let (modes, mark) = (Modes::new(settings.effective()), settings.mark());
         drop(settings);
         let mut info = self.info.lock();
-        info.transactions += 1;
+        info.transaction_id = None;
         info.has_id = false;
         info.modes = Some(modes.clone());
         info.transaction_started = Some(self.clock.started);

@@ -128,12 +128,13 @@ impl meridian_catalog::SessionInfo for View {
     fn transaction_id(&self) -> i64 {
         let mut info = self.info.lock();
         info.has_id = true;
-        info.transactions
+        let began = info.transaction_started.unwrap_or(self.shared.started);
+        *info.transaction_id.get_or_insert_with(|| self.shared.transaction_ids.next(began))
     }
 
     fn assigned_transaction_id(&self) -> Option<i64> {
-        let info = self.info.lock();
-        info.has_id.then_some(info.transactions)
+        let has_id = self.info.lock().has_id;
+        has_id.then(|| self.transaction_id())
     }
 
     fn setting(&self, name: &str) -> Option<String> {
