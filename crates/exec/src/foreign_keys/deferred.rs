@@ -351,6 +351,15 @@ impl Deferred {
         *self.0.state.lock() = mark.0.clone();
         self.0.log.lock().now.clone_from(&mark.1);
     }
+
+    /// Like [`Deferred::restore`], for a user's savepoint: open large objects keep their places.
+    pub fn roll_back_to(&self, mark: &DeferredMark) {
+        let latest = self.0.state.lock().clone();
+        self.restore(mark);
+        if !mark.0.descriptors.is_empty() {
+            self.descriptors(|all| all.keep_places(&latest.descriptors));
+        }
+    }
 }
 
 impl Statement {

@@ -6,6 +6,7 @@ use meridian_catalog::{CatalogFunction, Privileges};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_keys::large_object::Section;
 use meridian_kv_api::Locking;
+use meridian_types::Timestamp;
 
 use super::{Objects, check_place};
 use crate::context::Statement;
@@ -20,11 +21,55 @@ struct Open {
     oid: u32,
     writes: bool,
     at: i64,
+    /// At READ COMMITTED, the snapshot in which a descriptor that only reads was opened.
+    snapshot: Option<Timestamp>,
+    /// The transaction has changed the object since such a descriptor was opened.
+    is_outdated: bool,
 }
 
 /// The descriptors of a transaction.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Descriptors(BTreeMap<i64, Open>);
+
+impl Descriptors {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns to a savepoint that had these descriptors. It neither moves one back nor opens one again.
+    pub(crate) fn keep_places(&mut self, latest: &Descriptors) {
+        self.0.retain(|number, open| {
+            let now = latest.0.get(number).filter(|now| now.oid == open.oid);
+            now.map(|now| open.at = now.at).is_some()
+        });
+    }
+}
+
+/// Notes a change of an object for the descriptors that must still show its earlier contents.
+fn note_change(stmt: &Statement, oid: u32) {
+    stmt.deferred.descriptors(|all| {
+        all.0
+            .values_mut()
+            .filter(|open| open.oid == oid && !open.writes)
+            .for_each(|open| open.is_outdated = true);
+    });
+}
+
+/// Runs a read of a descriptor in its snapshot.
+async fn as_opened<T>(stmt: &Statement, open: Open, read: impl Future<Output = Result<T>>) -> Result<T> {
+    if open.is_outdated {
+        let what =
+            "reading a large object through an INV_READ descriptor after the transaction has changed it";
+        return Err(SqlError::unsupported(what).with_hint("Open the object again, or with INV_WRITE."));
+    }
+    if open.snapshot.is_none() {
+        return read.await;
+    }
+    let own = stmt.txn.swap_snapshot(open.snapshot);
+    let result = read.await;
+    stmt.txn.swap_snapshot(own);
+    result
+}
 
 fn int(args: &[Datum], at: usize) -> i64 {
     args.get(at).and_then(Datum::as_int).unwrap_or_default()
@@ -72,6 +117,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         F::LoPut => {
             let wanted = Privileges::SELECT.and(Privileges::UPDATE);
             objects.write(oid, wanted, check_place(int(args, 1), "seek")?, data(args)).await?;
+            note_change(stmt, oid);
             Datum::from("")
         }
         F::LoUnlink => {
@@ -96,9 +142,12 @@ async fn open(objects: Objects<'_>, oid: u32, mode: i64) -> Result<i64> {
     let writes = mode & INV_WRITE != 0;
     let wanted = if writes { Privileges::SELECT.and(Privileges::UPDATE) } else { Privileges::SELECT };
     objects.head(oid, wanted, Locking::PLAIN).await?;
+    let snapshot = objects.stmt.txn.swap_snapshot(None);
+    objects.stmt.txn.swap_snapshot(snapshot);
+    let open = Open { oid, writes, at: 0, snapshot: snapshot.filter(|_| !writes), is_outdated: false };
     let number = objects.stmt.deferred.descriptors(|all| {
         let number = all.0.last_key_value().map_or(0, |(last, _)| last + 1);
-        all.0.insert(number, Open { oid, writes, at: 0 });
+        all.0.insert(number, open);
         number
     });
     objects.stmt.memory.check(number as usize * size_of::<(i64, Open)>())?;
@@ -108,7 +157,9 @@ async fn open(objects: Objects<'_>, oid: u32, mode: i64) -> Result<i64> {
 async fn on_descriptor(objects: Objects<'_>, function: CatalogFunction, args: &[Datum]) -> Result<Datum> {
     use CatalogFunction as F;
     let (deferred, number) = (&objects.stmt.deferred, int(args, 0));
-    let Some(Open { oid, writes, mut at }) = deferred.descriptors(|all| all.0.get(&number).copied()) else {
+    let Some(open @ Open { oid, writes, mut at, .. }) =
+        deferred.descriptors(|all| all.0.get(&number).copied())
+    else {
         return Err(SqlError::new(
             SqlState::UNDEFINED_OBJECT,
             format!("invalid large-object descriptor: {number}"),
@@ -124,7 +175,8 @@ async fn on_descriptor(objects: Objects<'_>, function: CatalogFunction, args: &[
             return Ok(Datum::Int(0));
         }
         F::LoRead => {
-            let bytes = objects.read(oid, Privileges::NONE, at, int(args, 1)).await?;
+            let bytes =
+                as_opened(objects.stmt, open, objects.read(oid, Privileges::NONE, at, int(args, 1))).await?;
             at += bytes.len() as i64;
             Datum::bytea(bytes)
         }
@@ -141,7 +193,11 @@ async fn on_descriptor(objects: Objects<'_>, function: CatalogFunction, args: &[
             let origin = match int(args, 2) {
                 0 => 0,
                 1 => at,
-                2 => objects.head(oid, Privileges::NONE, Locking::PLAIN).await?.size,
+                2 => {
+                    as_opened(objects.stmt, open, objects.head(oid, Privileges::NONE, Locking::PLAIN))
+                        .await?
+                        .size
+                }
                 whence => {
                     return Err(SqlError::invalid_parameter(format!("invalid whence setting: {whence}")));
                 }
@@ -157,6 +213,9 @@ async fn on_descriptor(objects: Objects<'_>, function: CatalogFunction, args: &[
         let message = format!("{name} result out of range for large-object descriptor {number}");
         return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message));
     }
-    deferred.descriptors(|all| all.0.insert(number, Open { oid, writes, at }));
+    if function.writes_large_objects() {
+        note_change(objects.stmt, oid);
+    }
+    deferred.descriptors(|all| all.0.insert(number, Open { at, ..open }));
     Ok(answer)
 }

@@ -239,7 +239,7 @@ impl Host for Within<'_> {
     async fn undo(&mut self) -> Result<()> {
         let mark = self.marks.pop().expect("a mark was set");
         let stmt = self.statement();
-        stmt.deferred.restore(&mark.deferred);
+        stmt.deferred.roll_back_to(&mark.deferred);
         stmt.session.restore_settings(&mark.settings);
         let (txn, savepoint) = mark.savepoint;
         txn.rollback_to(savepoint).await.map_err(sql_error)?;

@@ -99,7 +99,7 @@ impl Session {
         let mark = &t.savepoints[at];
         t.restore_draft(mark.draft.clone());
         t.guards.restore(mark.guards);
-        t.deferred.restore(&mark.deferred);
+        t.deferred.roll_back_to(&mark.deferred);
         if let Some(temporary) = &mut self.temporary {
             temporary.restore(mark.temporary.clone());
         }

@@ -99,6 +99,18 @@ async fn a_transaction_begins_with_its_first_statement() {
 }
 
 #[tokio::test]
+async fn transactions_of_different_sessions_have_ascending_ids() {
+    let world = World::new().await;
+    let mut before = 0;
+    for _ in 0..3 {
+        let told = last(&mut world.session().await, &["select txid_current()"]).await;
+        let id: i64 = told.lines().nth(1).unwrap().parse().unwrap();
+        assert!(id > before, "{id} after {before}");
+        before = id;
+    }
+}
+
+#[tokio::test]
 async fn a_prepared_statement_follows_the_search_path() {
     let world = World::new().await;
     let mut s = world.session().await;
@@ -132,4 +144,17 @@ async fn a_database_is_not_dropped_under_its_sessions() {
         drop(other);
     });
     assert_eq!(told, "DROP DATABASE\n", "it waits for a client that leaves");
+}
+
+#[tokio::test]
+async fn a_large_object_is_read_as_it_was_opened() {
+    let world = World::new().await;
+    let (mut reader, mut writer) = (world.session().await, world.session().await);
+    last(&mut writer, &["select lo_from_bytea(7, 'old')"]).await;
+    last(&mut reader, &["begin isolation level read committed", "select lo_open(7, 262144)"]).await;
+    last(&mut writer, &["select lo_put(7, 0, 'new')"]).await;
+    let read = "select encode(loread(0, 3), 'escape') || encode(lo_get(7), 'escape')";
+    assert!(last(&mut reader, &[read]).await.contains("\noldnew\n"));
+    let told = last(&mut reader, &["select lo_put(7, 0, 'own')", "select loread(0, 1)"]).await;
+    assert!(told.contains("0A000"), "{told}");
 }
