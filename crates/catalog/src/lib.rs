@@ -50,6 +50,7 @@ mod placement;
 mod policy;
 mod privilege;
 mod procs;
+mod reach;
 mod references;
 mod region;
 mod replica_identity;
@@ -126,6 +127,7 @@ pub use privilege::{
     AccessList, Authority, Grant, GrantChange, HasDependents, Privileges, Securable, explode, must_be_owner,
     permission_denied,
 };
+pub use reach::Reach;
 pub use references::{Bond, Reference};
 pub use region::{Locality, ROW_REGION, Regions, Survival};
 pub use replica_identity::ReplicaIdentity;

@@ -270,7 +270,10 @@ impl CompiledPoint {
         let ModifyAction::Insert { source: InsertSource::Rows(rows), on_conflict } = &m.action else {
             panic!("a point insert has literal rows");
         };
-        let target = Target::with_all(ctx, m, self.writer.clone(), self.watch.clone());
+        let interplay = dml::Interplay::of(ctx.stmt, m);
+        interplay.arrange(ctx.stmt).await?;
+        let mut target = Target::with_all(ctx, m, self.writer.clone(), self.watch.clone());
+        target.is_row_by_row = interplay.is_row_by_row;
         let mut out = Vec::new();
         let mut inserter = Inserter::new(&target, on_conflict.as_ref());
         for (at, exprs) in rows.iter().enumerate() {

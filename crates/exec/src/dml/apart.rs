@@ -22,12 +22,14 @@ pub(crate) struct WritesApart {
     kept: Mutex<BTreeMap<Key, Option<Bytes>>>,
     /// The statement has read everything, and keeps nothing back any more.
     is_over: AtomicBool,
+    /// Functions and triggers must see the writes. These go to the transaction at once, and `kept` only has their keys.
+    writes_through: AtomicBool,
 }
 
 impl WritesApart {
     /// For a part of a statement that runs when all has been read.
     pub(crate) fn over() -> Self {
-        WritesApart { kept: Mutex::default(), is_over: AtomicBool::new(true) }
+        WritesApart { is_over: AtomicBool::new(true), ..WritesApart::default() }
     }
 }
 
@@ -35,6 +37,25 @@ impl Statement {
     /// Whether the statement keeps back what it writes, for now.
     pub(crate) fn writes_apart(&self) -> bool {
         self.planned.writes_apart && !self.apart.is_over.load(Ordering::Relaxed)
+    }
+
+    /// `true` while the transaction lacks writes of the statement.
+    fn holds_back(&self) -> bool {
+        self.writes_apart() && !self.apart.writes_through.load(Ordering::Relaxed)
+    }
+
+    /// Shows the statement's writes to its volatile functions and triggers, and hides all writes from its operators.
+    pub(super) async fn write_through(&self) -> Result<()> {
+        self.hide_nested_writes();
+        self.hide_own_writes();
+        if self.apart.writes_through.swap(true, Ordering::Relaxed) {
+            return Ok(());
+        }
+        let kept = std::mem::take(&mut *self.apart.kept.lock());
+        if kept.is_empty() {
+            return Ok(());
+        }
+        self.write(kept.into_iter().map(|(key, value)| KvWrite { key, value }).collect()).await
     }
 
     /// Whether another part of the statement has changed or removed the row at a key. A statement changes a row once.
@@ -48,7 +69,10 @@ impl Statement {
         if self.visibility.keeps_rows() {
             Box::pin(self.keep_before(&writes)).await?;
         }
-        if !self.writes_apart() {
+        if !self.holds_back() {
+            if self.writes_apart() {
+                self.apart.kept.lock().extend(writes.iter().map(|write| (write.key.clone(), None)));
+            }
             return self.wait(self.txn.write(writes)).await;
         }
         self.apart.kept.lock().extend(writes.into_iter().map(|w| (w.key, w.value)));
@@ -57,7 +81,7 @@ impl Statement {
 
     /// The values at keys, with the statement's own writes.
     pub(crate) async fn written(&self, keys: Vec<Key>, locking: Locking) -> Result<Vec<Option<Bytes>>> {
-        if !self.writes_apart() {
+        if !self.holds_back() {
             return self.wait(self.txn.multi_get(keys, locking)).await;
         }
         let mut values = self.wait(self.txn.multi_get(keys.clone(), locking)).await?;
@@ -72,7 +96,7 @@ impl Statement {
 
     /// The value at a key, with the statement's own writes.
     pub(crate) async fn written_at(&self, key: Key, locking: Locking) -> Result<Option<Bytes>> {
-        if !self.writes_apart() {
+        if !self.holds_back() {
             return self.wait(self.txn.get(key, locking)).await;
         }
         Ok(self.written(vec![key], locking).await?.pop().flatten())
@@ -99,7 +123,7 @@ impl Statement {
 
     /// Lays the writes that are kept back over the entries of a span.
     fn with_kept(&self, span: &Span, found: Vec<(Key, Bytes)>) -> Vec<(Key, Bytes)> {
-        if !self.writes_apart() {
+        if !self.holds_back() {
             return found;
         }
         let mut all: BTreeMap<Key, Bytes> = found.into_iter().collect();
@@ -122,7 +146,7 @@ impl Statement {
     pub(crate) async fn write_apart(&self) -> Result<()> {
         self.apart.is_over.store(true, Ordering::Relaxed);
         let writes = std::mem::take(&mut *self.apart.kept.lock());
-        if writes.is_empty() {
+        if writes.is_empty() || self.apart.writes_through.load(Ordering::Relaxed) {
             return Ok(());
         }
         let writes = writes.into_iter().map(|(key, value)| KvWrite { key, value }).collect();

@@ -11,12 +11,11 @@ use meridian_types::{Key, Span};
 
 use super::along::may_write_along;
 use super::constraints::key_text;
-use super::{ROWS_AT_ONCE, TableRow, Target, WRITE_ROWS, partitioned};
+use super::{TableRow, Target, WRITE_ROWS, partitioned};
 use crate::changes::Written;
 use crate::context::Statement;
 use crate::foreign_keys::Watch;
 use crate::large::{self, RowWrite};
-use crate::ops;
 use crate::spill::RowStore;
 use crate::table::{IndexReader, TableWriter};
 
@@ -25,9 +24,9 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, out: &mut Vec<Batch>)
     let stmt = target.ctx.stmt;
     let width = target.plan.width();
     let may_repeat = super::may_repeat(input);
-    let rows_max = if may_write_along(target, input, &[]) { ROWS_AT_ONCE } else { usize::MAX };
+    let rows_max = target.rows_at_once(may_write_along(target, input, &[]));
     let mut seen: HashSet<Key> = HashSet::new();
-    let mut op = ops::build(target.ctx, input)?;
+    let mut op = target.input(input)?;
     let (mut removed, mut is_read) = (0, false);
     while !is_read {
         let (mut batches, mut read) = (RowStore::new(stmt), 0);

@@ -30,8 +30,10 @@ pub(super) async fn run(
             }
         }
         InsertSource::Query { input, row } => {
-            let mut rows = ops::project_all(target.ctx, ops::build(target.ctx, input)?, row);
-            if reads_table(input, target) || row.iter().any(meridian_plan::Expr::calls_stable) {
+            let mut rows = ops::project_all(target.ctx, target.input(input)?, row);
+            let may_see_own_rows =
+                reads_table(input, target) || row.iter().any(meridian_plan::Expr::calls_stable);
+            if may_see_own_rows && !target.is_row_by_row {
                 rows = ops::gathered(target.ctx, rows);
             }
             return Box::pin(inserter.take_all(rows, out)).await;
@@ -127,10 +129,11 @@ impl<'t, 'a> Inserter<'t, 'a> {
         self.bytes += row.iter().map(meridian_datum::Datum::heap_size).sum::<usize>();
         self.rows.push(row);
         // A BEFORE trigger must see the rows inserted before its own, so they are written one by one.
-        let rows_max = if self.has_before_triggers { 1 } else { WRITE_ROWS };
+        let is_single = self.has_before_triggers || self.target.is_row_by_row;
+        let rows_max = if is_single { 1 } else { WRITE_ROWS };
         if self.rows.len() >= rows_max || self.bytes >= crate::ops::BATCH_BYTES {
-            // A target with triggers expects that from the start.
-            if !self.has_before_triggers {
+            // Single rows have been expected from the start.
+            if !is_single {
                 self.target.expect_several_writes();
             }
             self.flush(out).await

@@ -30,7 +30,8 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClaus
     }
     let mut memory = ctx.stmt.memory.reservation();
     let mut deeds: Vec<(usize, Deed)> = Vec::new();
-    let mut op = ops::build(ctx, input)?;
+    let (mut affected, mut touched) = (0, HashSet::new());
+    let mut op = target.input(input)?;
     while let Some(batch) = op.next().await? {
         ctx.stmt.checkpoint().await?;
         // One row can always be changed, however large its values are.
@@ -38,14 +39,16 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClaus
             memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
         }
         deeds.extend(decide(target, clauses, &targets, &batch).await?);
+        if let Some((clause, deed)) = deeds.pop_if(|_| target.is_row_by_row) {
+            let own = targets[clause].as_ref().expect("a clause with a deed writes");
+            affected += one(own, deed, &mut touched).await?;
+        }
     }
     drop(op);
     if deeds.len() > 1 {
         targets.iter().flatten().for_each(Target::expect_several_writes);
     }
-    let mut touched = HashSet::new();
     if target.triggers.is_some() || target.parts.as_ref().is_some_and(|parts| parts.have_triggers()) {
-        let mut affected = 0;
         for (clause, deed) in deeds {
             ctx.stmt.checkpoint().await?;
             let own = targets[clause].as_ref().expect("a clause with a deed writes");
@@ -62,7 +65,6 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClaus
         }
         by_clause[clause].push(deed);
     }
-    let mut affected = 0;
     // Rows that go make room for those that change, and both for those that come.
     for event in [TriggerEvent::Delete, TriggerEvent::Update, TriggerEvent::Insert] {
         for (own, deeds) in targets.iter().zip(&mut by_clause) {

@@ -13,6 +13,7 @@ mod delete;
 mod fill;
 mod insert;
 mod instead;
+mod interplay;
 mod load;
 mod merge;
 mod nested_writes;
@@ -44,6 +45,7 @@ pub(crate) use constraints::{Constraints, duplicate_key};
 pub(crate) use delete::remove;
 pub use fill::{fill_table, refill_table};
 pub(crate) use insert::{FailedRow, Inserter, insert_new};
+pub(crate) use interplay::Interplay;
 pub(crate) use load::{Loader, Lot};
 pub(crate) use nested_writes::NestedWrites;
 use partitioned::Parts;
@@ -83,6 +85,8 @@ pub(crate) struct Target<'a> {
     pub(crate) triggers: Option<Triggers>,
     /// Routes rows to partitions, if the table is partitioned.
     parts: Option<Parts<'a>>,
+    /// Each row is written before the next one is computed; see [`Interplay`].
+    pub(crate) is_row_by_row: bool,
 }
 
 impl<'a> Target<'a> {
@@ -119,7 +123,7 @@ impl<'a> Target<'a> {
         let parts = plan.routing.as_deref().map(|routing| Parts::new(ctx, routing));
         let triggers = Triggers::of(ctx.stmt, &plan.table);
         let watch = watch.filter(|_| !ctx.stmt.session.is_replica());
-        let target = Target { ctx, plan, writer, constraints, watch, triggers, parts };
+        let target = Target { ctx, plan, writer, constraints, watch, triggers, parts, is_row_by_row: false };
         if target.triggers.is_some() || target.parts.as_ref().is_some_and(Parts::have_triggers) {
             target.expect_several_writes();
         }
@@ -373,6 +377,8 @@ impl<'a> ModifyOp<'a> {
     }
 
     async fn run(&mut self) -> Result<()> {
+        let interplay = Interplay::of(self.ctx.stmt, self.plan);
+        interplay.arrange(self.ctx.stmt).await?;
         if self.plan.is_instead() {
             if self.plan.may_call_stable_late() {
                 self.ctx.stmt.hide_own_writes();
@@ -380,10 +386,15 @@ impl<'a> ModifyOp<'a> {
             let affected = Box::pin(instead::run(self.ctx, self.plan, &mut self.out)).await?;
             return self.end(affected).await;
         }
-        let target = Target::new(self.ctx, self.plan)?;
+        let target = Target { is_row_by_row: interplay.is_row_by_row, ..Target::new(self.ctx, self.plan)? };
         target.check_replica_identity()?;
+        // The statement does not see what its BEFORE STATEMENT triggers write, so it must not overwrite that.
+        let is_insert = matches!(self.plan.action, ModifyAction::Insert { .. });
+        if !is_insert {
+            self.ctx.stmt.nested_writes.hold_rows();
+        }
         target.call_statement_triggers(false).await?;
-        if !matches!(self.plan.action, ModifyAction::Insert { on_conflict: None, .. }) {
+        if matches!(self.plan.action, ModifyAction::Insert { on_conflict: Some(_), .. }) {
             self.ctx.stmt.nested_writes.hold_rows();
         }
         let affected = match &self.plan.action {
@@ -396,7 +407,7 @@ impl<'a> ModifyOp<'a> {
             ModifyAction::Delete { input } => delete::run(&target, input, &mut self.out).await?,
             ModifyAction::Merge { input, clauses } => Box::pin(merge::run(&target, input, clauses)).await?,
         };
-        if !matches!(self.plan.action, ModifyAction::Insert { .. }) {
+        if !is_insert {
             self.ctx.stmt.session.note_written(self.plan.table.id, affected);
         }
         target.call_statement_triggers(true).await?;

@@ -10,7 +10,7 @@ use meridian_types::Key;
 
 use super::along::{keys_stay, looks_elsewhere, may_write_along};
 use super::insert::check_parents;
-use super::{ROWS_AT_ONCE, TableRow, Target, WRITE_ROWS, duplicate_key, partitioned};
+use super::{TableRow, Target, WRITE_ROWS, duplicate_key, partitioned};
 use crate::changes::Written;
 use crate::context::Statement;
 use crate::eval::{Row, Scope};
@@ -51,10 +51,10 @@ pub(super) async fn run(
     let (assigned, changed) = columns(target);
     let writes_along =
         !looks_elsewhere(assignments.iter().map(|(_, e)| e)) && may_write_along(target, input, &changed);
-    let rows_max = if writes_along { ROWS_AT_ONCE } else { usize::MAX };
+    let rows_max = target.rows_at_once(writes_along);
     let mut reader = Reader::new(target, input, assignments)?;
     let mut updated = 0;
-    if !writes_along && keys_stay(target, &changed) && !target.ctx.stmt.planned.writes_apart {
+    if rows_max == usize::MAX && keys_stay(target, &changed) && !target.ctx.stmt.planned.writes_apart {
         // All rows must be read first. But no keys change, so the rows can spill to disk and be written batch by batch.
         let stmt = target.ctx.stmt;
         let (mut rows, mut batches) = (RowStore::new(stmt), 0);
@@ -77,7 +77,7 @@ pub(super) async fn run(
     while !reader.is_done {
         let mut memory = target.ctx.stmt.memory.reservation();
         let changes = reader.read(rows_max, &mut memory).await?;
-        if !reader.is_done {
+        if !reader.is_done && !target.is_row_by_row {
             target.expect_several_writes();
         }
         updated += apply_all(target, &input.types, changes, (&assigned, &changed), out).await?;
@@ -193,7 +193,7 @@ impl<'a, 't> Reader<'a, 't> {
     fn new(target: &'a Target<'t>, input: &'a Plan, assignments: &'a [(usize, Expr)]) -> Result<Self> {
         Ok(Reader {
             target,
-            op: ops::build(target.ctx, input)?,
+            op: target.input(input)?,
             assignments,
             keeps_rest: target.plan.returning.is_some() && input.types.len() > target.plan.width(),
             may_repeat: super::may_repeat(input),

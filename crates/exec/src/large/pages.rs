@@ -74,7 +74,7 @@ pub(crate) async fn check_pieces(
         stmt.checkpoint().await?;
         let request =
             ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking: Locking::SHARED };
-        let page = stmt.wait(stmt.txn.scan(request)).await?;
+        let page = stmt.wait(stmt.rows().scan(request)).await?;
         for (key, value) in page.rows.iter() {
             if keys::pieces::contains(key) {
                 let id = keys::pieces::column(key).map_err(corrupted)?;

@@ -73,7 +73,7 @@ impl Merged {
             while lane.rows.is_empty()
                 && let Some(span) = lane.spans.pop()
             {
-                let page = stmt.wait(stmt.txn.scan(ScanRequest { span, reverse, limit, locking })).await?;
+                let page = stmt.wait(stmt.rows().scan(ScanRequest { span, reverse, limit, locking })).await?;
                 lane.spans.extend(page.resume);
                 for (key, value) in page.rows {
                     let columns = key.as_bytes().len() - prefix.behind_bucket(key.as_bytes())?.len();

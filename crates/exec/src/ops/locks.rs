@@ -23,7 +23,7 @@ pub(super) async fn lock_between(stmt: &Statement, keys: &[Key], locking: Lockin
     while let Some(span) = rest {
         let limit = limits::SCAN_PAGE_ROWS;
         let request = ScanRequest { span, reverse: false, limit, locking: locking.found() };
-        rest = stmt.wait(stmt.txn.scan(request)).await?.resume;
+        rest = stmt.wait(stmt.rows().scan(request)).await?.resume;
     }
     Ok(())
 }
@@ -41,9 +41,9 @@ pub(super) async fn lock_found(
     for chunk in keys.chunks(POINTS_MAX) {
         let keys = chunk.to_vec();
         let values = if locking.wait == LockWait::SkipLocked {
-            stmt.wait(stmt.txn.lock_free(keys, locking, wanted)).await?
+            stmt.wait(stmt.rows().lock_free(keys, locking, wanted)).await?
         } else {
-            stmt.wait(stmt.txn.multi_get(keys, locking)).await?
+            stmt.wait(stmt.rows().multi_get(keys, locking)).await?
         };
         wanted = wanted.saturating_sub(values.iter().flatten().count());
         have.extend(values.iter().map(Option::is_some));

@@ -211,13 +211,13 @@ impl Inner {
         } else {
             for keys in keys.chunks(POINTS_MAX) {
                 let spans = keys.iter().map(Span::prefix).collect();
-                for mut page in stmt.wait(stmt.txn.scan_many(spans, locking)).await? {
+                for mut page in stmt.wait(stmt.rows().scan_many(spans, locking)).await? {
                     self.reader.read_all(page.rows.iter(), &mut entries)?;
                     while let Some(span) = page.resume {
                         stmt.checkpoint().await?;
                         let request =
                             ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking };
-                        page = stmt.wait(stmt.txn.scan(request)).await?;
+                        page = stmt.wait(stmt.rows().scan(request)).await?;
                         self.reader.read_all(page.rows.iter(), &mut entries)?;
                     }
                     ends.push(entries.len());

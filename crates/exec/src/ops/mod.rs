@@ -244,6 +244,11 @@ pub(crate) fn project_all<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>, exprs: &'a [
     Box::new(filter::ProjectOp::new(input, ctx, exprs))
 }
 
+/// The rows of an operator that meet a condition.
+pub(crate) fn filter_all<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>, condition: &'a Expr) -> BoxOperator<'a> {
+    Box::new(filter::FilterOp::new(input, ctx, condition))
+}
+
 /// The rows of an operator, all of which are read before the first is given.
 pub(crate) fn gathered<'a>(ctx: Ctx<'a>, input: BoxOperator<'a>) -> BoxOperator<'a> {
     Box::new(source::Gathered::new(ctx, input))

@@ -45,7 +45,7 @@ impl PointReader {
         let (mut out, mut held) = (Vec::with_capacity(keys.len()), 0);
         while out.len() < keys.len() {
             let chunk = &keys[out.len()..keys.len().min(out.len() + self.at_once)];
-            let values = stmt.wait(stmt.txn.multi_get(chunk.to_vec(), locking)).await?;
+            let values = stmt.wait(stmt.rows().multi_get(chunk.to_vec(), locking)).await?;
             assert_eq!(values.len(), chunk.len(), "the store answers each key");
             let bytes = values.iter().flatten().map(Bytes::len).sum();
             self.learn(chunk.len(), bytes);

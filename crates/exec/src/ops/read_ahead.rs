@@ -178,7 +178,8 @@ async fn read(
             Part::Unknown(span) => rows.cut(span).into_iter().rev().for_each(|part| parts.push_front(part)),
             Part::Remote(_) => unreachable!("the next shard of another node is at work"),
             Part::Rows(ref span) | Part::Refused(ref span) => {
-                let page = rows.statement.wait(rows.statement.txn.scan(rows.request(span.clone()))).await?;
+                let page =
+                    rows.statement.wait(rows.statement.rows().scan(rows.request(span.clone()))).await?;
                 // The gateway may have learned of other shards meanwhile.
                 let rest = if matches!(part, Part::Rows(_)) { Part::Unknown } else { Part::Refused };
                 page.resume.into_iter().for_each(|span| parts.push_front(rest(span)));
@@ -204,7 +205,8 @@ async fn read(
 async fn ask(rows: Arc<Rows>, mut span: Span, pages: mpsc::Sender<FragmentPage>) -> Result<Option<Span>> {
     while let Some(shipped) = rows.shipped()
         && let Ok(place) = pages.reserve().await
-        && let Some(page) = rows.statement.txn.run_fragment(rows.request(span.clone()), shipped.bytes()).await
+        && let Some(page) =
+            rows.statement.rows().run_fragment(rows.request(span.clone()), shipped.bytes()).await
     {
         let resume = page.resume.clone();
         place.send(page);

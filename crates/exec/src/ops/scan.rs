@@ -250,7 +250,7 @@ impl<'a> ScanOp<'a> {
                 *pages += 1;
                 let Some(span) = spans.pop() else { return Ok(None) };
                 let request = ScanRequest { span, reverse: self.scan.reverse, limit, locking };
-                let page = stmt.wait(stmt.txn.scan(request)).await?;
+                let page = stmt.wait(stmt.rows().scan(request)).await?;
                 spans.extend(page.resume);
                 Ok(Some(Stored::Page(page.rows)))
             }
@@ -387,7 +387,7 @@ impl<'a> ScanOp<'a> {
             let values = locker.key_columns.read_row(key.as_bytes(), value)?;
             keys.push(locker.writer.key_of_values(&values)?);
         }
-        let locked = stmt.wait(stmt.txn.multi_get(keys, self.locking)).await?;
+        let locked = stmt.wait(stmt.rows().multi_get(keys, self.locking)).await?;
         if self.locking.wait != LockWait::SkipLocked {
             return Ok(Stored::Found(rows));
         }

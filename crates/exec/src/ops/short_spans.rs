@@ -44,7 +44,7 @@ impl ShortSpans {
     ) -> Result<Option<KeyValues>> {
         let reverse = self.reverse;
         if let Some(span) = self.resume.take() {
-            let page = stmt.wait(stmt.txn.scan(ScanRequest { span, reverse, limit, locking })).await?;
+            let page = stmt.wait(stmt.rows().scan(ScanRequest { span, reverse, limit, locking })).await?;
             self.resume = page.resume;
             return Ok(Some(page.rows));
         }
@@ -54,8 +54,10 @@ impl ShortSpans {
                 return Ok(None);
             }
             self.at_once = POINTS_MAX.min(4 * self.at_once);
-            self.pages =
-                stmt.wait(stmt.txn.scan_spans(SpansRequest { spans, reverse, limit, locking })).await?.into();
+            self.pages = stmt
+                .wait(stmt.rows().scan_spans(SpansRequest { spans, reverse, limit, locking }))
+                .await?
+                .into();
         }
         let (mut parts, mut rows) = (Vec::new(), 0);
         while self.resume.is_none()

@@ -11,7 +11,7 @@ use meridian_plan::{PlanContext, VariableType};
 use super::assign::Assigned;
 use super::steps::{Flow, Run};
 use super::variables::{Fields, Held, RowValue, Slot};
-use super::{Body, Code, Within, shown, stack};
+use super::{Body, Code, Host, Within, shown, stack};
 use crate::context::Statement;
 use crate::dml::Trigger;
 use crate::events::Written;
@@ -45,6 +45,11 @@ pub(crate) async fn fire(stmt: &Statement, call: &TriggerCall<'_>) -> Result<Opt
     };
     super::check_depth(stmt.depth)?;
     let mut host = Within::new(stmt, &routine.desc)?.of_trigger();
+    if super::only_reads(&routine.desc)
+        && let Some(own) = stmt.visibility.for_call(host.statement(), true)
+    {
+        host.adopt(own);
+    }
     let mut run = Run::new(&mut host, Some(&**routine), &body.casts);
     run.frame.enter(&routine.desc.head.name);
     stack::grown(run.trigger(block, call, body.names_trigger)).await

@@ -2,7 +2,8 @@
 //!
 //! A stable function sees the tables as they were when the calling statement began, but a transaction reads its own
 //! writes. So a statement that may call one after a write keeps the before-images of the written keys, and its stable
-//! functions read through them. Other statements keep nothing.
+//! functions read through them. So do its own operators, if its functions and triggers look at its tables
+//! (`dml::interplay`). Other statements keep nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,7 +60,9 @@ type Images = Arc<Mutex<BeforeImages>>;
 pub(crate) struct Visibility {
     /// Decided before the first write to hide; `None` inside if the statement calls no stable function.
     own: OnceLock<Option<Images>>,
-    /// The statement's own writes add to `own`, like those of its functions.
+    /// The transaction of the statement's operators, once they must read through images.
+    earlier: OnceLock<Arc<Earlier>>,
+    /// The statement's own writes add to its images, like those of its functions.
     hides_own_writes: AtomicBool,
     /// The images of enclosing statements, to which this statement's writes add.
     outer: Vec<Images>,
@@ -72,9 +75,9 @@ impl Visibility {
     /// writes of those before it.
     pub(crate) fn within(&self, is_copy: bool) -> Visibility {
         let mut outer = self.outer.clone();
-        outer.extend(self.own.get().cloned().flatten());
+        outer.extend(self.images().cloned());
         let own = if is_copy { OnceLock::from(None) } else { OnceLock::new() };
-        Visibility { own, hides_own_writes: AtomicBool::new(false), outer, beneath: self.beneath.clone() }
+        Visibility { own, outer, beneath: self.beneath.clone(), ..Visibility::default() }
     }
 
     pub(crate) fn keeps_rows(&self) -> bool {
@@ -83,13 +86,17 @@ impl Visibility {
 
     /// The images to which the statement's writes add.
     fn kept(&self) -> Vec<&Images> {
-        let own = self.own.get().filter(|_| self.hides_own_writes.load(Ordering::Relaxed));
-        self.outer.iter().chain(own.and_then(Option::as_ref)).collect()
+        let own = self.images().filter(|_| self.hides_own_writes.load(Ordering::Relaxed));
+        self.outer.iter().chain(own).collect()
+    }
+
+    fn images(&self) -> Option<&Images> {
+        self.earlier.get().map(|earlier| &earlier.images).or_else(|| self.own.get()?.as_ref())
     }
 
     /// The statement for a function that this one calls, if it needs another transaction than `host` has.
     pub(super) fn for_call(&self, host: &Statement, only_reads: bool) -> Option<Statement> {
-        let images = self.own.get().and_then(Option::as_ref).filter(|_| only_reads);
+        let images = self.images().filter(|_| only_reads);
         if images.is_none_or(|images| images.lock().values.is_empty())
             && (only_reads || self.beneath.is_none())
         {
@@ -121,9 +128,30 @@ impl Statement {
             };
             // The statement of a CALL or a schema change is the host of whole bodies.
             let is_query = !matches!(self.planned.plan, StatementPlan::Session(_) | StatementPlan::Ddl(_));
-            (is_query && self.planned.uses.iter().copied().any(is_stable)).then(|| {
-                let (values, incomplete, memory) = (BTreeMap::new(), BTreeSet::new(), self.memory.reservation());
-                Arc::new(Mutex::new(BeforeImages { values, bytes: 0, incomplete, memory }))
+            (is_query && self.planned.uses.iter().copied().any(is_stable)).then(|| self.new_images())
+        });
+    }
+
+    fn new_images(&self) -> Images {
+        let (values, incomplete, memory) = (BTreeMap::new(), BTreeSet::new(), self.memory.reservation());
+        Arc::new(Mutex::new(BeforeImages { values, bytes: 0, incomplete, memory }))
+    }
+
+    /// The transaction through which the statement's operators read.
+    pub(crate) fn rows(&self) -> &dyn KvTxn {
+        match self.visibility.earlier.get() {
+            Some(earlier) => &**earlier,
+            None => &*self.txn,
+        }
+    }
+
+    /// Hides the further writes of the statement's functions and triggers from its operators and stable functions.
+    pub(crate) fn hide_nested_writes(&self) {
+        self.visibility.earlier.get_or_init(|| {
+            let own = self.visibility.own.get_or_init(|| Some(self.new_images()));
+            Arc::new(Earlier {
+                kv: self.txn.clone(),
+                images: own.clone().unwrap_or_else(|| self.new_images()),
             })
         });
     }

@@ -139,7 +139,7 @@ async fn attempt<'a>(
         probed.push(span_of(stmt, *index)?);
     }
     let read = [spans.concat(), probed.clone()].concat();
-    let at = stmt.cancel.guard(stmt.txn.share_snapshot(&read)).await?.ok_or(Setback::Unshared)?;
+    let at = stmt.cancel.guard(stmt.rows().share_snapshot(&read)).await?.ok_or(Setback::Unshared)?;
     let placed = place(stmt, cutter, &spans, lost, subtree.is_ordered).await?;
     let nodes: BTreeSet<NodeId> =
         placed.iter().flat_map(|stage| &stage.tasks).map(|task| task.node).collect();
@@ -160,7 +160,7 @@ async fn attempt<'a>(
         tokio::spawn(refresh_map(stmt.cluster.clone(), probed));
     }
     let rows = rows.map_err(|setback| attempt.link.lost().map_or(setback, Setback::Lost))?;
-    if stmt.cancel.guard(stmt.txn.share_snapshot(&read)).await? != Some(at) {
+    if stmt.cancel.guard(stmt.rows().share_snapshot(&read)).await? != Some(at) {
         return Err(Setback::Unshared);
     }
     attempt.explain(subtree.plan);

@@ -129,7 +129,7 @@ impl<'a> InvertedScanOp<'a> {
                 stmt.checkpoint().await?;
                 let read = chunk.iter().map(|(_, span)| {
                     let span = span.clone();
-                    stmt.wait(stmt.txn.scan(ScanRequest {
+                    stmt.wait(stmt.rows().scan(ScanRequest {
                         span,
                         reverse: false,
                         limit: self.page_rows,

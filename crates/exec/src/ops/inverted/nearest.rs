@@ -190,7 +190,7 @@ impl Nearest {
             let together = spans.len().min(LISTS_AT_A_TIME);
             let read = spans.drain(..together).map(|span| {
                 let (limit, locking) = (limits::SCAN_PAGE_ROWS, meridian_kv_api::Locking::PLAIN);
-                stmt.wait(stmt.txn.scan(ScanRequest { span, reverse: false, limit, locking }))
+                stmt.wait(stmt.rows().scan(ScanRequest { span, reverse: false, limit, locking }))
             });
             let pages: Vec<ScanPage> = try_join_all(read).await?;
             for page in pages {

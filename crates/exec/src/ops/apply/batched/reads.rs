@@ -110,7 +110,7 @@ impl<'a> Run<'a> {
                 limit,
                 locking: scan.locking,
             };
-            for page in stmt.wait(stmt.txn.scan_spans(request)).await? {
+            for page in stmt.wait(stmt.rows().scan_spans(request)).await? {
                 let owner = owners[next];
                 next += 1;
                 if !out.is_cut[owner] {
