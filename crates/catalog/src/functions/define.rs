@@ -218,6 +218,7 @@ fn closes_at_end(text: &str) -> bool {
 
 pub(crate) fn check_def(expr: &str, validated: bool, pretty: Option<Pretty>) -> String {
     let valid = if validated { "" } else { " NOT VALID" };
+    let expr = &*crate::collation::without_cases(expr);
     match (without_parentheses(expr), is_call(expr) || expr.starts_with("\"\0")) {
         _ if pretty.is_some() => format!("CHECK ({}){valid}", in_form(expr, pretty)),
         (None, false) => format!("CHECK (({expr})){valid}"),

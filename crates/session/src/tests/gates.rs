@@ -72,3 +72,36 @@ async fn definitions_of_an_earlier_release_keep_their_meaning_until_they_are_mad
     expect(rename, "").await;
     expect(look, "Ann70").await;
 }
+
+#[tokio::test]
+async fn definitions_from_before_the_upgrade_keep_the_cases_of_unicode() {
+    let world = World::before_upgrade().await;
+    let mut session = world.session().await;
+    let define = |name: &str| {
+        format!(
+            r#"CREATE TABLE {name} (c text COLLATE "C" CHECK (c ~ '^\w+$'), n int, big text GENERATED ALWAYS AS (upper(c)) STORED);
+            CREATE UNIQUE INDEX ON {name} (lower(c))"#
+        )
+    };
+    assert!(!run_block(&mut session, &define("earlier")).await.contains("ERROR"));
+    assert!(!run_block(&mut session, "INSERT INTO earlier VALUES ('Ä', 1)").await.contains("ERROR"));
+    for gate in [meridian_types::Gate::Catalog3, meridian_types::Gate::Catalog4] {
+        world.factory.open_gate(gate).await.unwrap();
+    }
+    assert!(!run_block(&mut session, &define("later")).await.contains("ERROR"));
+    for (sql, expected) in [
+        ("ALTER TABLE earlier RENAME c TO word", "ALTER TABLE"),
+        ("INSERT INTO earlier VALUES ('ä', 2)", "ERROR 23505"),
+        (
+            "INSERT INTO earlier VALUES ('ä', 2) ON CONFLICT (lower(word)) DO UPDATE SET n = 3 RETURNING n",
+            "\n3\n",
+        ),
+        ("INSERT INTO earlier VALUES ('é', 4) RETURNING big", "\nÉ\n"),
+        ("SELECT n FROM earlier WHERE lower(word) = 'Ä'", "\n3\nSELECT 1"),
+        ("SELECT n FROM earlier WHERE lower(word) = 'ä'", "SELECT 0"),
+        ("INSERT INTO later VALUES ('Ä', 1)", "ERROR 23514"),
+    ] {
+        let told = run_block(&mut session, sql).await;
+        assert!(told.contains(expected), "{sql}: {told}");
+    }
+}

@@ -253,3 +253,22 @@ async fn a_backup_has_no_constraint_that_may_still_fail() {
     run(&mut s, &format!("restore table c from {} into copy", place.url())).await;
     run(&mut s, "insert into copy values (2, 2)").await;
 }
+
+#[tokio::test]
+async fn a_table_that_is_not_attached_never_has_the_unique_index_of_its_parent() {
+    let (world, mut s) = world().await;
+    let setup = "reset lock_timeout; create table whole (k int, v int) partition by list (k);
+        create unique index on whole (k, v); create table part (k int, v int); insert into part values (1, 1), (2, 2)";
+    run(&mut s, setup).await;
+    let (part, catalog) = (table(&world, "part").await.id, &world.factory.shared.catalog);
+    let mut attach = Box::pin(run_block(&mut s, "alter table whole attach partition part for values in (1)"));
+    let told = loop {
+        let indexes = catalog.latest().table(part).unwrap().indexes.clone();
+        assert!(indexes.iter().all(|index| index.state != meridian_catalog::IndexState::Public));
+        if let std::task::Poll::Ready(told) = futures::poll!(&mut attach) {
+            break told;
+        }
+        tokio::task::yield_now().await;
+    };
+    assert!(told.contains("ERROR 23514"), "{told}");
+}

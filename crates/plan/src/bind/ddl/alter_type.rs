@@ -11,10 +11,11 @@ use super::alter_rename::generated_over;
 use super::stored::{plain_ident, reads_column, unqualified};
 use crate::PlanContext;
 use crate::bind::Binder;
+use crate::bind::collation::{below_mark, marked_like};
 use crate::bind::definition::{Definition, definition_of};
 use crate::bind::expr::{Clause, Cx};
 use crate::bind::scope::Scope;
-use crate::ddl::{AlterAction, NewColumn};
+use crate::ddl::{AlterAction, NewColumn, RenamedText};
 use crate::expr::Expr;
 use crate::same::same_form;
 
@@ -100,6 +101,7 @@ impl DdlBinder<'_> {
             return Ok(());
         }
         let before = definition_of(self.ctx.snapshot, table);
+        let (mut checks, mut indexes) = (Vec::new(), Vec::new());
         for check in &table.checks {
             if out.iter().any(|a| a.drops_check(&check.name)) {
                 continue;
@@ -109,6 +111,9 @@ impl DdlBinder<'_> {
             if !used.iter().any(|o| retyped.contains(o)) {
                 continue;
             }
+            let marked = self.newly_marked(&check.expr, [&before, d], Clause::Check)?;
+            let ast = marked.as_deref().map_or(Ok(ast), crate::parse::parse_expression)?;
+            checks.extend(marked.map(|text| (check.name.clone(), text)));
             let (condition, _) = self.with_binder(|b| b.row_condition(&ast, d))?;
             if check.validated {
                 out.push(AlterAction::ValidateCheck { name: check.name.clone(), condition });
@@ -136,10 +141,14 @@ impl DdlBinder<'_> {
             }
             if let Some(text) = &index.predicate {
                 self.stored_text(&crate::parse::parse_expression(text)?, d, Clause::IndexPredicate)?;
+                let marked = self.newly_marked(text, [&before, d], Clause::IndexPredicate)?;
+                indexes.extend(marked.map(|text| RenamedText::Predicate(index.id, text)));
             }
             for e in &index.expressions {
                 let ast = crate::parse::parse_expression(&e.text)?;
                 let (_, ty) = self.stored_text(&ast, d, Clause::IndexExpression)?;
+                let marked = self.newly_marked(&e.text, [&before, d], Clause::IndexExpression)?;
+                indexes.extend(marked.map(|text| RenamedText::Expression(e.id, text)));
                 let at = index.columns.iter().position(|c| c.column == e.id);
                 let at = at.expect("expressions are of the key");
                 if index.is_inverted() {
@@ -149,7 +158,29 @@ impl DdlBinder<'_> {
                 out.push(AlterAction::SetExpressionType { expression: e.id, ty });
             }
         }
+        if let Some(column) = retyped.into_iter().min().filter(|_| !checks.is_empty() || !indexes.is_empty())
+        {
+            // The column keeps its name, and the definitions get their new texts.
+            let (name, generated, triggers) = (d.columns[column].name.clone(), Vec::new(), Vec::new());
+            out.push(AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers });
+        }
         self.collate_again(table, d, out)
+    }
+
+    /// A definition with the mark for ASCII's cases, if it needs that only with its columns' new collations.
+    fn newly_marked(
+        &mut self,
+        text: &str,
+        [before, after]: [&Definition; 2],
+        clause: Clause,
+    ) -> Result<Option<String>> {
+        let ast = crate::parse::parse_expression(text)?;
+        let old = self.with_cases(&ast, |b| b.bind_stored(&ast, before, clause))?;
+        if below_mark(&old).is_some() {
+            return Ok(None);
+        }
+        let new = self.with_cases(&ast, |b| b.bind_stored(&ast, after, clause))?;
+        Ok(below_mark(&new).map(|_| marked_like(&new, text.to_owned())))
     }
 
     /// Fails if the column's default cannot be cast to the new type.

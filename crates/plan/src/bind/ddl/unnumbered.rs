@@ -139,7 +139,7 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         actions.iter().try_for_each(|action| match action {
             AlterAction::RenameTable { .. } => self.refuse_rename_in_text(table.id.into(), &table.name),
-            AlterAction::RenameColumn { column, .. } => {
+            AlterAction::RenameColumn { column, name, .. } if *name != table.columns[*column].name => {
                 self.refuse_field_rename(table.id.into(), &table.columns[*column].name)
             }
             _ => Ok(()),
