@@ -85,9 +85,8 @@ async fn definitions_from_before_the_upgrade_keep_the_cases_of_unicode() {
     };
     assert!(!run_block(&mut session, &define("earlier")).await.contains("ERROR"));
     assert!(!run_block(&mut session, "INSERT INTO earlier VALUES ('Ä', 1)").await.contains("ERROR"));
-    for gate in [meridian_types::Gate::Catalog3, meridian_types::Gate::Catalog4] {
-        world.factory.open_gate(gate).await.unwrap();
-    }
+    world.factory.begin_change_log().await.unwrap();
+    world.factory.open_gate(meridian_types::Gate::Catalog4).await.unwrap();
     assert!(!run_block(&mut session, &define("later")).await.contains("ERROR"));
     for (sql, expected) in [
         ("ALTER TABLE earlier RENAME c TO word", "ALTER TABLE"),

@@ -74,7 +74,7 @@ fn described(value: &Datum, collations: &Datum) -> Datum {
         (Datum::Record(values), Datum::Record(collations)) => {
             let each = || values.iter().zip(collations.iter().chain(std::iter::repeat(&Datum::Null)));
             let fields = each().zip(1..).map(|((value, collation), number)| Field {
-                collation: collation.as_int().map(|oid| oid as u32),
+                collation: if let Datum::Int(oid) = collation { Some(*oid as u32) } else { None },
                 ..Field::new(format!("f{number}"), natural_type(value))
             });
             let values = each().map(|(value, collations)| described(value, collations)).collect();
