@@ -167,8 +167,12 @@ pub(crate) async fn rows(
             rows.push(Vec::new());
         }
     }
-    for row in rows.iter_mut().filter(|row| row.is_empty()) {
-        row.resize(routine.output_types().len(), Datum::Null);
+    for row in &mut rows {
+        if row.is_empty() {
+            row.resize(routine.output_types().len() + usize::from(routine.has_witness), Datum::Null);
+        } else if routine.has_witness {
+            row.push(Datum::Bool(true));
+        }
     }
     Ok(rows)
 }

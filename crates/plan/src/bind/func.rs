@@ -182,6 +182,9 @@ impl Binder<'_> {
         } else {
             bind_args(self, cx)?
         };
+        if let ("nullif", [value, _]) = (call.name.as_str(), call.args.as_slice()) {
+            self.refuse_operator_of(self.domain_of(value), "=").at(at)?;
+        }
         if matches!(call.name.as_str(), "coalesce" | "nullif" | "greatest" | "least") {
             return self
                 .conditional(&call.name, args, at)?

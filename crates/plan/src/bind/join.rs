@@ -143,6 +143,8 @@ impl Binder<'_> {
             let r = using_column(right, on_right, origins[1], "right").at(*at)?;
             l.0.expr.collect_cols(&mut self.effects.accesses.read);
             r.0.expr.collect_cols(&mut self.effects.accesses.read);
+            let domain = l.0.expr.as_column().and_then(|col| self.domain_of_column(col));
+            self.refuse_operator_of(domain, "=").at(*at)?;
             pairs.push((l.0.expr.clone(), r.0.expr.clone()));
             let mut both = [(l.0.expr.clone(), *at), (r.0.expr.clone(), *at)];
             let ty = self.unify("JOIN/USING", &mut both)?;

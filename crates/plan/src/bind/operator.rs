@@ -80,6 +80,11 @@ impl Binder<'_> {
             .map_or(Ok(()), |schema| self.resolver.check_schema(schema))?;
         let named = self.resolver.operators_named(schema, symbol).into_iter();
         let mut fits: Vec<_> = named.filter_map(|o| Some((fit(&o, operands)?, o))).collect();
+        // An operator over domains replaces a built-in one only for operands that have those domains.
+        let is_plain = |operator: &OperatorDesc| !operator.operands.iter().any(DataType::is_domain);
+        if schema.is_none() && !fits.is_empty() && built_in(symbol, operands).is_ok() {
+            fits.retain(|(_, operator)| is_plain(operator));
+        }
         let Some(best) = fits.iter().map(|(exact, _)| *exact).max() else { return Ok(None) };
         if let (None, Ok(usual)) = (schema, built_in(symbol, operands))
             && self.has_function(usual.def)
@@ -92,8 +97,7 @@ impl Binder<'_> {
             }
         }
         fits.retain(|(exact, _)| *exact == best);
-        // An operator over domains gives way to one over their base types, unless the operands have those domains.
-        let is_plain = |operator: &OperatorDesc| !operator.operands.iter().any(DataType::is_domain);
+        // It also gives way to a user's operator over their base types.
         if fits.iter().any(|(_, operator)| is_plain(operator)) {
             fits.retain(|(_, operator)| is_plain(operator));
         }
@@ -157,6 +161,12 @@ impl Binder<'_> {
     pub(super) fn refuse_implied_operator(&self, e: &ast::Expr) -> Result<()> {
         use ast::Expr as A;
         let (operand, symbol) = match e {
+            // PostgreSQL compares several literals as an array of the base type.
+            A::InList { list, .. }
+                if list.len() > 1 && list.iter().all(|item| matches!(item, A::Value(_))) =>
+            {
+                return Ok(());
+            }
             A::InList { expr, negated, .. } => (expr, if *negated { "<>" } else { "=" }),
             A::InSubquery { expr, .. }
             | A::IsDistinctFrom(expr, _)
@@ -167,13 +177,16 @@ impl Binder<'_> {
             A::Like { expr, negated, .. } => (expr, if *negated { "!~~" } else { "~~" }),
             _ => return Ok(()),
         };
-        let Some(domain) = self.domain_of(operand).filter(|_| self.resolver.stored.is_none()) else {
-            return Ok(());
-        };
+        self.refuse_operator_of(self.domain_of(operand), symbol).map_err(|error| error.at(position(e)))
+    }
+
+    /// The same for an operand of this domain.
+    pub(super) fn refuse_operator_of(&self, domain: Option<DataType>, symbol: &str) -> Result<()> {
+        let Some(domain) = domain.filter(|_| self.resolver.stored.is_none()) else { return Ok(()) };
         let operators = self.resolver.operators_named(None, symbol);
         if operators.iter().any(|o| o.operands.len() == 2 && o.operands[0].oid() == domain.oid()) {
             let what = format!("a form that implies the operator {symbol} of domain {domain}");
-            return Err(SqlError::unsupported(what).with_hint("Write the operator itself.").at(position(e)));
+            return Err(SqlError::unsupported(what).with_hint("Write the operator itself."));
         }
         Ok(())
     }

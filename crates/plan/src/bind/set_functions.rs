@@ -106,12 +106,18 @@ impl Binder<'_> {
             args.push((self.expr(a, cx)?, position(a)));
         }
         let base = args.first().map(|(a, _)| a.ty()).filter(|_| JsonRows::named(&call.name).is_some());
-        let (function, args, outputs) =
+        let (mut function, args, outputs) =
             self.function_rows(&call.written, args, (&call.args, &call.names), None, call.position)?;
-        if let SetFunction::Routine(routine) = &function {
+        let mut cols = self.draft.new_cols(outputs.len());
+        let mut witness = None;
+        if let SetFunction::Routine(routine) = &mut function {
             self.note_unseen_reads(routine);
+            if !routine.columns.is_empty() {
+                std::sync::Arc::make_mut(routine).has_witness = true;
+                cols.push(self.draft.new_col());
+                witness = Some([Expr::column(cols[outputs.len()], DataType::Bool)]);
+            }
         }
-        let cols = self.draft.new_cols(outputs.len());
         self.note_function(&function, &args, &cols)?;
         let mut values: Vec<Expr> =
             cols.iter().zip(&outputs).map(|(col, (_, ty))| Expr::column(*col, ty.clone())).collect();
@@ -130,7 +136,9 @@ impl Binder<'_> {
                     _ => row,
                 }
             }
-            Some(ty) => row::optional(&values, values.clone(), ty),
+            Some(ty) => {
+                row::optional(witness.as_ref().map_or(&values[..], |own| &own[..]), values.clone(), ty)
+            }
             None if values.len() == 1 => values.remove(0),
             None => row::optional(&values, values.clone(), row::of_columns(&outputs)),
         };

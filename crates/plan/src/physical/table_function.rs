@@ -130,7 +130,11 @@ impl SetFunction {
             SetFunction::Rows(def) => def.columns.iter().map(|(_, ty)| column_type(*ty)).collect(),
             SetFunction::JsonRecords { fields, .. } => fields.iter().map(|f| f.ty.clone()).collect(),
             SetFunction::Scalar(e) => vec![e.ty()],
-            SetFunction::Routine(routine) => routine.output_types(),
+            SetFunction::Routine(routine) => routine
+                .output_types()
+                .into_iter()
+                .chain(routine.has_witness.then_some(DataType::Bool))
+                .collect(),
             SetFunction::Moment(query) => query.plan().types.to_vec(),
             SetFunction::DdlReport(report) => report.columns().into_iter().map(|(_, ty)| ty).collect(),
             SetFunction::Counter(_) => SEQUENCE_COLUMNS.map(|(_, ty)| ty).to_vec(),

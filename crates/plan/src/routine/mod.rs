@@ -112,6 +112,8 @@ pub struct Routine {
     pub collation: Option<u32>,
     /// A definition of release 0.3 makes the call, so the program has Unicode's cases under the collation `"C"`.
     pub has_unicode_cases: bool,
+    /// Its set has one more column, which is NULL for a row that is NULL as a whole.
+    pub has_witness: bool,
 }
 
 impl Routine {
@@ -132,6 +134,7 @@ impl Routine {
                     program: None,
                     collation: None,
                     has_unicode_cases: false,
+                    has_witness: false,
                 };
             }
             Returns::Value(ty) => ty.clone(),
@@ -140,7 +143,15 @@ impl Routine {
         // A single value is checked against its domain as a whole. The binder has the rows of a set checked.
         let row = if desc.returns_set { result.base() } else { result.clone() };
         let columns = row.fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
-        Routine { desc, result, columns, program: None, collation: None, has_unicode_cases: false }
+        Routine {
+            desc,
+            result,
+            columns,
+            program: None,
+            collation: None,
+            has_unicode_cases: false,
+            has_witness: false,
+        }
     }
 
     /// The name of its only parameter that goes out, which names its column in FROM.
