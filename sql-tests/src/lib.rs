@@ -15,6 +15,7 @@ pub mod floor;
 pub mod growth;
 pub mod isolation;
 mod network;
+pub mod outages;
 mod processes;
 mod records;
 mod score;

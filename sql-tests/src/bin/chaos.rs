@@ -4,6 +4,7 @@
 //! chaos run [SEED]        every workload under every fault, with the next seed again until five minutes are over;
 //!                         status 1 when anything was seen that must not be
 //! chaos network [SEED]    the same under faults of the network, where the nodes can be in namespaces of their own
+//! chaos outages [MIXES] [SEED]  mixes of kills, wrong clocks, sick links and flipped bits; panics on a silent outage
 //! chaos backup [BACKUPS] [SECONDS]  a chain of backups under load and kills, a dropped table, a restore to the second before
 //! chaos standby [CHANGES] [SEED] [NODES]  two sites change roles under load, by kills, cut links and switch-overs
 //! chaos available [ROUNDS] [SEED]  carts and counters in three regions that are cut apart, with kills
@@ -25,7 +26,9 @@ use meridian_sql_tests::chaos::{
     FAILOVER_BOUND, FAULTS, Fault, NETWORK_FAULTS, drains, failover, isolation, moves, run,
 };
 use meridian_sql_tests::standby_drill::{self, Change};
-use meridian_sql_tests::{Cluster, ClusterKind, Sites, available_drill, backup_drill, growth, objects, soak};
+use meridian_sql_tests::{
+    Cluster, ClusterKind, Sites, available_drill, backup_drill, growth, objects, outages, soak,
+};
 
 /// At least as long are the workloads run under faults.
 const CHAOS: Duration = Duration::from_secs(300);
@@ -61,6 +64,18 @@ async fn main() -> ExitCode {
             }
             None => ExitCode::SUCCESS,
         },
+        Some("outages") => {
+            if let Some(cluster) = Cluster::start_apart("outages").await {
+                let (mixes, seed) = (number.unwrap_or(10), numbers.get(1).copied().unwrap_or(1));
+                let mut cluster = cluster.without_limit();
+                // A panic keeps the logs and the data.
+                outages::run(&mut cluster, mixes, seed)
+                    .await
+                    .unwrap_or_else(|wrong| panic!("WRONG: {wrong}"));
+                println!("{mixes} mixes of faults: no outage was silent");
+            }
+            ExitCode::SUCCESS
+        }
         Some("backup") => {
             let every = Duration::from_secs(numbers.get(1).copied().unwrap_or(60));
             let wrong = backup_drill::run(number.unwrap_or(3).max(1) as usize, every).await;
@@ -128,6 +143,7 @@ async fn main() -> ExitCode {
                 "usage: chaos run [SEED] | chaos network [SEED] | chaos failover [ROUNDS] | chaos drain [ROUNDS] | \
                  chaos backup [BACKUPS] [SECONDS] | chaos growth [MB] [SEED] | chaos standby [CHANGES] [SEED] [NODES] | \
                  chaos available [ROUNDS] [SEED] | chaos cut-off [SECONDS] [SEED] | \
+                 chaos outages [MIXES] [SEED] | \
                  chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
             );
             ExitCode::from(2)
