@@ -92,11 +92,9 @@ impl Capacity {
             return;
         };
         first.remove().cancel();
-        if self.evicted.fetch_add(1, Ordering::Relaxed).is_power_of_two() {
-            tracing::warn!(
-                evicted = self.evicted(),
-                "a port is full: connections without a login are closed"
-            );
+        let evicted = self.evicted.fetch_add(1, Ordering::Relaxed) + 1;
+        if evicted.is_power_of_two() {
+            tracing::warn!(evicted, "a port is full: connections without a login are closed");
         }
     }
 }

@@ -56,7 +56,7 @@ fn leaders_follow_their_clients() {
             clients: 20,
             at,
             faults: false,
-            misses: false,
+            ..Options::default()
         };
         let report = run(u64::from(node), &options).unwrap_or_else(|violation| panic!("{violation}"));
         assert_eq!(report.counts.unknown, 0, "{report}");

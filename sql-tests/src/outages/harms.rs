@@ -55,7 +55,7 @@ impl Harm {
             Harm::Pause(node) => cluster.signal(node, "STOP"),
             Harm::Cut(from, to) => cluster.network().unwrap().cut(from, to),
             Harm::LosesLarge(from, to) => cluster.network().unwrap().lose_large(from, to),
-            Harm::LosesShare(from, to) => cluster.network().unwrap().lose_share(from, to),
+            Harm::LosesShare(from, to) => cluster.network().unwrap().lose_share(from, to, 20),
             Harm::WrongMaster(master, seconds) => {
                 cluster.kill(NODES + master);
                 cluster.restart_with(NODES + master, &[&format!("--offset={seconds}s")]);

@@ -124,6 +124,10 @@ impl Watch<'_> {
 /// # Errors
 /// The first rule that was broken.
 pub async fn run(cluster: &mut Cluster, mixes: u64, seed: u64) -> Result<(), String> {
+    if !cluster.network().is_some_and(|network| network.can_lose()) {
+        crate::skip("nft is not installed (Debian: nftables)");
+        return Ok(());
+    }
     let tables = format!(
         "CREATE TABLE notes (k int PRIMARY KEY, pad text); CREATE TABLE archive (k int PRIMARY KEY, v text);
          INSERT INTO archive SELECT k, md5(k::text) || md5((-k)::text) FROM generate_series(1, {ARCHIVED}) k"

@@ -6,6 +6,7 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 
 use super::{Fault, Run};
+use crate::bad_blocks::spoil;
 use crate::disk::Trouble;
 use crate::wires::Ailment;
 
@@ -19,6 +20,8 @@ pub(super) enum Harm {
     Loss(NodeId, NodeId, Ailment),
     /// The time source of a node is off by so many seconds.
     Clock(NodeId, i64),
+    /// A block goes bad at some node. Its rows keep a sound copy, so this excuses no outage.
+    BadBlock,
 }
 
 impl Harm {
@@ -28,7 +31,7 @@ impl Harm {
 
     fn unfits(self, node: NodeId) -> bool {
         match self {
-            Harm::Node(_, Fault::Isolation) | Harm::Cut(..) | Harm::Loss(..) => false,
+            Harm::Node(_, Fault::Isolation) | Harm::Cut(..) | Harm::Loss(..) | Harm::BadBlock => false,
             Harm::Node(victim, _) | Harm::Clock(victim, _) => victim == node,
         }
     }
@@ -37,18 +40,20 @@ impl Harm {
         match self {
             Harm::Node(victim, Fault::Isolation) => victim == a || victim == b,
             Harm::Cut(from, to) | Harm::Loss(from, to, _) => (from, to) == (a, b) || (from, to) == (b, a),
-            Harm::Node(..) | Harm::Clock(..) => false,
+            Harm::Node(..) | Harm::Clock(..) | Harm::BadBlock => false,
         }
     }
 
-    fn is_named_by(self, alert: &Alert) -> bool {
+    fn is_named_by(self, alert: &Alert, has_probes: bool) -> bool {
         let says = |cause, node| alert.cause == cause && alert.subject == Subject::Node(node);
         match self {
             Harm::Node(node, Fault::Crash | Fault::Standstill) => says(Cause::NodeSilent, node),
             Harm::Node(node, Fault::Hang(_) | Fault::Crawl(_)) => says(Cause::DiskLate, node),
-            Harm::Clock(node, _) => says(Cause::ClockUnsure, node),
+            Harm::Clock(node, _) => says(Cause::ClockUnsure, node) || says(Cause::ClocksDiffer, node),
+            Harm::BadBlock => alert.cause == Cause::DataDamaged,
             Harm::Node(_, Fault::Isolation) | Harm::Cut(..) | Harm::Loss(..) => {
-                matches!(alert.cause, Cause::Unserved | Cause::NoLeader)
+                matches!(alert.cause, Cause::LinkCut | Cause::LinkLossy | Cause::Unserved)
+                    || !has_probes && alert.cause == Cause::NoLeader
             }
         }
     }
@@ -65,7 +70,7 @@ pub(super) struct Mix {
 impl Mix {
     /// The part of the mix that these alerts name.
     pub(super) fn named_by(&self, alerts: &[Alert]) -> Mix {
-        let is_named = |harm: &Harm| alerts.iter().any(|alert| harm.is_named_by(alert));
+        let is_named = |harm: &Harm| alerts.iter().any(|alert| harm.is_named_by(alert, self.has_detours));
         Mix { harms: self.harms.iter().copied().filter(is_named).collect(), ..*self }
     }
 
@@ -115,7 +120,7 @@ impl Run {
         let others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != victim).collect();
         let other = *others.choose(&mut self.rng).expect("a cluster has several nodes");
         let has_right_time = !mix.harms.iter().any(|harm| matches!(harm, Harm::Clock(..)));
-        match self.rng.random_range(0..16) {
+        match self.rng.random_range(0..19) {
             0 => vec![Harm::Node(victim, Fault::Hang(Trouble::hang(&mut self.rng)))],
             1 => vec![Harm::Node(victim, Fault::Crawl(Trouble::crawl(&mut self.rng)))],
             2 => vec![Harm::Node(victim, Fault::Crash)],
@@ -138,6 +143,7 @@ impl Run {
                 let seconds = [-3_600, 60, 3_600][self.rng.random_range(0..3)];
                 nodes.into_iter().map(|node| Harm::Clock(node, seconds)).collect()
             }
+            16.. => vec![Harm::BadBlock; 3],
             _ => vec![Harm::Cut(victim, other), Harm::Cut(other, victim)],
         }
     }
@@ -147,6 +153,7 @@ impl Run {
             Harm::Node(victim, fault) => self.begin(victim, fault),
             Harm::Cut(from, to) => self.world.network.cut(from, to),
             Harm::Loss(from, to, ailment) => self.world.network.afflict(from, to, ailment),
+            Harm::BadBlock => _ = spoil(&mut self.world, &mut self.rng),
             Harm::Clock(node, seconds) => self.world.host(node).set_clock_offset(seconds * 1_000_000_000),
         }
     }
@@ -156,6 +163,7 @@ impl Run {
             Harm::Node(victim, _) => self.heal(victim),
             Harm::Cut(..) | Harm::Loss(..) => self.world.network.mend(),
             Harm::Clock(node, _) => self.world.host(node).set_clock_offset(0),
+            Harm::BadBlock => {}
         }
     }
 }

@@ -23,6 +23,7 @@ use rand::Rng;
 use super::clients::{Ledger, PART_KEYS, client};
 use super::harms::{Harm, Mix};
 use super::{ELECTION_MS, Fault, Run};
+use crate::bad_blocks::await_repairs;
 use crate::planted::Planted;
 use crate::run::{Violation, on_a_thread};
 use crate::scrubs::ask;
@@ -246,6 +247,7 @@ pub fn no_silent_outage(seed: u64, planted: Planted) -> Result<(), Violation> {
     on_a_thread(seed, move || {
         let mut watch = Watch::new(seed, planted)?;
         let ended = watch.recover().and_then(|()| (0..MIXES).try_for_each(|number| watch.episode(number)));
-        ended.map_err(|what| format!("{what}\n{}", watch.run.world.describe()))
+        ended.map_err(|what| format!("{what}\n{}", watch.run.world.describe()))?;
+        await_repairs(&mut watch.run.world, |_| Ok(()))
     })
 }
