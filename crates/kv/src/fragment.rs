@@ -20,11 +20,12 @@ impl Core {
                 self.router.learn(&mapped);
             }
             let route = self.route(&span.start, &mut tries).await?;
+            let is_near = |node| !self.hedging.is_far(node, Instant::now()) && !self.client.is_lossy(node);
             let (near, far): (Vec<NodeId>, Vec<NodeId>) = route
                 .shard
                 .nodes_with_data()
                 .filter(|node| *node == self.node || self.client.is_live(*node))
-                .partition(|node| *node == self.node || !self.hedging.is_far(*node, Instant::now()));
+                .partition(|node| *node == self.node || is_near(*node));
             let part = span.intersect(&route.span);
             let beyond = part.end.clone().filter(|_| part.end != span.end);
             all.push(Holders { span: part, nodes: if near.is_empty() { far } else { near } });

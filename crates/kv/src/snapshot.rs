@@ -247,9 +247,10 @@ impl Snapshot {
             && shard.has_data_on(self.core.node)
     }
 
-    /// Live nodes that store the shard's data. Witnesses do not.
+    /// Live nodes that store the shard's data, without those behind a lossy link. Witnesses store none.
     fn live_replicas<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = NodeId> + 'a {
-        shard.nodes_with_data().filter(|node| *node == self.core.node || self.core.client.is_live(*node))
+        let is_reached = move |node| self.core.client.is_live(node) && !self.core.client.is_lossy(node);
+        shard.nodes_with_data().filter(move |node| *node == self.core.node || is_reached(*node))
     }
 
     /// Candidates for a hedge beside `first`: the leader, or any live replica if the timestamp is closed.

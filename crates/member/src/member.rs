@@ -12,6 +12,7 @@ use meridian_kv::{ClampRecord, Clock, ClusterAdmin, Gateway, GatewayConfig, Node
 use meridian_kv::{lessees, nodes};
 use meridian_kv_api::{CopyHost, KvError};
 use meridian_node::{Driver, Horizons, Node, NodeClock, NodeConfig, NodeOptions, RecoveryHandler};
+use meridian_rpc::ShardClient;
 use meridian_rpc::admin::{BootstrapRequest, CatalogNews, NodeAddress};
 use meridian_rpc::peer::Transport;
 use meridian_session::{ClusterSettings, ServerSettings, SessionFactory, TemporaryFiles};
@@ -504,7 +505,9 @@ impl Member {
         let urgency = Urgency::commanded();
         let led: BTreeSet<GroupId> = self.node.led_groups().into_iter().collect();
         for descriptor in self.node.descriptors().iter().filter(|shard| led.contains(&shard.group)) {
-            let successors = descriptor.replicas.iter().map(|(node, _)| *node).filter(|n| *n != self.me.node);
+            let mut successors: Vec<_> =
+                descriptor.replicas.iter().map(|(node, _)| *node).filter(|n| *n != self.me.node).collect();
+            successors.sort_by_key(|node| self.node.is_lossy(*node));
             for successor in successors {
                 if self.cluster.transfer(descriptor.group.get(), successor, urgency).await.is_ok() {
                     break;

@@ -533,6 +533,10 @@ impl ShardClient for Node {
         self.inner.peers.contacts().is_trusted(node) || self.inner.peers.transport().is_live(node)
     }
 
+    fn is_lossy(&self, node: NodeId) -> bool {
+        self.inner.peers.link_health().is_lossy(node)
+    }
+
     fn sorted_files(
         &self,
         at: Timestamp,

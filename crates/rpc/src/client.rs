@@ -78,6 +78,11 @@ pub trait ShardClient: Send + Sync {
     /// True when `node` was heard from lately; a hint for the choice of a replica.
     fn is_live(&self, node: NodeId) -> bool;
 
+    /// True if the link to `node` loses packets, or did lately. Another replica is then the better choice.
+    fn is_lossy(&self, _node: NodeId) -> bool {
+        false
+    }
+
     /// Makes sorted files of versions at `at`, each for one [`Request::FillFile`], beside the caller: of some of the pairs.
     /// The files end early where something fails. `None` from a client without means to do so.
     fn sorted_files(

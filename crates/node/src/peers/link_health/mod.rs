@@ -67,6 +67,10 @@ struct Watched {
 }
 
 impl Watched {
+    fn is_lossy(&self) -> bool {
+        self.note.condition == Condition::Lossy || self.note.is_recovering
+    }
+
     fn is_troubled(&self) -> bool {
         self.note.condition.is_bad() || self.note.is_recovering || self.note.via.is_some()
     }
@@ -175,8 +179,8 @@ impl State {
 pub(crate) struct LinkHealth {
     me: NodeId,
     state: Mutex<State>,
-    /// A copy of `State::mesh.is_some()`, for every step.
-    has_mesh: AtomicBool,
+    /// Some link is lossy or recovering. While none is, steps and reads need not lock the state.
+    has_loss: AtomicBool,
     version: OnceLock<Arc<ClusterVersion>>,
     counters: Arc<Counters>,
     bugs: Bugs,
@@ -187,7 +191,7 @@ impl LinkHealth {
         LinkHealth {
             me,
             state: Mutex::default(),
-            has_mesh: false.into(),
+            has_loss: false.into(),
             version: OnceLock::new(),
             counters,
             bugs,
@@ -234,7 +238,13 @@ impl LinkHealth {
 
     /// The links by which replicas give way. `None`, at the cost of one load, while no link is lossy.
     pub(crate) fn mesh(&self) -> Option<Arc<Mesh>> {
-        if self.has_mesh.load(Ordering::Relaxed) { self.state.lock().mesh.clone() } else { None }
+        if self.has_loss.load(Ordering::Relaxed) { self.state.lock().mesh.clone() } else { None }
+    }
+
+    /// See [`meridian_rpc::ShardClient::is_lossy`].
+    pub(crate) fn is_lossy(&self, peer: NodeId) -> bool {
+        self.has_loss.load(Ordering::Relaxed)
+            && self.state.lock().links.get(&peer).is_some_and(Watched::is_lossy)
     }
 
     /// Records whether a replica here gives way because of the links. Returns whether the node was unfit, and is.
@@ -285,7 +295,7 @@ impl LinkHealth {
         state.report = LinkReport { can_lead, links };
         state.mesh = state.mesh(self.me, &self.bugs).map(Arc::new);
         state.is_apart = state.mesh.as_ref().is_some_and(|mesh| state.is_apart(mesh));
-        self.has_mesh.store(state.mesh.is_some(), Ordering::Relaxed);
+        self.has_loss.store(state.links.values().any(Watched::is_lossy), Ordering::Relaxed);
         let is_calm =
             state.mesh.is_none() && !state.links.values().any(|watched| watched.link.has_losses(round));
         let interval = if is_calm && state.links.len() > MANY_LINKS { 2 * SECOND } else { SECOND };
