@@ -483,7 +483,12 @@ fn found(table: &Table, condition: &Condition, before: usize) -> String {
     let found = condition.columns.iter().enumerate().map(part).collect::<Vec<_>>().join(" AND ");
     match remote.is_known_by_all && table.own_key.is_none() {
         // The publisher sends a change for each one of several rows that are alike.
-        true => format!("{found} AND ctid = (SELECT ctid FROM {} WHERE {found} LIMIT 1)", table.name),
+        true => {
+            format!(
+                "{found} AND ctid = (SELECT ctid FROM {}{} WHERE {found} LIMIT 1)",
+                table.only, table.name
+            )
+        }
         false => found,
     }
 }
