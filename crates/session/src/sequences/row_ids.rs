@@ -71,9 +71,12 @@ impl NodeRowIds {
         NodeRowIds { kv, counters, lane, pools: ReadMostly::default() }
     }
 
-    /// Drops the ranges of tables that do not exist. A table that is still being created reserves another one.
+    /// Drops the ranges of tables that do not exist. A table that is still being created reserves another one. A table
+    /// with wide ids is probed again, because it may be empty by now.
     pub(crate) fn keep_those_of(&self, catalog: &CatalogSnapshot) {
-        self.pools.write().retain(|table, _| catalog.table(*table).is_some());
+        let is_wide =
+            |pool: &Pool| pool.reserve.lock().as_ref().is_some_and(|reserve| reserve.numbers.is_none());
+        self.pools.write().retain(|table, pool| catalog.table(*table).is_some() && !is_wide(pool));
     }
 
     /// See [`meridian_exec::SessionView::row_ids`]. `temporary` counts the rows of the session's temporary tables.

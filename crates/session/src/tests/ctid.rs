@@ -61,7 +61,7 @@ async fn rows_without_their_counter_are_not_overwritten() {
 }
 
 #[tokio::test]
-async fn a_table_with_wide_ids_keeps_them_until_it_is_truncated() {
+async fn a_table_with_wide_ids_keeps_them_until_it_is_empty() {
     let world = World::before_upgrade().await;
     let mut s = world.session().await;
     expect(&mut s, "create table t as select 1 as n", "").await;
@@ -70,7 +70,9 @@ async fn a_table_with_wide_ids_keeps_them_until_it_is_truncated() {
     expect(&mut s, "insert into t values (2)", "").await;
     expect(&mut s, "select n from t where ctid > (select min(ctid) from t)", "[n]\n2\n").await;
     expect(&mut s, COUNT, "ERROR 0A000").await;
-    expect(&mut s, "truncate t", "").await;
+    expect(&mut s, "delete from t", "").await;
+    let shared = &world.factory.shared;
+    shared.row_ids.keep_those_of(&shared.catalog.latest());
     expect(&mut s, "insert into t values (3)", "").await;
     expect(&mut s, "select ctid from t", "(0,1)").await;
 }
