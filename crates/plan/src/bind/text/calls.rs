@@ -32,7 +32,7 @@ impl<'q> Writer<'_, 'q> {
         }
         let types: Vec<DataType> = call.args.iter().map(|a| self.ty(a)).collect();
         if call.over.is_some() || !call.within_group.is_empty() || self.b.names_aggregate(&call.written) {
-            return self.aggregate(&call, &types);
+            return self.aggregate(&call, &types, self.ty(whole).without_modifier());
         }
         if matches!(f.args, ast::FunctionArguments::None) {
             return Ok(Node::KeyWord(call.name.to_uppercase()));
@@ -119,7 +119,7 @@ impl<'q> Writer<'_, 'q> {
         Ok(Node::Call { name: name.to_owned(), args, variadic: false })
     }
 
-    fn aggregate(&mut self, call: &CallSyntax<'q>, types: &[DataType]) -> Result<Node<'q>> {
+    fn aggregate(&mut self, call: &CallSyntax<'q>, types: &[DataType], result: DataType) -> Result<Node<'q>> {
         let taken: Vec<DataType> = match lookup_aggregate(&call.name, types) {
             // Numbers are summed as they are.
             Ok(f) if call.within_group.is_empty() => types
@@ -138,6 +138,14 @@ impl<'q> Writer<'_, 'q> {
                     if ty.is_array() { DataType::array(DataType::Float8) } else { DataType::Float8 }
                 };
                 types.iter().map(fraction).collect()
+            }
+            _ if call.name == "ntile" => vec![DataType::Int4],
+            _ if matches!(
+                call.name.as_str(),
+                "lag" | "lead" | "first_value" | "last_value" | "nth_value"
+            ) =>
+            {
+                vec![result.clone(), DataType::Int4, result]
             }
             _ => types.to_vec(),
         };

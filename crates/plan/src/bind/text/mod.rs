@@ -193,12 +193,15 @@ impl<'q> Writer<'_, 'q> {
             self.reference(ObjectId(oid), Part::Whole);
             return ty.stored_name();
         }
-        match ty {
-            // SQL's `character` has a length of 1.
-            DataType::Char(None) => "bpchar".to_owned(),
-            DataType::Array(element) if **element == DataType::Char(None) => "bpchar[]".to_owned(),
-            _ => ty.to_string(),
+        // SQL's `character` and `bit` have a length of 1.
+        match ty.to_string().as_str() {
+            "character" => "bpchar",
+            "character[]" => "bpchar[]",
+            "bit" => "\"bit\"",
+            "bit[]" => "\"bit\"[]",
+            name => name,
         }
+        .to_owned()
     }
 
     /// A key word on a line of its own, as `appendContextKeyword` has it.

@@ -187,7 +187,9 @@ impl<'q> Writer<'_, 'q> {
             _ => quote_ident(&unique),
         };
         let has_own_names = alias.is_some_and(|a| !a.columns.is_empty());
-        let id = id.map(|(id, _)| id);
+        // A sequence's columns are fixed, and have no numbers in the catalog.
+        let id =
+            id.map(|(id, _)| id).filter(|_| !matches!(relation, Some(Relation::Object(Object::Sequence(_)))));
         let mut columns = columns_of(table, id.filter(|_| !has_own_names));
         let (mut layout, mut is_numbered) = (Layout::default(), false);
         if self.numbers_fields() {
@@ -296,6 +298,7 @@ impl<'q> Writer<'_, 'q> {
                 .find(parts, f.col)
                 .or_else(|| self.table_oid(&name, parts))
                 .or_else(|| self.find(&parts[parts.len() - 1..], f.col))
+                .or_else(|| self.only_column(&name, f.col))
                 .ok_or_else(missing),
             // A name alone in ORDER BY is looked up without being noted.
             None => {
@@ -303,6 +306,14 @@ impl<'q> Writer<'_, 'q> {
                 column.or_else(|| self.whole_row(&name).filter(|_| parts.len() == 1)).ok_or_else(missing)
             }
         }
+    }
+
+    /// The one column of a function in FROM, which the item's alias also names.
+    fn only_column(&mut self, alias: &str, col: Option<ColId>) -> Option<Node<'q>> {
+        let items = self.levels.iter().rev().flat_map(|level| &level.items);
+        let mut columns = items.filter(|item| *item.alias == *alias).flat_map(|item| &item.columns);
+        let name = columns.find(|column| column.col == col)?.name.clone();
+        self.find(&[alias, &*name].map(|part| ast::Ident::with_quote('"', part)), col)
     }
 
     /// A system column.
