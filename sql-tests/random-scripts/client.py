@@ -45,6 +45,7 @@ class Session:
 
     def __init__(self, port: int, database: str, user: str, options: str = "") -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), ANSWER_SECONDS)
+        self.port = port
         self.input = self.socket.makefile("rb")
         self.in_block = False
         startup = f"user\0{user}\0database\0{database}\0timezone\0UTC\0options\0{options}\0\0".encode()
@@ -60,7 +61,11 @@ class Session:
             return self.login
         text = sql.encode() + b"\0"
         self.socket.sendall(b"Q" + struct.pack("!i", len(text) + 4) + text)
-        return self.answer()
+        try:
+            return self.answer()
+        except OSError as error:
+            error.add_note(f"port {self.port}: {sql}")
+            raise
 
     def require(self, sql: str) -> None:
         answer = self.run(sql)

@@ -13,6 +13,7 @@ import hashlib
 import random
 import re
 import sys
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -147,11 +148,12 @@ def main(oracle_port: str, subject_port: str, seed: str = "1", count: str = "100
     found = scripts(int(seed))
     if unknown := set(chosen) - set(found) - set(SURROUNDINGS):
         sys.exit(f"no such file, grammar or surrounding: {', '.join(unknown)}")
-    order = [name for name in found if name in chosen] or random.Random(int(seed)).sample(sorted(found), len(found))
+    order = [name for name in chosen if name in found] or random.Random(int(seed)).sample(sorted(found), len(found))
     surroundings = [name for name in SURROUNDINGS if name in chosen] or list(SURROUNDINGS)
     known = {tuple(line.split()[:2]) for line in (HERE / "surrounded.known").read_text().splitlines()}
     counts = Counter({"compared": 0, "known differences": 0, "faults": 0})
     for name in order[: int(count)]:
+        print(time.strftime("%T"), name, file=sys.stderr, flush=True)
         steps = common_steps(servers, found[name])
         counts["statements left out"] += len(found[name]) - len(steps)
         for place in surroundings:

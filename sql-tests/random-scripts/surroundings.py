@@ -21,6 +21,8 @@ OTHER_SETTINGS = (
 )
 # A dump is slow, so there is one for so many statements at most.
 DUMP_EVERY = 30
+# A statement that waits for the other session's lock would never end.
+LOCKS = re.compile(r"advisory_lock", re.I)
 
 QUERY = re.compile(r"\s*(select|values|table|\(|with\b(?!.*\b(insert|update|delete|merge)\b))", re.I | re.S)
 WRITE = re.compile(r"(\s*(?:insert\s+into|update|delete\s+from)\s+)(\w+)(?=[\s(]|$)", re.I)
@@ -175,7 +177,7 @@ def analyzed_en_us(side: Side, statement: Statement) -> Answer | None:
 
 @surrounding(keeps_order=True)
 def after_other_session(side: Side, statement: Statement) -> Answer | None:
-    if not statement.is_query:
+    if not statement.is_query or LOCKS.search(statement.sql):
         return None
     side.other_session().run(statement.sql)
     return side.session.run(statement.sql)
@@ -183,7 +185,7 @@ def after_other_session(side: Side, statement: Statement) -> Answer | None:
 
 @surrounding()
 def function_after_other_session(side: Side, statement: Statement) -> Answer | None:
-    if not statement.is_query:
+    if not statement.is_query or LOCKS.search(statement.sql):
         return None
     body = f"RETURNS SETOF text LANGUAGE sql AS $body${statement.as_text}$body$"
     if (made := side.session.run(function(body))).state != SUCCESS:
