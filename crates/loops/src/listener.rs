@@ -2,7 +2,7 @@
 //! (docs/decisions/0126).
 //!
 //! Each connection holds a [`Slot`]. It is *anonymous* until its server [settles](Pass::settle) it. When a connection
-//! arrives and no slot is free, an anonymous one is evicted.
+//! arrives and no slot is free, anonymous ones are evicted.
 //!
 //! Invariants: the listeners of one [`Capacity`] have at most its number of connections open, and each one more that
 //! waits for a slot. Settled connections never take all slots, so a new client always gets an answer.
@@ -36,7 +36,10 @@ const GRACE: Duration = Duration::from_secs(1);
 /// A client that has sent something keeps at least this much of its grace.
 const GRACE_MIN: Duration = Duration::from_millis(50);
 
-/// The wait for a free slot, before the next connection is evicted.
+/// An evicted connection frees its slot on another thread. One by one, that takes seconds on a busy machine.
+const EVICTED_AT_ONCE: usize = 128;
+
+/// The wait for a free slot, before more connections are evicted.
 const EVICT_AGAIN: Duration = Duration::from_millis(10);
 
 /// The pause after a failed accept, which would otherwise spin for want of files.
@@ -79,22 +82,22 @@ impl Capacity {
             if let Ok(free) = self.slots.clone().try_acquire_owned() {
                 return free;
             }
-            self.evict_one();
+            self.evict();
             if let Ok(freed) = tokio::time::timeout(EVICT_AGAIN, self.slots.clone().acquire_owned()).await {
                 return freed.expect("the semaphore is never closed");
             }
         }
     }
 
-    fn evict_one(&self) {
-        let mut anonymous = self.anonymous.lock();
-        let Some(first) = anonymous.first_entry().filter(|first| first.key().0 <= Instant::now()) else {
-            return;
-        };
-        first.remove().cancel();
-        let evicted = self.evicted.fetch_add(1, Ordering::Relaxed) + 1;
-        if evicted.is_power_of_two() {
-            tracing::warn!(evicted, "a port is full: connections without a login are closed");
+    fn evict(&self) {
+        let (now, mut anonymous) = (Instant::now(), self.anonymous.lock());
+        for _ in 0..EVICTED_AT_ONCE {
+            let Some(first) = anonymous.first_entry().filter(|first| first.key().0 <= now) else { return };
+            first.remove().cancel();
+            let evicted = self.evicted.fetch_add(1, Ordering::Relaxed) + 1;
+            if evicted.is_power_of_two() {
+                tracing::warn!(evicted, "a port is full: connections without a login are closed");
+            }
         }
     }
 }
@@ -349,10 +352,10 @@ mod tests {
         let listener = listener(1, 1).await;
         let (_client, held) = connect(&listener).await;
         held.pass().protect_for(Duration::from_secs(3_600));
-        listener.capacity.evict_one();
+        listener.capacity.evict();
         assert_eq!(listener.capacity.evicted(), 0);
         held.pass().protect_for(Duration::ZERO);
-        listener.capacity.evict_one();
+        listener.capacity.evict();
         held.pass().protect_for(Duration::from_secs(3_600));
         assert!(!held.pass().settle());
     }

@@ -23,6 +23,9 @@ const PLENTY: u64 = 1 << 18;
 const OTHERS_MIN: u64 = 48;
 const OTHERS_MAX: u64 = 512;
 
+/// Each core has a loop, with its poller, its timer and its links.
+const OTHERS_PER_CORE: u64 = 8;
+
 /// Nodes in this process.
 static NODES: AtomicU64 = AtomicU64::new(1);
 
@@ -49,8 +52,8 @@ struct Shares {
 }
 
 impl Shares {
-    fn of(limit: u64, nodes: u64) -> Shares {
-        let own = (limit / 16).clamp(OTHERS_MIN, OTHERS_MAX);
+    fn of(limit: u64, nodes: u64, cores: u64) -> Shares {
+        let own = (limit / 16).clamp(OTHERS_MIN, OTHERS_MAX).max(OTHERS_PER_CORE * cores);
         let logins = (limit / 128).clamp(16, 1_024);
         let http = (limit / 64).clamp(16, 1_024);
         let of_nodes = (limit / 32).min(8_192).max(32 + 8 * nodes);
@@ -70,7 +73,7 @@ pub(crate) struct Ports {
 pub(crate) fn ports() -> &'static Ports {
     static PORTS: OnceLock<Ports> = OnceLock::new();
     PORTS.get_or_init(|| {
-        let shares = Shares::of(raised(), NODES.load(Ordering::Relaxed));
+        let shares = Shares::of(raised(), NODES.load(Ordering::Relaxed), cores());
         Ports {
             sql: Capacity::new(shares.sessions as usize + RESERVED, shares.logins as usize),
             http: Capacity::new(0, shares.http as usize),
@@ -96,19 +99,19 @@ fn for_nodes(connections: u64) -> Arc<Capacity> {
 
 impl OpenFiles {
     /// The parts of a limit, for each of so many nodes. Clients may all be at one of them.
-    fn of(limit: u64, nodes: u64) -> OpenFiles {
+    fn of(limit: u64, nodes: u64, cores: u64) -> OpenFiles {
         let engines = limit / 8 * 3;
         let bounded = |files: u64| (files < PLENTY).then(|| u32::try_from(files).unwrap_or(u32::MAX));
         OpenFiles {
             data: bounded(engines / nodes / 4 * 3),
             log: bounded(engines / nodes / 4),
-            sessions: (Shares::of(limit, nodes).sessions as usize).min(SESSIONS_MAX),
+            sessions: (Shares::of(limit, nodes, cores).sessions as usize).min(SESSIONS_MAX),
         }
     }
 
     /// Those of each node of this process, whose limit is raised as far as it may be.
     pub(crate) fn of_node() -> OpenFiles {
-        OpenFiles::of(raised(), NODES.load(Ordering::Relaxed))
+        OpenFiles::of(raised(), NODES.load(Ordering::Relaxed), cores())
     }
 }
 
@@ -120,6 +123,10 @@ pub(crate) fn shared_by(nodes: usize) {
 /// The number of nodes in this process.
 pub(crate) fn nodes() -> usize {
     NODES.load(Ordering::Relaxed) as usize
+}
+
+fn cores() -> u64 {
+    std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64)
 }
 
 /// The limit, raised.
@@ -144,21 +151,22 @@ mod tests {
 
     #[test]
     fn a_small_limit_is_divided_and_a_large_one_bounds_nothing() {
-        let OpenFiles { data, log, sessions } = OpenFiles::of(256, 1);
+        let OpenFiles { data, log, sessions } = OpenFiles::of(256, 1, 4);
         assert_eq!((data, log, sessions), (Some(72), Some(24), 30));
-        let usual = OpenFiles::of(1_024, 1);
+        let usual = OpenFiles::of(1_024, 1, 4);
         assert_eq!((usual.data, usual.log, usual.sessions), (Some(288), Some(96), 494));
-        let large = OpenFiles::of(1 << 20, 1);
+        let large = OpenFiles::of(1 << 20, 1, 4);
         assert_eq!((large.data, large.sessions), (None, SESSIONS_MAX));
-        assert_eq!(OpenFiles::of(u64::MAX, 1).log, None);
-        assert_eq!(OpenFiles::of(10, 1).sessions, 1);
-        assert_eq!(OpenFiles::of(20_000, 3).sessions, SESSIONS_MAX);
+        assert_eq!(OpenFiles::of(u64::MAX, 1, 4).log, None);
+        assert_eq!(OpenFiles::of(1_024, 1, 32).sessions, 302);
+        assert_eq!(OpenFiles::of(10, 1, 4).sessions, 1);
+        assert_eq!(OpenFiles::of(20_000, 3, 4).sessions, SESSIONS_MAX);
     }
 
     #[test]
     fn full_ports_leave_the_engines_their_files() {
         for (limit, nodes) in [(256, 1), (1_024, 1), (1_024, 9), (20_000, 3), (1 << 20, 1)] {
-            let Shares { sessions, logins, http, nodes: of_nodes } = Shares::of(limit, nodes);
+            let Shares { sessions, logins, http, nodes: of_nodes } = Shares::of(limit, nodes, 4);
             assert!(sessions + RESERVED as u64 + logins + http + of_nodes + OTHERS_MIN <= limit / 8 * 5);
         }
     }
