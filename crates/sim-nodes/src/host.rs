@@ -271,11 +271,6 @@ impl Host {
         self.log = Arc::new(self.log.crash(CrashPoint::NOTHING_BUFFERED));
     }
 
-    /// Its log engine, which has the orders of time shifts.
-    pub(crate) fn log(&self) -> &MemoryEngine {
-        &self.log
-    }
-
     /// Takes at most so many small steps of the time shift that is due.
     pub(crate) fn shift(&mut self, steps: usize) {
         assert!(self.process.is_none(), "no process has the folder open");
