@@ -219,6 +219,14 @@ fn plan_explainable(
         Syntax::Explain { options, statement } => explain(ctx, parsed, statement, options),
         Syntax::Command(Command::Declare { query, .. }) => plan(ctx, query),
         Syntax::Command(Command::Refused(error)) => Err(error.clone()),
+        // These may read or rewrite rows.
+        Syntax::Command(c @ (Command::Domain(_) | Command::Type(_) | Command::Partition { .. })) => {
+            let plain = ctx.snapshot.without_scaffolds();
+            let ctx = &PlanContext { snapshot: plain.as_deref().unwrap_or(ctx.snapshot), ..ctx.clone() };
+            let mut binder = DdlBinder::new(ctx, parsed);
+            let bound = binder.command(c, None)?.expect("these commands are schema changes");
+            ddl_statement(ctx, binder, bound)
+        }
         Syntax::Command(_) => Err(SqlError::unsupported("EXPLAIN of a utility statement")),
     }
 }

@@ -61,7 +61,9 @@ pub(crate) async fn in_transaction(
     let step = services
         .statement(statement.txn.clone(), catalog.clone(), &statement.planned)
         .deferring_to(statement);
-    let validated = services.run_several(&changes, &step, committed).await;
+    // The statement has its row in the history already.
+    let unrecorded = DdlServices { planned_on: None, ..services.clone() };
+    let validated = unrecorded.run_several(&changes, &step, committed).await;
     outcome.absorb(validated.map_err(|error| as_violation(altered, error))?, &mut catalog);
     for columns in locked.chunk_by(|a, b| a.table.id == b.table.id) {
         if let Some(table) = committed.table(columns[0].table.id) {

@@ -113,8 +113,10 @@ fn defined(class: u32, oid: u32, scope: Scope<'_>) -> Option<String> {
             let is_of_class = dependencies::address(scope.snapshot, (id, Part::Whole))?.0 == class;
             match scope.snapshot.object(id).filter(|_| is_of_class)? {
                 Object::Type(_) => return None,
-                Object::Operator(_) => {
-                    format!("operator {}", signed::operator_text(oid, &DataType::RegOperator, scope)?)
+                Object::Operator(operator) => {
+                    let left = if operator.operands.len() == 1 { "NONE," } else { "" };
+                    let operands: Vec<String> = operator.operands.iter().map(type_text).collect();
+                    format!("operator {}({left}{})", operator.head.name, operands.join(","))
                 }
                 Object::Cast(cast) => {
                     format!("cast from {} to {}", type_text(&cast.from), type_text(&cast.to))

@@ -1,9 +1,11 @@
 //! Statistics of statements across restarts, `meridian.broken_statements`, the history of changes, and UNDROP.
 
-use meridian_catalog::{Job, JobState, JobWork};
+use meridian_catalog::{Job, JobState};
 use meridian_kv_api::Kv;
+use meridian_schema::Names;
+use meridian_types::Timestamp;
 
-use super::jobs::all;
+use super::jobs::settle;
 use super::{World, run_block};
 use crate::StatementStore;
 use crate::session::Session;
@@ -226,40 +228,29 @@ async fn undrop_brings_back_what_cascade_took() {
     assert_eq!(rows(&mut s, "select p from c").await, ["2"]);
 }
 
-/// The client's node dies after each number of catalog versions that follow the table's return.
+/// The client's node dies after the table is back, and after each of the parts.
 #[tokio::test]
 async fn another_node_ends_an_undrop() {
-    for versions in 0..8 {
+    for added in 0..4 {
         let (world, mut s) = dropped().await;
-        run(&mut s, "insert into c values (9, 9)").await;
-        let catalog = &world.factory.shared.catalog;
-        let mut undrop = Box::pin(run_block(&mut s, "undrop table p"));
-        let mut is_back_at = None;
-        while is_back_at.is_none_or(|at| catalog.latest().version() < at + versions) {
-            assert!(futures::poll!(&mut undrop).is_pending());
-            tokio::task::yield_now().await;
-            let latest = catalog.latest();
-            is_back_at = is_back_at.or(latest.tables().any(|t| t.name == "p").then(|| latest.version()));
+        let names = Names { database: "defaultdb", search_path: &["public".to_owned()], user: "root" };
+        let services = s.ddl_services();
+        let (_, lost) = services.undrop(&["p".to_owned()], None, &names).await.unwrap();
+        let job = services.claim_lost_parts(lost.job.unwrap()).await.unwrap().unwrap();
+        for part in &lost.parts[..added] {
+            run(&mut s, &part.statement).await;
         }
-        drop(undrop);
-        // Jobs of the statements have tasks of their own, which outlive it here.
-        while all(&world).await.iter().any(|job| job.changes_table()) {
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        }
-        let job = all(&world).await.into_iter().find(|job| job.work == JobWork::Undrop).unwrap();
         let txn = world.kv.begin(Default::default());
-        let job = Job { state: JobState::Running, claim: 2, ..job };
-        job.put(&*txn).await.unwrap();
+        Job { lease_end: Timestamp::ZERO, ..job.clone() }.put(&*txn).await.unwrap();
         txn.commit().await.unwrap();
-        world.factory.clone().run_adopted(world.factory.job_services().unwrap(), job.clone()).await;
-        let ended = super::jobs::job(&world, job.id).await;
-        assert_eq!(ended.state, JobState::Succeeded, "{versions}: {:?}", ended.error);
+        let ended = settle(&world).await.into_iter().find(|ended| ended.id == job.id).unwrap();
+        assert_eq!(ended.state, JobState::Succeeded, "{added}: {:?}", ended.error);
         let parts =
             "select conrelid::regclass::text || ' ' || convalidated from pg_constraint where contype = 'f'
             union all select policyname::text from pg_policies
             union all select adrelid::regclass || ' default' from pg_attrdef order by 1";
-        let right = ["c default", "c false", "known", "p default", "part true", "parts true"];
-        assert_eq!(rows(&mut world.session().await, parts).await, right, "{versions}");
+        let right = ["c default", "c true", "known", "p default", "part true", "parts true"];
+        assert_eq!(rows(&mut world.session().await, parts).await, right, "{added}");
     }
 }
 

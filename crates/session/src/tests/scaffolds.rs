@@ -581,3 +581,27 @@ async fn an_attribute_is_dropped_online() {
         assert!(found.contains(&format!("{rows} | 1")), "{end}: {found}");
     }
 }
+
+#[tokio::test]
+async fn explain_says_whether_a_change_of_a_type_or_a_partition_stops_writers() {
+    let (_world, mut tool, _) = world().await;
+    let tables = "create domain d as int; create domain listed as int; create type pair as (a int, b int);
+        create table v (id int primary key, x d, list listed[], y pair);
+        create table r (like t) partition by range (id)";
+    run(&mut tool, tables).await;
+    for (earlier, change, reason) in [
+        ("select 1", "alter domain d set not null", "reads and writes go on"),
+        ("insert into v values (1)", "alter domain d set not null", "has written table \"v\""),
+        ("select 1", "alter domain listed add check (value > 0)", "is an array"),
+        ("select 1", "alter type pair drop attribute a", "reads and writes go on"),
+        ("alter type pair add attribute c int", "alter type pair drop attribute a", "has created or changed"),
+        ("select 1", "alter table r attach partition t for values from (0) to (9)", "reads and writes go on"),
+    ] {
+        let plan = run(&mut tool, &format!("begin; {earlier}; explain {change}; rollback")).await;
+        assert!(plan.contains(reason), "{change}: {plan}");
+    }
+    run(&mut tool, "alter domain d set not null").await;
+    let history =
+        run(&mut tool, "select from meridian.schema_changes where statement ~ '^alter domain'").await;
+    assert!(history.ends_with("SELECT 1\n"), "{history}");
+}

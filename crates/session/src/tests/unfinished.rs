@@ -199,7 +199,8 @@ async fn no_partition_has_a_unique_index_that_another_one_fails() {
     assert!(told.contains("ERROR 23505"), "{told}");
 }
 
-/// The last of 3,000 rows decides whether the change succeeds. A row that does not fit arrives before that.
+/// The last of 4,200 rows, beyond those that are read before the job, decides whether the change succeeds.
+/// A row that does not fit arrives before that.
 #[tokio::test(start_paused = true)]
 async fn a_row_that_does_not_fit_meets_the_outcome_of_a_lone_change() {
     for (change, spoiler, misfit, error) in [
@@ -218,10 +219,10 @@ async fn a_row_that_does_not_fit_meets_the_outcome_of_a_lone_change() {
             let tables =
                 "create domain d as int; create table p (id int primary key); insert into p values (1);
                 create table t (id int primary key, a int, p int, v d); create index on t (p);
-                insert into t select g, g, 1, 1 from generate_series(1, 3000) g";
+                insert into t select g, g, 1, 1 from generate_series(1, 4200) g";
             run(&mut tool, tables).await;
             if fails {
-                run(&mut tool, &format!("update t set {spoiler} where id = 3000")).await;
+                run(&mut tool, &format!("update t set {spoiler} where id = 4200")).await;
             }
             run(&mut tool, "set cluster setting schema_changes.rest = '100ms'").await;
             let version = table(&world, "t").await.version;
