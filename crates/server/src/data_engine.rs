@@ -3,15 +3,15 @@
 //! | damage | a node with peers | a lone node |
 //! |---|---|---|
 //! | blocks of table files | mended, or marked as holes | the same |
-//! | `CURRENT`, beside one sound manifest | rewritten | exits, and changes no file |
-//! | the manifest, or anything else | set aside and kept; peers send snapshots | exits |
+//! | `CURRENT`, or single bits of the manifest | restored | exits, and changes no file |
+//! | more of the manifest | set aside and kept; peers send snapshots | exits, and changes no file |
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use meridian_node::{record_holes, recorded_holes};
 use meridian_storage::{Holes, StorageError};
-use meridian_storage_rocksdb::{Options, RocksEngine, restore_current};
+use meridian_storage_rocksdb::{Options, RocksEngine, restore_current, restore_manifest};
 
 use crate::ServerError;
 
@@ -27,6 +27,9 @@ pub(crate) fn open(
 ) -> Result<RocksEngine, ServerError> {
     let failed = |error| ServerError::Storage { path: path.to_path_buf(), error };
     let folder = path.join(DATA);
+    if has_peers {
+        restore_manifest(&folder).map_err(failed)?;
+    }
     if has_peers && restore_current(&folder).map_err(failed)? {
         tracing::warn!("the file CURRENT of the data was damaged, and is written again");
     }

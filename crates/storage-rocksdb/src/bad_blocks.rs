@@ -24,9 +24,13 @@ fn options() -> Options {
 struct Folder(PathBuf);
 
 impl Folder {
+    fn new(name: &str) -> Folder {
+        Folder(std::env::temp_dir().join(format!("meridian-{name}-{}", std::process::id())))
+    }
+
     /// An engine with one table file of rows, which also has a range deletion.
     fn filled(name: &str) -> Folder {
-        let folder = Folder(std::env::temp_dir().join(format!("meridian-{name}-{}", std::process::id())));
+        let folder = Folder::new(name);
         let engine = RocksEngine::open(&folder.0, &options()).unwrap();
         let mut batch = WriteBatch::new();
         batch.delete_span(Family::Data, Span::new(Key::new(key(0)), Some(Key::new(key(9)))));
@@ -168,8 +172,8 @@ fn each_wrong_bit_of_a_manifest_is_found_and_restored() {
     for at in 0..sound.len() {
         change(&path, |bytes| bytes[at] ^= 0x40);
         assert!(matches!(check_manifest(&folder.0), Err(StorageError::Corruption { .. })), "byte {at}");
-        if at % 97 == 5 {
-            assert_eq!(restore_manifest(&folder.0), Ok(1));
+        if at < 8 || at % 31 == 0 {
+            assert_eq!(restore_manifest(&folder.0), Ok(1), "byte {at}");
             assert_eq!(fs::read(&path).unwrap(), sound);
         }
         fs::write(&path, &sound).unwrap();
@@ -181,4 +185,21 @@ fn each_wrong_bit_of_a_manifest_is_found_and_restored() {
     assert!(check_manifest(&folder.0).is_err());
     assert_eq!(restore_current(&folder.0), Ok(true));
     assert_eq!(keys(&folder.open(&mut Holes::default())).unwrap().len(), ROWS as usize);
+}
+
+#[test]
+fn wrong_bits_in_the_write_ahead_log_lose_no_later_write() {
+    let folder = Folder::new("bad-log");
+    let engine = folder.open(&mut Holes::default());
+    for row in 0..100 {
+        let mut batch = WriteBatch::new();
+        batch.put(Family::Data, key(row), vec![7; 900]);
+        engine.write(batch, Durability::Buffered).unwrap();
+    }
+    drop(engine);
+    // The length of the first record, and contents in three blocks.
+    change(&folder.file(".log"), |bytes| {
+        [4, 5_000, 40_000, 70_000].into_iter().for_each(|at| bytes[at] ^= 2)
+    });
+    assert_eq!(keys(&folder.open(&mut Holes::default())).unwrap().len(), 100);
 }

@@ -15,7 +15,7 @@ use rocksdb::{
 use crate::cursor::{RocksCursor, Source};
 use crate::failure::{Health, io_error, open_error, read_error, storage_error};
 use crate::files::Files;
-use crate::manifest::check_manifest;
+use crate::manifest::{check_manifest, restore_log};
 use crate::mend::{self, Mender};
 use crate::probe::Probe;
 use crate::space::{self, Ballast, Reserve, SpaceGuard};
@@ -128,13 +128,15 @@ impl RocksEngine {
         })
     }
 
-    /// Opens a data engine, and first mends the table files that keep it from opening. See [`Engine::verify`] for `mark`.
+    /// Opens a data engine, and first mends its log, and the tables that keep it from opening.
+    /// See [`Engine::verify`] for `mark`.
     pub fn open_mending(
         path: &Path,
         options: &Options,
         mark: &mut MarkHole<'_>,
     ) -> Result<Self, StorageError> {
         check_manifest(path)?;
+        restore_log(path)?;
         match Self::open(path, options) {
             Err(StorageError::Corruption { .. } | StorageError::Io { .. })
                 if Mender::new(path).mend_closed(options, mark)? =>

@@ -43,6 +43,7 @@ mod cursor;
 mod engine;
 mod failure;
 mod files;
+mod fragments;
 mod garbage;
 mod manifest;
 mod mend;

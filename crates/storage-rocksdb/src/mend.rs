@@ -19,6 +19,7 @@ use meridian_storage::{Family, Hole, MarkHole, Scope, StorageError, Verified};
 use meridian_types::{Key, Span};
 use parking_lot::Mutex;
 use rocksdb::{DB, Env, LiveFile};
+use rustix::io::Errno;
 
 use crate::Options;
 use crate::failure::{io_error, read_error, storage_error};
@@ -239,7 +240,11 @@ impl Mender {
             Ok(Verdict::Patches(patches)) if patches.is_empty() => return Ok(false),
             Ok(verdict) => verdict,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Verdict::Lost,
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            // An error of the device may pass, so it condemns no block. A read that meets it ends the node.
+            Err(error)
+                if error.kind() == io::ErrorKind::InvalidData
+                    || Errno::from_io_error(&error) == Some(Errno::IO) =>
+            {
                 tracing::warn!(file = name, %error, "a table file can't be verified");
                 return Ok(false);
             }

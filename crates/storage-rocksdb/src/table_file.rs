@@ -139,7 +139,7 @@ fn is_sound_footer(footer: &[u8], offset: u64) -> bool {
 }
 
 /// Flips the one bit that makes `bytes` sound, and returns the place of its byte.
-pub(crate) fn restore_bit(bytes: &mut [u8], is_sound: impl Fn(&[u8]) -> bool) -> Option<usize> {
+fn restore_bit(bytes: &mut [u8], is_sound: impl Fn(&[u8]) -> bool) -> Option<usize> {
     if bytes.len() > RESTORED_BYTES_MAX {
         return None;
     }

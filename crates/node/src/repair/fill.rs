@@ -7,7 +7,8 @@
 //! Invariant (I-6): a piece is written between the slot that it is of and the next one. The replica is then as if it had
 //! never had the hole, so a crash needs no recovery: the hole is there with the old contents, or is filled a second time.
 //!
-//! The applies wait for one round trip. A probe comes first, so that they do not wait for a source that has nothing.
+//! The applies wait for one round trip. A probe comes first, so that they do not wait for a source that is damaged
+//! or behind.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -178,7 +179,8 @@ impl Repairs {
             return Ok(Attempt::Failed);
         }
         let (family, span) = (hole.family as u32, hole.span.clone());
-        let probe = PieceWanted { group: cell.group, family, span, applied: Slot::ZERO, max_bytes: 0 };
+        let applied = cell.core.lock().replica.emitted_slot();
+        let probe = PieceWanted { group: cell.group, family, span, applied, max_bytes: 0 };
         let mut result = Attempt::Damaged;
         for source in sources {
             match self.ask(host, source, probe.clone()).await {

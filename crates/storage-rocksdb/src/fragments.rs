@@ -1,0 +1,100 @@
+//! The fragments of manifests and write-ahead logs, and the restoration of a single wrong bit in one.
+//!
+//! Such a file has blocks of 32 KiB, and in each fragments with a header of checksum, length and type. In a log that can
+//! be recycled, the log's number follows (`db/log_format.h`).
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use crate::wal_check::{BLOCK, masked};
+
+pub(crate) const HEADER: usize = 4 + 2 + 1;
+const RECYCLABLE_HEADER: usize = HEADER + 4;
+
+/// The checksum covers a fragment from its type on.
+const TYPE_AT: usize = 6;
+
+/// CRC-32C, with its bits reversed.
+const POLYNOMIAL: u32 = 0x82f6_3b78;
+
+/// The size of the fragment that `rest` begins with, by its header.
+pub(crate) fn stated_size(rest: &[u8]) -> usize {
+    let header = if matches!(rest[TYPE_AT], 5..=8) { RECYCLABLE_HEADER } else { HEADER };
+    header + usize::from(u16::from_le_bytes([rest[4], rest[5]]))
+}
+
+pub(crate) fn is_sound(rest: &[u8]) -> bool {
+    let fits = |covered| masked(crc32c::crc32c(covered)).to_le_bytes() == rest[..4];
+    rest.len() >= HEADER && rest.get(TYPE_AT..stated_size(rest)).is_some_and(fits)
+}
+
+/// The offset of the first fragment at or after `at` that is not sound.
+pub(crate) fn first_unsound(file: &[u8], mut at: usize) -> Option<usize> {
+    while at + HEADER <= file.len() {
+        let rest = &file[at..block_end(file, at)];
+        if is_sound(rest) {
+            at += stated_size(rest);
+        } else if rest.len() < HEADER || rest.len() < RECYCLABLE_HEADER && rest.iter().all(|byte| *byte == 0)
+        {
+            // The end of a block has no room for a header.
+            at += rest.len();
+        } else {
+            return Some(at);
+        }
+    }
+    None
+}
+
+fn block_end(file: &[u8], at: usize) -> usize {
+    file.len().min((at / BLOCK + 1) * BLOCK)
+}
+
+/// The byte and the bit whose flip makes the fragment at the start of `rest` sound.
+pub(crate) fn wrong_bit(rest: &[u8]) -> Option<(usize, u8)> {
+    let bits = |bytes: std::ops::Range<usize>| {
+        bytes.rev().flat_map(|at| (0..8).rev().map(move |bit| (at, 1u8 << bit)))
+    };
+    let mut changed = rest.to_vec();
+    let mut mends = |&(at, bit): &(usize, u8)| {
+        changed[at] ^= bit;
+        let is_mended = is_sound(&changed);
+        changed[at] ^= bit;
+        is_mended
+    };
+    if let Some(found) = bits(0..HEADER).find(&mut mends) {
+        return Some(found);
+    }
+    // A CRC is linear: a flip changes it by a value that depends only on the bit's distance from the end.
+    let end = stated_size(rest);
+    let (sum, mut change) = (crc32c::crc32c(rest.get(TYPE_AT..end)?), 1u32);
+    bits(HEADER..end).find(|_| {
+        change = (change >> 1) ^ (POLYNOMIAL & (change & 1).wrapping_neg());
+        masked(sum ^ change).to_le_bytes() == rest[..4]
+    })
+}
+
+/// Restores the fragments of a file that have one wrong bit, up to the first one that has more. Returns their number.
+///
+/// A crash tears the tail of a log, and one torn fragment in 20,000 may look like a sound one with a wrong bit. So with
+/// `spares_tail` a fragment is restored only if a sound one follows it.
+pub(crate) fn restore(path: &Path, spares_tail: bool) -> io::Result<usize> {
+    let (mut bytes, mut from, mut restored) = (fs::read(path)?, 0, 0);
+    while let Some(start) = first_unsound(&bytes, from) {
+        let Some((at, bit)) = wrong_bit(&bytes[start..block_end(&bytes, start)]) else { break };
+        let at = start + at;
+        bytes[at] ^= bit;
+        from = start + stated_size(&bytes[start..]);
+        let next = first_unsound(&bytes, from).unwrap_or(bytes.len());
+        if spares_tail && next < from + RECYCLABLE_HEADER {
+            break;
+        }
+        let file = File::options().write(true).open(path)?;
+        file.write_all_at(&bytes[at..=at], at as u64)?;
+        file.sync_data()?;
+        tracing::warn!(file = %path.display(), offset = at, "a wrong bit is restored");
+        restored += 1;
+    }
+    Ok(restored)
+}
