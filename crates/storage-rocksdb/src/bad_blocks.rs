@@ -87,7 +87,7 @@ fn keys(reader: &dyn Reader) -> Result<BTreeSet<Vec<u8>>, StorageError> {
 /// Adds a file that overlaps the first one, and merges both. Returns `true` if the compaction has succeeded.
 fn compacts(engine: &RocksEngine) -> bool {
     let mut batch = WriteBatch::new();
-    batch.put(Family::Data, key(0), &b"new"[..]);
+    batch.put(Family::Data, key(ROWS / 4), &b"new"[..]);
     engine.write(batch, Durability::Synced).unwrap();
     engine.compact(Family::Data, &Span::ALL);
     engine.db().live_files().unwrap().len() == 1
