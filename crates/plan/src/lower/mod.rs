@@ -100,6 +100,8 @@ pub(crate) struct Lowerer<'a> {
     retries: usize,
     /// The distinct expensive aggregates lowered so far.
     aggregates: Vec<Aggregate>,
+    /// The tables of the writes lowered so far.
+    written: Vec<meridian_catalog::TableId>,
     /// `true` once an expression was lowered that may read from the store, such as a subquery.
     pub(crate) expressions_read: bool,
     /// `true` once a query with a locking clause was lowered.
@@ -120,6 +122,7 @@ impl<'a> Lowerer<'a> {
             hoisted: ColSet::new(),
             retries: RETRIES_MAX,
             aggregates: Vec::new(),
+            written: Vec::new(),
             expressions_read: false,
             has_locks: false,
         }

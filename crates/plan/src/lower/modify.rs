@@ -16,6 +16,7 @@ use crate::physical::{Operator, Plan};
 
 impl Lowerer<'_> {
     pub(super) fn modify(&mut self, m: &LogicalModify) -> Result<Lowered> {
+        self.written.push(m.table.id);
         let mut checks = self.checks(&m.checks, &m.new_cols, false)?;
         if !matches!(m.action, LogicalAction::Insert { on_conflict: Some(_), .. }) {
             checks.extend(self.checks(&m.view_checks, &m.new_cols, true)?);

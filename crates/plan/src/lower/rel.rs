@@ -89,7 +89,13 @@ impl Lowerer<'_> {
             let is_call =
                 |e: &Expr| matches!(e, Expr::Session { .. } | Expr::Routine { .. }) && e.is_volatile();
             let has_effects = |cond: &Expr| cond.any(&mut |e| is_call(e));
-            if demand.limit.is_none() || g.for_update || !conds.iter().any(has_effects) {
+            // They would also miss the rows that the statement writes between two rows of a page.
+            let sees_writes = |e: &Expr| {
+                matches!(e, Expr::Routine { routine, .. } if !self.written.is_empty() && is_call(e)
+                    && self.snapshot.reach(routine.desc.head.id).includes_any(self.written.iter().copied()))
+            };
+            let is_late = demand.limit.is_some() && !g.for_update && conds.iter().any(has_effects);
+            if !is_late && !conds.iter().any(|cond| cond.any(&mut |e| sees_writes(e))) {
                 return self.table(g, conds, demand);
             }
             let (calls, plain): (Vec<_>, Vec<_>) = conds.iter().cloned().partition(has_effects);
