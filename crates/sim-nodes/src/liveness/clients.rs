@@ -8,6 +8,7 @@ use meridian_types::NodeId;
 use meridian_workload::Place;
 use parking_lot::Mutex;
 use tokio::time::timeout;
+use tokio_postgres::Client;
 
 use crate::moves::column;
 
@@ -23,7 +24,7 @@ const LARGE_ROWS: u64 = 900_000;
 /// A client gives a statement up after this time, and connects again.
 const STATEMENT_WITHIN: Duration = Duration::from_secs(3);
 
-const PAUSE: Duration = Duration::from_millis(500);
+const PAUSE: Duration = Duration::from_millis(800);
 
 /// The observations of all clients.
 #[derive(Default)]
@@ -37,8 +38,17 @@ pub(super) struct Ledger {
     pub(super) avoided: BTreeSet<NodeId>,
 }
 
-async fn statement(place: &dyn Place, sql: &str) -> Option<Vec<String>> {
-    let answer = async { column(&place.connect().await.ok()?, sql).await };
+/// Runs a statement on a connection, which is made if there is none, and dropped if the statement fails.
+async fn statement(place: &dyn Place, connection: &mut Option<Client>, sql: &str) -> Option<Vec<String>> {
+    let answer = async {
+        let client = match connection.take() {
+            Some(client) => client,
+            None => place.connect().await.ok()?,
+        };
+        let rows = column(&client, sql).await?;
+        *connection = Some(client);
+        Some(rows)
+    };
     timeout(STATEMENT_WITHIN, answer).await.ok()?
 }
 
@@ -46,6 +56,7 @@ async fn statement(place: &dyn Place, sql: &str) -> Option<Vec<String>> {
 pub(super) async fn client(place: Arc<dyn Place>, node: NodeId, part: u64, ledger: Arc<Mutex<Ledger>>) {
     let (first, writer) = (part * PART_KEYS, u64::from(node.get()));
     let large = first + LARGE_ROWS;
+    let (mut writing, mut reading) = (None, None);
     for round in 0..WRITER_KEYS {
         tokio::time::sleep(PAUSE).await;
         if ledger.lock().avoided.contains(&node) {
@@ -58,7 +69,7 @@ pub(super) async fn client(place: Arc<dyn Place>, node: NodeId, part: u64, ledge
                  ON CONFLICT (k) DO UPDATE SET pad = excluded.pad",
                 large + writer
             );
-            statement(&*place, &sql).await?;
+            statement(&*place, &mut writing, &sql).await?;
             ledger.lock().acknowledged.insert(key);
             Some(())
         };
@@ -67,7 +78,7 @@ pub(super) async fn client(place: Arc<dyn Place>, node: NodeId, part: u64, ledge
             // A lone read takes the leader's time. One in a block takes this node's clock, and may go to a follower.
             let select = format!("SELECT k FROM parts WHERE k >= {first} AND k < {large}");
             let sql = if round % 2 == 0 { select } else { format!("BEGIN READ ONLY; {select}; COMMIT") };
-            let rows = statement(&*place, &sql).await?;
+            let rows = statement(&*place, &mut reading, &sql).await?;
             let seen: BTreeSet<u64> = rows.iter().filter_map(|row| row.parse().ok()).collect();
             let missed = due.into_iter().find(|key| !seen.contains(key));
             ledger.lock().missed.extend(missed.map(|key| (node, key)));

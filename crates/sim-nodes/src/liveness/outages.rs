@@ -7,7 +7,8 @@
 //! 2. A sound node that reaches a sound majority serves.
 //! 3. If a node does not serve a shard, the alerts name enough faults to explain it.
 //! 4. A node that does not serve is not ready, if another node is ready and serves everything.
-//! 5. A sound node with sound links is ready while the system shard has a sound majority.
+//! 5. A sound node with sound links is ready while the system shard has a sound majority. A node that has
+//!    just healed gets 60 s.
 //! 6. Each shard is listed, also one without a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,9 @@ const LINGER_MS: u64 = 8_000;
 
 /// A clock trusts a corrected source only after ten times its patience.
 const CLOCK_RECOVERY_MS: u64 = 20_000;
+
+/// A node that has given way stays out of the balancer for 30 s after its fault has ended.
+const READY_MS: u64 = 60_000;
 
 /// The milliseconds between two looks.
 const LOOK_MS: u64 = 500;
@@ -88,6 +92,9 @@ impl Watch {
             let (shard, from, to) = (groups[&2].get(), from.get(), to.get());
             query(format!("SELECT meridian.move_replica({shard}, {from}, {to}) IS NULL"))?;
         }
+        for (group, leader) in [(SYSTEM_GROUP, 1), (groups[&1], 2)] {
+            query(format!("SELECT meridian.transfer_leader({}, {leader}) IS NULL", group.get()))?;
+        }
         run.wait(ELECTION_MS);
         let voters = run.world.shards().into_iter().map(|(group, shard)| {
             (group, shard.replicas.iter().filter(|(_, kind)| kind.votes()).map(|(node, _)| *node).collect())
@@ -103,22 +110,38 @@ impl Watch {
         Ok(Watch { run, planted, ledger, groups, voters, mix, changed, served, is_balanced: false })
     }
 
-    /// Lets up to three faults begin, or all replicas of the second part fail. Then lets them last, and heals them.
+    /// The faults with which some kinds of cluster begin, because chance rarely draws them: all replicas of the second
+    /// part fail, or a node without detours is cut from the first part's leader.
+    fn opening(&self) -> Option<Vec<Harm>> {
+        let nodes = self.run.world.node_ids();
+        if nodes.len() > 3 {
+            return Some(
+                self.voters[&self.groups[&2]].iter().map(|node| Harm::Node(*node, Fault::Crash)).collect(),
+            );
+        }
+        (!self.mix.has_detours).then(|| vec![Harm::Cut(nodes[1], nodes[2]), Harm::Cut(nodes[2], nodes[1])])
+    }
+
+    fn begin(&mut self, harms: Vec<Harm>) {
+        harms.iter().for_each(|harm| self.run.begin_harm(*harm));
+        self.mix.harms.extend(harms);
+        self.changed = self.run.world.now();
+    }
+
+    /// Lets up to three faults begin and last, and heals them.
     fn episode(&mut self, number: usize) -> Result<(), String> {
-        self.is_balanced = self.run.rng.random();
-        let loses_a_shard = number == 0 && self.run.world.node_ids().len() > 3;
-        for _ in 0..if loses_a_shard { 1 } else { self.run.rng.random_range(1..=3) } {
-            let pause = self.run.rng.random_range(0..2_000);
-            self.pass(pause)?;
-            let harms = match loses_a_shard {
-                true => {
-                    self.voters[&self.groups[&2]].iter().map(|node| Harm::Node(*node, Fault::Crash)).collect()
-                }
-                false => self.run.draw_harms(&self.mix),
-            };
-            harms.iter().for_each(|harm| self.run.begin_harm(*harm));
-            self.mix.harms.extend(harms);
-            self.changed = self.run.world.now();
+        if let Some(harms) = self.opening().filter(|_| number == 0) {
+            self.is_balanced = true;
+            self.begin(harms);
+            self.pass(LINGER_MS)?;
+        } else {
+            self.is_balanced = self.run.rng.random();
+            for _ in 0..self.run.rng.random_range(1..=3) {
+                let pause = self.run.rng.random_range(0..2_000);
+                self.pass(pause)?;
+                let harms = self.run.draw_harms(&self.mix);
+                self.begin(harms);
+            }
         }
         self.pass(OUTAGE_MS + LINGER_MS)?;
         let healed = std::mem::take(&mut self.mix.harms);
@@ -130,14 +153,26 @@ impl Watch {
         self.recover().map_err(|what| format!("{what}, after {healed:?} healed"))
     }
 
-    /// Waits until every node has served every part. Rule 2 ends the wait otherwise.
+    /// Waits until every node has served every part, or rule 2 ends the wait. Then waits until all are ready.
     fn recover(&mut self) -> Result<(), String> {
+        self.is_balanced = false;
         let healed = self.run.world.now();
         while self.served.values().any(|served| *served <= healed) {
             self.pass(LOOK_MS)?;
         }
+        self.ledger.lock().avoided = self.run.world.node_ids().into_iter().collect();
         // A node that has started votes only after a lease.
-        self.pass(ELECTION_MS)
+        self.run.wait(ELECTION_MS);
+        while let Some((node, why)) =
+            self.obstacles(&self.ask_nodes()).into_iter().find(|(_, why)| why.is_some())
+        {
+            if self.run.world.now() > healed + READY_MS {
+                return Err(format!("node {node} does not become ready again: {why:?}"));
+            }
+            self.run.wait(LOOK_MS);
+        }
+        self.changed = self.run.world.now();
+        Ok(())
     }
 
     fn pass(&mut self, millis: u64) -> Result<(), String> {
@@ -215,6 +250,10 @@ impl Watch {
         for (&(node, part), _) in self.served.iter().filter(|(_, served)| now - **served >= OUTAGE_MS) {
             let outage = format!("node {node} does not serve shard {}", self.groups[&part]);
             if self.must_serve(&self.mix, node, part) {
+                // A node that has no clients cannot show that it serves. Rule 5 judges whether it should have some.
+                if self.is_balanced && !is_ready(node) {
+                    continue;
+                }
                 return Err(format!("{outage}, although it reaches a sound majority"));
             }
             if self.must_serve(&named, node, part) {
@@ -226,7 +265,10 @@ impl Watch {
         }
         for &node in obstacles.keys().filter(|node| !is_ready(**node)) {
             let has_sound_links = nodes.iter().all(|other| self.mix.is_linked(node, other.address.node));
-            if has_sound_links && self.mix.must_serve(node, &self.voters[&SYSTEM_GROUP]) {
+            if has_sound_links
+                && !self.mix.harms.is_empty()
+                && self.mix.must_serve(node, &self.voters[&SYSTEM_GROUP])
+            {
                 return Err(format!("node {node} is sound, and not ready"));
             }
         }

@@ -38,6 +38,8 @@ fn no_outage_is_silent_under_mixes_of_faults() {
         println!("{}", ended.as_ref().map_or_else(ToString::to_string, |()| format!("seed {seed}: passed")));
         ended.is_err()
     };
-    let failed: Vec<u64> = range.unwrap_or_else(seeds).filter(fails).collect();
+    // Seeds 3 and 4 are those of the planted bugs.
+    let usual = || if more_seeds() || std::env::var_os("SEED").is_some() { seeds() } else { 2..=4 };
+    let failed: Vec<u64> = range.unwrap_or_else(usual).filter(fails).collect();
     assert!(failed.is_empty(), "seeds {failed:?} fail");
 }

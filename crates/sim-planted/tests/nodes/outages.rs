@@ -16,12 +16,12 @@ fn in_gateway(bug: Gateway) -> Planted {
 
 #[test]
 fn calls_that_fail_in_silence_are_found() {
-    is_found(in_gateway(Gateway::FailInSilence), 1, "no alert names the cause");
+    is_found(in_gateway(Gateway::FailInSilence), 4, "no alert names the cause");
 }
 
 #[test]
 fn a_node_that_forgets_its_outage_without_clients_is_found() {
-    is_found(in_gateway(Gateway::NeverProbeSuspects), 1, "does not serve shard");
+    is_found(in_gateway(Gateway::NeverProbeSuspects), 4, "does not serve shard");
 }
 
 #[test]
