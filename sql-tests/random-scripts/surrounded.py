@@ -122,8 +122,9 @@ def differences(
             theirs = surrounding.run(oracle, statement) if ours and ours.state != "0A000" else None
             if ours and theirs:
                 counts["compared"] += 1
-                # PostgreSQL has no views with columns of pseudo-types, such as the anyarray of pg_stats.
-                if theirs.state in ("0A000", "42P16") and statement.is_query and ours.state != "XX000":
+                # PostgreSQL has no views with columns of pseudo-types, such as the anyarray of pg_stats,
+                # nor with columns whose collations conflict.
+                if theirs.state in ("0A000", "42P16", "42P22") and statement.is_query and ours.state != "XX000":
                     continue
                 if not are_alike(theirs, ours, is_ordered and surrounding.keeps_order):
                     yield statement.sql, theirs, ours

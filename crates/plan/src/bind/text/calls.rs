@@ -1,6 +1,6 @@
 //! Calls of functions, aggregates and window functions, and what the grammar spells with key words.
 
-use meridian_datum::{DataType, Result, SqlError, lookup_aggregate, lookup_function};
+use meridian_datum::{DataType, Datum, Result, SqlError, lookup_aggregate, lookup_function};
 use sqlparser::ast;
 
 use super::Writer;
@@ -90,6 +90,20 @@ impl<'q> Writer<'_, 'q> {
         let of_user = || self.b.resolver.user_type(&[name.to_owned()]).ok().flatten();
         of_literal
             .or_else(|| of_user().filter(|ty| !is_function && !ty.is_composite() && from.fields().is_empty()))
+    }
+
+    /// `type 'text'`. A constant does not tell a domain or a length, so a literal with one becomes a cast.
+    pub(super) fn typed_literal(&self, whole: &ast::Expr, literal: &ast::TypedString) -> Result<Node<'q>> {
+        let to = self.b.type_of_literal(literal)?;
+        let is_constant = self.findings.expr(whole).is_none_or(|found| found.constant.is_some());
+        let is_cast = to.is_domain() || to.type_modifier() >= 0 || !is_constant;
+        match literal.value.value.clone().into_string().filter(|_| is_cast) {
+            Some(text) => {
+                let untyped = Node::Const { value: Datum::from(text), ty: DataType::Unknown };
+                self.cast(untyped, &DataType::Unknown, &to, false)
+            }
+            None => self.constant_of(whole),
+        }
     }
 
     /// `ROW(...)` with the columns that its stars stand for now.

@@ -197,8 +197,8 @@ impl<'q> Writer<'_, 'q> {
             A::Nested(inner) => return self.expr(inner),
             A::Identifier(i) => return self.identifier(e, i),
             A::CompoundIdentifier(parts) => return self.column(e, parts),
-            A::Value(_) => self.constant_of(e)?,
-            A::TypedString(_) | A::Interval(_) => self.constant_of(e)?,
+            A::Value(_) | A::Interval(_) => self.constant_of(e)?,
+            A::TypedString(literal) => return self.typed_literal(e, literal),
             A::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } => {
                 return self.connective(e, op);
             }
@@ -329,7 +329,7 @@ impl<'q> Writer<'_, 'q> {
     }
 
     /// The constant that an expression was read as.
-    fn constant_of(&self, e: &ast::Expr) -> Result<Node<'q>> {
+    pub(super) fn constant_of(&self, e: &ast::Expr) -> Result<Node<'q>> {
         let found = self.findings.expr(e);
         let is_null = matches!(e, ast::Expr::Value(v) if v.value == ast::Value::Null);
         if found.is_none() && !is_null {
@@ -476,6 +476,9 @@ impl<'q> Writer<'_, 'q> {
 
     fn explicit_cast(&mut self, e: &'q ast::Expr, ty: &ast::DataType) -> Result<Node<'q>> {
         let to = self.b.resolver.data_type(ty)?;
+        if to == DataType::Unknown && self.ty(e) == to {
+            return self.expr(e);
+        }
         if let Some(row) = self.typed_row(e, &to)? {
             return Ok(Node::Syntax(vec![
                 Piece::Node(row),

@@ -6,7 +6,7 @@ use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::Writer;
 use super::names::{factors, fixed_name};
-use super::node::{JOIN, Node, STEP};
+use super::node::{FIXED_SCHEMAS, JOIN, Node, STEP};
 use crate::bind::from::alias_of;
 use crate::bind::{name_of, names_of};
 use crate::parse::markers::{defined_column, is_rows_from, join_alias};
@@ -272,7 +272,9 @@ impl<'q> Writer<'_, 'q> {
             self.list(&calls)?;
             self.text(")");
         } else {
-            self.text(if parts.last().is_some_and(|schema| schema == "meridian") { "meridian." } else { "" });
+            if let Some(schema) = parts.last().filter(|schema| FIXED_SCHEMAS.contains(&schema.as_str())) {
+                self.texts(&[schema, "."]);
+            }
             let call = match self.user_call(&function, &args, &names, false)? {
                 Some((name, args)) => Node::Call { name, args, variadic: false },
                 None => self.call(&function, &args)?,

@@ -235,6 +235,9 @@ impl Node<'_> {
     }
 }
 
+/// The schemas besides `pg_catalog` that have built-in functions. No search path has them, so calls name them.
+pub(super) const FIXED_SCHEMAS: [&str; 2] = ["meridian", "information_schema"];
+
 /// How tightly the operators of arithmetic bind, which alone are known to everyone.
 fn priority(symbol: &str, args: &[Node<'_>]) -> Option<u8> {
     match (symbol, args.len()) {
@@ -306,8 +309,8 @@ impl<'q> Writer<'_, 'q> {
                 self.close();
             }
             N::Call { name, args, variadic } => {
-                match name.strip_prefix("meridian.") {
-                    Some(own) => self.texts(&["meridian.", &function_name(own), "("]),
+                match name.split_once('.').filter(|(schema, _)| FIXED_SCHEMAS.contains(schema)) {
+                    Some((schema, own)) => self.texts(&[schema, ".", &function_name(own), "("]),
                     None => self.texts(&[&function_name(name), "("]),
                 }
                 for (i, arg) in args.iter().enumerate() {
