@@ -63,6 +63,10 @@ fn format_type(args: &[Datum], scope: Scope<'_>) -> Datum {
         // With an explicit -1, which columns have, the bare name is not SQL's `character`, whose length is 1.
         Some(DataType::Char(None)) if modifier.is_some() => "bpchar".to_owned(),
         Some(DataType::Array(e)) if *e == DataType::Char(None) && modifier.is_some() => "bpchar[]".to_owned(),
+        // Nor is it SQL's `bit`.
+        Some(t) if modifier.is_some() && matches!(t.to_string().as_str(), "bit" | "bit[]") => {
+            t.to_string().replacen("bit", "\"bit\"", 1)
+        }
         Some(t) => builtin_type_text(&t, scope),
         None if oid == 0 => "-".to_owned(),
         None => type_text_in(oid, scope).unwrap_or_else(|| "???".to_owned()),

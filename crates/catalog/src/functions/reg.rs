@@ -161,11 +161,13 @@ fn function_text(name: &str, scope: Scope<'_>) -> String {
     }
 }
 
-/// The name of a user's routine, with its schema where the search path does not lead there.
+/// The name of a user's routine, with its schema where the search path does not lead there, or a built-in one is alike.
 pub(super) fn routine_text(routine: &RoutineDesc, scope: Scope<'_>) -> String {
     let name = quote_ident(&routine.head.name);
     let schema = scope.snapshot.schema_by_id(routine.head.schema).map_or("public", |s| s.name.as_str());
-    if search_schemas(scope).iter().any(|s| s == schema) {
+    let is_alike = |p: &procs::Proc| p.args.iter().copied().eq(routine.inputs().map(|input| input.ty.oid()));
+    let is_built_in = procs::by_name(&routine.head.name).any(|p| p.extension().is_none() && is_alike(p));
+    if !is_built_in && visible::is_visible_routine(routine, scope) {
         name
     } else {
         format!("{}.{name}", quote_ident(schema))

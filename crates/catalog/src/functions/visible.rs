@@ -46,7 +46,7 @@ pub(super) fn is_visible_type(object: &Object, scope: Scope<'_>) -> bool {
 }
 
 /// Whether the search path leads to it first among those of its signature.
-fn is_visible_routine(routine: &RoutineDesc, scope: Scope<'_>) -> bool {
+pub(super) fn is_visible_routine(routine: &RoutineDesc, scope: Scope<'_>) -> bool {
     let snapshot = scope.snapshot;
     let Some(database) = snapshot.database(scope.session.database()) else { return false };
     let signature = routine.signature();

@@ -77,7 +77,14 @@ impl<'q> Writer<'_, 'q> {
         }
         let types = argument_types(&call.name, &types);
         let args = self.arguments(&call.args, &types)?;
-        Ok(Node::Call { name: call.name.clone(), args, variadic: call.variadic })
+        Ok(Node::Call { name: self.built_in_name(&call.written, &call.name), args, variadic: call.variadic })
+    }
+
+    /// The name of a built-in function. It keeps a written `pg_catalog` where a user's function could take its place.
+    pub(super) fn built_in_name(&self, written: &str, name: &str) -> String {
+        let is_needed =
+            written.starts_with("pg_catalog.") && !self.b.resolver.routines_on_path(name).is_empty();
+        if is_needed { format!("pg_catalog.{name}") } else { name.to_owned() }
     }
 
     /// The type whose name a call has, if the call is a cast of a literal or to a user's type. Stored text has no search
@@ -170,7 +177,7 @@ impl<'q> Writer<'_, 'q> {
         };
         let (name, args) = match self.user_call(&call.written, &call.args, &[], false)? {
             Some(found) => found,
-            None => (call.name.clone(), self.arguments(&call.args, &taken)?),
+            None => (self.built_in_name(&call.written, &call.name), self.arguments(&call.args, &taken)?),
         };
         Ok(Node::Aggregate {
             name,

@@ -517,12 +517,13 @@ impl<'q> Writer<'_, 'q> {
 
     pub(super) fn array(&mut self, a: &'q ast::Array, ty: &DataType) -> Result<Node<'q>> {
         let element = ty.element().unwrap_or(DataType::Unknown);
+        let is_nested = a.elem.iter().any(|e| matches!(e, ast::Expr::Array(_)) || self.ty(e).is_array());
         let mut elements = Vec::with_capacity(a.elem.len());
         for e in &a.elem {
             elements.push(match e {
                 ast::Expr::Array(inner) => self.array(inner, ty)?,
                 _ if self.ty(e).is_array() => self.expr(e)?,
-                _ => self.coerced(e, &element)?,
+                _ => self.coerced(e, if is_nested { ty } else { &element })?,
             });
         }
         Ok(Node::Array { elements, ty: ty.clone() })
@@ -649,7 +650,7 @@ pub(super) fn argument_types(name: &str, types: &[DataType]) -> Vec<DataType> {
     if name == "generate_series" {
         let is_time =
             |t: &&DataType| matches!(t, DataType::Date | DataType::Timestamp | DataType::TimestampTz);
-        let Some(first) = types.iter().find(is_time) else {
+        let Some(first) = types.iter().find(|t| is_time(t) || **t == DataType::Interval) else {
             let widest = common_type("generate_series", types).unwrap_or(DataType::Int4);
             return vec![widest; types.len()];
         };

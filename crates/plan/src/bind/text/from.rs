@@ -5,8 +5,9 @@ use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::Writer;
+use super::expr::argument_types;
 use super::names::{factors, fixed_name};
-use super::node::{FIXED_SCHEMAS, JOIN, Node, STEP};
+use super::node::{JOIN, Node, STEP};
 use crate::bind::from::alias_of;
 use crate::bind::{name_of, names_of};
 use crate::parse::markers::{defined_column, is_rows_from, join_alias};
@@ -261,24 +262,27 @@ impl<'q> Writer<'_, 'q> {
         let (names, args): (Vec<_>, Vec<_>) =
             args.iter().map(argument).collect::<Result<Vec<_>>>()?.into_iter().unzip();
         self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
-        let mut parts = names_of(name)?;
-        let mut function = crate::parse::dotted::join(&parts);
-        if self.b.resolver.routines_named(&function).is_empty() {
-            function = parts.pop().unwrap_or_default();
-        }
+        let parts = names_of(name)?;
+        let (written, function) =
+            (crate::parse::dotted::join(&parts), parts.last().cloned().unwrap_or_default());
         if is_rows_from(&function) {
             let calls = args.iter().map(|call| self.expr(call)).collect::<Result<Vec<_>>>()?;
             self.text("ROWS FROM(");
             self.list(&calls)?;
             self.text(")");
         } else {
-            if let Some(schema) = parts.last().filter(|schema| FIXED_SCHEMAS.contains(&schema.as_str())) {
-                self.texts(&[schema, "."]);
-            }
-            let call = match self.user_call(&function, &args, &names, false)? {
-                Some((name, args)) => Node::Call { name, args, variadic: false },
-                None => self.call(&function, &args)?,
+            let (name, args) = match self.user_call(&written, &args, &names, false)? {
+                Some(found) => found,
+                None => {
+                    let name = match parts.as_slice() {
+                        [schema, _] if schema == "meridian" || schema == "information_schema" => written,
+                        _ => self.built_in_name(&written, &function),
+                    };
+                    let types: Vec<DataType> = args.iter().map(|arg| self.ty(arg)).collect();
+                    (name, self.arguments(&args, &argument_types(&function, &types))?)
+                }
             };
+            let call = Node::Call { name, args, variadic: false };
             self.node(&call, true)?;
         }
         self.text(if ordinality { " WITH ORDINALITY" } else { "" });

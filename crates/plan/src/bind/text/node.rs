@@ -235,8 +235,15 @@ impl Node<'_> {
     }
 }
 
-/// The schemas besides `pg_catalog` that have built-in functions. No search path has them, so calls name them.
-pub(super) const FIXED_SCHEMAS: [&str; 2] = ["meridian", "information_schema"];
+/// Writes a function's name by `quote`, behind its schema if that is one with built-in functions.
+fn called(name: &str, quote: fn(&str) -> String) -> String {
+    match name.split_once('.') {
+        Some((schema @ ("pg_catalog" | "meridian" | "information_schema"), own)) => {
+            format!("{schema}.{}", quote(own))
+        }
+        _ => quote(name),
+    }
+}
 
 /// How tightly the operators of arithmetic bind, which alone are known to everyone.
 fn priority(symbol: &str, args: &[Node<'_>]) -> Option<u8> {
@@ -309,10 +316,7 @@ impl<'q> Writer<'_, 'q> {
                 self.close();
             }
             N::Call { name, args, variadic } => {
-                match name.split_once('.').filter(|(schema, _)| FIXED_SCHEMAS.contains(schema)) {
-                    Some((schema, own)) => self.texts(&[schema, ".", &function_name(own), "("]),
-                    None => self.texts(&[&function_name(name), "("]),
-                }
+                self.texts(&[&called(name, function_name), "("]);
                 for (i, arg) in args.iter().enumerate() {
                     self.text(if i > 0 { ", " } else { "" });
                     self.text(if *variadic && i + 1 == args.len() { "VARIADIC " } else { "" });
@@ -427,7 +431,7 @@ impl<'q> Writer<'_, 'q> {
                 self.key_word("END", -ITEM, 0, 0);
             }
             N::Aggregate { name, distinct, star, within, args, order, filter, over } => {
-                self.texts(&[&quote_ident(name), if *distinct { "(DISTINCT " } else { "(" }]);
+                self.texts(&[&called(name, quote_ident), if *distinct { "(DISTINCT " } else { "(" }]);
                 self.text(if *star { "*" } else { "" });
                 self.list(args)?;
                 if !order.is_empty() {
