@@ -50,7 +50,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seed", type=int, nargs="?", default=1)
     parser.add_argument("seeds", type=int, nargs="?", default=50)
-    parser.add_argument("--kill-every", type=int, default=10, help="kill -9 the migration's node at each such seed")
+    parser.add_argument("--kill-every", type=int, default=5, help="kill -9 the migration's node at each such seed")
     parser.add_argument("--port", type=int, default=16500, help="the first of 50 ports")
     options = parser.parse_args()
     with Postgres() as postgres, Meridian(options.port) as meridian:
