@@ -112,7 +112,9 @@ async fn new_folders_are_synced_with_their_parents() {
     for folder in [root.join("n1/log"), root.join("n1/data"), root.join("n1"), root.clone()] {
         assert!(is_synced(&folder), "{}", folder.display());
     }
+    // An operator makes the location, and does not sync it.
     let location = root.join("a/b/c/d");
+    std::fs::create_dir_all(&location).unwrap();
     let client = connect(&cluster.url(0)).await.unwrap();
     client.batch_execute("CREATE TABLE t (id int PRIMARY KEY)").await.unwrap();
     client.batch_execute(&format!("BACKUP TABLE t INTO 'file://{}'", location.display())).await.unwrap();
