@@ -145,9 +145,9 @@ impl Inner {
         }
     }
 
-    /// Stores the marks and the clock's past once a second, and a refusal at once.
+    /// Renews the clock's referees. Stores its past and the marks once a second, and a refusal at once.
     fn keep_clock(self: &Arc<Self>, round: u64) {
-        // With an empty book `set_peers` has spoken, or is still to come: the node may not be alone.
+        // The address book is also empty before the first `set_peers`, when the node may not be alone.
         if !self.peers.others().is_empty() {
             self.choose_referees();
         }

@@ -11,8 +11,8 @@ use crate::{ServerError, Target};
 
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 
-const WARNING: &str = "Compare these times with a clock that you trust. After a commit at a time in the future, the cluster \
-                       cannot simply go back.";
+const WARNING: &str =
+    "Compare these times with a clock that you trust: commits in the future are hard to undo.";
 
 /// Shows each node's time, asks unless `is_confirmed`, and lets all nodes follow the jumps that they have refused. It
 /// needs no sure clock.

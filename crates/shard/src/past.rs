@@ -7,8 +7,8 @@ use crate::Recovered;
 use crate::command::{Command, PrepareRecord};
 
 impl Recovered {
-    /// The greatest timestamp of a commit or a prepare here, applied or only in the log. An acknowledged commit is in the
-    /// synced logs of a quorum, so this covers it without a write of its own.
+    /// The greatest timestamp of a commit or a prepare here, applied or only in the log. An acknowledged commit is in
+    /// the synced logs of a quorum, so this covers it without a write of its own.
     pub fn latest_commit(&self) -> Timestamp {
         let logged = self.entries.iter().filter(|entry| entry.slot > self.applied).filter_map(timestamp_of);
         let prepared =

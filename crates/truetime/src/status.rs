@@ -31,8 +31,8 @@ pub enum Unsure {
         /// The source against that time.
         by: Offset,
     },
-    /// The process has used a time in the future that no peer confirmed, and has not stored it. Its clock cannot go back,
-    /// but that of a new process starts from the source.
+    /// The process has used a time in the future that no peer confirmed, and has not stored it. Its clock cannot go
+    /// back, but that of a new process starts from the source.
     NeedsRestart {
         /// The source against that time.
         by: Offset,

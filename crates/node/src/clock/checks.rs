@@ -1,4 +1,4 @@
-//! The node's part in the checks of its clock: it chooses the referees, and carries their reports (docs/decisions/0122).
+//! The node's part in the checks of its clock: the choice of referees, and their reports (docs/decisions/0122).
 
 use std::sync::Arc;
 
@@ -88,8 +88,8 @@ impl Inner {
 }
 
 impl Node {
-    /// An operator says that the time source is right, so the clock follows a jump that it has refused. Its past and its
-    /// peers still have to agree.
+    /// An operator says that the time source is right, so the clock follows a jump that it has refused. Its past and
+    /// its peers still have to agree.
     pub fn accept_clock(&self) {
         if let Some(by) = self.inner.clock.core_status().and_then(|status| status.jump) {
             tracing::warn!("an operator accepts the time source, which is {by} the node's own count");

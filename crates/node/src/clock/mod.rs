@@ -362,8 +362,8 @@ impl NodeClock {
         }
     }
 
-    /// Why the clock is unsure: with the nodes that contradict it, the masters that tell the doubted time, and what keeps
-    /// the others from telling any.
+    /// Why the clock is unsure: with the nodes that contradict it, the masters that tell the doubted time, and what
+    /// keeps the others from telling any.
     fn why_unsure(&self, why: Unsure, status: &meridian_truetime::ClockStatus) -> String {
         let mut parts = vec![why.to_string()];
         if why.is_conflict() {

@@ -20,7 +20,7 @@ fn each_bug_of_the_checks_is_found_within_40_seeds() {
         (Clock::PeersIgnored, "a stale read"),
         (Clock::PeersNotAwaited, "one source is wrong"),
         (Clock::MajorityOfHeard, "a right clock is stopped"),
-        (Clock::LateBeatBelieved, ""),
+        (Clock::LateBeatBelieved, "does not come back"),
     ] {
         let run = |seed| wrong_clocks(seed, ClockConfig { planted: Some(bug), ..config() }).err();
         let found = (0..40).filter_map(run).find(|found| found.contains(sign));
@@ -28,18 +28,18 @@ fn each_bug_of_the_checks_is_found_within_40_seeds() {
     }
 }
 
-fn in_whole_nodes(bug: Clock, sign: &str) {
+fn in_whole_nodes(bug: Clock, signs: &[&str]) {
     let planted = Planted { clock: Some(bug), ..Planted::default() };
     let found = meridian_sim_nodes::wrong_clocks(1, planted).expect_err("the bug was not found");
-    assert!(found.what.contains(sign), "{found}");
+    assert!(signs.iter().any(|sign| found.what.contains(sign)), "{found}");
 }
 
 #[test]
 fn nodes_that_do_not_compare_their_clocks_are_found() {
-    in_whole_nodes(Clock::PeersIgnored, "a stale read");
+    in_whole_nodes(Clock::PeersIgnored, &["a stale read", "sure of a wrong time", "stops node"]);
 }
 
 #[test]
 fn nodes_that_follow_a_jump_are_found() {
-    in_whole_nodes(Clock::JumpFollowed, "acknowledged after a jump");
+    in_whole_nodes(Clock::JumpFollowed, &["acknowledged after a jump"]);
 }

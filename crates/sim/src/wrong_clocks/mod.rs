@@ -1,4 +1,4 @@
-//! Clocks beyond the assumptions of I-1: sources that jump, are set back, or differ between nodes (docs/decisions/0122).
+//! Clocks beyond the assumptions of I-1: sources that jump, are set back, or differ (docs/decisions/0122).
 //!
 //! A run has one, two, three or five nodes, of which two may have no replica. It goes through all episodes in a random
 //! order. Throughout, no read misses an acknowledged commit, no node is sure of a time that it could know to be wrong,
