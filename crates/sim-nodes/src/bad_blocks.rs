@@ -1,6 +1,6 @@
 //! Blocks of the data engines go bad, and each row keeps a sound copy (I-10).
 //!
-//! In [`bad_blocks`] all nodes read one snapshot from their own replica without a pause, while clients write between its
+//! In [`bad_blocks`] all nodes read one snapshot from their own replica again and again, while clients write between its
 //! rows. Odd seeds spoil the same keys on two nodes. Even seeds spoil other keys on each node, and the records of
 //! replicas, and crash nodes at any step of the repair.
 
@@ -134,7 +134,7 @@ async fn write(place: Arc<dyn Place>, writer: u64, stop: Arc<AtomicBool>) -> Vec
         let key = (number * 7 + writer * 5) % ROWS * 1_000_000 + number * WRITERS + writer;
         ask(place.clone(), format!("INSERT INTO t VALUES ({key}, 0) ON CONFLICT DO NOTHING; SELECT 1")).await;
         written.push(key);
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
     written
 }
@@ -149,7 +149,9 @@ struct Watch {
 impl Watch {
     fn look(&mut self, world: &mut World) -> Result<(), String> {
         for node in world.node_ids() {
-            if world.host(node).is_up() && self.calls.iter().all(|(asked, _)| *asked != node) {
+            // A hole lasts only a few milliseconds.
+            let is_due = world.now().is_multiple_of(50) || !unsound(world, node).is_empty();
+            if is_due && world.host(node).is_up() && self.calls.iter().all(|(asked, _)| *asked != node) {
                 self.calls.push((node, (self.scan)(world, node)));
             }
         }
