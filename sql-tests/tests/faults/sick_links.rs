@@ -3,6 +3,7 @@
 //! The simulation checks the deadlines. Here the kernel's TCP is the subject, on a machine that may be overloaded.
 
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use meridian_sql_tests::{Cluster, eventually};
@@ -24,13 +25,19 @@ fn psql(cluster: &Cluster, node: usize, sql: &str) -> Command {
     psql
 }
 
+/// The output of statements that succeed.
+fn ask(cluster: &Cluster, node: usize, sql: &str) -> Option<String> {
+    let out = psql(cluster, node, sql).output().unwrap();
+    if !out.status.success() {
+        eprint!("node {node}: {}", String::from_utf8_lossy(&out.stderr));
+        return None;
+    }
+    Some(String::from_utf8_lossy(&out.stdout).trim().to_owned())
+}
+
 /// Repeats statements at a node until they print `answer`.
 async fn until(cluster: &Cluster, node: usize, sql: &str, answer: &str) {
-    eventually(sql, PATIENCE, || async {
-        let out = psql(cluster, node, sql).output().unwrap();
-        out.status.success() && String::from_utf8_lossy(&out.stdout).trim() == answer
-    })
-    .await;
+    eventually(sql, PATIENCE, || async { ask(cluster, node, sql).as_deref() == Some(answer) }).await;
 }
 
 async fn until_metric(cluster: &Cluster, node: usize, name: &str, value: usize) {
@@ -45,18 +52,17 @@ async fn led_by_the_first(name: &str) -> Option<(Cluster, String)> {
     until(&cluster, 1, "INSERT INTO t SELECT k, '' FROM generate_series(1, 8) k ON CONFLICT DO NOTHING", "")
         .await;
     let find = format!("SELECT node_id FROM meridian.nodes WHERE address = '{}'", cluster.host(0));
-    let mut id = String::new();
-    while id.is_empty() {
-        id = String::from_utf8(psql(&cluster, 0, &find).output().unwrap().stdout).unwrap().trim().to_owned();
-    }
-    let elsewhere = format!("FROM meridian.shards WHERE leader IS DISTINCT FROM {id}");
-    until(
-        &cluster,
-        1,
-        &format!("SELECT count(meridian.transfer_leader(shard, {id})::text), count(*) {elsewhere}"),
-        "0|0",
-    )
+    let id = OnceLock::new();
+    eventually(&find, PATIENCE, || async {
+        let found = ask(&cluster, 0, &find).filter(|found| !found.is_empty());
+        found.is_some_and(|found| id.set(found).is_ok())
+    })
     .await;
+    let id = id.into_inner().unwrap();
+    let elsewhere = format!("FROM meridian.shards WHERE leader IS DISTINCT FROM {id}");
+    let transfer =
+        format!("SELECT meridian.transfer_leader(shard, {id}) {elsewhere}; SELECT count(*) {elsewhere}");
+    until(&cluster, 1, &transfer, "0").await;
     Some((cluster, id))
 }
 
@@ -109,7 +115,7 @@ async fn a_node_that_is_cut_from_the_leader_serves_by_way_of_the_third() {
         WHERE query LIKE '%pg_sleep(600)%' AND pid <> pg_backend_pid()";
     let waiting = std::thread::spawn(move || sleeper.wait().unwrap());
     eventually("a statement is cancelled across the cut", PATIENCE, || async {
-        psql(&cluster, 2, cancel).output().is_ok() && waiting.is_finished()
+        ask(&cluster, 2, cancel).is_some() && waiting.is_finished()
     })
     .await;
     cluster.network().unwrap().heal();
