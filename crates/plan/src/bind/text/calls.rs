@@ -118,7 +118,7 @@ impl<'q> Writer<'_, 'q> {
         let mut items = Vec::with_capacity(args.len());
         for arg in args {
             match arg {
-                _ if !is_star(arg) => items.push(self.settled(arg)?),
+                _ if !is_star(arg) => items.push(self.settled(arg).map(|node| self.unexpanded(arg, node))?),
                 ast::Expr::CompoundIdentifier(parts) => items.extend(self.columns_of_star(parts)?),
                 _ => {
                     for at in 0..self.ty(arg).fields().len() {

@@ -81,7 +81,7 @@ impl<'q> Writer<'_, 'q> {
         let mut fields = Vec::with_capacity(items.len());
         for (item, field) in items.into_iter().zip(ty.fields()) {
             let node = self.coerced(item, &field.ty.of_values())?;
-            let node = match node {
+            let node = match self.unexpanded(item, node) {
                 Node::Cast { input, implicit: true, .. } if field.ty.is_domain() => *input,
                 other => other,
             };

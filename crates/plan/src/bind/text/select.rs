@@ -82,14 +82,18 @@ impl<'q> Writer<'_, 'q> {
             (Source::Star(column), _) => self.star_column(column),
             (Source::Expr(e), Some(ty)) if self.ty(e) == DataType::Unknown => self.coerced(e, ty),
             (Source::Field(e, at), _) => self.field_at(e, at),
-            (Source::Expr(e), _) => Ok(match self.settled(e)? {
-                // Without a cast `t.*` would be read as columns here.
-                Node::Column { qualifier, name, domain } if name == super::names::whole_row_mark() => {
-                    let name = format!("{name}::{}", self.type_name(&self.ty(e)));
-                    Node::Column { qualifier, name, domain }
-                }
-                node => node,
-            }),
+            (Source::Expr(e), _) => self.settled(e).map(|node| self.unexpanded(e, node)),
+        }
+    }
+
+    /// An item of a select list or of a row. Without a cast, a whole row's `t.*` would be read as columns there.
+    pub(super) fn unexpanded(&mut self, e: &ast::Expr, node: Node<'q>) -> Node<'q> {
+        match node {
+            Node::Column { qualifier, name, domain } if name == super::names::whole_row_mark() => {
+                let name = format!("{name}::{}", self.type_name(&self.ty(e)));
+                Node::Column { qualifier, name, domain }
+            }
+            node => node,
         }
     }
 
