@@ -276,9 +276,7 @@ impl SessionFactory {
         SessionFactory {
             shared: Arc::new(Shared {
                 copies: crate::available::NodeCopies::new(),
-                transaction_ids: crate::transaction_ids::TransactionIds::new(
-                    cluster.local_node().get().into(),
-                ),
+                transaction_ids: crate::transaction_ids::TransactionIds::new(cluster.local_node().get()),
                 locks: NodeLocks::new(kv.clone(), cluster.local_node()),
                 row_ids: NodeRowIds::new(kv.clone(), sequences.clone(), cluster.local_node()),
                 sequences,

@@ -13,8 +13,8 @@ pub(crate) struct TransactionIds {
 }
 
 impl TransactionIds {
-    pub(crate) fn new(node: u64) -> Self {
-        TransactionIds { node: (node % (1 << NODE_BITS)) as i64, last: AtomicI64::new(0) }
+    pub(crate) fn new(node: u32) -> Self {
+        TransactionIds { node: i64::from(node % (1 << NODE_BITS)), last: AtomicI64::new(0) }
     }
 
     /// A new id for a transaction that began at this time.

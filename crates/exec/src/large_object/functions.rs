@@ -39,8 +39,9 @@ impl Descriptors {
     /// Returns to a savepoint that had these descriptors. It neither moves one back nor opens one again.
     pub(crate) fn keep_places(&mut self, latest: &Descriptors) {
         self.0.retain(|number, open| {
-            let now = latest.0.get(number).filter(|now| now.oid == open.oid);
-            now.map(|now| open.at = now.at).is_some()
+            let Some(now) = latest.0.get(number).filter(|now| now.oid == open.oid) else { return false };
+            open.at = now.at;
+            true
         });
     }
 }
