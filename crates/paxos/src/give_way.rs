@@ -1,12 +1,12 @@
-//! Giving way: a replica on a late disk leaves the lead to others (docs/decisions/0115).
+//! Giving way: a replica on a late disk or on lossy links leaves the lead to others (docs/decisions/0115 and 0125).
 //!
 //! ```text
 //!   GiveWay(true)        lease ends              votes end
 //!        |--- still serves ---|--- follows ---------|--- another voter campaigns
 //!        ^ until its office ends, GiveWay(false) renews the lease
 //! ```
-//! A hand-over would wait for the disk, so the leader only stops asking for extensions. To the other voters that is a
-//! leader that has died, and I-4 and I-5 hold for the same reasons.
+//! A hand-over would wait for the disk or the link, so the leader only stops asking for extensions. To the other voters
+//! that is a leader that has died, and I-4 and I-5 hold for the same reasons.
 
 use crate::replica::{Replica, Role};
 use crate::{Now, Outputs};

@@ -287,7 +287,7 @@ pub enum Input {
     /// Stop leading, and let other voters campaign first. For a leader that cannot apply its own proposals, and so
     /// cannot hand over.
     Resign,
-    /// Begins or ends giving way to voters with quicker disks. Meanwhile this replica asks for no lease and never
+    /// Begins or ends giving way to voters that would lead better. Meanwhile this replica asks for no lease and never
     /// campaigns, but it still votes. It needs no write, and releases no vote of a leader: an office ends by itself.
     GiveWay(bool),
     /// The log could not be written: stop voting until restart.

@@ -64,7 +64,7 @@ pub enum Input {
     NeighbourStopped,
     /// Stop leading at once, without a hand-over, because this replica cannot apply its own proposals.
     Resign,
-    /// Begins or ends giving way to voters with quicker disks; see [`meridian_paxos::Input::GiveWay`].
+    /// Begins or ends giving way to voters with better disks or links; see [`meridian_paxos::Input::GiveWay`].
     GiveWay(bool),
     /// The connection to a node has broken, so it may be dead.
     Suspect(NodeId),

@@ -1,4 +1,4 @@
-//! The paths below the [network](crate::network)'s connections: their ailments, the probes that find these, and detours.
+//! The paths below the [network](crate::network)'s connections: their ailments, probes and detours.
 //!
 //! A lost packet is sent again after a timeout that doubles, as by TCP. A large message on a path that loses large
 //! packets stalls its connection until that breaks. A stream with a detour takes two paths; links take none then.

@@ -1,6 +1,6 @@
 //! Probes of the direct link to a peer (docs/decisions/0125).
 //!
-//! Probes have a connection of their own. There they wait behind no snapshot, and one that is stuck holds up no message.
+//! Probes have a connection of their own. There they wait behind no snapshot, and a stuck one holds up no message.
 //! A probe fills exactly one TCP segment: a path that loses large packets loses it, and the kernel sends a lone segment
 //! again only after a timeout that follows the path's own round trip.
 //!

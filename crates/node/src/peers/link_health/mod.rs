@@ -43,7 +43,7 @@ const THIRDS_MIN: usize = 3;
 const REPORT_FRESH: u64 = SECOND + 2;
 const REPORT_VALID: u64 = 5 * SECOND;
 
-/// A third node must have reached the peer for this time. If the peer has died or just returned, both links agree by then.
+/// A third node must have reached the peer for this time. After a death or a restart, all links agree by then.
 const DETOUR_AFTER: u64 = 2 * SECOND;
 
 /// A detour outlasts a cut by this time, since each change of the way breaks the connections.
