@@ -1,5 +1,6 @@
 //! A cluster starts with time masters that are ahead, commits there, and comes back by `meridian clock shift-back`.
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,12 +13,14 @@ const NODES: [usize; 3] = [0, 1, 2];
 const MASTERS: [usize; 3] = [3, 4, 5];
 const PATIENCE: Duration = Duration::from_secs(90);
 
-const SET_UP: [&str; 9] = [
+const SET_UP: [&str; 11] = [
     "CREATE TABLE IF NOT EXISTS t (k int PRIMARY KEY, v int UNIQUE)",
     "CREATE TABLE IF NOT EXISTS bulk AS SELECT k, repeat('x', 200) AS v FROM generate_series(1, 10000) k",
     "CREATE TABLE IF NOT EXISTS visit (k int PRIMARY KEY, ends timestamptz)
      WITH (ttl_expiration_expression = 'ends', ttl_job_cron = '1 seconds')",
     "INSERT INTO visit VALUES (1, now() + interval '55 min') ON CONFLICT DO NOTHING",
+    "CREATE TABLE IF NOT EXISTS dropped AS SELECT 7 AS k",
+    "DROP TABLE IF EXISTS dropped",
     "CREATE SEQUENCE IF NOT EXISTS s",
     "ALTER DATABASE defaultdb SET AVAILABLE (copies_per_region = 1)",
     "CREATE TABLE IF NOT EXISTS cart (k int PRIMARY KEY, v int) LOCALITY AVAILABLE",
@@ -69,9 +72,37 @@ async fn clock(cluster: &Cluster, command: &str) -> Option<String> {
     out.status.success().then(|| String::from_utf8_lossy(&out.stdout).into_owned())
 }
 
+fn only_folder(parent: &Path) -> PathBuf {
+    std::fs::read_dir(parent).unwrap().next().unwrap().unwrap().path()
+}
+
+/// Schedules backups, and returns a chain that KEEP removes in 55 minutes.
+async fn schedule(url: &str, place: &Path) -> PathBuf {
+    std::fs::create_dir_all(place).unwrap();
+    let backup = format!("BACKUP TABLE visit INTO 'file://{}'", place.display());
+    run(url, &backup).await;
+    let chain = only_folder(place);
+    // Without this file, the next backup begins another chain.
+    std::fs::remove_file(only_folder(&chain).join("rows-000001")).unwrap();
+    run(url, &backup).await;
+    run(url, &format!("CREATE SCHEDULE often FOR {backup} EVERY '10 seconds' KEEP '55 min'")).await;
+    chain
+}
+
+/// Returns once the schedule has begun this many further backups.
+async fn await_backups(url: &str, place: &Path, more: usize) {
+    let sql = &format!("SHOW BACKUPS IN 'file://{}'", place.display());
+    let wanted = run(url, sql).await.len() + more;
+    eventually("the schedule runs", PATIENCE, || async { run(url, sql).await.len() >= wanted }).await;
+}
+
 /// The jump has destroyed nothing, and the cluster says that it is catching up.
-async fn check_kept(cluster: &Cluster, past: &str) {
+async fn check_kept(cluster: &Cluster, past: &str, chain: &Path) {
     let url = &cluster.url(0);
+    await_backups(url, chain.parent().unwrap(), 2).await;
+    assert!(chain.exists());
+    run(url, "UNDROP TABLE dropped").await;
+    assert_eq!(run(url, "TABLE dropped").await, ["7"]);
     run(url, "INSERT INTO visit VALUES (2, '2000-01-01') ON CONFLICT DO NOTHING").await;
     eventually("an expiry runs", PATIENCE, || async { run(url, "SELECT k FROM visit").await == ["1"] }).await;
     assert_eq!(run(url, past).await, ["10000"]);
@@ -115,6 +146,8 @@ async fn go_and_come_back(name: &str, seconds: u64, is_accepted: bool) {
         run(url, sql).await;
     }
     run(url, &format!("BACKUP TABLE t INTO '{backup}'")).await;
+    let scheduled = cluster.data().join("scheduled");
+    let chain = schedule(url, &scheduled).await;
     let past = format!("SELECT count(*) FROM bulk AS OF SYSTEM TIME '{}'", run(url, "SELECT now()").await[0]);
     let (rows, stop) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
     let writer = tokio::spawn(write(NODES.map(|node| cluster.url(node)), rows.clone(), stop.clone()));
@@ -122,10 +155,11 @@ async fn go_and_come_back(name: &str, seconds: u64, is_accepted: bool) {
     NODES.into_iter().for_each(|node| cluster.kill(node));
     set_masters(&mut cluster, seconds);
     NODES.into_iter().for_each(|node| cluster.restart(node));
-    check_kept(&cluster, &past).await;
+    check_kept(&cluster, &past, &chain).await;
     if is_accepted {
         eventually("the command", PATIENCE, || async { clock(&cluster, "accept").await.is_some() }).await;
         eventually("the row expires", PATIENCE, || async { run(url, "TABLE visit").await.is_empty() }).await;
+        eventually("KEEP removes the chain", PATIENCE, || async { !chain.exists() }).await;
     }
     run(url, "SELECT nextval('s') FROM generate_series(1, 50)").await;
     run(url, "INSERT INTO cart VALUES (1, 1) ON CONFLICT DO NOTHING").await;
@@ -149,6 +183,7 @@ async fn go_and_come_back(name: &str, seconds: u64, is_accepted: bool) {
     writer.await.unwrap();
 
     check_back(&cluster, &past, &backup).await;
+    await_backups(url, &scheduled, 1).await;
     let found = run(&cluster.url(2), "SELECT k FROM t").await;
     let lost: Vec<usize> =
         rows.lock().unwrap().iter().copied().filter(|k| !found.contains(&k.to_string())).collect();
