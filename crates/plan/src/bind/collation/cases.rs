@@ -1,8 +1,8 @@
 //! Cases and classes of letters under a collation: `lower` and its kin, ILIKE and regular expressions.
 //!
-//! Under `"C"`, only the letters of ASCII have them. Release 0.3 had Unicode's there, and its indexes, checks, generated
-//! columns and partitions rely on those. So a definition has ASCII's only below the mark [`ASCII_CASES`], which new
-//! definitions get if it changes their meaning.
+//! Under `"C"`, only the letters of ASCII have them. Release 0.3 had Unicode's there, and its indexes, checks,
+//! generated columns and partitions rely on those. So a definition has ASCII's only below the mark [`ASCII_CASES`],
+//! which new definitions get if it changes their meaning.
 
 use std::sync::Arc;
 
@@ -143,8 +143,8 @@ impl Binder<'_> {
         self.folded(function, vec![text.clone(), rules_argument(cases)])
     }
 
-    /// An unmarked index on `lower(x)` holds Unicode's cases. If `lower(x) = value` holds in those of ASCII, both sides are
-    /// also equal in Unicode's, so that condition is added for the index.
+    /// An unmarked index on `lower(x)` holds Unicode's cases. If `lower(x) = value` holds in those of ASCII, both
+    /// sides are also equal in Unicode's, so that condition is added for the index.
     pub(super) fn equality(&mut self, function: ResolvedFunction, args: Vec<Expr>) -> Result<Expr> {
         let implied = [(&args[0], &args[1]), (&args[1], &args[0])].into_iter().find_map(|(cased, value)| {
             let Expr::Call { function, args } = cased else { return None };

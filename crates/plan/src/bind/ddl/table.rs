@@ -245,8 +245,8 @@ impl DdlBinder<'_> {
         Lowerer::new(self.ctx.snapshot).query(bound.rel, &cols)
     }
 
-    /// The type of a query's column if that rounds times, as `timestamp(0)` does. Expressions have the exact type, so the
-    /// precision is that of the stored column or of the written cast.
+    /// The type of a query's column if that rounds times, as `timestamp(0)` does. Expressions have the exact type,
+    /// so the precision is that of the stored column or of the written cast.
     fn with_precision(&self, column: &OutCol, cast: Option<&ast::DataType>) -> Option<DataType> {
         let stored = || {
             let table = self.ctx.snapshot.table(TableId(column.origin.0))?;
