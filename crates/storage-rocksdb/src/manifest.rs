@@ -10,7 +10,7 @@ use std::path::Path;
 use meridian_storage::StorageError;
 
 use crate::failure::io_error;
-use crate::fragments::{self, first_unsound, is_sound, stated_size, wrong_bit};
+use crate::fragments::{self, HEADER, first_unsound, is_sound, stated_size, wrong_bit};
 
 const CURRENT: &str = "CURRENT";
 const MANIFEST: &str = "MANIFEST-";
@@ -35,8 +35,8 @@ fn current<'a>(folder: &Path, names: &'a [String]) -> io::Result<Option<&'a Stri
 
 /// True if a crash may have left these last bytes of the file.
 fn is_torn(rest: &[u8]) -> bool {
-    let is_cut = || stated_size(rest) > rest.len() && !(1..rest.len()).any(|at| is_sound(&rest[at..]));
-    rest.iter().all(|byte| *byte == 0) || is_cut() && wrong_bit(rest).is_none()
+    let is_unwritten = stated_size(rest) > rest.len() || rest[..HEADER].iter().all(|byte| *byte == 0);
+    is_unwritten && wrong_bit(rest).is_none() && !(1..rest.len()).any(|at| is_sound(&rest[at..]))
 }
 
 /// The offset of the first bad fragment.

@@ -193,7 +193,7 @@ impl Repairs {
             StorageError::Corruption { .. } => {
                 tracing::error!(group = cell.group.get(), %error, "the data is damaged: a record makes no sense");
                 rebuild(host, cell);
-                ShardError::Overloaded
+                if host.has_peers() { ShardError::Overloaded } else { ShardError::Damaged { key: Key::MIN } }
             }
             _ => {
                 host.disk_failed(error);
