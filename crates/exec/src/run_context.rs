@@ -28,8 +28,8 @@ pub struct Owner {
     pub is_restricted: bool,
 }
 
-/// A set of a profile's parts. A plan serves each profile that differs from its own in none of the parts that planning has
-/// read, unless planning has read the clock.
+/// A set of a profile's parts. A plan serves each profile that differs from its own in none of the parts that planning
+/// has read, unless planning has read the clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PlanInputs(u8);
 

@@ -154,8 +154,8 @@ pub trait SessionView: SessionInfo + Send + Sync {
         cancel: &CancelHandle,
     ) -> Result<i64>;
 
-    /// Takes `count` consecutive [narrow](meridian_datum::row_id) ids for new rows of a table without a primary key, and
-    /// returns the first. `None` if the table has wide ids.
+    /// Takes `count` consecutive [narrow](meridian_datum::row_id) ids for new rows of a table without a primary key,
+    /// and returns the first. `None` if the table has wide ids.
     async fn row_ids(&self, _: &CatalogSnapshot, _: &TableDesc, _count: u64) -> Result<Option<i64>> {
         Ok(None)
     }

@@ -1,7 +1,8 @@
-//! The lists of an index of vectors, which it learns from the rows: when it is made, and again when its table has grown.
+//! The lists of an index of vectors, which it learns from the rows: when it is made, and again when its table has
+//! grown.
 //!
-//! Other lists mean other entries. So a job builds a hidden *replacement* like any new index, and the job's last step gives it
-//! the name, the oid and the notes of the old one (docs/decisions/0054).
+//! Other lists mean other entries. So a job builds a hidden *replacement* like any new index, and the job's last step
+//! gives it the name, the oid and the notes of the old one (docs/decisions/0054).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,8 +36,8 @@ fn count_for(said: Option<u32>, rows: usize, vectors: usize) -> usize {
     wanted.min(1 + vectors / VECTORS_PER_LIST)
 }
 
-/// `true` if so many learnt lists are worth a new index. As each one doubles the count, all of them together cost less than
-/// twice the last.
+/// `true` if so many learnt lists are worth a new index. As each one doubles the count, all of them together cost less
+/// than twice the last.
 fn improves(count: usize, old: &Lists) -> bool {
     !old.is_learnt() || count >= 2 * old.count()
 }
@@ -118,7 +119,8 @@ pub(crate) async fn exchange(
     Ok(changes)
 }
 
-/// Cancels a job if it only learns lists, so that a user's schema change need not wait for it. Returns `true` for such a job.
+/// Cancels a job if it only learns lists, so that a user's schema change need not wait for it. Returns `true` for such
+/// a job.
 pub(crate) async fn displace(services: &DdlServices, job: &Job) -> Result<bool> {
     if !matches!(job.work, JobWork::AddIndexes { .. }) || !job.statement.starts_with(STATEMENT) {
         return Ok(false);
@@ -140,7 +142,8 @@ impl DdlServices {
     /// Gives the [outgrown](outgrown_indexes) indexes of a table new lists, while the table is in use.
     ///
     /// # Errors
-    /// Another change of the table is under way, or the job has failed or was cancelled. The indexes stay as they are then.
+    /// Another change of the table is under way, or the job has failed or was cancelled. The indexes stay as they are
+    /// then.
     pub fn learn_lists(&self, id: TableId) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let Some(table) = self.current(Some(id)).await? else { return Ok(()) };

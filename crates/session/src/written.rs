@@ -80,7 +80,8 @@ impl Written {
 }
 
 impl SessionFactory {
-    /// Analyzes tables in which much has changed, and renews the lists of their vectors, until `shutdown` resolves. The server spawns it once per node.
+    /// Analyzes tables in which much has changed, and renews the lists of their vectors, until `shutdown` resolves. The
+    /// server spawns it once per node.
     pub async fn keep_statistics(self, shutdown: impl Future<Output = ()> + Send) {
         let services = match self.job_services() {
             Ok(services) => services,

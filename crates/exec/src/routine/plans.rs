@@ -1,6 +1,6 @@
 //! Plans of a body. A text is planned when it is first reached. The plan is kept beside the text, and serves all calls that
-//! have the same catalog and layout of variables, and agree in the settings that planning has read. A plan that has read the
-//! clock serves one transaction at most.
+//! have the same catalog and layout of variables, and agree in the settings that planning has read. A plan that has
+//! read the clock serves one transaction at most.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -26,7 +26,8 @@ use crate::run_context::{PlanInputs, RunClock, RunContext, RunProfile};
 /// The longest text of an EXECUTE whose plan is kept. Longer ones hold lists of values, and seldom come twice.
 const COMMAND_BYTES_MAX: usize = 4096;
 
-/// Everything that a plan's planning has observed. Privileges follow from it, so they are checked when the plan is made.
+/// Everything that a plan's planning has observed. Privileges follow from it, so they are checked when the plan is
+/// made.
 struct Basis {
     catalog: Weak<CatalogSnapshot>,
     profile: Arc<RunProfile>,

@@ -1,7 +1,8 @@
 //! Narrow row ids for tables without a primary key (docs/decisions/0129).
 //!
-//! Each table has a counter, stored like a sequence's under the table's id. A node reserves a range of numbers from it, and
-//! gives them to the rows of all its sessions. No number is reserved twice, so an insertion need not check its row id.
+//! Each table has a counter, stored like a sequence's under the table's id. A node reserves a range of numbers from it,
+//! and gives them to the rows of all its sessions. No number is reserved twice, so an insertion need not check its row
+//! id.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -154,8 +155,8 @@ impl NodeRowIds {
         self.counters.change(table.into(), change).await
     }
 
-    /// The highest number among the stored rows of this node's lane, or 0; `None` if the table has wide ids. The counter
-    /// alone does not tell, because a restored or copied table comes without one.
+    /// The highest number among the stored rows of this node's lane, or 0; `None` if the table has wide ids. The
+    /// counter alone does not tell, because a restored or copied table comes without one.
     async fn highest(&self, catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Option<u64>> {
         let prefix = Prefix::of(catalog, table, &table.primary)?;
         let reader = IndexReader::new(catalog, table, &table.primary, &table.key_ordinals())?;

@@ -55,7 +55,8 @@ async fn learn(world: &World) -> meridian_datum::Result<()> {
     world.factory.job_services().unwrap().learn_lists(table(world, "t").await.id).await
 }
 
-/// Asserts a recall of 0.95. The index is created after `early` of the rows, and is also tried after it has learnt from all.
+/// Asserts a recall of 0.95. The index is created after `early` of the rows, and is also tried after it has learnt from
+/// all.
 async fn check(name: &str, operator: &str, shape: Shape, early: usize) {
     let mut rng = StdRng::seed_from_u64(61);
     let all: Vec<Vec<f32>> = (0..ROWS).map(|_| shape(&mut rng)).collect();
