@@ -1,7 +1,7 @@
 //! Blocks of the data engines go bad, and each row keeps a sound copy (I-10).
 //!
-//! In [`bad_blocks`] all nodes read one snapshot from their own replica again and again, while clients write between its
-//! rows. Odd seeds spoil the same keys on two nodes. Even seeds spoil other keys on each node, and the records of
+//! In [`bad_blocks`] all nodes read one snapshot from their own replica again and again, while clients write between
+//! its rows. Odd seeds spoil the same keys on two nodes. Even seeds spoil other keys on each node, and the records of
 //! replicas, and crash nodes at any step of the repair.
 
 use std::collections::BTreeSet;

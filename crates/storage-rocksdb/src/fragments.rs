@@ -1,7 +1,7 @@
 //! The fragments of manifests and write-ahead logs, and the restoration of a single wrong bit in one.
 //!
-//! Such a file has blocks of 32 KiB, and in each fragments with a header of checksum, length and type. In a log that can
-//! be recycled, the log's number follows (`db/log_format.h`).
+//! Such a file has blocks of 32 KiB, and in each fragments with a header of checksum, length and type. In a log that
+//! can be recycled, the log's number follows (`db/log_format.h`).
 
 use std::fs::{self, File};
 use std::io;

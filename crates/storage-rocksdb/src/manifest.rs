@@ -94,7 +94,8 @@ pub fn restore_manifest(folder: &Path) -> Result<usize, StorageError> {
     restore_all(folder, |name| name.starts_with(MANIFEST), false)
 }
 
-/// The same for the write-ahead log. RocksDB would drop all that follows the bit, and the Paxos log may no longer have it.
+/// The same for the write-ahead log. RocksDB would drop all that follows the bit, and the Paxos log may no longer have
+/// it.
 pub(crate) fn restore_log(folder: &Path) -> Result<usize, StorageError> {
     restore_all(folder, |name| name.ends_with(".log"), true)
 }

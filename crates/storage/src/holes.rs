@@ -1,8 +1,8 @@
 //! Holes: spans of keys whose contents a bad block has made unknown (docs/decisions/0121).
 //!
-//! An engine that removes a bad block loses puts and deletions alike. Inside the block's span a key may then be missing,
-//! have an older value, or be back from the dead. A reader must therefore fail wherever it *passes* a hole, and not only
-//! where it finds a key in one.
+//! An engine that removes a bad block loses puts and deletions alike. Inside the block's span a key may then be
+//! missing, have an older value, or be back from the dead. A reader must therefore fail wherever it *passes* a hole,
+//! and not only where it finds a key in one.
 
 use bytes::{Buf, BufMut, Bytes};
 use meridian_types::{Key, Span};

@@ -1,8 +1,8 @@
 //! The holes of the data engine, and the fence around them (docs/decisions/0121).
 //!
 //! The two engines differ in what their damage means. The log engine is the node's memory of its promises (I-3): a node
-//! that can't read a part of it may not vote as the node that it was. The data engine is a function of the log, so a bad
-//! block there only leaves a hole, which another replica fills (`repair`).
+//! that can't read a part of it may not vote as the node that it was. The data engine is a function of the log, so a
+//! bad block there only leaves a hole, which another replica fills (`repair`).
 //!
 //! The holes are recorded in the log engine, where no damage of the data can reach them.
 

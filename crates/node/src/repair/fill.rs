@@ -4,8 +4,9 @@
 //!   probe a source --> hold the applies at slot a --> ask for a piece --> it is of slot b >= a
 //!                  --> apply up to b --> one batch: delete the span, put the piece --> apply on
 //! ```
-//! Invariant (I-6): a piece is written between the slot that it is of and the next one. The replica is then as if it had
-//! never had the hole, so a crash needs no recovery: the hole is there with the old contents, or is filled a second time.
+//! Invariant (I-6): a piece is written between the slot that it is of and the next one. The replica is then as if it
+//! had never had the hole, so a crash needs no recovery: the hole is there with the old contents, or is filled a second
+//! time.
 //!
 //! The applies wait for one round trip. A probe comes first, so that they do not wait for a source that is damaged
 //! or behind.

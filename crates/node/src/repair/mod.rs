@@ -8,8 +8,8 @@
 //! A replica with holes votes, applies and leads as before. A read that meets a hole is refused as overload, so the
 //! gateway asks the leader, or asks again. Only a leader whose hole is lost answers [`ShardError::Damaged`].
 //!
-//! A replica whose state can't be read at the start is *unloaded*. Its peers take it for absent and send a snapshot. Its
-//! rows stay until that has arrived.
+//! A replica whose state can't be read at the start is *unloaded*. Its peers take it for absent and send a snapshot.
+//! Its rows stay until that has arrived.
 
 mod fill;
 mod source;

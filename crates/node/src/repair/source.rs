@@ -2,7 +2,8 @@
 //!
 //! Replicas collect garbage at their own pace, so they agree only on the versions above the horizon. Of a row's *base*,
 //! its versions at or below the horizon, one replica may have a value under a tombstone, and another neither. A piece
-//! that ended between the two would bring the value back. Invariant: a piece has the base of a row whole, or not at all.
+//! that ended between the two would bring the value back. Invariant: a piece has the base of a row whole, or not at
+//! all.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

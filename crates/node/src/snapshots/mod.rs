@@ -162,8 +162,8 @@ impl Snapshots {
         self.receiving.lock().clear();
     }
 
-    /// Runs `work` while no installation can begin, or not at all if one is under way. `drops_streams` ends the incoming
-    /// streams first, for work that deletes their chunks.
+    /// Runs `work` while no installation can begin, or not at all if one is under way. `drops_streams` ends the
+    /// incoming streams first, for work that deletes their chunks.
     pub(crate) fn between(
         &self,
         drops_streams: bool,
