@@ -93,7 +93,7 @@ fn compacts(engine: &RocksEngine) -> bool {
     engine.db().live_files().unwrap().len() == 1
 }
 
-/// Asserts that exactly the rows in holes are gone, before and after a compaction. Returns their number.
+/// Asserts that all rows outside of holes are there, before and after a compaction. Returns the number of the others.
 fn lost_rows(engine: &RocksEngine, holes: &Holes) -> usize {
     let is_sound = |key: &Vec<u8>| holes.check(Family::Data, key).is_ok();
     let sound: BTreeSet<Vec<u8>> = (0..ROWS).map(key).filter(is_sound).collect();
@@ -110,7 +110,7 @@ fn lost_rows(engine: &RocksEngine, holes: &Holes) -> usize {
 #[test]
 fn a_bad_block_of_rows_stays_until_its_hole_is_marked() {
     let (folder, mut holes) = (Folder::filled("bad-rows"), Holes::default());
-    change(&folder.file(".sst"), |bytes| bytes[30_000] ^= 4);
+    change(&folder.file(".sst"), |bytes| bytes[30_000] ^= 0x5b);
     let engine = folder.open(&mut holes);
     let older = engine.snapshot();
     assert!(!compacts(&engine) && !engine.has_suspects());
@@ -125,6 +125,16 @@ fn a_bad_block_of_rows_stays_until_its_hole_is_marked() {
     let gone = ROWS as usize - keys(&engine).unwrap().len();
     assert!((1..300).contains(&gone) && lost_rows(&engine, &holes) == gone, "{gone} rows, {holes:?}");
     assert_eq!(fs::read_dir(folder.0.join("remains")).unwrap().count(), 1);
+}
+
+#[test]
+fn one_wrong_bit_among_rows_leaves_a_hole_that_still_has_them() {
+    let (folder, mut holes) = (Folder::filled("bad-bit"), Holes::default());
+    change(&folder.file(".sst"), |bytes| bytes[30_000] ^= 4);
+    let engine = folder.open(&mut holes);
+    assert_eq!(engine.verify(Scope::Next(u64::MAX), &mut marking(&mut holes)).unwrap().removed, 1);
+    assert!((1..300).contains(&lost_rows(&engine, &holes)));
+    assert_eq!(keys(&engine).unwrap().len(), ROWS as usize);
 }
 
 /// The file ends with its filters, its index, range deletions, properties, the meta index and the footer.

@@ -276,7 +276,7 @@ impl Mender {
                 tracing::error!(
                     file = name,
                     offset = patch.offset,
-                    "the data is damaged: a bad block is removed"
+                    "the data is damaged: a bad block leaves a hole"
                 );
                 lose(span)?;
                 verified.removed += 1;

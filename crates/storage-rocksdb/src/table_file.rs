@@ -5,14 +5,15 @@
 //!
 //! | bad block | one wrong bit | worse | lost keys |
 //! |---|---|---|---|
-//! | versions of rows | emptied | emptied | the block's |
+//! | versions of rows | guessed, and still a hole | emptied | the block's |
 //! | other records, a partition of the index | restored | emptied | the block's, or those below it |
 //! | range deletions | restored | emptied | the file's |
 //! | a filter | restored | switched off | none |
 //! | the top of the index, properties, meta index, footer | restored | the file is emptied | the file's |
 //!
 //! A bit is restored by trying each one against the 32-bit checksum. For heavier damage that gives a wrong block about
-//! once in 100,000 times, so it is never done to rows.
+//! once in 15,000 times at worst. For rows it is therefore only a guess, which an operator may accept if no other copy
+//! is left.
 //!
 //! Invariant: only a wrong checksum or a wrong size condemns anything. A layout that is not understood is an error.
 //!
@@ -79,7 +80,7 @@ pub(crate) enum Verdict {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Leaves {
     Skipped,
-    /// They are never restored.
+    /// A bad one always leaves a hole.
     Rows,
     Records,
 }
@@ -314,11 +315,34 @@ impl Inspection<'_> {
         Ok(())
     }
 
-    fn check_leaves(&mut self, blocks: Vec<(Span, Handle)>, leaves: Leaves) -> io::Result<()> {
-        if leaves == Leaves::Skipped {
+    /// Checks a block of versions. A guess stays in the hole if it has only keys of the hole.
+    fn check_rows(&mut self, at: Handle, keys: Span) -> io::Result<()> {
+        if self.read(at, false)?.is_some() {
             return Ok(());
         }
-        blocks.into_iter().try_for_each(|(keys, at)| self.check(at, leaves == Leaves::Records, Some(keys)))
+        let is_inside =
+            |key: &[u8]| key.split_last_chunk::<KEY_SUFFIX>().is_some_and(|(key, _)| keys.contains(key));
+        let known = self.patches.len();
+        let is_plausible = match self.contents(at) {
+            Ok(Some(block)) => entries(&block).is_ok_and(|found| found.iter().all(|(key, _)| is_inside(key))),
+            Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+            Ok(None) | Err(_) => false,
+        };
+        if !is_plausible {
+            self.patches.truncate(known);
+            self.empty(at, Some(keys));
+        } else if let Some(guess) = self.patches.get_mut(known) {
+            guess.lost = Some(keys);
+        }
+        Ok(())
+    }
+
+    fn check_leaves(&mut self, blocks: Vec<(Span, Handle)>, leaves: Leaves) -> io::Result<()> {
+        blocks.into_iter().try_for_each(|(keys, at)| match leaves {
+            Leaves::Skipped => Ok(()),
+            Leaves::Rows => self.check_rows(at, keys),
+            Leaves::Records => self.check(at, true, Some(keys)),
+        })
     }
 
     /// RocksDB can't use an empty index of filters, so the meta index stops naming it.
