@@ -54,6 +54,7 @@ chaos: release
 	$(CARGO) build --release $(CRATES) --bin chaos
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
+	for seed in 1 2; do $(TARGET)/release/chaos outages 10 $$seed || exit; done
 	$(TARGET)/release/chaos backup
 	$(TARGET)/release/chaos standby
 	$(TARGET)/release/chaos available
@@ -66,9 +67,12 @@ chaos: release
 	./sql-tests/drills/blocks 1 500
 	./sql-tests/drills/growth
 	./sql-tests/drills/memory
+	./sql-tests/drills/steady
+	./sql-tests/drills/bits 300000 30
 	./sql-tests/drills/streams 1 100
 	./sql-tests/drills/joins 2 3000
-	./sql-tests/differential surroundings 1 1000
+	./sql-tests/differential surroundings 1 1000 $$(cat sql-tests/random-scripts/surrounded.everywhere)
+	./sql-tests/differential surroundings 1 1000 printed_definition $$(cat sql-tests/random-scripts/surrounded.printed)
 
 # On demand: the time without writes after SIGKILL of a leader.
 failover: release
