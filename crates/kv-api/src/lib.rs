@@ -63,8 +63,7 @@ pub trait Kv: Send + Sync {
     /// TrueTime on this node.
     fn now(&self) -> Result<TtInterval, KvError>;
 
-    /// The time from which retentions count back (docs/decisions/0123). It is `now().earliest`, unless the clock has
-    /// leapt and this time has not caught up yet. Code that deletes by age must use it instead of [`Kv::now`].
+    /// The time from which code that deletes by age counts back. It trails a clock that has leapt (docs/decisions/0123).
     fn trusted_time(&self) -> Result<Timestamp, KvError> {
         Ok(self.now()?.earliest())
     }
