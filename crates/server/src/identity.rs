@@ -131,7 +131,7 @@ fn set_aside(path: &Path, parts: &[&str], name: &str) -> Result<PathBuf, ServerE
         }
     }
     // The renames are durable before anything new is written.
-    File::open(path).and_then(|folder| folder.sync_all()).map_err(failed)?;
+    meridian_kernel::sync_with_parents(&aside).map_err(failed)?;
     Ok(aside)
 }
 
