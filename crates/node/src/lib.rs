@@ -46,7 +46,6 @@ mod planted;
 mod repair;
 mod replicas;
 mod scans;
-pub mod shift;
 mod simulated;
 mod snapshots;
 #[cfg(test)]
@@ -66,6 +65,7 @@ pub use counters::{Counter, Counters};
 pub use disk::damage::{record_holes, recorded_holes, verify_log};
 pub use disk::health::DiskHealth;
 pub use disk::log_store::check_promises;
+pub use disk::shift;
 pub use driver::{DiskOp, Driver, Worker};
 pub use heat::Remedy;
 pub use local::{LocalNetwork, LocalTransport};

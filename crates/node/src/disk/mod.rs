@@ -11,6 +11,7 @@ pub(crate) mod no_wait;
 pub(crate) mod readers;
 pub(crate) mod room;
 pub(crate) mod row_cache;
+pub mod shift;
 pub(crate) mod snapshot_rows;
 mod timed_reader;
 pub(crate) mod timing;
