@@ -66,7 +66,8 @@ impl Watch<'_> {
         let status = self.cluster.status(asked);
         let alerts: Vec<&str> = status.lines().filter_map(|line| line.strip_prefix("alert: ")).collect();
         let is_ready = |node| self.mix.runs(node) && self.cluster.readiness(node) == "ready";
-        let has_better = (0..NODES).any(|node| self.has_served(node, now - LATELY) && is_ready(node));
+        let has_better = (0..NODES)
+            .any(|node| self.mix.must_serve(node) && self.has_served(node, now - LATELY) && is_ready(node));
         for node in down {
             let broken = if self.mix.must_serve(node) {
                 "although it reaches a sound majority"

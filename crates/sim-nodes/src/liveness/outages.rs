@@ -6,7 +6,8 @@
 //!
 //! 2. A sound node that reaches a sound majority serves.
 //! 3. If a node does not serve a shard, the alerts name enough faults to explain it.
-//! 4. A node that does not serve is not ready, if another node is ready and serves everything.
+//! 4. A node that does not serve is not ready, if another node is ready, reaches a sound majority and serves
+//!    everything. Where all links are bad, a node serves only by luck, and no node can tell which.
 //! 5. A sound node with sound links is ready while the system shard has a sound majority. A node that has
 //!    just healed gets 60 s.
 //! 6. Each shard is listed, also one without a replica.
@@ -259,7 +260,9 @@ impl Watch {
             if self.must_serve(&named, node, part) {
                 return Err(format!("{outage}, and no alert names the cause"));
             }
-            if let Some(better) = better.filter(|_| is_ready(node)) {
+            if let Some(better) =
+                better.filter(|better| is_ready(node) && self.must_serve(&self.mix, **better, part))
+            {
                 return Err(format!("{outage}, and is ready although node {better} serves everything"));
             }
         }
