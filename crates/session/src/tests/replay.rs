@@ -32,6 +32,8 @@ impl Block {
         simple(&mut session, "create table t (a int primary key, b int)").await;
         simple(&mut session, "insert into t select g, g from generate_series(1, 10) g").await;
         simple(&mut session, "create table u (id uuid, at timestamptz)").await;
+        // The first insertion reserves row ids, by a commit that would take the fault of `fail_commit`.
+        simple(&mut session, "begin; insert into u default values; rollback").await;
         Block { world, session, other }
     }
 
