@@ -31,7 +31,7 @@ fn constant(value: &Datum, ty: &DataType, is_typed: bool) -> String {
         return text;
     }
     let quoted = format!("'{}'", text.replace('\'', "''"));
-    if is_typed && ty.user_type().is_some() {
+    if is_typed && (ty.user_type().is_some() || ty.extension().is_some()) {
         return format!("{quoted}::{}", ty.stored_name());
     }
     if is_typed { format!("{quoted}::{}", ty.without_modifier()) } else { quoted }

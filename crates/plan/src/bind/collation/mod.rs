@@ -242,11 +242,12 @@ impl Binder<'_> {
         }
     }
 
-    /// The scope of expressions over one row of a table, with its collations.
+    /// The scope of expressions over one row of a table, with its collations and domains.
     pub(super) fn collated_row(&self, d: &Definition, cols: &[ColId]) -> Scope<'static> {
         self.draft.collations.default.set(d.collation);
         for (c, col) in d.columns.iter().zip(cols) {
             self.note_collation(*col, &c.ty, Derived::Implicit(self.resolver.column_collation(c)));
+            self.note_declared(*col, &c.ty);
         }
         row_scope(d, cols)
     }
