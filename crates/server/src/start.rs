@@ -44,6 +44,7 @@ const LOOK_AT_CLOCK_EVERY: Duration = Duration::from_secs(1);
 /// # Errors
 /// What keeps it from starting; see [`ServerError`].
 pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), ServerError> {
+    restore_name();
     check_sort_keys()?;
     for flaw in meridian_storage_rocksdb::missing_build_flags() {
         tracing::warn!("{flaw}");
@@ -85,9 +86,19 @@ pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), Ser
 
 /// Starts the same command in the place of this process, of which nothing can go on. Returns only if that fails.
 fn begin_anew() -> std::io::Error {
-    let error = std::process::Command::new("/proc/self/exe").args(std::env::args_os().skip(1)).exec();
+    let mut args = std::env::args_os();
+    let program = args.next().unwrap_or_else(|| "meridian".into());
+    let error = std::process::Command::new("/proc/self/exe").arg0(program).args(args).exec();
     tracing::error!(%error, "it can't: start it again");
     error
+}
+
+/// The kernel calls a process `exe` that has begun anew. Operators and scripts look for its old name.
+fn restore_name() -> Option<()> {
+    const NAME: &str = "/proc/self/comm";
+    std::fs::read(NAME).ok().filter(|name| name == b"exe\n")?;
+    let program = std::path::PathBuf::from(std::env::args_os().next()?);
+    std::fs::write(NAME, program.file_name()?.as_encoded_bytes()).ok()
 }
 
 /// Replaces a process whose clock has run ahead, once its source is corrected. The clock has logged why.
