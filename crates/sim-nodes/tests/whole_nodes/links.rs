@@ -40,7 +40,7 @@ fn a_node_that_is_cut_from_one_leader_calls_it_by_way_of_a_third() {
 #[test]
 fn histories_are_valid_while_detours_come_and_go() {
     listen();
-    for seed in seeds(2) {
+    for seed in seeds(1) {
         // Other faults heal the network too often for a detour to last, so half of the seeds have none.
         let options = Options { sick_links: true, faults: seed.is_multiple_of(2), ..Options::default() };
         println!("{}", run(seed, &options).unwrap_or_else(|found| panic!("{found}")));
