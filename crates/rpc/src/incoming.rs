@@ -10,17 +10,17 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
-use meridian_loops::listener::{Held, Listener, Pass};
+use meridian_loops::listener::{Held, Listener};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Request;
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
+use crate::caller::Caller;
 use crate::grpc::PeerEndpoint;
 use crate::grpc::links::{MAGIC, Socket};
 use crate::security::{LINK_PROTOCOL, Security};
@@ -78,21 +78,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
 
     fn is_write_vectored(&self) -> bool {
         self.stream.is_write_vectored()
-    }
-}
-
-/// The facts of a connection that its requests carry.
-#[derive(Clone)]
-pub(crate) struct Caller {
-    pass: Pass,
-    /// The verified chain; `None` in clear text.
-    pub(crate) certificates: Option<Arc<[CertificateDer<'static>]>>,
-}
-
-/// Protects the connection of an admitted request from eviction, as far as the port has room.
-pub(crate) fn settle<T>(request: &Request<T>) {
-    if let Some(caller) = request.extensions().get::<Caller>() {
-        caller.pass.settle();
     }
 }
 

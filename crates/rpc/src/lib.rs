@@ -17,6 +17,7 @@
 
 pub mod admin;
 mod admin_client;
+mod caller;
 mod client;
 mod copy;
 mod grpc;

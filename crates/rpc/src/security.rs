@@ -23,7 +23,7 @@ use tonic::service::Interceptor;
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 use tonic::{Request, Status};
 
-use crate::incoming::{Caller, settle};
+use crate::caller::{Caller, settle};
 use x509_certificate::X509Certificate;
 
 /// The common name of nodes' certificates.

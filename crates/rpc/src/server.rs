@@ -13,6 +13,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::admin::{AdminError, AdminHandler, CatalogNews, Departure, Signal};
 use crate::admin_client::{ERROR_FIELD, name_of};
+use crate::caller::settle;
 use crate::grpc::{KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PeerEndpoint, PeerService, WINDOW_BYTES};
 use crate::incoming;
 use crate::security::{NODE, OPERATOR, STANDBY, Security, SecurityError};
@@ -150,7 +151,7 @@ struct TimeMasterService(Arc<dyn TimeService>);
 #[tonic::async_trait]
 impl TimeMaster for TimeMasterService {
     async fn now(&self, request: Request<proto::NowRequest>) -> Result<Response<proto::NowReply>, Status> {
-        incoming::settle(&request);
+        settle(&request);
         let reading = self.0.now().await.map_err(Status::unavailable)?;
         Ok(Response::new(proto::NowReply {
             time_ns: reading.time.as_nanos(),
