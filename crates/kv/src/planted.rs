@@ -15,8 +15,6 @@ pub enum Planted {
     LearnRefused,
     /// A gateway does not report the shards that fail its calls (an outage without an alert).
     FailInSilence,
-    /// A shard whose calls failed is not probed (the alert ends when clients leave, though the shard is still down).
-    NeverProbeSuspects,
     /// A node keeps no copy of the shard map (a shard without a replica is not listed).
     ForgetMap,
     /// A move has no plan, and removes the old replica whenever the new node votes (two moves to one node cost a voter).

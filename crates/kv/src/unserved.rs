@@ -140,12 +140,8 @@ impl Gateway {
         let mut logged = BTreeSet::new();
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
-            if !self.core.has(Planted::NeverProbeSuspects) {
-                let probe = |(group, start)| self.core.probe_suspect(group, start);
-                futures::stream::iter(self.core.suspects.due())
-                    .for_each_concurrent(PROBES_AT_ONCE, probe)
-                    .await;
-            }
+            let probe = |(group, start)| self.core.probe_suspect(group, start);
+            futures::stream::iter(self.core.suspects.due()).for_each_concurrent(PROBES_AT_ONCE, probe).await;
             let unserved: BTreeSet<u64> = self.unserved().iter().map(|shard| shard.group.get()).collect();
             if let Some(shard) = unserved.difference(&logged).next() {
                 tracing::warn!(shard, in_all = unserved.len(), "calls to a shard fail through this node");

@@ -51,8 +51,6 @@ pub enum Planted {
     /// A time shift that was interrupted begins anew (breaks I-6: some versions are shifted twice).
     #[cfg(feature = "planted-bugs")]
     ShiftBeginsAnew,
-    /// A node talks to peers whose folders have made other time shifts (breaks I-6).
-    TalkAcrossShifts,
     /// A bad block is removed, so that compactions pass it, while its hole is only in memory (breaks I-10).
     UnrecordedHole,
     /// Reads pass holes (breaks I-10).

@@ -281,8 +281,6 @@ impl Peers {
 
     /// Returns the peer's mark as an error if this node has gone back in time.
     pub(crate) fn on_marks(&self, from: NodeId, marks: PeerMarks) -> Result<(), Mark> {
-        let shift = if self.bugs.has(Planted::TalkAcrossShifts) { self.marks.shift } else { marks.shift };
-        let marks = PeerMarks { shift, ..marks };
         if !self.bugs.has(Planted::TrustFolder)
             && let Some(answer) = self.marks.take_in(from, marks)?
         {

@@ -52,8 +52,3 @@ fn entries_that_stay_in_the_future_are_found() {
 fn a_shift_that_begins_anew_after_a_crash_is_found() {
     hunt(in_store(Store::ShiftBeginsAnew), &["I-6", "a panic"]);
 }
-
-#[test]
-fn nodes_that_talk_across_shifts_are_found() {
-    hunt(in_store(Store::TalkAcrossShifts), &["no answer", "I-6", "a panic"]);
-}

@@ -20,11 +20,6 @@ fn calls_that_fail_in_silence_are_found() {
 }
 
 #[test]
-fn a_node_that_forgets_its_outage_without_clients_is_found() {
-    is_found(in_gateway(Gateway::NeverProbeSuspects), 4, "does not serve shard");
-}
-
-#[test]
 fn a_shard_that_vanishes_with_its_replicas_is_found() {
     is_found(in_gateway(Gateway::ForgetMap), 3, "is not listed");
 }
