@@ -210,7 +210,7 @@ pub struct IndexDesc {
     pub excluded: Option<Excluded>,
     /// The index is one of vectors, and finds those that are near.
     pub near: Option<NearDesc>,
-    /// It is in no listing, and nobody can name it. It finds the rows that refer to a foreign key's parent, or is being
+    /// It is in no listing, and statements can't name it. It finds the rows that refer to a foreign key's parent, or is being
     /// built to replace an index of vectors.
     pub is_internal: bool,
     /// How far it has come.

@@ -179,7 +179,7 @@ pub struct DiskStatus {
     pub is_unfit: bool,
     /// Key ranges that bad blocks have taken, and that are not repaired yet.
     pub damaged_ranges: u64,
-    /// Those of them for which no sound copy is found.
+    /// Holes for which no sound copy is found.
     pub lost_ranges: u64,
     /// Replicas whose state is damaged, and that wait for a snapshot.
     pub damaged_replicas: u64,

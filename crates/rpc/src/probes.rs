@@ -61,7 +61,7 @@ pub struct LinkNote {
     pub via: Option<NodeId>,
 }
 
-/// What a node tells the peers that it probes, or that probe it.
+/// A node's report to the peers that it probes, or that probe it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LinkReport {
     /// The node's clock and disk allow it to vote and to lead.

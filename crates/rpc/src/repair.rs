@@ -54,7 +54,7 @@ pub enum RepairMessage {
     },
     /// From the source.
     Answer {
-        /// That of the request.
+        /// The id of the request.
         id: u64,
         /// The records, if it has them.
         answer: PieceAnswer,

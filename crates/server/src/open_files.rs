@@ -47,7 +47,7 @@ struct Shares {
     /// SQL connections beside the sessions, which log in or are refused.
     logins: u64,
     http: u64,
-    /// Of other nodes, of operators, and of the clocks that ask a time master.
+    /// Connections of other nodes, of operators, and of the clocks that ask a time master.
     nodes: u64,
 }
 

@@ -48,7 +48,7 @@ const LOST_PAUSE: Duration = Duration::from_secs(1);
 pub struct Damage {
     /// Spans of keys that bad blocks have taken.
     pub holes: u64,
-    /// Those of them for which no sound copy is found.
+    /// Holes for which no sound copy is found.
     pub lost: u64,
     /// Replicas whose state can't be read, and that wait for a snapshot.
     pub unloaded: u64,

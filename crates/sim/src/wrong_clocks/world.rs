@@ -14,7 +14,7 @@ const UNCERTAINTY: Duration = Duration::from_micros(500);
 /// How far a GLOBAL commit lies in the future.
 const GLOBAL_LEAD: Duration = Duration::from_millis(900);
 
-/// What the checkers demand of a node.
+/// The checkers' demands on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Duty {
     /// Its clock is right, and stays sure.

@@ -19,7 +19,7 @@ use crate::planted::{Bugs, Planted};
 
 pub(super) const SECOND: u64 = Duration::from_secs(1).as_nanos() / CLOSE_INTERVAL.as_nanos();
 
-/// What a lost probe adds to the score: usually, behind a full queue, and when it never arrives.
+/// The weight of a lost probe in the score: usually, behind a full queue, and when it never arrives.
 const LOST: u32 = 12;
 const LOST_IN_QUEUE: u32 = 4;
 const STUCK: u32 = 30;
