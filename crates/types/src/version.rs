@@ -71,6 +71,8 @@ pub enum Gate {
     Replication4,
     /// The additions of version 4 for faults of machines: repairs of spans, clocks in beats, and relayed calls.
     Machines4,
+    /// The additions of version 4 for regions: indexes by region, claims, regional counters, and statements sent abroad.
+    Regions4,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -78,7 +80,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 15] = [
+    pub const ALL: [Gate; 16] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
@@ -93,6 +95,7 @@ impl Gate {
         Gate::Migrations4,
         Gate::Replication4,
         Gate::Machines4,
+        Gate::Regions4,
         Gate::Rehearsal,
     ];
 
@@ -112,7 +115,8 @@ impl Gate {
             | Gate::Available4
             | Gate::Migrations4
             | Gate::Replication4
-            | Gate::Machines4 => 4,
+            | Gate::Machines4
+            | Gate::Regions4 => 4,
             Gate::Rehearsal => 1_000_000,
         })
     }
@@ -238,7 +242,7 @@ mod tests {
     fn numbers_are_frozen() {
         assert_eq!(
             Gate::ALL.map(|gate| gate.version().get()),
-            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 1_000_000]
+            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 1_000_000]
         );
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
