@@ -170,8 +170,9 @@ async fn go_and_come_back(name: &str, seconds: u64, is_accepted: bool) {
     run(url, "CREATE INDEX IF NOT EXISTS ahead ON bulk (k, v)").await;
 
     set_masters(&mut cluster, 0);
+    // Until the nodes have polled the corrected masters, the command finds nothing to do.
     let is_back =
-        || async { clock(&cluster, "shift-back").await.is_some_and(|said| said.contains("is back")) };
+        || async { clock(&cluster, "shift-back").await.is_some_and(|said| said.contains(": is back")) };
     eventually("the command", PATIENCE, is_back).await;
     run(url, "DELETE FROM t WHERE k < 0").await;
     cluster.restart(2);

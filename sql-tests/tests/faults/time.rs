@@ -74,8 +74,10 @@ async fn a_leader_that_stood_still_serves_nothing_after_its_lease() {
         }
         let error =
             holder.await.unwrap().expect_err("a transaction committed above writes that it had locked out");
-        // The deposed leader may be unable to learn the outcome. The reads below check that the write is absent.
-        assert!(matches!(error.code().map(|code| code.code()), Some("40001" | "40003")), "{error:?}");
+        // The deposed leader may be unable to learn the outcome, or to bound its clock until its next poll. The reads
+        // below check that the write is absent.
+        let code = error.code().map(|code| code.code());
+        assert!(matches!(code, Some("40001" | "40003" | "57P03")), "{error:?}");
         cluster.wait_ready(victim).await;
         for node in 0..3 {
             let n = single_i64(&connect(&cluster.url(node)).await.unwrap(), read).await.unwrap();
