@@ -21,7 +21,9 @@ mod earlier;
 mod error;
 mod forward;
 mod fragment;
+mod geography;
 mod hold;
+mod locking;
 mod memory;
 mod runs;
 mod session;
@@ -39,7 +41,9 @@ pub use copy::{CopyHost, CopyPeer, CopySet, CopyTime, LogChange, LogRecord, LogW
 pub use earlier::EarlierRead;
 pub use error::{KvError, RetryReason, Wound};
 pub use fragment::{FragmentPage, FragmentRequest, Holders, Stretch};
+pub use geography::{Geography, OneRegion};
 pub use hold::{Held, lock_writes};
+pub use locking::{LockWait, Locking, Newer, ReadLock};
 pub use memory::{MemoryClock, MemoryCopies, MemoryKv};
 pub use runs::{Run, Runs, VOUCH_EVERY};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
@@ -116,6 +120,11 @@ pub trait Kv: Send + Sync {
 
     /// Ends the locks that [`KvTxn::hold`] has made durable, and prevents a late call from making them. Idempotent.
     async fn release_hold(&self, id: TxnId, spans: Vec<Span>) -> Result<(), KvError>;
+
+    /// The regions of nodes and leaders, and the distances to them.
+    fn geography(&self) -> &dyn Geography {
+        &OneRegion
+    }
 
     /// This node's services for available tables. Without them the node is no copy of any database.
     fn copy_host(&self) -> Option<Arc<dyn CopyHost>> {
@@ -232,99 +241,6 @@ pub enum ReadBound {
     At(Timestamp),
     /// Not older than this timestamp; as fresh as the nearest replica has without waiting.
     AtLeast(Timestamp),
-}
-
-/// How a read of a read-write transaction locks. Ignored by read-only transactions. Later variants are stronger.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub enum ReadLock {
-    /// A plain read. The transaction's [isolation](Reads) decides whether it locks.
-    None,
-    /// Keeps the key from being deleted, but lets its value change: for foreign keys and FOR KEY SHARE. Only the
-    /// existence of the value that is read may be relied on.
-    KeyShare,
-    /// For FOR SHARE, and for rows that a constraint relies on.
-    #[default]
-    Shared,
-    /// Excludes all but [`ReadLock::KeyShare`]: the read precedes a new value for an existing key.
-    NoKeyExclusive,
-    /// Exclusive: the read precedes a write, or FOR UPDATE.
-    Exclusive,
-}
-
-/// What to do about a lock that is not free.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum LockWait {
-    /// Wait (wound-wait decides who yields).
-    #[default]
-    Wait,
-    /// Fail with [`KvError::LockNotAvailable`].
-    NoWait,
-    /// Leave the row out.
-    SkipLocked,
-}
-
-/// Locking of one read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Locking {
-    pub lock: ReadLock,
-    pub wait: LockWait,
-    pub newer: Newer,
-}
-
-/// Whether it is a conflict to lock a row that is newer than the snapshot. Applies to [`Reads::Snapshot`] and
-/// [`Reads::Statement`], which do not validate reads.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Newer {
-    /// Never a conflict: constraint checks want the newest row.
-    #[default]
-    Fits,
-    /// A conflict under [`Reads::Snapshot`] only. For rows that the statement names by key.
-    Counts,
-    /// A conflict at both levels. For rows that were found in the snapshot, and may no longer match the statement's
-    /// condition.
-    Conflicts,
-}
-
-impl Locking {
-    /// A plain read.
-    pub const PLAIN: Locking = Locking { lock: ReadLock::None, wait: LockWait::Wait, newer: Newer::Fits };
-    /// Shared, waiting.
-    pub const SHARED: Locking = Locking { lock: ReadLock::Shared, wait: LockWait::Wait, newer: Newer::Fits };
-    /// Exclusive, waiting.
-    pub const EXCLUSIVE: Locking =
-        Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Fits };
-    /// For a row that the statement names by key and is about to change.
-    pub const ROW: Locking =
-        Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Counts };
-    /// Like [`Locking::ROW`], for a row that keeps its keys.
-    pub const UPDATE: Locking = Locking { lock: ReadLock::NoKeyExclusive, ..Locking::ROW };
-    /// For a row that another one refers to. The value of an existing row may read as empty.
-    pub const KEY_SHARE: Locking = Locking { lock: ReadLock::KeyShare, ..Locking::SHARED };
-
-    /// The plain read that searches for rows, which [`Locking::found`] then locks.
-    #[must_use]
-    pub fn to_find(self) -> Locking {
-        let newer = if self.lock >= ReadLock::NoKeyExclusive { Newer::Counts } else { Newer::Fits };
-        Locking { lock: ReadLock::None, wait: self.wait, newer }
-    }
-
-    /// The locking read for rows that a [`Locking::to_find`] read returned.
-    #[must_use]
-    pub fn found(self) -> Locking {
-        Locking { newer: Newer::Conflicts, ..self }
-    }
-
-    /// Turns a plain read into a locking one. Rows that are about to be changed are locked exclusively from the start,
-    /// which avoids a lock upgrade that would conflict with other readers.
-    #[must_use]
-    pub fn locked(self) -> Locking {
-        let lock = match (self.lock, self.newer) {
-            (ReadLock::None, Newer::Fits) => ReadLock::Shared,
-            (ReadLock::None, _) => ReadLock::NoKeyExclusive,
-            (lock, _) => lock,
-        };
-        Locking { lock, ..self }
-    }
 }
 
 /// A request for one page of a scan.

@@ -296,6 +296,10 @@ impl Kv for Gateway {
         self.announce_and_abandon(span, unread).await
     }
 
+    fn geography(&self) -> &dyn meridian_kv_api::Geography {
+        &*self.core
+    }
+
     fn copy_host(&self) -> Option<Arc<dyn CopyHost>> {
         self.core.copy_host.get()?.upgrade()
     }

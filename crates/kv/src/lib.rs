@@ -47,6 +47,7 @@ mod departure;
 mod fill;
 mod fragment;
 mod gateway;
+mod geography;
 mod heartbeat;
 mod hedge;
 mod ids;

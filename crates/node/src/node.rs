@@ -177,7 +177,7 @@ impl Node {
     /// The address book, complete.
     pub fn set_peers(&self, peers: &[NodeAddress]) {
         self.inner.peers.set_book(peers);
-        self.inner.scans.set_regions(peers);
+        self.inner.peers.regions().set(peers);
         self.inner.choose_referees();
     }
 
@@ -525,8 +525,20 @@ impl ShardClient for Node {
         self.inner.cancel_dropped(node, group);
     }
 
-    fn share_region(&self, a: NodeId, b: NodeId) -> bool {
-        self.inner.scans.share_region(a, b)
+    fn known_nodes(&self) -> Vec<NodeId> {
+        self.inner.peers.regions().nodes()
+    }
+
+    fn region_of(&self, node: NodeId) -> Option<Arc<str>> {
+        self.inner.peers.regions().of(node)
+    }
+
+    fn spans_regions(&self) -> bool {
+        self.inner.peers.regions().are_several()
+    }
+
+    fn round_trip(&self, node: NodeId) -> Option<std::time::Duration> {
+        self.inner.peers.round_trips().to(node).map(Into::into)
     }
 
     fn is_live(&self, node: NodeId) -> bool {

@@ -8,16 +8,15 @@
 //! **T-1: one of the twins runs.** Only a request that waits can yield, and only one that has left its queue sends
 //! `Started`. A request leaves its queue only once, under the queue's lock.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use meridian_rpc::Tie;
-use meridian_rpc::admin::NodeAddress;
 use meridian_rpc::peer::{Lane, PeerMessage};
 use meridian_shard::{ReadMode, ReadOp, Request, Response, ShardError};
 use meridian_types::{GroupId, NodeId, Span, Timestamp};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -105,7 +104,6 @@ pub(crate) struct Scans {
     bugs: Bugs,
     lines: Mutex<Lines>,
     came: [Notify; 2],
-    regions: RwLock<BTreeMap<NodeId, String>>,
 }
 
 impl Scans {
@@ -115,17 +113,8 @@ impl Scans {
         counters: Arc<Counters>,
         bugs: Bugs,
     ) -> Scans {
-        let (lines, came, regions) = Default::default();
-        Scans { peers, driver, counters, bugs, lines, came, regions }
-    }
-
-    pub(crate) fn set_regions(&self, nodes: &[NodeAddress]) {
-        *self.regions.write() = nodes.iter().map(|node| (node.node, node.region.clone())).collect();
-    }
-
-    pub(crate) fn share_region(&self, a: NodeId, b: NodeId) -> bool {
-        let regions = self.regions.read();
-        regions.get(&a).is_some_and(|region| regions.get(&b) == Some(region))
+        let (lines, came) = Default::default();
+        Scans { peers, driver, counters, bugs, lines, came }
     }
 
     /// Drops a scan whose caller has stopped waiting.

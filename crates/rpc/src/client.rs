@@ -71,8 +71,27 @@ pub trait ShardClient: Send + Sync {
     fn cancel_dropped(&self, _node: NodeId, _group: GroupId) {}
 
     /// True if both nodes are known to lie in one region.
-    fn share_region(&self, _a: NodeId, _b: NodeId) -> bool {
+    fn share_region(&self, a: NodeId, b: NodeId) -> bool {
+        self.region_of(a).is_some_and(|region| self.region_of(b) == Some(region))
+    }
+
+    /// The nodes of the address book, in ascending order.
+    fn known_nodes(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
+    fn region_of(&self, _node: NodeId) -> Option<Arc<str>> {
+        None
+    }
+
+    /// True if the address book names more than one region.
+    fn spans_regions(&self) -> bool {
         false
+    }
+
+    /// The least round trip to another node that was measured lately.
+    fn round_trip(&self, _node: NodeId) -> Option<std::time::Duration> {
+        None
     }
 
     /// True when `node` was heard from lately; a hint for the choice of a replica.

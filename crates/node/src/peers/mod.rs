@@ -6,6 +6,7 @@ mod calls;
 pub(crate) mod contacts;
 pub(crate) mod link_health;
 pub(crate) mod marks;
+pub(crate) mod regions;
 pub(crate) mod round_trips;
 pub(crate) mod traces;
 
@@ -28,6 +29,7 @@ use self::calls::{Calls, OnReply};
 use self::contacts::Contacts;
 use self::link_health::LinkHealth;
 use self::marks::Marks;
+use self::regions::Regions;
 use self::round_trips::RoundTrips;
 use self::traces::Traces;
 use crate::NodeConfig;
@@ -51,6 +53,7 @@ pub(crate) struct Peers {
     others: Mutex<Vec<NodeId>>,
     calls: Calls,
     contacts: Contacts,
+    regions: Regions,
     round_trips: RoundTrips,
     link_health: LinkHealth,
     /// Where this node's history has got to, and the others' as they have said.
@@ -80,6 +83,7 @@ impl Peers {
             others: Mutex::default(),
             calls: Calls::new(config.seed),
             contacts: Contacts::default(),
+            regions: Regions::default(),
             round_trips: RoundTrips::default(),
             link_health: LinkHealth::new(config.node, counters.clone(), bugs.clone()),
             traces: Traces::default(),
@@ -99,6 +103,10 @@ impl Peers {
 
     pub(crate) fn contacts(&self) -> &Contacts {
         &self.contacts
+    }
+
+    pub(crate) fn regions(&self) -> &Regions {
+        &self.regions
     }
 
     pub(crate) fn round_trips(&self) -> &RoundTrips {

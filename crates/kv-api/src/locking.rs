@@ -1,0 +1,94 @@
+//! How a read of a read-write transaction locks.
+
+/// How a read of a read-write transaction locks. Ignored by read-only transactions. Later variants are stronger.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum ReadLock {
+    /// A plain read. The transaction's [isolation](crate::Reads) decides whether it locks.
+    None,
+    /// Keeps the key from being deleted, but lets its value change: for foreign keys and FOR KEY SHARE. Only the
+    /// existence of the value that is read may be relied on.
+    KeyShare,
+    /// For FOR SHARE, and for rows that a constraint relies on.
+    #[default]
+    Shared,
+    /// Excludes all but [`ReadLock::KeyShare`]: the read precedes a new value for an existing key.
+    NoKeyExclusive,
+    /// Exclusive: the read precedes a write, or FOR UPDATE.
+    Exclusive,
+}
+
+/// What to do about a lock that is not free.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum LockWait {
+    /// Wait (wound-wait decides who yields).
+    #[default]
+    Wait,
+    /// Fail with [`crate::KvError::LockNotAvailable`].
+    NoWait,
+    /// Leave the row out.
+    SkipLocked,
+}
+
+/// Locking of one read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Locking {
+    pub lock: ReadLock,
+    pub wait: LockWait,
+    pub newer: Newer,
+}
+
+/// Whether it is a conflict to lock a row that is newer than the snapshot. Applies to [`crate::Reads::Snapshot`] and
+/// [`crate::Reads::Statement`], which do not validate reads.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Newer {
+    /// Never a conflict: constraint checks want the newest row.
+    #[default]
+    Fits,
+    /// A conflict under [`crate::Reads::Snapshot`] only. For rows that the statement names by key.
+    Counts,
+    /// A conflict at both levels. For rows that were found in the snapshot, and may no longer match the statement's
+    /// condition.
+    Conflicts,
+}
+
+impl Locking {
+    /// A plain read.
+    pub const PLAIN: Locking = Locking { lock: ReadLock::None, wait: LockWait::Wait, newer: Newer::Fits };
+    /// Shared, waiting.
+    pub const SHARED: Locking = Locking { lock: ReadLock::Shared, wait: LockWait::Wait, newer: Newer::Fits };
+    /// Exclusive, waiting.
+    pub const EXCLUSIVE: Locking =
+        Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Fits };
+    /// For a row that the statement names by key and is about to change.
+    pub const ROW: Locking =
+        Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Counts };
+    /// Like [`Locking::ROW`], for a row that keeps its keys.
+    pub const UPDATE: Locking = Locking { lock: ReadLock::NoKeyExclusive, ..Locking::ROW };
+    /// For a row that another one refers to. The value of an existing row may read as empty.
+    pub const KEY_SHARE: Locking = Locking { lock: ReadLock::KeyShare, ..Locking::SHARED };
+
+    /// The plain read that searches for rows, which [`Locking::found`] then locks.
+    #[must_use]
+    pub fn to_find(self) -> Locking {
+        let newer = if self.lock >= ReadLock::NoKeyExclusive { Newer::Counts } else { Newer::Fits };
+        Locking { lock: ReadLock::None, wait: self.wait, newer }
+    }
+
+    /// The locking read for rows that a [`Locking::to_find`] read returned.
+    #[must_use]
+    pub fn found(self) -> Locking {
+        Locking { newer: Newer::Conflicts, ..self }
+    }
+
+    /// Turns a plain read into a locking one. Rows that are about to be changed are locked exclusively from the start,
+    /// which avoids a lock upgrade that would conflict with other readers.
+    #[must_use]
+    pub fn locked(self) -> Locking {
+        let lock = match (self.lock, self.newer) {
+            (ReadLock::None, Newer::Fits) => ReadLock::Shared,
+            (ReadLock::None, _) => ReadLock::NoKeyExclusive,
+            (lock, _) => lock,
+        };
+        Locking { lock, ..self }
+    }
+}
