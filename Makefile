@@ -55,6 +55,7 @@ chaos: release
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
 	for seed in 1 2; do $(TARGET)/release/chaos outages 10 $$seed || exit; done
+	for seed in 1 2 3; do $(TARGET)/release/chaos regions $$seed || exit; done
 	$(TARGET)/release/chaos backup
 	$(TARGET)/release/chaos standby
 	$(TARGET)/release/chaos available

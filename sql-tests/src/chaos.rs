@@ -202,7 +202,7 @@ impl UnderWatch {
 }
 
 /// Cuts ways between a node and the others, as a fault of the network says.
-fn cut(cluster: &mut Cluster, fault: Fault, victim: usize) {
+pub(crate) fn cut(cluster: &mut Cluster, fault: Fault, victim: usize) {
     let network = cluster.network().expect("nodes have namespaces");
     let others: &[usize] = match fault {
         Fault::BridgeLeader => &[1],

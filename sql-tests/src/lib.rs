@@ -18,6 +18,7 @@ mod network;
 pub mod outages;
 mod processes;
 mod records;
+pub mod regions_drill;
 mod score;
 mod sites;
 mod skips;

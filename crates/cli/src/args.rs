@@ -566,6 +566,12 @@ pub(crate) struct WorkloadInit {
     /// For tpcc: how many warehouses, of about 500,000 rows each. The default is one.
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=1_000_000))]
     pub(crate) warehouses: Option<i32>,
+    /// For tpcc: deal the warehouses out to the database's regions, and make the items a GLOBAL table.
+    #[arg(long)]
+    pub(crate) by_region: bool,
+    /// For tpcc: a thirtieth of the rows in each warehouse, for a quick trial.
+    #[arg(long)]
+    pub(crate) small: bool,
 }
 
 #[derive(Args, Debug)]

@@ -6,7 +6,7 @@ use std::io::BufWriter;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use meridian_workload::tpcc::{self, Pace, Scale};
+use meridian_workload::tpcc::{self, Layout, Pace, Scale};
 use meridian_workload::{Counts, Options, Recorder, Workload, WorkloadError, places};
 
 use crate::args::{WorkloadInit, WorkloadRun, WorkloadStep};
@@ -32,7 +32,8 @@ pub(crate) async fn workload(step: WorkloadStep) -> ExitCode {
 fn misuse(step: &WorkloadStep) -> Option<&'static str> {
     match step {
         WorkloadStep::Init(args) if args.target.name == tpcc::NAME => None,
-        WorkloadStep::Init(args) => args.warehouses.map(|_| "--warehouses is a flag of tpcc"),
+        WorkloadStep::Init(args) => (args.warehouses.is_some() || args.by_region || args.small)
+            .then_some("--warehouses, --by-region and --small are flags of tpcc"),
         WorkloadStep::Run(args) if args.target.name == tpcc::NAME => {
             args.history.as_ref().map(|_| "tpcc records no history")
         }
@@ -46,7 +47,11 @@ async fn init(args: &WorkloadInit) -> Result<(), WorkloadError> {
     let places = places(&args.target.url);
     match meridian_workload::by_name(&args.target.name) {
         Some(workload) => meridian_workload::setup(workload.as_ref(), &places).await,
-        None => tpcc::load(Scale::standard(args.warehouses.unwrap_or(1)), &places).await,
+        None => {
+            let warehouses = args.warehouses.unwrap_or(1);
+            let scale = if args.small { Scale::small(warehouses) } else { Scale::standard(warehouses) };
+            tpcc::load(scale, if args.by_region { Layout::ByRegion } else { Layout::Plain }, &places).await
+        }
     }
 }
 

@@ -64,6 +64,11 @@ pub enum WorkloadError {
         /// How.
         error: tokio_postgres::Error,
     },
+    /// Rows were to be placed by region in a database without regions.
+    #[error(
+        "the database has no regions: give it some with ALTER DATABASE ... SET PRIMARY REGION and ADD REGION"
+    )]
+    NoRegions,
     /// The history could not be written.
     #[error("cannot write the history: {error}")]
     History {

@@ -9,6 +9,7 @@
 //! chaos standby [CHANGES] [SEED] [NODES]  two sites change roles under load, by kills, cut links and switch-overs
 //! chaos available [ROUNDS] [SEED]  carts and counters in three regions that are cut apart, with kills
 //! chaos cut-off [SECONDS] [SEED]   the same with one region cut off for an hour, a restart, and no time masters
+//! chaos regions [SEED]    bank and lists over regional and GLOBAL tables, while regions are cut off and clocks drift
 //! chaos growth [MB] [SEED]  five nodes fill up while nodes come and go; status 1 where a writer waits beyond two lease lengths
 //! chaos failover [ROUNDS] time without writes after SIGKILL of the leader; status 1 beyond two lease lengths
 //! chaos drain [ROUNDS]    the longest gap between writes while their leader is drained
@@ -27,7 +28,7 @@ use meridian_sql_tests::chaos::{
 };
 use meridian_sql_tests::standby_drill::{self, Change};
 use meridian_sql_tests::{
-    Cluster, ClusterKind, Sites, available_drill, backup_drill, growth, objects, outages, soak,
+    Cluster, ClusterKind, Sites, available_drill, backup_drill, growth, objects, outages, regions_drill, soak,
 };
 
 /// At least as long are the workloads run under faults.
@@ -106,6 +107,14 @@ async fn main() -> ExitCode {
             }
             ExitCode::SUCCESS
         }
+        Some("regions") => {
+            if let Some(cluster) = Cluster::start_in_regions("regions").await {
+                let wrong = regions_drill::run(&mut cluster.without_limit(), number.unwrap_or(1)).await;
+                assert!(wrong.is_empty(), "something is WRONG: {wrong:#?}");
+                println!("all histories hold across the regions");
+            }
+            ExitCode::SUCCESS
+        }
         Some("growth") => {
             let megabytes = number.unwrap_or(5_000).max(64) as i64;
             let grown = growth::run(megabytes, &growth::MISHAPS, numbers.get(1).copied().unwrap_or(1)).await;
@@ -143,7 +152,7 @@ async fn main() -> ExitCode {
                 "usage: chaos run [SEED] | chaos network [SEED] | chaos failover [ROUNDS] | chaos drain [ROUNDS] | \
                  chaos backup [BACKUPS] [SECONDS] | chaos growth [MB] [SEED] | chaos standby [CHANGES] [SEED] [NODES] | \
                  chaos available [ROUNDS] [SEED] | chaos cut-off [SECONDS] [SEED] | \
-                 chaos outages [MIXES] [SEED] | \
+                 chaos outages [MIXES] [SEED] | chaos regions [SEED] | \
                  chaos moves [ROUNDS] [SEED] | chaos schema [CHANGES] [SEED] | chaos objects [CHANGES] [SEED]"
             );
             ExitCode::from(2)

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use meridian_history::Isolation;
 use meridian_sql_tests::{Cluster, ClusterKind, connect, eventually};
-use meridian_workload::tpcc::{self, Pace, Scale};
+use meridian_workload::tpcc::{self, Layout, Pace, Scale};
 use meridian_workload::{Counts, Options, places};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_conditions_hold_at_each_level_and_find_damage() {
     let cluster = Cluster::start(ClusterKind::Demo, "tpcc").await;
     let places = places(&[0, 1, 2].map(|node| cluster.url(node)));
-    tpcc::load(Scale { warehouses: 2, customers: 100, items: 200 }, &places).await.unwrap();
+    tpcc::load(Scale { warehouses: 2, customers: 100, items: 200 }, Layout::Plain, &places).await.unwrap();
     let client = connect(&cluster.url(0)).await.unwrap();
     let splits = "SELECT meridian.split_at('warehouse', 2), meridian.split_at('stock', 2)";
     client.batch_execute("SET search_path = tpcc").await.unwrap();

@@ -14,7 +14,7 @@ use rand::{Rng, SeedableRng};
 use tokio_postgres::{Client, Error};
 
 use super::inputs::{District, NAME_SHIFT_OF_LOAD, last_name, non_uniform};
-use super::{DISTRICTS, Scale, connect, failed};
+use super::{DISTRICTS, Layout, Scale, connect, failed, regions};
 use crate::{Place, WorkloadError};
 
 const ROWS_PER_MESSAGE: usize = 500;
@@ -26,9 +26,10 @@ const DATE: &str = "2025-01-01 12:00";
 ///
 /// # Errors
 /// A server does not answer, or refuses.
-pub async fn load(scale: Scale, places: &[Arc<dyn Place>]) -> Result<(), WorkloadError> {
+pub async fn load(scale: Scale, layout: Layout, places: &[Arc<dyn Place>]) -> Result<(), WorkloadError> {
     let client = connect(places).await?;
-    for step in ["DROP SCHEMA IF EXISTS tpcc CASCADE", "CREATE SCHEMA tpcc", include_str!("schema.sql")] {
+    let schema = regions::schema(&client, layout).await?;
+    for step in ["DROP SCHEMA IF EXISTS tpcc CASCADE", "CREATE SCHEMA tpcc", &schema] {
         client.batch_execute(step).await.map_err(failed("setup"))?;
     }
     copy(&client, "item", Generator::new(scale, 0).items()).await.map_err(failed("the load"))?;

@@ -6,6 +6,7 @@
 mod checks;
 mod inputs;
 mod load;
+mod regions;
 mod run;
 mod transactions;
 
@@ -15,6 +16,7 @@ use tokio_postgres::{Client, Error};
 
 pub use checks::check;
 pub use load::load;
+pub use regions::Layout;
 pub use run::{Pace, Report, Running, start};
 
 use crate::{Place, WorkloadError};
@@ -42,6 +44,11 @@ impl Scale {
     /// The sizes of the specification: about 500,000 rows for each warehouse.
     pub fn standard(warehouses: i32) -> Scale {
         Scale { warehouses, customers: 3_000, items: 100_000 }
+    }
+
+    /// A thirtieth of those rows, for a quick trial.
+    pub fn small(warehouses: i32) -> Scale {
+        Scale { warehouses, customers: 100, items: 3_000 }
     }
 
     async fn read(client: &Client) -> Result<Scale, WorkloadError> {

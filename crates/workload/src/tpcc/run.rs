@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::inputs::{Input, NEW_ORDER};
+use super::regions::Homes;
 use super::transactions::{End, Terminal};
 use super::{DISTRICTS, ENTER_SCHEMA, Scale, connect};
 use crate::session::{CONNECT_PAUSE, CONNECT_TIMEOUT};
@@ -68,6 +69,7 @@ struct Tally {
 struct Shared {
     options: Options,
     scale: Scale,
+    homes: Homes,
     pace: Pace,
     tally: Mutex<Tally>,
 }
@@ -85,8 +87,9 @@ pub struct Running {
 /// # Errors
 /// No server answers, or the tables are missing.
 pub async fn start(options: Options, pace: Pace) -> Result<Running, WorkloadError> {
-    let scale = Scale::read(&connect(&options.places).await?).await?;
-    let shared = Arc::new(Shared { options, scale, pace, tally: Mutex::default() });
+    let first = connect(&options.places).await?;
+    let (scale, homes) = (Scale::read(&first).await?, Homes::read(&first, &options.places).await?);
+    let shared = Arc::new(Shared { options, scale, homes, pace, tally: Mutex::default() });
     let stop = watch::Sender::new(false);
     let clients =
         (0..shared.options.clients).map(|number| client(shared.clone(), number, stop.subscribe())).collect();
@@ -109,20 +112,23 @@ impl Running {
 }
 
 async fn client(shared: Arc<Shared>, number: u64, mut stop: watch::Receiver<bool>) {
-    let Shared { options, scale, pace, tally } = &*shared;
+    let Shared { options, scale, homes, pace, tally } = &*shared;
     let mut rng = SmallRng::seed_from_u64(options.seed.wrapping_mul(1_000_003).wrapping_add(number));
-    // With fewer clients than warehouses, each client serves several in turn.
+    // With fewer clients than warehouses, each client serves several of one region in turn.
     let first = number as i32 % scale.warehouses + 1;
-    let warehouses = (first..=scale.warehouses).step_by(options.clients as usize).cycle();
+    let warehouses = (first..=scale.warehouses).step_by(options.clients as usize);
+    let warehouses = warehouses.filter(|warehouse| homes.are_together(first, *warehouse)).cycle();
+    let near = homes.places_near(first);
     let district = number as i32 / scale.warehouses % DISTRICTS + 1;
-    let (mut place, mut connected) = (number as usize, None);
+    // Regions take turns among the clients, so only every so many of them share these servers.
+    let (mut place, mut connected) = (number as usize * near.len() / options.places.len(), None);
     let mut pause = RAMP_UP.mul_f64(rng.random());
     for warehouse in warehouses {
         if *stop.borrow() || *pace == Pace::Human && timeout(pause, stop.changed()).await.is_ok() {
             return;
         }
         if connected.is_none() {
-            connected = shared.connect(place).await;
+            connected = shared.connect(near[place % near.len()]).await;
             place += 1;
         }
         let Some(terminal) = &mut connected else {
@@ -151,9 +157,8 @@ async fn client(shared: Arc<Shared>, number: u64, mut stop: watch::Receiver<bool
 
 impl Shared {
     async fn connect(&self, place: usize) -> Option<Terminal> {
-        let places = &self.options.places;
         let connecting = async {
-            let client = places[place % places.len()].connect().await.ok()?;
+            let client = self.options.places[place].connect().await.ok()?;
             client.batch_execute(ENTER_SCHEMA).await.ok().map(|()| Terminal::new(client))
         };
         timeout(CONNECT_TIMEOUT, connecting).await.ok()?
