@@ -58,6 +58,7 @@ mod role;
 mod row_type;
 mod scaffold;
 mod search_path;
+mod shown_regions;
 mod slot;
 mod snapshot;
 mod statistics;
@@ -135,6 +136,7 @@ pub use role::{
     Attributes, DATABASE_OWNER, Membership, PUBLIC_OWNER, ROOT, RoleDesc, RoleId, RoleSetting, Roles,
 };
 pub use scaffold::Scaffold;
+pub use shown_regions::{SHOW_REGIONS, shows_regions};
 pub use slot::{
     PGOUTPUT, SLOT_LEASE, Slot, SlotHold, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_datum::{ArrayValue, DataType, Datum};
 
 use super::maker::{Maker, flag, oid, text, vector};
-use super::relations::columns;
+use super::relations::attributes;
 use super::{Context, Rows};
 use crate::functions::shown;
 use crate::object::{Object, PublicationDesc, Sql};
@@ -83,7 +83,8 @@ pub(super) fn pg_publication_tables(ctx: Context<'_>, table: &VirtualTable) -> R
     for p in publications(ctx) {
         for (t, published) in p.published(ctx.scope.snapshot) {
             let is_sent = |id| published.columns.is_none_or(|columns| columns.contains(&id));
-            let names = columns(t).filter(|c| is_sent(c.id)).map(|c| text(&*c.name)).collect();
+            let sent = attributes(ctx, t).into_iter().filter(|c| c.hidden || is_sent(c.id));
+            let names = sent.map(|c| text(&*c.name)).collect();
             rows.push([
                 text(&*p.head.name),
                 text(ctx.scope.snapshot.schema_name(t)),

@@ -35,6 +35,13 @@ pub(crate) fn columns(table: &TableDesc) -> impl Iterator<Item = &ColumnDesc> {
     table.columns.iter().filter(|c| !c.hidden)
 }
 
+/// Like [`columns`], with the hidden region where the session asks for it.
+pub(super) fn attributes<'t>(ctx: Context<'_>, table: &'t TableDesc) -> Vec<&'t ColumnDesc> {
+    let is_shown =
+        |c: &&ColumnDesc| !c.hidden || c.is_hidden_region() && crate::shows_regions(ctx.scope.session);
+    table.columns.iter().filter(is_shown).collect()
+}
+
 /// The default that listings show: an identity column's is not an expression of the user's.
 pub(crate) fn shown_default(column: &ColumnDesc) -> Option<&str> {
     column.default.as_deref().filter(|_| column.identity.is_none())
@@ -95,7 +102,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             persistence(t),
             text(if t.materialized.is_some() { "m" } else { "r" }),
             // Numbers of dropped columns count, as in PostgreSQL: attnum goes up to relnatts.
-            int(last_attnum(t)),
+            int(last_attnum(ctx, t)),
             int(t.checks.len()),
             flag(has_foreign_keys(ctx.scope.snapshot, t) || !ctx.scope.snapshot.triggers(t).is_empty()),
             flag(t.materialized.as_ref().is_none_or(|m| m.is_populated)),
@@ -237,13 +244,14 @@ const ATTRIBUTE: &str = "attrelid attname atttypid attstattarget attlen attnum a
 pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, ATTRIBUTE);
     for (t, _) in ctx.tables() {
-        for c in columns(t) {
+        for c in attributes(ctx, t) {
+            // The hidden region is shown as a plain column, so that PostgreSQL can restore a dump with it.
             let attribute = Attribute {
                 name: &c.name,
                 ty: &c.ty,
                 number: i64::from(t.attnum(c.id)),
-                not_null: !c.nullable,
-                has_default: shown_default(c).is_some(),
+                not_null: !c.nullable && !c.hidden,
+                has_default: shown_default(c).is_some() && !c.hidden,
                 missing: c.missing.as_ref(),
                 identity: c.identity,
                 generated: c.generated,
@@ -309,8 +317,9 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows
 }
 
-fn last_attnum(table: &TableDesc) -> u32 {
-    let ids = columns(table).map(|c| c.id).chain(table.notes.dropped_columns.keys().copied());
+fn last_attnum(ctx: Context<'_>, table: &TableDesc) -> u32 {
+    let ids =
+        attributes(ctx, table).into_iter().map(|c| c.id).chain(table.notes.dropped_columns.keys().copied());
     ids.map(|id| table.attnum(id)).max().unwrap_or(0)
 }
 
@@ -320,9 +329,9 @@ fn dropped_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "attrelid attname attnum attlen attcacheoff atttypmod attbyval attalign attstorage attisdropped";
     let mut rows = Maker::new(table, names);
     for (t, _) in ctx.tables() {
-        let mut numbers: Vec<u32> = columns(t).map(|c| t.attnum(c.id)).collect();
+        let mut numbers: Vec<u32> = attributes(ctx, t).iter().map(|c| t.attnum(c.id)).collect();
         numbers.sort_unstable();
-        for number in (1..=last_attnum(t)).filter(|n| numbers.binary_search(n).is_err()) {
+        for number in (1..=last_attnum(ctx, t)).filter(|n| numbers.binary_search(n).is_err()) {
             let known = t.notes.dropped_columns.get(&t.numbered(number));
             // Earlier releases kept no type.
             let ty = known.and_then(|ty| DataType::from_oid(*ty, -1)).unwrap_or(DataType::Text);

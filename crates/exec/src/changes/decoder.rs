@@ -130,7 +130,9 @@ impl SentTable {
             columns: Vec::new(),
             types: Vec::new(),
         };
-        for at in &shape.columns {
+        let columns: Vec<u32> =
+            shape.columns.iter().copied().chain(shape.region.filter(|_| wanted.regions)).collect();
+        for at in &columns {
             let column = &table.columns[*at as usize];
             let oid = column.type_oid;
             relation.columns.push(RelationColumn {
@@ -146,13 +148,7 @@ impl SentTable {
             }
         }
         let truncates = routes.iter().any(|route| table.routes[*route].truncates);
-        Ok(Some(SentTable {
-            relation: Arc::new(relation),
-            types,
-            columns: shape.columns.clone(),
-            routes,
-            truncates,
-        }))
+        Ok(Some(SentTable { relation: Arc::new(relation), types, columns, routes, truncates }))
     }
 
     /// An update that enters or leaves the filters becomes an insert or a delete.

@@ -53,6 +53,8 @@ pub struct Wanted {
     pub publications: Vec<String>,
     /// It also wants the messages of `pg_logical_emit_message`.
     pub messages: bool,
+    /// It also wants the hidden column with each row's region.
+    pub regions: bool,
     /// Rows get the places just before their commit. Nodes of release 0.3 give them others.
     pub has_near_places: bool,
 }

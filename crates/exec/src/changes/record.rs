@@ -97,6 +97,9 @@ pub(super) struct Shape {
     /// The subset of `columns` in the replica identity.
     #[prost(uint32, repeated, tag = "7")]
     pub(super) key: Vec<u32>,
+    /// The hidden column with the row's region, unless `columns` has it. It is sent on request, after the others.
+    #[prost(uint32, optional, tag = "240")]
+    pub(super) region: Option<u32>,
 }
 
 /// One publication of a table.

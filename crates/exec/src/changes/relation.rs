@@ -15,7 +15,8 @@ pub(super) fn depth(catalog: &CatalogSnapshot, table: TableId) -> u32 {
 
 /// `true` if a publication with this list of columns sends the column.
 pub(super) fn is_sent(column: &ColumnDesc, listed: Option<&[ColumnId]>) -> bool {
-    !column.hidden && !column.generated && listed.is_none_or(|listed| listed.contains(&column.id))
+    // Of the hidden columns, a list can name only the region.
+    !column.generated && listed.map_or(!column.hidden, |listed| listed.contains(&column.id))
 }
 
 /// The relation under which the rows of `table` are sent: `shown` is the table itself, or a partitioned one above it.

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_catalog::{CatalogSnapshot, Changes, Locality, Published, TableDesc, TableId, reg_text};
+use meridian_catalog::{
+    CatalogSnapshot, Changes, Locality, Published, ROW_REGION, TableDesc, TableId, reg_text,
+};
 use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, encode_values, to_text};
 use meridian_keys::change_log::Lane;
 use meridian_plan::{Expr, published_rows};
@@ -127,6 +129,18 @@ impl TableLog {
             self.columns[at].is_key |= column.is_key;
             shape.columns.push(at as u32);
             shape.key.extend(column.is_key.then_some(at as u32));
+        }
+        if table.hidden_region().is_some()
+            && relation.columns.iter().all(|column| *column.name != *ROW_REGION)
+        {
+            let column = RelationColumn {
+                name: ROW_REGION.into(),
+                type_oid: DataType::Text.oid(),
+                type_modifier: -1,
+                value_type: Some(DataType::Text),
+                is_key: false,
+            };
+            shape.region = Some(self.add_column(table, &relation, &column, stored)? as u32);
         }
         let bind = |filter| -> Result<_> {
             let ordinals = shown.columns.iter().map(|column| ordinal(table, &column.name));

@@ -14,6 +14,8 @@ pub(super) struct Body {
     pub(super) casts: Kept,
     /// It may name `TG_OP` or another such variable.
     pub(super) names_trigger: bool,
+    /// It names the hidden region column, so NEW and OLD have that field.
+    pub(super) names_region: bool,
     /// The catalog of the first plans. These are never evicted, so the body is replaced when the catalog is gone.
     catalog: Weak<CatalogSnapshot>,
 }
@@ -51,6 +53,13 @@ impl Body {
         let text = desc.body.to_ascii_lowercase();
         // Unicode escapes can spell any name.
         let names_trigger = text.contains("tg_") || text.contains("u&");
-        Ok(Arc::new(Body { code, casts: Kept::default(), names_trigger, catalog: Arc::downgrade(catalog) }))
+        let names_region = text.contains(meridian_catalog::ROW_REGION);
+        Ok(Arc::new(Body {
+            code,
+            casts: Kept::default(),
+            names_trigger,
+            names_region,
+            catalog: Arc::downgrade(catalog),
+        }))
     }
 }

@@ -52,7 +52,7 @@ pub(crate) async fn fire(stmt: &Statement, call: &TriggerCall<'_>) -> Result<Opt
     }
     let mut run = Run::new(&mut host, Some(&**routine), &body.casts);
     run.frame.enter(&routine.desc.head.name);
-    stack::grown(run.trigger(block, call, body.names_trigger)).await
+    stack::grown(run.trigger(block, call, &body)).await
 }
 
 /// Plans something with the names of a routine, for the session of a statement.
@@ -71,11 +71,16 @@ fn visible(table: &TableRef) -> impl Iterator<Item = (usize, &meridian_catalog::
     table.columns.iter().enumerate().filter(|(_, c)| !c.hidden)
 }
 
-fn row_type(stmt: &Statement, table: &TableRef) -> Fields {
-    let fields: Fields =
-        visible(table).map(|(_, c)| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
+/// The places of the fields of NEW and OLD. The hidden region comes last, if it is one of them.
+fn places(table: &TableRef, region: Option<usize>) -> impl Iterator<Item = usize> {
+    visible(table).map(|(at, _)| at).chain(region)
+}
+
+fn row_type(stmt: &Statement, table: &TableRef, region: Option<usize>) -> Fields {
+    let columns = || places(table, region).map(|at| &table.columns[at]);
+    let fields: Fields = columns().map(|c| (Arc::from(c.name.as_str()), c.ty.of_values())).collect();
     let collations: Vec<u32> =
-        visible(table).map(|(_, c)| stmt.catalog.column_collation(&table.notes, c.id, &c.ty)).collect();
+        columns().map(|c| stmt.catalog.column_collation(&table.notes, c.id, &c.ty)).collect();
     fields.with_collations(
         collations.iter().map(|oid| (*oid > meridian_catalog::collation::DEFAULT).then_some(*oid)),
     )
@@ -105,16 +110,19 @@ impl<'b> Run<'_, 'b> {
         &mut self,
         block: &'b Block,
         call: &TriggerCall<'_>,
-        names_trigger: bool,
+        body: &Body,
     ) -> Result<Option<Vec<Datum>>> {
         let (table, shared) = (call.table, &call.trigger.variables);
-        let fields = shared.row.get_or_init(|| row_type(self.host.statement(), table));
+        let region = if body.names_region { table.hidden_region() } else { None };
+        let fields = shared.row.get_or_init(|| row_type(self.host.statement(), table, region));
         self.heed_conflicts(block);
         for (name, row) in [("new", call.new), ("old", call.old)] {
             // Columns of a row that there is none of are NULL.
             let values = match row {
-                Some(row) if fields.len() == table.columns.len() => row[..fields.len()].to_vec(),
-                Some(row) => visible(table).map(|(at, _)| row[at].clone()).collect(),
+                Some(row) if region.is_none() && fields.len() == table.columns.len() => {
+                    row[..fields.len()].to_vec()
+                }
+                Some(row) => places(table, region).map(|at| row[at].clone()).collect(),
                 None => vec![Datum::Null; fields.len()],
             };
             self.frame.declare(Slot {
@@ -130,9 +138,10 @@ impl<'b> Run<'_, 'b> {
             TriggerEvent::Truncate => "TRUNCATE",
         };
         if let Some(written) = call.written {
-            self.declare_tables(call, written, fields);
+            let without_region = region.map(|_| row_type(self.host.statement(), table, None));
+            self.declare_tables(call, written, without_region.as_ref().unwrap_or(fields));
         }
-        if names_trigger {
+        if body.names_trigger {
             self.frame.declare(Slot::value("tg_op", DataType::Text, Datum::from(op)));
             for (name, ty, value) in
                 shared.special.get_or_init(|| special_variables(self.host.statement(), call))
@@ -152,7 +161,9 @@ impl<'b> Run<'_, 'b> {
         if values.is_empty() {
             return Ok(None);
         }
-        if values.len() != fields.len() {
+        // A row of the table's own type has no region, and leaves it as it is.
+        let lacks_region = region.is_some() && values.len() + 1 == fields.len();
+        if values.len() != fields.len() && !lacks_region {
             return Err(SqlError::new(
                 SqlState::DATATYPE_MISMATCH,
                 "returned row structure does not match the structure of the triggering table",
@@ -163,11 +174,17 @@ impl<'b> Run<'_, 'b> {
                 fields.len()
             )));
         }
-        if values.len() == row.len() {
+        if region.is_none() && values.len() == row.len() {
             return Ok(Some(values));
         }
         let mut row = row.clone();
-        for ((at, _), value) in visible(table).zip(values) {
+        for (at, value) in places(table, region).zip(values) {
+            if Some(at) == region
+                && value != row[at]
+                && let Some(name) = value.as_str()
+            {
+                self.host.statement().catalog.check_region_of(table, name)?;
+            }
             row[at] = value;
         }
         Ok(Some(row))

@@ -1,6 +1,6 @@
 //! COPY.
 
-use meridian_catalog::TableRef;
+use meridian_catalog::{CatalogFunction, TableRef};
 use meridian_datum::{CastContext, Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -111,7 +111,7 @@ impl Binder<'_> {
                         .with_detail("Generated columns cannot be used in COPY.")
                         .at(*at));
                 }
-                Some((o, c)) if !c.hidden => o,
+                Some((o, c)) if !c.hidden || c.is_hidden_region() => o,
                 _ => {
                     let message = format!("column \"{n}\" of relation \"{}\" does not exist", table.name);
                     return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(*at));
@@ -143,6 +143,10 @@ impl Binder<'_> {
         let mut row = Vec::with_capacity(table.columns.len());
         for (o, desc) in table.columns.iter().enumerate() {
             row.push(match columns.iter().position(|c| *c == o) {
+                Some(at) if desc.is_hidden_region() => {
+                    let args = vec![Expr::column(cols[at], desc.ty.base())];
+                    Expr::Session { function: CatalogFunction::DatabaseRegion, args }
+                }
                 Some(at) => {
                     let received = Expr::column(cols[at], desc.ty.base());
                     self.coerce(received, &desc.ty, CastContext::Assignment, 0)?

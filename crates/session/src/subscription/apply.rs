@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_catalog::{
-    Followed, FollowedTable, Identity, LastCommit, ReplicaIdentity, Subscription, TableDesc, quote_ident,
+    Followed, FollowedTable, Identity, LastCommit, Regions, ReplicaIdentity, Subscription, TableDesc,
+    quote_ident,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
@@ -13,6 +14,7 @@ use meridian_publisher::{Change, Remote, Row, Value};
 use meridian_stream::Lsn;
 
 use super::identity::{Publisher, check_log, forked};
+use super::regions::{self, SentRegion};
 use crate::api::{BindParams, Flow};
 use crate::jobs::NoSink;
 use crate::session::Session;
@@ -36,6 +38,7 @@ struct Table {
     drawn: Vec<usize>,
     /// The publisher's columns that make up the key of the table here, if old rows come with all of them.
     own_key: Option<Vec<usize>>,
+    region: Option<SentRegion>,
 }
 
 /// A copy of a table that the publisher has begun to send.
@@ -107,6 +110,19 @@ impl Applier {
             table.copied.is_none() && table.local(&catalog, self.subscription.database).is_some()
         };
         self.followed.tables.iter().cloned().enumerate().filter(|(_, table)| is_due(table)).collect()
+    }
+
+    /// The regions that a followed table accepts in its hidden column.
+    pub(super) fn regions_of(&self, table: &FollowedTable) -> Option<Regions> {
+        let catalog = self.session.snapshot();
+        let own = table.local(&catalog, self.subscription.database)?;
+        regions::accepted(&catalog, &own)
+    }
+
+    /// `true` if the database has regions.
+    pub(super) fn has_regions(&self) -> bool {
+        let catalog = self.session.snapshot();
+        catalog.database_by_id(self.subscription.database).is_some_and(|own| own.notes.regions.is_some())
     }
 
     pub(super) async fn end(mut self) {
@@ -275,11 +291,13 @@ impl Applier {
                 }
             }
             Change::Table(remote) => self.meet(remote),
-            Change::Insert(id, row) => {
+            Change::Insert(id, mut row) => {
                 if let Some(table) = self.wanted(id)? {
-                    let columns: Vec<usize> = (0..row.len()).collect();
+                    table.region.iter().for_each(|region| region.adapt(&mut row));
+                    let columns: Vec<usize> =
+                        (0..row.len()).filter(|at| row[*at] != Value::Unchanged).collect();
                     let names = names(&table.remote, &columns);
-                    let places: Vec<String> = (1..=row.len()).map(|n| format!("${n}")).collect();
+                    let places: Vec<String> = (1..=columns.len()).map(|n| format!("${n}")).collect();
                     let (name, places) = (&table.name, places.join(", "));
                     let sql = match names.is_empty() {
                         true => format!("INSERT INTO {name} DEFAULT VALUES"),
@@ -287,11 +305,12 @@ impl Applier {
                             format!("INSERT INTO {name} ({names}) OVERRIDING SYSTEM VALUE VALUES ({places})")
                         }
                     };
-                    self.run(sql, row.iter().map(value).collect()).await?;
+                    self.run(sql, columns.iter().map(|at| value(&row[*at])).collect()).await?;
                 }
             }
-            Change::Update(id, old, row) => {
+            Change::Update(id, old, mut row) => {
                 if let Some(table) = self.wanted(id)? {
+                    table.region.iter().for_each(|region| region.adapt(&mut row));
                     let before = old.as_ref().unwrap_or(&row);
                     // An identity column can't be set, not even to the value that it has.
                     let is_key = |at: usize| table.remote.columns.get(at).is_some_and(|c| c.is_key);
@@ -352,8 +371,16 @@ impl Applier {
 
     fn meet(&mut self, remote: Remote) {
         let name = format!("{}.{}", quote_ident(&remote.schema), quote_ident(&remote.name));
-        let table =
-            Table { remote, name, looked_up: None, only: "", from: None, drawn: Vec::new(), own_key: None };
+        let table = Table {
+            remote,
+            name,
+            looked_up: None,
+            only: "",
+            from: None,
+            drawn: Vec::new(),
+            own_key: None,
+            region: None,
+        };
         self.tables.insert(table.remote.id, table);
     }
 
@@ -386,6 +413,7 @@ impl Applier {
             table.drawn = (0..columns.len()).filter(is_drawn).collect();
             table.only = if own.partitioning.is_some() { "" } else { "ONLY " };
             table.own_key = own_key(&own, &table.remote);
+            table.region = SentRegion::of(&catalog, &own, &table.remote);
             table.from = known.and_then(|known| known.copied);
             table.looked_up = Some(catalog.version());
         }

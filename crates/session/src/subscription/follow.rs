@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_catalog::{FOLLOW_LEASE, Followed, Subscription, quote_ident};
+use meridian_catalog::{FOLLOW_LEASE, Followed, Regions, Subscription, quote_ident};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_kv_api::Kv;
@@ -13,6 +13,7 @@ use tokio::time::MissedTickBehavior;
 use super::apply::{Applier, OpenCopy};
 use super::confirm::Confirmed;
 use super::identity::{confirmed_place, identify, start_error};
+use super::regions::{ask_for_regions, select_list};
 use super::resent::Resent;
 use super::{publisher_error, quoted_list};
 use crate::api::SessionParams;
@@ -137,13 +138,17 @@ async fn run(
 ) -> Result<()> {
     for (at, table) in applier.uncopied() {
         let mut publisher = connect(target, applier, store).await?;
-        let copy = open_copy(&mut publisher, subscription, (&table.schema, &table.name), at).await?;
+        let regions = applier.regions_of(&table);
+        let copy = open_copy(&mut publisher, subscription, (&table.schema, &table.name), at, regions).await?;
         *is_of_changes = true;
         applier.copy(at, copy, &mut publisher).await?;
         *is_of_changes = false;
     }
     let Some(slot) = &subscription.slot else { return Ok(()) };
-    let publisher = connect(target, applier, store).await?;
+    let mut publisher = connect(target, applier, store).await?;
+    if applier.has_regions() {
+        ask_for_regions(&mut publisher).await?;
+    }
     let last = applier.last_commit();
     let place = last.as_ref().map_or(applier.place(), |last| last.place);
     let command = format!(
@@ -206,13 +211,17 @@ async fn connect(target: &Target, applier: &mut Applier, store: &Subscriptions) 
     Ok(publisher)
 }
 
-/// Begins to copy a table.
+/// Begins to copy a table. `regions` are those that its hidden column accepts here.
 async fn open_copy(
     publisher: &mut Connection,
     subscription: &Subscription,
     (schema, name): (&str, &str),
     at: usize,
+    regions: Option<Regions>,
 ) -> Result<OpenCopy> {
+    if regions.is_some() {
+        ask_for_regions(publisher).await?;
+    }
     let is_old = publisher.version() < 150_000;
     publisher.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await.map_err(publisher_error)?;
     let options = if is_old { "USE_SNAPSHOT" } else { "(SNAPSHOT 'use')" };
@@ -228,6 +237,10 @@ async fn open_copy(
         let message = format!("table \"{schema}.{name}\" is not published any more");
         return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
             .with_hint("ALTER SUBSCRIPTION ... REFRESH PUBLICATION"));
+    };
+    let command = match &regions {
+        Some(regions) => command.replacen(&columns, &select_list(&columns, regions), 1),
+        None => command,
     };
     publisher.copy_out(&command).await.map_err(publisher_error)?;
     Ok(OpenCopy { columns, place, patience: if is_chosen { CHOSEN_ROW_PATIENCE } else { ROW_PATIENCE } })

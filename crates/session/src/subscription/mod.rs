@@ -5,6 +5,7 @@
 //!   follow       one node follows each subscription: copies tables, then takes in changes
 //!   identity     whether the publisher still has the history that was followed
 //!   resent       the same for PostgreSQL, by the transactions that it sends again
+//!   regions      the regions of rows that another Meridian cluster publishes
 //!   apply        changes as statements of a session, with the place that they end at
 //! ```
 //! The rows of a transaction and its place are committed together (see [`Subscription`](meridian_catalog::Subscription)).
@@ -13,6 +14,7 @@ mod apply;
 mod confirm;
 mod follow;
 mod identity;
+mod regions;
 mod resent;
 mod statements;
 #[cfg(test)]

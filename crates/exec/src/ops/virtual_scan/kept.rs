@@ -33,6 +33,7 @@ struct View {
     database: String,
     users: [String; 2],
     search_path: Vec<String>,
+    shows_regions: bool,
 }
 
 /// All rows of a table that is made from the catalog.
@@ -47,6 +48,7 @@ pub(super) async fn whole(stmt: &Statement, table: &VirtualTable) -> Result<Arc<
         database: session.database().to_owned(),
         users: [session.user().into_owned(), session.session_user().into_owned()],
         search_path: session.search_path(),
+        shows_regions: meridian_catalog::shows_regions(&**session),
     };
     if let Some(rows) = find(&catalog, &view) {
         return Ok(rows);

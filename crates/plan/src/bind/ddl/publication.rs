@@ -7,6 +7,7 @@ use meridian_catalog::{
     Relation, SchemaId, Sql, TableRef, permission_denied,
 };
 use meridian_datum::{Result, SqlError, SqlState};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::DdlBinder;
@@ -261,7 +262,8 @@ impl DdlBinder<'_> {
                                 format!("conflicting or redundant {conflict} for table \"{}\"", table.name);
                             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                         }
-                        let columns = published_columns(&table, columns)?;
+                        let columns =
+                            published_columns(&table, columns, self.ctx.snapshot.has(Gate::Regions4))?;
                         let filter = filter.as_ref().map(|e| self.published_rows(e, &table)).transpose()?;
                         let member = Member { table: table.id, columns, filter };
                         found.tables.push((table, member));
@@ -407,11 +409,13 @@ fn duplicate(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_OBJECT, format!("publication \"{name}\" already exists"))
 }
 
-/// The columns of a list, in the order of their numbers.
-fn published_columns(table: &TableRef, names: &[String]) -> Result<Vec<ColumnId>> {
+/// The columns of a list, in the order of their numbers. With `takes_region`, it may name the hidden region.
+fn published_columns(table: &TableRef, names: &[String], takes_region: bool) -> Result<Vec<ColumnId>> {
     let mut columns = Vec::with_capacity(names.len());
     for name in names {
-        let Some((_, column)) = table.column_by_name(name).filter(|(_, c)| !c.hidden) else {
+        let found = table.column_by_name(name);
+        let Some((_, column)) = found.filter(|(_, c)| !c.hidden || takes_region && c.is_hidden_region())
+        else {
             const SYSTEM: &[&str] = &["tableoid", "cmax", "xmax", "cmin", "xmin", "ctid"];
             return Err(match SYSTEM.contains(&name.as_str()) {
                 true => {
