@@ -142,8 +142,9 @@ pub fn leave_early() {
     });
 }
 
-/// Puts work that is about to be spawned under the supervisor of the caller.
+/// Puts work that is about to be spawned under the supervisor of the caller, and counts its round trips there.
 pub(crate) fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    let work = meridian_kv_api::trips::inherit(work);
     match TURN.with_borrow(|turn| turn.as_ref().map(|turn| turn.supervisor.clone())) {
         Some(supervisor) => futures::future::Either::Left(supervisor.task(work)),
         None => futures::future::Either::Right(work),

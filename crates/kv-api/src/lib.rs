@@ -29,6 +29,7 @@ mod runs;
 mod session;
 mod site;
 mod tie;
+pub mod trips;
 mod usage;
 mod view;
 

@@ -22,6 +22,7 @@ use crate::deadlock::Detector;
 use crate::heartbeat::Live;
 use crate::hedge::Hedging;
 use crate::ids::IdSource;
+use crate::metered::MeteredClient;
 use crate::router::Router;
 use crate::site::SiteGate;
 use crate::snapshot::Snapshot;
@@ -51,7 +52,7 @@ pub struct Gateway {
 
 pub(crate) struct Core {
     pub(crate) node: NodeId,
-    pub(crate) client: Arc<dyn ShardClient>,
+    pub(crate) client: MeteredClient,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) router: Router,
     pub(crate) live: Live,
@@ -86,7 +87,7 @@ impl Gateway {
         let node = client.local_node();
         let core = Arc::new_cyclic(|me| Core {
             node,
-            client,
+            client: MeteredClient::new(client, Weak::clone(me)),
             clock,
             router: Router::new(&config.bootstrap),
             live: Live::default(),
@@ -204,6 +205,7 @@ impl Core {
         &self,
         task: impl Future<Output = Result<T, KvError>> + Send + 'static,
     ) -> Result<T, KvError> {
+        let task = meridian_kv_api::trips::inherit(task);
         let running = match meridian_trace::current() {
             None => self.runtime().spawn(task),
             traced => self.runtime().spawn(meridian_trace::scope(traced, task)),

@@ -57,6 +57,7 @@ mod load;
 mod membership;
 mod merge;
 mod meta;
+mod metered;
 pub mod moves;
 pub mod nodes;
 mod one_round;

@@ -455,6 +455,7 @@ impl Shared {
             // A bug in one statement ends one session, with an answer; the panic hook has reported the place.
             let served = {
                 let serving = std::pin::pin!(serve(&mut input, &mut exchange, shutdown));
+                let serving = meridian_session::metered(serving);
                 AssertUnwindSafe(meridian_trace::scope(None, serving)).catch_unwind().await
             };
             ending = match served {

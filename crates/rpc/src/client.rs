@@ -28,7 +28,6 @@ pub enum CallError {
 
 /// A call under way. A call to a shard on the same node that needs no waiting is `Ready` at once, without a channel,
 /// an allocation or a change of thread. Dropping a pending call cancels the wait, not the request.
-#[derive(Debug)]
 pub enum Call {
     /// Answered already; `None` once taken.
     Ready(Option<Result<Response, CallError>>),
@@ -39,6 +38,18 @@ pub enum Call {
         /// Where the answer comes.
         answer: oneshot::Receiver<Result<Response, CallError>>,
     },
+    /// A pending call that its gateway watches, to count its round trips between regions.
+    Watched(Pin<Box<dyn Future<Output = Result<Response, CallError>> + Send + Sync>>),
+}
+
+impl std::fmt::Debug for Call {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Call::Ready(answer) => write!(f, "Ready({answer:?})"),
+            Call::Pending { node, .. } => write!(f, "Pending({node})"),
+            Call::Watched(_) => f.write_str("Watched"),
+        }
+    }
 }
 
 impl Future for Call {
@@ -50,6 +61,7 @@ impl Future for Call {
             Call::Pending { node, answer } => {
                 Pin::new(answer).poll(cx).map(|r| r.unwrap_or(Err(CallError::Unreachable { node: *node })))
             }
+            Call::Watched(call) => call.as_mut().poll(cx),
         }
     }
 }

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::ServerError;
 use crate::identity::{Folder, Identity};
-use crate::peers::{Peer, Peers};
+use crate::peers::Peers;
 
 /// What a running node adds to the answers: everything that needs shards or sessions.
 #[async_trait]
@@ -379,7 +379,8 @@ impl AdminHandler for Admin {
             self.departed.cancel();
         } else if departure.is_out {
             // While others still talk to it, it can be told; once they do not, it would hear nothing more.
-            if let Some(Peer::Remote(client)) = self.peers.peer(node)
+            if let Some(peer) = self.peers.peer(node)
+                && let Some(client) = peer.client()
                 && let Err(error) = client.decommission(Some(node)).await
             {
                 tracing::debug!(%node, %error, "the node that has left was not told");

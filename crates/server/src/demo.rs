@@ -1,7 +1,7 @@
 //! `meridian demo`: a whole cluster in one process.
 //!
 //! The nodes are whole nodes with folders, replicas and SQL ports of their own; only the transport between them is in
-//! process, with the latency of the chosen table. The time masters are real servers.
+//! process. Every message and call has the latency of the chosen table. The time masters are real servers.
 
 mod sites;
 
@@ -27,7 +27,7 @@ use crate::clocks::{discipline, run_master};
 use crate::cuts::{Cuts, Endpoint};
 use crate::http::{self, Logins, Pages};
 use crate::identity::Folder;
-use crate::peers::Peers;
+use crate::peers::{Delays, Peers};
 use crate::site::SiteHost;
 use crate::start::bind_pg;
 use crate::{DemoOptions, MasterOptions, MasterReference, Runtimes, ServerError, open_files, shutdown};
@@ -137,6 +137,10 @@ async fn run(
         form_cluster(&cluster)?;
         nodes.extend(cluster.into_iter().map(|node| (node, network.clone())));
     }
+    let place = |node: &Prepared| (node.admin.me().address, node.region.clone());
+    let delays =
+        Arc::new(Delays { table: latency, regions: nodes.iter().map(|(node, _)| place(node)).collect() });
+    nodes.iter().for_each(|(node, _)| node.peers.set_delays(delays.clone()));
     let (admins, hosts): (Vec<_>, Vec<_>) =
         nodes.iter().map(|(node, _)| (node.admin.clone(), node.site.clone())).unzip();
     let mut guards = Vec::new();

@@ -28,6 +28,7 @@ mod memory;
 mod nodes;
 mod open_files;
 mod otlp;
+mod peer;
 mod peers;
 mod private;
 mod recover;

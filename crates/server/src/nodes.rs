@@ -16,7 +16,8 @@ use meridian_shard::{LockStatus, ReplicaStatus};
 use meridian_types::{NodeId, Span, TxnId};
 use parking_lot::Mutex;
 
-use crate::peers::{Peer, Peers, STATUS_TIMEOUT};
+use crate::peer::Peer;
+use crate::peers::{Peers, STATUS_TIMEOUT};
 use crate::reports::Reported;
 
 /// [`NodeAdmin`] over the address book.
@@ -119,7 +120,8 @@ impl NodeAdmin for PeerNodes {
     async fn replicas_within(&self, node: NodeId, span: Span) -> Result<Vec<ReplicaStatus>, KvError> {
         // A statement asks on its loop, where this node would not measure the sizes of its replicas.
         let peer = self.peer(node)?;
-        let status = self.runtime.spawn(async move { peer.node_status(span).await }).await;
+        let status = meridian_kv_api::trips::inherit(async move { peer.node_status(span).await });
+        let status = self.runtime.spawn(status).await;
         let status = status.map_err(|error| KvError::Unavailable { detail: error.to_string() })?;
         Ok(status.map_err(unavailable)?.replicas)
     }

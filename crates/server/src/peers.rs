@@ -1,18 +1,17 @@
 //! The nodes of the cluster, as this one can ask them.
 
-use meridian_kv_api::{FragmentPage, FragmentRequest};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use meridian_member::health::Seen;
-use meridian_rpc::admin::{
-    AdminError, AdminHandler, CatalogNews, NodeAddress, NodeStatus, SessionStatus, Signal, Usage,
-};
-use meridian_rpc::{AdminClient, PeerEndpoint, Security};
-use meridian_types::{NodeId, Span, TxnId};
+use meridian_rpc::admin::{AdminError, AdminHandler, NodeAddress, NodeStatus};
+use meridian_rpc::{AdminClient, LatencyTable, PeerEndpoint, Security};
+use meridian_types::{NodeId, Span};
 use parking_lot::RwLock;
+
+use crate::peer::{Distance, Peer};
 
 /// A status page waits this long for a node that does not answer.
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -20,19 +19,18 @@ pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longer than a schema lease: publishing waits for transactions on older versions to end.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How another node is asked.
-#[derive(Clone)]
-pub(crate) enum Peer {
-    /// It lives in this process (the demo, or this node itself).
-    Local(Weak<dyn AdminHandler>),
-    /// Over gRPC.
-    Remote(AdminClient),
+/// The artificial latency of a demo.
+pub(crate) struct Delays {
+    pub(crate) table: LatencyTable,
+    /// The region of each address, also of those at other sites.
+    pub(crate) regions: BTreeMap<String, String>,
 }
 
 /// The address book with a way to ask each node.
 pub(crate) struct Peers {
     me: OnceLock<NodeId>,
     security: Security,
+    delays: OnceLock<Arc<Delays>>,
     endpoint: Arc<PeerEndpoint>,
     nodes: RwLock<BTreeMap<NodeId, (NodeAddress, Peer)>>,
 }
@@ -40,7 +38,27 @@ pub(crate) struct Peers {
 impl Peers {
     /// An empty book, of nodes that are asked so.
     pub(crate) fn new(security: Security) -> Arc<Peers> {
-        Arc::new(Peers { me: OnceLock::new(), security, endpoint: Arc::default(), nodes: RwLock::default() })
+        let (me, delays, endpoint, nodes) = Default::default();
+        Arc::new(Peers { me, security, delays, endpoint, nodes })
+    }
+
+    /// Delays all calls from now on. Only the first call counts.
+    pub(crate) fn set_delays(&self, delays: Arc<Delays>) {
+        self.delays.get_or_init(|| delays);
+    }
+
+    /// The distance to the node at an address, which may belong to another site.
+    pub(crate) fn distance_to(&self, address: &str) -> Distance {
+        let region = self.delays.get().and_then(|delays| delays.regions.get(address));
+        region.map(|region| self.distance(&self.nodes.read(), region)).unwrap_or_default()
+    }
+
+    fn distance(&self, nodes: &BTreeMap<NodeId, (NodeAddress, Peer)>, region: &str) -> Distance {
+        let Some((me, _)) = self.me.get().and_then(|me| nodes.get(me)) else { return Distance::default() };
+        Distance {
+            abroad: (me.region != region).then(|| region.into()),
+            delay: self.delays.get().map_or(Duration::ZERO, |delays| delays.table.get(&me.region, region)),
+        }
     }
 
     /// The place of this node's transport, whose detours the clients of the book follow.
@@ -76,15 +94,15 @@ impl Peers {
     pub(crate) fn put(&self, address: NodeAddress, local: Option<Weak<dyn AdminHandler>>) {
         let node = address.node;
         if let Some((known, at)) = self.nodes.read().get(&node) {
-            let knows_itself = matches!(at, Peer::Local(_)) && local.is_none();
+            let knows_itself = at.client().is_none() && local.is_none();
             if *known == address || knows_itself || known.starts > address.starts {
                 return;
             }
         }
         let peer = match local {
-            Some(handler) => Peer::Local(handler),
+            Some(handler) => Peer::local(handler),
             None => match self.member_client(&address) {
-                Ok(client) => Peer::Remote(client),
+                Ok(client) => Peer::remote(client),
                 Err(error) => {
                     tracing::warn!(%node, %error, "node has an address that can't be used");
                     return;
@@ -97,10 +115,10 @@ impl Peers {
     /// Makes the clients of other nodes anew: they keep the certificates that they were made with.
     pub(crate) fn renew_clients(&self) {
         for (address, peer) in self.nodes.write().values_mut() {
-            if matches!(peer, Peer::Remote(_))
+            if peer.client().is_some()
                 && let Ok(client) = self.member_client(address)
             {
-                *peer = Peer::Remote(client);
+                *peer = Peer::remote(client);
             }
         }
     }
@@ -108,7 +126,7 @@ impl Peers {
     /// Sends the calls for a node of this process to another handler. The demo cuts a node off with one that is gone.
     pub(crate) fn redirect(&self, node: NodeId, handler: Weak<dyn AdminHandler>) {
         if let Some((_, peer)) = self.nodes.write().get_mut(&node) {
-            *peer = Peer::Local(handler);
+            *peer = Peer::local(handler);
         }
     }
 
@@ -129,7 +147,10 @@ impl Peers {
 
     /// How to ask `node`.
     pub(crate) fn peer(&self, node: NodeId) -> Option<Peer> {
-        self.nodes.read().get(&node).map(|(_, peer)| peer.clone())
+        let nodes = self.nodes.read();
+        let (address, peer) = nodes.get(&node)?;
+        let is_me = self.me.get() == Some(&node);
+        Some(if is_me { peer.clone() } else { peer.clone().at(self.distance(&nodes, &address.region)) })
     }
 
     /// This node's own status.
@@ -149,106 +170,13 @@ impl Peers {
         &self,
         within: Span,
     ) -> impl Iterator<Item = impl Future<Output = Seen> + use<>> + use<> {
-        let nodes: Vec<(NodeAddress, Peer)> = self.nodes.read().values().cloned().collect();
+        let with_peer = |address: NodeAddress| self.peer(address.node).map(|peer| (address, peer));
+        let nodes: Vec<(NodeAddress, Peer)> = self.addresses().into_iter().filter_map(with_peer).collect();
         nodes.into_iter().zip(std::iter::repeat(within)).map(|((address, peer), within)| async move {
             let status = tokio::time::timeout(STATUS_TIMEOUT, peer.node_status(within)).await;
             // Another node may answer at the address.
             let is_it = |status: &NodeStatus| status.node.node == address.node;
             Seen { status: status.ok().and_then(Result::ok).filter(is_it), address }
         })
-    }
-}
-
-fn gone() -> AdminError {
-    AdminError::Failed { detail: "node does not answer".into() }
-}
-
-impl Peer {
-    pub(crate) async fn node_status(&self, within: Span) -> Result<NodeStatus, AdminError> {
-        match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.node_status(within).await,
-            Peer::Remote(client) => client.node_status(within).await,
-        }
-    }
-
-    pub(crate) async fn node_report(&self, known: u64) -> Result<NodeStatus, AdminError> {
-        match self {
-            // Nothing is sent, so nothing is saved by leaving replicas out.
-            Peer::Local(_) => self.node_status(Span::ALL).await,
-            Peer::Remote(client) => client.node_report(known).await,
-        }
-    }
-
-    pub(crate) async fn locks(&self, limit: usize) -> Result<Vec<meridian_shard::LockStatus>, AdminError> {
-        match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.locks(limit).await,
-            Peer::Remote(client) => client.locks(limit).await,
-        }
-    }
-
-    pub(crate) async fn transactions(
-        &self,
-        limit: usize,
-    ) -> Result<Vec<meridian_rpc::admin::TransactionStatus>, AdminError> {
-        match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.transactions(limit).await,
-            Peer::Remote(client) => client.transactions(limit).await,
-        }
-    }
-
-    pub(crate) async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError> {
-        match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.cancel(pid, secret).await,
-            Peer::Remote(client) => client.cancel(pid, secret).await,
-        }
-    }
-
-    pub(crate) async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError> {
-        match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.sessions().await,
-            Peer::Remote(client) => client.sessions().await,
-        }
-    }
-
-    pub(crate) async fn waits_for(&self) -> Result<Vec<(TxnId, TxnId)>, AdminError> {
-        match self {
-            Peer::Local(handler) => Ok(handler.upgrade().ok_or_else(gone)?.waits_for()),
-            Peer::Remote(client) => client.waits_for().await,
-        }
-    }
-
-    pub(crate) async fn statements(&self) -> Result<bytes::Bytes, AdminError> {
-        match self {
-            Peer::Local(handler) => Ok(handler.upgrade().ok_or_else(gone)?.statements()),
-            Peer::Remote(client) => client.statements().await,
-        }
-    }
-
-    pub(crate) async fn usage(&self) -> Result<Vec<Usage>, AdminError> {
-        match self {
-            Peer::Local(handler) => Ok(handler.upgrade().ok_or_else(gone)?.usage()),
-            Peer::Remote(client) => client.usage().await,
-        }
-    }
-
-    pub(crate) async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
-        match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.run_fragment(request).await,
-            Peer::Remote(client) => client.run_fragment(request).await,
-        }
-    }
-
-    pub(crate) async fn signal_session(&self, session: u64, signal: Signal) -> Result<bool, AdminError> {
-        match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.signal_session(session, signal).await,
-            Peer::Remote(client) => client.signal_session(session, signal).await,
-        }
-    }
-
-    pub(crate) async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError> {
-        match self {
-            Peer::Local(handler) => handler.upgrade().ok_or_else(gone)?.publish_catalog(news).await,
-            Peer::Remote(client) => client.publish_catalog(news).await,
-        }
     }
 }

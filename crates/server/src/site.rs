@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use meridian_backup::BackupError;
+use meridian_kv_api::trips::Cause;
 use meridian_member::Member;
 use meridian_rpc::site::proto::{
     RolePair, RoleProbe, RoleReply, RoleRequest, role_request, site_reply, site_request,
@@ -106,7 +107,8 @@ impl SiteService for SiteHost {
 impl SiteNetwork for SiteHost {
     async fn call(&self, address: &str, request: SiteRequest) -> Result<SiteReply, String> {
         let callee = if self.peers.has_address(address) { Callee::OwnCluster } else { Callee::OtherCluster };
-        self.client.call(address, callee, request).await
+        let distance = self.peers.distance_to(address);
+        distance.travel(Cause::Call, self.client.call(address, callee, request)).await
     }
 }
 

@@ -4,15 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::BoxFuture;
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
 use meridian_kv::{NodeAdmin, NodeLoad, NodeReport};
-use meridian_kv_api::{ClockInfo, KvError, NodeInfo, SessionStatus, Signal};
+use meridian_kv_api::trips::{Cause, Trip, Wait};
+use meridian_kv_api::{ClockInfo, FragmentPage, FragmentRequest, KvError, NodeInfo, SessionStatus, Signal};
 use meridian_member::Member;
-use meridian_rpc::admin::CatalogNews;
+use meridian_rpc::admin::{CatalogNews, NodeAddress};
+use meridian_session::StatementStore;
 use meridian_shard::{LockStatus, ReplicaStatus};
 use meridian_types::{NodeId, TxnId};
 
-use crate::host::Surroundings;
+use crate::globe::{Globe, one_way};
+use crate::host::{Face, Surroundings};
 
 /// Half of a question's way.
 const WAY: Duration = Duration::from_millis(1);
@@ -37,17 +41,33 @@ impl WorldAdmin {
         node: NodeId,
         question: impl FnOnce(Arc<Member>) -> BoxFuture<'static, T> + Send,
     ) -> Result<T, KvError> {
+        self.ask_face(node, Cause::Call, |face| question(face.member)).await
+    }
+
+    /// Like [`WorldAdmin::ask`], with the node's sessions, and the cause under which a trip abroad is counted.
+    async fn ask_face<T: Send + 'static>(
+        &self,
+        node: NodeId,
+        cause: Cause,
+        question: impl FnOnce(Face) -> BoxFuture<'static, T> + Send,
+    ) -> Result<T, KvError> {
+        let regions = self.surroundings.globe.map(|_| (Globe::region_of(self.me), Globe::region_of(node)));
+        let way = WAY + Duration::from_millis(regions.map_or(0, |(from, to)| one_way(from, to)));
+        let abroad = regions.filter(|(from, to)| from != to).zip(Wait::begin());
         let unavailable = |detail: &str| KvError::Unavailable { detail: format!("node {node}: {detail}") };
-        tokio::time::sleep(WAY).await;
+        tokio::time::sleep(way).await;
         let face = self.surroundings.faces.lock().get(&node).cloned();
         let face = face.ok_or_else(|| unavailable("connection refused"))?;
         if !self.surroundings.network.is_reachable(self.me, node) {
             tokio::time::sleep(PATIENCE).await;
             return Err(unavailable("no answer"));
         }
-        let answer = face.handle.spawn(question(face.member));
+        let answer = face.handle.spawn(question(face.clone()));
         let answer = tokio::time::timeout(PATIENCE, answer).await;
-        tokio::time::sleep(WAY).await;
+        tokio::time::sleep(way).await;
+        if let Some(((_, region), wait)) = abroad {
+            wait.end(&[Trip::new(cause, Some(region.into()))]);
+        }
         if !self.surroundings.network.is_reachable(self.me, node) {
             return Err(unavailable("the answer is lost"));
         }
@@ -57,13 +77,26 @@ impl WorldAdmin {
             Err(_) => Err(unavailable("no answer")),
         }
     }
+
+    async fn report(&self, address: &NodeAddress) -> NodeReport {
+        let face = self.surroundings.faces.lock().get(&address.node).cloned();
+        let takes = face.is_some_and(|face| !face.member.node.links_status().is_unfit);
+        let load = |replicas| NodeLoad { takes, free: 0, total: 0, replicas };
+        NodeReport {
+            node: address.node,
+            region: address.region.clone(),
+            zone: address.zone.clone(),
+            machine: address.address.clone(),
+            load: self.replicas(address.node).await.ok().map(load),
+        }
+    }
 }
 
 #[async_trait]
 impl NodeAdmin for WorldAdmin {
     async fn nodes(&self) -> Result<Vec<NodeInfo>, KvError> {
         let up = self.surroundings.faces.lock();
-        let info = |a: &meridian_rpc::admin::NodeAddress| NodeInfo {
+        let info = |a: &NodeAddress| NodeInfo {
             node: a.node,
             address: a.address.clone(),
             sql_address: a.sql_address.clone(),
@@ -84,18 +117,15 @@ impl NodeAdmin for WorldAdmin {
         if !self.surroundings.has_placer {
             return Err(KvError::Unavailable { detail: "this run has no placer".into() });
         }
+        let book = &self.surroundings.book;
+        if self.surroundings.globe.is_some() {
+            // One after another, the questions would take seconds.
+            let asked: Vec<_> = book.iter().map(|address| self.report(address)).collect();
+            return Ok(join_all(asked).await);
+        }
         let mut reports = Vec::new();
-        for address in &self.surroundings.book {
-            let face = self.surroundings.faces.lock().get(&address.node).cloned();
-            let takes = face.is_some_and(|face| !face.member.node.links_status().is_unfit);
-            let load = |replicas| NodeLoad { takes, free: 0, total: 0, replicas };
-            reports.push(NodeReport {
-                node: address.node,
-                region: address.region.clone(),
-                zone: address.zone.clone(),
-                machine: address.address.clone(),
-                load: self.replicas(address.node).await.ok().map(load),
-            });
+        for address in book {
+            reports.push(self.report(address).await);
         }
         Ok(reports)
     }
@@ -135,6 +165,27 @@ impl NodeAdmin for WorldAdmin {
         Ok(Vec::new())
     }
 
+    async fn statements(&self, node: NodeId) -> Result<Bytes, KvError> {
+        if self.surroundings.globe.is_none() {
+            return Ok(Bytes::new());
+        }
+        self.ask_face(node, Cause::Call, |face| {
+            Box::pin(async move { face.sessions.get().map(StatementStore::report).unwrap_or_default() })
+        })
+        .await
+    }
+
+    async fn run_fragment(&self, node: NodeId, request: FragmentRequest) -> Result<FragmentPage, KvError> {
+        let not_run = || KvError::Unavailable { detail: format!("node {node} has not run a fragment") };
+        if self.surroundings.globe.is_none() {
+            return Err(not_run());
+        }
+        let asked = self.ask_face(node, Cause::Fragment, |face| {
+            Box::pin(async move { face.sessions.get()?.run_fragment(request).await.ok() })
+        });
+        asked.await?.ok_or_else(not_run)
+    }
+
     async fn signal_session(&self, _node: NodeId, _session: u64, _signal: Signal) -> Result<bool, KvError> {
         Ok(false)
     }
@@ -144,8 +195,9 @@ impl NodeAdmin for WorldAdmin {
     }
 
     async fn publish_catalog(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
-        let published =
-            self.ask(node, move |member| Box::pin(async move { member.hear(news).await })).await?;
-        published.map_err(|error| KvError::Unavailable { detail: error.to_string() })
+        let published = self.ask_face(node, Cause::Announcement, move |face| {
+            Box::pin(async move { face.member.hear(news).await })
+        });
+        published.await?.map_err(|error| KvError::Unavailable { detail: error.to_string() })
     }
 }

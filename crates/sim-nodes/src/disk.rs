@@ -47,11 +47,13 @@ pub(crate) type Troubles = Arc<Mutex<Option<Trouble>>>;
 pub(crate) struct Disks {
     rng: Mutex<SmallRng>,
     trouble: Troubles,
+    /// Only a write of the log takes time, and always a millisecond.
+    is_calm: bool,
 }
 
 impl Disks {
-    pub(crate) fn new(seed: u64, trouble: Troubles) -> Disks {
-        Disks { rng: Mutex::new(SmallRng::seed_from_u64(seed)), trouble }
+    pub(crate) fn new(seed: u64, trouble: Troubles, is_calm: bool) -> Disks {
+        Disks { rng: Mutex::new(SmallRng::seed_from_u64(seed)), trouble, is_calm }
     }
 
     fn trouble_of(&self, op: DiskOp) -> Option<Trouble> {
@@ -67,6 +69,9 @@ impl DiskModel for Disks {
     fn delay(&self, op: DiskOp) -> Duration {
         if let Some(millis) = self.trouble_of(op).and_then(|trouble| trouble.takes) {
             return Duration::from_millis(millis);
+        }
+        if self.is_calm {
+            return Duration::from_millis(u64::from(op == DiskOp::LogWrite));
         }
         let mut rng = self.rng.lock();
         let is_slow = rng.random_ratio(1, 200);

@@ -10,6 +10,7 @@ use meridian_node::shift::Shifter;
 use meridian_node::{Horizons, NodeClock, NodeOptions, Oscillator, Simulated, TimeMaster};
 use meridian_pgwire_server::PgService;
 use meridian_rpc::admin::{BootstrapRequest, NodeAddress};
+use meridian_session::SessionFactory;
 use meridian_shard::ReplicaStatus;
 use meridian_site::SiteConfig;
 use meridian_storage::{CrashPoint, MemoryEngine};
@@ -23,6 +24,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::admin::WorldAdmin;
 use crate::disk::{Disks, Trouble, Troubles};
+use crate::globe::GlobeOptions;
 use crate::network::{Arrivals, Network};
 use crate::planted::Planted;
 use crate::time::{Master, Way};
@@ -41,6 +43,8 @@ pub(crate) struct Face {
     pub(crate) member: Arc<Member>,
     /// There once the node serves SQL.
     pub(crate) service: Arc<OnceLock<PgService>>,
+    /// Set just before `service`.
+    pub(crate) sessions: Arc<OnceLock<SessionFactory>>,
 }
 
 /// The faces of all nodes that run.
@@ -61,6 +65,8 @@ pub(crate) struct Surroundings {
     pub(crate) has_placer: bool,
     /// `None` in a run of one cluster.
     pub(crate) site: Option<SiteConfigs>,
+    /// `None` in a run without regions.
+    pub(crate) globe: Option<GlobeOptions>,
 }
 
 /// A runtime whose time stands still unless it is told to go on.
@@ -179,8 +185,12 @@ impl Host {
         let discipline = clock.discipline(ways, POLL_INTERVAL);
         let spoken = self.draw_build();
         let version = Arc::new(self.surroundings.planted.version(spoken));
-        let driver =
-            Simulated::new(self.rng.random(), Arc::new(Disks::new(self.rng.random(), self.trouble.clone())));
+        let globe = self.surroundings.globe;
+        let is_calm = globe.is_some_and(|globe| globe.is_calm);
+        let driver = Simulated::new(
+            self.rng.random(),
+            Arc::new(Disks::new(self.rng.random(), self.trouble.clone(), is_calm)),
+        );
         // Peers differ, and so do the starts of one node.
         let turns = 1 << self.rng.random_range(0..3);
         let member = Member::open(MemberConfig {
@@ -198,17 +208,18 @@ impl Host {
             is_simulated: true,
             // So few that whoever was away needs a snapshot.
             options: NodeOptions {
-                log_retain: self.log_retain,
+                log_retain: if is_calm { NodeOptions::default().log_retain } else { self.log_retain },
                 page_rows_min: 1,
                 window_reads_min: 0,
                 turns,
                 ..NodeOptions::default()
             },
-            shards_per_table: 2,
+            shards_per_table: if globe.is_some() { 1 } else { 2 },
             sql: None,
             jobs: None,
             version,
-            long_statements: None,
+            // Without them no scan sends a fragment.
+            long_statements: globe.map(|_| runtime.handle().clone()),
             // Files are no part of the simulated disk.
             temporary: None,
             site: self.surroundings.site.as_ref().map(|config| config(node)),
@@ -218,13 +229,19 @@ impl Host {
         member.create_replicas(&self.request).expect("memory does not fail");
         let first = self.request.nodes.iter().map(|n| n.node).collect();
         let service = Arc::new(OnceLock::new());
-        let face =
-            Face { handle: runtime.handle().clone(), member: member.clone(), service: service.clone() };
+        let factory = Arc::new(OnceLock::new());
+        let face = Face {
+            handle: runtime.handle().clone(),
+            member: member.clone(),
+            service: service.clone(),
+            sessions: factory.clone(),
+        };
         self.surroundings.faces.lock().insert(node, face);
         let serving = member.clone();
         runtime.spawn(async move {
             let shutdown = CancellationToken::new();
             let sessions = serving.serve(Some(first), &shutdown).await.expect("nobody decommissions it");
+            factory.get_or_init(|| sessions.clone());
             let served = service.set(PgService::new(sessions, shutdown.clone()));
             assert!(served.is_ok(), "SQL is served once");
             // Nobody shuts a node down here: it crashes.
@@ -239,8 +256,9 @@ impl Host {
     /// The build that the node is started with: this one or the next. A folder that was raised can't be opened by an older
     /// one any more.
     fn draw_build(&mut self) -> Spoken {
-        // A standby must be upgraded before its primary, so their builds cannot be drawn by lot.
-        if self.surroundings.site.is_some() {
+        // A standby must be upgraded before its primary, so their builds cannot be drawn by lot. Regions are tested on
+        // this build.
+        if self.surroundings.site.is_some() || self.surroundings.globe.is_some() {
             return Spoken::BUILD;
         }
         let folder = folder_version(&*self.log).expect("memory does not fail");

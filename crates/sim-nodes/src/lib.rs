@@ -45,6 +45,8 @@
 //!
 //! *Disks.* In [`bad_blocks()`] blocks go bad and are repaired from other replicas (I-10).
 //!
+//! *Regions.* [`globe()`] gives a test three regions with the world's delays, SQL sessions, cuts and the disks.
+//!
 //! *Two sites.* [`sites`] runs a primary, its standby and a view service, with a network between the three.
 //!
 //! *Upgrades.* In all runs a node starts with a build that is drawn by lot, this one or the next; [`upgrades`] is a run that looks
@@ -63,6 +65,7 @@ mod copies;
 mod disk;
 mod faults;
 mod future;
+mod globe;
 mod hiccups;
 mod host;
 mod leftovers;
@@ -91,6 +94,7 @@ pub use bad_blocks::bad_blocks;
 pub use cold_reads::cold_reads;
 pub use copies::{Shopped, copies};
 pub use future::future;
+pub use globe::{AMERICA, ASIA, EUROPE, Globe, GlobeOptions, REGIONS, Reply, Sent, Sql, globe};
 pub use liveness::{equally_slow, liveness, no_silent_outage};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;

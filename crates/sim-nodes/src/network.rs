@@ -63,6 +63,8 @@ pub(crate) struct State {
     /// See [`Network::starve`].
     starved: Option<NodeId>,
     pub(crate) delivered: u64,
+    /// Every message takes a millisecond, beside its distance.
+    pub(crate) is_calm: bool,
     /// The first message that promised more than its sender's log held.
     broken_promise: Option<String>,
 }
@@ -99,6 +101,7 @@ impl Network {
                 lost: BTreeSet::new(),
                 starved: None,
                 delivered: 0,
+                is_calm: false,
                 all_links: AllLinks::default(),
                 broken_promise: None,
             }),
@@ -268,6 +271,9 @@ impl State {
 
     /// Mostly a millisecond or two, now and then much longer.
     pub(crate) fn delay(&mut self) -> u64 {
+        if self.is_calm {
+            return 1;
+        }
         if self.rng.random_ratio(1, 500) { self.rng.random_range(5..80) } else { self.rng.random_range(1..3) }
     }
 }

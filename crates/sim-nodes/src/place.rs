@@ -29,6 +29,12 @@ impl fmt::Debug for NodePlace {
 #[async_trait]
 impl Place for NodePlace {
     async fn connect(&self) -> Result<Client, Error> {
+        self.log_in("defaultdb").await
+    }
+}
+
+impl NodePlace {
+    pub(crate) async fn log_in(&self, database: &str) -> Result<Client, Error> {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let (ours, theirs) = tokio::io::duplex(WINDOW);
         let face = self.faces.lock().get(&self.node).cloned();
@@ -40,7 +46,7 @@ impl Place for NodePlace {
             None => drop(theirs),
         }
         let mut config = tokio_postgres::Config::new();
-        config.user("root").dbname("defaultdb");
+        config.user("root").dbname(database);
         let (client, connection) = config.connect_raw(ours, NoTls).await?;
         tokio::spawn(async move {
             // An error here reaches the client as a failed call.

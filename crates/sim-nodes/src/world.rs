@@ -16,6 +16,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
 use crate::faults::UNCERTAINTY;
+use crate::globe::{Globe, GlobeOptions, REGIONS, one_way};
 use crate::host::{Faces, Host, SiteConfigs, Surroundings, step, still_runtime};
 use crate::leftovers::stray_key;
 use crate::network::Network;
@@ -42,12 +43,25 @@ pub(crate) struct World {
 impl World {
     /// A new cluster of so many nodes, all of them started.
     pub(crate) fn new(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
-        World::start(nodes, rng, planted, false, "node", None)
+        World::start(nodes, rng, planted, false, "node", None, None)
     }
 
     /// The same, in which replicas also move by themselves.
     pub(crate) fn with_placer(nodes: u32, rng: &mut SmallRng, planted: Planted) -> World {
-        World::start(nodes, rng, planted, true, "node", None)
+        World::start(nodes, rng, planted, true, "node", None, None)
+    }
+
+    /// A cluster with a placer, in three regions with the world's delays. Each node has a zone of its own.
+    pub(crate) fn in_regions(options: GlobeOptions, rng: &mut SmallRng) -> World {
+        let nodes = options.nodes_per_region * REGIONS.len() as u32;
+        let world = World::start(nodes, rng, options.planted, true, "node", None, Some(options));
+        world.network.state.lock().is_calm = options.is_calm;
+        for a in world.node_ids() {
+            for b in world.node_ids() {
+                world.network.set_distance(a, b, one_way(Globe::region_of(a), Globe::region_of(b)));
+            }
+        }
+        world
     }
 
     /// One of several clusters. The addresses of its nodes begin with `name`.
@@ -58,7 +72,7 @@ impl World {
         name: &str,
         site: SiteConfigs,
     ) -> World {
-        World::start(nodes, rng, planted, false, name, Some(site))
+        World::start(nodes, rng, planted, false, name, Some(site), None)
     }
 
     fn start(
@@ -68,8 +82,13 @@ impl World {
         has_placer: bool,
         name: &str,
         site: Option<SiteConfigs>,
+        globe: Option<GlobeOptions>,
     ) -> World {
-        let address = |n: u32| NodeAddress { address: format!("{name}-{n}:7000"), ..NodeAddress::default() };
+        let address = |n: u32| {
+            let place = globe.map(|_| (Globe::region_of(NodeId::new(n)).to_owned(), format!("zone-{n}")));
+            let (region, zone) = place.unwrap_or_default();
+            NodeAddress { address: format!("{name}-{n}:7000"), region, zone, ..NodeAddress::default() }
+        };
         let book = number((1..=nodes).map(address).collect());
         let network = Network::new(rng.random());
         let model = || Arc::new(Mutex::new(MasterModel::gps(UNCERTAINTY)));
@@ -83,6 +102,7 @@ impl World {
             planted,
             has_placer,
             site,
+            globe,
         };
         let host = |(node, request)| (node, Host::new(request, &surroundings, rng.random()));
         let hosts: BTreeMap<NodeId, Host> =

@@ -139,7 +139,7 @@ impl<T> Loader<T> {
         let loading = stmt.wait(stmt.txn.clone().begin_load(entries)).await?;
         let loading = meridian_trace::scope(meridian_trace::current(), loading);
         let threads = stmt.session.long_statements().cloned().unwrap_or_else(tokio::runtime::Handle::current);
-        self.sent = Some((lot, AbortOnDrop(threads.spawn(loading))));
+        self.sent = Some((lot, AbortOnDrop(threads.spawn(meridian_kv_api::trips::inherit(loading)))));
         Ok(back)
     }
 
