@@ -33,7 +33,9 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         let tag = match (ddl, &plan.planned.tag) {
-            (Ddl::CreateTableAs { .. }, Tag::Plain(tag @ "CREATE MATERIALIZED VIEW")) => *tag,
+            (Ddl::CreateTableAs { .. }, Tag::Plain(tag @ ("CREATE MATERIALIZED VIEW" | "SELECT INTO"))) => {
+                *tag
+            }
             (Ddl::CreateTableAs { .. }, _) => "CREATE TABLE AS",
             (_, Tag::Plain(tag)) => *tag,
             _ => "",

@@ -416,12 +416,15 @@ fn read_syntax(
     range: (usize, usize),
     clauses: &mut ExtraClauses,
 ) -> Result<Syntax> {
-    rewrite::select_into(&mut tokens);
+    let is_select_into = rewrite::select_into(&mut tokens);
     let c = Cursor::new(&tokens, source);
     if let Some(command) = as_execute::read(c)? {
         return Ok(Syntax::Command(command));
     }
-    if let Some(syntax) = ddl::read(c, clauses)? {
+    if let Some(mut syntax) = ddl::read(c, clauses)? {
+        if let Syntax::Ddl(ddl::DdlStatement::CreateTable(table)) = &mut syntax {
+            table.options.is_select_into = is_select_into;
+        }
         return Ok(syntax);
     }
     // The parts of these statements are rewritten when they are parsed.

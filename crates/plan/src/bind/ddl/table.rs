@@ -50,7 +50,11 @@ impl DdlBinder<'_> {
             let message = "ON COMMIT can only be used on temporary tables";
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        let tag = if matches!(c.body, TableBody::Query { .. }) { "CREATE TABLE AS" } else { "CREATE TABLE" };
+        let tag = match c.body {
+            TableBody::Query { .. } if options.is_select_into => "SELECT INTO",
+            TableBody::Query { .. } => "CREATE TABLE AS",
+            _ => "CREATE TABLE",
+        };
         let (schema, name) = if c.temporary {
             self.temporary_relation(&c.name.parts, c.name.position)?
         } else {

@@ -96,6 +96,8 @@ pub(crate) struct PartitionOf {
 /// The clauses after the column list of CREATE TABLE.
 #[derive(Debug, Default)]
 pub(crate) struct TableOptions {
+    /// The statement was written as `SELECT INTO`, which is then its tag.
+    pub(crate) is_select_into: bool,
     pub(crate) inherits: Vec<TableName>,
     pub(crate) partition_by: Option<KeySyntax>,
     pub(crate) parameters: Vec<Parameter>,

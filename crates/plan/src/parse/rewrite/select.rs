@@ -8,10 +8,10 @@ use super::{has_at, is_at, is_label, is_table_name, words};
 use crate::parse::TableName;
 use crate::parse::cursor::is_word;
 
-/// `SELECT ... INTO [TEMP] [TABLE] t FROM ...` becomes `CREATE [TEMP] TABLE t AS SELECT ... FROM ...`.
-pub(in crate::parse) fn select_into(tokens: &mut Vec<TokenWithSpan>) {
+/// `SELECT ... INTO [TEMP] [TABLE] t FROM ...` becomes `CREATE [TEMP] TABLE t AS SELECT ... FROM ...`. Returns true if so.
+pub(in crate::parse) fn select_into(tokens: &mut Vec<TokenWithSpan>) -> bool {
     if !is_at(tokens, 0, "SELECT") && !is_at(tokens, 0, "WITH") {
-        return;
+        return false;
     }
     let mut depth = 0usize;
     let into = tokens.iter().position(|t| {
@@ -27,7 +27,7 @@ pub(in crate::parse) fn select_into(tokens: &mut Vec<TokenWithSpan>) {
         ["INSERT", "MERGE", "AS"].iter().any(|word| is_at(tokens, at, word))
             || has_at(tokens, at, &Token::Period)
     };
-    let Some(into) = into.filter(|at| !is_other(at - 1)) else { return };
+    let Some(into) = into.filter(|at| !is_other(at - 1)) else { return false };
     let is_kind =
         |at: &usize| ["LOCAL", "TEMP", "TEMPORARY", "UNLOGGED"].iter().any(|w| is_at(tokens, *at, w));
     let kinds = (into + 1..).take_while(is_kind).count();
@@ -37,7 +37,7 @@ pub(in crate::parse) fn select_into(tokens: &mut Vec<TokenWithSpan>) {
         end += 2;
     }
     if end > tokens.len() {
-        return;
+        return false;
     }
     let span = tokens[0].span;
     let word = |word| [TokenWithSpan { token: Token::make_keyword(word), span }];
@@ -52,6 +52,7 @@ pub(in crate::parse) fn select_into(tokens: &mut Vec<TokenWithSpan>) {
         &tokens[end..],
     ]
     .concat();
+    true
 }
 
 /// `TABLE t` becomes `SELECT * FROM t`, wherever a query can begin.
