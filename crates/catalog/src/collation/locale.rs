@@ -55,12 +55,13 @@ impl Locale {
                 Some(tag) => Collator::of_tag(tag, !self.is_nondeterministic)?,
                 None => Collator::new(icu, !self.is_nondeterministic)?,
             };
-            return Ok(Collation { collator: Some(collator), cases: Some(collator.name()) });
+            return Ok(Collation { collator: Some(collator), cases: Some(collator.name()), is_icu: true });
         }
         let collator = of_libc(&self.collate)?;
         Ok(Collation {
             collator,
             cases: of_libc(&self.ctype)?.filter(|c| c.has_own_cases()).map(Collator::name),
+            is_icu: false,
         })
     }
 

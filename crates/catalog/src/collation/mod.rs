@@ -64,6 +64,8 @@ pub struct Collation {
     pub collator: Option<Collator>,
     /// By whose rules letters change their case: a collator's name, or ASCII's. `None` is Unicode's simple mapping.
     pub cases: Option<&'static str>,
+    /// Its provider is ICU, whose classes of characters differ from libc's.
+    pub is_icu: bool,
 }
 
 /// How hints and stored SQL name a collation.

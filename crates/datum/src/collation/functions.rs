@@ -7,6 +7,7 @@ use icu_casemap::CaseMapper;
 use super::{Collator, VERSION, text_of};
 use crate::func::Ty::{Any, Bool, Oid, Text};
 use crate::func::{FunctionDef, def};
+use crate::regex::Alphabet;
 use crate::{DataType, Datum, Result};
 
 /// Stands in the place of a collator's name where only the letters of ASCII have cases.
@@ -44,7 +45,12 @@ pub static INITCAP: FunctionDef =
 
 /// `(pattern)`: the regular expression, or the array of them, in which only ASCII has cases and classes.
 pub static ASCII_PATTERN: FunctionDef = def("ascii_pattern", &[Any], Any, |_, a| {
-    Ok(each_text(&a[0], &|pattern| [crate::regex::ASCII_MARK, pattern].concat()))
+    Ok(each_text(&a[0], &|pattern| [Alphabet::Ascii.mark(), pattern].concat()))
+});
+
+/// `(pattern)`: the same with ICU's classes.
+pub static ICU_PATTERN: FunctionDef = def("icu_pattern", &[Any], Any, |_, a| {
+    Ok(each_text(&a[0], &|pattern| [Alphabet::Icu.mark(), pattern].concat()))
 });
 
 fn each_text(value: &Datum, change: &dyn Fn(&str) -> String) -> Datum {

@@ -17,7 +17,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 use icu_collator::CollatorBorrowed;
 use icu_locale_core::LanguageIdentifier;
 
-pub use self::functions::{ASCII, ASCII_PATTERN, INITCAP, KEY, LABEL, LOWER, LOWER_EACH, TEXT, UPPER};
+pub use self::functions::{
+    ASCII, ASCII_PATTERN, ICU_PATTERN, INITCAP, KEY, LABEL, LOWER, LOWER_EACH, TEXT, UPPER,
+};
 pub use self::parts::{PARTS_KEY, PARTS_VALUE, is_document_without_texts, key_of_parts};
 pub use self::samples::check_sort_keys;
 pub use self::tag::canonical;

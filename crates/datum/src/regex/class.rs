@@ -1,6 +1,50 @@
 //! Sets of characters: a single one, `.`, `\w`, a bracket expression.
 
+use icu_properties::CodePointMapData;
+use icu_properties::props::{GeneralCategory, GeneralCategoryGroup as Group};
+
 use crate::characters::{is_alphanumeric, is_letter, is_space, lower, upper};
+
+/// The source of a pattern's named classes, which its collation chooses.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Alphabet {
+    /// libc's `C.UTF-8`.
+    #[default]
+    Libc,
+    /// Characters beyond ASCII have no cases, and are in no named class.
+    Ascii,
+    /// ICU's, which follow Unicode's general categories.
+    Icu,
+}
+
+impl Alphabet {
+    /// Begins a pattern of this alphabet. No client can send it.
+    pub(crate) fn mark(self) -> &'static str {
+        match self {
+            Alphabet::Libc => "",
+            Alphabet::Ascii => "\0ascii ",
+            Alphabet::Icu => "\0icu ",
+        }
+    }
+
+    /// A pattern's alphabet, and the pattern without its mark.
+    pub(super) fn of(pattern: &str) -> (Alphabet, &str) {
+        let marked = |alphabet: Alphabet| Some((alphabet, pattern.strip_prefix(alphabet.mark())?));
+        marked(Alphabet::Ascii).or_else(|| marked(Alphabet::Icu)).unwrap_or((Alphabet::Libc, pattern))
+    }
+
+    pub(super) fn has_cases(self, c: char) -> bool {
+        self != Alphabet::Ascii || c.is_ascii()
+    }
+
+    pub(super) fn has(self, name: Name, c: char) -> bool {
+        match self {
+            Alphabet::Libc => name.contains(c),
+            Alphabet::Ascii => c.is_ascii() && name.contains(c),
+            Alphabet::Icu => name.contains_in_icu(c),
+        }
+    }
+}
 
 /// A class by name, as in `[[:alpha:]]`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,15 +100,28 @@ impl Name {
             Name::Punct => Name::Graph.contains(c) && !is_alphanumeric(c),
             Name::Space => is_space(c),
             Name::Upper => lower(c) != c || c.is_uppercase(),
-            Name::Word => is_word(c),
+            Name::Word => c == '_' || is_alphanumeric(c),
             Name::Xdigit => c.is_ascii_hexdigit(),
         }
     }
-}
 
-/// What `\w` matches.
-pub(super) fn is_word(c: char) -> bool {
-    c == '_' || is_alphanumeric(c)
+    fn contains_in_icu(self, c: char) -> bool {
+        let is = |group: Group| group.contains(CodePointMapData::<GeneralCategory>::new().get(c));
+        match self {
+            Name::Alnum => is(Group::Letter) || is(Group::DecimalNumber),
+            Name::Alpha => is(Group::Letter),
+            Name::Ascii | Name::Blank | Name::Xdigit => self.contains(c),
+            Name::Cntrl => c.is_control(),
+            Name::Digit => is(Group::DecimalNumber),
+            Name::Graph => is(Group::PrivateUse) || !(is(Group::Other) || is(Group::Separator)),
+            Name::Lower => is(Group::LowercaseLetter),
+            Name::Print => !is(Group::Other),
+            Name::Punct => is(Group::Punctuation),
+            Name::Space => is(Group::Separator) || matches!(c, '\t'..='\r' | '\x1c'..='\x1f' | '\u{85}'),
+            Name::Upper => is(Group::UppercaseLetter),
+            Name::Word => c == '_' || Name::Alnum.contains_in_icu(c),
+        }
+    }
 }
 
 /// A set of characters. ASCII is looked up in a table.
@@ -86,26 +143,25 @@ pub(super) struct Items {
     pub(super) without_newline: bool,
     /// Upper and lower case are alike.
     pub(super) folds: bool,
-    /// Characters beyond ASCII have no cases, and are in no named class.
-    pub(super) is_ascii: bool,
+    pub(super) alphabet: Alphabet,
 }
 
 impl Items {
-    fn knows(&self, c: char) -> bool {
-        !self.is_ascii || c.is_ascii()
+    fn ascii_table(&self) -> u128 {
+        (0..128u8).filter(|b| self.contains(char::from(*b))).fold(0, |set, b| set | 1 << b)
     }
 
     fn lists(&self, c: char) -> bool {
         self.ranges.iter().any(|(a, b)| (*a..=*b).contains(&c))
-            || self.names.iter().any(|(name, negated)| (self.knows(c) && name.contains(c)) != *negated)
+            || self.names.iter().any(|(name, negated)| self.alphabet.has(*name, c) != *negated)
     }
 
     fn contains(&self, c: char) -> bool {
         if self.without_newline && c == '\n' {
             return false;
         }
-        let listed =
-            self.lists(c) || self.folds && self.knows(c) && (self.lists(lower(c)) || self.lists(upper(c)));
+        let listed = self.lists(c)
+            || self.folds && self.alphabet.has_cases(c) && (self.lists(lower(c)) || self.lists(upper(c)));
         listed != self.negated
     }
 }
@@ -119,8 +175,7 @@ impl Class {
                 }
             }
         }
-        let ascii = (0..128u8).filter(|b| items.contains(char::from(*b))).fold(0, |set, b| set | 1 << b);
-        Class { ascii, items }
+        Class { ascii: items.ascii_table(), items }
     }
 
     pub(super) fn one(c: char, folds: bool) -> Class {
@@ -131,9 +186,14 @@ impl Class {
         Class { ascii: own.fold(0, |set, c| set | 1 << u32::from(c)), items }
     }
 
-    /// Sets [`Items::is_ascii`], which changes nothing in the table.
-    pub(super) fn limit_to_ascii(&mut self) {
-        self.items.is_ascii = true;
+    /// Returns false if that changes the set within ASCII.
+    pub(super) fn set_alphabet(&mut self, alphabet: Alphabet) -> bool {
+        self.items.alphabet = alphabet;
+        let before = self.ascii;
+        if !self.items.names.is_empty() {
+            self.ascii = self.items.ascii_table();
+        }
+        self.ascii == before
     }
 
     pub(super) fn contains(&self, c: char) -> bool {

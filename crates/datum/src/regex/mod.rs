@@ -21,6 +21,7 @@ mod tests;
 
 use crate::error::{Result, SqlError};
 use crate::state::SqlState;
+pub(crate) use class::Alphabet;
 use tree::Program;
 
 /// The `regex` crate cannot be interrupted, and at worst visits each state for each byte. It gets no more visits than this,
@@ -30,9 +31,6 @@ const QUICK_STATES: usize = 32;
 
 /// Nor can its compiler be interrupted.
 const QUICK_PATTERN_BYTES: usize = 8 << 10;
-
-/// Begins a pattern in which only ASCII has cases and classes. No client can send it.
-pub(crate) const ASCII_MARK: &str = "\0ascii ";
 
 /// What the characters of a pattern mean.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -115,17 +113,16 @@ impl Regex {
     /// # Errors
     /// 2201B for a pattern that PostgreSQL refuses, and for one that would need too much memory.
     pub(crate) fn new(pattern: &str, syntax: Syntax) -> Result<Regex> {
-        let of_ascii = pattern.strip_prefix(ASCII_MARK);
-        let (alternatives, groups) = parse::parse(of_ascii.unwrap_or(pattern), syntax)?;
-        let translated = (pattern.len() <= QUICK_PATTERN_BYTES).then(|| tree::for_regex_crate(&alternatives));
+        let (alphabet, pattern) = Alphabet::of(pattern);
+        let (alternatives, groups) = parse::parse(pattern, syntax)?;
+        let mut program = Program::new(&alternatives, groups)?;
+        let is_alike = alphabet == Alphabet::Libc || program.set_alphabet(alphabet);
+        let translated =
+            (is_alike && pattern.len() <= QUICK_PATTERN_BYTES).then(|| tree::for_regex_crate(&alternatives));
         let quick = translated.flatten().and_then(|(text, exact)| {
             let regex = regex::RegexBuilder::new(&text).size_limit(1 << 20).build().ok()?;
-            Some(Quick { regex, ascii_only: !exact || of_ascii.is_some() })
+            Some(Quick { regex, ascii_only: !exact || alphabet != Alphabet::Libc })
         });
-        let mut program = Program::new(&alternatives, groups)?;
-        if of_ascii.is_some() {
-            program.limit_to_ascii();
-        }
         Ok(Regex { program, quick })
     }
 

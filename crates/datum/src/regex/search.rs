@@ -2,7 +2,7 @@
 
 use super::Spans;
 use super::ast::{Assertion, Prefer};
-use super::class::is_word;
+use super::class::Name;
 use super::tree::{Kind, Node, Part, Program, State, Step};
 use crate::error::{Result, SqlError};
 use crate::state::SqlState;
@@ -90,8 +90,7 @@ impl<'a> Search<'a> {
     }
 
     fn holds(&self, assertion: Assertion, at: usize) -> bool {
-        let word =
-            |c: Option<char>| c.is_some_and(|c| is_word(c) && (c.is_ascii() || !self.program.is_ascii));
+        let word = |c: Option<char>| c.is_some_and(|c| self.program.alphabet.has(Name::Word, c));
         let (before, after) = (|| word(self.char_before(at)), || word(self.char_at(at)));
         match assertion {
             Assertion::TextStart => at == 0,
@@ -376,7 +375,7 @@ impl<'a> Search<'a> {
         if one.is_empty() {
             return false;
         }
-        let has_cases = |c: char| c.is_ascii() || !self.program.is_ascii;
+        let has_cases = |c: char| self.program.alphabet.has_cases(c);
         let fold = |c: char| if folds && has_cases(c) { crate::characters::lower(c) } else { c };
         let mut expected = one.chars().cycle();
         let alike = text.chars().all(|c| expected.next().is_some_and(|e| fold(e) == fold(c)));

@@ -5,7 +5,7 @@
 //! matched as a whole. The preferences of sequences, alternatives and repetitions are those of PostgreSQL's manual.
 
 use super::ast::{Alternatives, Assertion, Atom, Piece, Prefer, visit};
-use super::class::Class;
+use super::class::{Alphabet, Class};
 use super::{invalid, too_complex};
 use crate::error::Result;
 
@@ -149,8 +149,7 @@ pub(super) struct Program {
     pub(super) root: Node,
     /// How many groups capture.
     pub(super) groups: usize,
-    /// Only the letters of ASCII have cases and make words.
-    pub(super) is_ascii: bool,
+    pub(super) alphabet: Alphabet,
 }
 
 impl Program {
@@ -165,12 +164,17 @@ impl Program {
             Builder { steps: Vec::new(), classes: Vec::new(), looks: Vec::new(), contents, depth: 0 };
         let root = builder.alternatives(alternatives)?;
         let Builder { steps, classes, looks, .. } = builder;
-        Ok(Program { steps, classes, looks, root, groups, is_ascii: false })
+        Ok(Program { steps, classes, looks, root, groups, alphabet: Alphabet::Libc })
     }
 
-    pub(super) fn limit_to_ascii(&mut self) {
-        self.is_ascii = true;
-        self.classes.iter_mut().for_each(Class::limit_to_ascii);
+    /// Returns false if that changes a class within ASCII.
+    pub(super) fn set_alphabet(&mut self, alphabet: Alphabet) -> bool {
+        self.alphabet = alphabet;
+        let mut is_alike = true;
+        for class in &mut self.classes {
+            is_alike &= class.set_alphabet(alphabet);
+        }
+        is_alike
     }
 }
 

@@ -2,12 +2,12 @@
 //!
 //! Under `"C"`, only the letters of ASCII have them. Release 0.3 had Unicode's there, and its indexes, checks,
 //! generated columns and partitions rely on those. So a definition has ASCII's only below the mark [`ASCII_CASES`],
-//! which new definitions get if it changes their meaning.
+//! which new definitions get if it changes their meaning. The same holds for ICU's classes in regular expressions.
 
 use std::sync::Arc;
 
 use meridian_catalog::collation::{ASCII_CASES, ASCII_CASES_CLAUSE, DEFAULT};
-use meridian_datum::collation::{ASCII, ASCII_PATTERN, LOWER, LOWER_EACH, UPPER};
+use meridian_datum::collation::{ASCII, ASCII_PATTERN, ICU_PATTERN, LOWER, LOWER_EACH, UPPER};
 use meridian_datum::{
     DataType, Datum, FunctionDef, ResolvedFunction, Result, lookup_function, lookup_operator,
 };
@@ -106,18 +106,20 @@ impl Binder<'_> {
     /// Gives the regular expression among a call's arguments the cases and classes of a collation.
     pub(in crate::bind) fn collate_pattern(&self, name: &str, args: &mut [Expr], derived: Derived) {
         if let Some(pattern) = args.get_mut(1).filter(|pattern| pattern.ty().is_string()) {
-            self.limit_to_ascii(name, pattern, DataType::Text, derived);
+            self.choose_alphabet(name, pattern, DataType::Text, derived);
         }
     }
 
-    fn limit_to_ascii(&self, name: &str, patterns: &mut Expr, ty: DataType, derived: Derived) {
+    fn choose_alphabet(&self, name: &str, patterns: &mut Expr, ty: DataType, derived: Derived) {
         let is_default_c = derived.oid() == Some(DEFAULT) && self.default_collation().cases == Some(ASCII);
-        if is_regular(name)
-            && (is_default_c || self.is_c(derived))
-            && !patterns.as_const().is_some_and(|pattern| is_plain(name, pattern))
-            && self.may_use_ascii()
-        {
-            *patterns = collated::call(&ASCII_PATTERN, vec![patterns.clone()], ty);
+        if !is_regular(name) || patterns.as_const().is_some_and(|pattern| is_plain(name, pattern)) {
+            return;
+        }
+        let is_icu =
+            derived.oid().is_some_and(|oid| self.collation_rules(oid).is_ok_and(|rules| rules.is_icu));
+        if (is_icu || is_default_c || self.is_c(derived)) && self.may_use_ascii() {
+            let marked = if is_icu { &ICU_PATTERN } else { &ASCII_PATTERN };
+            *patterns = collated::call(marked, vec![patterns.clone()], ty);
         }
     }
 
@@ -196,7 +198,7 @@ impl Binder<'_> {
         let texts = DataType::array(DataType::Text);
         let Expr::AnyAll { all, function, left, array } = &mut e else { return Ok(e) };
         if is_regular(function.def.name) {
-            self.limit_to_ascii(function.def.name, array, texts, derived);
+            self.choose_alphabet(function.def.name, array, texts, derived);
             return Ok(e);
         }
         let Some(cases) = self.cases_of_ilike(derived)? else { return Ok(e) };
