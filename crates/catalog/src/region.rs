@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use meridian_types::Duration;
 use prost::Message;
 
 use crate::descriptor::{TableDesc, TableRef};
@@ -51,12 +52,14 @@ pub struct Regions {
     pub all: BTreeSet<String>,
     /// What the rows outlive.
     pub survival: Survival,
+    /// For how long a region that is cut off goes on (docs/decisions/0138).
+    pub autonomy: Option<Duration>,
 }
 
 impl Regions {
     /// A database that has one region.
     pub fn new(primary: String) -> Self {
-        Regions { all: BTreeSet::from([primary.clone()]), primary, survival: Survival::Zone }
+        Regions { all: BTreeSet::from([primary.clone()]), primary, survival: Survival::Zone, autonomy: None }
     }
 }
 
@@ -144,6 +147,9 @@ pub(crate) struct RegionsRecord {
     /// 1 a zone, 2 a region.
     #[prost(uint32, tag = "3")]
     survival: u32,
+    /// In nanoseconds.
+    #[prost(uint64, optional, tag = "270")]
+    autonomy: Option<u64>,
 }
 
 impl RegionsRecord {
@@ -156,6 +162,7 @@ impl RegionsRecord {
             primary: regions.primary.clone(),
             all: regions.all.iter().cloned().collect(),
             survival,
+            autonomy: regions.autonomy.map(Duration::as_nanos),
         }
     }
 
@@ -169,7 +176,12 @@ impl RegionsRecord {
         if !all.contains(&self.primary) {
             return Err(CodecError::Missing("the primary region"));
         }
-        Ok(Regions { primary: self.primary, all, survival })
+        Ok(Regions {
+            primary: self.primary,
+            all,
+            survival,
+            autonomy: self.autonomy.map(Duration::from_nanos),
+        })
     }
 }
 
@@ -212,9 +224,10 @@ mod tests {
             primary: "a".into(),
             all: ["a", "b", "c"].map(str::to_owned).into(),
             survival: Survival::Region,
+            autonomy: Some(Duration::from_secs(60)),
         };
         assert_eq!(RegionsRecord::of(&regions).regions(), Ok(regions));
-        assert!(RegionsRecord { primary: "a".into(), all: Vec::new(), survival: 1 }.regions().is_err());
+        assert!(RegionsRecord { primary: "a".into(), survival: 1, ..Default::default() }.regions().is_err());
         let (here, there) = (Locality::Regional(None), Locality::Regional(Some("b".into())));
         for locality in [Locality::Global, Locality::ByRow, here, there] {
             assert_eq!(LocalityRecord::of(&locality).locality(), Ok(locality));

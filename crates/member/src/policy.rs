@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     fn regions(survival: Survival) -> Regions {
-        Regions { primary: "a".into(), all: ["a", "b", "c"].map(str::to_owned).into(), survival }
+        Regions { all: ["a", "b", "c"].map(str::to_owned).into(), survival, ..Regions::new("a".into()) }
     }
 
     #[test]

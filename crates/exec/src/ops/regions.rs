@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_catalog::{Locality, Part, Regions};
-use meridian_datum::{ArrayValue, DataType, Datum, Result};
+use meridian_datum::{ArrayValue, DataType, Datum, Interval, Result};
 use meridian_kv_api::NodeInfo;
 
 use super::cluster::text;
@@ -71,6 +71,9 @@ pub(super) async fn database_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
                 (*region == regions.primary).into(),
                 texts(zones.into_iter().flatten()),
                 text(regions.survival.name()),
+                regions.autonomy.map_or(Datum::Null, |lasts| {
+                    Datum::Interval(Interval::new(0, 0, lasts.as_micros() as i64))
+                }),
             ]);
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   ALTER DATABASE d [SET] PRIMARY REGION r | ADD REGION r | DROP REGION r | SURVIVE {ZONE | REGION} FAILURE
+//!   ALTER DATABASE d SET REGIONAL AUTONOMY 'interval' | RESET REGIONAL AUTONOMY
 //!   CREATE DATABASE d PRIMARY REGION r REGIONS r, ... SURVIVE ...
 //!   CREATE TABLE t (...) LOCALITY ...        ALTER TABLE t SET LOCALITY ...
 //! ```
@@ -23,9 +24,17 @@ pub(crate) struct RegionName {
 #[derive(Clone, Debug)]
 pub(crate) enum RegionChange {
     Primary(RegionName),
-    Add { region: RegionName, if_not_exists: bool },
-    Drop { region: RegionName, if_exists: bool },
+    Add {
+        region: RegionName,
+        if_not_exists: bool,
+    },
+    Drop {
+        region: RegionName,
+        if_exists: bool,
+    },
     Survive(Survival),
+    /// The text of the interval with its position; `None` for RESET.
+    Autonomy(Option<(String, u32)>),
 }
 
 /// `ALTER DATABASE` about regions.
@@ -115,6 +124,14 @@ pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
         RegionChange::Drop { region: region(c)?, if_exists }
     } else if c.word("SURVIVE") {
         RegionChange::Survive(survival(c)?)
+    } else if c.words(&["SET", "REGIONAL", "AUTONOMY"]) {
+        let _ = c.token(&Token::Eq) || c.word("TO");
+        let position = c.position();
+        let Some(Token::SingleQuotedString(interval)) = c.peek() else { return Err(c.error()) };
+        c.at += 1;
+        RegionChange::Autonomy(Some((interval.clone(), position)))
+    } else if c.words(&["RESET", "REGIONAL", "AUTONOMY"]) {
+        RegionChange::Autonomy(None)
     } else {
         c.at = start;
         return Ok(None);

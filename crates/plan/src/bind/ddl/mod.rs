@@ -17,6 +17,7 @@ mod alter_other;
 mod alter_rename;
 mod alter_skip;
 mod alter_type;
+mod autonomy;
 mod available;
 mod cast;
 mod collated_key;

@@ -105,7 +105,15 @@ impl DdlBinder<'_> {
                     let regions = known.ok_or_else(|| no_regions(&database.name))?;
                     Some(Regions { survival: *survival, ..regions.clone() })
                 }
+                RegionChange::Autonomy(None) => {
+                    known.map(|regions| Regions { autonomy: None, ..regions.clone() })
+                }
+                RegionChange::Autonomy(Some((text, position))) => {
+                    let regions = known.ok_or_else(|| no_regions(&database.name))?;
+                    Some(Regions { autonomy: Some(self.autonomy(text).at(*position)?), ..regions.clone() })
+                }
             };
+        regions.as_ref().map_or(Ok(()), super::autonomy::check_goal)?;
         regions.as_ref().map_or(Ok(()), check_goal)?;
         if regions.as_ref() == known {
             return Ok(Ddl::Nothing);
