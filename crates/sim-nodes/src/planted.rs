@@ -22,6 +22,9 @@ pub struct Planted {
     /// They are not ready while any shard fails their calls.
     #[cfg(feature = "planted-bugs")]
     pub leaves_for_any_outage: bool,
+    /// They stay ready although they are cut from a leader that others reach.
+    #[cfg(feature = "planted-bugs")]
+    pub stays_when_cut_off: bool,
     /// They use gates before all folders know them.
     #[cfg(feature = "planted-bugs")]
     pub opens_gates_early: bool,
@@ -31,8 +34,9 @@ impl Planted {
     /// The survey of these answers.
     pub(crate) fn survey(self, nodes: &[Seen]) -> Survey<'_> {
         #[cfg(feature = "planted-bugs")]
-        if self.leaves_for_any_outage {
-            return Survey { leaves_for_any_outage: true, ..Survey::of(nodes) };
+        if self.leaves_for_any_outage || self.stays_when_cut_off {
+            let Planted { leaves_for_any_outage, stays_when_cut_off, .. } = self;
+            return Survey { leaves_for_any_outage, stays_when_cut_off, ..Survey::of(nodes) };
         }
         Survey::of(nodes)
     }

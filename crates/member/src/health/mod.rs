@@ -172,6 +172,9 @@ pub struct Survey<'a> {
     /// A planted bug: a node is not ready while any shard fails its calls.
     #[cfg(feature = "planted-bugs")]
     pub leaves_for_any_outage: bool,
+    /// A planted bug: a node stays ready although it is cut from a leader that others reach.
+    #[cfg(feature = "planted-bugs")]
+    pub stays_when_cut_off: bool,
 }
 
 impl<'a> Survey<'a> {
@@ -190,6 +193,8 @@ impl<'a> Survey<'a> {
             shards,
             #[cfg(feature = "planted-bugs")]
             leaves_for_any_outage: false,
+            #[cfg(feature = "planted-bugs")]
+            stays_when_cut_off: false,
         }
     }
 

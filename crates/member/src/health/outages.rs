@@ -98,6 +98,10 @@ impl<'a> Survey<'a> {
         if self.leaves_for_any_outage && !status.unserved.is_empty() {
             return Some(Obstacle::new(Cause::Unserved, "a shard does not answer"));
         }
+        #[cfg(feature = "planted-bugs")]
+        if self.stays_when_cut_off {
+            return None;
+        }
         let missed = self.cut_off_from(status);
         let first = missed.first()?.get();
         let is_better =

@@ -28,3 +28,8 @@ fn a_shard_that_vanishes_with_its_replicas_is_found() {
 fn nodes_that_leave_the_balancer_for_a_shard_that_is_down_are_found() {
     is_found(Planted { leaves_for_any_outage: true, ..Planted::default() }, 3, "is sound, and not ready");
 }
+
+#[test]
+fn a_node_that_stays_in_the_balancer_without_serving_is_found() {
+    is_found(Planted { stays_when_cut_off: true, ..Planted::default() }, 4, "is ready although");
+}
