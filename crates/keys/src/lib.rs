@@ -41,6 +41,7 @@
 //! | `08 16 database origin` / `08 17 database origin number part` | [`SystemKey::Applied`], [`SystemKey::Conflict`] | records | the committer |
 //! | `08 76 database` / `08 77 database` | [`SystemKey::Copies`], [`SystemKey::Committer`] | nodes / a lease | the placer / the committer |
 //! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
+//! | `80 08 01 database region kind` | the system's data in a [`home`] region | by kind | by kind |
 //! | `80 database 01 columns` | a [`large_object`] | pages, comment, head | `lo_create` and the like |
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |
 //! | `80 table PIECES columns column number` | one of the [`pieces`] of a large value | packed bytes | SQL |
@@ -67,6 +68,7 @@ mod bucket;
 pub mod change_log;
 mod decimal;
 mod error;
+pub mod home;
 mod ids;
 mod index;
 pub mod large_object;
