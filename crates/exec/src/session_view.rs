@@ -160,6 +160,9 @@ pub trait SessionView: SessionInfo + Send + Sync {
         Ok(None)
     }
 
+    /// Waits until the store knows of the advisory locks that this node's sessions have released.
+    async fn await_releases(&self) {}
+
     /// What a sequence has given so far.
     async fn counter(&self, of: &SequenceDesc, cancel: &CancelHandle) -> Result<Counter>;
 

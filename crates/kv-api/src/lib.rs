@@ -28,6 +28,7 @@ mod memory;
 mod runs;
 mod session;
 mod site;
+mod swap;
 mod tie;
 pub mod trips;
 mod usage;
@@ -49,6 +50,7 @@ pub use memory::{MemoryClock, MemoryCopies, MemoryKv};
 pub use runs::{Run, Runs, VOUCH_EVERY};
 pub use session::{Awaited, SHOWN_BYTES, SessionStatus, Signal};
 pub use site::{SiteRole, SiteStatus, ViewChange};
+pub use swap::Swap;
 pub use tie::Tie;
 pub use usage::{Upkeep, Usage, Use};
 pub use view::{ReadCheck, View};
@@ -78,6 +80,15 @@ pub trait Kv: Send + Sync {
 
     /// Begins a read-only transaction.
     fn begin_read_only(&self, options: ReadOnlyOptions) -> Box<dyn KvTxn>;
+
+    /// Writes a key if it is as the caller has seen it, by one command that the leader judges before it proposes.
+    /// Needs `Gate::Replication3`.
+    ///
+    /// # Errors
+    /// [`KvError::Retry`] if the key differs or is locked, and any error of a commit.
+    async fn swap(&self, swap: Swap) -> Result<Timestamp, KvError> {
+        swap.under_lock(self).await
+    }
 
     /// Backfills an index: writes versions at the past timestamp `at`, below any newer versions. Takes no locks and is
     /// idempotent. Nothing is written once absolute time may be past `until`.

@@ -89,4 +89,6 @@ pub enum Signal {
     Notified,
     /// The node resets the counts of a database or a relation, whose oid stands for the session.
     ResetCounts,
+    /// Asks whether the node has released an advisory lock. The request's fingerprint stands for the session.
+    HasReleased,
 }

@@ -271,6 +271,12 @@ impl Kv for Gateway {
         snapshot
     }
 
+    async fn swap(&self, swap: meridian_kv_api::Swap) -> Result<Timestamp, KvError> {
+        let epoch = self.is_gated.then(|| self.core.site.epoch());
+        let txn = Txn::begin(Arc::clone(&self.core), ReadWriteOptions::default(), epoch);
+        txn.swap(swap).await
+    }
+
     async fn fill(&self, at: Timestamp, until: Timestamp, pairs: Vec<KeyValues>) -> Result<(), KvError> {
         self.gated_fill(at, until, pairs).await
     }

@@ -15,6 +15,7 @@ mod hold;
 mod late_locks;
 mod locking;
 mod operations;
+mod swap;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -284,8 +284,10 @@ impl AdminClient {
     /// Interrupts a session there: whether there is one with this number.
     pub async fn signal_session(&self, session: u64, signal: Signal) -> Result<bool, AdminError> {
         let (terminate, resets_counts) = (signal == Signal::Terminate, signal == Signal::ResetCounts);
-        let notified = signal == Signal::Notified || resets_counts;
-        let request = proto::SignalSessionRequest { session, terminate, notified, resets_counts };
+        let asks_release = signal == Signal::HasReleased;
+        let notified = signal == Signal::Notified || resets_counts || asks_release;
+        let request =
+            proto::SignalSessionRequest { session, terminate, notified, resets_counts, asks_release };
         Ok(self.ask(self.client.get().signal_session(request)).await?.found)
     }
 

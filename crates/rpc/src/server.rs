@@ -319,11 +319,12 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::SignalSessionRequest>,
     ) -> Answer<proto::SignalSessionReply> {
-        let proto::SignalSessionRequest { session, terminate, notified, resets_counts } =
+        let proto::SignalSessionRequest { session, terminate, notified, resets_counts, asks_release } =
             request.into_inner();
         let signal = match (terminate, notified) {
             (true, _) => Signal::Terminate,
             (false, true) if resets_counts => Signal::ResetCounts,
+            (false, true) if asks_release => Signal::HasReleased,
             (false, true) => Signal::Notified,
             (false, false) => Signal::Cancel,
         };

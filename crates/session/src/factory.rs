@@ -117,6 +117,9 @@ impl Shared {
             self.reset_usage(session as u32);
             return true;
         }
+        if signal == Signal::HasReleased {
+            return self.locks.has_released(session);
+        }
         if signal == Signal::Notified {
             self.notifications.look();
             return true;
@@ -125,7 +128,7 @@ impl Shared {
         match (&cancel, signal) {
             (Some(cancel), Signal::Cancel) => cancel.cancel(),
             (Some(cancel), Signal::Terminate) => cancel.terminate(),
-            (Some(_), Signal::Notified | Signal::ResetCounts) | (None, _) => {}
+            (Some(_), Signal::Notified | Signal::ResetCounts | Signal::HasReleased) | (None, _) => {}
         }
         cancel.is_some()
     }
@@ -277,7 +280,7 @@ impl SessionFactory {
             shared: Arc::new(Shared {
                 copies: crate::available::NodeCopies::new(),
                 transaction_ids: crate::transaction_ids::TransactionIds::new(cluster.local_node().get()),
-                locks: NodeLocks::new(kv.clone(), cluster.local_node()),
+                locks: NodeLocks::new(kv.clone(), cluster.clone(), catalog.clone()),
                 row_ids: NodeRowIds::new(kv.clone(), sequences.clone(), cluster.local_node()),
                 sequences,
                 learner: Default::default(),

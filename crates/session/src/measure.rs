@@ -84,6 +84,9 @@ impl Session {
         }
         self.info.lock().awaits = Awaited::Commit;
         let committed = self.commit_planned(kv).await;
+        if meridian_exec::is_ambiguous(&committed) {
+            self.locks.note_unknown_outcome();
+        }
         self.info.lock().awaits = Awaited::Nothing;
         let (took, waits) = (begun.elapsed(), kv.take_waits());
         self.clock.watch_commit(took, waits);

@@ -19,6 +19,14 @@ pub(crate) enum Bug {
     BlockLeavesNoBarrier,
     /// A transaction moves to the new catalog, and its rows get no new entries.
     RowsAreNotCarried,
+    /// An advisory lock is released while a commit under it may still take effect.
+    ReleaseBeforeOutcome,
+    /// A node gives values of a batch whose lease has ended.
+    ValueAfterLease,
+    /// A region goes on with the counters that it had before the buckets were dealt anew.
+    CounterStaysWithRegion,
+    /// A listener takes a lane for silent that has only kept it waiting for a moment.
+    LiveLaneIsPassed,
     /// A statement that has run past an activation is not run again.
     StatementIsNotUndone,
 }

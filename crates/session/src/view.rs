@@ -293,6 +293,10 @@ impl SessionView for View {
         self.locks.lock(wanted, waits, patience, cancel).await
     }
 
+    async fn await_releases(&self) {
+        self.shared.locks.await_releases().await;
+    }
+
     async fn sequence(
         &self,
         call: SequenceCall,

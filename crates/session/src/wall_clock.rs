@@ -6,9 +6,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::SystemTime;
 
-use meridian_kv_api::Kv;
+use meridian_kv_api::{Kv, KvError};
+use meridian_types::{Duration, Timestamp};
 
 use crate::settings::staleness::POSTGRES_EPOCH_MICROS;
+
+/// Returns when `at` has certainly passed.
+pub(crate) async fn wait_past(kv: &dyn Kv, at: Timestamp) -> Result<(), KvError> {
+    loop {
+        let now = kv.now()?.earliest();
+        if now > at {
+            return Ok(());
+        }
+        tokio::time::sleep((at.since(now) + Duration::from_nanos(1_000)).into()).await;
+    }
+}
 
 /// Tells the time in microseconds of the PostgreSQL epoch. Invariant: while TrueTime is sure it never goes back, although
 /// the middle of the interval may, by less than epsilon, at a poll of the time masters.

@@ -61,6 +61,12 @@ pub struct LockRequest {
 }
 
 impl LockRequest {
+    /// Names the request among those of its node, in a question about its release.
+    pub fn fingerprint(&self) -> u64 {
+        let mix = |hash: u64, part: u64| (hash.rotate_left(23) ^ part).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        [self.owner.holder.start.as_nanos(), self.owner.session, self.number].into_iter().fold(0, mix)
+    }
+
     fn is_same(&self, other: &LockRequest) -> bool {
         let named = |r: &LockRequest| (r.owner, r.is_exclusive, r.number);
         named(self) == named(other)
@@ -122,6 +128,12 @@ impl AdvisoryLock {
         }
         self.grant();
         self.grants(&wanted)
+    }
+
+    /// The requests that keep `wanted` waiting; none if it is granted or unknown.
+    pub fn blockers(&self, wanted: &LockRequest) -> Vec<LockRequest> {
+        let at = self.requests.iter().position(|r| r.is_same(wanted) && !r.is_granted);
+        at.into_iter().flat_map(|at| self.in_the_way(at)).copied().collect()
     }
 
     /// Whether a request has been granted.

@@ -82,6 +82,7 @@ impl Advisory {
 
 /// The advisory locks of the whole cluster.
 pub(super) async fn requests(stmt: &Statement) -> Result<Vec<Advisory>> {
+    stmt.cancel.guard(stmt.session.await_releases()).await?;
     let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
     let txn = stmt.kv.begin_read_only(options);
     let now = stmt.kv.now().map_err(crate::kv_error::sql_error)?.earliest();

@@ -211,6 +211,10 @@ impl SessionView for AsOwner {
         self.session.row_ids(catalog, table, count).await
     }
 
+    async fn await_releases(&self) {
+        self.session.await_releases().await;
+    }
+
     async fn counter(&self, of: &SequenceDesc, cancel: &CancelHandle) -> Result<Counter> {
         self.session.counter(of, cancel).await
     }

@@ -3,6 +3,7 @@
 //! ```text
 //!   SessionLocks   what one session has and how often, by session and by transaction
 //!   NodeLocks      the node's incarnation as a holder, its lease, and what is left to be given up
+//!   far            the same in a cluster of several regions: one command for each change, and no wait for a release
 //! ```
 //! Each acquisition and each release is a small transaction on the lock's row. Sessions wait by looking at the row; who
 //! gives a lock up grants it to the next one in the same transaction, and wakes the sessions of its own node.
@@ -14,6 +15,7 @@
 //! Invariants: nothing that a session's transactions commit while it has a lock takes effect after its holder's lease; a
 //! holder's lease is extended only by a transaction that commits before its end, so that nobody sees it end and grow again.
 
+mod far;
 mod node;
 mod session;
 

@@ -5,17 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use meridian_catalog::CatalogCache;
 use meridian_catalog::advisory::{
     AdvisoryLock, Holder, LockOwner, LockRequest, UnreadableLock, decode_lease, encode_lease, must_give_up,
 };
 use meridian_keys::{AdvisoryKey, SystemKey};
 use meridian_kv_api::{
-    Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
+    Cluster, Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
+    Swap,
 };
-use meridian_types::{Duration, Key, NodeId, Span, Timestamp, limits};
+use meridian_types::{Duration, Gate, Key, NodeId, Span, Timestamp, limits};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::far::{Far, Row};
 use crate::factory::SessionFactory;
 
 /// How long a node has its sessions' locks without a word: so long that a change of leadership of the system's shard (3 s)
@@ -24,7 +27,7 @@ const LEASE: Duration = Duration::from_secs(8);
 /// How often the lease is extended.
 const EXTEND: std::time::Duration = std::time::Duration::from_secs(1);
 /// How long a statement waits for its request to be withdrawn. After that the node does it.
-const WITHDRAW: std::time::Duration = std::time::Duration::from_secs(2);
+pub(super) const WITHDRAW: std::time::Duration = std::time::Duration::from_secs(2);
 /// Attempts of a change of one row; each of them can be made again.
 const ATTEMPTS: usize = 50;
 
@@ -46,8 +49,11 @@ pub(super) type Left = (AdvisoryKey, LockRequest);
 
 /// What the sessions of a node share.
 pub(crate) struct NodeLocks {
-    kv: Arc<dyn Kv>,
-    node: NodeId,
+    pub(super) kv: Arc<dyn Kv>,
+    pub(super) cluster: Arc<dyn Cluster>,
+    catalog: Arc<CatalogCache>,
+    pub(super) node: NodeId,
+    pub(super) far: Far,
     current: Mutex<Option<Arc<Incarnation>>>,
     /// Makes beginnings serial.
     begin: tokio::sync::Mutex<()>,
@@ -77,7 +83,7 @@ pub(crate) async fn ended<T>(
     }
 }
 
-fn corrupt(error: UnreadableLock) -> KvError {
+pub(super) fn corrupt(error: UnreadableLock) -> KvError {
     KvError::Internal { detail: error.to_string() }
 }
 
@@ -113,15 +119,23 @@ impl Seen {
 }
 
 impl NodeLocks {
-    pub(crate) fn new(kv: Arc<dyn Kv>, node: NodeId) -> Arc<Self> {
+    pub(crate) fn new(kv: Arc<dyn Kv>, cluster: Arc<dyn Cluster>, catalog: Arc<CatalogCache>) -> Arc<Self> {
         Arc::new(NodeLocks {
             kv,
-            node,
+            node: cluster.local_node(),
+            cluster,
+            catalog,
+            far: Far::default(),
             current: Mutex::default(),
             begin: tokio::sync::Mutex::default(),
             left: Mutex::default(),
             given_up: Notify::new(),
         })
+    }
+
+    /// True if changes of locks cross regions. Older nodes would not ask about releases that are under way.
+    pub(super) fn is_far(&self) -> bool {
+        self.kv.geography().spans_regions() && self.catalog.latest().has(Gate::Regions4)
     }
 
     /// Whether an incarnation's lease may be over.
@@ -130,7 +144,7 @@ impl NodeLocks {
     }
 
     /// The incarnation that sessions take locks as.
-    pub(super) async fn incarnation(&self) -> Result<Arc<Incarnation>, KvError> {
+    pub(super) async fn incarnation(self: &Arc<Self>) -> Result<Arc<Incarnation>, KvError> {
         let _serial = self.begin.lock().await;
         let known = self.current.lock().clone();
         if let Some(known) = known
@@ -141,11 +155,21 @@ impl NodeLocks {
         let now = self.kv.now()?.latest();
         let holder = Holder { node: self.node, start: now };
         let end = now + LEASE;
-        self.set_lease(lease_key(&holder), Some(end), |_| Some(end)).await?;
+        let is_far = self.is_far();
+        let write = KvWrite { key: lease_key(&holder), value: Some(encode_lease(end)) };
+        if !is_far || self.kv.swap(Swap { write, seen: None, until: end }).await.is_err() {
+            self.set_lease(lease_key(&holder), Some(end), |_| Some(end)).await?;
+        }
         let lease_end = AtomicU64::new(end.as_nanos());
         let incarnation = Arc::new(Incarnation { holder, lease_end });
         *self.current.lock() = Some(incarnation.clone());
-        self.sweep().await?;
+        if is_far {
+            let locks = self.clone();
+            // The next incarnation of any node sweeps what this one misses.
+            tokio::spawn(async move { locks.sweep().await });
+        } else {
+            self.sweep().await?;
+        }
         Ok(incarnation)
     }
 
@@ -180,13 +204,13 @@ impl NodeLocks {
         unreachable!("the last attempt returns")
     }
 
-    /// Changes a lock, within a bound. Whoever is dead is forgotten first.
-    async fn change<T>(
+    /// Changes a lock, within a bound. Dead holders are forgotten first. Also returns the row, if it has changed.
+    pub(super) async fn change<T>(
         &self,
         key: &Key,
         until: Option<Timestamp>,
         change: impl Fn(&mut AdvisoryLock) -> T,
-    ) -> Result<T, KvError> {
+    ) -> Result<(T, Option<Row>), KvError> {
         let mut retry_of = None;
         for attempt in 1.. {
             let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
@@ -199,12 +223,11 @@ impl NodeLocks {
                 let value = lock.encode();
                 if value == row {
                     txn.rollback().await;
-                    return Ok(result);
+                    return Ok((result, None));
                 }
-                txn.write(vec![KvWrite { key: key.clone(), value }]).await?;
+                txn.write(vec![KvWrite { key: key.clone(), value: value.clone() }]).await?;
                 until.into_iter().for_each(|until| txn.limit_commit_timestamp(until));
-                txn.commit().await?;
-                Ok(result)
+                Ok((result, txn.commit().await?.map(|at| Row { at, value })))
             };
             let step = step.await;
             if let Some(result) = ended(&*txn, step, attempt).await {
@@ -266,6 +289,9 @@ impl NodeLocks {
         waits: bool,
         until: Timestamp,
     ) -> Result<bool, KvError> {
+        if self.is_far() {
+            return Box::pin(self.request_far(key, request, waits, until)).await;
+        }
         let key = SystemKey::AdvisoryLock(key).encode();
         let change = |lock: &mut AdvisoryLock| {
             let is_granted = lock.request(request);
@@ -274,7 +300,7 @@ impl NodeLocks {
             }
             is_granted
         };
-        self.change(&key, Some(until), change).await
+        Ok(self.change(&key, Some(until), change).await?.0)
     }
 
     async fn withdraw(&self, key: AdvisoryKey, request: &LockRequest) -> Result<(), KvError> {
@@ -284,8 +310,12 @@ impl NodeLocks {
         Ok(())
     }
 
-    /// Gives requests up; what can't be told to the store soon is told later.
-    pub(super) async fn give_up(&self, left: Vec<Left>) {
+    /// Gives requests up; what can't be told to the store soon is told later. Across regions it returns at once, and
+    /// the requests stay until `doubt` has passed.
+    pub(super) async fn give_up(self: &Arc<Self>, left: Vec<Left>, doubt: Timestamp) {
+        if !left.is_empty() && self.is_far() {
+            return self.release_later(left, doubt);
+        }
         for (key, request) in left {
             match tokio::time::timeout(WITHDRAW, self.withdraw(key, &request)).await {
                 Ok(Ok(())) => {}
@@ -320,12 +350,15 @@ impl NodeLocks {
     }
 
     /// Extends the lease while there are sessions with locks, and gives up what is left.
-    pub(crate) async fn tend(&self) {
+    pub(crate) async fn tend(self: &Arc<Self>) {
         let left = std::mem::take(&mut *self.left.lock());
+        self.far.forget_old();
+        let is_kept = |current: &Incarnation| self.far.keeps_lease() && self.is_over(current) == Ok(false);
         let (current, is_used) = {
             let mut current = self.current.lock();
             // Sessions take it under this lock, and others than they have none.
-            let is_used = !left.is_empty() || current.as_ref().is_some_and(|c| Arc::strong_count(c) > 1);
+            let is_used =
+                !left.is_empty() || current.as_ref().is_some_and(|c| Arc::strong_count(c) > 1 || is_kept(c));
             (if is_used { current.clone() } else { current.take() }, is_used)
         };
         if let Some(current) = &current
@@ -343,7 +376,7 @@ impl NodeLocks {
                 tracing::debug!(%error, "the lease of advisory locks could not be extended");
             }
         };
-        tokio::join!(extend, self.give_up(left));
+        tokio::join!(extend, self.give_up(left, Timestamp::ZERO));
     }
 
     async fn extend(&self, incarnation: &Incarnation) -> Result<(), KvError> {

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::node::{Incarnation, Left, NodeLocks};
 use crate::api::Severity;
+use crate::planted::{self, Bug};
 
 /// Locks that a session may have. Each is a row that all who wait for one read once a second.
 const LOCKS_MAX: usize = 4096;
@@ -76,6 +77,8 @@ struct State {
     held: BTreeMap<Place, Held>,
     /// What is asked for at the moment.
     asked: Option<Left>,
+    /// A commit under the session's locks has an unknown outcome, and may take effect up to this timestamp.
+    doubt: Timestamp,
     /// Counts requests.
     number: u64,
     /// The changes of the running statement.
@@ -240,7 +243,11 @@ impl SessionLocks {
         let got = got.and_then(|got| got);
         // A request that was refused may have been written all the same.
         if got.is_err() || waits && !matches!(got, Ok(true)) {
-            self.node.give_up(vec![(wanted.key, request)]).await;
+            self.give_up(vec![(wanted.key, request)]).await;
+            if self.node.is_far() {
+                // An interrupted command holds no lock on the row, so it can arrive after the withdrawal.
+                self.node.release_later(vec![(wanted.key, request)], incarnation.lease_end());
+            }
         }
         let mut state = self.state.lock();
         state.asked = None;
@@ -255,6 +262,21 @@ impl SessionLocks {
             state.incarnation = None;
         }
         got
+    }
+
+    /// Notes that a commit has ended without a known outcome. The end of the holder's lease bounds its timestamp.
+    pub(crate) fn note_unknown_outcome(&self) {
+        let state = &mut *self.state.lock();
+        if let Some(incarnation) = &state.incarnation
+            && !planted::has(Bug::ReleaseBeforeOutcome)
+        {
+            state.doubt = incarnation.lease_end();
+        }
+    }
+
+    async fn give_up(&self, left: Vec<Left>) {
+        let doubt = self.state.lock().doubt;
+        self.node.give_up(left, doubt).await;
     }
 
     fn count(&self, held: &mut Held, wanted: Wanted) {
@@ -299,8 +321,8 @@ impl SessionLocks {
                 }
                 Err(error) => return Err(sql_error(error)),
             }
-            let looked = Instant::now();
-            while looked.elapsed() < LOOK_CLOSER {
+            let (looked, mut is_granted) = (Instant::now(), false);
+            while !is_granted && looked.elapsed() < LOOK_CLOSER {
                 let left = patience.map(|patience| patience.saturating_sub(begun.elapsed()));
                 if left.is_some_and(|left| left.is_zero()) {
                     return Err(timeout());
@@ -308,12 +330,13 @@ impl SessionLocks {
                 let given_up = self.node.given_up.notified();
                 // Whoever gives it up on another node wakes nobody here.
                 let _ = tokio::time::timeout(left.map_or(LOOK, |left| left.min(LOOK)), given_up).await;
-                if matches!(self.node.is_granted(key, &request).await, Ok(true)) {
-                    break;
-                }
+                is_granted = matches!(self.node.is_granted(key, &request).await, Ok(true));
             }
             if self.node.is_over(incarnation).unwrap_or(false) {
                 return Err(lost());
+            }
+            if is_granted && self.node.is_far() {
+                return Ok(true);
             }
             if matches!(self.node.must_give_up(request.owner).await, Ok(true)) {
                 return Err(deadlock());
@@ -340,7 +363,7 @@ impl SessionLocks {
             state.changes.add(place, -1);
             take_unused(&mut state)
         };
-        self.node.give_up(gone).await;
+        self.give_up(gone).await;
         Ok(true)
     }
 
@@ -352,7 +375,7 @@ impl SessionLocks {
             (state.changes, state.finished, state.earlier) = Default::default();
             take_unused(&mut state)
         };
-        self.node.give_up(gone).await;
+        self.give_up(gone).await;
     }
 
     /// Warns the client of the running statement.
@@ -460,7 +483,7 @@ impl SessionLocks {
             take_unused(&mut state)
         };
         // Apart, so that the future of every other commit stays small.
-        Box::pin(self.node.give_up(gone)).await;
+        Box::pin(self.give_up(gone)).await;
     }
 }
 
