@@ -3,12 +3,32 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use meridian_catalog::CatalogSnapshot;
 use meridian_datum::Result;
-use meridian_plan::{Form, Outcome, StatementPlan, explain_with_stats};
+use meridian_kv_api::trips::Trips;
+use meridian_plan::{Form, Outcome, PlanStats, PlannedStatement, StatementPlan, explain_with_stats};
 
 use crate::context::Statement;
 use crate::point::CompiledPoint;
 use crate::run::Execution;
+
+/// A statement that has run, with what was measured.
+pub struct Analyzed {
+    planned: Arc<PlannedStatement>,
+    catalog: Arc<CatalogSnapshot>,
+    form: Form,
+    stats: PlanStats,
+    outcome: Outcome,
+    verdict: Option<String>,
+}
+
+impl Analyzed {
+    /// The lines of EXPLAIN ANALYZE. The session supplies the trips, because those of the commit come later.
+    pub fn lines(&self, trips: Option<Trips>) -> Vec<String> {
+        let stats = Some((&self.stats, Outcome { trips, ..self.outcome.clone() }));
+        explain_with_stats(&self.planned, self.form, &self.catalog, stats, self.verdict.as_deref())
+    }
+}
 
 impl Statement {
     /// Runs the statement and discards its rows. Returns the plan with the measured statistics, and with the
@@ -17,7 +37,7 @@ impl Statement {
         self,
         form: Form,
         verdict: Box<dyn FnOnce() -> Option<String> + Send>,
-    ) -> BoxFuture<'static, Result<Vec<String>>> {
+    ) -> BoxFuture<'static, Result<Analyzed>> {
         let stmt = Arc::new(self.measured());
         Box::pin(async move {
             let started = std::time::Instant::now();
@@ -35,14 +55,9 @@ impl Statement {
             }
             let mut traffic = traffic();
             traffic.iter_mut().for_each(|traffic| traffic.remote_bytes += stmt.distribution.received());
-            let outcome = Outcome { rows, written, took: started.elapsed(), traffic };
-            Ok(explain_with_stats(
-                &stmt.planned,
-                form,
-                &stmt.catalog,
-                Some((&stmt.stats(), outcome)),
-                verdict().as_deref(),
-            ))
+            let outcome = Outcome { rows, written, took: started.elapsed(), traffic, trips: None };
+            let (planned, catalog) = (stmt.planned.clone(), stmt.catalog.clone());
+            Ok(Analyzed { planned, catalog, form, stats: stmt.stats(), outcome, verdict: verdict() })
         })
     }
 }

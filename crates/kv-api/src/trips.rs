@@ -129,6 +129,18 @@ impl Trips {
     }
 }
 
+/// As in `3 (2 lock in europe-west, 1 quorum)`.
+impl fmt::Display for Trips {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let causes: Vec<String> = self.0.iter().map(|(trip, count)| format!("{count} {trip}")).collect();
+        if causes.is_empty() {
+            f.write_str("0")
+        } else {
+            write!(f, "{} ({})", self.total(), causes.join(", "))
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Meter {
     /// The longest chain of trips so far. Changes only under the lock of `state`.

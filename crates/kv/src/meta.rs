@@ -169,7 +169,7 @@ impl Core {
                 return Ok(route);
             }
             // Boxed to keep the future small on a cache hit.
-            Box::pin(self.look_up(wanted, tries)).await?;
+            self.router.lookup_trips.join(Box::pin(self.look_up(wanted, tries))).await?;
         }
     }
 

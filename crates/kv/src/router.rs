@@ -122,6 +122,8 @@ pub(crate) struct Router {
     nodes: ReadMostly<Vec<NodeId>>,
     /// Serializes lookups in the shard map. A waiting lookup often finds its answer cached.
     pub(crate) lookup: tokio::sync::Mutex<()>,
+    /// The round trips of lookups, for the statements that wait behind them.
+    pub(crate) lookup_trips: meridian_kv_api::trips::Shared,
 }
 
 impl Router {
@@ -135,6 +137,7 @@ impl Router {
             root: ReadMostly::new(Arc::new(Shard::new(root, None))),
             nodes: ReadMostly::new(bootstrap.to_vec()),
             lookup: tokio::sync::Mutex::new(()),
+            lookup_trips: Default::default(),
         }
     }
 

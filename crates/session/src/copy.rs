@@ -94,7 +94,7 @@ impl Session {
     pub(crate) async fn finish_copy(&mut self, input: CopyIn) -> Result<u64, SqlError> {
         let finished = self.serve(std::pin::pin!(input.finish())).await;
         crate::carry::end_work(self).await;
-        match finished {
+        match finished.and_then(|rows| crate::trips::check().map(|()| rows)) {
             Err(e) => Err(self.confirm_error(e).await),
             rows => rows,
         }

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_datum::{Batch, Datum, SqlError};
+use meridian_datum::{Datum, SqlError};
 use meridian_exec::copy::{CopyIn, CopyOut};
 use meridian_exec::{Environment, Execution, MemoryAccount, Statement};
 use meridian_kv_api::Reads;
@@ -349,6 +349,9 @@ impl Session {
             // Each statement of a pipeline may have its own snapshot.
             self.note_reads();
         }
+        if effective.enforces_home_region {
+            meridian_kv_api::trips::forbid();
+        }
         self.begin_kv(planned, &effective)?;
         let eval = self.eval_context();
         let memory = MemoryAccount::new(self.shared.memory_limits(&effective));
@@ -473,25 +476,23 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> Result<(), SqlError> {
         let StatementPlan::Explain(explain) = &plan.planned.plan else { panic!("EXPLAIN is explained") };
-        let lines = if explain.analyze {
-            self.analyze(plan, explain, &statement).await?
-        } else if let StatementPlan::Ddl(ddl) = &explain.statement.plan {
+        let rows = plan.rows.clone().unwrap_or_default();
+        if explain.analyze {
+            let analyzed = self.analyze(plan, explain, &statement).await?;
+            if describes {
+                sink.describe(&rows);
+            }
+            return crate::trips::send_analyzed(self, analyzed, rows, statement.present_eval(), sink);
+        }
+        let lines = if let StatementPlan::Ddl(ddl) = &explain.statement.plan {
             self.explain_ddl(ddl, explain, &statement).await?
         } else {
             self.explain_without_running(plan, explain, &statement)
         };
-        let rows = plan.rows.clone().unwrap_or_default();
         if describes {
             sink.describe(&rows);
         }
-        let types = [meridian_datum::DataType::Text];
-        let mut batch = Batch::with_capacity(&types, lines.len());
-        for line in &lines {
-            batch.push_row(&[Datum::from(line.as_str())]);
-        }
-        sink.batch(&rows, &batch, statement.present_eval())?;
-        sink.complete(CommandTag::Plain("EXPLAIN"));
-        Ok(())
+        crate::trips::send_lines(&lines, &rows, statement.present_eval(), sink)
     }
 
     /// Runs the statement of EXPLAIN ANALYZE and discards its rows. Returns the plan with the measured statistics.
@@ -500,7 +501,7 @@ impl Session {
         plan: &CachedPlan,
         explain: &Explain,
         outer: &Statement,
-    ) -> Result<Vec<String>, SqlError> {
+    ) -> Result<meridian_exec::Analyzed, SqlError> {
         let (statement, verdict) = self.explained(plan, explain, outer).await?;
         self.serve(pin!(statement.explain_analyze(explain.form, verdict))).await
     }

@@ -366,7 +366,10 @@ impl Session {
         }
         let (plan, begins) = (portal.plan.clone(), matches!(portal.state, PortalState::New));
         let begun = self.clock.begin_run();
+        let start = sink.position();
+        crate::trips::begin_fetch(self);
         let result = Box::pin(self.fetch_journaled(name, portal, max_rows, sink)).await;
+        let result = crate::trips::check_statement(self, &plan, result, start, sink);
         if let Some(shape) = &plan.shape {
             let other = self.shared.statistics.of_other_application(shape, &self.clock.application);
             let shape = other.as_ref().unwrap_or(shape);

@@ -93,6 +93,7 @@ mod temporary;
 mod transaction;
 mod transaction_ids;
 mod transaction_timeout;
+mod trips;
 mod txn;
 mod undrop;
 mod usage;

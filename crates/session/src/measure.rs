@@ -30,6 +30,8 @@ pub(crate) struct StatementClock {
     pub(crate) row_count: u64,
     /// Statistics entry of the last statement; its commit time is added there.
     pub(crate) last_shape: Option<Arc<Shape>>,
+    /// The last statement, if it is an EXPLAIN ANALYZE whose commit is still to come.
+    pub(crate) shown_plan: Option<Box<crate::trips::ShownPlan>>,
     /// `Some` if the statement is traced or may be logged as slow.
     pub(crate) watch: Mutex<Option<Box<Watch>>>,
     /// For the record of a statement that ends with 40001.
@@ -60,6 +62,7 @@ impl StatementClock {
     pub(crate) fn begin_run(&mut self) -> Instant {
         self.row_count = 0;
         self.last_shape = None;
+        self.shown_plan = None;
         self.sending = Duration::ZERO;
         Instant::now()
     }
@@ -68,6 +71,7 @@ impl StatementClock {
     pub(crate) fn end_run(&mut self, begun: Instant, shape: &Arc<Shape>, txn: Option<&Txn>) -> Took {
         let waits = txn.and_then(|t| t.kv.as_ref()).map(|kv| kv.take_waits()).unwrap_or_default();
         self.last_shape = Some(shape.clone());
+        shape.note_trips(&meridian_kv_api::trips::take());
         let took = Took { whole: begun.elapsed(), locks: waits.locks, send: self.sending };
         self.watch_run(took);
         took

@@ -72,9 +72,12 @@ impl Session {
         describes: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
+        let start = sink.position();
         let Some(shape) = &plan.shape else {
             self.clock.last_shape = None;
+            crate::trips::begin_command(self, plan);
             let result = self.run_planned(plan, params, rows, describes, sink).await;
+            let result = crate::trips::check_statement(self, plan, result, start, sink);
             self.audit(&plan.planned, || plan.text(), &result);
             // Other changes of the name count from the next request on.
             if matches!(plan.planned.tag, meridian_plan::CommandTag::Plain("SET" | "RESET"))
@@ -88,6 +91,7 @@ impl Session {
         let shape = other.as_ref().unwrap_or(shape);
         let begun = self.clock.begin_run();
         let result = self.run_planned(plan, params, rows, describes, sink).await;
+        let result = crate::trips::check_statement(self, plan, result, start, sink);
         let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
         shape.note(&result, true, self.clock.row_count, took);
         self.audit(&plan.planned, || plan.text(), &result);

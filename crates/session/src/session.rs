@@ -501,6 +501,7 @@ impl Session {
         self.start_timeout();
         self.clock.started = self.now();
         self.last_tag = None;
+        crate::trips::begin_request(self);
         self.locks.begin_statement();
         self.sequences.begin(Vec::new());
         let mut info = self.info.lock();

@@ -107,7 +107,7 @@ impl Session {
                 if committed.is_err() {
                     self.withdraw_tag(sink);
                 }
-                committed
+                committed.and_then(|()| crate::trips::amend_plan(self, sink))
             }
             _ => Ok(()),
         }
@@ -118,8 +118,12 @@ impl Session {
         let tables = self.transaction.as_ref().map(crate::carry::tables_with_new_actions).unwrap_or_default();
         // The transaction's own settings end with it.
         let services = (!tables.is_empty()).then(|| Box::new(self.ddl_services()));
-        self.commit_store().await?;
+        let commit = crate::trips::Commit::begin(self)?;
+        self.commit_store().await.map_err(crate::trips::Commit::explain)?;
         self.locks.end_transaction().await;
+        if let Some(commit) = commit {
+            commit.end(self);
+        }
         if let Some(services) = services {
             services.await_carried_rows(&tables).await?;
         }
@@ -162,6 +166,8 @@ impl Session {
                 }
             }
         }
+        // The transaction has committed, so no trip may fail it any more.
+        meridian_kv_api::trips::allow();
         let new_tables =
             self.transaction.as_mut().map(|t| std::mem::take(&mut t.new_tables)).unwrap_or_default();
         self.transaction = None;

@@ -67,6 +67,8 @@ pub struct CatalogCache {
     version: AtomicU64,
     /// Serialises refreshes, so that a slow one cannot overwrite the result of a later one.
     refreshing: tokio::sync::Mutex<()>,
+    /// The round trips of refreshes, for the statements that wait behind them.
+    refresh_trips: meridian_kv_api::trips::Shared,
     /// Locked before `state`.
     standing: ReadMostly<site::Standing>,
     was_paired: AtomicBool,
@@ -100,6 +102,7 @@ impl CatalogCache {
             history: Mutex::default(),
             version: AtomicU64::new(0),
             refreshing: tokio::sync::Mutex::new(()),
+            refresh_trips: Default::default(),
         }
     }
 
@@ -327,6 +330,13 @@ impl CatalogCache {
 
     /// Waits for running refreshes, and then refreshes unless `is_done` holds.
     async fn refresh_unless(
+        &self,
+        is_done: impl FnOnce(TtInterval, &mut SchemaLease) -> bool,
+    ) -> Result<(), CatalogError> {
+        self.refresh_trips.join(Box::pin(self.refresh_in_turn(is_done))).await
+    }
+
+    async fn refresh_in_turn(
         &self,
         is_done: impl FnOnce(TtInterval, &mut SchemaLease) -> bool,
     ) -> Result<(), CatalogError> {

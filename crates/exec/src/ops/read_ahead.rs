@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use meridian_datum::{Batch, Result};
-use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanRequest, Stretch};
+use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanRequest, Stretch, trips};
 use meridian_plan::Expr;
 use meridian_plan::physical::Scan;
 use meridian_types::{KeyValues, Span};
@@ -38,6 +38,9 @@ pub(super) const REMOTE_ROWS_MIN: f64 = 1_000.0;
 
 /// Shards that work for one scan at a time.
 const REMOTE_SHARDS: usize = 8;
+
+/// Spans of one scan that are sent to other regions at a time. A table by row has one for each region.
+const SPANS_AHEAD: usize = 16;
 
 /// Answers that each of them may be ahead: about what it takes to aggregate a whole shard.
 const REMOTE_PAGES: usize = 4;
@@ -108,13 +111,23 @@ pub(super) fn has_remote(statement: &Statement, spans: &[Span]) -> bool {
         .is_some_and(|span| statement.txn.stretches(span.clone()).iter().any(|stretch| stretch.is_remote))
 }
 
+/// True if one of the next spans is stored only in other regions, so that each page would cost a round trip.
+pub(super) fn has_abroad(statement: &Statement, spans: &[Span]) -> bool {
+    let geography = statement.kv.geography();
+    let mut stretches =
+        spans.iter().rev().take(SPANS_AHEAD).flat_map(|span| statement.txn.stretches(span.clone()));
+    geography.spans_regions()
+        && stretches.any(|stretch| stretch.is_remote && !geography.is_stored_nearby(&stretch.span.start))
+}
+
 impl ReadAhead {
     /// Reads `spans`, the next one last, if this scan may be read ahead: it neither locks rows nor sees what its statement writes.
     pub(super) fn begin(ctx: Ctx<'_>, scan: &Scan, work: Work<'_>, spans: &mut Vec<Span>) -> Option<Self> {
         let threads = ctx.stmt.session.long_statements()?;
         let workers = threads.metrics().num_workers();
         let is_plain = scan.locking.lock == ReadLock::None && ctx.stmt.planned.is_read_only;
-        if !is_plain || !scan.filter.iter().all(is_alone) || (workers < 2 && !has_remote(ctx.stmt, spans)) {
+        let is_of_use = workers >= 2 || has_remote(ctx.stmt, spans) || has_abroad(ctx.stmt, spans);
+        if !is_plain || !scan.filter.iter().all(is_alone) || !is_of_use {
             return None;
         }
         let rows = Arc::new(Rows {
@@ -168,7 +181,11 @@ async fn read(
 ) -> Result<()> {
     // Spans are cut at the borders of shards below, so the first shard must not choose the timestamp for all.
     rows.statement.txn.expect_several_reads().map_err(crate::sql_error)?;
-    let mut parts: VecDeque<Part> = spans.into_iter().rev().map(Part::Unknown).collect();
+    // Other regions are asked side by side, and not when the scan comes to their spans.
+    let ahead = if has_abroad(&rows.statement, &spans) { SPANS_AHEAD } else { 0 };
+    let mut spans = spans.into_iter().rev();
+    let mut parts: VecDeque<Part> = spans.by_ref().take(ahead).flat_map(|span| rows.cut(span)).collect();
+    parts.extend(spans.map(Part::Unknown));
     // Room first, so that no more pages are in memory than the channel has places.
     while let Ok(place) = sender.reserve().await {
         rows.ask_ahead(&mut parts);
@@ -249,8 +266,10 @@ impl Rows {
         {
             if let Part::Remote(span) = part {
                 let (sender, pages) = mpsc::channel(REMOTE_PAGES);
-                *part =
-                    Part::Asked(pages, AbortOnDrop(tokio::spawn(ask(self.clone(), span.clone(), sender))));
+                *part = Part::Asked(
+                    pages,
+                    AbortOnDrop(tokio::spawn(trips::inherit(ask(self.clone(), span.clone(), sender)))),
+                );
             }
         }
     }

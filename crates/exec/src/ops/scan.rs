@@ -292,14 +292,19 @@ impl<'a> ScanOp<'a> {
         let is_whole = self.wanted == u64::MAX && self.scan.likely.is_none();
         let is_due = *pages == read_ahead::OWN_PAGES;
         let is_long = is_due || (*pages == 0 && is_whole && self.scan.read >= read_ahead::REMOTE_ROWS_MIN);
-        if !is_long || self.locking.lock != ReadLock::None || self.primary.is_some() || self.locks_matches {
+        if self.locking.lock != ReadLock::None || self.primary.is_some() || self.locks_matches {
+            return;
+        }
+        // An estimate may be wrong, and then each page from another region would cost a round trip.
+        let is_abroad = is_whole && self.scan.ships && read_ahead::has_abroad(self.ctx.stmt, spans);
+        if !is_long && !is_abroad {
             return;
         }
         // A scan that may stop early runs remotely only if it has a filter, which saves network traffic.
         let is_remote = self.scan.ships
             && (is_whole || self.scan.filter.is_some())
             && read_ahead::has_remote(self.ctx.stmt, spans);
-        if is_remote || (is_whole && is_due && !spans.is_empty()) {
+        if is_abroad || is_remote || (is_whole && is_due && !spans.is_empty()) {
             let work = Work {
                 columns: &self.reader,
                 joins: &self.joins,

@@ -51,6 +51,9 @@ pub struct StatementRecord {
     /// `None` for statements that are not rehearsed, such as schema changes.
     #[prost(message, optional, tag = "11")]
     pub sample: Option<Sample>,
+    /// The round trips between regions that its executions have waited for, by cause and region.
+    #[prost(btree_map = "string, uint64", tag = "200")]
+    pub trips: BTreeMap<String, u64>,
 }
 
 /// The sessions that send a statement. The tags are frozen.
@@ -122,6 +125,9 @@ impl StatementRecord {
         for (own, more) in pairs {
             own.iter_mut().zip(more).for_each(|(own, more)| *own = own.saturating_add(*more));
         }
+        for (cause, count) in other.trips {
+            *self.trips.entry(cause).or_default() += count;
+        }
         self.max_nanos = self.max_nanos.max(other.max_nanos);
         if other.last_seen > self.last_seen {
             (self.last_seen, self.not_cached_because) = (other.last_seen, other.not_cached_because);
@@ -150,6 +156,10 @@ impl StatementRecord {
         };
         row.extend(self.sample.as_ref().filter(|s| !s.text.is_empty()).map(of_sample).unwrap_or_default());
         row.push(Datum::TimestampTz(self.last_seen));
+        let causes: Vec<String> =
+            self.trips.iter().map(|(cause, count)| format!("{count} {cause}")).collect();
+        row.push(count(self.trips.values().sum()));
+        row.push((!causes.is_empty()).then(|| causes.join(", ")).into());
         row
     }
 }

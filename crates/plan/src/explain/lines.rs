@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use meridian_kv_api::Traffic;
+use meridian_kv_api::trips::Trips;
 
 use super::cost::Expected;
 use super::json::{Json, Object};
@@ -38,6 +39,8 @@ pub struct Outcome {
     pub took: Duration,
     /// Where its reads have gone, if that was asked for.
     pub traffic: Option<Traffic>,
+    /// The round trips between regions that it has waited for; `None` in a cluster of one region.
+    pub trips: Option<Trips>,
 }
 
 impl Outcome {
@@ -61,6 +64,7 @@ pub(super) fn text(
             out.extend((tied > 0).then(|| format!("Tied Reads: {tied}")));
             out.push(format!("Lock Time: {:.3} ms", locks.as_secs_f64() * 1e3));
         }
+        out.extend(outcome.trips.iter().map(|trips| format!("Round Trips: {trips}")));
     }
     out.extend(cache.map(|verdict| format!("Result Cache: {verdict}")));
     out.extend(outcome.map(|outcome| format!("Execution Time: {:.3} ms", outcome.milliseconds())));
@@ -122,6 +126,13 @@ pub(super) fn json(lines: &[Line], costs: bool, outcome: Option<&Outcome>, cache
             document.push(("Bytes From Other Nodes".to_owned(), remote_bytes.into()));
             document.extend((tied > 0).then(|| ("Tied Reads".to_owned(), tied.into())));
             document.push(("Lock Time".to_owned(), Json::milliseconds(locks.as_secs_f64() * 1e3)));
+        }
+        if let Some(trips) = &outcome.trips {
+            let causes = trips.counts().iter().map(|(trip, count)| (trip.to_string(), Json::from(*count)));
+            document.push(("Round Trips".to_owned(), trips.total().into()));
+            document.extend(
+                (trips.total() > 0).then(|| ("Round Trip Causes".to_owned(), Json::Object(causes.collect()))),
+            );
         }
     }
     document.extend(cache.map(|verdict| ("Result Cache".to_owned(), verdict.into())));

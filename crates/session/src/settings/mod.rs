@@ -123,6 +123,7 @@ pub(crate) struct Effective {
     pub(crate) partitions_dml: bool,
     /// `schema_change_locking` is `refuse`.
     pub(crate) refuses_locking: bool,
+    pub(crate) enforces_home_region: bool,
     /// `plan_cache_mode`
     pub(crate) plan_choice: crate::custom::Choice,
     /// `client_min_messages` lets NOTICE through.
@@ -480,6 +481,7 @@ impl Settings {
                 .into_iter()
                 .any(|name| &*self.value(name) == "partitioned_non_atomic"),
             refuses_locking: &*self.value("schema_change_locking") == "refuse",
+            enforces_home_region: &*self.value("enforce_home_region") == "on",
             plan_choice: crate::custom::Choice::named(&self.value("plan_cache_mode")),
             sends_notices: !matches!(&*level, "warning" | "error" | "fatal" | "panic"),
             sends_warnings: !matches!(&*level, "error" | "fatal" | "panic"),
@@ -526,6 +528,7 @@ impl Effective {
             defers_schema_changes: false,
             partitions_dml: false,
             refuses_locking: false,
+            enforces_home_region: false,
             plan_choice: crate::custom::Choice::Auto,
             sends_notices: true,
             sends_warnings: true,

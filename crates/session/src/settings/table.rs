@@ -220,6 +220,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("enable_sort", "on", B),
     user("enable_tidscan", "on", B),
     user("enable_window_filter", "on", B),
+    user("enforce_home_region", "off", B),
     user("escape_string_warning", "on", B),
     fixed("exit_on_error", "off", B),
     user("extra_float_digits", "1", Kind::Int { min: -15, max: 3, unit: Unit::None }),

@@ -14,6 +14,7 @@ mod parts;
 mod shapes;
 mod store;
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +24,7 @@ use meridian_datum::{Datum, SqlError};
 use meridian_exec::is_retry;
 use meridian_exec::statements::{Sample, StatementSource};
 use meridian_kv_api::Waits;
+use meridian_kv_api::trips::Trips;
 use meridian_plan::Template;
 use parking_lot::Mutex;
 
@@ -64,6 +66,8 @@ pub(crate) struct Shape {
     spent: [AtomicU64; Part::ALL.len()],
     /// How often it was planned.
     plans: AtomicU64,
+    /// Round trips between regions, by cause and region.
+    trips: Mutex<BTreeMap<String, u64>>,
     pub(crate) contention: crate::txn::turns::Contention,
     pub(crate) results: crate::results::Habits,
     /// Of all statements of its class.
@@ -137,6 +141,17 @@ impl Shape {
         self.spend(Part::Replication, took.saturating_sub(waits.commit));
         self.spend(Part::CommitWait, waits.commit);
         self.spend(Part::HiddenWait, waits.hidden);
+    }
+
+    /// An attempt or a commit has waited for other regions.
+    pub(crate) fn note_trips(&self, trips: &Trips) {
+        for (trip, count) in trips.counts() {
+            self.add_trips(trip.to_string(), *count);
+        }
+    }
+
+    fn add_trips(&self, cause: String, count: u64) {
+        *self.trips.lock().entry(cause).or_default() += count;
     }
 
     /// A conflict is made good by another attempt.

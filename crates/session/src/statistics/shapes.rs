@@ -134,6 +134,7 @@ impl Statistics {
     pub(crate) fn reset(&self) {
         for s in self.all() {
             s.results.reset_counts();
+            s.trips.lock().clear();
             *s.seen.lock() = (0, 0);
             s.counts().into_iter().chain(s.times()).chain([&s.max_nanos]).for_each(|n| n.store(0, Relaxed));
         }
@@ -211,6 +212,7 @@ impl Statistics {
             counts.chain(shape.times().zip(&record.nanos)).for_each(|(counter, n)| add(counter, *n));
             shape.max_nanos.fetch_max(record.max_nanos, Relaxed);
             shape.results.add_counts(&record.cached);
+            record.trips.iter().for_each(|(cause, count)| shape.add_trips(cause.clone(), *count));
             let mut seen = shape.seen.lock();
             *seen = (seen.0 + record.executions(), seen.1.max(record.last_seen));
             drop(seen);
@@ -246,6 +248,7 @@ impl Shape {
             not_cached_because: reason.map(str::to_owned),
             last_seen,
             sample: self.sample.lock().as_ref().map(|(_, sample)| Sample::clone(sample)),
+            trips: self.trips.lock().clone(),
         }
     }
 
