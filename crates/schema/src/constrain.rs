@@ -62,7 +62,7 @@ pub(crate) async fn online(
     let (id, runner) = (job.id, services.detached());
     // The task outlives the statement. It ends when the job ends or its lease is lost.
     let job = async move { runner.drive_job(&Running::begun(&runner, job, at)).await };
-    services.follow(id, services.pace.threads().spawn(job)).await
+    services.follow(id, services.pace.threads().spawn(meridian_kv_api::trips::inherit(job))).await
 }
 
 async fn check_first_page(statement: &Statement, old: &TableRef, alteration: &Alteration) -> Result<()> {

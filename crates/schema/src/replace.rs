@@ -75,7 +75,7 @@ pub(crate) async fn online(
     let (id, runner) = (job.id, services.detached());
     // Ends with the job, or with its lease.
     let job = async move { runner.drive_job(&Running::begun(&runner, job, at)).await };
-    services.follow(id, services.pace.threads().spawn(job)).await
+    services.follow(id, services.pace.threads().spawn(meridian_kv_api::trips::inherit(job))).await
 }
 
 /// A mistake that shows in the first page of rows disturbs no writer.

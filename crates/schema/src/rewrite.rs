@@ -51,10 +51,10 @@ pub(crate) async fn online(
     let at = services.change(vec![CatalogChange::ReplaceTable(Box::new(lock.clone())), set]).await?;
     let (runner, old, planned) = (services.detached(), old.clone(), planned.clone());
     // Ends with the job, or with its lease. Among the statements: the table's writers wait for it.
-    let task = tokio::spawn(async move {
+    let task = tokio::spawn(meridian_kv_api::trips::inherit(async move {
         let running = Running::begun(&runner, job, at);
         running.with_lease(run(&runner, &running, &old, &lock, &alteration, &planned)).await
-    });
+    }));
     services.follow(id, task).await
 }
 

@@ -114,6 +114,7 @@ pub use cluster_settings::{ClusterSettings, VERSION, VERSION_TARGET};
 pub use factory::{ServerSettings, SessionFactory, SessionInfo};
 pub use meridian_catalog::notify::Notification;
 pub use meridian_datum::collation::check_sort_keys;
+pub use meridian_exec::statements::StatementReport;
 pub use meridian_exec::{CancelHandle, TemporaryFiles};
 pub use meridian_kv_api::trips::metered;
 pub use meridian_schema::ScheduleStatus;

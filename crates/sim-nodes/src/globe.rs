@@ -1,5 +1,8 @@
 //! A cluster in three regions with the world's delays, and SQL sessions that a test scripts in virtual time.
 
+mod cases;
+mod histories;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,6 +13,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
+pub use self::cases::round_trips;
+pub use self::histories::regional_histories;
 use crate::place::NodePlace;
 use crate::planted::Planted;
 use crate::run::{Violation, on_a_thread};

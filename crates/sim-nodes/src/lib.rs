@@ -46,6 +46,7 @@
 //! *Disks.* In [`bad_blocks()`] blocks go bad and are repaired from other replicas (I-10).
 //!
 //! *Regions.* [`globe()`] gives a test three regions with the world's delays, SQL sessions, cuts and the disks.
+//! On it [`round_trips`] holds statements to their counts, and [`regional_histories`] cuts regions off.
 //!
 //! *Two sites.* [`sites`] runs a primary, its standby and a view service, with a network between the three.
 //!
@@ -94,7 +95,10 @@ pub use bad_blocks::bad_blocks;
 pub use cold_reads::cold_reads;
 pub use copies::{Shopped, copies};
 pub use future::future;
-pub use globe::{AMERICA, ASIA, EUROPE, Globe, GlobeOptions, REGIONS, Reply, Sent, Sql, globe};
+pub use globe::{
+    AMERICA, ASIA, EUROPE, Globe, GlobeOptions, REGIONS, Reply, Sent, Sql, globe, regional_histories,
+    round_trips,
+};
 pub use liveness::{equally_slow, liveness, no_silent_outage};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;

@@ -8,6 +8,8 @@ mod future;
 mod links;
 #[path = "whole_nodes/liveness.rs"]
 mod liveness;
+#[path = "whole_nodes/regions.rs"]
+mod regions;
 #[path = "whole_nodes/sites.rs"]
 mod sites;
 #[path = "whole_nodes/wrong_clocks.rs"]

@@ -90,13 +90,13 @@ impl BlockJob {
         services.scaffolding.job = Some(self.id());
         self.running.begin_statement(&stages[0].subject, &statement.statement_text);
         // The task outlives a statement that is dropped, so that no activation is left half done.
-        let mut task = tokio::spawn(async move {
+        let mut task = tokio::spawn(meridian_kv_api::trips::inherit(async move {
             let _turn = job.turn.lock().await;
             for stage in stages {
                 job.run(&services, stage, &catalog).await?;
             }
             job.rest().await
-        });
+        }));
         let (mut interrupted, mut last_notice) = (None, Instant::now());
         loop {
             if let Ok(ended) = tokio::time::timeout(POLL_INTERVAL, &mut task).await {
