@@ -73,6 +73,7 @@ mod ids;
 mod index;
 pub mod large_object;
 pub mod local;
+pub mod notifications;
 mod ordered;
 pub mod pieces;
 mod pretty;

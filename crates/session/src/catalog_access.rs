@@ -227,6 +227,12 @@ impl Txn {
         self.hide_scaffolds();
     }
 
+    /// The objects on which the transaction's plans depend.
+    pub(crate) fn used(&mut self) -> Vec<ObjectId> {
+        self.gather_used();
+        self.lease.as_ref().map(|lease| lease.used.to_vec()).unwrap_or_default()
+    }
+
     /// `true` if the transaction has changed stored descriptors.
     pub(crate) fn has_draft(&self) -> bool {
         self.changed_catalog.as_ref().is_some_and(|draft| !draft.lock().is_empty())

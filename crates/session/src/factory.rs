@@ -285,7 +285,7 @@ impl SessionFactory {
                 sequences,
                 learner: Default::default(),
                 results: crate::results::ResultCache::new(&server.memory, &server.cluster),
-                notifications: NodeNotifications::new(kv.clone(), cluster.clone()),
+                notifications: NodeNotifications::new(kv.clone(), cluster.clone(), catalog.clone()),
                 kv,
                 cluster,
                 catalog,

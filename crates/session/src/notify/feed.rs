@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use meridian_catalog::DatabaseId;
 use meridian_catalog::advisory::Holder;
 use meridian_catalog::notify::{Notification, UnreadableQueue};
 use meridian_exec::CancelHandle;
@@ -13,8 +14,10 @@ use meridian_types::{Timestamp, limits};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::merge::Merged;
+
 /// The latest notifications are kept for the sessions of the node up to this size. Who is further behind reads the queue.
-const RECENT_BYTES_MAX: usize = 1 << 20;
+pub(super) const RECENT_BYTES_MAX: usize = 1 << 20;
 
 /// So many notifications are handed to a session at once.
 const PAGE: usize = 256;
@@ -31,6 +34,11 @@ impl Place {
     /// The first number that it has yet to read.
     pub(super) fn next(&self) -> u64 {
         self.next.load(Ordering::Acquire)
+    }
+
+    /// Ends the session, which has missed notifications.
+    pub(super) fn lose(&self) {
+        self.cancel.terminate();
     }
 
     pub(super) fn pass(&self, count: usize) {
@@ -53,6 +61,8 @@ pub(super) struct Feed {
     pub(super) database: DescriptorId,
     /// The node as a listener.
     pub(super) holder: Holder,
+    /// The database's lanes, of which there may be none.
+    pub(super) merged: Merged,
     lease_end: AtomicU64,
     recent: Mutex<Recent>,
     /// The first number that the node has yet to read.
@@ -96,6 +106,7 @@ impl Feed {
         Feed {
             database,
             holder,
+            merged: Merged::new(DatabaseId(database.get() as u32), holder.start),
             lease_end: AtomicU64::new(lease_end.as_nanos()),
             recent: Mutex::new(Recent { first: next, all: VecDeque::new(), bytes: 0 }),
             end: watch::Sender::new(next),
@@ -136,7 +147,7 @@ impl Feed {
     /// Something may have been missed: the sessions end, so that their clients look for themselves.
     pub(super) fn lose(&self) {
         for place in self.places.lock().iter().filter_map(Weak::upgrade) {
-            place.cancel.terminate();
+            place.lose();
         }
     }
 

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use meridian_catalog::CatalogCache;
 use meridian_catalog::advisory::Holder;
 use meridian_catalog::notify::{Notification, Queue};
 use meridian_datum::SqlError;
@@ -17,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::feed::{Feed, corrupt};
+use super::lanes::{Lane, LaneWriter};
 use super::session::Listening;
 use crate::advisory::ended;
 use crate::factory::SessionFactory;
@@ -29,6 +33,8 @@ const EXTEND: std::time::Duration = std::time::Duration::from_secs(5);
 const LOOK: std::time::Duration = std::time::Duration::from_secs(1);
 /// How long another node may take to hear of a hint.
 const TELL: std::time::Duration = std::time::Duration::from_secs(1);
+/// The pause between a notifier's looks at who listens to lanes.
+const FIND: std::time::Duration = std::time::Duration::from_millis(100);
 /// So many notifications are deleted in one transaction.
 const RELEASE: u64 = 1_000;
 
@@ -36,6 +42,15 @@ const RELEASE: u64 = 1_000;
 pub(crate) struct NodeNotifications {
     kv: Arc<dyn Kv>,
     cluster: Arc<dyn Cluster>,
+    catalog: Arc<CatalogCache>,
+    lanes: LaneWriter,
+    /// The nodes that listened to each database's lanes at the last look.
+    listeners: Mutex<BTreeMap<DescriptorId, Vec<NodeId>>>,
+    /// Databases whose lanes were written since then.
+    unsure: Mutex<BTreeSet<DescriptorId>>,
+    has_unsure: Notify,
+    /// There may be notifications in lanes.
+    lanes_are_told: Notify,
     /// By database.
     feeds: Mutex<BTreeMap<DescriptorId, Arc<Feed>>>,
     /// Makes the beginnings and ends of feeds serial.
@@ -76,10 +91,16 @@ impl From<Unsent> for SqlError {
 }
 
 impl NodeNotifications {
-    pub(crate) fn new(kv: Arc<dyn Kv>, cluster: Arc<dyn Cluster>) -> Arc<Self> {
+    pub(crate) fn new(kv: Arc<dyn Kv>, cluster: Arc<dyn Cluster>, catalog: Arc<CatalogCache>) -> Arc<Self> {
         Arc::new(NodeNotifications {
             kv,
+            lanes: LaneWriter::new(cluster.local_node()),
             cluster,
+            catalog,
+            listeners: Mutex::default(),
+            unsure: Mutex::default(),
+            has_unsure: Notify::new(),
+            lanes_are_told: Notify::new(),
             feeds: Mutex::default(),
             begin: tokio::sync::Mutex::default(),
             heard: Mutex::default(),
@@ -95,7 +116,8 @@ impl NodeNotifications {
     }
 
     /// Appends notifications to a database's queue as a part of a transaction. The nodes that are to be told once it has
-    /// committed: none where nobody listens, and then nothing is written.
+    /// committed: none where nobody listens, and then nothing is written. With a `lane` they go there in any case, and
+    /// [`Self::tell_of_lane`] finds the nodes.
     ///
     /// # Errors
     /// 54000 for a queue that is full, and those of the store.
@@ -103,9 +125,20 @@ impl NodeNotifications {
         &self,
         txn: &dyn KvTxn,
         database: DescriptorId,
+        lane: Option<&Lane>,
         pid: i32,
         notes: &[meridian_exec::Notification],
     ) -> Result<Vec<NodeId>, Unsent> {
+        let stored = |(channel, payload): &meridian_exec::Notification| Notification {
+            pid,
+            channel: channel.to_string(),
+            payload: payload.to_string(),
+        };
+        if let Some(lane) = lane {
+            let notifications: Vec<Notification> = notes.iter().map(stored).collect();
+            self.lanes.append(&*self.kv, txn, lane, notifications).await?;
+            return Ok(Vec::new());
+        }
         let key = SystemKey::NotificationQueue(database).encode();
         // Where nobody listens, those who notify need not wait for each other.
         let mut locking =
@@ -125,11 +158,9 @@ impl NodeNotifications {
             locking = Locking::EXCLUSIVE;
         };
         let numbers = queue.append(notes.len() as u64, now).ok_or(Unsent::Full)?;
-        let entry = |(number, (channel, payload)): (u64, &meridian_exec::Notification)| {
-            let notification =
-                Notification { pid, channel: channel.to_string(), payload: payload.to_string() };
+        let entry = |(number, note): (u64, &meridian_exec::Notification)| {
             let key = SystemKey::Notification { database, number }.encode();
-            KvWrite { key, value: Some(notification.to_row()) }
+            KvWrite { key, value: Some(stored(note).to_row()) }
         };
         let mut writes: Vec<KvWrite> = numbers.zip(notes).map(entry).collect();
         writes.push(KvWrite { key, value: Some(queue.encode()) });
@@ -141,6 +172,7 @@ impl NodeNotifications {
     pub(super) async fn append_alone(
         &self,
         database: DescriptorId,
+        lane: Option<&Lane>,
         pid: i32,
         notes: &[meridian_exec::Notification],
     ) -> Result<Vec<NodeId>, Unsent> {
@@ -148,7 +180,7 @@ impl NodeNotifications {
         for attempt in 1.. {
             let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
             retry_of = txn.id().or(retry_of);
-            let step = match self.append(&*txn, database, pid, notes).await {
+            let step = match self.append(&*txn, database, lane, pid, notes).await {
                 Ok(nodes) => txn.commit().await.map(|_| nodes),
                 Err(Unsent::Store(error)) => Err(error),
                 Err(Unsent::Full) => {
@@ -180,9 +212,65 @@ impl NodeNotifications {
         }
     }
 
+    /// New notifications were committed to a lane: tells the nodes that are known to listen, and looks for others.
+    pub(super) fn tell_of_lane(&self, database: DescriptorId) {
+        let known = self.listeners.lock().get(&database).cloned().unwrap_or_default();
+        self.tell(&known);
+        self.lanes_are_told.notify_one();
+        self.unsure.lock().insert(database);
+        self.has_unsure.notify_one();
+    }
+
+    /// Learns which nodes listen to the lanes that this one writes. No notifier waits for that.
+    async fn find_listeners(&self) {
+        loop {
+            self.has_unsure.notified().await;
+            let databases = std::mem::take(&mut *self.unsure.lock());
+            for database in databases {
+                // A node that is not found looks by itself.
+                let (Ok(queue), Ok(now)) = (self.queue(database).await, self.kv.now()) else { continue };
+                let mut nodes: Vec<NodeId> = queue.heard_by(now.earliest()).collect();
+                let known = self.listeners.lock().insert(database, nodes.clone()).unwrap_or_default();
+                nodes.retain(|node| !known.contains(node));
+                self.tell(&nodes);
+            }
+            tokio::time::sleep(FIND).await;
+        }
+    }
+
+    /// Merges what is new in a database's lanes.
+    pub(super) async fn read_lanes(&self, feed: &Feed) {
+        match feed.merged.read(&self.kv, &self.catalog.latest()).await {
+            Ok(()) => {}
+            Err(KvError::SnapshotTooOld { .. }) => {
+                feed.lose();
+                self.feeds.lock().retain(|_, known| !std::ptr::eq(&**known, feed));
+            }
+            Err(error) => tracing::debug!(%error, "notifications are read later"),
+        }
+    }
+
+    /// Merges the lanes whenever they may have something new. It does not wait for the queues, which lie far away.
+    async fn read_all_lanes(&self) {
+        loop {
+            let feeds = self.feeds();
+            let mut reads = Vec::with_capacity(feeds.len());
+            for feed in &feeds {
+                reads.push(self.read_lanes(feed));
+            }
+            join_all(reads).await;
+            if feeds.is_empty() {
+                self.lanes_are_told.notified().await;
+            } else {
+                let _told = tokio::time::timeout(LOOK, self.lanes_are_told.notified()).await;
+            }
+        }
+    }
+
     /// There are notifications for sessions of this node.
     pub(crate) fn look(&self) {
         self.is_told.notify_one();
+        self.lanes_are_told.notify_one();
     }
 
     /// Changes a queue. `change` says by when it has to be committed.
@@ -260,6 +348,7 @@ impl NodeNotifications {
                     lost.lose();
                 }
                 self.has_feeds.notify_one();
+                self.lanes_are_told.notify_one();
                 (feed, next)
             }
         };
@@ -287,16 +376,31 @@ impl NodeNotifications {
         }
     }
 
-    /// Tells other nodes of what sessions of this one have committed.
+    /// Tells other nodes of what sessions of this one have committed. Each has one hint under way at most, and a far or
+    /// silent one delays no other.
     async fn send_hints(&self) {
+        let (mut under_way, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
         loop {
-            self.has_hints.notified().await;
-            let nodes = std::mem::take(&mut *self.hints.lock());
-            let hint =
-                |node| tokio::time::timeout(TELL, self.cluster.signal_session(node, 0, Signal::Notified));
-            // A node that does not hear of it looks by itself.
-            let _heard = join_all(nodes.into_iter().map(hint)).await;
+            self.hints.lock().retain(|node| {
+                let is_free = busy.insert(*node);
+                if is_free {
+                    under_way.push(self.hint(*node));
+                }
+                !is_free
+            });
+            tokio::select! {
+                () = self.has_hints.notified() => {}
+                Some(node) = under_way.next() => {
+                    busy.remove(&node);
+                }
+            }
         }
+    }
+
+    async fn hint(&self, node: NodeId) -> NodeId {
+        // A node that does not hear of it looks by itself.
+        let _heard = tokio::time::timeout(TELL, self.cluster.signal_session(node, 0, Signal::Notified)).await;
+        node
     }
 
     /// Keeps the node's place in the queues while sessions listen.
@@ -352,6 +456,9 @@ impl SessionFactory {
         tokio::select! {
             () = shutdown => {}
             () = notifications.read_all() => {}
+            () = notifications.read_all_lanes() => {}
+            () = notifications.find_listeners() => {}
+            () = notifications.lanes.trim(&*notifications.kv) => {}
             () = notifications.send_hints() => {}
             () = notifications.keep_places() => {}
         }

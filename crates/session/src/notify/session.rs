@@ -1,5 +1,6 @@
 //! The session's side: what it tells and hears around its commits.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,12 +8,17 @@ use meridian_catalog::notify::Notification;
 use meridian_datum::SqlError;
 use meridian_exec::{PendingNotifications, sql_error};
 use meridian_keys::DescriptorId;
+use meridian_kv_api::KvError;
 use meridian_plan::session::Listening as Change;
-use meridian_types::NodeId;
+use meridian_types::{NodeId, Timestamp};
 use tokio::sync::watch;
 
 use super::feed::{Feed, Place};
+use super::lanes::{Lane, regions_with_lanes};
+use super::merge::Cursor;
+use super::node::NodeNotifications;
 use crate::session::Session;
+use crate::wall_clock::wait_past;
 
 /// The pause after notifications could not be read.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -26,6 +32,13 @@ pub(crate) struct Listening {
     seen: watch::Receiver<u64>,
     /// The session itself has notified: its client hears of that before the answer to its COMMIT.
     is_behind: bool,
+    /// The session's place in the merged lanes, and where those end.
+    cursor: Arc<Cursor>,
+    merged: watch::Receiver<u64>,
+    /// When the session began to listen to each channel. The merge lags, and may bring earlier commits afterwards.
+    since: BTreeMap<String, Timestamp>,
+    /// Like `is_behind`, for a notification that went into a lane, on a channel of the session.
+    awaits_own: bool,
     /// The last reading has failed.
     has_failed: bool,
 }
@@ -37,12 +50,49 @@ pub(crate) struct Told {
     database: DescriptorId,
     /// The nodes that hear its notifications; `None` where these are yet to be written, since the transaction writes nothing.
     nodes: Option<Vec<NodeId>>,
+    /// Where its notifications go in a database with regions.
+    lane: Option<Lane>,
+    /// Its LISTEN commands hear the commits in lanes above this timestamp.
+    since: Timestamp,
 }
 
 impl Listening {
     pub(super) fn new(feed: Arc<Feed>, place: Arc<Place>) -> Self {
         let seen = feed.subscribe();
-        Listening { feed, place, seen, is_behind: false, has_failed: false }
+        let ((cursor, merged), since) = (feed.merged.add(), BTreeMap::new());
+        Listening {
+            feed,
+            place,
+            seen,
+            is_behind: false,
+            cursor,
+            merged,
+            since,
+            awaits_own: false,
+            has_failed: false,
+        }
+    }
+
+    /// The next notifications on any channel, perhaps none; `None` when the session has all that the node has read.
+    async fn page(&mut self, node: &NodeNotifications) -> Result<Option<Vec<Arc<Notification>>>, KvError> {
+        if std::mem::take(&mut self.is_behind) {
+            self.feed.read(node.kv()).await?;
+        }
+        if std::mem::take(&mut self.awaits_own) {
+            node.read_lanes(&self.feed).await;
+        }
+        let page = self.feed.page(node.kv(), self.place.next()).await?;
+        if !page.is_empty() {
+            self.place.pass(page.len());
+            return Ok(Some(page));
+        }
+        let page = self.feed.merged.page(node.kv(), &self.cursor).await;
+        if matches!(page, Err(KvError::SnapshotTooOld { .. })) {
+            self.place.lose();
+        }
+        let Some(mut page) = page? else { return Ok(None) };
+        page.retain(|(at, sent)| self.since.get(&sent.channel).is_none_or(|since| at > since));
+        Ok(Some(page.into_iter().map(|(_, notification)| notification).collect()))
     }
 }
 
@@ -51,53 +101,88 @@ impl Session {
     /// the queue, which ends with the transaction.
     pub(crate) async fn announce(&mut self, pending: PendingNotifications) -> Result<Box<Told>, SqlError> {
         let snapshot = self.snapshot();
-        let database =
-            snapshot.database(&self.database).map(|d| DescriptorId::new(u64::from(d.id.0))).ok_or_else(
-                || SqlError::internal(format!("the database \"{}\" of the session is gone", self.database)),
-            )?;
+        let id = snapshot.database(&self.database).map(|d| d.id).ok_or_else(|| {
+            SqlError::internal(format!("the database \"{}\" of the session is gone", self.database))
+        })?;
+        let database = DescriptorId::new(u64::from(id.0));
+        // The transaction's own catalog may be older, and lack a region or all of them.
+        let latest = self.shared.catalog.latest();
+        let has_lanes = regions_with_lanes(&latest, id).is_some();
         let notifications = self.shared.notifications.clone();
         let joins = pending.listens().iter().any(|change| matches!(change, Change::To(_)));
         if joins && self.listening.is_none() {
             let join = notifications.join(database, self.cancel.clone());
             self.listening = Some(self.cancel.guard(join).await?.map_err(sql_error)?);
         }
-        let mut nodes = Some(Vec::new());
+        let mut since = Timestamp::ZERO;
+        if joins && has_lanes {
+            since = notifications.kv().now().map_err(sql_error)?.latest();
+            self.cancel.guard(wait_past(notifications.kv(), since)).await?.map_err(sql_error)?;
+        }
+        let (mut nodes, mut lane) = (Some(Vec::new()), None);
         let sent = pending.notifications();
         if !sent.is_empty() {
-            let t = self.transaction.as_ref().expect("a transaction of the session is open");
+            let t = self.transaction.as_mut().expect("a transaction of the session is open");
+            let writer = t.kv.clone().filter(|_| !t.kv_read_only);
+            if has_lanes {
+                let used = t.used();
+                lane = Lane::choose(
+                    notifications.kv(),
+                    &latest,
+                    id,
+                    writer.as_deref().map(|txn| (txn, &used[..])),
+                );
+            }
             let pid = self.info.lock().pid;
-            nodes = match t.kv.clone().filter(|_| !t.kv_read_only) {
+            nodes = match writer {
                 Some(kv) => {
-                    let append = notifications.append(&*kv, database, pid, &sent);
+                    let append = notifications.append(&*kv, database, lane.as_ref(), pid, &sent);
                     Some(self.cancel.guard(append).await??)
                 }
                 None => None,
             };
         }
-        Ok(Box::new(Told { pending, database, nodes }))
+        Ok(Box::new(Told { pending, database, nodes, lane, since }))
     }
 
     /// After a commit: tells who listens, and listens to what was asked for.
     pub(crate) async fn tell(&mut self, told: Box<Told>) -> Result<(), SqlError> {
-        let Told { pending, database, nodes } = *told;
+        let Told { pending, database, nodes, lane, since } = *told;
         let notifications = self.shared.notifications.clone();
         let pid = self.info.lock().pid;
         let nodes = match nodes {
             Some(nodes) => nodes,
-            None => notifications.append_alone(database, pid, &pending.notifications()).await?,
+            None => {
+                notifications.append_alone(database, lane.as_ref(), pid, &pending.notifications()).await?
+            }
         };
         let mut info = self.info.lock();
         for change in pending.listens() {
             match change {
                 Change::To(channel) if info.channels.contains(channel) => {}
-                Change::To(channel) => info.channels.push(channel.clone()),
+                Change::To(channel) => {
+                    info.channels.push(channel.clone());
+                    if let Some(listening) = &mut self.listening {
+                        listening.since.insert(channel.clone(), since);
+                    }
+                }
                 Change::NotTo(channel) => info.channels.retain(|known| known != channel),
                 Change::ToNothing => info.channels.clear(),
             }
         }
+        if let Some(listening) = &mut self.listening {
+            listening.since.retain(|channel, _| info.channels.contains(channel));
+            let is_heard =
+                |(channel, _): &meridian_exec::Notification| listening.since.contains_key(&**channel);
+            let awaits_own = lane.is_some() && pending.notifications().iter().any(is_heard);
+            listening.awaits_own |= awaits_own;
+        }
         drop(info);
         self.stop_listening();
         notifications.tell(&nodes);
+        if lane.is_some() {
+            notifications.tell_of_lane(database);
+        }
         if let Some(listening) = &mut self.listening {
             listening.is_behind |= !nodes.is_empty();
         }
@@ -124,42 +209,42 @@ impl Session {
         };
         if listening.has_failed {
             tokio::time::sleep(AGAIN).await;
-        } else if listening.place.next() >= *listening.seen.borrow_and_update() {
-            listening.seen.changed().await.expect("the session has its feed");
+            return;
+        }
+        listening.merged.mark_unchanged();
+        let is_in_queue = listening.place.next() < *listening.seen.borrow_and_update();
+        if !is_in_queue && !listening.feed.merged.has_more(&listening.cursor) {
+            let changed = tokio::select! {
+                changed = listening.seen.changed() => changed,
+                changed = listening.merged.changed() => changed,
+            };
+            changed.expect("the session has its feed");
         }
     }
 
     /// The next notifications for the client, in the order of their commits; none when it has been told all.
     pub async fn notifications(&mut self) -> Vec<Arc<Notification>> {
         let shared = self.shared.clone();
-        let kv = shared.notifications.kv();
         let Some(listening) = self.listening.as_mut().filter(|_| self.transaction.is_none()) else {
             return Vec::new();
         };
-        let mut outcome = Ok(());
-        if std::mem::take(&mut listening.is_behind) {
-            outcome = listening.feed.read(kv).await;
-        }
-        while outcome.is_ok() {
-            match listening.feed.page(kv, listening.place.next()).await {
-                Ok(page) if page.is_empty() => break,
-                Ok(mut page) => {
-                    listening.place.pass(page.len());
+        loop {
+            let page = listening.page(&shared.notifications).await;
+            listening.has_failed = page.is_err();
+            match page {
+                Ok(Some(mut page)) => {
                     let info = self.info.lock();
                     page.retain(|notification| info.channels.contains(&notification.channel));
-                    drop(info);
                     if !page.is_empty() {
-                        listening.has_failed = false;
                         return page;
                     }
                 }
-                Err(error) => outcome = Err(error),
+                Ok(None) => return Vec::new(),
+                Err(error) => {
+                    tracing::debug!(%error, "notifications are told later");
+                    return Vec::new();
+                }
             }
         }
-        listening.has_failed = outcome.is_err();
-        if let Err(error) = outcome {
-            tracing::debug!(%error, "notifications are told later");
-        }
-        Vec::new()
     }
 }
