@@ -1,7 +1,7 @@
 //! The numbers by which clients know columns (`attnum`).
 //!
-//! A column's number is its id, except that the hidden key of a table without a primary key does not count. Clients
-//! would take its number for that of a dropped column.
+//! A column's number is its id, except that a hidden row id and a hidden region do not count. Clients would take
+//! their numbers for those of dropped columns.
 
 use meridian_datum::DataType;
 
@@ -14,14 +14,22 @@ impl TableDesc {
         (column.hidden && column.ty == DataType::Int8).then_some(last)
     }
 
+    /// The columns that do not count, in the order of their ids.
+    fn uncounted(&self) -> impl Iterator<Item = ColumnId> {
+        let region = self.region_ordinal().map(|at| &self.columns[at]).filter(|c| c.hidden).map(|c| c.id);
+        let mut ids = [self.hidden_key(), region];
+        ids.sort_unstable();
+        ids.into_iter().flatten()
+    }
+
     /// The number of a column.
     pub fn attnum(&self, column: ColumnId) -> u32 {
-        column.0 - u32::from(self.hidden_key().is_some_and(|key| key < column))
+        column.0 - self.uncounted().filter(|id| *id < column).count() as u32
     }
 
     /// The id that a number stands for.
     pub fn numbered(&self, attnum: u32) -> ColumnId {
-        ColumnId(attnum.saturating_add(u32::from(self.hidden_key().is_some_and(|key| key.0 <= attnum))))
+        ColumnId(self.uncounted().fold(attnum, |id, hidden| id.saturating_add(u32::from(hidden.0 <= id))))
     }
 }
 

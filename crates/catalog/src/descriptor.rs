@@ -19,6 +19,7 @@ use crate::notes::{Notes, Part};
 use crate::object::Materialized;
 use crate::objects::{is_derived, is_listed};
 use crate::partition::{PartitionOf, Partitioning};
+use crate::row_region::RowRegion;
 use crate::scaffold::Scaffold;
 use crate::successor::Successor;
 
@@ -206,6 +207,8 @@ pub struct IndexDesc {
     pub predicate: Option<String>,
     /// Over how many buckets its entries are spread by a hash of its columns; 0 for none. Its keys begin with the bucket.
     pub buckets: u32,
+    /// `LOCALITY GLOBAL`: in a table with a [`RowRegion`], its keys have no region, and its values have the row's.
+    pub is_global: bool,
     /// The index is an EXCLUDE constraint's.
     pub excluded: Option<Excluded>,
     /// The index is one of vectors, and finds those that are near.
@@ -321,6 +324,8 @@ pub struct TableDesc {
     pub foreign_keys: Vec<ForeignKeyDesc>,
     /// Where its rows lie, when in a parent's key range.
     pub interleave: Option<Interleave>,
+    /// The column by which its rows and entries lie in regions.
+    pub row_region: Option<RowRegion>,
     /// Where its rows are on their way to.
     pub successor: Option<Box<Successor>>,
     /// The parts that an open transaction block is building.
@@ -576,6 +581,7 @@ impl TableDesc {
         own.or_else(|| self.all_indexes().find_map(|index| self.index_fault(index)))
             .or_else(|| self.foreign_key_fault())
             .or_else(|| self.partition_fault())
+            .or_else(|| self.row_region_fault())
             .or_else(|| self.successor.as_ref().and_then(|successor| successor.fault(self)))
     }
 

@@ -55,6 +55,7 @@ mod references;
 mod region;
 mod replica_identity;
 mod role;
+mod row_region;
 mod row_type;
 mod scaffold;
 mod search_path;
@@ -135,6 +136,7 @@ pub use replica_identity::ReplicaIdentity;
 pub use role::{
     Attributes, DATABASE_OWNER, Membership, PUBLIC_OWNER, ROOT, RoleDesc, RoleId, RoleSetting, Roles,
 };
+pub use row_region::{RegionalSpan, RowRegion};
 pub use scaffold::Scaffold;
 pub use shown_regions::{SHOW_REGIONS, shows_regions};
 pub use slot::{

@@ -70,8 +70,7 @@ pub enum Locality {
     Global,
     /// `REGIONAL BY TABLE`: read and written in one region; `None` is the primary one.
     Regional(Option<String>),
-    /// `REGIONAL BY ROW`: each row has a region, in a column that nobody sees ([`ROW_REGION`]). Its indexes are GLOBAL, so that
-    /// each region knows where a row is.
+    /// `REGIONAL BY ROW`: each row has a region, in a hidden column ([`ROW_REGION`]) or one that `AS` names.
     ByRow,
 }
 
@@ -130,6 +129,10 @@ impl CatalogSnapshot {
             Some(Locality::Regional(Some(home)))
                 if self.regions_of(table).is_some_and(|regions| !regions.all.contains(home)) =>
             {
+                Locality::Regional(None)
+            }
+            // A partition that was attached to a table by row has no region column of its own.
+            Some(Locality::ByRow) if table.row_region.is_none() && table.partition.is_some() => {
                 Locality::Regional(None)
             }
             Some(locality) => locality.clone(),

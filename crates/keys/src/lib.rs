@@ -46,6 +46,7 @@
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |
 //! | `80 table PIECES columns column number` | one of the [`pieces`] of a large value | packed bytes | SQL |
 //! | `80 table index bucket columns` | the same of an index with buckets; see [`bucket()`] | encoded columns | SQL |
+//! | `80 table index region columns` | the same of a [`regional`] table, which also has claims and flags | encoded columns | SQL |
 //! | `80 table index columns 05 table index columns` | a row of a child table, interleaved in its parent's row | encoded columns | SQL |
 //!
 //! `table` and `index` are ordered varints ([`KeyBuilder::push_id`]); `columns` are self-delimiting tagged values
@@ -77,6 +78,7 @@ pub mod notifications;
 mod ordered;
 pub mod pieces;
 mod pretty;
+pub mod regional;
 mod system;
 pub mod version;
 

@@ -361,7 +361,7 @@ impl Alteration {
                 self.table.primary =
                     create::index(services, index, IndexId::PRIMARY, &ids, IndexState::Public).await?;
                 for (at, slot) in self.slots.iter_mut().enumerate() {
-                    if slot.column.as_ref().is_some_and(|c| c.hidden) {
+                    if slot.column.as_ref().is_some_and(|c| c.hidden && !self.table.is_region_column(c.id)) {
                         slot.column = None;
                         self.not_null.retain(|slot| *slot != at);
                     }

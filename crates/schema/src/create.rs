@@ -80,6 +80,7 @@ pub(crate) async fn index(
             said: near.lists,
         }),
         nulls_equal: new.nulls_equal,
+        is_global: new.is_global,
         is_internal: false,
         state,
         memo: Default::default(),
@@ -147,6 +148,7 @@ pub(crate) async fn table(
         dropped_at: None,
         successor: None,
         scaffold: None,
+        row_region: new.row_region.as_ref().map(|region| region.with_ids(&ids)),
         notes,
         quiet_changes: 0,
         materialized: new.materialized.clone().map(Box::new),
@@ -219,7 +221,9 @@ const INTEGERS_PER_SHARD: i64 = 100_000;
 /// Splits a fresh table into as many shards as the setting says.
 pub(crate) async fn split(services: &DdlServices, table: &TableDesc) -> Result<()> {
     let shards = services.shards_per_table;
-    if shards <= 1 || table.interleave.is_some() || table.partitioning.is_some() {
+    // The placer splits a regional table, by its regions.
+    if shards <= 1 || table.interleave.is_some() || table.partitioning.is_some() || table.row_region.is_some()
+    {
         return Ok(());
     }
     let guard = services.catalog.acquire().await.map_err(sql_error)?;

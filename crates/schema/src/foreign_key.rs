@@ -86,6 +86,7 @@ pub(crate) async fn add_finders(services: &DdlServices, table: &mut TableDesc) -
             excluded: None,
             near: None,
             nulls_equal: false,
+            is_global: false,
             is_internal: true,
             state: IndexState::Public,
             memo: Default::default(),

@@ -49,7 +49,7 @@ impl CatalogSnapshot {
             (table.schema == SchemaId::TEMPORARY, "that is temporary"),
             (table.partition.is_some() || table.partitioning.is_some(), "with partitions"),
             (table.key_index().is_none(), "without a primary key"),
-            (table.hides_key(), "with a region for each row"),
+            (table.hides_key() || table.row_region.is_some(), "with a region for each row"),
         ];
         faults.into_iter().find(|(is, _)| *is).map_or(Ok(()), |(_, what)| Err(refused(what)))
     }

@@ -99,6 +99,9 @@ impl Draft {
         if !self.catalog.has(Gate::Catalog4) {
             super::gated::refuse_numbered_definitions(&changes)?;
         }
+        if !self.catalog.has(Gate::Regions4) {
+            super::gated::refuse_regional_layout(&changes)?;
+        }
         if !self.catalog.has(Gate::Migrations4) {
             super::gated::refuse_schedules(&changes)?;
         }

@@ -58,6 +58,18 @@ pub(super) fn refuse_schedules(changes: &[CatalogChange]) -> Result<(), CatalogE
     changes.iter().find_map(feature).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
 }
 
+/// Refuses tables with regional indexes, whose keys nodes below version 4 would misread. Only a backup can have them.
+pub(super) fn refuse_regional_layout(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    let is_regional = |change: &CatalogChange| match change {
+        CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => table.row_region.is_some(),
+        _ => false,
+    };
+    match changes.iter().any(is_regional) {
+        true => Err(CatalogError::Gated { feature: "a table with regional indexes" }),
+        false => Ok(()),
+    }
+}
+
 fn in_change(change: &CatalogChange) -> Option<&'static str> {
     if let CatalogChange::SetJob(job) = change {
         return in_table(&job.transition.as_ref()?.after);

@@ -439,6 +439,9 @@ impl CatalogStore {
         if stored.cluster < meridian_types::Gate::Catalog4.version() {
             gated::refuse_numbered_definitions(&changes)?;
         }
+        if stored.cluster < meridian_types::Gate::Regions4.version() {
+            gated::refuse_regional_layout(&changes)?;
+        }
         if stored.cluster < meridian_types::Gate::Migrations4.version() {
             gated::refuse_schedules(&changes)?;
         }

@@ -99,7 +99,8 @@ fn unchanging(table: &TableDesc) -> TableDesc {
     table.foreign_keys = table.foreign_keys.iter().filter(|k| !table.is_unfinished(k.oid)).cloned().collect();
     table.checks = table.checks.iter().filter(|check| !table.is_unfinished(check.oid)).cloned().collect();
     table.storage_parameters.retain(|(name, _)| !name.starts_with(OWN_PARAMETERS));
-    let in_key: BTreeSet<_> = table.primary.columns.iter().map(|c| c.column).collect();
+    let region = table.row_region.as_ref().map(|region| region.column);
+    let in_key: BTreeSet<_> = table.primary.columns.iter().map(|c| c.column).chain(region).collect();
     // A column that is hidden and in no primary key is about to be added, with constraints that nothing meets yet.
     let coming: Vec<_> =
         table.columns.iter().filter(|c| c.hidden && !c.is_stamps() && !in_key.contains(&c.id)).collect();

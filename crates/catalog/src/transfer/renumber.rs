@@ -248,6 +248,7 @@ impl Renumber<'_> {
             interleave,
             successor,
             scaffold: _,
+            row_region,
             storage_parameters,
             materialized,
             partition,
@@ -295,6 +296,7 @@ impl Renumber<'_> {
             interleave: interleave.map(|i| Interleave { parent: self.of_table(i.parent), ..i }),
             successor: None,
             scaffold: None,
+            row_region,
             storage_parameters,
             materialized: materialized.map(|m| {
                 let Materialized { query, is_populated } = *m;

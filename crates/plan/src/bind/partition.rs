@@ -164,7 +164,7 @@ impl Binder<'_> {
         let mut get = self.get(leaf, locking);
         (get.for_update, get.places) = (for_update, Some(places));
         let column = |c: &ColumnDesc| match leaf.column_by_name(&c.name) {
-            Some((ordinal, own)) if !c.hidden => Expr::column(get.cols[ordinal], own.ty.of_values()),
+            Some((ordinal, own)) if is_shared(root, c) => Expr::column(get.cols[ordinal], own.ty.of_values()),
             _ => Expr::null(c.ty.of_values()),
         };
         let mut exprs: Vec<Expr> = root.columns.iter().map(column).collect();
@@ -301,12 +301,17 @@ pub(super) fn row_id(table: &TableRef) -> Option<usize> {
     table.has_row_id().then(|| table.key_ordinals()[0])
 }
 
+/// Whether the partitions of a table have one of its columns under the same name.
+fn is_shared(root: &TableRef, column: &ColumnDesc) -> bool {
+    !column.hidden || root.is_region_column(column.id)
+}
+
 /// For each column of a partition the place in a row of the table above.
 fn places(root: &TableRef, leaf: &TableRef) -> Vec<Option<usize>> {
     let row_id = row_id(leaf);
     let place = |(at, column): (usize, &ColumnDesc)| match row_id {
         Some(own) if own == at => Some(root.columns.len() + 1),
-        _ => root.columns.iter().position(|c| !c.hidden && c.name == column.name),
+        _ => root.columns.iter().position(|c| is_shared(root, c) && c.name == column.name),
     };
     leaf.columns.iter().enumerate().map(place).collect()
 }

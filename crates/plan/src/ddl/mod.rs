@@ -16,7 +16,7 @@ pub use relabel::relabelled;
 pub(crate) use relabel::{behave_alike, keeps_values};
 pub use table::{
     CreateTable, KeyPart, NewCheck, NewColumn, NewExpression, NewForeignKey, NewIndex, NewInterleave,
-    NewNear, NewPartitionKey, NewPartitioning,
+    NewNear, NewPartitionKey, NewPartitioning, NewRowRegion,
 };
 
 use std::collections::BTreeMap;

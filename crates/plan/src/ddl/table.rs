@@ -2,9 +2,9 @@
 
 use meridian_catalog::collation::KeyCollation;
 use meridian_catalog::{
-    AccessMethod, Bound, Direction, Excluded, Hint, Identity, KeyAction, Lineage, Locality, Matching,
-    Materialized, NamedPart, OnCommit, PartitionKey, Partitioning, SchemaId, SequenceDesc, Strategy,
-    TableDesc, TableId, TableRef, Timing,
+    AccessMethod, Bound, ColumnId, Direction, Excluded, Hint, Identity, KeyAction, Lineage, Locality,
+    Matching, Materialized, NamedPart, OnCommit, PartitionKey, Partitioning, RowRegion, SchemaId,
+    SequenceDesc, Strategy, TableDesc, TableId, TableRef, Timing,
 };
 use meridian_datum::DataType;
 use meridian_datum::plain::near::Distance;
@@ -62,6 +62,8 @@ pub struct NewIndex {
     pub unique: bool,
     /// `NULLS NOT DISTINCT`
     pub nulls_equal: bool,
+    /// `LOCALITY GLOBAL`
+    pub is_global: bool,
     /// A constraint owns it.
     pub is_constraint: bool,
     /// The key; ordinals from the number of the table's columns on are those of `expressions`.
@@ -194,10 +196,28 @@ pub struct CreateTable {
     pub partitioning: Option<NewPartitioning>,
     /// `LOCALITY`
     pub locality: Option<Locality>,
+    /// The column by which the rows of a REGIONAL BY ROW table lie.
+    pub row_region: Option<NewRowRegion>,
     /// `INHERITS` and `OF`
     pub lineage: Lineage,
     /// Hints about its columns and checks.
     pub hints: Vec<(NamedPart, Hint, String)>,
+}
+
+/// A [`RowRegion`] by ordinals.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NewRowRegion {
+    /// The column that has the region.
+    pub column: usize,
+    /// The columns that it is generated from.
+    pub inputs: Vec<usize>,
+}
+
+impl NewRowRegion {
+    /// The descriptor in a table whose columns have these ids.
+    pub fn with_ids(&self, ids: &[ColumnId]) -> RowRegion {
+        RowRegion::new(ids[self.column], self.inputs.iter().map(|at| ids[*at]).collect())
+    }
 }
 
 /// What makes a table to be a partitioned one.

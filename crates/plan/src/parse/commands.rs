@@ -54,7 +54,12 @@ pub(crate) enum Command {
     /// `ALTER TABLE` with a storage hint, such as `SET STATISTICS` or `CLUSTER ON`
     Hint(HintSyntax),
     /// `ALTER TABLE ... SET LOCALITY`
-    Locality { table: TableName, if_exists: bool, locality: meridian_catalog::Locality },
+    Locality {
+        table: TableName,
+        if_exists: bool,
+        locality: meridian_catalog::Locality,
+        column: Option<String>,
+    },
     /// `SET AVAILABLE` of a database, or `SET LOCALITY AVAILABLE` of a table.
     Available(Box<super::AvailableSyntax>),
     /// `SET PLACEMENT`, `RESET PLACEMENT`

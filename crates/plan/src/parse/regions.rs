@@ -56,6 +56,8 @@ pub(crate) struct NewRegions {
 #[derive(Clone, Debug)]
 pub(crate) struct LocalityClause {
     pub(crate) locality: Locality,
+    /// `REGIONAL BY ROW AS column`
+    pub(crate) column: Option<String>,
     pub(crate) position: u32,
 }
 
@@ -178,12 +180,6 @@ fn locality(c: &mut Cursor<'_>) -> Result<Locality> {
     }
     c.expect_word("REGIONAL")?;
     if c.words(&["BY", "ROW"]) {
-        let at = c.position();
-        if c.word("AS") {
-            return Err(SqlError::unsupported("REGIONAL BY ROW AS a column")
-                .with_hint("Partition the table by the column, and give each partition a locality.")
-                .with_position(at));
-        }
         return Ok(Locality::ByRow);
     }
     let _ = c.words(&["BY", "TABLE"]);
@@ -191,6 +187,11 @@ fn locality(c: &mut Cursor<'_>) -> Result<Locality> {
         return Ok(Locality::Regional(None));
     }
     Ok(Locality::Regional(Some(region(c)?.name)))
+}
+
+/// Reads `AS column` after REGIONAL BY ROW, if it follows.
+fn region_column(locality: &Locality, c: &mut Cursor<'_>) -> Result<Option<String>> {
+    if *locality == Locality::ByRow && c.word("AS") { c.ident().map(Some) } else { Ok(None) }
 }
 
 /// Reads `SET LOCALITY ...` after `ALTER TABLE name`, if it follows.
@@ -202,13 +203,15 @@ pub(super) fn of_table(table: &TableName, if_exists: bool, c: &mut Cursor<'_>) -
         return super::available::of_table(table, if_exists, c).map(Some);
     }
     let locality = locality(c)?;
+    let column = region_column(&locality, c)?;
     c.expect_end()?;
-    Ok(Some(Command::Locality { table: table.clone(), if_exists, locality }))
+    Ok(Some(Command::Locality { table: table.clone(), if_exists, locality, column }))
 }
 
 /// `LOCALITY ...` in CREATE TABLE.
 pub(super) fn locality_clause(c: &mut Cursor<'_>) -> Result<LocalityClause> {
     let position = c.position();
     c.expect_word("LOCALITY")?;
-    Ok(LocalityClause { locality: locality(c)?, position })
+    let locality = locality(c)?;
+    Ok(LocalityClause { column: region_column(&locality, c)?, locality, position })
 }

@@ -17,6 +17,7 @@ use crate::ids::{ColumnId, IndexId, SchemaId, TableId};
 use crate::notes::NotesRecord;
 use crate::object::MaterializedRecord;
 use crate::partition::{PartitionRecord, PartitioningRecord};
+use crate::row_region::RowRegionRecord;
 use crate::scaffold::ScaffoldRecord;
 use crate::successor::{Source, Successor};
 use crate::types::{kept_bytes, kept_value};
@@ -71,6 +72,8 @@ pub(super) struct TableRecord {
     partition: Option<PartitionRecord>,
     #[prost(message, optional, tag = "32")]
     partitioning: Option<PartitioningRecord>,
+    #[prost(message, optional, tag = "230")]
+    row_region: Option<RowRegionRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -174,6 +177,8 @@ struct IndexRecord {
     timing: u32,
     #[prost(bool, tag = "15")]
     nulls_equal: bool,
+    #[prost(bool, tag = "230")]
+    is_global: bool,
     #[prost(bytes = "bytes", optional, tag = "16")]
     lists: Option<Bytes>,
     #[prost(uint32, optional, tag = "17")]
@@ -284,6 +289,7 @@ pub(super) fn table_record(t: &TableDesc) -> TableRecord {
         materialized: t.materialized.as_deref().map(MaterializedRecord::of),
         partition: t.partition.as_deref().map(PartitionRecord::of),
         partitioning: t.partitioning.as_deref().map(PartitioningRecord::of),
+        row_region: t.row_region.as_ref().map(RowRegionRecord::of),
     }
 }
 
@@ -399,6 +405,7 @@ fn index_record(i: &IndexDesc) -> IndexRecord {
             AccessMethod::Bloom => 135,
         },
         buckets: i.buckets,
+        is_global: i.is_global,
         timing: match i.timing() {
             Timing::Immediate => 0,
             Timing::Deferrable => 1,
@@ -468,6 +475,7 @@ pub(super) fn table_desc(t: TableRecord) -> Result<TableDesc, CodecError> {
         dropped_at: t.dropped_at.map(Timestamp::from_nanos),
         successor: t.successor.map(|s| successor(*s).map(Box::new)).transpose()?,
         scaffold: t.scaffold.map(|s| Box::new(s.scaffold())),
+        row_region: t.row_region.map(RowRegionRecord::row_region),
         notes: NotesRecord::notes(t.notes)?,
         quiet_changes: t.quiet_changes,
         materialized: t.materialized.map(|m| m.materialized().map(Box::new)).transpose()?,
@@ -572,6 +580,7 @@ fn index_desc(i: IndexRecord) -> Result<IndexDesc, CodecError> {
         expressions: i.expressions.into_iter().map(expression_desc).collect::<Result<_, _>>()?,
         is_internal: i.is_internal,
         buckets: i.buckets,
+        is_global: i.is_global,
         excluded,
         near,
         nulls_equal: i.nulls_equal,

@@ -68,6 +68,7 @@ impl DdlBinder<'_> {
             self.alter_action(table, op, &mut d, &mut actions)?;
         }
         super::users::drop_users_once(actions.iter_mut());
+        super::row_region::check_region_stays(table, &actions)?;
         super::alter_skip::keep_primary_key(table, &mut actions);
         self.read_again(table, &d, &mut actions)?;
         self.skip_needless_work(table, &d, &mut actions)?;

@@ -87,6 +87,7 @@ impl DdlBinder<'_> {
             method: AccessMethod::Btree,
             unique: true,
             nulls_equal: false,
+            is_global: false,
             is_constraint: true,
             columns: columns.to_vec(),
             // The primary index holds all columns, so INCLUDE only appears in the catalog.
@@ -122,6 +123,7 @@ impl DdlBinder<'_> {
             method: AccessMethod::Btree,
             unique: true,
             nulls_equal: false,
+            is_global: false,
             is_constraint: true,
             columns: columns.to_vec(),
             storing: storing.to_vec(),

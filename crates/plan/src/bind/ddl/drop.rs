@@ -348,6 +348,12 @@ impl DdlBinder<'_> {
             let what = format!("DROP ... CASCADE of a column of the primary key of table {}", table.name);
             return Err(SqlError::unsupported(what));
         }
+        if table.is_region_column(column) {
+            return Err(super::row_region::region_is_needed(
+                table,
+                &table.columns[table.ordinal(column)].name,
+            ));
+        }
         let is_referenced = |t: &TableRef| {
             t.foreign_keys.iter().any(|k| ObjectId::from(k.parent) == id && k.referenced.contains(&column))
         };

@@ -101,6 +101,7 @@ impl DdlBinder<'_> {
             method,
             unique: false,
             nulls_equal: false,
+            is_global: false,
             is_constraint: true,
             columns: key,
             parts,

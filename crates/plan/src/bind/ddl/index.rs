@@ -33,6 +33,11 @@ impl DdlBinder<'_> {
         if method != AccessMethod::Btree && c.buckets > 0 {
             return Err(SqlError::unsupported("an inverted index USING HASH"));
         }
+        if c.is_global && table.row_region.is_none() {
+            let message = format!("table \"{}\" has no regional indexes", table.name);
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+                .with_hint("LOCALITY GLOBAL is for the indexes of REGIONAL BY ROW tables."));
+        }
         let d = definition_of(self.ctx.snapshot, table);
         let (columns, expressions) = self.index_key(&super::collated_key::bare(&c.columns), &d)?;
         let types: Vec<DataType> = columns
@@ -77,6 +82,7 @@ impl DdlBinder<'_> {
             method,
             unique: c.unique,
             nulls_equal: c.unique && c.nulls_equal,
+            is_global: c.is_global,
             is_constraint: false,
             columns,
             parts,

@@ -180,6 +180,7 @@ impl DdlBinder<'_> {
             method: index.method,
             unique: index.unique,
             nulls_equal: index.nulls_equal,
+            is_global: index.is_global,
             is_constraint,
             columns,
             parts: index

@@ -49,6 +49,7 @@ impl DdlBinder<'_> {
             b.rows_of(&query, &types)
         })?;
         let table = CreateTable {
+            row_region: None,
             lineage: Default::default(),
             hints: Vec::new(),
             schema,

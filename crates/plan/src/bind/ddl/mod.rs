@@ -55,6 +55,7 @@ mod range_type;
 mod region;
 mod role;
 mod routine;
+mod row_region;
 mod schema;
 mod sequence;
 mod sql_body;

@@ -2,12 +2,14 @@
 
 use meridian_catalog::{AccessMethod, Direction, Locality, OnCommit, SchemaId, TableId};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::column::room_for_column;
 use super::name::choose_name;
 use super::parameters::storage_parameters;
 use super::region::lie_by_region;
+use super::row_region::{check_hidden_region, named_region};
 use super::{BoundDdl, DdlBinder, partition};
 use crate::bind::definition::{Definition, ROW_ID, Taken};
 use crate::bind::expr::strip_nested;
@@ -120,19 +122,34 @@ impl DdlBinder<'_> {
             Some(i) => Some(self.interleave(i, &d, &primary)?),
             None => None,
         };
-        let locality = match &options.locality {
-            Some(clause) => Some(self.new_locality(clause, schema, interleave.is_some())?),
-            None => None,
+        // A partition lies like its table, unless it has a locality of its own.
+        let above = parent.as_ref().map(|(above, _)| above);
+        let (locality, column) = match (&options.locality, above.filter(|above| above.row_region.is_some())) {
+            (Some(clause), _) => {
+                (Some(self.new_locality(clause, schema, interleave.is_some())?), clause.column.as_deref())
+            }
+            (None, Some(above)) if self.ctx.snapshot.locality_of(above) == Locality::ByRow => {
+                (Some(Locality::ByRow), named_region(above))
+            }
+            (None, _) => (None, None),
         };
         if let Some(quorums) = &options.available {
             self.define_available(quorums, &mut d)?;
         }
-        let is_by_row = locality == Some(Locality::ByRow);
-        if is_by_row && (partitioning.is_some() || bound.is_some() || query.is_some()) {
-            let what = if query.is_some() { "CREATE TABLE AS" } else { "a partitioned table" };
-            return Err(SqlError::unsupported(format!("REGIONAL BY ROW for {what}")));
-        }
-        let primary = if is_by_row { lie_by_region(primary, &mut d) } else { primary };
+        let (primary, row_region) = match locality {
+            Some(Locality::ByRow) if self.ctx.snapshot.has(Gate::Regions4) => {
+                above.filter(|_| column.is_none()).map_or(Ok(()), |above| check_hidden_region(above))?;
+                (primary, Some(self.row_region(&mut d, column)?))
+            }
+            Some(Locality::ByRow) => {
+                if partitioning.is_some() || above.is_some() || query.is_some() || column.is_some() {
+                    let what = "REGIONAL BY ROW with AS, partitions or a query before the upgrade has ended";
+                    return Err(SqlError::unsupported(what));
+                }
+                (lie_by_region(primary, &mut d), None)
+            }
+            _ => (primary, None),
+        };
         let storage_parameters = storage_parameters(&options.parameters)?;
         super::ttl::check_ttl(self.ctx.snapshot, &d, &storage_parameters)?;
         let table = Box::new(CreateTable {
@@ -157,6 +174,7 @@ impl DdlBinder<'_> {
             }),
             partitioning,
             locality,
+            row_region,
         });
         if let Some(mut changes) = rest.filter(|rest| !rest.is_empty()) {
             changes.push(Ddl::CreateTable(table));
@@ -276,6 +294,11 @@ impl DdlBinder<'_> {
                 SqlError::unsupported("INTERLEAVE IN PARENT with a primary key USING HASH").at(i.position)
             );
         }
+        if parent.row_region.is_some() {
+            return Err(SqlError::unsupported("INTERLEAVE IN a PARENT that is REGIONAL BY ROW")
+                .with_hint("Make this table REGIONAL BY ROW too, with a foreign key.")
+                .at(i.position));
+        }
         if shared.len() >= primary.columns.len() || parent.hides_key() {
             return Err(invalid(format!(
                 "the primary key of \"{}\" must begin with the whole primary key of its parent \"{}\" and go on",
@@ -327,6 +350,7 @@ pub(super) fn hidden_key(d: &mut Definition) -> NewIndex {
         near: None,
         parameters: Vec::new(),
         nulls_equal: false,
+        is_global: false,
     }
 }
 

@@ -1,7 +1,7 @@
 //! ```text
 //! CREATE [UNIQUE] INDEX [CONCURRENTLY] [[IF NOT EXISTS] name] ON [ONLY] table [USING method] (element, ...)
 //!     [USING HASH [WITH (buckets = n)]] [INCLUDE (...)] [NULLS [NOT] DISTINCT] [WITH (...)] [TABLESPACE name]
-//!     [WHERE predicate]
+//!     [LOCALITY GLOBAL] [WHERE predicate]
 //! ALTER INDEX [IF EXISTS] name {RENAME TO name | ATTACH PARTITION index | SET (...) | RESET (...)}
 //! ```
 
@@ -35,6 +35,7 @@ pub(super) fn create(c: &mut Cursor<'_>) -> Result<CreateIndex> {
         columns: c.list_in_parentheses(element)?,
         include: Vec::new(),
         nulls_equal: false,
+        is_global: false,
         buckets: 0,
         parameters: Vec::new(),
         predicate: None,
@@ -48,6 +49,8 @@ pub(super) fn create(c: &mut Cursor<'_>) -> Result<CreateIndex> {
             index.nulls_equal = nulls_equal(c)?;
         } else if index.parameters.is_empty() && c.word("WITH") {
             index.parameters = storage::parameters(c)?;
+        } else if c.words(&["LOCALITY", "GLOBAL"]) {
+            index.is_global = true;
         } else if index.predicate.is_none() && c.word("WHERE") {
             index.predicate = Some(c.expression()?);
         } else if !(storage::tablespace(c)? || legacy::index_option(c)?) {

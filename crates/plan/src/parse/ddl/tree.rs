@@ -233,6 +233,8 @@ pub(crate) struct CreateIndex {
     pub(crate) nulls_equal: bool,
     /// The bucket count of `USING HASH` after the columns; 0 without that clause.
     pub(crate) buckets: u32,
+    /// `LOCALITY GLOBAL`
+    pub(crate) is_global: bool,
     pub(crate) parameters: Vec<Parameter>,
     pub(crate) predicate: Option<Expr>,
 }

@@ -88,6 +88,9 @@ impl DdlBinder<'_> {
         if table.hides_key() && !table.has_row_id() {
             return Err(SqlError::unsupported("a partition that is REGIONAL BY ROW"));
         }
+        if table.region_ordinal().is_some_and(|at| table.columns[at].hidden) {
+            crate::bind::ddl::row_region::check_hidden_region(parent)?;
+        }
         let has_transitions =
             |t: &&TriggerDesc| t.is_of_rows && (t.old_table.is_some() || t.new_table.is_some());
         if let Some(trigger) = table.notes.triggers.iter().find(has_transitions) {
