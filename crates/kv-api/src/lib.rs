@@ -328,6 +328,20 @@ pub struct Batching {
     /// The statement is an INSERT that ends its transaction. Its checks of unique and foreign keys may be assumed to
     /// pass. The commit then makes them, and fails with [`KvError::Retry`] if one does not (docs/decisions/0096).
     pub checks: bool,
+    pub far: FarWrites,
+}
+
+/// How a statement locks rows that it names by key, if they are led in another region (docs/decisions/0140).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum FarWrites {
+    /// It waits for each lock.
+    #[default]
+    Wait,
+    /// Until [`KvTxn::end_statement`], it may take them from a near replica, as old as `from`. These guesses outlast
+    /// the statement, and the commit proves them. The caller must be able to retry the transaction.
+    Guess { from: Timestamp },
+    /// Open guesses count as [late locks](KvTxn::has_late_locks), because the client is about to see what rests on them.
+    Confirm,
 }
 
 /// One write: a value, or a deletion.

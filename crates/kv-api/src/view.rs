@@ -141,6 +141,13 @@ impl View {
         true
     }
 
+    /// Adds a read at `at`, which may precede the snapshot. All reads are then validated from the earlier timestamp on.
+    /// Only the commit may follow.
+    pub fn note_earlier(&mut self, at: Timestamp, span: Span) {
+        self.at = Some(self.at.filter(|_| !self.read_set.is_empty()).map_or(at, |own| own.min(at)));
+        self.read_set.insert(span);
+    }
+
     /// See [`KvTxn::may_have_read`](crate::KvTxn::may_have_read).
     pub fn may_have_read(&self, span: &Span) -> bool {
         self.read_set.overlaps(span) || self.unproved.overlaps(span)

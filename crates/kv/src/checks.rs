@@ -96,7 +96,8 @@ impl Core {
         resend: Resend,
         make: &(dyn Fn(&Part) -> Request + Sync),
     ) -> Result<Response, Failure> {
-        let answer = self.ask(&part.shard, &mut Tries::with(wait_limits), resend, &|| make(part)).await;
+        let answer =
+            self.ask_to_log(&part.shard, &mut Tries::with(wait_limits), resend, &|| make(part)).await;
         if !matches!(answer, Err(Failure::Refused(ShardError::Unproven))) {
             return answer;
         }

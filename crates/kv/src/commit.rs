@@ -319,7 +319,7 @@ impl Core {
                 reads: part.reads.clone(),
             };
             let mut tries = Tries::with(wait_limits);
-            match self.ask(&part.shard, &mut tries, Resend::IfRefused, &make).await {
+            match self.ask_to_log(&part.shard, &mut tries, Resend::IfRefused, &make).await {
                 Err(Failure::Refused(ShardError::Unproven)) => {
                     self.compare_reads(id, part, WaitPolicy::Wait, wait_limits).await?
                 }

@@ -59,6 +59,7 @@ mod merge;
 mod meta;
 mod metered;
 pub mod moves;
+mod near_quorum;
 pub mod nodes;
 mod one_round;
 mod outcome;

@@ -204,7 +204,7 @@ fn cause_of(request: &Request) -> Cause {
         | Request::Fill { .. }
         | Request::FillFile { .. } => Cause::Write,
         Request::Prepare { .. } => Cause::Prepare,
-        Request::Commit { .. } | Request::Decide { .. } => Cause::Commit,
+        Request::Commit { .. } | Request::Decide { .. } | Request::Proposal { .. } => Cause::Commit,
         Request::CloseTimestamp { .. } => Cause::SafeTime,
         // A search for the leader sends these.
         Request::Heartbeat { .. } => Cause::Routing,

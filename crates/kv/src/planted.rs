@@ -25,6 +25,10 @@ pub enum Planted {
     YieldedIsEmpty,
     /// A twin that has yielded is not asked again (a read hangs on a replica that stalls).
     NoTimerAfterYield,
+    /// A gateway asks one voter of its region for the accepts, whatever quorum the leader has named (breaks I-9).
+    CountOwnVoters,
+    /// A commit does not prove the rows that were guessed from a near replica (an update is lost).
+    TrustFarGuess,
     /// A node that starts trusts its clock (a jump between two starts destroys the past).
     TrustAtStart,
     /// A time shift leaves the timestamps inside records (the catalog never takes effect).

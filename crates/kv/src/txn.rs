@@ -10,6 +10,7 @@
 //! A shard is recorded before the request is sent. If the caller stops waiting, the shard may still grant the lock, and
 //! must then be told when the transaction ends.
 
+mod far_locks;
 mod gated;
 mod hold;
 mod late_locks;
@@ -35,6 +36,7 @@ use crate::router::Shard;
 use crate::series::Series;
 use crate::wait_limits::WaitLimits;
 
+pub(crate) use far_locks::WarmKeys;
 pub(crate) use locking::LockingReader;
 
 /// A shard that was asked for a lock.
@@ -69,6 +71,7 @@ pub(crate) struct TxnState {
     /// Writes already hidden at the shards, and the savepoints.
     pub(crate) load: Load,
     pub(crate) late: late_locks::LateLocks,
+    far: far_locks::FarLocks,
     lock_timeout: Option<Duration>,
     phase: Phase,
     is_listed: bool,
@@ -144,6 +147,8 @@ pub(crate) struct Txn {
     epoch: Option<u64>,
     /// The gate has checked a read or a write.
     has_entered: AtomicBool,
+    /// Spares the reads of other transactions a look at their [far guesses](far_locks).
+    has_guessed_far: AtomicBool,
 }
 
 impl Txn {
@@ -158,6 +163,7 @@ impl Txn {
             sent: None,
             load: Load::default(),
             late: Default::default(),
+            far: Default::default(),
             lock_timeout: None,
             phase: if id.is_some() { Phase::Open } else { Phase::Dead(unborn()) },
             is_listed: false,
@@ -176,6 +182,7 @@ impl Txn {
             guess_series: Series::default(),
             epoch,
             has_entered: AtomicBool::new(false),
+            has_guessed_far: AtomicBool::new(false),
         }
     }
 
@@ -249,6 +256,7 @@ impl Txn {
             state.buffer = WriteBuffer::new();
             state.sent = None;
             state.late.end_statement();
+            state.far = Default::default();
             std::mem::take(&mut state.touched)
         };
         self.unlist();

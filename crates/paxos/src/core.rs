@@ -261,6 +261,11 @@ impl Core {
         self.unwritten.iter().map(|(_, slot)| slot.prev()).min().map_or(chosen, |s| s.min(chosen))
     }
 
+    /// True if no write of an entry at or below `slot` is pending.
+    pub(crate) fn is_written(&self, slot: Slot) -> bool {
+        self.unwritten.iter().all(|(_, lowest)| *lowest > slot)
+    }
+
     /// True if a step would emit chosen entries.
     pub(crate) fn has_more(&self) -> bool {
         self.emitted < self.ready()

@@ -34,7 +34,7 @@ pub(crate) struct Leader {
     pub(crate) pace: Pace,
     pub(crate) terms: Terms,
     /// The leader's own accepts are durable up to this slot.
-    own_match: Slot,
+    pub(crate) own_match: Slot,
     /// Own writes in flight: the token that covers them and their last slot.
     own_writes: VecDeque<(PersistToken, Slot)>,
     own_lease_end: Timestamp,
@@ -53,7 +53,7 @@ pub(crate) struct Leader {
     /// Followers hear at once when slots up to this one are chosen.
     awaited: Slot,
     /// A membership that is proposed and not yet chosen.
-    reconfiguring: Option<Slot>,
+    pub(crate) reconfiguring: Option<Slot>,
     /// No witness has truncated its log beyond this slot.
     settled_max: Slot,
     in_flight_bytes: usize,

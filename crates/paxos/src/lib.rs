@@ -45,6 +45,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod acceptor;
+mod accepts;
 mod candidate;
 mod config;
 mod core;
@@ -64,6 +65,7 @@ mod progress;
 mod replica;
 mod rest;
 
+pub use accepts::Accepts;
 pub use config::Config;
 pub use message::*;
 #[cfg(feature = "planted-bugs")]

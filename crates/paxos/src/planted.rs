@@ -30,4 +30,10 @@ pub enum Planted {
     TrustBrokenConnection,
     /// A leader counts entries that it has put off for a peer as accepted there (breaks I-2).
     CountUnsent,
+    /// A leader tells a gateway of its own accept before it is durable (breaks I-9).
+    TellOwnBeforeDurable,
+    /// A voter confirms slots to a gateway that it has accepted in another ballot (breaks I-9).
+    ConfirmAnyBallot,
+    /// A voter confirms a slot to a gateway although it lacks an earlier one (breaks I-9: a hole voids the entry).
+    ConfirmLastSlotAlone,
 }

@@ -142,7 +142,7 @@ impl Session {
             }
         };
         if is_outermost {
-            outcome = self.end_late_locks(outcome, sink).await;
+            outcome = self.end_late_locks(outcome, start, sink).await;
             if let Some(redo) = redo.as_ref().filter(|redo| outcome.is_ok() && redo.holds_moving_rows(self))
                 && let Err(error) = Box::pin(redo.lock_successors(self)).await
             {
@@ -374,6 +374,9 @@ impl Session {
             // The audit log has a statement's outcome before its commit.
             batching.checks &= self.shared.server.cluster.audited() == 0;
             kv.set_batching(batching);
+            if batching.far != meridian_kv_api::FarWrites::Wait {
+                t.calls.far_batching = Some(batching);
+            }
         }
         match &t.kv {
             // To the store, a function's command is a part of the query that has called the function.

@@ -2,7 +2,7 @@
 
 use meridian_datum::SqlError;
 use meridian_exec::sql_error;
-use meridian_kv_api::{Batching, Reads};
+use meridian_kv_api::{Batching, FarWrites, Reads};
 use meridian_plan::modify::ModifyAction;
 use meridian_plan::planned::CommandTag;
 use meridian_plan::{PlanMethod, PlannedStatement, StatementPlan};
@@ -49,7 +49,30 @@ impl Txn {
             && self.journal.lost().is_some()
             && is_plain_insert(planned)
             && effective.plan_methods.has(PlanMethod::BatchedChecks);
-        Batching { reads: effective.plan_methods.has(PlanMethod::ReadAhead), locks, checks }
+        // Rows for the client of a block would have to wait for the leader anyway. A function may save several waits.
+        let guesses = locks
+            && !planned.is_read_only
+            && !planned.locks_rows
+            && !effective.enforces_home_region
+            && !planned.locks_for_session
+            && (self.commits_next() || planned.columns.is_none() || planned.writes_by_calls);
+        let far = match &self.lease {
+            Some(lease) if guesses => FarWrites::Guess { from: lease.guard().valid_from() },
+            _ => FarWrites::Wait,
+        };
+        Batching { reads: effective.plan_methods.has(PlanMethod::ReadAhead), locks, checks, far }
+    }
+
+    /// Makes the statement's guesses of distant rows late locks.
+    fn confirm_far_guesses(&mut self) {
+        if let (Some(batching), Some(kv)) = (self.calls.far_batching.take(), &self.kv) {
+            kv.set_batching(Batching { far: FarWrites::Confirm, ..batching });
+        }
+    }
+
+    /// True if the commit follows the current statement, before the client gets its answer.
+    fn commits_next(&self) -> bool {
+        !self.is_explicit && !self.has_more
     }
 }
 
@@ -70,6 +93,7 @@ impl Session {
 
     /// Takes the late locks and allows the statement no more, because it is about to send output.
     pub(crate) async fn stop_late_locks(&mut self) -> Result<(), SqlError> {
+        self.transaction.iter_mut().for_each(Txn::confirm_far_guesses);
         self.take_late_locks().await?;
         if let Some(t) = self.transaction.as_mut().filter(|t| t.calls.takes_late_locks) {
             t.calls.has_sent_output = true;
@@ -78,14 +102,21 @@ impl Session {
         Ok(())
     }
 
-    /// Takes the locks on which a statement's outcome rests, be it a result or an error.
+    /// Takes the locks on which a statement's outcome rests, be it a result or an error. Its answer began at `start`.
     pub(crate) async fn end_late_locks(
         &mut self,
         mut outcome: Result<Flow, SqlError>,
+        start: u64,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
         let Some(t) = &mut self.transaction else { return outcome };
         (t.calls.takes_late_locks, t.calls.has_sent_output) = (false, false);
+        // A replay hides a wrong guess only if the answer stays the same, as a count of one does.
+        let is_count = self.clock.row_count > 0 && self.last_tag.is_some_and(|(tag, _)| tag == start);
+        if outcome.is_ok() && (is_count || t.commits_next()) {
+            t.calls.far_batching = None;
+        }
+        t.confirm_far_guesses();
         if !outcome.as_ref().is_err_and(is_transient)
             && let Err(error) = self.take_late_locks().await
         {

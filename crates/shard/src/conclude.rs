@@ -21,7 +21,7 @@ use crate::overlay::RELEASED_WRITES_MAX;
 use crate::planted::Planted;
 use crate::reads::At;
 use crate::replica::{Replica, Step};
-use crate::{Now, Outcome, ReadOp, RequestId, Response, ShardError};
+use crate::{Now, Outcome, ReadOp, Request, RequestId, Response, ShardError};
 
 /// Values that the data engine lacks, by their position in a read.
 type Values = Vec<(usize, Option<Bytes>)>;
@@ -39,6 +39,9 @@ impl Replica {
         let outcome = Outcome::Committed(s);
         if !self.state.descriptor.span.contains(key.as_bytes()) {
             return cx.reply(id, Err(ShardError::WrongShard { descriptor: self.state.descriptor.clone() }));
+        }
+        if let Some(slot) = self.preparing_in(&txn) {
+            return self.wait_for_slot(slot, id, Request::Conclude { id: txn, at: s, key, others }, cx);
         }
         let is_open = !self.leader_mut().resolving.contains_key(&txn) && !self.is_of_another_part(&txn, &key);
         let Some(prepared) = self.state.unresolved(&txn).filter(|_| is_open) else {

@@ -193,6 +193,8 @@ pub(crate) struct InFlight {
     pub(crate) spans: Vec<Span>,
     /// The writes are committed even if this entry is lost.
     pub(crate) is_concluded: bool,
+    /// The transaction that the entry commits or prepares, with its window of timestamps.
+    pub(crate) window: Option<(TxnId, Vote)>,
 }
 
 impl InFlight {
@@ -200,7 +202,7 @@ impl InFlight {
     pub(crate) fn new(ts: Timestamp, mut writes: Vec<Write>, spans: Vec<Span>) -> InFlight {
         // Gateways send sorted writes, so this is normally one linear pass.
         writes.sort_by(|a, b| a.key.cmp(&b.key));
-        InFlight { ts: Some(ts), writes, spans, is_concluded: false }
+        InFlight { ts: Some(ts), writes, spans, is_concluded: false, window: None }
     }
 
     pub(crate) fn write_of(&self, key: &Key) -> Option<&Write> {

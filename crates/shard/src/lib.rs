@@ -46,6 +46,7 @@
 
 mod abandon;
 mod absorb;
+mod accepts;
 mod apply;
 mod base;
 pub mod beats;

@@ -32,7 +32,7 @@ mod read;
 mod standby;
 
 use bytes::Bytes;
-use meridian_paxos::MemberKind;
+use meridian_paxos::{Accepts, MemberKind};
 use meridian_types::{Ballot, Duration, GroupId, Key, NodeId, Slot, Span, Timestamp, TxnId};
 
 pub use error::{AbortReason, ShardError, UnfitReason};
@@ -286,6 +286,11 @@ pub enum Request {
         /// A written key of each other part, including the coordinator's.
         others: Vec<Key>,
     },
+    /// Asks the leader for the accepts of the transaction's commit or prepare record. Answered with
+    /// [`Response::Proposed`] as soon as the voters `beside` the gateway would complete a quorum. Needs `Gate::Regions4`.
+    Proposal { id: TxnId, beside: Vec<NodeId> },
+    /// Answered with [`Response::Done`] once this replica has accepted the slots durably. Needs `Gate::Regions4`.
+    Accepted(Accepts),
     /// `Forget` for many transactions, answered before it is logged. Needs `Gate::Replication3`.
     ForgetAll { ids: Vec<TxnId> },
     /// Drops an unprepared transaction's locks and staged chunks. A prepared one is left alone.
@@ -465,6 +470,8 @@ pub enum Response {
     },
     /// To `Prepare`, and to `QueryOutcome` where the transaction is prepared.
     Voted(Vote),
+    /// To `Proposal`: the entry is chosen if all `voters` confirm the accepts. A commit's window is one timestamp.
+    Proposed { accepts: Accepts, window: Vote, voters: Vec<NodeId> },
     /// To `QueryOutcome`; `None` where undecided and `abort_unknown` was not set.
     Outcome(Option<Outcome>),
     /// To `CloseTimestamp`: all commits at or below `closed` are in slots up to `through`. To `Fill`, `FillFile`,

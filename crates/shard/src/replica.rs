@@ -17,6 +17,7 @@ use meridian_paxos as paxos;
 use meridian_storage::Reader;
 use meridian_types::{Duration, NodeId, Slot, Span, Timestamp};
 
+use crate::accepts::{OpenQuestion, Question};
 use crate::apply::{Bugs, Effect, Emitted};
 use crate::command::Command;
 use crate::fetch::Fetches;
@@ -74,6 +75,7 @@ pub struct Replica {
     pub(crate) fetches: Fetches,
     /// Reads at a timestamp, and strong ones, that can't be served yet.
     pub(crate) reads: Vec<WaitingRead>,
+    pub(crate) questions: Vec<OpenQuestion>,
     /// Closed timestamps whose `through` is not applied yet, ascending.
     pub(crate) closings: Vec<ClosedTimestamp>,
     /// The greatest closed timestamp whose slot is applied. Reads at or below it wait only for prepared transactions.
@@ -112,6 +114,7 @@ impl Replica {
             failed: false,
             fetches: Fetches::default(),
             reads: Vec::new(),
+            questions: Vec::new(),
             closings: Vec::new(),
             closed: Timestamp::ZERO,
             asked: None,
@@ -209,6 +212,7 @@ impl Replica {
             // Released locks can unblock dependent requests, and the reverse.
             while self.release_locks(cx) || self.retry_dependants(cx) {}
             self.retry_reads(cx);
+            self.answer_questions(cx);
             self.release_held_entries(cx);
             if self.role_changes.is_empty() {
                 return;
@@ -430,6 +434,7 @@ impl Replica {
             Request::Rebuild => return self.distrust(id, cx),
             _ if self.is_distrusted => return cx.reply(id, Err(self.not_leader())),
             Request::Survive { ref lost, .. } => self.paxos.do_without(lost),
+            Request::Accepted(accepts) => return self.ask_of_accepts(id, Question::Accepted(accepts), cx),
             _ => {}
         }
         if let Request::Read { mode: mode @ (ReadMode::At(_) | ReadMode::Past { .. }), ops } = request {
@@ -580,7 +585,12 @@ impl Replica {
                 self.absorb(id, &right, (left_generation, gives_up), cx);
             }
             Request::Unseal { left_generation } => self.unseal(id, left_generation, cx),
-            Request::Rebuild => unreachable!("any replica deals with it, leader or not"),
+            Request::Proposal { id: txn, beside } => {
+                self.ask_of_accepts(id, Question::Proposal { txn, beside }, cx)
+            }
+            Request::Rebuild | Request::Accepted(_) => {
+                unreachable!("any replica deals with it, leader or not")
+            }
             Request::Survive { generation, .. } => self.outrank(id, generation, cx),
             Request::WhenQuiet(request) => self.when_quiet(id, *request, cx),
             Request::TransferLeader { to } => self.transfer_leader(id, to, cx),
@@ -589,6 +599,7 @@ impl Replica {
 
     fn cancel(&mut self, id: RequestId, cx: &mut Step<'_>) {
         self.reads.retain(|read| read.id != id);
+        self.cancel_question(id);
         self.cancel_deferred(id, cx);
         let Some(leader) = self.leader.as_mut() else { return };
         leader.stalled.retain(|(other, _, _)| *other != id);
@@ -651,7 +662,12 @@ impl Replica {
             Some(_) => None,
             None => Some(mono + RETRY_PAUSE),
         });
-        let reads = self.reads.iter().map(|read| read.deadline).min();
+        let reads = self
+            .reads
+            .iter()
+            .map(|read| read.deadline)
+            .chain(self.questions.iter().map(|q| q.deadline))
+            .min();
         let poll = self.reads.iter().any(|r| r.polls).then_some(mono + RETRY_PAUSE);
         let leader = self.leader.as_ref().and_then(|leader| {
             let stalled = leader.stalled.iter().map(|(_, _, deadline)| *deadline).min();

@@ -30,7 +30,7 @@ async fn store(fake: &Fake, gateway: &Gateway, keys: impl IntoIterator<Item = Ke
 fn batching(gateway: &Gateway, reads: Reads) -> Box<dyn KvTxn> {
     let txn = gateway.begin(ReadWriteOptions { reads, ..ReadWriteOptions::default() });
     txn.begin_statement();
-    txn.set_batching(Batching { reads: true, locks: true, checks: false });
+    txn.set_batching(Batching { reads: true, locks: true, ..Batching::default() });
     txn
 }
 

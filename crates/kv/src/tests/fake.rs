@@ -499,6 +499,8 @@ impl State {
             | Request::Rewrite { .. }
             | Request::Census { .. }
             | Request::Conclude { .. }
+            | Request::Proposal { .. }
+            | Request::Accepted(_)
             | Request::ForgetAll { .. }
             | Request::WhenQuiet(_)
             | Request::Survive { .. } => panic!("whole nodes are tested with these, not the fake"),
@@ -696,6 +698,8 @@ impl State {
             | Request::Rewrite { .. }
             | Request::Census { .. }
             | Request::Conclude { .. }
+            | Request::Proposal { .. }
+            | Request::Accepted(_)
             | Request::ForgetAll { .. }
             | Request::WhenQuiet(_)
             | Request::Survive { .. } => format!("{request:?}"),
@@ -754,6 +758,8 @@ fn keys_of(request: &Request) -> Vec<Span> {
         | Request::Rewrite { .. }
         | Request::Census { .. }
         | Request::Conclude { .. }
+        | Request::Proposal { .. }
+        | Request::Accepted(_)
         | Request::ForgetAll { .. }
         | Request::WhenQuiet(_)
         | Request::Survive { .. }

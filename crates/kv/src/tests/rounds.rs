@@ -91,7 +91,7 @@ async fn a_lone_insert_is_one_call_and_confirms_its_assumptions_before_an_error(
     open_gate(&gateway);
     let insert = async || {
         let txn = begin(&gateway);
-        txn.set_batching(Batching { reads: true, locks: true, checks: true });
+        txn.set_batching(Batching { reads: true, locks: true, checks: true, ..Batching::default() });
         assert_eq!(txn.get(row(1), Locking::EXCLUSIVE).await, Ok(None));
         txn.write(vec![KvWrite { key: row(1), value: Some(v("1")) }]).await.unwrap();
         txn.end_statement();

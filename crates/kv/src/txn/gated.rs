@@ -13,6 +13,9 @@ use crate::site::{Keys, is_shared};
 impl Txn {
     /// Precedes each read and write.
     pub(super) async fn enter(&self, keys: Keys<'_>) -> Result<(), KvError> {
+        if self.has_guessed_far.load(Ordering::Relaxed) && self.shows_far_guess(keys) {
+            Box::pin(self.confirm_far_guesses()).await?;
+        }
         match self.epoch {
             Some(epoch) if !self.core.site.is_plain() && keys.has_shared() => {
                 self.has_entered.store(true, Ordering::Relaxed);

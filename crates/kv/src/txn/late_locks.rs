@@ -284,6 +284,7 @@ impl Txn {
     /// # Errors
     /// [`KvError::Retry`] if a guess was wrong.
     pub(crate) async fn confirm_guesses(&self) -> Result<(), KvError> {
+        self.confirm_far_guesses().await?;
         if self.live.state.lock().late.is_empty() {
             return Ok(());
         }

@@ -21,7 +21,7 @@ use crate::router::Shard;
 use crate::wait_limits::WaitLimits;
 
 impl Txn {
-    fn mode(&self, locking: Locking, registration: Option<Registration>) -> ReadMode {
+    pub(super) fn mode(&self, locking: Locking, registration: Option<Registration>) -> ReadMode {
         let mode = match locking.lock {
             ReadLock::KeyShare if self.core.is_open(Gate::Transactions3) => LockMode::KeyShare,
             ReadLock::NoKeyExclusive if self.core.is_open(Gate::Transactions3) => LockMode::NoKeyExclusive,
@@ -53,7 +53,11 @@ impl Txn {
 
     /// Records the registration in a reply to a locking read. Returns the results and an upper bound of their
     /// timestamps.
-    fn accept(&self, shard: &Shard, response: Response) -> Result<(Vec<ReadResult>, Timestamp), KvError> {
+    pub(super) fn accept(
+        &self,
+        shard: &Shard,
+        response: Response,
+    ) -> Result<(Vec<ReadResult>, Timestamp), KvError> {
         self.live.traffic.note(shard.group(), shard.leader() != Some(self.core.node), &response);
         match response {
             Response::Read { results, registration: Some(registration), read_ts } => {

@@ -158,6 +158,12 @@ impl KvTxn for Txn {
         if let Some(value) = self.assume(std::slice::from_ref(&key), locking) {
             return Ok(value);
         }
+        if self.may_guess_far(&key, locking)
+            && !self.reads_plainly(locking)
+            && let Some(value) = Box::pin(self.guess_far(&key, locking)).await?
+        {
+            return Ok(Some(value));
+        }
         if !self.reads_plainly(locking)
             && self.may_guess(1, locking)
             && let Some(value) = Box::pin(self.guess(&key, locking)).await?
@@ -288,12 +294,14 @@ impl KvTxn for Txn {
     fn set_batching(&self, batching: Batching) {
         self.series.switch(batching.reads);
         self.guess_series.switch(batching.locks);
-        let late = &mut self.live.state.lock().late;
-        (late.is_allowed, late.may_assume) = (batching.locks, batching.checks);
+        let mut state = self.live.state.lock();
+        (state.late.is_allowed, state.late.may_assume) = (batching.locks, batching.checks);
+        state.far.mode = batching.far;
     }
 
     fn has_late_locks(&self) -> bool {
-        !self.live.state.lock().late.is_empty()
+        let state = self.live.state.lock();
+        !state.late.is_empty() || state.far.is_due()
     }
 
     async fn take_late_locks(&self) -> Result<(), KvError> {
@@ -301,7 +309,9 @@ impl KvTxn for Txn {
     }
 
     fn end_statement(&self) {
-        self.live.state.lock().late.end_statement();
+        let mut state = self.live.state.lock();
+        state.late.end_statement();
+        state.far.mode = Default::default();
     }
 
     fn stretches(&self, span: Span) -> Vec<Stretch> {
@@ -420,7 +430,9 @@ impl KvTxn for Txn {
     }
 
     async fn send_ahead(&self) -> Result<(), KvError> {
-        self.confirm_guesses().await?;
+        if self.has_late_locks() {
+            self.confirm_guesses().await?;
+        }
         if self.live.state.lock().load.is_begun() {
             return self.hide_buffer().await;
         }
@@ -459,6 +471,14 @@ impl KvTxn for Txn {
 
     async fn commit(&self) -> Result<Option<Timestamp>, KvError> {
         self.live.state.lock().load.check_whole()?;
+        if self.has_guessed_far.load(Ordering::Relaxed) {
+            let wait_limits = self.commit_wait_limits(&self.live.state.lock());
+            let left = wait_limits.unless_stopped(Box::pin(self.leave_far_guesses_to_commit())).await;
+            if let Ok(Err(error)) | Err(error) = left {
+                self.abandon();
+                return self.unless_stopped(Err(error));
+            }
+        }
         // Confirming a guess may move the snapshot, which needs the read set.
         let checks = if self.has_late_locks() { None } else { self.checks_for_commit() };
         if checks.is_none() {

@@ -4,6 +4,7 @@ mod error;
 mod read;
 mod standby;
 
+use meridian_paxos::Accepts;
 use meridian_shard::{
     Census, Expectation, Outcome, ReadSet, Registration, Request, Response, TxnRef, Vote, Write,
 };
@@ -67,6 +68,20 @@ impl From<Vote> for proto::Vote {
 impl From<proto::Vote> for Vote {
     fn from(v: proto::Vote) -> Self {
         Vote { prepare_ts: ts(v.prepare_ts), max_ts: ts(v.max_ts) }
+    }
+}
+
+impl From<Accepts> for proto::Accepts {
+    fn from(a: Accepts) -> Self {
+        proto::Accepts { ballot: Some(a.ballot.into()), after: a.after.get(), through: a.through.get() }
+    }
+}
+
+impl TryFrom<proto::Accepts> for Accepts {
+    type Error = WireError;
+    fn try_from(a: proto::Accepts) -> Result<Self, WireError> {
+        let ballot = need(a.ballot, "accepts.ballot")?.into();
+        Ok(Accepts { ballot, after: Slot::new(a.after), through: Slot::new(a.through) })
     }
 }
 
@@ -195,6 +210,11 @@ impl From<Request> for proto::Request {
                 others: others.into_iter().map(Key::into_bytes).collect(),
             }),
             Request::ForgetAll { ids } => K::ForgetAll(q::ForgetAll { ids: each(ids) }),
+            Request::Proposal { id, beside } => K::Proposal(q::Proposal {
+                id: Some(id.into()),
+                beside: beside.into_iter().map(NodeId::get).collect(),
+            }),
+            Request::Accepted(accepts) => K::Accepted(accepts.into()),
             Request::Rollback { id } => K::Rollback(id.into()),
             Request::CancelWaits { id } => K::CancelWaits(id.into()),
             Request::EndReads { txn } => K::EndReads(txn.into()),
@@ -333,6 +353,11 @@ impl TryFrom<proto::Request> for Request {
                 others: m.others.into_iter().map(Key::new).collect(),
             },
             K::ForgetAll(m) => Request::ForgetAll { ids: each(m.ids) },
+            K::Proposal(m) => Request::Proposal {
+                id: need(m.id, "proposal.id")?.into(),
+                beside: m.beside.into_iter().map(NodeId::new).collect(),
+            },
+            K::Accepted(m) => Request::Accepted(m.try_into()?),
             K::CancelWaits(id) => Request::CancelWaits { id: id.into() },
             K::Rollback(id) => Request::Rollback { id: id.into() },
             K::EndReads(t) => Request::EndReads { txn: t.try_into()? },
@@ -419,6 +444,11 @@ impl From<Response> for proto::Response {
                 K::Committed(commit_ts.as_nanos())
             }
             Response::Voted(vote) => K::Voted(vote.into()),
+            Response::Proposed { accepts, window, voters } => K::Proposed(r::Proposed {
+                accepts: Some(accepts.into()),
+                window: Some(window.into()),
+                voters: voters.into_iter().map(NodeId::get).collect(),
+            }),
             Response::Outcome(outcome) => K::Outcome(r::OutcomeAnswer { outcome: outcome.map(Into::into) }),
             Response::Closed { closed, through } => {
                 K::Closed(r::Closed { closed: closed.as_nanos(), through: through.get() })
@@ -463,6 +493,11 @@ impl TryFrom<proto::Response> for Response {
             },
             K::Committed(at) => Response::Committed { commit_ts: ts(at), waited },
             K::Voted(vote) => Response::Voted(vote.into()),
+            K::Proposed(m) => Response::Proposed {
+                accepts: need(m.accepts, "proposed.accepts")?.try_into()?,
+                window: need(m.window, "proposed.window")?.into(),
+                voters: m.voters.into_iter().map(NodeId::new).collect(),
+            },
             K::Outcome(m) => Response::Outcome(maybe(m.outcome)?),
             K::Closed(m) => Response::Closed { closed: ts(m.closed), through: Slot::new(m.through) },
             K::Split(m) => Response::Split {

@@ -188,6 +188,12 @@ fn requests() -> Vec<Request> {
         Request::Forget { id: txn_id(), key: Key::copy_from(b"k") },
         Request::Rollback { id: txn_id() },
         Request::CancelWaits { id: txn_id() },
+        Request::Proposal { id: txn_id(), beside: vec![NodeId::new(2)] },
+        Request::Accepted(meridian_paxos::Accepts {
+            ballot: meridian_types::Ballot::new(3, NodeId::new(1)),
+            after: Slot::new(4),
+            through: Slot::new(6),
+        }),
         Request::EndReads { txn: txn_ref() },
         Request::Heartbeat { ids: vec![txn_id(), txn_id()] },
         Request::QueryOutcome { id: txn_id(), key: key("k"), abort_unknown: true },
@@ -257,6 +263,15 @@ fn responses() -> Vec<Response> {
         Response::Staged { registration: registration() },
         Response::Rewritten { closed: ts(3), rest: Some(Key::MIN) },
         Response::Yielded,
+        Response::Proposed {
+            accepts: meridian_paxos::Accepts {
+                ballot: meridian_types::Ballot::new(3, NodeId::new(1)),
+                after: Slot::new(4),
+                through: Slot::new(6),
+            },
+            window: Vote::ANY,
+            voters: vec![NodeId::new(2)],
+        },
         Response::Census(Census { changed: vec![Span::point(&key("a"))], weight: 7, spans: vec![Span::ALL] }),
         Response::Read {
             results: vec![ReadResult::Versions(VersionsPage {

@@ -29,6 +29,8 @@ pub(crate) struct Calls {
     pub(crate) has_effects: bool,
     /// A statement runs whose end takes the [late locks](crate::late_locks).
     pub(crate) takes_late_locks: bool,
+    /// `Some` if that statement may have guessed rows of another region.
+    pub(crate) far_batching: Option<meridian_kv_api::Batching>,
     /// That statement is the first of its transaction.
     pub(crate) is_first: bool,
     /// The statement with late locks has sent output, which a retry could not withdraw.

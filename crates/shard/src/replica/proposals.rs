@@ -22,6 +22,7 @@ impl Replica {
             self.paxos.hurry(cx.now);
         }
         let origin = self.leader_mut().ballot;
+        let flight = InFlight { window: command.window(), ..flight };
         let command = paxos::Command::Normal(command.encode(origin));
         self.propose_as(paxos::Input::Propose(vec![command]), flight, cx)
     }
