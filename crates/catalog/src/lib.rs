@@ -104,11 +104,11 @@ pub use memo::Memo;
 pub use notes::{Notes, Part};
 pub use object::RangeDesc;
 pub use object::{
-    AggregateDesc, Callee, CastDesc, Changes, CheckOption, CompositeDesc, Counter, DomainCheck, DomainDesc,
-    Fold, Head, LabelPosition, Language, Mark, Materialized, Member, Mode, Object, OperatorDesc, Parameter,
-    Planning, PublicationDesc, Published, ROUTINE_MARK, Returns, RoutineDesc, RoutineVolatility, Run,
-    STATISTICS_KINDS, SequenceDesc, Side, Space, Sql, StatisticsDesc, TypeDesc, TypeKind, ViewColumn,
-    ViewDesc, signature,
+    AggregateDesc, Callee, CastDesc, Changes, CheckOption, CompositeDesc, Counter, CounterSite, DomainCheck,
+    DomainDesc, Fold, Head, LabelPosition, Language, Mark, Materialized, Member, Mode, Object, OperatorDesc,
+    Parameter, Planning, PublicationDesc, Published, ROUTINE_MARK, Returns, RoutineDesc, RoutineVolatility,
+    Run, STATISTICS_KINDS, SequenceDesc, Side, Space, Sql, StatisticsDesc, StoredCounter, TypeDesc, TypeKind,
+    ViewColumn, ViewDesc, signature,
 };
 pub use object::{Atomic, ColumnList, DdlEvent, EventTriggerDesc, Listed};
 pub use objects::relation_name;

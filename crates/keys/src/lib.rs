@@ -42,6 +42,7 @@
 //! | `08 76 database` / `08 77 database` | [`SystemKey::Copies`], [`SystemKey::Committer`] | nodes / a lease | the placer / the committer |
 //! | `80 01 01 columns` | the [`change_log`] | records of changes | transactions on published tables |
 //! | `80 08 01 database region kind` | the system's data in a [`home`] region | by kind | by kind |
+//! | `80 09 01 database bucket id` | a part of one of the [`counters`] | last value | nextval |
 //! | `80 database 01 columns` | a [`large_object`] | pages, comment, head | `lo_create` and the like |
 //! | `80 table index columns` | [`IndexKey`]: a row or an index entry | encoded columns | SQL |
 //! | `80 table PIECES columns column number` | one of the [`pieces`] of a large value | packed bytes | SQL |
@@ -67,6 +68,7 @@
 
 mod bucket;
 pub mod change_log;
+pub mod counters;
 mod decimal;
 mod error;
 pub mod home;

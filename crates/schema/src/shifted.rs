@@ -4,7 +4,7 @@ use bytes::Bytes;
 use meridian_backup::{BackupPlan, RestorePlan};
 use meridian_catalog::advisory::decode_lease;
 use meridian_catalog::notify::Queue;
-use meridian_catalog::{CatalogStore, Counter, DatabaseId, Job, JobWork, Slot, Subscription};
+use meridian_catalog::{CatalogStore, DatabaseId, Job, JobWork, Slot, StoredCounter, Subscription};
 use meridian_datum::{Result, SqlError};
 use meridian_exec::statements::StatementRecord;
 use meridian_exec::two_phase;
@@ -48,8 +48,9 @@ fn clamped(key: &SystemKey, record: Bytes, now: Timestamp, by: Duration) -> Resu
             job.to_bytes()
         }
         SystemKey::Sequence(_) => {
-            let counter = Counter::decode(&record).ok_or_else(|| damaged(key))?;
-            Counter { until: counter.until.min(now), ..counter }.encode().into()
+            let mut root = StoredCounter::decode(&record).map_err(|_| damaged(key))?;
+            root.counter.until = root.counter.until.min(now);
+            root.encode()
         }
         SystemKey::Slot(name) => {
             let slot = Slot::decode(name, &record)?;

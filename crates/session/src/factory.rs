@@ -71,6 +71,7 @@ pub(crate) struct Shared {
     pub(crate) transaction_ids: crate::transaction_ids::TransactionIds,
     pub(crate) sequences: Arc<NodeSequences>,
     pub(crate) row_ids: NodeRowIds,
+    pub(crate) warming: crate::sequences::Warming,
     pub(crate) learner: crate::learner::Learner,
     pub(crate) notifications: Arc<NodeNotifications>,
     pub(crate) sessions: Mutex<BTreeMap<u64, Arc<Mutex<SessionInfo>>>>,
@@ -275,14 +276,14 @@ impl SessionFactory {
     ) -> Self {
         let rng = Mutex::new(server.seed.map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64));
         let clock = Arc::new(WallClock::new(kv.clone()));
-        let sequences = NodeSequences::new(kv.clone());
         SessionFactory {
             shared: Arc::new(Shared {
                 copies: crate::available::NodeCopies::new(),
                 transaction_ids: crate::transaction_ids::TransactionIds::new(cluster.local_node().get()),
                 locks: NodeLocks::new(kv.clone(), cluster.clone(), catalog.clone()),
-                row_ids: NodeRowIds::new(kv.clone(), sequences.clone(), cluster.local_node()),
-                sequences,
+                row_ids: NodeRowIds::new(kv.clone(), cluster.local_node()),
+                sequences: NodeSequences::new(kv.clone()),
+                warming: Default::default(),
                 learner: Default::default(),
                 results: crate::results::ResultCache::new(&server.memory, &server.cluster),
                 notifications: NodeNotifications::new(kv.clone(), cluster.clone(), catalog.clone()),

@@ -39,6 +39,18 @@ impl Run {
         Some(value)
     }
 
+    /// The next value, if one is left.
+    pub fn peek(&self) -> i64 {
+        self.next
+    }
+
+    /// These values and then those of `later`; `None` if there is a gap between them.
+    pub fn followed_by(self, later: Run) -> Option<Run> {
+        let end = i128::from(self.next) + i128::from(self.left) * i128::from(self.step);
+        (end == i128::from(later.next) && self.step == later.step)
+            .then_some(Run { left: self.left + later.left, ..self })
+    }
+
     /// How many values are left.
     pub fn left(&self) -> u64 {
         self.left

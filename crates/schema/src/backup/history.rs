@@ -9,15 +9,17 @@ use std::sync::Arc;
 use meridian_backup::{
     BackupPlan, Counter, Epoch, File, Folder, History, Layers, Manifest, RowsWriter, Scope,
 };
-use meridian_catalog::{CatalogSnapshot, CatalogStore, TableId};
+use meridian_catalog::{CatalogSnapshot, CatalogStore, DatabaseId, StoredCounter, TableId};
 use meridian_datum::{Result, SqlState};
+use meridian_exec::sql_error;
 use meridian_exec::table::IndexReader;
-use meridian_types::{Key, Span, Timestamp};
+use meridian_keys::regional::BUCKETS;
+use meridian_types::{Span, Timestamp};
 
 use super::file_error;
 use super::source::Rows;
 use super::versions::{PIECE_BYTES, Versions};
-use super::write::{FILE_BYTES, counter_key, describe, families, sequences};
+use super::write::{FILE_BYTES, counter_key, describe, families, sequence_of, sequences};
 use crate::jobs::{Directive, Running};
 use crate::{DdlServices, catalog_error};
 
@@ -56,6 +58,14 @@ impl Life {
         }
         Ok(!self.has_others)
     }
+}
+
+/// The counters of the backup's sequences.
+#[derive(Default)]
+struct Counted {
+    ids: BTreeSet<u32>,
+    /// The databases whose regions may have parts of them.
+    regional: BTreeSet<u32>,
 }
 
 /// Numbered files of one kind.
@@ -101,7 +111,7 @@ impl Historian<'_> {
     }
 
     async fn write_all(&self) -> Result<Written> {
-        let (mut lives, mut counted) = (BTreeMap::new(), BTreeSet::new());
+        let (mut lives, mut counted) = (BTreeMap::new(), Counted::default());
         let epochs = self.write_epochs(&mut lives, &mut counted).await?;
         let (folder, path, kv) = (self.folder, self.path, &*self.services.kv);
         let files = |kind: &str| {
@@ -110,19 +120,20 @@ impl Historian<'_> {
         };
         let (mut first_rows, mut versions) = (files("first"), files("versions"));
 
-        let counters = Span::new(counter_key(0), Some(counter_key(u32::MAX)));
+        let mut counters = vec![Span::new(counter_key(0), Some(counter_key(u32::MAX)))];
+        counters.extend(counted.regional.iter().map(|id| meridian_keys::counters::span(*id, 0..BUCKETS)));
         let between = (self.previous.moment(), Timestamp::from_nanos(self.plan.until));
-        let mut changed = Versions::new(kv, counters, between, PIECE_BYTES);
-        while let Some(changes) = changed.next().await? {
-            for change in changes.iter().filter(|change| counted.contains(&change.key)) {
-                versions.open.push_version(
-                    History::COUNTERS,
-                    change.key.as_bytes(),
-                    change.at,
-                    change.value.as_deref(),
-                );
+        for span in counters {
+            let mut changed = Versions::new(kv, span, between, PIECE_BYTES);
+            while let Some(changes) = changed.next().await? {
+                for change in &changes {
+                    if sequence_of(&change.key).is_some_and(|id| counted.ids.contains(&id)) {
+                        let (key, value) = (change.key.as_bytes(), change.value.as_deref());
+                        versions.open.push_version(History::COUNTERS, key, change.at, value);
+                    }
+                }
+                versions.write_from(FILE_BYTES).await?;
             }
-            versions.write_from(FILE_BYTES).await?;
         }
 
         let (mut pages, mut throttle) = (0, self.services.pace.of_backup());
@@ -183,11 +194,11 @@ impl Historian<'_> {
         }))
     }
 
-    /// Writes the catalogs, and notes the storages of their tables and the keys of their sequences' counters.
+    /// Writes the catalogs, and notes the storages of their tables and their sequences' counters.
     async fn write_epochs(
         &self,
         lives: &mut BTreeMap<u32, Life>,
-        counted: &mut BTreeSet<Key>,
+        counted: &mut Counted,
     ) -> Result<Vec<Epoch>> {
         let (since, until) = (self.previous.moment(), Timestamp::from_nanos(self.plan.until));
         let moments = CatalogStore::moments(&*self.services.kv, since, until).await.map_err(catalog_error)?;
@@ -229,7 +240,12 @@ impl Historian<'_> {
                     life.readers.insert(table.id, IndexReader::new(&catalog, table, &table.primary, &[])?);
                 }
             }
-            counted.extend(sequences(&catalog, &plan).into_iter().map(counter_key));
+            counted.ids.extend(sequences(&catalog, &plan));
+            for database in &plan.databases {
+                if catalog.regions_with_counters(DatabaseId(*database)).is_some() {
+                    counted.regional.insert(*database);
+                }
+            }
             let file = format!("{}catalog-{:06}", self.plan.prefix(), epochs.len() + 1);
             self.folder
                 .put(&format!("{}/{file}", self.path), manifest.to_bytes())
@@ -279,9 +295,16 @@ pub(super) async fn described(
     let mut changed = Layers::new(folder, chain, History::COUNTERS, at).map_err(file_error)?;
     while let Some(page) = changed.next_page(usize::MAX, PIECE_BYTES).await.map_err(file_error)? {
         for (key, bytes) in page {
-            if let Some(sequence) = super::write::sequence_of(&key) {
-                counters.insert(sequence, Counter { sequence, bytes });
-            }
+            let Some(sequence) = sequence_of(&key) else { continue };
+            // Roots come first, and replace the epoch's counter. Their parts are then joined with them.
+            let stored = StoredCounter::decode(&bytes).map_err(sql_error)?;
+            let whole = match counters.get(&sequence).filter(|_| key != counter_key(sequence)) {
+                Some(known) => {
+                    stored.joined_with(StoredCounter::decode(&known.bytes).map_err(sql_error)?.counter)
+                }
+                None => stored.counter,
+            };
+            counters.insert(sequence, Counter { sequence, bytes: whole.encode().into() });
         }
     }
     manifest.counters = counters.into_values().collect();

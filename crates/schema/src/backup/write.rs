@@ -14,7 +14,9 @@ use meridian_backup::{
     BackupError, BackupPlan, Counter, File, Folder, Manifest, Position, Record, RowsWriter, Scope, Table,
     check_written, finished_files, open, remove_unfinished,
 };
-use meridian_catalog::{CatalogSnapshot, DatabaseId, JobPhase, JobState, Object, TableId, TableRef};
+use meridian_catalog::{
+    CatalogSnapshot, DatabaseId, JobPhase, JobState, Object, ObjectId, StoredCounter, TableId, TableRef,
+};
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
 use meridian_exec::table::{IndexReader, Prefix, pieces_span};
@@ -460,7 +462,7 @@ pub(super) fn sequences(catalog: &CatalogSnapshot, plan: &BackupPlan) -> Vec<u32
     sequences.filter(|s| is_in(s.head.schema)).map(|s| s.counter_id().0).collect()
 }
 
-/// Where the sequences of the databases stood.
+/// Where the sequences of the databases stood. The parts of a counter are joined into one.
 async fn counters(
     services: &DdlServices,
     catalog: &CatalogSnapshot,
@@ -474,8 +476,12 @@ async fn counters(
     for some in ids.chunks(COUNTERS) {
         let keys = some.iter().map(|id| counter_key(*id)).collect();
         let found = txn.multi_get(keys, Locking::PLAIN).await.map_err(sql_error)?;
-        let found = some.iter().zip(found).filter_map(|(id, bytes)| Some((*id, bytes?)));
-        counters.extend(found.map(|(sequence, bytes)| Counter { sequence, bytes }));
+        for (sequence, root) in some.iter().copied().zip(found) {
+            let Some(root) = root else { continue };
+            let root = StoredCounter::decode(&root).map_err(sql_error)?;
+            let whole = root.whole(&*txn, ObjectId(sequence), Locking::PLAIN).await.map_err(sql_error)?;
+            counters.push(Counter { sequence, bytes: whole.encode().into() });
+        }
     }
     Ok(counters)
 }
@@ -485,11 +491,11 @@ pub(super) fn counter_key(id: u32) -> Key {
     SystemKey::Sequence(DescriptorId::new(u64::from(id))).encode()
 }
 
-/// The number in the key of a sequence's counter.
+/// The number in the key of a counter's root, or of one of its parts.
 pub(super) fn sequence_of(key: &Key) -> Option<u32> {
     match SystemKey::decode(key.as_bytes()) {
         Ok(SystemKey::Sequence(id)) => u32::try_from(id.get()).ok(),
-        _ => None,
+        _ => meridian_keys::counters::counter_of(key.as_bytes()),
     }
 }
 

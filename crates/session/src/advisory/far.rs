@@ -197,7 +197,7 @@ impl NodeLocks {
         let guess = self.guess(&stored, written.take().map(|(row, _)| row)).await;
         let (blockers, row) = match self.change_at_once(&stored, guess, until, &change).await? {
             Some(row) => (Vec::new(), Some(row)),
-            None => self.change(&stored, Some(until), &change).await?,
+            None => self.change(&stored, Some(until), change).await?,
         };
         *written = row.map(|row| (row, Instant::now()));
         if !due.is_empty() {

@@ -5,6 +5,8 @@
 //! puts back what is left when they end. Values that were taken ahead are good for a second: who sets a sequence locks the
 //! record and waits for that, so that no value is given twice.
 //!
+//! In a database with regions the counter lies beside its table, or has a part in each region (`store`, `warm`).
+//!
 //! Temporary sequences are counted by their session alone.
 //!
 //! The session (`session`) knows what `currval` and `lastval` answer, and what the statement at hand has drawn: run again
@@ -13,7 +15,10 @@
 mod node;
 mod row_ids;
 mod session;
+mod store;
+mod warm;
 
 pub(crate) use node::NodeSequences;
 pub(crate) use row_ids::NodeRowIds;
 pub(crate) use session::{Drawn, SessionSequences};
+pub(crate) use warm::Warming;

@@ -1,17 +1,21 @@
-//! The node's side: values taken ahead, and the transactions on counters.
+//! The node's side: values taken ahead.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use meridian_catalog::{Counter, ObjectId, Run, SequenceDesc};
+use meridian_catalog::{CatalogSnapshot, Counter, CounterSite, ObjectId, Run, SequenceDesc, StoredCounter};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::sql_error;
-use meridian_keys::{DescriptorId, SystemKey};
-use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions};
-use meridian_types::{Duration as Span, Key, ReadMostly, Timestamp};
+use meridian_kv_api::{Kv, KvError, KvWrite, ReadWriteOptions, trips};
+use meridian_types::{Duration as Span, ReadMostly, Timestamp};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
+
+use super::store::{self, ATTEMPTS, Record, Source, Target};
+use crate::planted::{self, Bug};
+use crate::wall_clock::wait_past;
 
 /// How long values may be given that were taken ahead.
 const GOOD: Span = Span::from_secs(1);
@@ -21,8 +25,12 @@ const QUICK: Duration = Duration::from_millis(50);
 const IDLE: Duration = Duration::from_millis(100);
 /// Most values that are taken at once because calls come quickly. A statement of many rows may ask for more.
 const AHEAD_MAX: u64 = 1 << 16;
-/// Attempts of a change of one counter.
-const ATTEMPTS: usize = 50;
+/// In a cluster of several regions, a counter is far if taking values lasts so long.
+const FAR: Duration = Duration::from_millis(40);
+/// A node fetches ahead from a far counter once quick calls have made its batches so large.
+const FETCH_FROM: u64 = 4;
+/// No batch is good for so long, whatever the clocks' uncertainty. A later end in a record is older than a time shift.
+const GOOD_MAX: Span = Span::from_secs(15);
 
 /// A pool is dropped when it has taken no values for so long.
 const POOL_IDLE: Duration = Duration::from_secs(60);
@@ -39,12 +47,16 @@ struct Pool {
     /// Values that calls wait for.
     wanted: AtomicU64,
     ahead: tokio::sync::Mutex<Ahead>,
+    /// Charges the trips of a batch to all calls that wait for it.
+    trips: trips::Shared,
 }
 
 /// What was taken and is not given yet.
 #[derive(Default)]
 struct Ahead {
     block: Option<Block>,
+    /// The next batch from a far counter, and its size.
+    fetching: Option<(JoinHandle<Option<Block>>, u64)>,
     /// How many were taken last, and when.
     last: Option<(u64, Instant)>,
     /// Somebody sees to it that what is left is put back.
@@ -53,8 +65,15 @@ struct Ahead {
 
 struct Block {
     run: Run,
-    /// The counter as this node left it.
-    left: Counter,
+    /// How many values the run had at first.
+    size: u64,
+    /// The record as this node found it, and as it left it.
+    found: Record,
+    left: Record,
+    /// The end of the values' lease.
+    good_until: Timestamp,
+    /// How long it took to get them, if the counter is far.
+    far: Option<Duration>,
     /// Until when other nodes may give what they have taken.
     others_until: Timestamp,
     /// What the values were taken by: increment, bounds and whether it cycles.
@@ -86,6 +105,47 @@ impl Ahead {
             _ => 1,
         }
     }
+
+    /// The next value of the batch, if it is still good.
+    fn give(&mut self, of: &SequenceDesc, now: Timestamp) -> Option<i64> {
+        let block = self.block.as_mut().filter(|block| block.rule == rule(of))?;
+        if now >= block.good_until && !planted::has(Bug::ValueAfterLease) {
+            return None;
+        }
+        let value = block.run.give()?;
+        block.used = Instant::now();
+        Some(value)
+    }
+
+    /// How many values to fetch from a far counter now, because half of the batch is gone or its lease will end.
+    fn size_to_fetch(&self, now: Timestamp) -> Option<u64> {
+        let block = self.block.as_ref()?;
+        let trip = Span::from(block.far?);
+        if self.fetching.is_some() || self.last.is_none_or(|(size, _)| size < FETCH_FROM) {
+            return None;
+        }
+        let given = block.size - block.run.left();
+        let size = match given >= block.run.left() {
+            true => block.size.saturating_mul(2),
+            false if now + trip + trip.half_up() >= block.good_until => given * 2,
+            false => return None,
+        };
+        Some(size.clamp(FETCH_FROM, AHEAD_MAX))
+    }
+
+    /// Makes the fetched batch the current one. It keeps the rest of the last one if no other change came between them.
+    async fn await_fetch(&mut self) {
+        let Some((fetch, size)) = &mut self.fetching else { return };
+        let (size, fetched) = (*size, fetch.await);
+        self.fetching = None;
+        let Ok(Some(mut block)) = fetched else { return };
+        if let Some(old) = self.block.take().filter(|old| old.left == block.found)
+            && let Some(run) = old.run.followed_by(block.run)
+        {
+            (block.run, block.size, block.others_until) = (run, run.left(), old.others_until);
+        }
+        (self.block, self.last) = (Some(block), Some((size, Instant::now())));
+    }
 }
 
 #[cold]
@@ -95,18 +155,15 @@ pub(super) fn exhausted(s: &SequenceDesc) -> SqlError {
     SqlError::new(SqlState::SEQUENCE_GENERATOR_LIMIT_EXCEEDED, message)
 }
 
-/// The counter as it is once a node has put back what it has left of `block`, if nobody has changed it since.
-fn with_rest_of(found: Counter, block: Option<&Block>) -> Counter {
+/// A record's counter once the node has put back the rest of `block`, if the record is as the node left it.
+fn with_rest_of(found: &Record, block: Option<&Block>) -> Counter {
+    let counter = found.stored.counter;
     match block {
-        Some(block) if block.left == found => {
-            Counter { last: block.run.given(), is_called: true, until: block.others_until, ..found }
+        Some(block) if block.left == *found => {
+            Counter { last: block.run.given(), is_called: true, until: block.others_until, ..counter }
         }
-        _ => found,
+        _ => counter,
     }
-}
-
-fn key_of(id: ObjectId) -> Key {
-    SystemKey::Sequence(DescriptorId::new(u64::from(id.0))).encode()
 }
 
 impl NodeSequences {
@@ -132,113 +189,127 @@ impl NodeSequences {
     ///
     /// # Errors
     /// 2200H at the sequence's end; those of the store.
-    pub(super) async fn next(self: &Arc<Self>, of: &SequenceDesc, more: u64) -> Result<i64, SqlError> {
+    pub(super) async fn next(
+        self: &Arc<Self>,
+        catalog: &CatalogSnapshot,
+        of: &SequenceDesc,
+        more: u64,
+    ) -> Result<i64, SqlError> {
         let pool = self.pool(of);
         pool.wanted.fetch_add(1 + more, Ordering::Relaxed);
         let _wanted = Wanted(&pool.wanted, 1 + more);
-        let mut ahead = pool.ahead.lock().await;
-        let now = self.kv.now().map_err(sql_error)?.latest();
-        if let Some(block) = &mut ahead.block
-            && block.rule == rule(of)
-            && now < block.left.until
-            && let Some(value) = block.run.give()
-        {
-            block.used = Instant::now();
-            return Ok(value);
+        let mut ahead = match pool.ahead.try_lock() {
+            Ok(ahead) => ahead,
+            Err(_) => Box::pin(pool.trips.join(pool.ahead.lock())).await,
+        };
+        loop {
+            let now = self.kv.now().map_err(sql_error)?.latest();
+            if let Some(value) = ahead.give(of, now) {
+                if let Some(size) = ahead.size_to_fetch(now) {
+                    let (node, trips, of) = (self.clone(), pool.trips.clone(), of.clone());
+                    let source = Source::of_sequence(&*self.kv, catalog, &of);
+                    // A failure is left to the call that needs the values.
+                    let fetch = async move { trips.join(node.take(&of, &source, None, size)).await.ok() };
+                    ahead.fetching = Some((tokio::spawn(fetch), size));
+                }
+                return Ok(value);
+            }
+            if ahead.fetching.is_none() {
+                break;
+            }
+            Box::pin(pool.trips.join(ahead.await_fetch())).await;
         }
         let size = ahead.next_size().max(of.cache.unsigned_abs());
         let wanted = size.max(pool.wanted.load(Ordering::Relaxed));
+        let source = Source::of_sequence(&*self.kv, catalog, of);
         // Where the call is given up on the way, what was left goes with it.
         let rest = ahead.block.take();
-        let mut block = self.take(of, rest, wanted).await?;
+        let mut block = Box::pin(pool.trips.join(self.take(of, &source, rest, wanted))).await?;
         let value = block.run.give().expect("at least one value was taken");
         ahead.last = Some((size, Instant::now()));
         if block.run.left() > 0 {
             ahead.block = Some(block);
             if !std::mem::replace(&mut ahead.is_tended, true) {
                 // Ends with the values, a second after they were taken at the latest.
-                tokio::spawn(self.clone().tend(pool.clone(), of.counter_id()));
+                tokio::spawn(self.clone().tend(pool.clone()));
             }
         }
         Ok(value)
     }
 
-    /// Takes values.
-    async fn take(&self, of: &SequenceDesc, rest: Option<Block>, wanted: u64) -> Result<Block, SqlError> {
-        let taken = self.change(of.counter_id(), |found| {
-            let found = with_rest_of(found.unwrap_or_else(|| of.untouched()), rest.as_ref());
-            let Some((run, last)) = of.take(&found, wanted) else { return Ok((None, None)) };
-            // One that is given at once is nobody's to wait for.
-            let until = if run.left() > 1 { self.kv.now()?.latest() + GOOD } else { Timestamp::ZERO };
-            let until = until.max(found.until);
-            let left = Counter { last, is_called: true, until, changes: found.changes + 1 };
-            let used = Instant::now();
-            let block = Block { run, left, others_until: found.until, rule: rule(of), used };
-            Ok((Some(left), Some(block)))
-        });
-        taken.await?.ok_or_else(|| exhausted(of))
-    }
-
-    /// Changes a counter, or leaves it. The change may be made again, so that its caller alone keeps what it returns.
-    pub(super) async fn change<T>(
+    /// Takes values. Other regions' buckets are used only when the node's own have none left.
+    async fn take(
         &self,
-        id: ObjectId,
-        change: impl Fn(Option<Counter>) -> Result<(Option<Counter>, T), KvError>,
-    ) -> Result<T, SqlError> {
-        let key = key_of(id);
-        let mut retry_of = None;
-        for attempt in 1.. {
-            let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
-            let step = async {
-                let (counter, result) = change(read(&*txn, &key, Locking::EXCLUSIVE).await?)?;
-                if let Some(counter) = counter {
-                    let value = Some(counter.encode().into());
-                    txn.write(vec![KvWrite { key: key.clone(), value }]).await?;
-                    txn.commit().await?;
-                } else {
-                    txn.rollback().await;
-                }
-                Ok(result)
+        of: &SequenceDesc,
+        source: &Source,
+        rest: Option<Block>,
+        wanted: u64,
+    ) -> Result<Block, SqlError> {
+        let change = |records: &[Record]| {
+            let offers = records.iter().filter_map(|record| {
+                let part = StoredCounter { counter: with_rest_of(record, rest.as_ref()), ..record.stored };
+                Some((record, part.counter, of.take_from(&part, record.bucket, wanted)?))
+            });
+            let way = i128::from(of.increment.signum());
+            let best = offers.min_by_key(|(_, _, (run, _))| i128::from(run.peek()) * way);
+            let Some((record, found, (run, last))) = best else { return Ok((None, None)) };
+            // One that is given at once is nobody's to wait for.
+            let good_until = if run.left() > 1 { self.kv.now()?.latest() + GOOD } else { Timestamp::ZERO };
+            let until = good_until.max(found.until);
+            let left = record.with(Counter { last, is_called: true, until, changes: found.changes + 1 });
+            let block = Block {
+                run,
+                size: run.left(),
+                found: record.clone(),
+                left: left.clone(),
+                good_until,
+                far: None,
+                others_until: found.until,
+                rule: rule(of),
+                used: Instant::now(),
             };
-            let error = match step.await {
-                Ok(result) => return Ok(result),
-                Err(error) => error,
-            };
-            retry_of = txn.id().or(retry_of);
-            txn.rollback().await;
-            // Values that were taken without an answer are left out.
-            if !matches!(error, KvError::Retry { .. } | KvError::Ambiguous) || attempt == ATTEMPTS {
-                return Err(sql_error(error));
-            }
-            let pause = rand::random_range(0..=attempt as u64);
-            tokio::time::sleep(Duration::from_millis(pause)).await;
+            Ok((Some(left), Some(block)))
+        };
+        let begun = Instant::now();
+        let mut block = Target::Source(source).change(&*self.kv, change).await?;
+        if block.is_none() && source.buckets != source.site.buckets() {
+            block = Target::Source(&source.everywhere()).change(&*self.kv, change).await?;
         }
-        unreachable!("the last attempt returns")
+        let far = Some(begun.elapsed()).filter(|took| *took >= FAR && self.kv.geography().spans_regions());
+        // The values are idle from their arrival on, however long the commit has taken.
+        Ok(Block { used: Instant::now(), far, ..block.ok_or_else(|| exhausted(of))? })
     }
 
-    /// Puts back what is left of a block, where nobody has changed the counter since.
-    async fn put_back(&self, id: ObjectId, block: Block) -> Result<(), SqlError> {
-        let change = |found: Option<Counter>| {
-            let put = found.filter(|found| *found == block.left);
-            let put =
-                put.map(|found| with_rest_of(Counter { changes: found.changes, ..found }, Some(&block)));
-            Ok((put.map(|counter| Counter { changes: counter.changes + 1, ..counter }), ()))
+    /// Puts back the rest of a block, if its record has not changed since.
+    async fn put_back(&self, block: Block) -> Result<(), SqlError> {
+        let change = |records: &[Record]| {
+            let put = records.first().map(|record| {
+                let counter = with_rest_of(record, Some(&block));
+                record.with(Counter { changes: counter.changes + 1, ..counter })
+            });
+            Ok((put, ()))
         };
-        self.change(id, change).await
+        Target::Unchanged(&block.left).change(&*self.kv, change).await
     }
 
     /// Puts values back that nobody asks for any more.
-    async fn tend(self: Arc<Self>, pool: Arc<Pool>, id: ObjectId) {
+    async fn tend(self: Arc<Self>, pool: Arc<Pool>) {
         loop {
             tokio::time::sleep(IDLE).await;
             let mut ahead = pool.ahead.lock().await;
-            let is_used = |block: &Block| block.run.left() > 0 && block.used.elapsed() < IDLE;
+            let is_awaited = ahead.fetching.is_some();
+            // Calls wait while values are put back, so those of a far counter are kept as long as that would take.
+            let is_used = |block: &Block| {
+                (block.run.left() > 0 || is_awaited)
+                    && block.used.elapsed() < IDLE.max(block.far.unwrap_or_default())
+            };
             if ahead.block.as_ref().is_some_and(is_used) {
                 continue;
             }
+            ahead.await_fetch().await;
             if let Some(block) = ahead.block.take()
                 && block.run.left() > 0
-                && let Err(error) = self.put_back(id, block).await
+                && let Err(error) = pool.trips.join(self.put_back(block)).await
             {
                 tracing::debug!(%error, "a sequence goes on behind values that were taken and not given");
             }
@@ -248,29 +319,49 @@ impl NodeSequences {
     }
 
     /// Says what a sequence has given last, or gives next. Waits until no node gives any more what it has taken before.
-    pub(super) async fn set(&self, of: &SequenceDesc, value: i64, is_called: bool) -> Result<(), SqlError> {
+    pub(super) async fn set(
+        &self,
+        catalog: &CatalogSnapshot,
+        of: &SequenceDesc,
+        value: i64,
+        is_called: bool,
+    ) -> Result<(), SqlError> {
         let pool = self.pool(of);
         let mut ahead = pool.ahead.lock().await;
+        ahead.await_fetch().await;
         let rest = ahead.block.take();
-        let key = key_of(of.counter_id());
+        let source = Source::of_sequence(&*self.kv, catalog, of).everywhere();
         let mut retry_of = None;
         // The change that an attempt made whose end is not known.
         let unsure = AtomicU64::new(u64::MAX);
         for attempt in 1.. {
             let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
             let step = async {
-                let found = read(&*txn, &key, Locking::EXCLUSIVE).await?.unwrap_or_else(|| of.untouched());
+                let (records, _) = source.lock(&*txn).await?;
+                let (mut until, mut changes) = (Timestamp::ZERO, 0);
+                for record in &records {
+                    let found = with_rest_of(record, rest.as_ref());
+                    (until, changes) = (until.max(found.until), found.changes.max(changes));
+                }
                 // Set once more, it would take back what others have drawn since.
-                if found.changes >= unsure.load(Ordering::Relaxed) {
+                if changes >= unsure.load(Ordering::Relaxed) {
                     txn.rollback().await;
                     return Ok(None);
                 }
-                let until = with_rest_of(found, rest.as_ref()).until;
-                // Nobody takes values meanwhile, since the record is locked.
-                self.wait_until(until).await?;
+                // Nobody takes values meanwhile, since the records are locked.
+                wait_past(&*self.kv, until.min(self.kv.now()?.latest() + GOOD_MAX)).await?;
                 let counter =
-                    Counter { last: value, is_called, until: Timestamp::ZERO, changes: found.changes + 1 };
-                txn.write(vec![KvWrite { key: key.clone(), value: Some(counter.encode().into()) }]).await?;
+                    Counter { last: value, is_called, until: Timestamp::ZERO, changes: changes + 1 };
+                let stored = StoredCounter::new(counter, source.site, source.increment).encode();
+                let mut writes: Vec<KvWrite> = Vec::with_capacity(records.len() + 1);
+                for record in records {
+                    writes.push(KvWrite { key: record.key, value: Some(stored.clone()) });
+                }
+                // Several parts are joined with their root by the greatest value.
+                if matches!(source.site, CounterSite::Buckets { .. }) {
+                    writes.push(KvWrite { key: CounterSite::root(source.id), value: Some(stored) });
+                }
+                txn.write(writes).await?;
                 let committed = txn.commit().await;
                 if matches!(committed, Err(KvError::Ambiguous)) {
                     unsure.store(counter.changes, Ordering::Relaxed);
@@ -290,35 +381,17 @@ impl NodeSequences {
         unreachable!("the last attempt returns")
     }
 
-    async fn wait_until(&self, until: Timestamp) -> Result<(), KvError> {
-        loop {
-            let now = self.kv.now()?.earliest();
-            if now > until {
-                return Ok(());
-            }
-            tokio::time::sleep((until.since(now) + Span::from_nanos(1_000)).into()).await;
-        }
-    }
-
     /// The counter, without what this node has taken ahead.
     pub(super) async fn counter(&self, of: &SequenceDesc) -> Result<Counter, SqlError> {
         let pool = self.pools.read().get(&of.counter_id()).cloned();
         if let Some(pool) = pool {
             let mut ahead = pool.ahead.lock().await;
+            ahead.await_fetch().await;
             if let Some(block) = ahead.block.take().filter(|block| block.run.left() > 0) {
-                self.put_back(of.counter_id(), block).await?;
+                self.put_back(block).await?;
             }
         }
-        let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
-        let txn = self.kv.begin_read_only(options);
-        let found = read(&*txn, &key_of(of.counter_id()), Locking::SHARED).await.map_err(sql_error)?;
+        let found = store::read(&*self.kv, of.counter_id()).await.map_err(sql_error)?;
         Ok(found.unwrap_or_else(|| of.untouched()))
     }
-}
-
-async fn read(txn: &dyn KvTxn, key: &Key, locking: Locking) -> Result<Option<Counter>, KvError> {
-    let Some(row) = txn.get(key.clone(), locking).await? else { return Ok(None) };
-    let counter = Counter::decode(&row);
-    let unreadable = || KvError::Internal { detail: "the counter of a sequence can't be read".to_owned() };
-    counter.map(Some).ok_or_else(unreadable)
 }

@@ -15,10 +15,10 @@ use meridian_datum::{Datum, Result, row_id};
 use meridian_exec::sql_error;
 use meridian_exec::table::{IndexReader, Prefix, push_datum};
 use meridian_kv_api::{Kv, KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
-use meridian_types::{Gate, NodeId, ReadMostly, Span, Timestamp};
+use meridian_types::{Gate, NodeId, ReadMostly, Span};
 use parking_lot::Mutex;
 
-use super::NodeSequences;
+use super::store::{Record, Source, Target};
 
 /// A node's first range of a table has so many numbers. Each further one is four times as large, up to a limit.
 const RANGE_MIN: u64 = 1 << 10;
@@ -30,7 +30,6 @@ const LANE_STEP: u64 = 7;
 /// The ranges of a node.
 pub(crate) struct NodeRowIds {
     kv: Arc<dyn Kv>,
-    counters: Arc<NodeSequences>,
     lane: u64,
     pools: ReadMostly<HashMap<TableId, Arc<Pool>>>,
 }
@@ -67,9 +66,9 @@ impl Pool {
 }
 
 impl NodeRowIds {
-    pub(crate) fn new(kv: Arc<dyn Kv>, counters: Arc<NodeSequences>, node: NodeId) -> Self {
+    pub(crate) fn new(kv: Arc<dyn Kv>, node: NodeId) -> Self {
         let lane = u64::from(node.get()).saturating_sub(1) * LANE_STEP % row_id::LANES;
-        NodeRowIds { kv, counters, lane, pools: ReadMostly::default() }
+        NodeRowIds { kv, lane, pools: ReadMostly::default() }
     }
 
     /// Drops the ranges of tables that do not exist. A table that is still being created reserves another one. A table
@@ -128,7 +127,7 @@ impl NodeRowIds {
             // Only the storage has changed, as by TRUNCATE.
             (_, Some(rest)) if rest.start + count <= rest.end => (Some(rest), size),
             (Some(highest), rest) => {
-                let new = self.reserve(table.id, highest, size.max(count)).await?;
+                let new = self.reserve(catalog, table, highest, size.max(count)).await?;
                 let joined = |new: Range<u64>| match rest {
                     Some(rest) if rest.end == new.start => rest.start..new.end,
                     _ => new,
@@ -140,19 +139,46 @@ impl NodeRowIds {
         Ok(())
     }
 
+    /// Replaces a reserve that runs low by a large one, while sessions go on with the old one. A table by row needs
+    /// this, because its counter and its other rows lie in other regions.
+    pub(super) async fn reserve_ahead(&self, catalog: &CatalogSnapshot, table: &TableDesc) -> Result<()> {
+        let pool = self.pools.write().entry(table.id).or_default().clone();
+        let probed = (table.storage, self.kv.site_epoch());
+        let lasts = |reserve: &Reserve| {
+            reserve.probed == probed
+                && reserve.numbers.as_ref().is_none_or(|left| left.end - left.start > RANGE_MAX / 2)
+        };
+        if pool.reserve.lock().as_ref().is_some_and(lasts) {
+            return Ok(());
+        }
+        let _renewal = pool.renewal.lock().await;
+        let numbers = match self.highest(catalog, table).await? {
+            Some(highest) => self.reserve(catalog, table, highest, RANGE_MAX).await?,
+            None => None,
+        };
+        *pool.reserve.lock() = Some(Reserve { probed, numbers, size: RANGE_MAX });
+        Ok(())
+    }
+
     /// Takes a range from the counter, above `highest`. `None` if the numbers are used up.
-    async fn reserve(&self, table: TableId, highest: u64, size: u64) -> Result<Option<Range<u64>>> {
-        let change = |found: Option<Counter>| {
-            let (last, changes) = found.map_or((0, 0), |found| (found.last as u64, found.changes));
-            let last = last.max(highest) + size;
+    async fn reserve(
+        &self,
+        catalog: &CatalogSnapshot,
+        table: &TableDesc,
+        highest: u64,
+        size: u64,
+    ) -> Result<Option<Range<u64>>> {
+        let change = |records: &[Record]| {
+            let found = records[0].stored.counter;
+            let last = (found.last as u64).max(highest) + size;
             if !row_id::NUMBERS.contains(&last) {
                 return Ok((None, None));
             }
-            let counter =
-                Counter { last: last as i64, is_called: true, until: Timestamp::ZERO, changes: changes + 1 };
-            Ok((Some(counter), Some(last + 1 - size..last + 1)))
+            let counter = Counter { last: last as i64, changes: found.changes + 1, ..found };
+            Ok((Some(records[0].with(counter)), Some(last + 1 - size..last + 1)))
         };
-        self.counters.change(table.into(), change).await
+        let source = Source::of_row_ids(catalog, table);
+        Target::Source(&source).change(&*self.kv, change).await
     }
 
     /// The highest number among the stored rows of this node's lane, or 0; `None` if the table has wide ids. The

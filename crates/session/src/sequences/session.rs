@@ -131,7 +131,7 @@ impl SessionSequences {
     /// Calls a function on sequences.
     pub(crate) async fn call(&self, call: SequenceCall, catalog: &CatalogSnapshot) -> Result<i64, SqlError> {
         match call {
-            SequenceCall::Next { of, more } => self.next(&of, more).await,
+            SequenceCall::Next { of, more } => self.next(catalog, &of, more).await,
             SequenceCall::Current(of) => {
                 let current = self.state.lock().current.get(&of.head.id).copied();
                 current.ok_or_else(|| not_yet(&format!("currval of sequence \"{}\"", of.head.name)))
@@ -141,11 +141,11 @@ impl SessionSequences {
                 let last = state.last.filter(|id| catalog.sequence(*id).is_some());
                 last.and_then(|id| state.current.get(&id).copied()).ok_or_else(|| not_yet("lastval"))
             }
-            SequenceCall::Set { of, value, is_called } => self.set(&of, value, is_called).await,
+            SequenceCall::Set { of, value, is_called } => self.set(catalog, &of, value, is_called).await,
         }
     }
 
-    async fn next(&self, of: &SequenceDesc, more: u64) -> Result<i64, SqlError> {
+    async fn next(&self, catalog: &CatalogSnapshot, of: &SequenceDesc, more: u64) -> Result<i64, SqlError> {
         let id = of.head.id;
         let reserved = self.state.lock().reuse(id, None);
         let drawn = match reserved {
@@ -154,7 +154,7 @@ impl SessionSequences {
                 let value = if id.is_temporary() {
                     self.state.lock().next_temporary(of)?
                 } else {
-                    self.node.next(of, more).await?
+                    self.node.next(catalog, of, more).await?
                 };
                 Drawn { of: id, value, is_set: false }
             }
@@ -163,7 +163,13 @@ impl SessionSequences {
         Ok(drawn.value)
     }
 
-    async fn set(&self, of: &SequenceDesc, value: i64, is_called: bool) -> Result<i64, SqlError> {
+    async fn set(
+        &self,
+        catalog: &CatalogSnapshot,
+        of: &SequenceDesc,
+        value: i64,
+        is_called: bool,
+    ) -> Result<i64, SqlError> {
         if !(of.min..=of.max).contains(&value) {
             let (name, min, max) = (&of.head.name, of.min, of.max);
             let message =
@@ -177,7 +183,7 @@ impl SessionSequences {
             let counter = Counter { last: value, is_called, ..of.untouched() };
             self.state.lock().temporary.insert(of.counter_id(), counter);
         } else if reserved.is_none() {
-            self.node.set(of, value, is_called).await?;
+            self.node.set(catalog, of, value, is_called).await?;
         }
         let mut state = self.state.lock();
         let known = state.current.get(&id).copied();

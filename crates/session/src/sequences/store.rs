@@ -1,0 +1,203 @@
+//! The transactions on a counter's records. The first one that finds a counter at another site than its catalog wants
+//! moves it there, so no schema change needs to know of counters (docs/decisions/0135).
+
+use std::ops::Range;
+use std::time::Duration;
+
+use meridian_catalog::{
+    CatalogSnapshot, Counter, CounterSite, ObjectId, SequenceDesc, StoredCounter, TableDesc,
+};
+use meridian_datum::SqlError;
+use meridian_exec::sql_error;
+use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions};
+use meridian_types::{Key, Timestamp};
+
+use crate::planted::{self, Bug};
+
+/// Attempts of a change of one counter.
+pub(super) const ATTEMPTS: usize = 50;
+
+/// The records of a counter that a node draws from.
+#[derive(Clone, Debug)]
+pub(super) struct Source {
+    pub(super) id: ObjectId,
+    pub(super) site: CounterSite,
+    /// Those of the site's buckets that the node uses.
+    pub(super) buckets: Range<u32>,
+    /// Where the counter stands while it has no root.
+    untouched: Counter,
+    pub(super) increment: i64,
+}
+
+/// A record that counts: a part, or a root without parts.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Record {
+    pub(super) key: Key,
+    pub(super) bucket: u32,
+    pub(super) stored: StoredCounter,
+}
+
+impl Record {
+    pub(super) fn with(&self, counter: Counter) -> Record {
+        Record { stored: StoredCounter { counter, ..self.stored }, ..self.clone() }
+    }
+
+    pub(super) fn write(&self) -> KvWrite {
+        KvWrite { key: self.key.clone(), value: Some(self.stored.encode()) }
+    }
+}
+
+/// The records that a transaction locks.
+#[derive(Clone, Copy)]
+pub(super) enum Target<'a> {
+    Source(&'a Source),
+    /// One record, if it is still like this.
+    Unchanged(&'a Record),
+}
+
+impl Source {
+    /// A gateway outside the database's regions draws as the primary region does.
+    pub(super) fn of_sequence(kv: &dyn Kv, catalog: &CatalogSnapshot, of: &SequenceDesc) -> Source {
+        let site = catalog.site_of_sequence(of);
+        let mut buckets = site.buckets();
+        if let CounterSite::Buckets { database, .. } = site
+            && let Some(regions) = catalog.regions_with_counters(database)
+        {
+            let own = kv.geography().own_region().map(|own| regions.buckets_of(&own));
+            buckets =
+                own.filter(|own| !own.is_empty()).unwrap_or_else(|| regions.buckets_of(&regions.primary));
+        }
+        Source { id: of.counter_id(), site, buckets, untouched: of.untouched(), increment: of.increment }
+    }
+
+    pub(super) fn of_row_ids(catalog: &CatalogSnapshot, table: &TableDesc) -> Source {
+        let site = catalog.site_beside(table);
+        let untouched = Counter { last: 0, is_called: true, until: Timestamp::ZERO, changes: 0 };
+        Source { id: table.id.into(), site, buckets: site.buckets(), untouched, increment: 1 }
+    }
+
+    /// The same counter, with the buckets of all regions.
+    pub(super) fn everywhere(&self) -> Source {
+        Source { buckets: self.site.buckets(), ..self.clone() }
+    }
+
+    /// Locks the records, after moving the counter to its site and making the missing parts. `true` if that has
+    /// written anything.
+    pub(super) async fn lock(&self, txn: &dyn KvTxn) -> Result<(Vec<Record>, bool), KvError> {
+        // Under the planted bug, each range of buckets has records of its own.
+        let range = if planted::has(Bug::CounterStaysWithRegion) { self.buckets.start << 24 } else { 0 };
+        let keys = self.site.parts(ObjectId(self.id.0 ^ range), self.buckets.clone());
+        let mut parts = Vec::with_capacity(keys.len());
+        if !keys.is_empty() {
+            for part in txn.multi_get(keys.clone(), Locking::EXCLUSIVE).await? {
+                let part = part.map(|bytes| StoredCounter::decode(&bytes)).transpose()?;
+                parts.push(part.filter(|part| part.site == self.site));
+            }
+        }
+        let (mut root, mut writes) = (None, Vec::new());
+        if self.site == CounterSite::System || parts.contains(&None) {
+            root = Some(self.lock_root(txn, &mut writes).await?);
+        }
+        let mut records = Vec::with_capacity(keys.len());
+        for ((key, bucket), part) in keys.into_iter().zip(self.buckets.clone()).zip(parts) {
+            let stored = part.or(root).expect("the root was read for the missing parts");
+            let record = Record { key, bucket, stored };
+            writes.extend(part.is_none().then(|| record.write()));
+            records.push(record);
+        }
+        if let Some(stored) = root.filter(|root| root.site == CounterSite::System) {
+            records.push(Record { key: CounterSite::root(self.id), bucket: 0, stored });
+        }
+        let has_written = !writes.is_empty();
+        if has_written {
+            txn.write(writes).await?;
+        }
+        Ok((records, has_written))
+    }
+
+    /// Locks the root. If it names another site, adds the writes that join that site's parts into it.
+    async fn lock_root(&self, txn: &dyn KvTxn, writes: &mut Vec<KvWrite>) -> Result<StoredCounter, KvError> {
+        let key = CounterSite::root(self.id);
+        let root = match txn.get(key.clone(), Locking::EXCLUSIVE).await? {
+            Some(bytes) => StoredCounter::decode(&bytes)?,
+            None => StoredCounter::new(self.untouched, CounterSite::System, self.increment),
+        };
+        if root.site == self.site {
+            return Ok(root);
+        }
+        let whole = root.whole(txn, self.id, Locking::EXCLUSIVE).await?;
+        // No record returns to a state in which a node has left it, so no batch of the old site is put back.
+        let moved =
+            StoredCounter::new(Counter { changes: whole.changes + 1, ..whole }, self.site, self.increment);
+        let old = root.site.parts(self.id, root.site.buckets());
+        txn.write(old.into_iter().map(|key| KvWrite { key, value: None }).collect()).await?;
+        writes.push(KvWrite { key, value: Some(moved.encode()) });
+        Ok(moved)
+    }
+}
+
+impl Target<'_> {
+    async fn lock(self, txn: &dyn KvTxn) -> Result<(Vec<Record>, bool), KvError> {
+        match self {
+            Target::Source(source) => source.lock(txn).await,
+            Target::Unchanged(record) => {
+                let found = txn.get(record.key.clone(), Locking::EXCLUSIVE).await?;
+                let is_same = found == Some(record.stored.encode());
+                Ok((if is_same { vec![record.clone()] } else { Vec::new() }, false))
+            }
+        }
+    }
+
+    /// Changes one of the records, or none. The change may be made again, so only the caller keeps what it returns.
+    pub(super) async fn change<T>(
+        self,
+        kv: &dyn Kv,
+        change: impl Fn(&[Record]) -> Result<(Option<Record>, T), KvError>,
+    ) -> Result<T, SqlError> {
+        let mut retry_of = None;
+        for attempt in 1.. {
+            let txn = kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
+            let step = async {
+                let (records, has_written) = self.lock(&*txn).await?;
+                let (changed, result) = change(&records)?;
+                if let Some(record) = &changed {
+                    txn.write(vec![record.write()]).await?;
+                }
+                if has_written || changed.is_some() {
+                    txn.commit().await?;
+                } else {
+                    txn.rollback().await;
+                }
+                Ok(result)
+            };
+            let error = match step.await {
+                Ok(result) => return Ok(result),
+                Err(error) => error,
+            };
+            retry_of = txn.id().or(retry_of);
+            txn.rollback().await;
+            // Values that were taken without an answer are left out.
+            if !matches!(error, KvError::Retry { .. } | KvError::Ambiguous) || attempt == ATTEMPTS {
+                return Err(sql_error(error));
+            }
+            let pause = rand::random_range(0..=attempt as u64);
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+        }
+        unreachable!("the last attempt returns")
+    }
+}
+
+/// The one counter that stands for all records; `None` if there are none.
+pub(super) async fn read(kv: &dyn Kv, id: ObjectId) -> Result<Option<Counter>, KvError> {
+    // Most roots have no parts, and are read alone.
+    let mut single_operation = true;
+    loop {
+        let txn = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation });
+        let Some(root) = txn.get(CounterSite::root(id), Locking::SHARED).await? else { return Ok(None) };
+        let root = StoredCounter::decode(&root)?;
+        if root.site == CounterSite::System || !single_operation {
+            return root.whole(&*txn, id, Locking::SHARED).await.map(Some);
+        }
+        single_operation = false;
+    }
+}
