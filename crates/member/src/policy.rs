@@ -142,6 +142,17 @@ fn large_objects(database: &DatabaseDesc) -> Option<(Span, Policy)> {
     (wanted != Policy::default()).then(|| (Space::of(database.id.0).span(), wanted))
 }
 
+/// The buckets of a database's counters. They are dealt out to its regions, and survive what its tables survive.
+fn counters(catalog: &CatalogSnapshot, database: &DatabaseDesc) -> Vec<(Span, Policy)> {
+    let Some(regions) = catalog.regions_with_counters(database.id) else { return Vec::new() };
+    let dealt = regions.all.iter().map(|region| (region, regions.buckets_of(region)));
+    let at_home = |(region, buckets): (&String, std::ops::Range<u32>)| {
+        let span = meridian_keys::counters::span(database.id.0, buckets);
+        (span, policy(regions, &Locality::Regional(Some(region.clone()))))
+    };
+    dealt.filter(|(_, buckets)| !buckets.is_empty()).map(at_home).collect()
+}
+
 /// The policy of the system shard, which survives whatever another shard is to survive.
 ///
 /// It has the most votes that any policy asks for. Its voters spread over all regions that are named, also by databases
@@ -179,6 +190,7 @@ impl Policies {
             .filter(|d| catalog.logs_changes() && catalog.publications(d.id).next().is_some());
         let of_databases =
             publishing.flat_map(|d| lanes(d)).chain(catalog.databases().filter_map(|d| large_objects(d)));
+        let of_databases = of_databases.chain(catalog.databases().flat_map(|d| counters(catalog, d)));
         for (span, wanted) in stored.flat_map(|table| parts(catalog, table)).chain(of_databases) {
             let shared = known.iter().find(|policy| ***policy == wanted).cloned().unwrap_or_else(|| {
                 known.push(Arc::new(wanted));
