@@ -211,6 +211,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: synchronous commits are answered without the standby"
           action: Bring the standby back. Until then, the loss of this site loses commits.
+      - alert: MeridianRegionAlone
+        expr: meridian_region_alone > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: its region is cut off, and serves its own rows until its autonomy ends"
+          action: Restore the region's links. `meridian status` at this node says until when it goes on.
       - alert: MeridianRetentionLags
         expr: meridian_trusted_time_lag_seconds > 600
         labels: {severity: warning}

@@ -19,6 +19,7 @@
 mod access_method;
 pub mod advisory;
 mod attnum;
+pub mod autonomy;
 mod available;
 mod cache;
 mod carry;
@@ -144,7 +145,7 @@ pub use slot::{
 };
 pub use snapshot::{CatalogSnapshot, Relation, RelationNames, VIRTUAL_SCHEMAS};
 pub use statistics::{ColumnStatistics, GroupStatistics, TableStatistics};
-pub use store::SchemaChange;
+pub use store::{AutonomyScope, Footprint, Prefetched, SchemaChange};
 pub use store::{
     CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, Claims, DEFAULT_DATABASE, Draft,
     ObjectKind, POSTGRES_DATABASE,

@@ -93,5 +93,6 @@ pub use ordered::{Direction, KeyBuilder, KeyReader, KeyValue, Nulls, ValueTag};
 pub use pretty::Pretty;
 pub use system::scope::{Scope, scope_of, shared_parts, shared_spans, site_spans};
 pub use system::{
-    AdvisoryId, AdvisoryKey, Counter, SystemKey, is_system_key, meta_lookup_span, meta_span, system_span,
+    AdvisoryId, AdvisoryKey, Counter, SystemKey, is_system_key, meta_lookup_span, meta_span,
+    region_leases_key, system_span,
 };

@@ -224,6 +224,11 @@ pub fn system_span() -> Span {
     Span::prefix(&Key::copy_from(&[SYSTEM]))
 }
 
+/// The record of the leases that regions hold on databases. It exists only while there are such leases.
+pub fn region_leases_key() -> Key {
+    SystemKey::SiteNote("autonomy".into()).encode()
+}
+
 /// True for a key of the system keyspace.
 pub fn is_system_key(key: &[u8]) -> bool {
     key.first() == Some(&SYSTEM)

@@ -329,6 +329,39 @@ pub trait Cluster: Send + Sync {
     /// an older one at or above it. Fails if a node cannot be reached. The gate `Catalog3` must be open.
     async fn tell_fence(&self, at: Timestamp) -> Result<(), KvError>;
 
+    /// The lessees as this node has last read them. `None` unless each is live, licensed, and records its starts.
+    async fn known_lessees(&self) -> Result<Option<Vec<crate::Lessee>>, KvError> {
+        Ok(None)
+    }
+
+    /// Reads the lessees, and locks the nodes' records in `txn`. No node starts or returns until `txn` has ended.
+    async fn lock_lessees(
+        &self,
+        _txn: &dyn crate::KvTxn,
+        _wait: crate::LockWait,
+    ) -> Result<Vec<crate::Lessee>, KvError> {
+        Ok(Vec::new())
+    }
+
+    /// [`Cluster::tell_fence`] for a fence at any distance. The commit must find the same lessees under their locks.
+    async fn tell_lessees(&self, _lessees: &[crate::Lessee], at: Timestamp) -> Result<(), KvError> {
+        self.tell_fence(at).await
+    }
+
+    /// Sends the known outcome of an attempt, without waiting. A node that misses it reads the store.
+    fn tell_outcome(&self, _lessees: &[crate::Lessee], _attempt: crate::ChangeAttempt, _has_committed: bool) {
+    }
+
+    /// [`Cluster::publish_catalog`] for the lessees that the commit has locked, with the records of the version.
+    async fn publish_records(
+        &self,
+        _lessees: &[crate::Lessee],
+        version: u64,
+        _records: bytes::Bytes,
+    ) -> Result<(), KvError> {
+        self.publish_catalog(version).await
+    }
+
     /// Tells every node that the catalog has reached `version`, and returns when each of them has either switched to
     /// it and finished what it had planned on older versions, or lost its schema lease.
     async fn publish_catalog(&self, version: u64) -> Result<(), KvError>;

@@ -54,6 +54,9 @@ macro_rules! forward {
     (@ limit_bytes) => { $crate::forward!(fn limit_bytes(max: usize)); };
     (@ limit_commit_timestamp) => { $crate::forward!(fn limit_commit_timestamp(max: meridian_types::Timestamp)); };
     (@ raise_commit_timestamp) => { $crate::forward!(fn raise_commit_timestamp(min: meridian_types::Timestamp)); };
+    (@ lead_beside) => {
+        $crate::forward!(fn lead_beside(key: &meridian_types::Key) -> Option<std::time::Duration>);
+    };
     (@ written_bytes) => { $crate::forward!(fn written_bytes() -> usize); };
     (@ may_have_written) => { $crate::forward!(fn may_have_written(span: &meridian_types::Span) -> bool); };
     (@ buffered) => { $crate::forward!(fn buffered(span: &meridian_types::Span) -> Option<Vec<$crate::KvWrite>>); };

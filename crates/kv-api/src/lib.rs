@@ -23,6 +23,7 @@ mod forward;
 mod fragment;
 mod geography;
 mod hold;
+mod lessee;
 mod locking;
 mod memory;
 mod runs;
@@ -45,6 +46,7 @@ pub use error::{KvError, RetryReason, Wound};
 pub use fragment::{FragmentPage, FragmentRequest, Holders, Stretch};
 pub use geography::{Geography, OneRegion};
 pub use hold::{Held, lock_writes};
+pub use lessee::{ChangeAttempt, FAR_ROUND_TRIP, Lessee};
 pub use locking::{LockWait, Locking, Newer, ReadLock};
 pub use memory::{MemoryClock, MemoryCopies, MemoryKv};
 pub use runs::{Run, Runs, VOUCH_EVERY};
@@ -550,6 +552,12 @@ pub trait KvTxn: Send + Sync {
     /// Sets a lower bound for the commit timestamp. It may lie in the future; the transaction then holds its locks
     /// until that time. The greatest bound wins. Has no effect on a transaction without writes.
     fn raise_commit_timestamp(&self, min: Timestamp);
+
+    /// Estimates how much later a commit with a lower bound reaches its coordinator, because of the transaction's reads,
+    /// locks and writes so far. `None` if it has none of those but locks in the shard of `key`.
+    fn lead_beside(&self, _key: &Key) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
 
     /// How much the transaction has written and not sent yet, as [`write_bytes`] counts it.
     fn written_bytes(&self) -> usize {

@@ -10,9 +10,10 @@ use bytes::Bytes;
 use futures::future::join_all;
 use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
-    ClockInfo, Cluster, FragmentPage, FragmentRequest, Holders, HotRange, Kv, KvError, KvWrite, LeaseInfo,
-    LoadShape, LockInfo, Locking, MoveInfo, NodeInfo, ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest,
-    ScrubInfo, SessionStatus, ShardInfo, Signal, TransactionInfo, txn_name,
+    ChangeAttempt, ClockInfo, Cluster, FragmentPage, FragmentRequest, Holders, HotRange, Kv, KvError, KvTxn,
+    KvWrite, LeaseInfo, Lessee, LoadShape, LockInfo, LockWait, Locking, MoveInfo, NodeInfo, ReadBound,
+    ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo, SessionStatus, ShardInfo, Signal,
+    TransactionInfo, txn_name,
 };
 use meridian_rpc::admin::CatalogNews;
 use meridian_shard::{LockMode, LockStatus, ReplicaStatus, Request, ShardDescriptor};
@@ -20,7 +21,7 @@ use meridian_types::{GroupId, Key, NodeId, Span, TxnId};
 
 use crate::call::{Failure, Resend, Tries};
 use crate::gateway::Gateway;
-use crate::limits::{ID_BLOCK, META_PAGE_ROWS, PAUSE_MAX, SCRUB_RATE, STATUS_ROWS};
+use crate::limits::{META_PAGE_ROWS, PAUSE_MAX, SCRUB_RATE, STATUS_ROWS};
 use crate::meta::{Wanted, decode_descriptor};
 use crate::urgency::Urgency;
 use crate::{lessees, moves};
@@ -145,6 +146,7 @@ pub struct ClusterAdmin {
     /// Ids taken from a counter and not given out yet. Held while a block is fetched, so that one block is fetched.
     /// Each has the site's epoch, since a rewind may take the counter back.
     blocks: tokio::sync::Mutex<BTreeMap<Counter, (u64, std::ops::Range<u64>)>>,
+    pub(crate) stock: crate::announce::Stock,
     /// The first key of each group when the whole map was last read. A group keeps it for as long as it is there.
     pub(crate) starts: parking_lot::Mutex<BTreeMap<GroupId, Key>>,
     /// In bytes a second.
@@ -195,7 +197,7 @@ impl ClusterAdmin {
         gateway.set_node_admin(Arc::clone(&nodes));
         let scrub_rate = AtomicU64::new(SCRUB_RATE);
         let (blocks, starts) = Default::default();
-        ClusterAdmin { gateway, nodes, schema_lease, blocks, starts, scrub_rate }
+        ClusterAdmin { gateway, nodes, schema_lease, blocks, stock: Default::default(), starts, scrub_rate }
     }
 
     async fn allocate(&self, counter: Counter) -> Result<u64, KvError> {
@@ -208,18 +210,26 @@ impl ClusterAdmin {
         if let Some(id) = block.next() {
             return Ok(id);
         }
-        let key = SystemKey::Counter(counter).encode();
+        *block = match self.stock.take_spare(counter, current) {
+            Some(spare) => spare,
+            None => self.fetch_ids(counter).await?,
+        };
+        block.next().ok_or_else(|| KvError::Internal { detail: "a block of ids is empty".into() })
+    }
+
+    /// Takes a block of ids from a stored counter.
+    pub(crate) async fn fetch_ids(&self, counter: Counter) -> Result<std::ops::Range<u64>, KvError> {
+        let (key, count) = (SystemKey::Counter(counter).encode(), self.id_block(counter));
         let taken = parking_lot::Mutex::new(0);
         let change = |stored: Vec<Option<Bytes>>| {
             let first = decode_counter(stored.first().and_then(Option::as_ref), counter)?;
             *taken.lock() = first;
-            let value = Some(Bytes::copy_from_slice(&(first + ID_BLOCK).to_be_bytes()));
+            let value = Some(Bytes::copy_from_slice(&(first + count).to_be_bytes()));
             Ok(vec![KvWrite { key: key.clone(), value }])
         };
         self.gateway.update(vec![key.clone()], change).await?;
         let first = *taken.lock();
-        *block = first..first + ID_BLOCK;
-        block.next().ok_or_else(|| KvError::Internal { detail: "a block of ids is empty".into() })
+        Ok(first..first + count)
     }
 
     pub(crate) async fn new_group(&self) -> Result<GroupId, KvError> {
@@ -340,10 +350,10 @@ impl ClusterAdmin {
 
     /// Tells a node of a catalog version until it has switched, or can't plan on the old one any more: whatever it has
     /// leased or begun to commit before, answering or hanging, is over when a schema lease from now on is.
-    async fn publish_to(&self, node: NodeId, version: u64) -> Result<(), KvError> {
+    async fn publish_to(&self, node: NodeId, news: CatalogNews) -> Result<(), KvError> {
         let over = self.gateway.core.now()?.latest() + self.schema_lease.into();
         let told = async {
-            while self.nodes.publish_catalog(node, CatalogNews::Version(version)).await.is_err() {
+            while self.nodes.publish_catalog(node, news.clone()).await.is_err() {
                 tokio::time::sleep(self.gateway.core.jitter(PAUSE_MAX * 4)).await;
             }
         };
@@ -563,9 +573,33 @@ impl Cluster for ClusterAdmin {
         join_all(told).await.into_iter().collect()
     }
 
+    async fn known_lessees(&self) -> Result<Option<Vec<Lessee>>, KvError> {
+        self.usable_lessees().await
+    }
+
+    async fn lock_lessees(&self, txn: &dyn KvTxn, wait: LockWait) -> Result<Vec<Lessee>, KvError> {
+        self.locked_lessees(txn, wait).await
+    }
+
+    async fn tell_lessees(&self, lessees: &[Lessee], at: meridian_types::Timestamp) -> Result<(), KvError> {
+        self.fence_lessees(lessees, at).await
+    }
+
+    fn tell_outcome(&self, lessees: &[Lessee], attempt: ChangeAttempt, has_committed: bool) {
+        self.send_outcome(lessees, attempt, has_committed);
+    }
+
+    async fn publish_records(&self, lessees: &[Lessee], version: u64, records: Bytes) -> Result<(), KvError> {
+        let news = CatalogNews::Records { version, records };
+        join_all(lessees.iter().map(|lessee| self.publish_to(lessee.node, news.clone())))
+            .await
+            .into_iter()
+            .collect()
+    }
+
     async fn publish_catalog(&self, version: u64) -> Result<(), KvError> {
         let lessees = lessees::all(&self.gateway).await?;
-        let told = lessees.into_iter().map(|node| self.publish_to(node, version));
+        let told = lessees.into_iter().map(|node| self.publish_to(node, CatalogNews::Version(version)));
         join_all(told).await.into_iter().collect()
     }
 }

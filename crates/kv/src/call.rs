@@ -382,6 +382,10 @@ impl Core {
     /// Searches until a replica confirms that it leads the shard. Only one search per shard runs at a time, so that
     /// thousands of waiting transactions do not flood the nodes.
     async fn search(&self, shard: &Shard, tries: &mut Tries) -> Result<(), Failure> {
+        self.search_in_turn(shard, tries).await.map_err(|failure| self.name_absent_regions(shard, failure))
+    }
+
+    async fn search_in_turn(&self, shard: &Shard, tries: &mut Tries) -> Result<(), Failure> {
         let search = tries.wait_for(shard.search.lock(), "a shard has no leader").await;
         let _only_one = search.map_err(Failure::GaveUp)?;
         let mut read_map_at = Instant::now();

@@ -8,13 +8,13 @@
 //! cannot take one for another.
 //!
 //! Invariant: a node whose record says *lapsed* has no schema lease. Its next one comes from a read above every fence
-//! that was told meanwhile.
+//! that was told meanwhile, or above that change's commit (docs/decisions/0137).
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_keys::SystemKey;
-use meridian_kv_api::{KvError, KvWrite};
+use meridian_kv_api::{KvError, KvWrite, Lessee};
 use meridian_types::{Gate, NodeId};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
@@ -24,6 +24,7 @@ use crate::nodes;
 
 const SUSPENDED: &str = "suspended";
 const LAPSED: &str = "lapsed";
+const STARTED: &str = "started";
 
 /// True for the record of a node that has to [`reinstate`] itself before it gets another lease.
 pub fn is_suspended(record: &[u8]) -> bool {
@@ -32,9 +33,41 @@ pub fn is_suspended(record: &[u8]) -> bool {
 
 /// The nodes that may hold a schema lease.
 pub(crate) async fn all(gateway: &Gateway) -> Result<Vec<NodeId>, KvError> {
-    let may_hold = |record: &Value| record[nodes::SILENT] != true && record[LAPSED] != true;
-    let records = nodes::records(gateway).await?;
-    Ok(records.into_iter().filter(|(_, record)| may_hold(record)).map(|(node, _)| node).collect())
+    Ok(among(&nodes::records(gateway).await?).into_iter().map(|lessee| lessee.node).collect())
+}
+
+/// The lessees among the nodes with these records.
+pub(crate) fn among(records: &[(NodeId, Value)]) -> Vec<Lessee> {
+    let lessee = |(node, record): &(NodeId, Value)| {
+        let (started, is_suspended) = (record[STARTED].as_u64(), record.get(SUSPENDED).is_some());
+        (record[nodes::SILENT] != true && record[LAPSED] != true).then_some(Lessee {
+            node: *node,
+            started,
+            is_suspended,
+        })
+    };
+    records.iter().filter_map(lessee).collect()
+}
+
+/// The record of a starting node that replaces `found`. Once a node numbers its starts, each gets the next number.
+pub fn numbered(record: Bytes, found: Option<&[u8]>) -> Bytes {
+    let last = found.and_then(|found| serde_json::from_slice::<Value>(found).ok()?[STARTED].as_u64());
+    match (last, serde_json::from_slice::<Value>(&record)) {
+        (Some(last), Ok(Value::Object(mut next))) => {
+            next.insert(STARTED.into(), (last + 1).into());
+            Value::Object(next).to_string().into()
+        }
+        _ => record,
+    }
+}
+
+/// Makes this node number its starts from now on. A cluster of one region does without, and its nodes start without a
+/// write.
+///
+/// # Errors
+/// The system shard can't be written.
+pub async fn number_starts(gateway: &Gateway) -> Result<(), KvError> {
+    change(gateway, gateway.core.node, |record| _ = record.entry(STARTED).or_insert(1.into())).await.map(drop)
 }
 
 /// Changes a node's record. Returns the number of its suspension afterwards, unless its lease has lapsed.

@@ -175,6 +175,9 @@ impl Core {
 
     /// Reads the part of the shard map that is wanted into the cache.
     async fn look_up(&self, wanted: Wanted<'_>, tries: &mut Tries) -> Result<(), KvError> {
+        if self.find_in_region(wanted).await && wanted.cached(&self.router).is_some() {
+            return Ok(());
+        }
         let lookup = self.router.lookup.try_lock();
         let _only_one = match lookup {
             Ok(guard) => guard,

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_keys::SystemKey;
-use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_rpc::admin::NodeAddress;
 use meridian_types::NodeId;
 use serde_json::Value;
@@ -72,9 +72,13 @@ pub fn may_plan(record: Option<&[u8]>) -> bool {
 /// Every record, in the order of ids.
 pub async fn records(gateway: &Gateway) -> Result<Vec<(NodeId, Value)>, KvError> {
     let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
-    let request =
-        ScanRequest { span: SystemKey::nodes(), reverse: false, limit: NODES_MAX, locking: Locking::SHARED };
-    let page = gateway.begin_read_only(options).scan(request).await?;
+    records_in(&*gateway.begin_read_only(options), Locking::SHARED).await
+}
+
+/// Every record as a transaction reads it.
+pub(crate) async fn records_in(txn: &dyn KvTxn, locking: Locking) -> Result<Vec<(NodeId, Value)>, KvError> {
+    let page =
+        txn.scan(ScanRequest { span: SystemKey::nodes(), reverse: false, limit: NODES_MAX, locking }).await?;
     let read = |(key, value): (meridian_types::Key, Bytes)| {
         let Ok(SystemKey::Node(node)) = SystemKey::decode(key.as_bytes()) else { return None };
         Some((node, serde_json::from_slice(&value).ok()?))

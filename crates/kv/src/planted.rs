@@ -21,6 +21,11 @@ pub enum Planted {
     MoveUnplanned,
     /// Nobody heeds that a node is being decommissioned (it is given replicas while it is emptied).
     ForgetLeaving,
+    /// A schema change does not compare the lessees that it has told with the stored ones (a node that has started
+    /// meanwhile goes on with the old schema).
+    LesseesNotCompared,
+    /// Nodes get the descriptors of an attempt that has failed (they plan on a schema that was never committed).
+    FailedAttemptIsAdopted,
     /// The answer of a twin that has yielded counts as an empty page (breaks I-8).
     YieldedIsEmpty,
     /// A twin that has yielded is not asked again (a read hangs on a replica that stalls).

@@ -14,6 +14,7 @@ mod far_locks;
 mod gated;
 mod hold;
 mod late_locks;
+mod lead;
 mod locking;
 mod operations;
 mod swap;

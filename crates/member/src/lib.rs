@@ -11,6 +11,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod autonomy;
 mod bootstrap;
 mod copies;
 mod global;

@@ -98,6 +98,7 @@ pub struct Member {
     /// The bases and logs of available tables.
     pub copies: Arc<Copies>,
     pub(crate) shard_map: Arc<ShardMap>,
+    pub(crate) autonomy: Arc<crate::autonomy::Autonomy>,
     settings: Arc<ClusterSettings>,
     /// The outcome of reaching the cluster, once there is one.
     joined: tokio::sync::watch::Sender<Option<Result<(), Refused>>>,
@@ -219,6 +220,7 @@ impl Member {
             site
         });
         Ok(Member {
+            autonomy: Arc::new(crate::autonomy::Autonomy::new(&gateway, catalog.clone(), &me)),
             node,
             gateway,
             cluster,
@@ -253,6 +255,11 @@ impl Member {
         match news {
             CatalogNews::Version(version) => self.catalog.publish(version).await,
             CatalogNews::Fence(at) => self.catalog.heed_fence(at).await,
+            CatalogNews::Records { version, records } => self.catalog.adopt(version, &records).await,
+            CatalogNews::Withdrawn(at) => {
+                self.catalog.withdraw_fence(at);
+                Ok(())
+            }
         }
     }
 
@@ -362,6 +369,12 @@ impl Member {
             move |horizons| pinning.pin(horizons),
         );
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(heed));
+        // A node without a region, as in most simulations, has no use for these.
+        if !self.me.region.is_empty() {
+            let stock = crate::autonomy::keep_stock(gateway.clone(), cluster.clone(), catalog.clone());
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(stock));
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.autonomy.clone().run()));
+        }
         let vacuum = crate::vacuum::run(gateway.clone(), self.node.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(vacuum));
         let rising = versions.run(gateway.clone(), settings.clone());

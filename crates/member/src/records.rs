@@ -70,7 +70,7 @@ async fn write_own(gateway: &Gateway, me: &NodeAddress, versions: &Versions) -> 
                 return Ok(Err(Decommissioned.into()));
             }
             let record = match versions.admit(&*txn, &record, found.as_ref(), seconds(gateway)?).await? {
-                Ok(record) => record,
+                Ok(record) => meridian_kv::lessees::numbered(record, found.as_deref()),
                 Err(refused) => return Ok(Err(refused.into())),
             };
             if found.as_ref() != Some(&record) {

@@ -16,6 +16,7 @@ impl Member {
         status.mapped = self.shard_map.others(&status.replicas, within);
         status.unserved = gateway.unserved();
         status.trusted_lag_ns = gateway.trusted_lag().as_nanos();
+        status.autonomy = self.autonomy.describe();
         status.transactions = gateway.local_transactions(usize::MAX).len() as u64;
         status.page_bytes = node.page_bytes() as u64;
         status.draining = self.is_drained();

@@ -13,12 +13,26 @@ use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
 use meridian_types::{ClusterId, FolderId, GroupId, Key, NodeId, Span, Spoken, Timestamp, TxnId, Version};
 
 /// A schema change's message to the nodes that plan.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CatalogNews {
     /// This version is stored.
     Version(u64),
     /// The next version takes effect at this timestamp, or never.
     Fence(Timestamp),
+    /// This version is stored, with these records.
+    Records { version: u64, records: bytes::Bytes },
+    /// No version takes effect at this told fence.
+    Withdrawn(Timestamp),
+}
+
+/// A region of a database with regional autonomy, as one node knows it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RegionAutonomy {
+    pub region: String,
+    /// The end of the region's lease; zero if it has lacked one for long.
+    pub until: Timestamp,
+    /// The node is in this region, and has no other lease.
+    pub stands_alone: bool,
 }
 
 /// Where a node is and what it runs.
@@ -245,6 +259,8 @@ pub struct NodeStatus {
     pub counters: Vec<(String, u64)>,
     /// The nanoseconds by which the trusted time, from which retentions count, is behind the clock.
     pub trusted_lag_ns: u64,
+    /// The regions of databases with regional autonomy.
+    pub autonomy: Vec<RegionAutonomy>,
     /// The number of followers that have met another history, by kind.
     pub forked: Vec<(String, u64)>,
     /// How long it takes to other nodes and back, in nanoseconds.

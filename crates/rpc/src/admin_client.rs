@@ -205,10 +205,15 @@ impl AdminClient {
 
     /// Returns when the node's plans and commits heed the news.
     pub async fn publish_catalog(&self, news: CatalogNews) -> Result<(), AdminError> {
-        let request = match news {
-            CatalogNews::Version(version) => proto::PublishCatalogRequest { version, fence: 0 },
-            CatalogNews::Fence(at) => proto::PublishCatalogRequest { version: 0, fence: at.as_nanos() },
-        };
+        let mut request = proto::PublishCatalogRequest::default();
+        match news {
+            CatalogNews::Version(version) => request.version = version,
+            CatalogNews::Fence(at) => request.fence = at.as_nanos(),
+            CatalogNews::Records { version, records } => {
+                (request.version, request.records) = (version, Some(records))
+            }
+            CatalogNews::Withdrawn(at) => (request.fence, request.is_withdrawn) = (at.as_nanos(), true),
+        }
         self.ask(self.client.get().publish_catalog(request)).await.map(drop)
     }
 

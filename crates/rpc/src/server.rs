@@ -235,9 +235,13 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::PublishCatalogRequest>,
     ) -> Answer<proto::PublishCatalogReply> {
-        let news = match request.into_inner() {
-            proto::PublishCatalogRequest { version, fence: 0 } => CatalogNews::Version(version),
-            request => CatalogNews::Fence(meridian_types::Timestamp::from_nanos(request.fence)),
+        let proto::PublishCatalogRequest { version, fence, records, is_withdrawn } = request.into_inner();
+        let at = meridian_types::Timestamp::from_nanos(fence);
+        let news = match records {
+            Some(records) => CatalogNews::Records { version, records },
+            None if fence == 0 => CatalogNews::Version(version),
+            None if is_withdrawn => CatalogNews::Withdrawn(at),
+            None => CatalogNews::Fence(at),
         };
         self.0.publish_catalog(news).await.map_err(status_of)?;
         Ok(Response::new(proto::PublishCatalogReply {}))

@@ -237,9 +237,11 @@ async fn administration_and_time_are_answered() {
     let client = AdminClient::new(&node.address.address, &Security::none(), Duration::from_secs(10)).unwrap();
     assert_eq!(client.init().await, Err(AdminError::AlreadyInitialised));
     assert_eq!(client.locks(1).await, Err(AdminError::NotInitialised));
-    for news in [CatalogNews::Version(9), CatalogNews::Fence(meridian_types::Timestamp::from_nanos(7))] {
+    let at = meridian_types::Timestamp::from_nanos(7);
+    let records = CatalogNews::Records { version: 9, records: Default::default() };
+    for news in [CatalogNews::Version(9), CatalogNews::Fence(at), CatalogNews::Withdrawn(at), records] {
         assert_eq!(
-            client.publish_catalog(news).await,
+            client.publish_catalog(news.clone()).await,
             Err(AdminError::Failed { detail: format!("{news:?}") })
         );
     }

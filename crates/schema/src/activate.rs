@@ -5,7 +5,8 @@
 //!   otherwise:   announce T -> every node bounds its commits by T -> commit below T -> published -> T has passed
 //! ```
 //!
-//! A near `T` is told to the nodes, and any other is stored for them to read (docs/decisions/0081).
+//! A near `T` is told to the nodes, and any other is stored for them to read (docs/decisions/0081). Between far
+//! regions, `afar` overlaps these steps.
 //!
 //! `T` is far enough ahead for all these steps, so no statement has to wait at `T`. If the commit is too late, the
 //! store refuses it, the announcement lapses, and the next attempt doubles the lead time. If the outcome of the commit
@@ -20,6 +21,7 @@ use meridian_exec::{is_ambiguous, is_retry, sql_error};
 use meridian_kv_api::{KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions};
 use meridian_types::{Duration, Gate, Timestamp};
 
+use crate::afar::{FarChange, FarOutcome};
 use crate::pace::Activation;
 use crate::{ATTEMPTS_MAX, DdlServices, catalog_error, scaffold};
 
@@ -29,7 +31,7 @@ const AHEAD_OF_BLOCK: Duration = Duration::from_millis(150);
 const AHEAD_OF_SHORT_BLOCK: [Duration; 3] =
     [Duration::from_millis(3), Duration::from_millis(10), Duration::from_millis(45)];
 /// Lead time for writing one descriptor.
-const MICROS_PER_CHANGE: u64 = 50;
+pub(crate) const MICROS_PER_CHANGE: u64 = 50;
 /// So many written bytes delay a commit hardly at all.
 const BLOCK_BYTES_FREE: usize = 64 << 10;
 /// Greatest lead time for a block's commit. Schema leases and leader leases always have this much time left.
@@ -80,6 +82,18 @@ pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -
     }
 }
 
+/// `true` if one of the changes concerns all databases.
+fn is_of_cluster(changes: &[CatalogChange]) -> bool {
+    changes.iter().any(|change| matches!(change, CatalogChange::BeginChangeLog | CatalogChange::Upgrade(_)))
+}
+
+/// Changes that are committed, and may not be in force yet.
+enum Committed {
+    /// With the activation, or else the commit timestamp.
+    Near(CatalogVersion, Timestamp),
+    Far(FarOutcome),
+}
+
 fn kv_cause(error: &CatalogError) -> Option<&KvError> {
     match error {
         CatalogError::Kv(error) => Some(error),
@@ -121,6 +135,7 @@ impl DdlServices {
         let before = self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
         let changes = crate::roles::with_default_privileges(changes, &before);
         let changes = self.recorded(self.with_statement_job(changes)?).await?;
+        Box::pin(self.warn_of_old_rights(&changes, &before)).await?;
         let at = Box::pin(self.commit_changes(&changes, &before)).await?;
         if let Some(job) = &self.statement_job {
             *job.lock() = None;
@@ -148,11 +163,14 @@ impl DdlServices {
         }
         let writing = Duration::from_micros(MICROS_PER_CHANGE * changes.len() as u64);
         let (mut ahead, mut retry_of) = ((self.pace.usually_ahead() + writing).min(AHEAD_MAX), None);
-        for _ in 0..ATTEMPTS_MAX {
+        for tried in 0..ATTEMPTS_MAX {
             self.cancel.check()?;
+            // A retry may follow a recall that has found an autonomy which `before` lacks.
+            Box::pin(self.await_regions(changes, &self.catalog.latest())).await?;
             let txn = self.kv.begin(ReadWriteOptions { retry_of, ..Default::default() });
             txn.set_lock_timeout(self.lock_timeout);
-            let attempt = self.try_changes(&*txn, changes, before, is_announced.then_some(&mut ahead)).await;
+            let attempt =
+                self.try_changes(&*txn, changes, before, is_announced.then_some(&mut ahead), tried).await;
             if !matches!(attempt, Ok(Ok(_))) {
                 retry_of = txn.id();
                 txn.rollback().await;
@@ -162,11 +180,19 @@ impl DdlServices {
                 Err(error) => return Err(error),
                 Ok(Err(CatalogError::Kv(KvError::Retry { .. }) | CatalogError::Fenced { .. })) => {}
                 Ok(verdict) => {
-                    let (stored, at) = self.unless_refused(verdict).await?;
+                    let committed = self.unless_refused(verdict).await?;
+                    let version = match &committed {
+                        Committed::Near(stored, _) => stored.version,
+                        Committed::Far(outcome) => outcome.version(),
+                    };
                     if !changes.iter().any(|c| matches!(c, CatalogChange::SetJob(job) if job.changes_table()))
                     {
-                        self.pace.note_no_new_job(stored.version);
+                        self.pace.note_no_new_job(version);
                     }
+                    let (stored, at) = match committed {
+                        Committed::Near(stored, at) => (stored, at),
+                        Committed::Far(outcome) => return Box::pin(outcome.in_force(self)).await,
+                    };
                     // If the previous version is still pending, an unannounced one takes effect together with it.
                     self.in_force(stored.version, stored.valid_from).await.map_err(not_retryable)?;
                     return Ok(at.max(stored.valid_from));
@@ -176,7 +202,7 @@ impl DdlServices {
         Err(too_busy())
     }
 
-    /// One attempt to commit changes: the new version and the commit timestamp, or the catalog's reason to refuse them.
+    /// One attempt to commit changes, after `tried` others. The inner error is the catalog's reason to refuse them.
     /// With `ahead` it announces an activation, and doubles that lead time for the next attempt.
     async fn try_changes(
         &self,
@@ -184,8 +210,21 @@ impl DdlServices {
         changes: &[CatalogChange],
         before: &CatalogSnapshot,
         mut ahead: Option<&mut Duration>,
-    ) -> Result<Result<(CatalogVersion, Timestamp), CatalogError>> {
+        tried: u32,
+    ) -> Result<Result<Committed, CatalogError>> {
         let claims = Claims::of(changes, before);
+        // A change that meets a scaffold first waits for its block's claims, below.
+        if self.distances().is_some()
+            && scaffold::wait_for_others(scaffold::replaced_tables(changes), before, self.scaffolding.job)
+                .is_ok()
+        {
+            let (is_fenced, caution) = (ahead.is_some(), if tried == 0 { 0 } else { tried + 1 });
+            let change =
+                FarChange { changes, claims: &claims, is_fenced, beside: std::time::Duration::ZERO, caution };
+            if let Some(verdict) = Box::pin(self.commit_changes_afar(txn, before, change)).await? {
+                return Ok(verdict.map(Committed::Far));
+            }
+        }
         self.lock_claims(txn, &claims).await?;
         scaffold::wait_for_others(scaffold::replaced_tables(changes), before, self.scaffolding.job)?;
         let CatalogVersion { version: found, valid_from: previous, .. } = self.lock_version(txn).await?;
@@ -194,6 +233,11 @@ impl DdlServices {
             && let Err(refusal) = claims.check(before, &*self.stored_catalog(found).await?)
         {
             return Ok(Err(refusal));
+        }
+        // Statistics and the records of jobs concern no region.
+        if !claims.is_empty() || is_of_cluster(changes) {
+            let newest = self.stored_catalog(found).await?;
+            Box::pin(self.recall_leases(txn, changes, &newest)).await?;
         }
         let mut activation = None;
         let mut changes = changes.to_vec();
@@ -221,7 +265,7 @@ impl DdlServices {
         }
         let committed = self.cancel.commit(txn).await;
         let Some(activation) = activation else {
-            return Ok(Ok((stored, committed?.unwrap_or(Timestamp::ZERO))));
+            return Ok(Ok(Committed::Near(stored, committed?.unwrap_or(Timestamp::ZERO))));
         };
         if is_ambiguous(&committed) {
             self.find_change(activation.at).await.map_err(not_retryable)?.ok_or_else(too_busy)?;
@@ -229,7 +273,7 @@ impl DdlServices {
             committed?;
         }
         self.pace.note(activation, self.timestamp()?);
-        Ok(Ok((stored, activation.at)))
+        Ok(Ok(Committed::Near(stored, activation.at)))
     }
 
     /// How long before its activation a block's commit begins. It is short, because leases must reach the activation
@@ -414,7 +458,7 @@ impl DdlServices {
 
 /// Fills in the fields that depend on the activation time. A running job's lease is counted from `at`: the announcement
 /// may have taken longer than a lease, and another node would then adopt the job at once.
-fn valid_from(mut change: CatalogChange, at: Timestamp) -> CatalogChange {
+pub(crate) fn valid_from(mut change: CatalogChange, at: Timestamp) -> CatalogChange {
     match &mut change {
         CatalogChange::CreateTable(table) | CatalogChange::ReplaceTable(table) => table.valid_from = at,
         CatalogChange::SetJob(job) if job.state == JobState::Running => {
@@ -439,6 +483,6 @@ pub(crate) fn not_retryable(e: SqlError) -> SqlError {
 }
 
 #[cold]
-fn too_busy() -> SqlError {
+pub(crate) fn too_busy() -> SqlError {
     SqlError::conflict("the schema change could not be committed before the time announced for it")
 }

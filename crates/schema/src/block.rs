@@ -1,12 +1,13 @@
 //! Schema changes as a part of a transaction, and its commit (docs/decisions/0022).
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_catalog::{CatalogChange, CatalogGuard, CatalogSnapshot, Claims, Draft, ObjectId, TableId};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::for_schema::fill_table;
 use meridian_exec::table::check_writable;
 use meridian_exec::{Statement, is_ambiguous, outdated_plan, sql_error};
-use meridian_kv_api::KvTxn;
+use meridian_kv_api::{KvTxn, LockWait};
 use meridian_plan::ddl::{AlterAction, CreateTable, Ddl};
 use meridian_types::Timestamp;
 
@@ -42,6 +43,16 @@ impl DdlServices {
                 scaffolds.end_with(&mut draft).await?;
             }
             let draft = &draft;
+            if guard.snapshot().autonomous().next().is_some() {
+                let changes = draft.changes_on(guard.snapshot());
+                self.await_regions(&changes, guard.snapshot()).await?;
+            }
+            if let Some(outcome) = self.commit_draft_afar(txn, draft, (guard, used), caution).await? {
+                self.scaffolding.block.iter().for_each(|scaffolds| scaffolds.forget());
+                self.pace.note_no_new_job(outcome.version());
+                outcome.in_force(self).await?;
+                return Ok(outcome.committed);
+            }
             if draft.concerns_plans && txn.written_bytes() > BUFFERED_BYTES_MAX {
                 self.cancel.guard(txn.send_buffer()).await?.map_err(sql_error)?;
                 caution = caution.max(CAUTION_OF_LARGE);
@@ -87,8 +98,15 @@ impl DdlServices {
         draft: &Draft,
         guard: &CatalogGuard,
     ) -> Result<meridian_catalog::CatalogVersion> {
+        if self.kv.geography().spans_regions() {
+            // The statements may not have waited for their claims.
+            self.lock_claims(txn, draft.claims()).await?;
+        }
         let newest = self.stored_catalog(self.lock_version(txn).await?.version).await?;
         self.unless_refused(draft.check(guard.snapshot(), &newest)).await?;
+        if newest.autonomous().next().is_some() {
+            Box::pin(self.recall_leases(txn, &draft.changes_on(&newest), &newest)).await?;
+        }
         if !draft.concerns_plans {
             // The announcement of a change that has failed would leave this commit too little time.
             self.cancel
@@ -112,7 +130,10 @@ impl DdlServices {
     ) -> BoxFuture<'a, Result<DdlOutcome>> {
         Box::pin(async move {
             let mut outcome = DdlOutcome::default();
-            self.check_turn(&self.tables_of(ddl).await?).await?;
+            let mut tables = self.tables_of(ddl).await?;
+            // No job knows the tables that the transaction has made.
+            tables.retain(|id| committed.table(*id).is_some());
+            self.check_turn(&tables).await?;
             match ddl {
                 Ddl::Nothing => return Ok(outcome),
                 Ddl::Several(changes) => return self.run_several(changes, statement, committed).await,
@@ -257,8 +278,17 @@ impl DdlServices {
         if !changes.is_empty() {
             let changes = self.recorded(changes).await?;
             let claims = Claims::of(&changes, block.lock().catalog());
-            self.lock_claims(&*statement.txn, &claims).await?;
-            let newest = self.check_claims(&claims, committed).await?;
+            Box::pin(self.await_regions(&changes, committed)).await?;
+            Box::pin(self.warn_of_old_rights(&changes, committed)).await?;
+            let newest = if self.defers_claims() {
+                // The first poll sends the requests. The commit asks again, and then checks the claims.
+                statement.txn.leave_locks(false);
+                let _sent = claims.lock_at_once(&*statement.txn, LockWait::Wait).now_or_never();
+                self.catalog.latest()
+            } else {
+                self.lock_claims(&*statement.txn, &claims).await?;
+                self.check_claims(&claims, committed).await?
+            };
             let mut draft = block.lock();
             scaffold::wait_for_others(scaffold::replaced_tables(&changes), &newest, draft.scaffold_job())?;
             draft.concerns_plans |= changes.iter().any(|c| activate::concerns_plans(c, committed));

@@ -142,6 +142,7 @@ impl DdlServices {
             Ddl::Regions { database, regions } => {
                 let mut notes = catalog.notes((*database).into()).ok_or_else(outdated_plan)?.clone();
                 self.check_regions(notes.regions.as_ref(), regions.as_ref()).await?;
+                Box::pin(self.check_autonomy(notes.regions.as_ref(), regions.as_ref())).await?;
                 notes.regions.clone_from(regions);
                 catalog.annotated((*database).into(), notes).into_iter().collect()
             }

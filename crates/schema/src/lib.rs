@@ -31,8 +31,10 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod activate;
+mod afar;
 mod alter;
 mod analyze;
+mod autonomy;
 mod backfill;
 mod backup;
 mod block;
@@ -384,6 +386,9 @@ impl DdlServices {
                     let changes = self.simple_changes(ddl, &catalog).await?;
                     self.change(changes).await?;
                 }
+            }
+            if let Ddl::Regions { database, regions, .. } = ddl {
+                Box::pin(self.await_first_leases(*database, regions.as_ref())).await;
             }
             self.await_rows_carried_over(ddl, &before).await?;
             outcome.notices.clear();

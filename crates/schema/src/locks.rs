@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{CatalogError, CatalogSnapshot, CatalogStore, CatalogVersion, Claims};
+use meridian_catalog::{CatalogError, CatalogSnapshot, CatalogStore, CatalogVersion, Claims, TableId};
 use meridian_datum::Result;
 use meridian_exec::{outdated_plan, sql_error};
 use meridian_kv_api::{KvError, KvTxn, LockWait, ReadBound, ReadOnlyOptions};
@@ -38,8 +38,31 @@ impl DdlServices {
             let _ = claimants.send(id);
         }
         txn.leave_locks(false);
-        self.cancel.guard(claims.lock(txn)).await?.map_err(catalog_error)?;
+        let locked = match self.defers_claims() {
+            true => self.cancel.guard(Box::pin(claims.lock_at_once(txn, LockWait::Wait))).await?,
+            false => self.cancel.guard(claims.lock(txn)).await?,
+        };
+        locked.map_err(catalog_error)?;
         self.check_client_since(begun)
+    }
+
+    /// Waits for the claims that the block's statements have only sent, and checks them. Work on the rows of a committed
+    /// table needs them.
+    pub(crate) async fn confirm_claims(
+        &self,
+        txn: &dyn KvTxn,
+        table: TableId,
+        committed: &CatalogSnapshot,
+    ) -> Result<()> {
+        let Some(draft) = self.block.as_ref().filter(|_| self.kv.geography().spans_regions()) else {
+            return Ok(());
+        };
+        let (claims, job) = {
+            let draft = draft.lock();
+            (draft.claims().clone(), draft.scaffold_job())
+        };
+        self.lock_claims(txn, &claims).await?;
+        crate::scaffold::wait_for_others([table], &*self.check_claims(&claims, committed).await?, job)
     }
 
     /// Ends a statement that has had to wait since `begun`, if its client has left.

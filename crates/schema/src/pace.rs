@@ -5,15 +5,17 @@
 //! statement, and one that came behind it on its thread would wait for that. These threads give way by themselves. In a
 //! node without them a job rests now and then, and longer where the node turns out to be busy.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use meridian_types::Timestamp;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
+
+use crate::afar::Announcements;
 
 /// The least rest, which tells how busy the node is: a timer on an idle machine is late by less than [`LATE`].
 const REST_MIN: Duration = Duration::from_millis(1);
@@ -58,6 +60,9 @@ struct Shared {
     needed: AtomicU64,
     /// Nanoseconds that each of the last activations needed.
     recent: Mutex<VecDeque<u64>>,
+    announcements: Mutex<Announcements>,
+    /// The regions that have failed a recall of their leases, until they answer again.
+    absent_regions: Mutex<BTreeSet<String>>,
     /// A catalog version at which no job was changing a table. Such a job begins with a new version.
     jobless_version: AtomicU64,
     /// A table with fewer rows is changed in one step.
@@ -116,6 +121,8 @@ impl Pace {
             backup_rate: AtomicU64::new(BACKUP_RATE),
             needed,
             recent: Mutex::default(),
+            announcements: Mutex::default(),
+            absent_regions: Mutex::default(),
             jobless_version: AtomicU64::new(u64::MAX),
             small_table_rows: AtomicUsize::new(SMALL_TABLE_ROWS),
             threads,
@@ -152,6 +159,14 @@ impl Pace {
 
     pub(crate) fn small_table_rows(&self) -> usize {
         self.0.small_table_rows.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn announcements(&self) -> MutexGuard<'_, Announcements> {
+        self.0.announcements.lock()
+    }
+
+    pub(crate) fn absent_regions(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.0.absent_regions.lock()
     }
 
     /// `true` if no job is changing a table at this catalog version, as far as that is known.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use meridian_catalog::{CatalogGuard, Draft, TableDesc};
 use meridian_datum::Result;
-use meridian_exec::{is_ambiguous, outdated_plan, sql_error};
+use meridian_exec::{is_ambiguous, is_retry, outdated_plan, sql_error};
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::Ddl;
@@ -21,6 +21,8 @@ use crate::{BlockChange, DdlServices, catalog_error, rows};
 
 /// How long an attempt may work and wait for locks. Writers of the table and other schema changes queue behind it.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(50);
+/// Between far regions it also has so many round trips.
+const ATTEMPT_TRIPS: u32 = 8;
 
 impl DdlServices {
     /// Tries the change in one step. Returns `true` if it is in force now, and `false` if nothing has changed.
@@ -38,36 +40,62 @@ impl DdlServices {
         if self.statement_job.is_some() || self.activate_at.is_some() || !self.is_small(table).await? {
             return Ok(false);
         }
-        for ahead in [self.pace.usually_ahead(), self.block_lead_time(1), self.block_lead_time(2)] {
-            if let Some(is_made) = self.try_small(ddl, planned, ahead).await? {
+        for attempt in
+            [(0, self.pace.usually_ahead()), (2, self.block_lead_time(1)), (3, self.block_lead_time(2))]
+        {
+            if let Some(is_made) = self.try_small(ddl, planned, attempt).await? {
                 return Ok(is_made);
             }
         }
         Ok(false)
     }
 
-    /// One attempt, which announces its activation `ahead`. Returns `None` if more time might help.
+    /// One attempt, which announces its activation `ahead`, or by distances and `caution`. Returns `None` if more time
+    /// might help.
     async fn try_small(
         &self,
         ddl: &Ddl,
         planned: &Arc<PlannedStatement>,
-        ahead: meridian_types::Duration,
+        (caution, ahead): (u32, meridian_types::Duration),
     ) -> Result<Option<bool>> {
         let guard = self.catalog.acquire().await.map_err(sql_error)?;
         let txn: Arc<dyn KvTxn> = Arc::from(self.kv.begin(ReadWriteOptions::default()));
         let statement = self.statement(txn.clone(), guard.snapshot().clone(), planned);
         let block = BlockChange::new(Draft::new(guard.snapshot().clone()).into());
         let services = DdlServices { block: Some(block.clone()), ..self.clone() };
-        let made = async {
+        let drafted = async {
             services.run_in_transaction(ddl, &statement, guard.snapshot()).await?;
             // A function in a column default may have written to a published table.
             if let Some(log) = statement.deferred.log() {
                 log.seal(&*self.kv, &*txn, self.session.retention()).await?;
             }
             let draft = block.lock().clone();
-            if !draft.concerns_plans {
-                return Err(outdated_plan());
+            if draft.concerns_plans { Ok(draft) } else { Err(outdated_plan()) }
+        };
+        if let Some(distances) = self.distances() {
+            let within = ATTEMPT_TIMEOUT + distances.farthest * ATTEMPT_TRIPS;
+            txn.set_lock_timeout(Some(within));
+            let draft = tokio::time::timeout(within, drafted).await.ok().and_then(Result::ok);
+            let committed = match &draft {
+                Some(draft) => {
+                    Box::pin(self.commit_draft_afar(&*txn, draft, (&guard, &planned.uses[..]), caution)).await
+                }
+                None => Ok(None),
+            };
+            if let Ok(Some(outcome)) = committed {
+                self.pace.note_no_new_job(outcome.version());
+                return outcome.in_force(self).await.map(|_| Some(true));
             }
+            txn.rollback().await;
+            self.cancel.check()?;
+            return match committed {
+                Err(error) if is_retry(&error) => Ok(None),
+                unknown if is_ambiguous(&unknown) => unknown.map(|_| None),
+                _ => Ok(Some(false)),
+            };
+        }
+        let made = async {
+            let draft = drafted.await?;
             self.store_draft(&*txn, &draft, &guard).await
         };
         let made = tokio::time::timeout(ATTEMPT_TIMEOUT, made).await.ok().and_then(Result::ok);

@@ -133,7 +133,8 @@ pub(crate) async fn end_work(session: &mut Session) {
 
 /// Finds out whether the last statement has used objects that had changed. If so, returns the catalog in force.
 async fn find_lateness(session: &mut Session) -> Option<CatalogGuard> {
-    let acquire = tokio::time::timeout(CATALOG_PATIENCE, session.shared.catalog.acquire());
+    let acquire =
+        tokio::time::timeout(CATALOG_PATIENCE, session.shared.catalog.acquire_in(Some(&session.database)));
     let newest = acquire.await.ok().and_then(Result::ok);
     let t = session.transaction.as_mut()?;
     let snapshot = t.snapshot_timestamp();
@@ -437,7 +438,8 @@ pub(crate) async fn to_present(session: &mut Session) -> Result<(), SqlError> {
     if session.shared.kv.now().map_err(sql_error)?.latest() <= lease.guard().limit() {
         return Ok(());
     }
-    let newest = session.cancel.guard(catalog.acquire()).await?.map_err(sql_error)?;
+    let newest =
+        session.cancel.guard(catalog.acquire_in(Some(&session.database))).await?.map_err(sql_error)?;
     let (old, new) = (lease.committed().clone(), newest.snapshot());
     if is_unchanged(&old, new, lease.used_objects()) {
         // The commit of a draft checks it against the changes since its catalog.

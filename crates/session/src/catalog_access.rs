@@ -263,6 +263,17 @@ impl Session {
         if self.shared.copies.is_used() && Box::pin(self.lease_at_base()).await? {
             return Ok(());
         }
+        if let Some(lease) = self.transaction.as_mut().filter(|t| !t.is_failed).and_then(|t| t.lease.as_mut())
+        {
+            let catalog = &self.shared.catalog;
+            match catalog.regional_guard(Some(&self.database)) {
+                // The region was cut off while the transaction was open.
+                Some(guard) if Arc::ptr_eq(guard.snapshot(), lease.committed()) => lease.guard = guard,
+                // The statement must heed a change that has been acknowledged, such as a REVOKE.
+                None if catalog.is_in_doubt() => self.cancel.guard(Box::pin(catalog.settle())).await?,
+                _ => {}
+            }
+        }
         if !self.is_failed() {
             crate::carry::before_statement(self).await;
         }
@@ -313,7 +324,7 @@ impl Session {
             }
             return Ok(());
         }
-        let guard = match catalog.try_acquire() {
+        let guard = match catalog.try_acquire_in(Some(&self.database)) {
             Ok(Some(guard)) => guard,
             _ => Box::pin(self.await_catalog()).await?,
         };

@@ -256,7 +256,7 @@ impl Session {
         if self.transaction.as_ref().is_some_and(|t| t.lease.is_some() || t.is_failed) {
             return self.lease().await;
         }
-        if !matches!(self.shared.catalog.try_acquire(), Ok(Some(_))) {
+        if !matches!(self.shared.catalog.try_acquire_in(Some(&self.database)), Ok(Some(_))) {
             if self.shared.copies.is_used() && Box::pin(self.plans_at_base()).await? {
                 return Ok(());
             }

@@ -98,7 +98,7 @@ impl Session {
         if self.origin.is_node() && catalog.check_serves().is_err() {
             return catalog.last_known().map_err(sql_error);
         }
-        self.cancel.guard(catalog.acquire()).await?.map_err(sql_error)
+        self.cancel.guard(catalog.acquire_in(Some(&self.database))).await?.map_err(sql_error)
     }
 
     /// Adapts the session to the role under which its transaction has just leased the catalog.

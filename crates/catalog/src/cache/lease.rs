@@ -27,6 +27,7 @@
 //! - A transaction whose objects are unchanged can cross `T` ([`SchemaLease::advance`], [`SchemaLease::permit`]).
 //! - A change that cannot conflict with any plan, such as a new table, takes effect with its commit and needs no fence.
 //! - A near fence is not stored, but told to every node ([`SchemaLease::heed_fence`], docs/decisions/0081).
+//! - Between far regions any fence is told, and then its outcome ([`SchemaLease::adopt`], docs/decisions/0137).
 //! - A refresh reads the node's [`Licence`](super::Licence) in the same snapshot as the version. Once the licence is
 //!   withdrawn, the lease is no longer extended, but fences still apply.
 //! - A node that has no valid lease and finds a pending version may have missed an earlier activation. It does not know
@@ -36,7 +37,7 @@
 //! # Invariants
 //! - A transaction commits at or below the [`CatalogGuard::limit`] of its version.
 //! - A version's lease grows only while the store shows it in force and the node has its licence.
-//! - A fence is lifted only by a read at or above it that finds no new version.
+//! - A fence is lifted only by a read at or above it that finds no new version, or by the change that has told it.
 
 use std::sync::Arc;
 
@@ -45,12 +46,12 @@ use meridian_types::{Duration, Timestamp, TtInterval};
 use super::version::{CommitPermit, Version};
 use crate::ids::ObjectId;
 use crate::snapshot::CatalogSnapshot;
-use crate::store::CatalogState;
+use crate::store::{CatalogState, CatalogVersion};
 
 /// A transaction's hold on the catalog version that it is planned on.
 #[derive(Clone, Debug)]
 pub struct CatalogGuard {
-    version: Arc<Version>,
+    pub(super) version: Arc<Version>,
     frontier: Option<Timestamp>,
 }
 
@@ -61,6 +62,10 @@ impl CatalogGuard {
             version: Arc::new(Version::new(snapshot, Timestamp::ZERO, Timestamp::ZERO)),
             frontier: None,
         }
+    }
+
+    pub(super) fn of(version: &Arc<Version>) -> Self {
+        CatalogGuard { version: Arc::clone(version), frontier: None }
     }
 
     /// The snapshot to plan on.
@@ -107,7 +112,7 @@ pub struct Refresh {
 /// The catalog versions that a node holds, with their leases and fences.
 #[derive(Debug)]
 pub struct SchemaLease {
-    current: Arc<Version>,
+    pub(super) current: Arc<Version>,
     /// A loaded version whose `valid_from` has not certainly passed yet.
     pending: Option<Arc<Version>>,
     /// Older versions that transactions still use.
@@ -118,6 +123,8 @@ pub struct SchemaLease {
     has_left: bool,
     /// Fences that the store does not know, until a refresh has read above them.
     told: Vec<Timestamp>,
+    /// The stored fence that the last refresh found open.
+    stored_fence: Option<Timestamp>,
     /// The store may have other contents under the number of `current`.
     pub(super) is_doubtful: bool,
     /// On a standby, the frontier at which `current` was last found in force.
@@ -143,6 +150,7 @@ impl Default for SchemaLease {
             confirmed: None,
             has_left: false,
             told: Vec::new(),
+            stored_fence: None,
             is_doubtful: false,
             frontier: None,
         }
@@ -150,7 +158,7 @@ impl Default for SchemaLease {
 }
 
 impl SchemaLease {
-    fn newest(&self) -> &Arc<Version> {
+    pub(super) fn newest(&self) -> &Arc<Version> {
         self.pending.as_ref().unwrap_or(&self.current)
     }
 
@@ -294,6 +302,8 @@ impl SchemaLease {
             tracing::debug!(%read_at, "a look at the catalog has found an older version than is known");
             return;
         }
+        // The version may have been adopted while the refresh loaded it.
+        let next = next.filter(|next| self.is_doubtful || next.version() != self.newest_version());
         (self.has_left, self.is_doubtful) = (lease_end.is_none(), false);
         let lease_end = lease_end.unwrap_or(Timestamp::ZERO);
         match next {
@@ -358,7 +368,8 @@ impl SchemaLease {
         let newest = found.stored.valid_from;
         let is_open = |fence: &Timestamp| *fence > newest && *fence > read_at;
         self.told.retain(is_open);
-        let announced = self.told.iter().copied().chain(found.fence.filter(is_open)).min();
+        self.stored_fence = found.fence.filter(is_open);
+        let announced = self.next_fence();
         for version in self.in_use().chain(&self.pending) {
             version.lift_fence(newest, read_at, announced);
             if let Some(fence) = announced {
@@ -373,6 +384,39 @@ impl SchemaLease {
         if self.newest().valid_from < at {
             self.told.push(at);
             self.in_use().chain(&self.pending).for_each(|version| version.set_fence(at));
+        }
+    }
+
+    /// The earliest known fence above the activation of the newest version.
+    fn next_fence(&self) -> Option<Timestamp> {
+        let newest = self.newest().valid_from;
+        self.told.iter().copied().chain(self.stored_fence).filter(|fence| *fence > newest).min()
+    }
+
+    /// Installs the committed successor of the newest version, without a read. It inherits the lease, because each later
+    /// change must tell this node or wait that lease out.
+    pub(super) fn adopt(&mut self, snapshot: Arc<CatalogSnapshot>, stored: CatalogVersion, now: TtInterval) {
+        if self.is_doubtful || self.newest_version() + 1 != stored.version {
+            return;
+        }
+        self.activate(now);
+        let lease_end = self.newest().lease_end();
+        self.install(snapshot, CatalogState { stored, fence: None }, now.latest(), lease_end);
+        if let Some(fence) = self.next_fence() {
+            self.newest().set_fence(fence);
+        }
+        self.activate(now);
+    }
+
+    /// Lifts a told fence whose change has certainly failed.
+    pub(super) fn withdraw_fence(&mut self, at: Timestamp) {
+        if self.is_doubtful {
+            return;
+        }
+        self.told.retain(|fence| *fence != at);
+        let (newest, next) = (self.newest().valid_from, self.next_fence());
+        for version in self.in_use().chain(&self.pending).filter(|version| version.fence() == Some(at)) {
+            version.lift_fence(newest, at, next);
         }
     }
 

@@ -7,7 +7,9 @@
 //! Sources: docs/decisions/0014; Spanner (OSDI 2012), section 4.2.3; "Online, Asynchronous Schema Change in F1" (VLDB
 //! 2013), section 3.
 
+mod far;
 mod lease;
+mod regional;
 mod site;
 #[cfg(test)]
 mod tests;
@@ -75,6 +77,9 @@ pub struct CatalogCache {
     /// See [`CatalogCache::hold_until_start`].
     is_held: AtomicBool,
     term: AtomicU64,
+    /// Signals a version that was adopted, or a fence that was withdrawn.
+    outcome_told: tokio::sync::Notify,
+    regional: regional::Regional,
 }
 
 impl std::fmt::Debug for CatalogCache {
@@ -94,6 +99,8 @@ impl CatalogCache {
             was_paired: AtomicBool::new(false),
             is_held: AtomicBool::new(false),
             term: AtomicU64::new(0),
+            outcome_told: tokio::sync::Notify::new(),
+            regional: Default::default(),
             kv,
             lease,
             licence: None,
@@ -225,9 +232,7 @@ impl CatalogCache {
                 let pause = self.state.read().until_activation(self.kv.now()?);
                 match pause {
                     Some(pause) => tokio::time::sleep(pause.into()).await,
-                    None => {
-                        self.refresh_unless(|now, state| state.usable(now).is_some()).await?;
-                    }
+                    None => self.refresh_or_hear().await?,
                 }
                 if let Some(guard) = self.try_acquire()? {
                     return Ok(guard);
@@ -241,9 +246,7 @@ impl CatalogCache {
         };
         match tokio::time::timeout(ACQUIRE_TIMEOUT, wait).await {
             Ok(outcome) => outcome.map_err(kv_error),
-            Err(_) => {
-                Err(KvError::Unavailable { detail: "the catalog could not be read in time".to_owned() })
-            }
+            Err(_) => Err(self.unreadable()),
         }
     }
 
@@ -268,6 +271,9 @@ impl CatalogCache {
         guard: &CatalogGuard,
         used: &[ObjectId],
     ) -> Result<Option<CommitPermit>, KvError> {
+        if let Some(permit) = self.regional_permit(guard)? {
+            return Ok(Some(permit));
+        }
         let enough = Duration::from_nanos(self.lease.as_nanos() / REFRESHES_PER_LEASE);
         if let Some(permit) = self.try_permit(guard, used)? {
             let now = self.kv.now()?.latest();
@@ -385,6 +391,7 @@ impl CatalogCache {
         self.unless_changed(&site, |state| {
             state.apply_refresh(Refresh { found, next, read_at, lease_end }, now)
         });
+        self.rejoin();
         Ok(())
     }
 

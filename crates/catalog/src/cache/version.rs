@@ -40,6 +40,8 @@ pub(super) struct Version {
     pub(super) valid_from: Timestamp,
     /// The timestamp of the read that first found the version.
     pub(super) found_at: Timestamp,
+    /// The lease comes from the node's region, and holds for one database. No fence applies to it.
+    pub(super) is_regional: bool,
     lease_end: AtomicU64,
     fence: AtomicU64,
     commits: Striped<Commits>,
@@ -66,6 +68,7 @@ impl Version {
             snapshot,
             valid_from,
             found_at: valid_from,
+            is_regional: false,
             lease_end: AtomicU64::new(lease_end.as_nanos()),
             fence: AtomicU64::new(NONE),
             commits: Striped::default(),
@@ -81,6 +84,10 @@ impl Version {
     pub(super) fn limit(&self) -> Timestamp {
         let fence = self.fence.load(Ordering::SeqCst);
         Timestamp::from_nanos(self.lease_end.load(Ordering::SeqCst).min(fence.saturating_sub(1)))
+    }
+
+    pub(super) fn lease_end(&self) -> Timestamp {
+        Timestamp::from_nanos(self.lease_end.load(Ordering::SeqCst))
     }
 
     pub(super) fn fence(&self) -> Option<Timestamp> {

@@ -99,7 +99,7 @@ pub(super) fn names_of(descriptor: &Descriptor) -> Vec<NameEntry> {
 }
 
 /// The resolved user-defined types of a table's columns.
-fn types_of(descriptor: &Descriptor) -> impl Iterator<Item = (ObjectKind, u32)> + '_ {
+pub(super) fn types_of(descriptor: &Descriptor) -> impl Iterator<Item = (ObjectKind, u32)> + '_ {
     let columns = match descriptor {
         Descriptor::Table(t) if t.dropped_at.is_none() => t.columns.as_slice(),
         _ => &[],

@@ -97,15 +97,27 @@ impl Claims {
 
     /// Waits for the transactions with conflicting claims, and keeps later ones waiting until `txn` ends.
     pub async fn lock(&self, txn: &dyn KvTxn) -> Result<(), CatalogError> {
-        for (locking, is_shared) in [(Locking::EXCLUSIVE, false), (Locking::SHARED, true)] {
-            let claims = self
-                .0
-                .iter()
-                .filter(|c| matches!(c, Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_)) == is_shared);
-            let keys: Vec<Key> = claims.map(Claim::key).collect();
-            if !keys.is_empty() {
-                txn.multi_get(keys, locking).await?;
-            }
+        self.lock_those(txn, Locking::EXCLUSIVE).await?;
+        self.lock_those(txn, Locking::SHARED).await
+    }
+
+    /// Like [`Claims::lock`], in one round trip.
+    pub async fn lock_at_once(&self, txn: &dyn KvTxn, wait: LockWait) -> Result<(), CatalogError> {
+        let (exclusive, shared) = tokio::join!(
+            self.lock_those(txn, Locking { wait, ..Locking::EXCLUSIVE }),
+            self.lock_those(txn, Locking { wait, ..Locking::SHARED }),
+        );
+        exclusive.and(shared)
+    }
+
+    /// Locks the claims that take this kind of lock.
+    async fn lock_those(&self, txn: &dyn KvTxn, locking: Locking) -> Result<(), CatalogError> {
+        let is_shared = locking.lock == Locking::SHARED.lock;
+        let fits =
+            |c: &&Claim| matches!(c, Claim::Needs(_) | Claim::Enters(_) | Claim::Loads(_)) == is_shared;
+        let keys: Vec<Key> = self.0.iter().filter(fits).map(Claim::key).collect();
+        if !keys.is_empty() {
+            txn.multi_get(keys, locking).await?;
         }
         Ok(())
     }

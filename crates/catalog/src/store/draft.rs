@@ -259,6 +259,11 @@ impl Draft {
         steps
     }
 
+    /// All changes that [`Draft::store`] would write on `newest`.
+    pub fn changes_on(&self, newest: &CatalogSnapshot) -> Vec<CatalogChange> {
+        self.steps_on(newest).into_iter().flatten().collect()
+    }
+
     /// `true` for the clean-up of an index that one step has dropped, and that a later step has taken back.
     fn cleans_kept_index(&self, change: &CatalogChange) -> bool {
         let CatalogChange::SetJob(job) = change else { return false };

@@ -31,6 +31,8 @@ mod draft;
 mod error;
 mod gated;
 mod history;
+mod prefetch;
+mod scope;
 mod shifted;
 #[cfg(test)]
 mod tests;
@@ -50,6 +52,8 @@ pub(crate) use codec::{Changes, CodecError, Descriptor, data_type};
 pub use draft::Draft;
 pub use error::{CatalogError, ObjectKind};
 pub use history::SchemaChange;
+pub use prefetch::{Footprint, Prefetched};
+pub use scope::AutonomyScope;
 
 use crate::descriptor::{DatabaseDesc, SchemaDesc, TableDesc};
 use crate::ids::{ColumnId, DatabaseId, FIRST_USER_OID, ObjectId, SchemaId, TableId};

@@ -59,6 +59,8 @@ pub(super) struct Known {
     read_at: Timestamp,
     /// The end of this node's lease on `state`. Zero until the first reading.
     pub(super) until: Timestamp,
+    /// The end of this node's lease from its region, before which the site stays alone (docs/decisions/0138).
+    pub(super) regional_until: Timestamp,
     /// Commits that the ledger does not list lie at or below: those of a plain cluster, and of the previous process.
     pub(super) unlisted_until: Timestamp,
     /// See [`SiteStatus::epoch`]. A read-write transaction lasts for one epoch.
@@ -92,6 +94,7 @@ impl Known {
             woke: Timestamp::ZERO,
             read_at: Timestamp::ZERO,
             until: Timestamp::MAX,
+            regional_until: Timestamp::ZERO,
             unlisted_until: Timestamp::ZERO,
             epoch: 0,
             tenure: 0,
@@ -121,7 +124,12 @@ impl Known {
     /// The end of the lease if the site is alone and has never changed its role; zero otherwise.
     pub(super) fn plain_until(&self) -> Timestamp {
         let is_plain = self.state.step == Step::Alone && self.state.view == 1 && self.epoch == 0;
-        if is_plain { self.until } else { Timestamp::ZERO }
+        if is_plain { self.held_until() } else { Timestamp::ZERO }
+    }
+
+    /// The end of the longer of this node's leases on `state`.
+    pub(super) fn held_until(&self) -> Timestamp {
+        if self.role() == SiteRole::Alone { self.until.max(self.regional_until) } else { self.until }
     }
 
     pub(super) fn first_copy(&self) -> Option<Timestamp> {
@@ -271,10 +279,10 @@ impl Known {
     /// The greatest timestamp at which a commit may take effect (S-2).
     pub(super) fn commit_limit(&self, now: TtInterval, epoch: u64) -> Result<Timestamp, KvError> {
         self.writable(now, epoch)?;
-        if now.latest() > self.until {
+        if now.latest() > self.held_until() {
             return Err(closed(ROLE_UNKNOWN));
         }
-        Ok(self.until.min(self.state.lease_end))
+        Ok(self.held_until().min(self.state.lease_end))
     }
 
     /// Whether a commit of `view` at `at` may be answered (S-3); `None` while that is open.

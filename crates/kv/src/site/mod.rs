@@ -13,6 +13,7 @@ mod holds;
 mod known;
 mod reads;
 mod refresh;
+mod regional;
 mod runs;
 mod spans;
 mod writes;
@@ -31,6 +32,7 @@ use crate::gateway::{Core, Gateway};
 
 pub use known::FrontierNews;
 pub(crate) use reads::{Keys, is_shared};
+pub use regional::is_alone_site;
 pub use runs::StoredRuns;
 pub use spans::SpanRecord;
 

@@ -54,7 +54,7 @@ impl Core {
     /// Precedes a strong read of the catalog. A node that is alone reads rows without looking at the site's lease, so it
     /// must get no schema lease that lasts longer.
     pub(crate) async fn cover_schema_lease(self: &Arc<Self>) -> Result<(), KvError> {
-        let until = self.site.known.read().until;
+        let until = self.site.known.read().held_until();
         if self.site.role() == SiteRole::Alone && until < self.now()?.earliest() + SCHEMA_LEASE {
             self.refresh_site().await?;
         }

@@ -383,6 +383,10 @@ impl KvTxn for Txn {
         state.bounds.min = state.bounds.min.max(min);
     }
 
+    fn lead_beside(&self, key: &Key) -> Option<Duration> {
+        self.estimate_lead(key)
+    }
+
     fn set_lock_timeout(&self, timeout: Option<Duration>) {
         self.live.state.lock().lock_timeout = timeout;
     }

@@ -3,6 +3,7 @@
 //! An *alert* tells an operator about the cluster. An *obstacle* tells a balancer to send clients to another node. Each
 //! kind of cause has a file. The texts need no login, so they name no table and no key.
 
+mod autonomy;
 mod blocks;
 mod clocks;
 mod disks;
@@ -22,6 +23,7 @@ use meridian_rpc::admin::{NodeAddress, NodeStatus};
 use meridian_shard::ReplicaStatus;
 use meridian_types::{GroupId, NodeId};
 
+pub use autonomy::stands_alone;
 pub use disks::unfit_disk;
 pub use outages::{catalog_span, vouches_for_catalog};
 pub use shards::too_few_votes;
@@ -32,6 +34,7 @@ const ALERTS: &[fn(&Survey<'_>) -> Vec<Alert>] = &[
     nodes::alerts,
     // Links between them.
     links::alerts,
+    autonomy::alerts,
     // Disks.
     disks::alerts,
     blocks::alerts,
@@ -66,6 +69,10 @@ pub enum Cause {
     LinkLossy,
     /// A link between two running nodes carries nothing.
     LinkCut,
+    /// A region is cut off, and goes on under its lease.
+    RegionAlone,
+    /// A database asks for regional autonomy, and a region holds no lease.
+    NoAutonomy,
     /// An operator has drained a node.
     Drained,
     /// A node cannot write its log.

@@ -90,6 +90,10 @@ impl<'a> Survey<'a> {
         if let Some(own) = own_obstacle(status) {
             return Some(own);
         }
+        // Its clients may be cut off with it.
+        if super::stands_alone(status) {
+            return None;
+        }
         if !self.statuses().any(|(_, other)| vouches_for_catalog(other, status.node.node)) {
             let text = "the catalog has no leader: too many nodes are gone, or it is being elected";
             return Some(Obstacle::new(Cause::NoLeader, text));

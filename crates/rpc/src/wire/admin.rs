@@ -286,6 +286,19 @@ fn version(number: u32) -> Version {
     Version::new(number).max(Version::FIRST)
 }
 
+impl From<crate::admin::RegionAutonomy> for proto::RegionAutonomy {
+    fn from(a: crate::admin::RegionAutonomy) -> Self {
+        proto::RegionAutonomy { region: a.region, until: a.until.as_nanos(), stands_alone: a.stands_alone }
+    }
+}
+
+impl From<proto::RegionAutonomy> for crate::admin::RegionAutonomy {
+    fn from(a: proto::RegionAutonomy) -> Self {
+        let until = meridian_types::Timestamp::from_nanos(a.until);
+        crate::admin::RegionAutonomy { region: a.region, until, stands_alone: a.stands_alone }
+    }
+}
+
 impl From<NodeStatus> for proto::NodeStatusReply {
     fn from(s: NodeStatus) -> Self {
         proto::NodeStatusReply {
@@ -296,6 +309,7 @@ impl From<NodeStatus> for proto::NodeStatusReply {
             mapped: each(s.mapped),
             unserved: each(s.unserved),
             trusted_lag_ns: s.trusted_lag_ns,
+            autonomy: each(s.autonomy),
             report: s.report.number,
             is_partial: s.report.is_partial,
             gone: s.report.gone.into_iter().map(GroupId::get).collect(),
@@ -342,6 +356,7 @@ impl TryFrom<proto::NodeStatusReply> for NodeStatus {
             mapped: all(s.mapped)?,
             unserved: each(s.unserved),
             trusted_lag_ns: s.trusted_lag_ns,
+            autonomy: each(s.autonomy),
             report: crate::admin::Report {
                 number: s.report,
                 is_partial: s.is_partial,

@@ -368,7 +368,12 @@ impl DdlServices {
     /// node calls this periodically and runs the returned jobs.
     pub async fn adopt_jobs(&self, room: usize) -> Result<Vec<Job>> {
         let (now, trusted) = (self.kv.now().map_err(sql_error)?, self.kv.trusted_time().map_err(sql_error)?);
-        let jobs = self.without_inherited(self.jobs().await?).await?;
+        let (version, jobs) = (self.catalog.version(), self.jobs().await?);
+        // This spares the next schema change a round trip.
+        if self.defers_claims() && !jobs.iter().any(Job::changes_table) {
+            self.pace.note_jobless(version);
+        }
+        let jobs = self.without_inherited(jobs).await?;
         let mut over: Vec<&Job> = jobs.iter().filter(|j| j.state.is_over()).collect();
         over.sort_by_key(|job| std::cmp::Reverse(job.finished));
         // The limit is per kind, so that backups and TRUNCATE do not push out the records that UNDROP TABLE needs.

@@ -225,6 +225,14 @@ fn shape(table: &TableDesc) -> TableDesc {
     table
 }
 
+/// `true` for a table that the transaction has made and not written, and whose rows would lie in its own storage.
+fn is_new_and_empty(table: &TableDesc, statement: &Statement, committed: &CatalogSnapshot) -> bool {
+    let is_apart = table.interleave.is_none() && table.partitioning.is_none() && !table.id.is_temporary();
+    is_apart
+        && committed.table(table.id).is_none()
+        && !statement.txn.may_have_written(&crate::rows::table_span(table.storage))
+}
+
 /// A statement with its effect and its method.
 struct Chosen {
     table: TableRef,
@@ -248,6 +256,10 @@ impl DdlServices {
         else {
             let alteration = method::alteration(self, statement, ddl, table).await?;
             self.apply(statement, committed, alteration.changes(self, table).await?, &mut outcome).await?;
+            if self.distances().is_some() && is_new_and_empty(table, statement, committed) {
+                crate::rewrite::check_apart(&statement.catalog, table, &alteration)?;
+                return Ok(outcome);
+            }
             alter::rows_in_transaction(statement, outcome.catalog(), table, &alteration).await?;
             if table.id.is_temporary() && alteration.rewrites {
                 crate::rows::truncate(statement, table).await?;
@@ -271,6 +283,9 @@ impl DdlServices {
             self.refuse_locking(&table, obstacle)?;
         }
         self.apply(statement, committed, alteration.changes(self, &table).await?, &mut outcome).await?;
+        if !matches!(method, Method::Direct) {
+            self.confirm_claims(&*statement.txn, table.id, committed).await?;
+        }
         draft.lock().table_changes += 1;
         scaffolds.0.lock().steps.push(Step {
             statement: self.statement_text.clone(),

@@ -209,6 +209,11 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         status.clock.drift_faults as f64,
     );
     gauge(
+        "region_alone",
+        "1 while this node is cut off with its region, and goes on under regional autonomy.",
+        f64::from(u8::from(meridian_member::health::stands_alone(status))),
+    );
+    gauge(
         "trusted_time_lag_seconds",
         "By how much expiry and garbage collection are behind a leap of the clock.",
         (status.trusted_lag_ns / 1_000_000_000) as f64,

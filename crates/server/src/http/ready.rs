@@ -64,7 +64,7 @@ async fn obstacle(pages: &Pages) -> Option<String> {
 
 /// Asks no more than [`Survey::obstacle`] needs. A silent node delays the answer only if this one has trouble too.
 async fn survey(pages: &Pages, status: &NodeStatus) -> Vec<Seen> {
-    if health::own_obstacle(status).is_some() {
+    if health::own_obstacle(status).is_some() || health::stands_alone(status) {
         return Vec::new();
     }
     if !status.unserved.is_empty() {

@@ -168,10 +168,11 @@ impl Session {
     /// Waits for the schema lease. A copy that is cut off returns its state instead.
     async fn state_if_cut_off(&mut self) -> Result<Option<Arc<State>>> {
         let shared = &self.shared;
-        if self.origin.is_node() || matches!(shared.catalog.try_acquire(), Ok(Some(_))) {
+        if self.origin.is_node() || matches!(shared.catalog.try_acquire_in(Some(&self.database)), Ok(Some(_)))
+        {
             return Ok(None);
         }
-        let lease = async { shared.catalog.acquire().await.map_err(sql_error) };
+        let lease = async { shared.catalog.acquire_in(Some(&self.database)).await.map_err(sql_error) };
         match Box::pin(self.cancel.guard(shared.unless_cut_off(Some(&*self.database), lease))).await? {
             Ok(leased) => leased.map(|_| None),
             Err(state) => Ok(Some(state)),
@@ -247,7 +248,9 @@ impl Session {
         self.leave_base();
         if self.transaction.as_ref().is_some_and(|t| t.lease.is_none()) {
             Box::pin(self.lease_strictly()).await?;
-        } else if self.transaction.is_none() && !matches!(self.shared.catalog.try_acquire(), Ok(Some(_))) {
+        } else if self.transaction.is_none()
+            && !matches!(self.shared.catalog.try_acquire_in(Some(&self.database)), Ok(Some(_)))
+        {
             Box::pin(self.await_catalog()).await?;
         }
         let uncommitted = self.info.lock().causes.uncommitted();

@@ -142,8 +142,9 @@ impl Shared {
 
     /// The catalog by which a client logs in, and whether the node is cut off.
     pub(crate) async fn catalog_for(&self, database: Option<&str>) -> Result<(Arc<CatalogSnapshot>, bool)> {
-        let leased =
-            async { Ok((self.catalog.acquire().await.map_err(sql_error)?.snapshot().clone(), false)) };
+        let leased = async {
+            Ok((self.catalog.acquire_in(database).await.map_err(sql_error)?.snapshot().clone(), false))
+        };
         self.login_step(database, leased, |known| (known, true)).await
     }
 

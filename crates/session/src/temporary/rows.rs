@@ -313,6 +313,7 @@ impl KvTxn for Beside {
         Ok(vec![false; reads.len()])
     }
 
+    forward!(lead_beside);
     forward! {
         id, read_timestamp, reads, swap_snapshot, refresh, catch_up, may_have_read, take_precedence,
         set_batching, has_late_locks, take_late_locks, end_statement, set_lock_timeout, set_hedging,

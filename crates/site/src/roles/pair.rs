@@ -66,6 +66,7 @@ fn check_primary(site: &Site, state: &SiteState, standby: &str) -> Done {
 pub(super) async fn probe(site: &Arc<Site>, request: RoleProbe) -> Done<RoleReply> {
     started(site).await?;
     check_primary(site, &record::fresh(site).await?, &request.name)?;
+    record::check_no_autonomy(site).await?;
     let version = site.version.get().get();
     if (1..version).contains(&request.speaks) {
         return refuse(format!(

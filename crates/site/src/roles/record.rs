@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use meridian_keys::SystemKey;
+use meridian_keys::{SystemKey, region_leases_key};
 use meridian_kv::StoredRuns;
 use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, Runs};
-use meridian_standby::{FrontierRecord, SiteState};
+use meridian_standby::{FrontierRecord, SiteState, Step};
 use meridian_types::Timestamp;
 
 use super::{Done, gateways};
@@ -32,6 +32,18 @@ impl Beside {
         let value = frontier.map(|frontier| FrontierRecord { frontier, safe, first_copy }.encode());
         self.writes.push(KvWrite { key: SystemKey::Frontier.encode(), value });
         self.writes.push(KvWrite { key: follow::progress_key(), value: None });
+    }
+}
+
+const HAS_AUTONOMY: &str = "a cluster with regional autonomy can have no standby: run ALTER DATABASE ... RESET REGIONAL AUTONOMY first";
+
+/// Refuses a standby while regions hold leases on databases.
+pub(super) async fn check_no_autonomy(site: &Site) -> Done {
+    let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true };
+    let snapshot = site.gateway.ungated().begin_read_only(options);
+    match snapshot.get(region_leases_key(), Locking::PLAIN).await? {
+        Some(_) => super::refuse(HAS_AUTONOMY),
+        None => Ok(()),
     }
 }
 
@@ -94,6 +106,7 @@ async fn transact(site: &Arc<Site>, rule: &(dyn Fn(&mut SiteState, &mut Beside) 
     let before = cached(site);
     let write = |mut stored: Vec<Option<Bytes>>| -> Result<Vec<KvWrite>, KvError> {
         let malformed = || KvError::Internal { detail: "the record of the site's role is malformed".into() };
+        let region_leases = stored.pop().flatten();
         let stored_runs = stored.split_off(2);
         let copy = stored.pop().flatten().and_then(|bytes| FrontierRecord::decode(&bytes));
         let state = match stored.pop().flatten() {
@@ -102,6 +115,10 @@ async fn transact(site: &Arc<Site>, rule: &(dyn Fn(&mut SiteState, &mut Beside) 
         };
         let mut beside = Beside { copy, runs: StoredRuns::decode(&stored_runs)?, writes: Vec::new() };
         let next = state.changed(|state| rule(state, &mut beside));
+        // A region that is cut off would go on committing after a failover (S-2).
+        if region_leases.is_some() && state.step == Step::Alone && next.step != Step::Alone {
+            return Err(KvError::Unavailable { detail: HAS_AUTONOMY.into() });
+        }
         if next != state {
             beside.writes.push(KvWrite { key: SystemKey::Site.encode(), value: Some(next.encode()) });
         }
@@ -111,7 +128,11 @@ async fn transact(site: &Arc<Site>, rule: &(dyn Fn(&mut SiteState, &mut Beside) 
     site.gateway
         .ungated()
         .update(
-            [[SystemKey::Site.encode(), SystemKey::Frontier.encode()], StoredRuns::keys()].concat(),
+            [[SystemKey::Site.encode(), SystemKey::Frontier.encode()], StoredRuns::keys()]
+                .into_iter()
+                .flatten()
+                .chain([region_leases_key()])
+                .collect(),
             write,
         )
         .await?;
