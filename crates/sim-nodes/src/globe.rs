@@ -1,6 +1,7 @@
 //! A cluster in three regions with the world's delays, and SQL sessions that a test scripts in virtual time.
 
 mod cases;
+mod changes;
 mod histories;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 pub use self::cases::round_trips;
+pub use self::changes::{change_after_a_return, change_that_fails};
 pub use self::histories::regional_histories;
 use crate::place::NodePlace;
 use crate::planted::Planted;

@@ -99,6 +99,7 @@ pub use globe::{
     AMERICA, ASIA, EUROPE, Globe, GlobeOptions, REGIONS, Reply, Sent, Sql, globe, regional_histories,
     round_trips,
 };
+pub use globe::{change_after_a_return, change_that_fails};
 pub use liveness::{equally_slow, liveness, no_silent_outage};
 pub use moves::{Moved, Moves, moves};
 pub use planted::Planted;

@@ -2,6 +2,8 @@
 
 #[path = "whole_nodes/bad_blocks.rs"]
 mod bad_blocks;
+#[path = "whole_nodes/far_changes.rs"]
+mod far_changes;
 #[path = "whole_nodes/future.rs"]
 mod future;
 #[path = "whole_nodes/links.rs"]

@@ -2,6 +2,8 @@
 
 #[path = "nodes/blocks.rs"]
 mod blocks;
+#[path = "nodes/changes.rs"]
+mod changes;
 #[path = "nodes/clocks.rs"]
 mod clocks;
 #[path = "nodes/disks.rs"]

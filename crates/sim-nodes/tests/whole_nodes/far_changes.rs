@@ -1,0 +1,137 @@
+//! Schema changes between far regions, and regions that stand alone. All times are virtual.
+
+use meridian_sim_nodes::{
+    AMERICA, ASIA, EUROPE, Globe, GlobeOptions, Planted, Sql, change_after_a_return, change_that_fails, globe,
+};
+
+use super::listen;
+
+/// The round trips from America to Europe and to Asia, and from Europe to Asia.
+const NEAR: u64 = 86;
+const FAR: u64 = 155;
+const FARTHEST: u64 = 222;
+
+fn script(nodes_per_region: u32, script: fn(&mut Globe) -> Result<(), String>) {
+    listen();
+    let options = GlobeOptions { nodes_per_region, ..GlobeOptions::default() };
+    globe(1, options, script).unwrap_or_else(|violation| panic!("{violation}"));
+}
+
+fn fails(globe: &mut Globe, session: &Sql, sql: &str, says: &str) -> Result<(), String> {
+    match globe.run(session, sql) {
+        Err(error) if error.contains(says) => Ok(()),
+        other => Err(format!("{sql} should fail with {says}: {other:?}")),
+    }
+}
+
+/// Fails if the statements take a round trip more than `limit`.
+fn takes(globe: &mut Globe, session: &Sql, statements: &[&str], limit: u64) -> Result<(), String> {
+    let times: Vec<u64> =
+        statements.iter().map(|sql| Ok(globe.run(session, sql)?.millis)).collect::<Result<_, String>>()?;
+    if times.iter().sum::<u64>() < limit + NEAR {
+        Ok(())
+    } else {
+        Err(format!("{statements:?} took {times:?} ms"))
+    }
+}
+
+#[test]
+fn a_node_that_returns_sees_each_change_and_none_sees_a_failed_one() {
+    listen();
+    for run in [change_after_a_return, change_that_fails] {
+        run(1, Planted::default()).unwrap_or_else(|violation| panic!("{violation}"));
+    }
+}
+
+#[test]
+fn a_change_takes_one_announcement_and_one_commit() {
+    script(1, |globe| {
+        let (america, europe) = (globe.connect(AMERICA, "defaultdb")?, globe.connect(EUROPE, "defaultdb")?);
+        let asia = globe.connect(ASIA, "defaultdb")?;
+        globe.run(&america, "SELECT meridian.transfer_leader(1, 1)")?;
+        globe.run(&america, "CREATE TABLE old (id int PRIMARY KEY)")?;
+        globe.pass(4_000);
+        for sql in
+            ["CREATE TABLE tag (id int PRIMARY KEY)", "ALTER TABLE tag ADD COLUMN a int", "DROP TABLE tag"]
+        {
+            takes(globe, &america, &[sql], FAR + NEAR)?;
+        }
+        globe.pass(4_000);
+        let block = [
+            "BEGIN",
+            "CREATE TABLE team (id serial PRIMARY KEY, name text)",
+            "CREATE TABLE player (id serial PRIMARY KEY, team int)",
+            "ALTER TABLE player ADD FOREIGN KEY (team) REFERENCES team",
+            "CREATE INDEX ON team (name)",
+            "ALTER TABLE team ALTER COLUMN name SET NOT NULL",
+            "ALTER TABLE old ADD COLUMN remark text",
+            "COMMIT",
+        ];
+        // The commit is one trip with the voter beside the gateway, and two without.
+        takes(globe, &europe, &block, FARTHEST + 2 * NEAR)?;
+        globe.run(&asia, "SELECT remark FROM old, team")?;
+
+        // The claims of an open block keep another change waiting, although the block has not waited for them.
+        globe.run(&europe, "BEGIN; ALTER TABLE old ADD COLUMN b int")?;
+        globe.pass(200);
+        let rival = globe.send(&america, "ALTER TABLE old ADD COLUMN b text");
+        globe.pass(1_000);
+        globe.run(&europe, "COMMIT")?;
+        match globe.receive(rival) {
+            Err(error) if error.starts_with("42701") => Ok(()),
+            other => Err(format!("the second change should find the column: {other:?}")),
+        }
+    });
+}
+
+#[test]
+fn a_region_that_is_cut_off_goes_on_with_its_own_rows() {
+    script(3, |globe| {
+        let admin = globe.connect(AMERICA, "defaultdb")?;
+        globe.run(&admin, r#"CREATE DATABASE shop PRIMARY REGION "us-east" REGIONS "europe-west""#)?;
+        let shop = globe.connect(AMERICA, "shop")?;
+        globe.run(
+            &shop,
+            r#"CREATE TABLE own (id serial PRIMARY KEY, n int) LOCALITY REGIONAL BY TABLE IN "europe-west""#,
+        )?;
+        globe.run(&shop, "CREATE TABLE far (id int PRIMARY KEY); CREATE ROLE ann LOGIN")?;
+        globe.run(&shop, "INSERT INTO own (n) VALUES (0); INSERT INTO far VALUES (1)")?;
+        globe.run(&shop, "ALTER DATABASE shop SET REGIONAL AUTONOMY '50s'")?;
+        globe.settle()?;
+        let (open, plain) = (globe.connect(EUROPE, "shop")?, globe.connect(EUROPE, "defaultdb")?);
+        globe.run(&open, "BEGIN; UPDATE own SET n = 1 WHERE id = 1")?;
+        globe.cut_off(EUROPE);
+        let cut_at = globe.now();
+        globe.pass(7_000);
+        globe.run(&open, "COMMIT")?;
+        for node in globe.nodes_in(EUROPE) {
+            let session = globe.connect_to(node, "shop")?;
+            globe.run(&session, "UPDATE own SET n = n + 1 WHERE id = 1")?;
+            globe.run(&session, "INSERT INTO own (n) VALUES (0)")?;
+        }
+        let elsewhere = globe.send(&plain, "SELECT 1");
+        let abroad = globe.send(&open, "SELECT * FROM far");
+
+        // Rights and other databases change without the region. This schema waits for it.
+        globe.run(&shop, "ALTER ROLE ann PASSWORD 'new'; GRANT SELECT ON own TO ann")?;
+        globe.run(&admin, "CREATE TABLE other (id int)")?;
+        globe.run(&shop, "SET lock_timeout = '1s'")?;
+        fails(globe, &shop, "ALTER TABLE own ADD COLUMN c int", "55P03")?;
+        globe.run(&shop, "RESET lock_timeout")?;
+        for (sent, says) in [(elsewhere, "this region is cut off"), (abroad, "cannot be reached")] {
+            match globe.receive(sent) {
+                Err(error) if error.starts_with("57P03") && error.contains(says) => {}
+                other => return Err(format!("a statement should fail with {says}: {other:?}")),
+            }
+        }
+        globe.run(&shop, "ALTER TABLE own ADD COLUMN c int")?;
+        if globe.now() < cut_at + 44_000 {
+            return Err("the change has not waited for the region's lease".to_owned());
+        }
+        fails(globe, &open, "UPDATE own SET n = 100 WHERE id = 1", "57P03")?;
+        globe.heal();
+        globe.pass(3_000);
+        let found = globe.run(&open, "SELECT count(*), sum(n), count(c) FROM own")?.text();
+        if found == "4|4|0" { Ok(()) } else { Err(format!("the rows are {found}")) }
+    });
+}
