@@ -34,6 +34,7 @@ mod extensions;
 mod fixture;
 mod foreign_key;
 mod functions;
+mod global;
 mod hint;
 mod ids;
 mod information_schema;

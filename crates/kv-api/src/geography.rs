@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_types::{Key, NodeId};
 
-/// Regions and measured distances. No call sends a message. All answers come from caches, so they may guide a choice,
+/// Regions and measured distances. No call waits for a message. All answers come from caches, so they may guide a choice,
 /// but no invariant may rest on them. The defaults describe a store without regions.
 pub trait Geography: Send + Sync {
     /// True if the cluster's nodes lie in more than one region. Costs one atomic load.

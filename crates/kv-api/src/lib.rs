@@ -92,6 +92,12 @@ pub trait Kv: Send + Sync {
         swap.under_lock(self).await
     }
 
+    /// Like [`Kv::begin_read_only`], for a transaction that is expected to read in `spans`. A snapshot of bounded
+    /// staleness is then old enough for all of them, also while some have no leader.
+    fn begin_read_only_in(&self, options: ReadOnlyOptions, _spans: Vec<Span>) -> Box<dyn KvTxn> {
+        self.begin_read_only(options)
+    }
+
     /// Backfills an index: writes versions at the past timestamp `at`, below any newer versions. Takes no locks and is
     /// idempotent. Nothing is written once absolute time may be past `until`.
     ///
@@ -220,6 +226,9 @@ pub struct ReadWriteOptions {
     /// With [`Reads::Proved`], lets the first snapshot be as old as this, so that a nearby replica can serve it. The
     /// commit then validates the reads even if the transaction wrote nothing.
     pub old: Option<Timestamp>,
+    /// Replicas in this region may serve plain reads of GLOBAL tables, also under [`Reads::Locked`], and vote on them at
+    /// the commit. They hold no locks, so a transaction that must not fail again goes without.
+    pub takes_votes: bool,
 }
 
 /// The isolation of a read-write transaction's plain reads, which are those with [`ReadLock::None`].

@@ -35,6 +35,9 @@ pub struct Locking {
     pub lock: ReadLock,
     pub wait: LockWait,
     pub newer: Newer,
+    /// The store may answer from a near replica, and check the key at the commit instead of locking it. See
+    /// [`Locking::GLOBAL_PARENT`].
+    pub is_deferrable: bool,
 }
 
 /// Whether it is a conflict to lock a row that is newer than the snapshot. Applies to [`crate::Reads::Snapshot`] and
@@ -53,25 +56,27 @@ pub enum Newer {
 
 impl Locking {
     /// A plain read.
-    pub const PLAIN: Locking = Locking { lock: ReadLock::None, wait: LockWait::Wait, newer: Newer::Fits };
+    pub const PLAIN: Locking =
+        Locking { lock: ReadLock::None, wait: LockWait::Wait, newer: Newer::Fits, is_deferrable: false };
     /// Shared, waiting.
-    pub const SHARED: Locking = Locking { lock: ReadLock::Shared, wait: LockWait::Wait, newer: Newer::Fits };
+    pub const SHARED: Locking = Locking { lock: ReadLock::Shared, ..Locking::PLAIN };
     /// Exclusive, waiting.
-    pub const EXCLUSIVE: Locking =
-        Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Fits };
+    pub const EXCLUSIVE: Locking = Locking { lock: ReadLock::Exclusive, ..Locking::PLAIN };
     /// For a row that the statement names by key and is about to change.
-    pub const ROW: Locking =
-        Locking { lock: ReadLock::Exclusive, wait: LockWait::Wait, newer: Newer::Counts };
+    pub const ROW: Locking = Locking { newer: Newer::Counts, ..Locking::EXCLUSIVE };
     /// Like [`Locking::ROW`], for a row that keeps its keys.
     pub const UPDATE: Locking = Locking { lock: ReadLock::NoKeyExclusive, ..Locking::ROW };
     /// For a row that another one refers to. The value of an existing row may read as empty.
     pub const KEY_SHARE: Locking = Locking { lock: ReadLock::KeyShare, ..Locking::SHARED };
+    /// Like [`Locking::KEY_SHARE`], for a row of a GLOBAL table. The key exists when the transaction commits, but other
+    /// transactions may meet no lock on it. They must lock the spans of its children instead.
+    pub const GLOBAL_PARENT: Locking = Locking { is_deferrable: true, ..Locking::KEY_SHARE };
 
     /// The plain read that searches for rows, which [`Locking::found`] then locks.
     #[must_use]
     pub fn to_find(self) -> Locking {
         let newer = if self.lock >= ReadLock::NoKeyExclusive { Newer::Counts } else { Newer::Fits };
-        Locking { lock: ReadLock::None, wait: self.wait, newer }
+        Locking { wait: self.wait, newer, ..Locking::PLAIN }
     }
 
     /// The locking read for rows that a [`Locking::to_find`] read returned.

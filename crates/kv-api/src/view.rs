@@ -240,6 +240,11 @@ impl View {
         self.at.filter(|_| !read_set.is_empty()).map(|at| (at, read_set))
     }
 
+    /// Replaces the read set by its part that no replica has voted on.
+    pub fn keep_reads(&mut self, rest: SpanSet) {
+        self.read_set = rest;
+    }
+
     /// See [`KvTxn::leave_locks`](crate::KvTxn::leave_locks).
     pub fn leave_locks(&mut self, on: bool) {
         self.leaves_locks = on && (self.start.is_some() || self.is_old);

@@ -20,7 +20,9 @@ impl Core {
                 self.router.learn(&mapped);
             }
             let route = self.route(&span.start, &mut tries).await?;
-            let is_near = |node| !self.hedging.is_far(node, Instant::now()) && !self.client.is_lossy(node);
+            self.keep_fresh(&route.shard);
+            let is_far = |node| self.is_distant(node) || self.hedging.is_far(node, Instant::now());
+            let is_near = |node| !is_far(node) && !self.client.is_lossy(node);
             let (near, far): (Vec<NodeId>, Vec<NodeId>) = route
                 .shard
                 .nodes_with_data()

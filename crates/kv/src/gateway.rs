@@ -266,7 +266,12 @@ impl Kv for Gateway {
     }
 
     fn begin_read_only(&self, options: ReadOnlyOptions) -> Box<dyn KvTxn> {
+        self.begin_read_only_in(options, Vec::new())
+    }
+
+    fn begin_read_only_in(&self, options: ReadOnlyOptions, spans: Vec<Span>) -> Box<dyn KvTxn> {
         let mut snapshot = Box::new(Snapshot::new(Arc::clone(&self.core), options));
+        snapshot.expect_reads_in(spans);
         if self.is_gated {
             snapshot.gate();
         }

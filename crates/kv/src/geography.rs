@@ -20,7 +20,7 @@ impl Core {
         regions.all(|region| region.as_ref() == Some(&first)).then_some(first)
     }
 
-    fn is_up(&self, node: NodeId) -> bool {
+    pub(crate) fn is_up(&self, node: NodeId) -> bool {
         node == self.node || self.client.is_live(node)
     }
 }
@@ -55,7 +55,9 @@ impl Geography for Core {
 
     fn is_stored_nearby(&self, key: &Key) -> bool {
         let is_near = |node: NodeId| !self.is_abroad(node) && self.is_up(node);
-        self.router.shard(key).is_some_and(|shard| shard.nodes_with_data().any(is_near))
+        let Some(shard) = self.router.shard(key) else { return false };
+        self.keep_fresh(&shard);
+        shard.nodes_with_data().any(is_near)
     }
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {

@@ -49,7 +49,7 @@ const CLEAR_LEAD: Duration = Duration::from_millis(1);
 const OLD: Duration = Duration::from_secs(10);
 
 /// A leader that takes longer than this to answer is in another region.
-const FAR: Duration = Duration::from_millis(5);
+pub(crate) const FAR: Duration = Duration::from_millis(5);
 
 /// Points and scans take different times.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -60,6 +60,7 @@ mod merge;
 mod meta;
 mod metered;
 pub mod moves;
+mod near;
 mod near_quorum;
 pub mod nodes;
 mod one_round;

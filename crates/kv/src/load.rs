@@ -165,6 +165,7 @@ impl Txn {
     pub(crate) async fn hide_buffer(&self) -> Result<(), KvError> {
         self.live().state.lock().late.stop_assuming();
         self.confirm_guesses().await?;
+        self.lock_parents().await?;
         let (layers, first, wait_limits) = {
             let mut state = self.open()?;
             state.load.is_torn = true;

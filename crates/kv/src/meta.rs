@@ -15,7 +15,7 @@ use meridian_types::{GroupId, Key, NodeId, Span, Timestamp, limits::SCAN_PAGE_BY
 
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::gateway::{Core, Gateway};
-use crate::limits::META_PAGE_ROWS;
+use crate::limits::{FOLLOWER_TIMEOUT, META_PAGE_ROWS};
 use crate::planted::Planted;
 use crate::router::{Route, Router};
 use crate::shard_update::ShardUpdate;
@@ -192,6 +192,12 @@ impl Core {
             self.router.assume_root();
             return Ok(());
         }
+        if self.has_distant_leader(&root) && self.replica_in_region(&root).is_some() {
+            self.read_map_nearby(wanted).await;
+            if wanted.cached(&self.router).is_some() {
+                return Ok(());
+            }
+        }
         let page = self.meta_page(wanted.records(), META_PAGE_ROWS, tries).await?;
         let first = page.first().map(ShardUpdate::descriptor).filter(|first| wanted.is_held_by(&first.span));
         if first.is_none() && wanted.is_held_by(&root.descriptor.span) {
@@ -210,6 +216,23 @@ impl Core {
             tries.pause(self, "the shard map has no shard for a key").await?;
         }
         Ok(())
+    }
+
+    /// Reads a page of a slightly old shard map into the cache, at the nearest replica. A failure changes nothing.
+    pub(crate) async fn read_map_nearby(&self, wanted: Wanted<'_>) {
+        let (Some(node), Ok(now)) = (self.nearest_replica(&self.router.root()), self.now()) else { return };
+        let (limit_rows, limit_bytes) = (META_PAGE_ROWS, SCAN_PAGE_BYTES);
+        let ops = vec![ReadOp::Scan { span: wanted.records(), reverse: false, limit_rows, limit_bytes }];
+        let read = Request::Read { mode: ReadMode::At(self.closed_everywhere(now)), ops };
+        let answer =
+            tokio::time::timeout(FOLLOWER_TIMEOUT, self.call_patiently(node, ROOT_GROUP, read)).await;
+        if let Ok(Ok(Response::Read { results, .. })) = answer
+            && let Some(ReadResult::Rows { rows, .. }) = results.first()
+        {
+            for update in rows.iter().filter_map(|(_, record)| ShardUpdate::of_record(record).ok()) {
+                self.router.learn(&update);
+            }
+        }
     }
 
     /// Rereads a shard's record into the cache. Returns `true` if it is newer than `known`.

@@ -18,6 +18,7 @@ use meridian_types::{Key, Span, Timestamp};
 
 use crate::limits::CHUNK_BYTES;
 use crate::read;
+use crate::site::Keys;
 use crate::snapshot::Snapshot;
 use crate::txn::{LockingReader, Txn};
 
@@ -31,7 +32,10 @@ impl Txn {
     }
 
     /// The snapshot for a plain read, with its timestamp; `None` if the read must lock.
-    fn plain(&self, locking: Locking) -> Result<Option<(Timestamp, Snapshot)>, KvError> {
+    fn plain(&self, keys: Keys<'_>, locking: Locking) -> Result<Option<(Timestamp, Snapshot)>, KvError> {
+        if locking.wait != LockWait::SkipLocked && !self.may_read_unlocked(keys) {
+            return Ok(None);
+        }
         let mut state = self.live().state.lock();
         state.check_open()?;
         // No snapshot shows the transaction's own hidden writes.
@@ -58,7 +62,7 @@ impl Txn {
         key: &Key,
         locking: Locking,
     ) -> Result<Option<Option<Bytes>>, KvError> {
-        while let Some((at, snapshot)) = self.plain(locking)? {
+        while let Some((at, snapshot)) = self.plain(Keys::Point(key), locking)? {
             let value = self.series.get(&snapshot, key).await?;
             if self.note_read(at, locking, Span::point(key)) {
                 return Ok(Some(value));
@@ -73,7 +77,7 @@ impl Txn {
         keys: &[Key],
         locking: Locking,
     ) -> Result<Option<Vec<Option<Bytes>>>, KvError> {
-        while let Some((at, snapshot)) = self.plain(locking)? {
+        while let Some((at, snapshot)) = self.plain(Keys::Points(keys), locking)? {
             let values = self.series.points(&snapshot, keys).await?;
             if keys.iter().all(|key| self.note_read(at, locking, Span::point(key))) {
                 return Ok(Some(values));
@@ -84,7 +88,7 @@ impl Txn {
 
     /// Like [`Txn::get_plainly`], for one page of a scan.
     pub(crate) async fn scan_plainly(&self, request: &ScanRequest) -> Result<Option<ScanPage>, KvError> {
-        while let Some((at, snapshot)) = self.plain(request.locking)? {
+        while let Some((at, snapshot)) = self.plain(Keys::Span(&request.span), request.locking)? {
             let page = self.series.page(&snapshot, request).await?;
             if self.note_read(at, request.locking, page.covered(&request.span, request.reverse)) {
                 return Ok(Some(page));
@@ -104,7 +108,7 @@ impl Txn {
         if has_written || !self.reads_plainly(locking) {
             return None;
         }
-        let (at, snapshot) = self.plain(locking).ok()??;
+        let (at, snapshot) = self.plain(Keys::Span(&span), locking).ok()??;
         let page = snapshot.run_fragment(request, fragment).await?;
         self.note_read(at, locking, covered(&span, page.resume.as_ref(), reverse)).then_some(page)
     }
@@ -114,7 +118,7 @@ impl Txn {
         if spans.iter().any(|span| self.may_have_written(span)) {
             return None;
         }
-        let (at, snapshot) = self.plain(Locking::PLAIN).ok()??;
+        let (at, snapshot) = self.plain(Keys::Spans(spans), Locking::PLAIN).ok()??;
         snapshot.share_snapshot(spans).await?;
         spans.iter().all(|span| self.note_read(at, Locking::PLAIN, span.clone())).then_some(at)
     }
@@ -125,7 +129,7 @@ impl Txn {
         request: &SpansRequest,
     ) -> Result<Option<Vec<ScanPage>>, KvError> {
         let SpansRequest { ref spans, reverse, locking, .. } = *request;
-        while let Some((at, snapshot)) = self.plain(locking)? {
+        while let Some((at, snapshot)) = self.plain(Keys::Spans(spans), locking)? {
             let pages = self.series.pages(&snapshot, request).await?;
             if pages
                 .iter()
@@ -144,7 +148,10 @@ impl Txn {
         if locking.lock != ReadLock::None {
             return Ok(locking);
         }
-        self.validate_reads().await?;
+        // Reads that wait for a vote stay consistent with this one, which advances the snapshot if it has to.
+        if !self.voting.locks_others() || self.live().state.lock().load.is_begun() {
+            self.validate_reads().await?;
+        }
         // Under snapshot isolation the read must not return rows newer than the snapshot.
         let is_one = self.live().state.lock().view.mode() == Reads::Snapshot;
         let newer = if is_one { Newer::Counts } else { Newer::Fits };

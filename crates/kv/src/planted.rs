@@ -34,6 +34,10 @@ pub enum Planted {
     CountOwnVoters,
     /// A commit does not prove the rows that were guessed from a near replica (an update is lost).
     TrustFarGuess,
+    /// A commit ignores the end of a replica's window (a child that has waited outlives its parent).
+    CommitBeyondVote,
+    /// PREPARE TRANSACTION takes the near replica's word for its parents, and locks none (the same).
+    PrepareTrustsReplica,
     /// A node that starts trusts its clock (a jump between two starts destroys the past).
     TrustAtStart,
     /// A time shift leaves the timestamps inside records (the catalog never takes effect).

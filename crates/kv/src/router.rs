@@ -28,12 +28,13 @@ pub(crate) struct Shard {
     leader: AtomicU32,
     /// Held during a leader search, so that concurrent requests wait for its result.
     pub(crate) search: tokio::sync::Mutex<()>,
+    pub(crate) described: crate::near::Described,
 }
 
 impl Shard {
     pub(crate) fn new(descriptor: ShardDescriptor, leader: Option<NodeId>) -> Self {
         let leader = AtomicU32::new(leader.map_or(0, NodeId::get));
-        Shard { descriptor, leader, search: tokio::sync::Mutex::new(()) }
+        Shard { descriptor, leader, search: tokio::sync::Mutex::new(()), described: Default::default() }
     }
 
     pub(crate) fn group(&self) -> GroupId {

@@ -45,6 +45,10 @@ impl ShardUpdate {
         }
     }
 
+    pub(crate) fn of_description(described: &meridian_shard::Description) -> ShardUpdate {
+        ShardUpdate(described.descriptor.clone())
+    }
+
     pub(crate) fn of_replica(status: ReplicaStatus) -> ShardUpdate {
         ShardUpdate(status.descriptor)
     }

@@ -5,16 +5,17 @@
 //!   Strong              ReadMode::Strong, the shard's   now().latest, chosen once
 //!                       leader picks; kept for more pages
 //!   At(t)               t                               t
-//!   AtLeast(t)          max(t, now - closed lag)        the same
+//!   AtLeast(t)          max(t, now - closed lag), or what the near replicas can serve (see `stale`)
 //! ```
 //! A point read at a fresh timestamp goes to the leader, which answers without waiting. If the leader is far away, or
-//! the table is GLOBAL, the local replica asks the leader to close the timestamp and then serves all reads at it.
+//! the table is GLOBAL, the region's replica has the timestamp closed and then serves all reads at it ([`crate::near`]).
 //!
 //! Scans prefer the local replica, and reads at a closed timestamp the quickest one. The leader is the fallback for
 //! both. A slow read is also sent to a second replica ([`crate::hedge`]). Many reads in a row are a
 //! [series](crate::series).
 
 mod gated;
+mod stale;
 pub(crate) mod tied;
 mod unchanged;
 
@@ -26,8 +27,8 @@ use std::task::Poll;
 use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_kv_api::{
-    Batching, EarlierRead, FragmentPage, FragmentRequest, KvError, KvTxn, KvWrite, Locking, ReadBound,
-    ReadOnlyOptions, Savepoint, ScanPage, ScanRequest, SpansRequest, Stretch, Traffic,
+    Batching, EarlierRead, FragmentPage, FragmentRequest, Geography, KvError, KvTxn, KvWrite, Locking,
+    ReadBound, ReadOnlyOptions, Savepoint, ScanPage, ScanRequest, SpansRequest, Stretch, Traffic,
 };
 use meridian_rpc::CallError;
 use meridian_shard::{ReadMode, ReadOp, ReadResult, Request, Response};
@@ -74,6 +75,9 @@ pub(crate) struct Snapshot {
     tenure: Option<u64>,
     /// The safe time from which a replica has the copied versions that this snapshot reads.
     safe: OnceLock<Timestamp>,
+    /// For bounded staleness: the keys that are expected to be read, and the timestamp that their replicas serve.
+    expected: Vec<Span>,
+    negotiated: OnceLock<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -102,6 +106,8 @@ impl Snapshot {
             series: Series::default(),
             tenure: None,
             safe: OnceLock::new(),
+            expected: Vec::new(),
+            negotiated: OnceLock::new(),
         }
     }
 
@@ -178,13 +184,16 @@ impl Snapshot {
         }
         let now = self.core.now()?;
         let closed = now.earliest().saturating_sub(CLOSED_LAG);
+        let negotiated = self.negotiated.get().copied();
         let at = match self.options.bound {
             ReadBound::Strong => frontier.unwrap_or(now.latest()),
             ReadBound::At(at) => at,
-            ReadBound::AtLeast(at) => at.max(frontier.unwrap_or(closed)).max(self.core.past_begins()),
+            ReadBound::AtLeast(at) => {
+                at.max(frontier.or(negotiated).unwrap_or(closed)).max(self.core.past_begins())
+            }
         };
         self.core.check_past(at)?;
-        *chosen = Some(Chosen { at, is_closed: at <= closed, by_leader: false });
+        *chosen = Some(Chosen { at, is_closed: at <= closed || negotiated == Some(at), by_leader: false });
         Ok(())
     }
 
@@ -224,6 +233,9 @@ impl Snapshot {
 
     /// The follower to try before the leader, if any.
     fn follower(&self, shard: &Shard, chosen: Option<Chosen>, kind: Kind) -> Option<NodeId> {
+        if let Some(node) = chosen.and_then(|chosen| self.replica_by_region(shard, chosen, kind)) {
+            return (Some(node) != shard.leader()).then_some(node);
+        }
         let local = self.core.node;
         let is_nearby = self.is_nearby() || self.is_far_from(shard);
         let chosen = chosen.filter(|chosen| chosen.is_closed || is_nearby || kind == Kind::Scan)?;
@@ -234,10 +246,40 @@ impl Snapshot {
         if !(chosen.is_closed || is_nearby) || !self.hedges.load(Ordering::Relaxed) {
             return usual.filter(|node| *node == local);
         }
-        let usual = usual?;
-        let others = self.live_replicas(shard).filter(|node| *node != usual);
-        let nearest = self.core.hedging.nearest(kind, usual, others, Instant::now());
+        let nearest = self.quickest_beside(shard, usual?, kind);
         (Some(nearest) != shard.leader()).then_some(nearest)
+    }
+
+    /// The replica that stands in for a leader in another region.
+    fn replica_by_region(&self, shard: &Shard, chosen: Chosen, kind: Kind) -> Option<NodeId> {
+        let core = &self.core;
+        if !core.is_led_elsewhere(shard) {
+            return None;
+        }
+        let needs_no_leader = chosen.is_closed || core.closes_ahead(shard);
+        let usual = match core.replica_in_region(shard) {
+            Some(node) if needs_no_leader || self.is_nearby() || core.has_distant_leader(shard) => node,
+            None if needs_no_leader => core.nearest_replica(shard)?,
+            _ => return None,
+        };
+        Some(if self.hedges.load(Ordering::Relaxed) {
+            self.quickest_beside(shard, usual, kind)
+        } else {
+            usual
+        })
+    }
+
+    /// `usual`, unless a replica that is no farther away has been clearly quicker.
+    fn quickest_beside(&self, shard: &Shard, usual: NodeId, kind: Kind) -> NodeId {
+        self.core.hedging.nearest(kind, usual, self.alternatives(shard, usual), Instant::now())
+    }
+
+    /// The other live replicas. A read that can stay near goes to no distant one.
+    fn alternatives<'a>(&'a self, shard: &'a Shard, first: NodeId) -> impl Iterator<Item = NodeId> + 'a {
+        let goes_far = self.core.is_distant(first);
+        self.core
+            .live_replicas(shard)
+            .filter(move |node| *node != first && (goes_far || !self.core.is_distant(*node)))
     }
 
     /// Whether the leader is far away and a replica at hand.
@@ -247,12 +289,6 @@ impl Snapshot {
             && shard.has_data_on(self.core.node)
     }
 
-    /// Live nodes that store the shard's data, without those behind a lossy link. Witnesses store none.
-    fn live_replicas<'a>(&'a self, shard: &'a Shard) -> impl Iterator<Item = NodeId> + 'a {
-        let is_reached = move |node| self.core.client.is_live(node) && !self.core.client.is_lossy(node);
-        shard.nodes_with_data().filter(move |node| *node == self.core.node || is_reached(*node))
-    }
-
     /// Candidates for a hedge beside `first`: the leader, or any live replica if the timestamp is closed.
     fn others<'a>(
         &'a self,
@@ -260,8 +296,7 @@ impl Snapshot {
         chosen: Chosen,
         first: NodeId,
     ) -> impl Iterator<Item = NodeId> + 'a {
-        self.live_replicas(shard)
-            .filter(move |node| *node != first && (chosen.is_closed || shard.leader() == Some(*node)))
+        self.alternatives(shard, first).filter(move |node| chosen.is_closed || shard.leader() == Some(*node))
     }
 
     /// Awaits the answer of `first`, and asks a second replica where that takes long. The slower of the two is then
@@ -331,7 +366,10 @@ impl Snapshot {
         request: Request,
     ) -> Option<Result<Response, Failure>> {
         let call = self.core.call_patiently(node, shard.group(), request);
-        match tokio::time::timeout(FOLLOWER_TIMEOUT, call).await {
+        // The follower may have to ask a distant leader, which may wait for a commit.
+        let leader = shard.leader().filter(|leader| self.core.is_distant(*leader));
+        let to_leader = leader.and_then(|leader| self.core.round_trip(leader)).unwrap_or_default();
+        match tokio::time::timeout(FOLLOWER_TIMEOUT + 2 * to_leader, call).await {
             Ok(Ok(response)) => Some(Ok(response)),
             Ok(Err(CallError::Shard(error))) if is_final(&error) => Some(Err(Failure::Refused(error))),
             _ => None,
@@ -350,6 +388,10 @@ impl Snapshot {
                 return Some(Err(error));
             }
             chosen = self.chosen();
+        }
+        self.core.keep_fresh(&shard);
+        if chosen.is_some_and(|chosen| self.replica_by_region(&shard, chosen, Kind::Points).is_some()) {
+            return None;
         }
         let node = shard.leader()?;
         let is_elsewhere = node != self.core.node;
@@ -412,6 +454,7 @@ impl Reader for Snapshot {
         let mode = chosen.map_or(ReadMode::Strong, |chosen| self.mode_at(chosen.at));
         let kind = if is_point { Kind::Points } else { Kind::Scan };
         let make = || Request::Read { mode, ops: ops.clone() };
+        self.core.keep_fresh(shard);
         let follower = self.follower(shard, chosen, kind);
         if is_point
             && follower.is_none()
@@ -509,9 +552,10 @@ impl KvTxn for Snapshot {
         let entered = self.enter(Keys::Span(&span)).await.ok()?;
         self.choose().ok()?;
         let chosen = self.chosen().filter(|chosen| !chosen.by_leader || self.continues_first_scan(&span))?;
+        self.core.keep_fresh(&shard);
         let leader = || shard.leader().filter(|node| self.core.client.is_live(*node));
         let node = self.follower(&shard, Some(chosen), Kind::Scan).or_else(leader);
-        let node = node.or_else(|| self.live_replicas(&shard).next())?;
+        let node = node.or_else(|| self.core.live_replicas(&shard).next())?;
         let request = FragmentRequest { at: chosen.at, span, reverse, fragment, tie: None };
         let page = self.race_fragment(&shard, node, request).await?;
         self.traffic.add(shard.group(), page.output.len() as u64);

@@ -18,6 +18,7 @@ mod lead;
 mod locking;
 mod operations;
 mod swap;
+mod votes;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -72,6 +73,7 @@ pub(crate) struct TxnState {
     /// Writes already hidden at the shards, and the savepoints.
     pub(crate) load: Load,
     pub(crate) late: late_locks::LateLocks,
+    parents: votes::DeferredParents,
     far: far_locks::FarLocks,
     lock_timeout: Option<Duration>,
     phase: Phase,
@@ -140,6 +142,7 @@ pub(crate) struct Txn {
     is_patient: bool,
     /// The current statement has met a deadlock, and wounds after all.
     is_deadlocked: AtomicBool,
+    pub(crate) voting: votes::Voting,
     /// The plain reads.
     pub(crate) series: Series,
     /// The reads behind [guesses](late_locks), which have their own snapshot.
@@ -156,14 +159,16 @@ impl Txn {
     pub(crate) fn begin(core: Arc<Core>, options: ReadWriteOptions, epoch: Option<u64>) -> Self {
         let id = core.next_id(options.retry_of);
         let unborn = || KvError::Unavailable { detail: "the node can't bound its clock".into() };
+        let voting = votes::Voting::new(&core, options);
         let state = TxnState {
             buffer: WriteBuffer::new(),
             touched: SmallVec::new(),
             bounds: Bounds::NONE,
-            view: View::starting_at(options.reads, options.old),
+            view: View::starting_at(voting.mode_of(options.reads), options.old),
             sent: None,
             load: Load::default(),
             late: Default::default(),
+            parents: Default::default(),
             far: Default::default(),
             lock_timeout: None,
             phase: if id.is_some() { Phase::Open } else { Phase::Dead(unborn()) },
@@ -179,6 +184,7 @@ impl Txn {
             keeps_age,
             is_patient,
             is_deadlocked: AtomicBool::new(false),
+            voting,
             series: Series::default(),
             guess_series: Series::default(),
             epoch,

@@ -43,7 +43,7 @@ impl Leading {
             let ahead = if self.gateway.site_role().writes() {
                 self.settings.global_ahead()
             } else {
-                Duration::ZERO.into()
+                Some(Duration::ZERO.into())
             };
             global.look(&self.node, &self.catalog, ahead);
             for (group, remedy) in self.node.look_at_load(self.settings.shard_requests_max()) {

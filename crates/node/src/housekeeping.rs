@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_rpc::peer::GroupClosed;
-use meridian_shard::{Input, RequestId};
-use meridian_types::{Duration, NodeId};
+use meridian_shard::{Input, Now, Replica, RequestId};
+use meridian_types::{Duration, GroupId, NodeId};
 use parking_lot::{Condvar, Mutex};
 
 use crate::inner::Inner;
@@ -50,6 +50,9 @@ pub(crate) const REPLICAS_A_LOOK: usize = 1_000;
 /// How many of these intervals lie between two looks for small files.
 const MERGE_FILES_EVERY: u64 = 300;
 
+/// How often leaders that close timestamps ahead tell their followers. The lead of their commits must cover it.
+pub const CLOSE_AHEAD_INTERVAL: Duration = Duration::from_millis(25);
+
 /// Stops the thread.
 #[derive(Default)]
 pub(crate) struct Stop {
@@ -80,19 +83,37 @@ pub(crate) struct Rounds {
     /// The round of the last truncation, and what had been written of the log by then.
     last_sync: u64,
     log_bytes: u64,
+    /// The groups that closed timestamps ahead in the last round, and how often they do so again before the next.
+    ahead: Vec<GroupId>,
+    closings_left: u64,
 }
 
 impl Inner {
     /// The housekeeping thread.
     pub(crate) fn run_housekeeping(self: &Arc<Self>, stop: &Stop) {
-        let mut rounds = Rounds::default();
-        while !stop.wait(CLOSE_INTERVAL) {
-            self.keep_house(&mut rounds);
+        let (mut rounds, mut pause) = (Rounds::default(), CLOSE_INTERVAL);
+        while !stop.wait(pause) {
+            pause = self.keep_house(&mut rounds);
         }
     }
 
+    /// Does the work that is due, and returns the time until the next call.
+    pub(crate) fn keep_house(self: &Arc<Self>, rounds: &mut Rounds) -> Duration {
+        if rounds.closings_left > 0 {
+            rounds.closings_left -= 1;
+            self.broadcast_ahead(&rounds.ahead);
+            return CLOSE_AHEAD_INTERVAL;
+        }
+        self.run_round(rounds);
+        if rounds.ahead.is_empty() {
+            return CLOSE_INTERVAL;
+        }
+        rounds.closings_left = CLOSE_INTERVAL.as_nanos() / CLOSE_AHEAD_INTERVAL.as_nanos() - 1;
+        CLOSE_AHEAD_INTERVAL
+    }
+
     /// One round, due every [`CLOSE_INTERVAL`].
-    pub(crate) fn keep_house(self: &Arc<Self>, rounds: &mut Rounds) {
+    fn run_round(self: &Arc<Self>, rounds: &mut Rounds) {
         rounds.done += 1;
         giving_way::watch(self, &self.disk, self.peers.link_health(), self.clock.mono());
         self.upkeep.start(self, Job::Room, Upkeep::look_for_room);
@@ -101,7 +122,7 @@ impl Inner {
             self.upkeep.probe(self);
         }
         self.turns.watch_leaders(rounds.done, || self.replicas.cells().busy_leaders());
-        self.broadcast_closed();
+        rounds.ahead = self.broadcast_closed();
         self.keep_clock(rounds.done);
         let awaited = self.peers.awaited();
         self.replicas.send_beats(self, rounds.done, &awaited);
@@ -161,9 +182,9 @@ impl Inner {
     }
 
     /// One message per other node: what is closed in the groups that this node leads and that do not rest. For the
-    /// others, and as a sign of life, there are beats.
-    fn broadcast_closed(&self) {
-        let mut by_peer: BTreeMap<NodeId, Vec<GroupClosed>> = BTreeMap::new();
+    /// others, and as a sign of life, there are beats. Returns the groups that close ahead.
+    fn broadcast_closed(&self) -> Vec<GroupId> {
+        let (mut by_peer, mut ahead) = (ClosedByPeer::new(), Vec::new());
         let busy = self.replicas.cells().busy_leaders();
         for cell in &busy {
             let mut core = cell.core.lock();
@@ -177,16 +198,26 @@ impl Inner {
             if core.rest != before {
                 continue;
             }
-            let Some(closed) = core.replica.closed_for_broadcast(now) else { continue };
-            for (node, _) in &core.replica.descriptor().replicas {
-                if *node != self.node {
-                    by_peer.entry(*node).or_default().push(GroupClosed { group: cell.group, closed });
-                }
+            if core.replica.closes_ahead() > Duration::ZERO {
+                ahead.push(cell.group);
+            }
+            close(&mut core.replica, now, &mut by_peer);
+        }
+        by_peer.into_iter().for_each(|(peer, groups)| self.peers.send_closed(peer, groups));
+        ahead
+    }
+
+    /// Closes a later timestamp in those of the groups that still close ahead. These do not rest.
+    fn broadcast_ahead(&self, groups: &[GroupId]) {
+        let mut by_peer = ClosedByPeer::new();
+        for group in groups {
+            let Some(cell) = self.replicas.cells().get(*group) else { continue };
+            let mut core = cell.core.lock();
+            if core.phase == Phase::Serving && core.replica.closes_ahead() > Duration::ZERO {
+                close(&mut core.replica, self.clock.now(), &mut by_peer);
             }
         }
-        for (peer, groups) in by_peer {
-            self.peers.send_closed(peer, groups);
-        }
+        by_peer.into_iter().for_each(|(peer, groups)| self.peers.send_closed(peer, groups));
     }
 
     /// Tells replicas, here and elsewhere, of callers that wait no more.
@@ -200,12 +231,23 @@ impl Inner {
     }
 
     /// The sweep for the loser of a hedge or a tie.
-    pub(crate) fn cancel_dropped(self: &Arc<Self>, node: NodeId, group: meridian_types::GroupId) {
+    pub(crate) fn cancel_dropped(self: &Arc<Self>, node: NodeId, group: GroupId) {
         if node != self.node {
             self.peers.cancel_losers(node);
         } else if let Some(cell) = self.replicas.cells().get(group) {
             gone(&cell).into_iter().for_each(|id| self.replicas.step(self, &cell, Input::Cancel(id)));
         }
+    }
+}
+
+type ClosedByPeer = BTreeMap<NodeId, Vec<GroupClosed>>;
+
+/// Closes a timestamp at a leader, and adds it to the messages for its followers.
+fn close(replica: &mut Replica, now: Now, by_peer: &mut ClosedByPeer) {
+    let Some(closed) = replica.closed_for_broadcast(now) else { return };
+    let group = replica.descriptor().group;
+    for node in replica.others() {
+        by_peer.entry(node).or_default().push(GroupClosed { group, closed });
     }
 }
 

@@ -68,6 +68,7 @@ pub use disk::log_store::check_promises;
 pub use disk::shift;
 pub use driver::{DiskOp, Driver, Worker};
 pub use heat::Remedy;
+pub use housekeeping::CLOSE_AHEAD_INTERVAL;
 pub use local::{LocalNetwork, LocalTransport};
 pub use meridian_kernel::give_way;
 pub use node::{Node, NodeConfig, NodeOptions};

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use crate::actions::{DiskWork, Pause, Work};
 use crate::background::Hurry;
 use crate::driver::{DEPUTY_AFTER, DiskOp, Driver, Worker};
-use crate::housekeeping::{CLOSE_INTERVAL, Rounds};
+use crate::housekeeping::Rounds;
 use crate::turn::Taker;
 
 /// The timers of a runtime tell no shorter times apart.
@@ -214,8 +214,8 @@ impl Running {
                 Effect::Write(_, write) => self.work.finish(write),
             },
             Step::Housekeeping => {
-                self.next_round = self.work.node.clock.mono() + CLOSE_INTERVAL;
-                self.work.node.keep_house(&mut self.rounds);
+                let began = self.work.node.clock.mono();
+                self.next_round = began + self.work.node.keep_house(&mut self.rounds);
             }
         }
     }

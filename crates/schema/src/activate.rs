@@ -74,10 +74,11 @@ pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -
             before.schema_by_id(next.id).is_none_or(|old| old.name != next.name)
         }
         CatalogChange::DropDatabase(_) | CatalogChange::DropSchema(_) => true,
-        CatalogChange::CreateRole(_) => false,
-        CatalogChange::ReplaceRole(next) => {
-            before.roles().get(next.id).is_none_or(|old| old.may_more_than(next))
-        }
+        CatalogChange::CreateRole(_) => before.serves_logins(),
+        CatalogChange::ReplaceRole(next) => before.roles().get(next.id).is_none_or(|old| {
+            let has_other_password = (&old.verifier, old.valid_until) != (&next.verifier, next.valid_until);
+            old.may_more_than(next) || (has_other_password && before.serves_logins())
+        }),
         CatalogChange::DropRole(_) => true,
     }
 }

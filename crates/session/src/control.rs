@@ -466,6 +466,7 @@ impl Session {
             lock: if exclusive { ReadLock::Exclusive } else { ReadLock::Shared },
             wait: if nowait { LockWait::NoWait } else { LockWait::Wait },
             newer: Newer::Fits,
+            is_deferrable: false,
         };
         let planned = Arc::new(crate::execute::write_placeholder());
         let statement = self.statement(&planned, Vec::new())?;

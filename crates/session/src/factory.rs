@@ -393,6 +393,10 @@ impl SessionFactory {
     pub async fn role(&self, name: &str) -> Result<Option<RoleDesc>, SqlError> {
         let stored = async {
             self.shared.catalog.check_serves().map_err(sql_error)?;
+            if self.shared.catalog.latest().serves_logins() {
+                let leased = self.shared.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+                return Ok(leased.roles().named(name).map(|role| RoleDesc::clone(role)));
+            }
             roles::role(&*self.shared.kv, name).await
         };
         let role =

@@ -1,7 +1,8 @@
 //! Login, SET ROLE and the privileges of the current role.
 //!
 //! Roles are part of the catalog. A login also reads the role's row from the store, so a new password applies at once
-//! on every node. Without authentication a client may use any name, and a name without a role is a superuser.
+//! on every node. Where databases have regions, that would be a trip: the leased catalog answers, and a new password is
+//! a fenced change. Without authentication a client may use any name, and a name without a role is a superuser.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -259,7 +260,9 @@ impl SessionFactory {
         if catalog.roles().named(&params.user).is_none() {
             // This node's catalog may not have the role yet.
             let stored = async { Ok(role(&*shared.kv, &params.user).await?.is_some()) };
-            if !shared.for_login(stored, |known| known.roles().named(&params.user).is_some()).await? {
+            if catalog.serves_logins()
+                || !shared.for_login(stored, |known| known.roles().named(&params.user).is_some()).await?
+            {
                 return Ok(Login { is_unlisted: true, settings: Vec::new() });
             }
             shared.catalog.refresh().await.map_err(|e| e.into_sql(sql_error))?;

@@ -20,6 +20,7 @@
 //! | `participant.rs`, `coordinator.rs` | the two sides of two-phase commit |
 //! | `checks.rs`, `conclude.rs` | checks that come with a commit; outcomes that cost no round |
 //! | `timestamp.rs` | assignment, floor, closed timestamps |
+//! | `closed_vote.rs` | votes of followers, and what a replica tells gateways about itself |
 //! | `reads.rs` | locking, strong, leader and follower reads |
 //! | `skip_locked.rs` | SKIP LOCKED |
 //! | `fetch.rs`, `deferred.rs` | reads that need the disk, and the requests that wait for them |
@@ -51,6 +52,7 @@ mod apply;
 mod base;
 pub mod beats;
 mod checks;
+mod closed_vote;
 mod codec;
 mod command;
 mod commit;

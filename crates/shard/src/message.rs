@@ -52,6 +52,18 @@ pub struct ShardDescriptor {
     pub replicas: Vec<(NodeId, MemberKind)>,
 }
 
+/// A replica's view of its shard, by which gateways choose where to read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Description {
+    pub descriptor: ShardDescriptor,
+    /// The last leader that the replica has heard of.
+    pub leader: Option<NodeId>,
+    /// The newest timestamp at which the replica serves reads without a wait.
+    pub servable: Timestamp,
+    /// The shard's closed timestamps lie in the future, as those of GLOBAL tables do.
+    pub closes_ahead: bool,
+}
+
 /// Identifies a transaction's set of locks at one leader, which issues it at the first request. Later requests carry
 /// it. If the locks were dropped meanwhile (wound, expiry, leader change, split), it no longer matches and the
 /// transaction aborts.
@@ -318,6 +330,11 @@ pub enum Request {
         /// The timestamp that a reader needs.
         at: Timestamp,
     },
+    /// Asks any replica for the window of timestamps in which `spans` stay as its newest applied commit has left them.
+    /// Answered at once, with [`Response::Voted`] or [`ShardError::Unproven`]. Needs `Gate::Regions4`.
+    VoteClosed { spans: Vec<Span> },
+    /// Asks any replica for its [`Description`]. Needs `Gate::Regions4`.
+    Describe,
     /// Splits the shard: `[start, at)` stays, `[at, end)` becomes `new_group`. Drains prepared transactions first;
     /// unprepared ones that hold locks at or above `at` are aborted.
     Split {
@@ -468,7 +485,7 @@ pub enum Response {
         /// How much of the commit wait was left when a quorum had the commit.
         waited: Duration,
     },
-    /// To `Prepare`, and to `QueryOutcome` where the transaction is prepared.
+    /// To `Prepare` and `VoteClosed`, and to `QueryOutcome` where the transaction is prepared.
     Voted(Vote),
     /// To `Proposal`: the entry is chosen if all `voters` confirm the accepts. A commit's window is one timestamp.
     Proposed { accepts: Accepts, window: Vote, voters: Vec<NodeId> },
@@ -509,6 +526,8 @@ pub enum Response {
         /// The key at which a rewind has to go on.
         rest: Option<Key>,
     },
+    /// To `Describe`.
+    Described(Description),
     /// To `Census`.
     Census(Census),
     /// To everything else.

@@ -27,6 +27,12 @@ pub enum Planted {
     CloseInFlight,
     /// Timestamps are closed ahead of the clock, and commits get lower ones all the same (breaks I-8).
     CloseUnpromised,
+    /// A vote by a closed timestamp overlooks the entries behind the apply gate (breaks I-7).
+    VoteOverlooksGated,
+    /// A vote by a closed timestamp overlooks staged chunks, whose commit names no keys (breaks I-7).
+    VoteOverlooksStaged,
+    /// A vote by a closed timestamp overlooks the prepare records that are applied (breaks I-7).
+    VoteOverlooksOldPrepare,
     /// A change of members is answered although a quorum of them may not know that it is chosen (breaks availability:
     /// whoever left may be needed still).
     AnswerUnknownChange,

@@ -31,7 +31,7 @@ use crate::{ClosedTimestamp, Now, ReadMode, ReadOp, ReadResult, RequestId, Respo
 
 /// Most closed timestamps that can wait for their slots. A further one replaces the last: a replica that lags this far
 /// gains nothing from finer steps.
-const CLOSINGS_MAX: usize = 16;
+const CLOSINGS_MAX: usize = 48;
 
 /// Resend interval of an unanswered `CloseTimestamp`.
 const ASK_AGAIN: Duration = Duration::from_millis(200);

@@ -433,6 +433,8 @@ impl Replica {
         match request {
             Request::Rebuild => return self.distrust(id, cx),
             _ if self.is_distrusted => return cx.reply(id, Err(self.not_leader())),
+            Request::VoteClosed { ref spans } => return cx.reply(id, self.vote_closed(spans)),
+            Request::Describe => return cx.reply(id, Ok(Response::Described(self.describe(cx.now)))),
             Request::Survive { ref lost, .. } => self.paxos.do_without(lost),
             Request::Accepted(accepts) => return self.ask_of_accepts(id, Question::Accepted(accepts), cx),
             _ => {}
@@ -588,7 +590,7 @@ impl Replica {
             Request::Proposal { id: txn, beside } => {
                 self.ask_of_accepts(id, Question::Proposal { txn, beside }, cx)
             }
-            Request::Rebuild | Request::Accepted(_) => {
+            Request::Rebuild | Request::Accepted(_) | Request::VoteClosed { .. } | Request::Describe => {
                 unreachable!("any replica deals with it, leader or not")
             }
             Request::Survive { generation, .. } => self.outrank(id, generation, cx),

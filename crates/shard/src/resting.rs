@@ -16,6 +16,8 @@ impl Input {
                 request,
                 Request::Read { mode: ReadMode::Strong | ReadMode::At(_) | ReadMode::Past { .. }, .. }
                     | Request::CloseTimestamp { .. }
+                    | Request::VoteClosed { .. }
+                    | Request::Describe
             ),
             Input::Tick
             | Input::Cancel(_)

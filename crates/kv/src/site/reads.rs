@@ -33,7 +33,17 @@ pub(crate) fn is_shared(key: &Key) -> bool {
     scope_of(key.as_bytes()) == Scope::Shared && !is_forgotten
 }
 
-impl Keys<'_> {
+impl<'a> Keys<'a> {
+    pub(crate) fn first(self) -> Option<&'a Key> {
+        match self {
+            Keys::Point(key) => Some(key),
+            Keys::Points(keys) => keys.first(),
+            Keys::Span(span) => Some(&span.start),
+            Keys::Spans(spans) => spans.first().map(|span| &span.start),
+            Keys::Writes(writes) => writes.first().map(|write| &write.key),
+        }
+    }
+
     pub(crate) fn has_shared(self) -> bool {
         match self {
             Keys::Point(key) => is_shared(key),

@@ -78,7 +78,8 @@ impl Gateway {
         let keys: Vec<Key> = [site.clone()].into_iter().chain(StoredRuns::keys()).collect();
         let (mut attempts, mut retry_of, mut runs) = (Attempts::of(&gateway), None, None);
         loop {
-            let txn = gateway.begin(ReadWriteOptions { retry_of, reads: Reads::Proved, old: None });
+            let txn =
+                gateway.begin(ReadWriteOptions { retry_of, reads: Reads::Proved, ..Default::default() });
             retry_of = txn.id();
             let written = async {
                 let stored = txn.multi_get(keys.clone(), Locking::PLAIN).await?;

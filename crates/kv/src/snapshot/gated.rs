@@ -1,5 +1,7 @@
 //! A read-only transaction at the [gate](crate::site) of its site.
 
+use std::sync::atomic::Ordering;
+
 use meridian_kv_api::{KvError, ReadBound};
 use meridian_shard::ReadMode;
 use meridian_types::Timestamp;
@@ -25,11 +27,32 @@ impl Snapshot {
         {
             self.core.catch_up(at).await?;
         }
+        if self.core.may_describe() && self.chosen().is_none() {
+            Box::pin(self.look_nearby(keys)).await;
+        }
         match self.tenure {
             Some(tenure) if (!self.core.site.is_plain() || keys.are_records()) && keys.has_shared() => {
                 Box::pin(self.admit(tenure, keys)).await
             }
             _ => Ok(None),
+        }
+    }
+
+    /// Precedes the choice of the timestamp in a cluster with several regions.
+    async fn look_nearby(&self, keys: Keys<'_>) {
+        if let ReadBound::AtLeast(least) = self.options.bound {
+            if self.core.site.own_frontier().is_none()
+                && let Some(at) = self.negotiate(keys, least).await
+            {
+                self.negotiated.get_or_init(|| at);
+            }
+        } else if self.may_be_strong()
+            && let Some(shard) = keys.first().and_then(|key| self.core.router.shard(key))
+        {
+            self.core.keep_fresh(&shard);
+            if self.core.voting_replica(&shard).is_some() {
+                self.nearby.store(true, Ordering::Relaxed);
+            }
         }
     }
 

@@ -50,7 +50,8 @@ impl Snapshot {
 
     /// The other live replicas in the region of `first`.
     fn neighbours(&self, shard: &Shard, first: NodeId) -> Vec<NodeId> {
-        self.live_replicas(shard)
+        self.core
+            .live_replicas(shard)
             .filter(|node| *node != first && self.core.client.share_region(first, *node))
             .collect()
     }

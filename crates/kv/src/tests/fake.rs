@@ -494,6 +494,8 @@ impl State {
             | Request::Absorb { .. }
             | Request::Unseal { .. }
             | Request::Hold { .. }
+            | Request::VoteClosed { .. }
+            | Request::Describe
             | Request::Release { .. }
             | Request::Rebuild
             | Request::Rewrite { .. }
@@ -693,6 +695,8 @@ impl State {
             | Request::Absorb { .. }
             | Request::Unseal { .. }
             | Request::Hold { .. }
+            | Request::VoteClosed { .. }
+            | Request::Describe
             | Request::Release { .. }
             | Request::Rebuild
             | Request::Rewrite { .. }
@@ -753,6 +757,8 @@ fn keys_of(request: &Request) -> Vec<Span> {
         | Request::Absorb { .. }
         | Request::Unseal { .. }
         | Request::Hold { .. }
+        | Request::VoteClosed { .. }
+        | Request::Describe
         | Request::Release { .. }
         | Request::Rebuild
         | Request::Rewrite { .. }

@@ -127,7 +127,8 @@ async fn an_old_snapshot_is_proved_whatever_the_transaction_has_done() {
         fake.clock.advance(Duration::from_millis(10));
         set(&gateway, changed, "1").await;
         fake.clock.advance(Duration::from_millis(10));
-        let txn = gateway.begin(ReadWriteOptions { reads: Reads::Proved, old: Some(old), retry_of: None });
+        let txn =
+            gateway.begin(ReadWriteOptions { reads: Reads::Proved, old: Some(old), ..Default::default() });
         txn.begin_statement();
         fake.trace();
         txn.get(k("b"), Locking::PLAIN).await.unwrap();
@@ -148,7 +149,7 @@ async fn an_old_snapshot_is_proved_whatever_the_transaction_has_done() {
 async fn locks_that_clients_ask_for_are_taken_at_an_old_snapshot_too() {
     let (fake, gateway) = warm_cluster().await;
     let old = Some(gateway.now().unwrap().earliest());
-    let txn = gateway.begin(ReadWriteOptions { reads: Reads::Proved, old, retry_of: None });
+    let txn = gateway.begin(ReadWriteOptions { reads: Reads::Proved, old, ..Default::default() });
     txn.begin_statement();
     fake.trace();
     txn.get(k("c"), Locking::ROW).await.unwrap();

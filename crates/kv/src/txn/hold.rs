@@ -31,6 +31,10 @@ impl Txn {
     pub(super) async fn lock_all(&self) -> Result<Held, KvError> {
         self.confirm_guesses().await?;
         self.end_statement();
+        // A vote would not last until COMMIT PREPARED.
+        if !self.core.has(crate::planted::Planted::PrepareTrustsReplica) {
+            self.lock_parents().await?;
+        }
         let is_validated = self.needs_validation() || self.has_read_old();
         let buffer = {
             let mut state = self.open()?;

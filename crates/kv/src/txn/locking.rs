@@ -30,7 +30,7 @@ impl Txn {
             ReadLock::NoKeyExclusive | ReadLock::Exclusive => LockMode::Exclusive,
         };
         let id = self.open_id();
-        let is_patient = self.is_patient || id.first_start == PRECEDENCE;
+        let is_patient = self.is_patient || id.first_start == PRECEDENCE || self.voting.is_patient();
         let wait = match locking.wait {
             LockWait::Wait if is_patient && !self.is_deadlocked.load(Ordering::Relaxed) => {
                 WaitPolicy::Patient

@@ -107,7 +107,7 @@ impl KvTxn for Txn {
     }
 
     fn reads(&self) -> Reads {
-        self.live.state.lock().view.mode()
+        if self.voting.locks_others() { Reads::Locked } else { self.live.state.lock().view.mode() }
     }
 
     fn swap_snapshot(&self, at: Option<Timestamp>) -> Option<Timestamp> {
@@ -152,8 +152,12 @@ impl KvTxn for Txn {
 
     async fn get(&self, key: Key, mut locking: Locking) -> Result<Option<Bytes>, KvError> {
         self.enter(Keys::Point(&key)).await?;
+        let is_deferrable = std::mem::take(&mut locking.is_deferrable);
         if let Some(value) = self.own_write(&key, locking)? {
             return Ok(value);
+        }
+        if is_deferrable && Box::pin(self.defer_parents(std::slice::from_ref(&key))).await? {
+            return Ok(Some(Bytes::new()));
         }
         if let Some(value) = self.assume(std::slice::from_ref(&key), locking) {
             return Ok(value);
@@ -195,6 +199,7 @@ impl KvTxn for Txn {
 
     async fn multi_get(&self, keys: Vec<Key>, mut locking: Locking) -> Result<Vec<Option<Bytes>>, KvError> {
         self.enter(Keys::Points(&keys)).await?;
+        let is_deferrable = std::mem::take(&mut locking.is_deferrable);
         let mut values = vec![None; keys.len()];
         let mut positions = Vec::new();
         let mut stored = Vec::new();
@@ -208,6 +213,10 @@ impl KvTxn for Txn {
             }
         }
         if stored.is_empty() {
+            return Ok(values);
+        }
+        if is_deferrable && Box::pin(self.defer_parents(&stored)).await? {
+            positions.into_iter().for_each(|i| values[i] = Some(Bytes::new()));
             return Ok(values);
         }
         if let Some(value) = self.assume(&stored, locking) {
@@ -445,6 +454,7 @@ impl KvTxn for Txn {
         }
         self.live.state.lock().late.stop_assuming();
         self.confirm_guesses().await?;
+        self.lock_parents().await?;
         Box::pin(self.validate_reads()).await?;
         let (buffer, touched, wait_limits) = {
             let mut state = self.open()?;
@@ -482,6 +492,12 @@ impl KvTxn for Txn {
                 self.abandon();
                 return self.unless_stopped(Err(error));
             }
+        }
+        if self.may_need_votes()
+            && let Err(error) = Box::pin(self.collect_votes()).await
+        {
+            self.abandon();
+            return self.unless_stopped(Err(error));
         }
         // Confirming a guess may move the snapshot, which needs the read set.
         let checks = if self.has_late_locks() { None } else { self.checks_for_commit() };

@@ -142,7 +142,7 @@ fn for_each_get(rel: &mut Rel, f: &mut dyn FnMut(&mut Get)) {
 fn strengthen(get: &mut Get, lock: ReadLock, wait: LockWait) {
     let before = if get.for_update { get.locking } else { Locking::PLAIN };
     let wait = if wait == LockWait::Wait || before.wait == LockWait::NoWait { before.wait } else { wait };
-    get.locking = Locking { lock: lock.max(before.lock), wait, newer: Newer::Counts };
+    get.locking = Locking { lock: lock.max(before.lock), wait, newer: Newer::Counts, ..Locking::PLAIN };
     get.for_update = true;
 }
 

@@ -222,6 +222,8 @@ impl From<Request> for proto::Request {
             Request::QueryOutcome { id, key, abort_unknown } => {
                 K::QueryOutcome(q::QueryOutcome { id: Some(id.into()), key: key.into_bytes(), abort_unknown })
             }
+            Request::VoteClosed { spans } => K::VoteClosed(q::VoteClosed { spans: each(spans) }),
+            Request::Describe => K::Describe(proto::Empty {}),
             Request::CloseTimestamp { at } => K::CloseTimestamp(q::CloseTimestamp { at: at.as_nanos() }),
             Request::Split { at, new_group, generation, is_lean } => {
                 K::Split(q::Split { at: at.into_bytes(), new_group: new_group.get(), generation, is_lean })
@@ -367,6 +369,8 @@ impl TryFrom<proto::Request> for Request {
                 key: Key::new(m.key),
                 abort_unknown: m.abort_unknown,
             },
+            K::VoteClosed(m) => Request::VoteClosed { spans: each(m.spans) },
+            K::Describe(_) => Request::Describe,
             K::CloseTimestamp(m) => Request::CloseTimestamp { at: ts(m.at) },
             K::Split(m) => Request::Split {
                 at: Key::new(m.at),
@@ -453,6 +457,12 @@ impl From<Response> for proto::Response {
             Response::Closed { closed, through } => {
                 K::Closed(r::Closed { closed: closed.as_nanos(), through: through.get() })
             }
+            Response::Described(described) => K::Described(r::Described {
+                descriptor: Some(described.descriptor.into()),
+                leader: described.leader.map(NodeId::get),
+                servable: described.servable.as_nanos(),
+                closes_ahead: described.closes_ahead,
+            }),
             Response::Split { left, right } => {
                 K::Split(r::Split { left: Some(left.into()), right: Some(right.into()) })
             }
@@ -500,6 +510,12 @@ impl TryFrom<proto::Response> for Response {
             },
             K::Outcome(m) => Response::Outcome(maybe(m.outcome)?),
             K::Closed(m) => Response::Closed { closed: ts(m.closed), through: Slot::new(m.through) },
+            K::Described(m) => Response::Described(meridian_shard::Description {
+                descriptor: need(m.descriptor, "described.descriptor")?.try_into()?,
+                leader: m.leader.map(NodeId::new),
+                servable: ts(m.servable),
+                closes_ahead: m.closes_ahead,
+            }),
             K::Split(m) => Response::Split {
                 left: need(m.left, "split.left")?.try_into()?,
                 right: need(m.right, "split.right")?.try_into()?,

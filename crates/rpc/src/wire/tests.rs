@@ -198,6 +198,8 @@ fn requests() -> Vec<Request> {
         Request::Heartbeat { ids: vec![txn_id(), txn_id()] },
         Request::QueryOutcome { id: txn_id(), key: key("k"), abort_unknown: true },
         Request::CloseTimestamp { at: ts(6) },
+        Request::VoteClosed { spans: vec![Span::ALL, Span::point(&key("a"))] },
+        Request::Describe,
         Request::Split { at: key("m"), new_group: GroupId::new(8), generation: None, is_lean: true },
         Request::ChangeReplica { node: NodeId::new(3), kind: None, generation: None },
         Request::ChangeReplica { node: NodeId::new(3), kind: Some(MemberKind::ReadOnly), generation: None },
@@ -261,6 +263,12 @@ fn responses() -> Vec<Response> {
         },
         Response::Read { results: vec![], read_ts: ts(0), registration: None },
         Response::Staged { registration: registration() },
+        Response::Described(meridian_shard::Description {
+            descriptor: descriptor(),
+            leader: Some(NodeId::new(2)),
+            servable: ts(4),
+            closes_ahead: true,
+        }),
         Response::Rewritten { closed: ts(3), rest: Some(Key::MIN) },
         Response::Yielded,
         Response::Proposed {

@@ -248,9 +248,12 @@ impl ClusterSettings {
         self.duration(table::DISK_EXIT_AFTER)
     }
 
-    /// How far ahead of the clock writes of GLOBAL tables are dated.
-    pub fn global_ahead(&self) -> Duration {
-        self.duration(GLOBAL_AHEAD)
+    /// How far ahead of the clock writes of GLOBAL tables are dated; `None` if each leader measures it.
+    pub fn global_ahead(&self) -> Option<Duration> {
+        match self.parsed(GLOBAL_AHEAD) {
+            Value::Duration(lead) => Some(lead),
+            _ => None,
+        }
     }
 
     /// How fast schema changes go; follows the setting.
@@ -261,7 +264,8 @@ impl ClusterSettings {
     fn duration(&self, name: &str) -> Duration {
         match self.parsed(name) {
             Value::Duration(duration) => duration,
-            Value::Kilobytes(_)
+            Value::Auto
+            | Value::Kilobytes(_)
             | Value::Count(_)
             | Value::Switch(_)
             | Value::Level(_)

@@ -21,6 +21,8 @@ pub(super) struct Definition {
 #[derive(Clone, Copy)]
 enum Range {
     Durations(Duration, Duration),
+    /// The same, or `auto`.
+    DurationsOrAuto(Duration, Duration),
     /// In kilobytes.
     Sizes(i64, i64),
     Counts(i64, i64),
@@ -36,6 +38,7 @@ enum Range {
 
 #[derive(Clone, Copy)]
 pub(super) enum Value {
+    Auto,
     Duration(Duration),
     Kilobytes(i64),
     Count(i64),
@@ -219,10 +222,10 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     },
     Definition {
         name: GLOBAL_AHEAD,
-        default: "400ms",
-        range: Range::Durations(Duration::ZERO, Duration::from_secs(1)),
-        description: "How far ahead of the clock writes of GLOBAL tables are dated, and how long they take therefore. Should \
-                      cover 100 ms, a commit, and the way to the farthest region.",
+        default: "auto",
+        range: Range::DurationsOrAuto(Duration::ZERO, Duration::from_secs(1)),
+        description: "How far ahead of the clock writes of GLOBAL tables are dated, and how long they take therefore. With \
+                      auto, it is a commit, the way to the farthest replica, and 95 ms.",
     },
     Definition {
         name: REST,
@@ -276,7 +279,8 @@ pub(super) fn known(name: &str) -> Result<&'static Definition, SqlError> {
 impl Definition {
     pub(super) fn parse(&self, value: &str) -> Result<Value, SqlError> {
         let parsed = match self.range {
-            Range::Durations(..) => parse_duration(value).map(Value::Duration),
+            Range::DurationsOrAuto(..) if value.trim().eq_ignore_ascii_case("auto") => Some(Value::Auto),
+            Range::Durations(..) | Range::DurationsOrAuto(..) => parse_duration(value).map(Value::Duration),
             Range::Sizes(..) => parse_int(value, Unit::Kilobytes).map(Value::Kilobytes),
             Range::Counts(..) => value.trim().parse().ok().map(Value::Count),
             Range::Switch => parse_bool(value).map(Value::Switch),
@@ -288,6 +292,7 @@ impl Definition {
             let message = format!("invalid value for cluster setting \"{}\": \"{value}\"", self.name);
             SqlError::invalid_parameter(message).with_hint(match self.range {
                 Range::Durations(..) => "Use a duration such as 90s, 15m, 25h or 7d.",
+                Range::DurationsOrAuto(..) => "Use auto, or a duration such as 400ms.",
                 Range::Sizes(..) => "Use a size such as 65536kB, 256MB or 1GB.",
                 Range::Counts(..) => "Use a whole number.",
                 Range::Switch => "Use on or off.",
@@ -297,7 +302,9 @@ impl Definition {
             })
         })?;
         let range = match (self.range, parsed) {
-            (Range::Durations(least, most), Value::Duration(d)) if d < least || d > most => {
+            (Range::Durations(least, most) | Range::DurationsOrAuto(least, most), Value::Duration(d))
+                if d < least || d > most =>
+            {
                 let seconds = |d: Duration| d.as_nanos() / 1_000_000_000;
                 format!("{} s to {} s", seconds(least), seconds(most))
             }

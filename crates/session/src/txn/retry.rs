@@ -168,6 +168,11 @@ async fn compare_steps(
             let result = driver.replay_step(step, &mut digest).await;
             let (answer, ending) = (digest.finish(&result), Ending::of(&result));
             let (txn, context) = open(driver);
+            if let (Ending::Done, Err(e)) = (step.ending, &result)
+                && txn.has_lost_global_parent(e)
+            {
+                return Err(e.clone());
+            }
             if let (Ending::Interrupted, Err(e)) = (ending, result) {
                 // A NOWAIT that now fails is a changed answer, not an error of the client's current statement.
                 let is_nowait = e.state == SqlState::LOCK_NOT_AVAILABLE && txn.lock_timeout.is_none();
@@ -301,6 +306,21 @@ impl Txn {
             self.retry_of = kv.id().filter(|_| !self.available.is_at_base()).or(self.retry_of);
             kv.rollback().await;
         }
+    }
+
+    /// `true` if a replayed step violates a foreign key whose parents are checked at the commit. The violation is then the
+    /// commit's error, as for a deferred constraint.
+    fn has_lost_global_parent(&self, error: &SqlError) -> bool {
+        let Some(lease) = self.lease.as_ref().filter(|_| error.state == SqlState::FOREIGN_KEY_VIOLATION)
+        else {
+            return false;
+        };
+        let catalog = lease.base();
+        catalog.tables().filter(|table| error.table.as_deref() == Some(&*table.name)).any(|table| {
+            let mut named =
+                table.foreign_keys.iter().filter(|key| error.constraint.as_deref() == Some(&*key.name));
+            named.any(|key| catalog.is_checked_by_vote(table, key))
+        })
     }
 
     /// `true` if a replayed step need not repeat its answer. At READ COMMITTED a plain read promises nothing about

@@ -6,7 +6,7 @@ use meridian_datum::SqlError;
 use meridian_exec::sql_error;
 use meridian_kv_api::{Kv, KvError, KvTxn, ReadBound, ReadOnlyOptions, ReadWriteOptions, Reads, RetryReason};
 use meridian_plan::PlannedStatement;
-use meridian_types::{Timestamp, TtInterval};
+use meridian_types::{Span, Timestamp, TtInterval};
 
 use super::Txn;
 use crate::cluster_settings::ClusterSettings;
@@ -16,6 +16,9 @@ use crate::settings::staleness::Staleness;
 
 /// Below SERIALIZABLE, a transaction takes read locks after this many retries.
 const WEAK_ATTEMPTS_MAX: u32 = 8;
+
+/// After this many retries, a transaction locks the rows of GLOBAL tables at their leaders, and so wins eventually.
+const VOTED_RETRIES_MAX: u32 = 3;
 
 /// The greatest staleness of a read-write transaction's snapshot. Even distant replicas can serve it, and an older
 /// snapshot would only cause more retries.
@@ -82,7 +85,11 @@ impl Txn {
             let single_operation = !is_shared && planned.single_operation;
             self.kv_is_spent = !is_shared;
             self.began_stale = matches!(bound, ReadBound::AtLeast(_));
-            let kv = store.begin_read_only(ReadOnlyOptions { bound, single_operation });
+            let options = ReadOnlyOptions { bound, single_operation };
+            let kv = match self.began_stale && store.geography().spans_regions() {
+                true => store.begin_read_only_in(options, self.spans_of(planned)),
+                false => store.begin_read_only(options),
+            };
             if effective.tied_reads {
                 kv.set_tying(true);
             }
@@ -106,13 +113,26 @@ impl Txn {
                 _ => None,
             };
             self.began_stale = old.is_some();
-            let kv = store.begin(ReadWriteOptions { retry_of: self.retry_of, reads: self.reads, old });
+            let takes_votes = self.retries <= VOTED_RETRIES_MAX;
+            let kv = store.begin(ReadWriteOptions {
+                retry_of: self.retry_of,
+                reads: self.reads,
+                old,
+                takes_votes,
+            });
             kv.limit_bytes(cluster.transaction_bytes_max());
             kv
         };
         self.kv_read_only = only_reads;
         self.lock_timeout = None;
         Ok(Arc::from(kv))
+    }
+
+    /// The keys of the tables that a statement uses.
+    fn spans_of(&self, planned: &PlannedStatement) -> Vec<Span> {
+        let Some(lease) = &self.lease else { return Vec::new() };
+        let tables = planned.uses.iter().filter_map(|id| lease.base().table(meridian_catalog::TableId(id.0)));
+        tables.map(|table| super::guards::storage_span(table)).collect()
     }
 
     /// A snapshot of bounded staleness must not be older than the plan's catalog, or than the session's receipt.

@@ -368,7 +368,7 @@ fn keeps_rows(locking: Locking) -> bool {
     }
 }
 
-fn storage_span(table: &TableDesc) -> Span {
+pub(super) fn storage_span(table: &TableDesc) -> Span {
     keys::table_span(keys::TableId::new(u64::from(table.storage.0)))
 }
 
