@@ -20,6 +20,8 @@ pub enum Kind {
     Statistics = 1,
     /// Lanes of notifications.
     Notifications = 2,
+    /// Locked by the region's transactions that take turns at a contended read; never written.
+    Turns = 25,
     /// The answers of statements that were sent to the region.
     Answers = 3,
     /// The leases of a region that stands alone.

@@ -121,7 +121,8 @@ impl Session {
             let (call, start) = (Call { plan: plan.clone(), params, rows, describes }, sink.position());
             let weakest = self.shared.server.cluster.weakest_isolation();
             if let Some(t) = self.transaction.as_mut().filter(|t| t.claims_turn(&call, weakest)) {
-                Box::pin(t.take_turn(&*self.shared.kv, &self.database, &call)).await;
+                let catalog = self.shared.catalog.latest();
+                Box::pin(t.take_turn(&*self.shared.kv, &catalog, &self.database, &call)).await;
             }
             self.sequences.begin(Vec::new());
             let (conflict, call) = match self.try_step(call, sink).await {

@@ -107,7 +107,6 @@ impl SessionFactory {
             self.shared.written.forget_dropped(|table| snapshot.table(table).is_some());
             self.shared.sequences.forget_idle();
             self.shared.row_ids.keep_those_of(&snapshot);
-            self.shared.warming.start(&self.shared);
             let few = |table| {
                 let rows = snapshot.statistics(table).map_or(0.0, |known| known.rows);
                 FEW.max((rows * PART) as u64)

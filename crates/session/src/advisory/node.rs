@@ -392,13 +392,14 @@ impl NodeLocks {
 
 impl SessionFactory {
     /// Keeps the advisory locks of this node's sessions until `shutdown` resolves. The server spawns it once per node.
+    /// Its timer also serves the counters of the node's region, so that an idle node has no second one.
     pub(crate) async fn keep_advisory_locks(self, shutdown: impl Future<Output = ()> + Send) {
         tokio::pin!(shutdown);
         let locks = self.shared.locks.clone();
         loop {
             tokio::select! {
                 () = &mut shutdown => return,
-                () = tokio::time::sleep(EXTEND) => {}
+                () = tokio::time::sleep(EXTEND) => self.shared.warming.start(&self.shared),
             }
             tokio::select! {
                 () = &mut shutdown => return,

@@ -1,14 +1,19 @@
 //! Opens the regions' counters in the background, so that the first insert into a table needs no other region.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use meridian_catalog::{CatalogSnapshot, CounterSite, Object, ObjectId, TableId};
 use meridian_datum::Result;
+use tokio::time::Instant;
 
 use super::store::{Source, Target};
 use crate::factory::Shared;
+
+/// Row ids of a new table are reserved ahead only after this time, so that a load just after its creation gets the first.
+const RESERVE_AFTER: Duration = Duration::from_secs(4);
 
 /// The progress of a node.
 #[derive(Default)]
@@ -19,8 +24,8 @@ struct Progress {
     /// The catalog version whose counters are all open.
     version: Option<u64>,
     open: HashSet<(ObjectId, CounterSite, Range<u32>)>,
-    /// The tables by row without a primary key, at the last round.
-    keyless: HashSet<TableId>,
+    /// The tables by row without a primary key, and when the node first saw each.
+    keyless: BTreeMap<TableId, Instant>,
 }
 
 impl Warming {
@@ -45,36 +50,43 @@ impl Warming {
 
 impl Progress {
     async fn round(&mut self, shared: &Shared, catalog: &CatalogSnapshot) -> Result<()> {
-        let (mut sources, mut keyless) = (Vec::new(), Vec::new());
+        if self.version != Some(catalog.version()) {
+            self.open_counters(shared, catalog).await?;
+            self.version = Some(catalog.version());
+        }
+        for (id, seen) in &self.keyless {
+            if let Some(table) = catalog.table(*id).filter(|_| seen.elapsed() >= RESERVE_AFTER) {
+                shared.row_ids.reserve_ahead(catalog, table).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn open_counters(&mut self, shared: &Shared, catalog: &CatalogSnapshot) -> Result<()> {
+        let (mut sources, mut keyless) = (Vec::new(), BTreeMap::new());
         for table in catalog.tables() {
             if table.has_row_id() && table.partitioning.is_none() {
                 sources.push(Source::of_row_ids(catalog, table));
-                keyless.extend(table.row_region.is_some().then(|| table.clone()));
-            }
-        }
-        if self.version != Some(catalog.version()) {
-            for object in catalog.objects() {
-                if let Object::Sequence(sequence) = object {
-                    sources.push(Source::of_sequence(&*shared.kv, catalog, sequence));
+                if table.row_region.is_some() {
+                    keyless
+                        .insert(table.id, self.keyless.get(&table.id).copied().unwrap_or_else(Instant::now));
                 }
             }
-            sources.retain(|source| is_at_home(shared, catalog, source));
-            let name = |source: &Source| (source.id, source.site, source.buckets.clone());
-            let wanted: HashSet<_> = sources.iter().map(name).collect();
-            self.open.retain(|open| wanted.contains(open));
-            for source in &sources {
-                if !self.open.contains(&name(source)) {
-                    Target::Source(source).change(&*shared.kv, |_| Ok((None, ()))).await?;
-                    self.open.insert(name(source));
-                }
-            }
-            self.version = Some(catalog.version());
         }
-        // A table that is filled just after its creation gets the first row ids.
-        let earlier = std::mem::replace(&mut self.keyless, keyless.iter().map(|table| table.id).collect());
-        for table in &keyless {
-            if earlier.contains(&table.id) {
-                shared.row_ids.reserve_ahead(catalog, table).await?;
+        self.keyless = keyless;
+        for object in catalog.objects() {
+            if let Object::Sequence(sequence) = object {
+                sources.push(Source::of_sequence(&*shared.kv, catalog, sequence));
+            }
+        }
+        sources.retain(|source| is_at_home(shared, catalog, source));
+        let name = |source: &Source| (source.id, source.site, source.buckets.clone());
+        let wanted: HashSet<_> = sources.iter().map(name).collect();
+        self.open.retain(|open| wanted.contains(open));
+        for source in &sources {
+            if !self.open.contains(&name(source)) {
+                Target::Source(source).change(&*shared.kv, |_| Ok((None, ()))).await?;
+                self.open.insert(name(source));
             }
         }
         Ok(())

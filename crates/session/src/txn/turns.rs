@@ -8,9 +8,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use meridian_keys::SystemKey;
+use meridian_catalog::CatalogSnapshot;
+use meridian_keys::home::{Home, Kind};
+use meridian_keys::{Direction, SystemKey};
 use meridian_kv_api::{Kv, KvError, Locking, ReadWriteOptions, Reads};
 use meridian_plan::session::Isolation;
+use meridian_types::Key;
 use parking_lot::Mutex;
 
 use super::Txn;
@@ -82,18 +85,24 @@ impl Txn {
     }
 
     /// Waits for the turn. If that fails, the statement runs without one.
-    pub(crate) async fn take_turn(&mut self, store: &dyn Kv, database: &str, call: &Call) {
-        if self.lock_turn(store, turn_of(database, call)).await.is_err()
+    pub(crate) async fn take_turn(
+        &mut self,
+        store: &dyn Kv,
+        catalog: &CatalogSnapshot,
+        database: &str,
+        call: &Call,
+    ) {
+        if self.lock_turn(store, turn_of(store, catalog, database, call)).await.is_err()
             && let Some(shape) = &call.plan.shape
         {
             shape.contention.spend(TURNS);
         }
     }
 
-    async fn lock_turn(&mut self, store: &dyn Kv, key: SystemKey) -> Result<(), KvError> {
+    async fn lock_turn(&mut self, store: &dyn Kv, key: Key) -> Result<(), KvError> {
         // At this level a transaction wounds no holder.
         let turn = store.begin(ReadWriteOptions { reads: Reads::Statement, ..Default::default() });
-        let locked = tokio::time::timeout(WAIT_MAX, turn.get(key.encode(), Locking::EXCLUSIVE)).await;
+        let locked = tokio::time::timeout(WAIT_MAX, turn.get(key, Locking::EXCLUSIVE)).await;
         locked.map_err(|_| KvError::LockTimeout)??;
         self.turn = Some(turn);
         if let Some(kv) = &self.kv {
@@ -104,12 +113,22 @@ impl Txn {
     }
 }
 
-fn turn_of(database: &str, call: &Call) -> SystemKey {
+/// In a database with regions, each region's transactions take turns among themselves, so that a turn costs no trip.
+fn turn_of(store: &dyn Kv, catalog: &CatalogSnapshot, database: &str, call: &Call) -> Key {
     let text = call.plan.text();
     let text = if call.params.is_empty() { text.to_string() } else { shape_text(&text) };
     let mut hasher = DefaultHasher::new();
     (database, text, format!("{:?}", call.params)).hash(&mut hasher);
-    SystemKey::Turn(hasher.finish() as u32)
+    let (hash, geography) = (hasher.finish() as u32, store.geography());
+    let own = geography.own_region().filter(|_| geography.spans_regions());
+    if let (Some(own), Some(database)) = (own, catalog.database(database))
+        && database.notes.regions.as_ref().is_some_and(|regions| regions.all.contains(&*own))
+    {
+        let mut key = Home::of_database(database.id.0, &own).key(Kind::Turns);
+        key.push_int(hash.into(), Direction::Ascending);
+        return key.finish();
+    }
+    SystemKey::Turn(hash).encode()
 }
 
 #[cfg(test)]
