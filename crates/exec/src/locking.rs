@@ -22,6 +22,7 @@ pub async fn lock_table(statement: &Statement, table: &TableDesc, locking: Locki
             let entries = Span::prefix(&Prefix::of(&statement.catalog, table, index)?.start().finish());
             statement.wait(lock_span(&*statement.txn, entries, locking)).await?;
         }
+        crate::foreign_keys::lock_all_children(statement, table, locking.wait).await?;
     }
     Ok(())
 }

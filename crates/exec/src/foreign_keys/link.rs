@@ -38,6 +38,7 @@ pub(crate) struct Link {
     entries: Parents,
     /// The link belongs to the change that adds the key, and not to a writer.
     pub(super) validates: bool,
+    is_checked_by_vote: bool,
 }
 
 impl Link {
@@ -63,12 +64,19 @@ impl Link {
             parent: table.clone(),
             key: key.clone(),
             validates: false,
+            is_checked_by_vote: catalog.is_checked_by_vote(child, key),
         })
     }
 
     /// `true` if a writer must wait for the end of the key's change, instead of failing or acting.
     pub(super) fn is_unfinished(&self) -> bool {
         !self.validates && self.child.is_unfinished(self.key.oid)
+    }
+
+    /// How a new child locks its parent. While the key is being added, removals of parents may not look for children yet.
+    pub(super) fn parent_locking(&self) -> Locking {
+        let may_defer = self.is_checked_by_vote && !self.validates && !self.is_unfinished();
+        if may_defer { Locking::GLOBAL_PARENT } else { Locking::KEY_SHARE }
     }
 
     pub(crate) fn key(&self) -> &ForeignKeyDesc {

@@ -14,6 +14,7 @@
 mod carried;
 mod deferred;
 mod follow;
+mod global;
 mod link;
 mod moving;
 mod parents;
@@ -31,6 +32,7 @@ use meridian_types::Key;
 
 pub use deferred::{Deferred, DeferredMark};
 pub(crate) use follow::{Cause, KeyChange, KeyEvent, nested, with_context};
+pub(crate) use global::lock_all_children;
 pub(crate) use link::{Link, Side};
 pub(crate) use referenced::ReferencedEntries;
 pub use validation::KeyValidation;
@@ -168,17 +170,26 @@ impl Watch {
         }
         wanted.sort_by(|(a, ..), (b, ..)| a.cmp(b));
         wanted.dedup_by(|(a, one, _), (b, other, _)| a.is_some() && a == b && Arc::ptr_eq(one, other));
-        let mut keys: Vec<_> = wanted.iter().filter_map(|(key, ..)| key.clone()).collect();
-        keys.dedup();
-        let mut found = Vec::new();
-        if rows.len() > 1 && !stmt.is_enabled("enable_batched_foreign_keys") {
-            for key in &keys {
-                found.push(stmt.written_at(key.clone(), Locking::KEY_SHARE).await?);
+        let mut there = Vec::new();
+        for locking in [Locking::KEY_SHARE, Locking::GLOBAL_PARENT] {
+            let mut keys: Vec<Key> = wanted
+                .iter()
+                .filter(|(_, link, _)| link.parent_locking() == locking)
+                .filter_map(|(key, ..)| key.clone())
+                .collect();
+            keys.dedup();
+            let mut found = Vec::new();
+            if rows.len() > 1 && !stmt.is_enabled("enable_batched_foreign_keys") {
+                for key in &keys {
+                    found.push(stmt.written_at(key.clone(), locking).await?);
+                }
+            } else if !keys.is_empty() {
+                found = stmt.written(keys.clone(), locking).await?;
             }
-        } else if !keys.is_empty() {
-            found = stmt.written(keys.clone(), Locking::KEY_SHARE).await?;
+            there.extend(keys.into_iter().zip(found).filter_map(|(key, value)| value.map(|_| key)));
         }
-        let is_there = |key: &Key| keys.binary_search(key).is_ok_and(|at| found[at].is_some());
+        there.sort_unstable();
+        let is_there = |key: &Key| there.binary_search(key).is_ok();
         for (key, link, values) in wanted {
             if !key.as_ref().is_some_and(is_there) {
                 push(stmt, link, Cause::Referring, vec![KeyChange { key: values, next: None }])?;

@@ -3,7 +3,7 @@
 //! A new child takes a key-share lock on its parent's entry in the referenced index. Unless that is the primary index, a
 //! lock on the parent's row does not meet it. So FOR UPDATE and DELETE lock the entry too, after the row.
 
-use meridian_catalog::{CatalogSnapshot, TableDesc};
+use meridian_catalog::{CatalogSnapshot, TableDesc, TableRef};
 use meridian_datum::Result;
 use meridian_kv_api::{LockWait, Locking};
 use meridian_types::Key;
@@ -17,22 +17,27 @@ use crate::table::{IndexReader, IndexWriter};
 pub(crate) struct ReferencedEntries {
     indexes: Vec<IndexWriter>,
     rows: IndexReader,
+    /// The table, if it has children that lock none of its keys.
+    global: Option<TableRef>,
 }
 
 impl ReferencedEntries {
-    /// `None` if foreign keys refer to the primary key alone.
+    /// `None` if all children lock the primary key.
     pub(crate) fn of(catalog: &CatalogSnapshot, table: &TableDesc) -> Result<Option<Self>> {
         let indexes = catalog.referenced_indexes(table);
-        if indexes.is_empty() {
+        let has_votes = !catalog.keys_checked_by_vote(table).is_empty();
+        let global = if has_votes { catalog.table(table.id).cloned() } else { None };
+        if indexes.is_empty() && global.is_none() {
             return Ok(None);
         }
         let indexes = indexes.into_iter().map(|index| IndexWriter::new(catalog, table, index));
         let all: Vec<usize> = (0..table.columns.len()).collect();
         let rows = IndexReader::new(catalog, table, &table.primary, &all)?.with_stand_ins();
-        Ok(Some(ReferencedEntries { indexes: indexes.collect::<Result<_>>()?, rows }))
+        Ok(Some(ReferencedEntries { indexes: indexes.collect::<Result<_>>()?, rows, global }))
     }
 
-    /// Like [`Self::lock_of_rows`], for the locked rows with these primary keys.
+    /// Like [`Self::lock_of_rows`], for the locked rows with these primary keys. Also locks the places of the
+    /// children of a GLOBAL table.
     pub(crate) async fn lock_of_keys(
         &self,
         stmt: &Statement,
@@ -45,7 +50,12 @@ impl ReferencedEntries {
             let found = keys.iter().zip(&values).filter_map(|(key, value)| Some((key, value.as_ref()?)));
             let rows: Vec<TableRow> =
                 found.map(|(key, value)| self.rows.read_row(key.as_bytes(), value)).collect::<Result<_>>()?;
-            let mut locked = self.lock_of_rows(stmt, &rows, wait).await?.into_iter();
+            let mut locked = self.lock_of_rows(stmt, &rows, wait).await?;
+            if let Some(table) = &self.global {
+                let of_children = super::global::lock_children(stmt, table, &rows, wait).await?;
+                locked.iter_mut().zip(of_children).for_each(|(has, too)| *has &= too);
+            }
+            let mut locked = locked.into_iter();
             have.extend(values.iter().map(|value| value.is_none() || locked.next() == Some(true)));
         }
         Ok(have)

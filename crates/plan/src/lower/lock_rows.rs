@@ -111,11 +111,12 @@ fn locks_values(get: &Get) -> bool {
     get.locking.lock != ReadLock::KeyShare
 }
 
-/// `true` if the lock must keep new children away, and they refer to a secondary index.
+/// `true` if the lock must keep new children away, and they refer to a secondary index or lock no parent.
 fn locks_entries(snapshot: &CatalogSnapshot, get: &Get) -> bool {
     get.for_update
         && get.locking.lock == ReadLock::Exclusive
-        && !snapshot.referenced_indexes(&get.table).is_empty()
+        && !(snapshot.referenced_indexes(&get.table).is_empty()
+            && snapshot.keys_checked_by_vote(&get.table).is_empty())
 }
 
 /// An id above all that the tree and its consumer know.
