@@ -2,6 +2,7 @@
 
 mod cases;
 mod changes;
+mod global_tables;
 mod histories;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 pub use self::cases::round_trips;
 pub use self::changes::{change_after_a_return, change_that_fails};
+pub use self::global_tables::{global_parents, global_reads};
 pub use self::histories::regional_histories;
 use crate::place::NodePlace;
 use crate::planted::Planted;

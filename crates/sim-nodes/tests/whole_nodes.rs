@@ -6,6 +6,8 @@ mod bad_blocks;
 mod far_changes;
 #[path = "whole_nodes/future.rs"]
 mod future;
+#[path = "whole_nodes/global_tables.rs"]
+mod global_tables;
 #[path = "whole_nodes/links.rs"]
 mod links;
 #[path = "whole_nodes/liveness.rs"]

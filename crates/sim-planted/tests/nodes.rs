@@ -20,6 +20,8 @@ mod reads;
 mod sites;
 #[path = "nodes/turns.rs"]
 mod turns;
+#[path = "nodes/votes.rs"]
+mod votes;
 
 use meridian_kv::Planted as Gateway;
 use meridian_node::Planted as Store;

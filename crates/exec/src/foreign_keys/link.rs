@@ -225,7 +225,12 @@ impl<'a> Finder<'a> {
         })
     }
 
-    /// Where the entries lie of rows that refer to a key; `None` where no row can.
+    /// Where the entries lie of rows that refer to a key: one span for each region that can have some.
+    pub(super) fn spans_of(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Result<Vec<Span>> {
+        Ok(self.span(stmt, side, values)?.into_iter().collect())
+    }
+
+    /// The same in one span; `None` where no row can refer to the key.
     pub(super) fn span(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Result<Option<Span>> {
         let mut own = Vec::with_capacity(values.len());
         for (value, (child, parent)) in values.iter().zip(self.link.types()) {
