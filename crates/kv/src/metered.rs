@@ -72,7 +72,7 @@ impl MeteredClient {
         let is_abroad = core.is_abroad(node);
         let mut trips = Vec::new();
         if is_abroad {
-            trips.push(Trip::new(subject.unwrap_or_else(|| cause_of(request)), core.region_of(node)));
+            trips.push(trip_to(&core, node, request));
         }
         let mut closing = None;
         match shard {
@@ -150,6 +150,12 @@ impl Journey {
     }
 }
 
+/// The trip of a request to a node of another region.
+pub(crate) fn trip_to(core: &Core, node: NodeId, request: &Request) -> Trip {
+    let cause = first_key(request).and_then(subject_of).unwrap_or_else(|| cause_of(request));
+    Trip::new(cause, core.region_of(node))
+}
+
 /// The trip of a leader whose region has no majority of the voters.
 fn far_quorum(core: &Core, shard: &Shard, leader: NodeId) -> Option<Trip> {
     let voters = || shard.descriptor.replicas.iter().filter(|(_, kind)| kind.votes()).map(|(node, _)| *node);
@@ -203,11 +209,11 @@ fn cause_of(request: &Request) -> Cause {
         | Request::HideFile { .. }
         | Request::Fill { .. }
         | Request::FillFile { .. } => Cause::Write,
-        Request::Prepare { .. } => Cause::Prepare,
-        Request::Commit { .. } | Request::Decide { .. } | Request::Proposal { .. } => Cause::Commit,
+        Request::Prepare { .. } | Request::VoteClosed { .. } => Cause::Prepare,
+        Request::Commit { .. } | Request::Decide { .. } => Cause::Commit,
         Request::CloseTimestamp { .. } => Cause::SafeTime,
-        // A search for the leader sends these.
-        Request::Heartbeat { .. } => Cause::Routing,
+        // A search for the leader sends empty heartbeats.
+        Request::Heartbeat { .. } | Request::Describe => Cause::Routing,
         _ => Cause::Call,
     }
 }
@@ -244,7 +250,7 @@ fn subject_of(key: &Key) -> Option<Cause> {
         return Some(Cause::Routing);
     }
     if !meridian_keys::is_system_key(bytes) {
-        return None;
+        return meridian_keys::counters::counter_of(bytes).map(|_| Cause::Sequence);
     }
     Some(match SystemKey::decode(bytes) {
         Ok(SystemKey::Sequence(_)) => Cause::Sequence,

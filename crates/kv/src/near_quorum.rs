@@ -5,11 +5,13 @@
 
 use futures::future::join_all;
 use meridian_kv_api::Geography;
+use meridian_kv_api::trips::{Wait, unmetered};
 use meridian_shard::{Request, Response, Vote};
 use meridian_types::{Duration, Gate, NodeId, TxnId};
 
 use crate::call::{Failure, Resend, Tries};
 use crate::gateway::Core;
+use crate::metered::trip_to;
 use crate::planted::Planted;
 use crate::router::Shard;
 
@@ -55,7 +57,10 @@ impl Core {
         let near = self.voters_beside(shard).and_then(|near| Some((near, Logged::by(&make())?)));
         let Some(((leader, beside), (id, logged))) = near else { return answer.await };
         let sooner = Box::pin(async move {
-            let window = self.count_accepts(shard, (leader, beside), id).await?;
+            // These calls have no keys, so their trip is counted under the name of the request.
+            let wait = Wait::begin().map(|wait| (wait, trip_to(self, leader, &make())));
+            let window = unmetered(self.count_accepts(shard, (leader, beside), id)).await?;
+            wait.into_iter().for_each(|(wait, trip)| wait.end(&[trip]));
             if logged == Logged::Vote {
                 return Some(Response::Voted(window));
             }
