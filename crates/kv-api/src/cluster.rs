@@ -259,6 +259,11 @@ pub trait Cluster: Send + Sync {
         Err(KvError::Unavailable { detail: "nodes run no fragments here".into() })
     }
 
+    /// Sends a message about a statement that runs at another node (docs/decisions/0136). Needs `Gate::Regions4`.
+    async fn call_session(&self, _node: NodeId, _message: bytes::Bytes) -> Result<bytes::Bytes, KvError> {
+        Err(KvError::Unavailable { detail: "nodes run no sent statements here".into() })
+    }
+
     /// Shards that are asked for anything, with how much.
     async fn hot_ranges(&self) -> Result<Vec<HotRange>, KvError>;
 

@@ -26,7 +26,22 @@ impl FragmentRequest {
         FragmentRequest { at: Timestamp::ZERO, span: Span::ALL, reverse: false, fragment: message, tie: None }
     }
 
-    /// `true` for such a message. It must not queue behind scans, because running fragments wait for its answer.
+    /// Wraps a message of [`Cluster::call_session`](crate::Cluster::call_session). Messages have no direction, so
+    /// `reverse` tells the two kinds apart.
+    pub fn of_statement(message: Bytes) -> Self {
+        FragmentRequest { reverse: true, ..FragmentRequest::of_message(message) }
+    }
+
+    pub fn is_statement(&self) -> bool {
+        self.is_message() && self.reverse
+    }
+
+    /// The reason under which a trip of this request is counted.
+    pub fn cause(&self) -> crate::trips::Cause {
+        if self.is_statement() { crate::trips::Cause::Statement } else { crate::trips::Cause::Fragment }
+    }
+
+    /// `true` for a message of either kind. It must not queue behind scans, because running fragments wait for its answer.
     pub fn is_message(&self) -> bool {
         self.span == Span::ALL
     }

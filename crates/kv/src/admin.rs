@@ -405,6 +405,10 @@ impl Cluster for ClusterAdmin {
         Ok(self.nodes.run_fragment(node, FragmentRequest::of_message(message)).await?.output)
     }
 
+    async fn call_session(&self, node: NodeId, message: Bytes) -> Result<Bytes, KvError> {
+        Ok(self.nodes.run_fragment(node, FragmentRequest::of_statement(message)).await?.output)
+    }
+
     async fn hot_ranges(&self) -> Result<Vec<HotRange>, KvError> {
         let range = |(node, status): (NodeId, ReplicaStatus)| {
             let (work, shard) = (status.work, status.descriptor);

@@ -39,10 +39,12 @@ mod socket;
 mod startup;
 mod streaming;
 mod tls;
+mod visits;
 mod web;
 
 pub use cancel::{CancelRegistry, may_be_at};
 pub use hba::{AccessRules, RuleError};
 pub use server::{CancelElsewhere, PgServer, PgServerOptions, PgService, RESERVED, SqlStream};
 pub use tls::{CertificateError, PgSecurity};
+pub use visits::serve_statement;
 pub use web::EncryptedStream;

@@ -384,6 +384,11 @@ impl Running for RunningMember {
 
     async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         let sessions = self.sessions.get().ok_or(AdminError::NotInitialised)?;
+        if request.is_statement() {
+            let reply = meridian_pgwire_server::serve_statement(sessions, request.fragment).await;
+            let output = reply.map_err(|e| AdminError::Failed { detail: e.to_string() })?;
+            return Ok(FragmentPage { output, rows_read: 0, resume: None });
+        }
         let turn = self.store.node.fragment_turn(request.at, request.span.clone(), request.tie);
         let _turn = match if request.is_message() { Ok(None) } else { turn.await.map(Some) } {
             Ok(turn) => turn,

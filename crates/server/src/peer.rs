@@ -145,7 +145,8 @@ impl Peer {
     }
 
     pub(crate) async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
-        ask!(self, Cause::Fragment, |node| node.run_fragment(request).await)
+        let cause = request.cause();
+        ask!(self, cause, |node| node.run_fragment(request).await)
     }
 
     pub(crate) async fn signal_session(&self, session: u64, signal: Signal) -> Result<bool, AdminError> {

@@ -220,6 +220,7 @@ impl Session {
         let planned = &plan.planned;
         self.check_failed(planned)?;
         self.check_room(planned)?;
+        self.view.visit.get().map_or(Ok(()), |visit| visit.admit(planned))?;
         self.transaction.iter().try_for_each(|t| t.available.check(planned))?;
         self.send_notices(planned, sink);
         if !planned.needs.is_empty() && matches!(planned.plan, StatementPlan::Session(_)) {

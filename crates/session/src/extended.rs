@@ -341,6 +341,12 @@ impl Session {
             return Err(in_failed_transaction());
         }
         if let PortalState::New = portal.state {
+            if crate::sent::may_send(self)
+                && let Some(request) = crate::sent::of_portal(self, &portal, max_rows, sink)
+                && request.send(self, sink).await?
+            {
+                return Ok(Flow::Done);
+            }
             if self.transaction.is_none() {
                 self.begin(false);
             } else {

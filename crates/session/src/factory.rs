@@ -86,6 +86,7 @@ pub(crate) struct Shared {
     pub(crate) written: Written,
     pub(crate) usage: crate::usage::Counts,
     pub(crate) tasks: meridian_exec::TaskHost,
+    pub(crate) sent: crate::sent::Sent,
     pub(crate) clock: Arc<WallClock>,
     next_session: AtomicU64,
     /// Seeds of sessions.
@@ -95,6 +96,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// The number and the seed of a new session.
+    pub(crate) fn next_session(&self) -> (u64, [u8; 32]) {
+        (self.next_session.fetch_add(1, Ordering::Relaxed), self.rng.lock().random())
+    }
+
     /// What statements under these settings may hold.
     pub(crate) fn memory_limits(&self, settings: &Effective) -> MemoryLimits {
         let files = self.server.temporary.clone();
@@ -302,6 +308,7 @@ impl SessionFactory {
                 written: Written::default(),
                 usage: Default::default(),
                 tasks: Default::default(),
+                sent: Default::default(),
                 next_session: AtomicU64::new(1),
                 rng,
                 started: clock.now(),
@@ -374,9 +381,13 @@ impl SessionFactory {
         let catalog = self.shared.known_catalog();
         let setter = Setter::at_login(&catalog, &params.user, login.is_unlisted);
         let settings = Settings::at_login(setter, defaults, &login.settings, &params.settings)?;
-        let id = self.shared.next_session.fetch_add(1, Ordering::Relaxed);
-        let seed = self.shared.rng.lock().random();
-        let session = Session::new(self.shared.clone(), (id, seed), params, settings, login.is_unlisted);
+        let session = Session::new(
+            self.shared.clone(),
+            self.shared.next_session(),
+            params,
+            settings,
+            login.is_unlisted,
+        );
         session.note_superuser();
         // A copy that has started alone does not know its site's role, but takes writes.
         let is_copy = self.shared.copies.serves(&session.database);

@@ -32,6 +32,8 @@ pub(crate) struct StatementClock {
     pub(crate) last_shape: Option<Arc<Shape>>,
     /// The last statement, if it is an EXPLAIN ANALYZE whose commit is still to come.
     pub(crate) shown_plan: Option<Box<crate::trips::ShownPlan>>,
+    /// Set if the request's tables are to be remembered for its [routing](crate::sent).
+    pub(crate) habit: Option<u64>,
     /// `Some` if the statement is traced or may be logged as slow.
     pub(crate) watch: Mutex<Option<Box<Watch>>>,
     /// For the record of a statement that ends with 40001.

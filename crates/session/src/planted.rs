@@ -29,6 +29,12 @@ pub(crate) enum Bug {
     LiveLaneIsPassed,
     /// A statement that has run past an activation is not run again.
     StatementIsNotUndone,
+    /// A sender that has lost a reply reads the answer's key, and does not fill it.
+    SenderOnlyReads,
+    /// A sender trusts an empty key that may have been swept.
+    SweptKeyIsTrusted,
+    /// A visit commits above the bound that its sender has given, when its filled key may have been swept.
+    VisitHasNoBound,
 }
 
 #[cfg(test)]

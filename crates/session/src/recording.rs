@@ -245,6 +245,9 @@ impl Session {
 
     /// Commits. After a conflict, replays the journal and commits again.
     pub(crate) async fn commit_journaled(&mut self, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
+        if let Some(visit) = self.view.visit.get() {
+            visit.note_output(sink);
+        }
         let result = match self.commit().await {
             Err(e) if is_retry(&e) => self.retry(e, Work::Commit, None, sink).await.map(drop),
             result => result,

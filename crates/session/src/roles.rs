@@ -112,6 +112,12 @@ impl Identity {
         self.roles = now.clone();
     }
 
+    /// True if none of the session's roles was dropped or renamed, so that their names identify them in `now`.
+    pub(crate) fn has_its_roles(&mut self, now: &Arc<Roles>, settings: &Mutex<Settings>) -> bool {
+        self.follow_roles(now, settings);
+        self.lost_roles.is_empty()
+    }
+
     /// Refuses a session whose user or role was dropped or renamed.
     fn check_not_dropped(&mut self, settings: &Mutex<Settings>) -> Result<(), SqlError> {
         if self.lost_roles.is_empty() {
@@ -297,10 +303,16 @@ fn unknown(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
 }
 
+/// Counts sessions of this node's own clients.
+fn connections(shared: &Shared, counts: impl Fn(&crate::SessionInfo) -> bool) -> usize {
+    let sessions = shared.sessions.lock();
+    sessions.iter().filter(|(id, session)| !crate::sent::is_visitor(**id) && counts(&session.lock())).count()
+}
+
 /// Enforces a database's connection limit, per node.
 fn check_database_limit(shared: &Shared, database: &DatabaseDesc) -> Result<(), SqlError> {
     let Some(limit) = database.connection_limit() else { return Ok(()) };
-    if shared.sessions.lock().values().filter(|s| s.lock().database == database.name).count() < limit {
+    if connections(shared, |session| session.database == database.name) < limit {
         return Ok(());
     }
     let message = format!("too many connections for database \"{}\"", database.name);
@@ -310,7 +322,7 @@ fn check_database_limit(shared: &Shared, database: &DatabaseDesc) -> Result<(), 
 /// Enforces a role's connection limit, per node.
 fn check_role_limit(shared: &Shared, role: &RoleDesc) -> Result<(), SqlError> {
     let Ok(limit) = usize::try_from(role.connection_limit) else { return Ok(()) };
-    let sessions = shared.sessions.lock().values().filter(|s| s.lock().user == role.name).count();
+    let sessions = connections(shared, |session| session.user == role.name);
     if sessions < limit {
         return Ok(());
     }

@@ -205,6 +205,7 @@ impl Host for TopLevel<'_> {
                 false => "cannot roll back while a subtransaction is active",
             });
         }
+        session.view.stay()?;
         let follows_commit = t.follows_commit || commits;
         let modes = chain.then(|| t.modes.clone());
         let (age, retries) = (session.attempt_id(), t.retries());

@@ -279,7 +279,14 @@ impl Session {
         {
             return Ok(flow);
         }
-        match self.prepare_simple(text).await? {
+        let query = self.prepare_simple(text).await?;
+        if crate::sent::may_send(self)
+            && let Some(request) = crate::sent::of_query(self, &query, sink)
+            && request.send(self, sink).await?
+        {
+            return Ok(Flow::Done);
+        }
+        match query {
             Query::Empty => {
                 sink.empty_query();
                 Ok(Flow::Done)
@@ -500,6 +507,7 @@ impl Session {
         self.cancel.reset();
         self.start_timeout();
         self.clock.started = self.now();
+        self.clock.habit = None;
         self.last_tag = None;
         crate::trips::begin_request(self);
         self.locks.begin_statement();

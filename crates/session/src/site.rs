@@ -52,6 +52,7 @@ impl SessionFactory {
                 workers.spawn(self.clone().watch_forks());
                 workers.spawn(self.clone().keep_change_log(pending()));
                 workers.spawn(self.clone().keep_conflicts());
+                workers.spawn(crate::sent::sweep_regularly(shared.clone()));
             }
             tokio::select! {
                 biased;

@@ -135,6 +135,10 @@ impl Session {
         if !t.deferred.is_empty() {
             Box::pin(self.check_deferred(true)).await?;
         }
+        match self.view.visit.get().cloned() {
+            Some(visit) => visit.before_commit(self).await?,
+            None => crate::sent::learn(self),
+        }
         if let Some(gid) = self.transaction.as_ref().and_then(|t| t.prepares_as.clone()) {
             Box::pin(self.prepare_store(&gid)).await?;
         }

@@ -40,6 +40,9 @@ pub(crate) fn begin_request(session: &mut Session) {
     session.clock.shown_plan = None;
     trips::allow();
     trips::take();
+    if session.view.visit.get().is_some() {
+        trips::note(Trip::new(Cause::Statement, session.shared.kv.geography().own_region()));
+    }
 }
 
 /// Precedes a command of the session.
@@ -139,6 +142,9 @@ impl Commit {
         }
         let trips = trips::take();
         self.shape.iter().for_each(|shape| shape.note_trips(&trips));
+        if let Some(visit) = session.view.visit.get() {
+            visit.note_trips(&trips);
+        }
         if let Some(shown) = &mut session.clock.shown_plan {
             shown.of_commit = trips;
         }

@@ -87,7 +87,8 @@ pub(crate) struct Tally {
     pub(crate) rollbacks: u64,
     active_micros: u64,
     idle_in_transaction_micros: u64,
-    reset_at: Option<i64>,
+    /// Set if the session is not to be counted as a new one.
+    pub(crate) reset_at: Option<i64>,
 }
 
 impl Tally {

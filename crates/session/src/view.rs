@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use meridian_catalog::advisory::{AdvisoryAction, AdvisoryCall};
@@ -38,6 +38,8 @@ pub(crate) struct View {
     sequences: Arc<SessionSequences>,
     /// How many row ids the session's temporary tables have taken.
     temporary_rows: AtomicU64,
+    /// Set if the session runs a request of another node's client.
+    pub(crate) visit: OnceLock<Arc<crate::sent::Visit>>,
 }
 
 impl View {
@@ -51,7 +53,23 @@ impl View {
         sequences: Arc<SessionSequences>,
     ) -> Self {
         let temporary_rows = AtomicU64::new(0);
-        View { shared, user, is_unlisted, database, settings, info, locks, sequences, temporary_rows }
+        View {
+            shared,
+            user,
+            is_unlisted,
+            database,
+            settings,
+            info,
+            locks,
+            sequences,
+            temporary_rows,
+            visit: OnceLock::new(),
+        }
+    }
+
+    /// Precedes a use of state that only the client's own session or node has. A visit ends here.
+    pub(crate) fn stay(&self) -> Result<(), SqlError> {
+        self.visit.get().map_or(Ok(()), |visit| Err(visit.needs_session()))
     }
 
     /// Sets a mode of the transaction from within a query, when it can only become read-only. `None` for other settings.
@@ -118,11 +136,11 @@ impl meridian_catalog::SessionInfo for View {
     }
 
     fn server_address(&self) -> Option<SocketAddr> {
-        self.shared.server.address
+        self.stay().ok().and(self.shared.server.address)
     }
 
     fn server_start(&self) -> i64 {
-        self.shared.started
+        self.stay().map_or(0, |()| self.shared.started)
     }
 
     fn transaction_id(&self) -> i64 {
@@ -141,7 +159,8 @@ impl meridian_catalog::SessionInfo for View {
         let mode = self.info.lock().modes.as_ref().and_then(|modes| modes.show(name));
         mode.or_else(|| self.settings.lock().show(name).ok().map(|(_, v)| v.to_string())).or_else(|| {
             let after = self.settings.lock().after_receipt();
-            self.info.lock().causes.show(name, after.as_deref(), &*self.shared.kv)
+            let shown = self.info.lock().causes.show(name, after.as_deref(), &*self.shared.kv);
+            shown.filter(|_| self.stay().is_ok())
         })
     }
 
@@ -277,6 +296,7 @@ impl SessionView for View {
         key: Option<AdvisoryKey>,
         cancel: &CancelHandle,
     ) -> Result<bool, SqlError> {
+        self.stay()?;
         let is_exclusive = !call.is_shared;
         let (waits, key) = match (call.action, key) {
             (AdvisoryAction::UnlockAll, _) | (_, None) => {
@@ -313,6 +333,10 @@ impl SessionView for View {
         if let Some(function) = changes.filter(|_| self.is_read_only()) {
             return Err(read_only_violation(function));
         }
+        if matches!(call, SequenceCall::Set { .. }) {
+            // No transaction covers it, so a second run could set the sequence back.
+            self.stay()?;
+        }
         cancel.guard(self.sequences.call(call, catalog)).await?
     }
 
@@ -340,6 +364,9 @@ impl SessionView for View {
     }
 
     fn session_rows(&self, which: SessionTable, table: &VirtualTable) -> Rows {
+        if !matches!(which, SessionTable::Settings) && self.stay().is_err() {
+            return Vec::new();
+        }
         match which {
             SessionTable::PreparedStatements => {
                 let prepared = self.info.lock().prepared.clone();
@@ -383,7 +410,7 @@ impl SessionView for View {
     async fn sessions(&self) -> Result<Vec<SessionStatus>, SqlError> {
         let mut sessions = self.shared.sessions();
         sessions.extend(self.shared.cluster.other_sessions().await.map_err(sql_error)?);
-        Ok(sessions)
+        Ok(crate::sent::merge_visitors(sessions))
     }
 
     fn note_waits_for(&self, pids: &[i32]) {
@@ -391,6 +418,7 @@ impl SessionView for View {
     }
 
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool, SqlError> {
+        self.stay()?;
         if session.node == self.shared.cluster.local_node() {
             return Ok(self.shared.signal(session.id, signal));
         }
@@ -422,6 +450,9 @@ impl SessionView for View {
     }
 
     fn cluster_table(&self, which: ClusterTable) -> Rows {
+        if self.stay().is_err() {
+            return Vec::new();
+        }
         match which {
             ClusterTable::Settings => {
                 let all = self.shared.server.cluster.all().into_iter();

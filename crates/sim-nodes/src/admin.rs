@@ -180,8 +180,16 @@ impl NodeAdmin for WorldAdmin {
         if self.surroundings.globe.is_none() {
             return Err(not_run());
         }
-        let asked = self.ask_face(node, Cause::Fragment, |face| {
-            Box::pin(async move { face.sessions.get()?.run_fragment(request).await.ok() })
+        let asked = self.ask_face(node, request.cause(), |face| {
+            Box::pin(async move {
+                let sessions = face.sessions.get()?;
+                if !request.is_statement() {
+                    return sessions.run_fragment(request).await.ok();
+                }
+                let output =
+                    meridian_pgwire_server::serve_statement(sessions, request.fragment).await.ok()?;
+                Some(FragmentPage { output, rows_read: 0, resume: None })
+            })
         });
         asked.await?.ok_or_else(not_run)
     }

@@ -1,6 +1,6 @@
 //! A session's sequence state: `currval`, `lastval`, and the values that a retry reuses.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, Counter, ObjectId, SequenceDesc};
@@ -114,6 +114,19 @@ impl SessionSequences {
     /// Takes the values that are reserved from an earlier attempt.
     pub(crate) fn take_reserved(&self) -> Vec<Drawn> {
         std::mem::take(&mut self.state.lock().reserved).into()
+    }
+
+    /// The values of `currval` by the oids of their sequences, and the sequence of `lastval`.
+    pub(crate) fn current_values(&self) -> (BTreeMap<u32, i64>, Option<u32>) {
+        let state = self.state.lock();
+        (state.current.iter().map(|(id, value)| (id.0, *value)).collect(), state.last.map(|id| id.0))
+    }
+
+    /// Takes over the [`Self::current_values`] of another session.
+    pub(crate) fn adopt(&self, current: &BTreeMap<u32, i64>, last: Option<u32>) {
+        let mut state = self.state.lock();
+        state.current = current.iter().map(|(id, value)| (ObjectId(*id), *value)).collect();
+        state.last = last.map(ObjectId);
     }
 
     /// `DISCARD SEQUENCES`

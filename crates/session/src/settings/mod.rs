@@ -8,6 +8,7 @@
 //! The few settings that statements consult are kept decoded in [`Effective`], recomputed when a layer changes.
 
 pub(crate) mod available;
+mod layers;
 pub(crate) mod list;
 mod listing;
 pub(crate) mod network;
@@ -98,6 +99,8 @@ pub(crate) struct Effective {
     pub(crate) hedged_reads: bool,
     /// `tied_reads`
     pub(crate) tied_reads: bool,
+    /// `send_statements`
+    pub(crate) sends_statements: bool,
     pub(crate) result_cache: crate::results::Mode,
     /// `transparent_retries`
     pub(crate) transparent_retries: bool,
@@ -465,6 +468,7 @@ impl Settings {
                 .map(|kilobytes| kilobytes * 1024),
             hedged_reads: &*self.value("hedged_reads") == "on",
             tied_reads: &*self.value("tied_reads") == "on",
+            sends_statements: &*self.value("send_statements") == "on",
             result_cache: crate::results::Mode::named(&self.value("result_cache")),
             transparent_retries: &*self.value("transparent_retries") == "on",
             transparent_retry_limit: bytes("transparent_retry_limit"),
@@ -514,6 +518,7 @@ impl Effective {
             temp_file_limit: None,
             hedged_reads: true,
             tied_reads: false,
+            sends_statements: true,
             result_cache: crate::results::Mode::Auto,
             transparent_retries: true,
             transparent_retry_limit: 0,

@@ -321,6 +321,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("schema_change_mode", "sync", Kind::Enum(&["sync", "async"])),
     user("search_path", "\"$user\", public", Kind::List),
     fixed("seed", "unavailable", T),
+    user("send_statements", "on", B),
     user("seq_page_cost", "1", COST),
     user("serial_values", "sequence", Kind::Enum(&["sequence", "random"])),
     internal_reported("server_encoding", "UTF8"),

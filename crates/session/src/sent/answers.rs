@@ -1,0 +1,144 @@
+//! The keys that make a sent write happen once.
+//!
+//! A visit that writes inserts its answer under a key that the sender has chosen, in the same transaction. A sender that
+//! has lost a reply locks that key, and fills it if it is empty. Both write one key, so only one of them succeeds,
+//! whatever ids and shards their attempts have.
+//!
+//! Invariant: a key is swept only after its visit can no longer commit, and after its sender has stopped trusting an
+//! empty key.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meridian_keys::Direction;
+use meridian_keys::home::{Home, Kind};
+use meridian_kv_api::{
+    Kv, KvError, KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest,
+};
+use meridian_types::{Duration, Gate, Key, NodeId, Span, Timestamp};
+use prost::Message;
+
+use super::message::Answer;
+use crate::factory::Shared;
+use crate::planted::{self, Bug};
+
+/// A key is kept for so long after the last timestamp at which its visit may commit.
+pub(super) const KEEP: Duration = Duration::from_secs(600);
+/// A sender trusts an empty key for so long after it has sent its request.
+const TRUST: Duration = Duration::from_secs(300);
+const SWEEP_EVERY: std::time::Duration = std::time::Duration::from_secs(120);
+const SWEEP_ROWS: usize = 1024;
+
+/// The key of the request with this number that `node` has sent at `sent`. Keys ascend with that time.
+pub(super) fn key(home: Home<'_>, sent: Timestamp, node: NodeId, number: u64) -> Key {
+    let mut key = home.key(Kind::Answers);
+    for column in [sent.as_nanos(), u64::from(node.get()), number] {
+        key.push_int(column as i64, Direction::Ascending);
+    }
+    key.finish()
+}
+
+/// Adds the answer to a visit's transaction. Returns `false` if the sender has filled the key.
+pub(super) async fn insert(txn: &dyn KvTxn, key: &Key, answer: &Answer) -> Result<bool, KvError> {
+    if txn.get(key.clone(), Locking::EXCLUSIVE).await?.is_some() {
+        return Ok(false);
+    }
+    txn.write(vec![KvWrite { key: key.clone(), value: Some(answer.encode_to_vec().into()) }]).await?;
+    Ok(true)
+}
+
+fn decode(value: Bytes) -> Result<Answer, KvError> {
+    Answer::decode(value).map_err(|error| KvError::Internal { detail: format!("a stored answer: {error}") })
+}
+
+/// Returns the answer of a visit that has committed. After `None` it never will. The request left at `sent`, and
+/// `max_ts` is the latest bound that the visit was given.
+///
+/// # Errors
+/// The outcome stays unknown.
+pub(super) async fn settle(
+    kv: &dyn Kv,
+    key: &Key,
+    sent: Timestamp,
+    max_ts: Timestamp,
+) -> Result<Option<Answer>, KvError> {
+    let mut retry_of = None;
+    loop {
+        let txn = kv.begin(ReadWriteOptions { retry_of, ..ReadWriteOptions::default() });
+        let attempt = async {
+            let found = txn.get(key.clone(), Locking::EXCLUSIVE).await?.map(decode).transpose()?;
+            if found.is_none() && !planted::has(Bug::SenderOnlyReads) {
+                let trusted_until =
+                    if planted::has(Bug::SweptKeyIsTrusted) { Timestamp::MAX } else { sent + TRUST };
+                if kv.now()?.latest() > trusted_until {
+                    return Ok(Err(KvError::Ambiguous));
+                }
+                let void = Answer { keep_until: (max_ts.max(sent) + KEEP).as_nanos(), ..Answer::default() };
+                txn.write(vec![KvWrite { key: key.clone(), value: Some(void.encode_to_vec().into()) }])
+                    .await?;
+                txn.limit_commit_timestamp(trusted_until);
+            }
+            // Even without a write, the commit confirms that the value was not one of a commit that is lost.
+            txn.commit().await?;
+            Ok::<_, KvError>(Ok(found.filter(|answer| answer.ending.is_some())))
+        };
+        let outcome = attempt.await;
+        retry_of = txn.id();
+        txn.rollback().await;
+        match outcome {
+            Ok(Ok(Some(answer))) => {
+                kv.await_answerable(kv.now()?.latest()).await?;
+                return Ok(Some(answer));
+            }
+            Ok(settled) => return settled,
+            Err(KvError::Retry { .. } | KvError::Ambiguous) => {
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Deletes the keys of a home whose time has passed by `now`.
+pub(super) async fn sweep(kv: &dyn Kv, home: Home<'_>, now: Timestamp) -> Result<(), KvError> {
+    let end = key(home, now.saturating_sub(KEEP), NodeId::new(1), 0);
+    let mut rest = Some(Span::new(home.section(Kind::Answers).start, Some(end)));
+    while let Some(span) = rest {
+        let snapshot =
+            kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: true });
+        let request = ScanRequest { span, reverse: false, limit: SWEEP_ROWS, locking: Locking::PLAIN };
+        let page = snapshot.scan(request).await?;
+        let is_due =
+            |value: &[u8]| Answer::decode(value).is_ok_and(|answer| answer.keep_until < now.as_nanos());
+        let due = page.rows.iter().filter(|(_, value)| is_due(value));
+        let writes: Vec<KvWrite> =
+            due.map(|(key, _)| KvWrite { key: Key::copy_from(key), value: None }).collect();
+        if !writes.is_empty() {
+            let txn = kv.begin(ReadWriteOptions::default());
+            txn.write(writes).await?;
+            txn.commit().await?;
+        }
+        rest = page.resume;
+    }
+    Ok(())
+}
+
+/// Sweeps the answers of this node's region, while it is the first live node there.
+pub(crate) async fn sweep_regularly(shared: Arc<Shared>) {
+    loop {
+        tokio::time::sleep(SWEEP_EVERY).await;
+        let (geography, catalog) = (shared.kv.geography(), shared.catalog.latest());
+        let is_first =
+            |region: &Arc<str>| geography.nodes_in(region).first() == Some(&shared.cluster.local_node());
+        let region =
+            geography.own_region().filter(|_| geography.spans_regions() && catalog.has(Gate::Regions4));
+        let (Some(region), Ok(now)) = (region.filter(is_first), shared.kv.trusted_time()) else { continue };
+        let databases: Vec<u32> =
+            catalog.databases().filter(|database| database.notes.regions.is_some()).map(|d| d.id.0).collect();
+        for database in databases {
+            if let Err(error) = sweep(&*shared.kv, Home::of_database(database, &region), now).await {
+                tracing::info!(%error, database, "the answers of sent statements are swept later");
+            }
+        }
+    }
+}

@@ -1,0 +1,345 @@
+//! Decides whether a request runs in another region, and in which.
+//!
+//! It does if all of its tables but the GLOBAL ones are at home in that region. The plans name most of them. Those of
+//! functions and triggers are known from earlier runs. A wrong choice costs trips, and changes no result.
+
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use meridian_catalog::{CatalogSnapshot, Locality, ObjectId, Part, Regions, Survival, TableDesc, TableId};
+use meridian_datum::plain::check_binary_tids;
+use meridian_datum::write_binary;
+use meridian_keys::{IndexId, index_span};
+use meridian_plan::needs::Need;
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{ParsedStatement, PlannedStatement, StatementPlan};
+use meridian_types::{Gate, Key};
+use parking_lot::RwLock;
+
+use super::message::{Bound, Column, Parameter};
+use super::send::Request;
+use super::visit::is_portable;
+use crate::api::{Format, ResultSink};
+use crate::cache::CachedPlan;
+use crate::portal::Portal;
+use crate::session::{Origin, Session};
+use crate::settings::staleness::Staleness;
+use crate::simple::Query;
+
+/// More habits are all forgotten.
+const HABITS_MAX: usize = 4096;
+/// A longer request would not fit into one call.
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// The statements of a query string are planned once more to find their rows, so long scripts stay.
+const STATEMENTS_MAX: usize = 256;
+
+/// What the earlier runs of a kind of request have shown.
+#[derive(Default)]
+struct Habit {
+    /// The objects of all runs.
+    used: Vec<ObjectId>,
+    needs_session: bool,
+}
+
+/// The habits of a node's requests, by [`kind_of`].
+#[derive(Default)]
+pub(super) struct Habits(RwLock<HashMap<u64, Habit>>);
+
+impl Habits {
+    pub(super) fn note(&self, kind: u64, used: &[ObjectId], needs_session: bool) {
+        let is_known = |habit: &Habit| {
+            (habit.needs_session || !needs_session) && used.iter().all(|id| habit.used.contains(id))
+        };
+        if self.0.read().get(&kind).is_some_and(is_known) {
+            return;
+        }
+        let mut habits = self.0.write();
+        if habits.len() >= HABITS_MAX {
+            habits.clear();
+        }
+        let habit = habits.entry(kind).or_default();
+        habit.needs_session |= needs_session;
+        habit.used.extend(used);
+        habit.used.sort_unstable_by_key(|id| id.0);
+        habit.used.dedup();
+    }
+}
+
+/// Equal for requests that differ only in their values, until the catalog changes.
+fn kind_of(plans: &[Arc<CachedPlan>], catalog: &CatalogSnapshot) -> u64 {
+    let mut hash = DefaultHasher::new();
+    catalog.plans_version().hash(&mut hash);
+    for plan in plans {
+        plan.planned.uses.iter().for_each(|id| id.0.hash(&mut hash));
+        plan.shape.as_ref().map(|shape| Arc::as_ptr(shape) as usize).hash(&mut hash);
+        match command(&plan.planned) {
+            Some(SessionStatement::Call { routine, .. }) => routine.desc.head.id.0.hash(&mut hash),
+            Some(SessionStatement::Do { .. }) => {
+                plan.text()
+                    .bytes()
+                    .filter(|byte| !byte.is_ascii_digit())
+                    .for_each(|byte| hash.write_u8(byte));
+            }
+            _ => {}
+        }
+    }
+    hash.finish()
+}
+
+fn command(planned: &PlannedStatement) -> Option<&SessionStatement> {
+    if let StatementPlan::Session(statement) = &planned.plan { Some(statement) } else { None }
+}
+
+/// Precedes the commit of a request that has stayed: notes the objects that it has used.
+pub(crate) fn learn(session: &mut Session) {
+    let (Some(kind), Some(t)) = (session.clock.habit.take(), &mut session.transaction) else { return };
+    t.gather_used();
+    if let Some(lease) = &t.lease {
+        session.shared.sent.habits.note(kind, lease.used_objects(), false);
+    }
+}
+
+/// `false` for nearly all requests that stay, at the cost of one atomic load.
+pub(crate) fn may_send(session: &Session) -> bool {
+    session.transaction.is_none() && session.shared.kv.geography().spans_regions()
+}
+
+/// The catalog, if the session's database has other regions and a visit can stand in for the session.
+fn portable_session(
+    session: &mut Session,
+    text: &str,
+    sink: &dyn ResultSink,
+) -> Option<Arc<CatalogSnapshot>> {
+    let catalog = session.snapshot();
+    catalog.database(&session.database)?.notes.regions.as_ref()?;
+    let (effective, after_receipt) = {
+        let settings = session.settings.lock();
+        (settings.effective().clone(), settings.after_receipt())
+    };
+    let shared = &session.shared;
+    let is_escaped = |text: &str| {
+        text.contains('\\')
+            && session.settings.lock().show("standard_conforming_strings").is_ok_and(|(_, v)| &*v != "on")
+    };
+    let is_portable = effective.sends_statements
+        && !effective.enforces_home_region
+        && effective.staleness == Staleness::Strong
+        && !effective.partitions_dml
+        && effective.transaction_timeout.is_none()
+        && after_receipt.is_none()
+        && matches!(session.origin, Origin::Client)
+        && session.temporary.is_none()
+        && session.listening.is_none()
+        && session.replication.is_none()
+        && session.past.current.is_none()
+        && !session.portals.any(|_| true)
+        && sink.takes_encoded()
+        && text.len() <= REQUEST_BYTES_MAX
+        && !is_escaped(text)
+        && catalog.has(Gate::Regions4)
+        && shared.kv.site_role().writes()
+        && !shared.copies.is_used()
+        // The audit log of the client's node has all of its statements, also those of functions.
+        && shared.server.cluster.audited() == 0;
+    (is_portable && session.identity.has_its_roles(catalog.shared_roles(), &session.settings))
+        .then_some(catalog)
+}
+
+/// Where a table's rows are.
+enum Place<'a> {
+    Everywhere,
+    Region(&'a str),
+    /// In several regions, or where a placement says.
+    Unknown,
+}
+
+fn place<'a>(catalog: &'a CatalogSnapshot, regions: &'a Regions, table: &TableDesc) -> Place<'a> {
+    let placement = catalog.placement_of(table, Part::Whole);
+    match catalog.locality_of(table) {
+        Locality::Global => Place::Everywhere,
+        _ if placement.regions.is_some() || placement.leader.is_some() => Place::Unknown,
+        Locality::Regional(None) => Place::Region(&regions.primary),
+        Locality::Regional(Some(home)) => {
+            regions.all.get(&home).map_or(Place::Unknown, |home| Place::Region(home))
+        }
+        Locality::ByRow => Place::Unknown,
+    }
+}
+
+fn first_key(table: &TableDesc) -> Key {
+    index_span(meridian_keys::TableId::new(table.storage.0.into()), IndexId::PRIMARY).start
+}
+
+/// The other region that has all regional tables among the objects, with these tables. `Some(None)` if there are no such
+/// tables, and `None` if one of them lies here or elsewhere.
+fn home_of<'a>(
+    session: &Session,
+    catalog: &'a CatalogSnapshot,
+    objects: impl Iterator<Item = ObjectId>,
+) -> Option<Option<(&'a str, Vec<&'a TableDesc>)>> {
+    let regions = catalog.database(&session.database)?.notes.regions.as_ref()?;
+    let own = session.shared.kv.geography().own_region()?;
+    let mut found: Option<(&str, Vec<&TableDesc>)> = None;
+    for table in objects.filter_map(|id| catalog.table(TableId(id.0))) {
+        match place(catalog, regions, table) {
+            Place::Everywhere => {}
+            Place::Region(region) if region != &*own => {
+                let (home, tables) = found.get_or_insert((region, Vec::new()));
+                if *home != region {
+                    return None;
+                }
+                if tables.iter().all(|known| known.id != table.id) {
+                    tables.push(table);
+                }
+            }
+            Place::Region(_) | Place::Unknown => return None,
+        }
+    }
+    Some(found)
+}
+
+/// False if the plan alone keeps its request here.
+fn may_go(session: &Session, catalog: &CatalogSnapshot, planned: &PlannedStatement) -> bool {
+    home_of(session, catalog, planned.uses.iter().copied()).is_some()
+        && is_portable(planned)
+        && planned.as_of.is_none()
+        && !matches!(&planned.plan, StatementPlan::Explain(explain) if !explain.analyze)
+        && !planned.needs.all().iter().any(|need| matches!(need, Need::Virtual(_) | Need::At(..)))
+}
+
+fn is_point_read(planned: &PlannedStatement) -> bool {
+    match &planned.plan {
+        StatementPlan::Explain(explain) => is_point_read(&explain.statement),
+        plan => matches!(plan, StatementPlan::PointSelect(_)),
+    }
+}
+
+fn choose(
+    session: &mut Session,
+    catalog: &CatalogSnapshot,
+    text: Arc<str>,
+    plans: Vec<Arc<CachedPlan>>,
+) -> Option<Request> {
+    // The transaction must end with the request, and not before.
+    let is_begin =
+        |plan: &Arc<CachedPlan>| matches!(command(&plan.planned), Some(SessionStatement::Begin(_)));
+    let is_commit =
+        |plan: &Arc<CachedPlan>| matches!(command(&plan.planned), Some(SessionStatement::Commit { .. }));
+    let is_block = plans.first().is_some_and(is_begin) && plans.last().is_some_and(is_commit);
+    let inner = if is_block { &plans[1..plans.len() - 1] } else { &plans[..] };
+    if inner.iter().any(|plan| is_begin(plan) || is_commit(plan)) {
+        return None;
+    }
+    let kind = kind_of(&plans, catalog);
+    session.clock.habit = Some(kind);
+    let earlier = match session.shared.sent.habits.0.read().get(&kind) {
+        Some(habit) if habit.needs_session => return None,
+        Some(habit) => habit.used.clone(),
+        None => Vec::new(),
+    };
+    let planned_uses = plans.iter().flat_map(|plan| plan.planned.uses.iter().copied());
+    let (region, tables) = home_of(session, catalog, planned_uses.chain(earlier))??;
+    let database = catalog.database(&session.database)?;
+    let geography = session.shared.kv.geography();
+    let nodes = geography.nodes_in(region);
+    let may_write = inner.iter().any(|plan| !plan.planned.is_read_only || command(&plan.planned).is_some());
+    let is_stored_nearby = tables.iter().all(|table| geography.is_stored_nearby(&first_key(table)));
+    let has_own_quorum = database.notes.regions.as_ref()?.survival == Survival::Zone && nodes.len() > 1;
+    let is_quicker_here = match inner {
+        // Rows come from the near replica, and the commit costs one trip here and two there (docs/decisions/0140).
+        _ if may_write => is_stored_nearby && !has_own_quorum,
+        [plan] if is_point_read(&plan.planned) => true,
+        _ => is_stored_nearby && tables.len() == 1,
+    };
+    if is_quicker_here {
+        return None;
+    }
+    let leader = geography.leader_of(&first_key(tables.first()?)).filter(|leader| nodes.contains(leader));
+    let node = leader.or_else(|| nodes.get(session.id() as usize % nodes.len().max(1)).copied())?;
+    Some(Request {
+        node,
+        database: database.id.0,
+        region: region.to_owned(),
+        catalog_version: catalog.version(),
+        kind,
+        text,
+        portal: None,
+        may_write,
+        is_block,
+        plans,
+    })
+}
+
+fn reads_past(parsed: &ParsedStatement) -> bool {
+    parsed.has_as_of() || parsed.has_past_queries()
+}
+
+/// The request for a query string outside a block, if it is to be sent.
+pub(crate) fn of_query(session: &mut Session, query: &Query, sink: &dyn ResultSink) -> Option<Request> {
+    let text = session.info.lock().query.clone();
+    let catalog = portable_session(session, &text, sink)?;
+    let plans = match query {
+        Query::Empty => return None,
+        Query::One(statement) => {
+            let may_go = !reads_past(&statement.parsed) && may_go(session, &catalog, &statement.plan.planned);
+            may_go.then(|| vec![statement.plan.clone()])?
+        }
+        Query::Several(statements) => {
+            let stays = |parsed: &Arc<ParsedStatement>| reads_past(parsed) || parsed.is_about_backups();
+            if statements.len() > STATEMENTS_MAX || statements.iter().any(stays) {
+                return None;
+            }
+            let plan = |parsed: &Arc<ParsedStatement>| {
+                let plan = session.plan(parsed, &[]).ok()?;
+                may_go(session, &catalog, &plan.planned).then(|| Arc::new(plan))
+            };
+            statements.iter().map(plan).collect::<Option<Vec<_>>>()?
+        }
+    };
+    choose(session, &catalog, text, plans)
+}
+
+/// The request for the first Execute of a portal outside a block, if it is to be sent.
+pub(crate) fn of_portal(
+    session: &mut Session,
+    portal: &Portal,
+    max_rows: u32,
+    sink: &dyn ResultSink,
+) -> Option<Request> {
+    let text = portal.prepared.text().clone();
+    let may_suspend = max_rows > 0 && portal.rows.is_some();
+    if !session.sync_follows || may_suspend || reads_past(portal.prepared.parsed.as_ref()?) {
+        return None;
+    }
+    let catalog = portable_session(session, &text, sink)?;
+    let plan = session.current_plan(&portal.prepared).ok()?;
+    let (_, declared) = plan.source.as_ref()?;
+    // A prepared statement keeps its literals as they were first read, and the visit would read them anew.
+    let profile = session.settings.lock().effective().profile.clone();
+    let is_fresh = plan.is_planned_under(&profile) && !plan.has_read_clock;
+    if !is_fresh || !may_go(session, &catalog, &plan.planned) {
+        return None;
+    }
+    let request = choose(session, &catalog, text, vec![plan.clone()])?;
+    let mut parameters = Vec::new();
+    for (value, ty) in portal.params.iter().zip(&plan.planned.param_types) {
+        check_binary_tids(value).ok()?;
+        let bytes = (!value.is_null()).then(|| {
+            let mut bytes = Vec::new();
+            write_binary(value, ty, &mut bytes);
+            bytes
+        });
+        parameters.push(Parameter { oid: ty.oid(), value: bytes });
+    }
+    let fields = portal.rows.iter().flat_map(|rows| &rows.fields);
+    let columns =
+        fields.map(|field| Column { oid: field.data_type.oid(), is_binary: field.format == Format::Binary });
+    let bound = Bound {
+        declared: declared.iter().map(|ty| ty.oid()).collect(),
+        parameters,
+        columns: columns.collect(),
+    };
+    (prost::Message::encoded_len(&bound) <= REQUEST_BYTES_MAX)
+        .then_some(Request { portal: Some(bound), ..request })
+}

@@ -1,0 +1,324 @@
+//! The sender's side: passes a visit's output to the client, and adopts its ending.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use meridian_catalog::ObjectId;
+use meridian_datum::{SqlError, SqlState};
+use meridian_exec::sql_error;
+use meridian_keys::home::Home;
+use meridian_kv_api::trips::{self, Cause, Trip};
+use meridian_kv_api::{Cluster, KvError};
+use meridian_types::{Key, NodeId, Timestamp};
+use prost::Message;
+
+use super::answers;
+use super::message::{Bound, Call, Ending, Errand, Error, Reply, State, Verdict};
+use crate::advisory::SessionLocks;
+use crate::api::{CommandTag, ResultSink};
+use crate::cache::CachedPlan;
+use crate::factory::Shared;
+use crate::session::Session;
+use crate::statistics::Took;
+
+/// A visit replies at least so often, and hears of its sender so often.
+pub(super) const CALL_EVERY: Duration = Duration::from_secs(1);
+/// A reply that takes longer counts as lost.
+const REPLY_WITHIN: Duration = Duration::from_secs(4);
+/// A visit may commit until so long after the sender's last call.
+const COMMIT_WITHIN: meridian_types::Duration = meridian_types::Duration::from_secs(60);
+/// How long the sender tries to learn the outcome of a write, and how long after the client has cancelled it.
+const OUTCOME_WITHIN: Duration = Duration::from_secs(10);
+const CANCELLED_OUTCOME_WITHIN: Duration = Duration::from_secs(3);
+
+/// A client's request, and the node that is to run it.
+pub(crate) struct Request {
+    pub(super) node: NodeId,
+    pub(super) database: u32,
+    pub(super) region: String,
+    pub(super) catalog_version: u64,
+    /// The key of its habit.
+    pub(super) kind: u64,
+    pub(super) text: Arc<str>,
+    pub(super) portal: Option<Bound>,
+    pub(super) may_write: bool,
+    /// It begins with BEGIN and ends with COMMIT.
+    pub(super) is_block: bool,
+    pub(super) plans: Vec<Arc<CachedPlan>>,
+}
+
+pub(super) fn state_of(session: &Session) -> State {
+    let (defaults, settings) = session.settings.lock().layers();
+    let (current_values, last_sequence) = session.sequences.current_values();
+    State { defaults, settings, current_values, last_sequence }
+}
+
+/// The calls of one visit.
+struct Line {
+    shared: Arc<Shared>,
+    locks: Arc<SessionLocks>,
+    node: NodeId,
+    key: Key,
+    sent: Timestamp,
+    /// The latest bound that the visit was given.
+    max_ts: Timestamp,
+    /// Bytes of output that the sink has got.
+    passed: u64,
+}
+
+async fn exchange(cluster: &dyn Cluster, node: NodeId, call: &Call) -> Option<Reply> {
+    let reply = cluster.call_session(node, call.encode_to_vec().into());
+    Reply::decode(tokio::time::timeout(REPLY_WITHIN, reply).await.ok()?.ok()?).ok()
+}
+
+impl Line {
+    /// The next call. A commit must precede the expiry of the session's advisory locks.
+    fn call(&mut self) -> Result<Call, SqlError> {
+        let within = self.shared.kv.now().map_err(sql_error)?.latest() + COMMIT_WITHIN;
+        self.max_ts = self.max_ts.max(self.locks.bound()?.map_or(within, |until| until.min(within)));
+        Ok(Call { key: self.key.clone().into_bytes(), max_ts: self.max_ts.as_nanos(), ..Call::default() })
+    }
+
+    /// Ends the visit without waiting, so that its locks are free before it notices the silence.
+    fn cancel(&self) {
+        let (cluster, node) = (self.shared.cluster.clone(), self.node);
+        let call = Call { key: self.key.clone().into_bytes(), cancels: true, ..Call::default() };
+        tokio::spawn(async move { exchange(&*cluster, node, &call).await });
+    }
+
+    /// Tells the visit that the sender is alive, until the caller stops waiting.
+    async fn pause(&mut self) -> std::convert::Infallible {
+        loop {
+            tokio::time::sleep(CALL_EVERY).await;
+            if let Ok(call) = self.call() {
+                trips::unmetered(exchange(&*self.shared.cluster, self.node, &Call { pauses: true, ..call }))
+                    .await;
+            }
+        }
+    }
+
+    /// Passes the visit's output to the sink, and returns its ending. An error means that the client has cancelled or
+    /// left, and the visit may still run.
+    async fn follow(
+        &mut self,
+        session: &mut Session,
+        errand: Errand,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Ending, SqlError> {
+        let (mut errand, mut partial, mut is_idle) = (Some(errand), Vec::new(), false);
+        let (cancel, cluster) = (session.cancel.clone(), self.shared.cluster.clone());
+        loop {
+            let call = Call { errand: errand.take(), ..self.call()? };
+            let reply = exchange(&*cluster, self.node, &call);
+            // A call that only waits for the statement's end is no further trip.
+            let reply =
+                if is_idle { cancel.guard(trips::unmetered(reply)).await } else { cancel.guard(reply).await };
+            let Some(Reply { output, is_partial, ending }) = reply? else {
+                return Ok(Ending::of(Verdict::Unknown));
+            };
+            is_idle = output.is_empty();
+            partial.extend_from_slice(&output);
+            if !is_partial {
+                sink.encoded(&partial);
+                self.passed += std::mem::take(&mut partial).len() as u64;
+            }
+            if let Some(ending) = ending {
+                return Ok(ending);
+            }
+            let drained = pin!(session.drain(sink));
+            tokio::select! {
+                biased;
+                drained = drained => drained?,
+                never = self.pause() => match never {},
+            }
+        }
+    }
+
+    /// Returns the ending of a visit that has committed, after it has passed the rest of its output on. After `None`
+    /// the visit never will.
+    async fn settle(
+        &self,
+        request: &Request,
+        within: Duration,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Option<Ending>, SqlError> {
+        let settled = answers::settle(&*self.shared.kv, &self.key, self.sent, self.max_ts);
+        let Ok(Ok(answer)) = tokio::time::timeout(within, settled).await else {
+            let detail =
+                format!("The statement was sent to region {}, which does not answer.", request.region);
+            return Err(sql_error(KvError::Ambiguous).with_detail(detail));
+        };
+        let Some(answer) = answer else { return Ok(None) };
+        let Some(output) = answer.output.filter(|_| answer.from == self.passed) else {
+            let message = "the statement has committed, but a part of its long answer is lost";
+            return Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
+                .with_hint("Do not run it again."));
+        };
+        sink.encoded(&output);
+        if request.is_block {
+            sink.complete(CommandTag::Plain("COMMIT"));
+        }
+        Ok(answer.ending)
+    }
+}
+
+impl Request {
+    pub(super) fn errand(&self, session: &Session) -> Errand {
+        let (pid, client, started) = {
+            let info = session.info.lock();
+            (info.pid, info.client, info.started)
+        };
+        Errand {
+            text: self.text.to_string(),
+            portal: self.portal.clone(),
+            user: session.identity.user.to_string(),
+            is_unlisted: session.identity.is_unlisted,
+            database: session.database.to_string(),
+            pid,
+            client: client.map(|client| client.to_string()).unwrap_or_default(),
+            started,
+            catalog_version: self.catalog_version,
+            may_write: self.may_write,
+            state: Some(state_of(session)),
+        }
+    }
+
+    /// Runs the request in its region. Returns `false` if it has had no effect, and the session must run it itself.
+    ///
+    /// # Errors
+    /// Those of the request, and 40003 if the outcome of a write cannot be learned.
+    pub(crate) fn send<'a>(
+        self,
+        session: &'a mut Session,
+        sink: &'a mut dyn ResultSink,
+    ) -> BoxFuture<'a, Result<bool, SqlError>> {
+        Box::pin(async move {
+            let shared = session.shared.clone();
+            let (Ok(now), Ok(_)) = (shared.kv.now(), session.locks.bound()) else { return Ok(false) };
+            let (sent, number) = (now.earliest(), shared.sent.requests.fetch_add(1, Ordering::Relaxed));
+            let home = Home::of_database(self.database, &self.region);
+            let key = answers::key(home, sent, shared.cluster.local_node(), number);
+            let locks = session.locks.clone();
+            let mut line =
+                Line { shared, locks, node: self.node, key, sent, max_ts: Timestamp::ZERO, passed: 0 };
+            // The visit enforces the timeout of each statement. This one ends a wait for a visit that is silent.
+            let timeout = session.settings.lock().effective().statement_timeout;
+            session.cancel.set_timeout(timeout.map(|each| each * self.plans.len() as u32));
+            let (begun, start, errand) = (session.clock.begin_run(), sink.position(), self.errand(session));
+            let followed = line.follow(session, errand, sink).await;
+            let ending = self.conclude(session, &line, followed, sink).await;
+            let ending = ending.unwrap_or_else(|error| Ending {
+                error: Some(Error::of(&error)),
+                ..Ending::of(Verdict::Ran)
+            });
+            let used: Vec<ObjectId> = ending.used.iter().copied().map(ObjectId).collect();
+            line.shared.sent.habits.note(self.kind, &used, ending.verdict() == Verdict::NeedsSession);
+            if ending.verdict() == Verdict::Ran {
+                return self.adopt(session, ending, begun).map(|()| true);
+            }
+            if sink.rewind(start) {
+                return Ok(false);
+            }
+            let message =
+                format!("the statement has stopped in region {} after a part of its answer", self.region);
+            Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
+                .with_hint("It has had no effect. Run it again."))
+        })
+    }
+
+    /// Turns an unknown outcome into a known one.
+    async fn conclude(
+        &self,
+        session: &mut Session,
+        line: &Line,
+        followed: Result<Ending, SqlError>,
+        sink: &mut dyn ResultSink,
+    ) -> Result<Ending, SqlError> {
+        let stopped = match followed {
+            Ok(ending) if ending.verdict() != Verdict::Unknown => return Ok(ending),
+            Ok(_) => None,
+            Err(error) => Some(error),
+        };
+        line.cancel();
+        let within = if stopped.is_some() { CANCELLED_OUTCOME_WITHIN } else { OUTCOME_WITHIN };
+        if self.may_write
+            && let Some(ending) = line.settle(self, within, sink).await?
+        {
+            // The commit timestamp is not stored, but it has passed.
+            session.last_timestamps.commit = None;
+            note_present(session);
+            return Ok(ending);
+        }
+        let Some(error) = stopped else { return Ok(Ending::of(Verdict::Declined)) };
+        Ok(Ending { error: Some(Error::of(&error)), is_in_block: self.is_block, ..Ending::of(Verdict::Ran) })
+    }
+
+    /// Makes the session what it would be if it had run the request.
+    fn adopt(
+        &self,
+        session: &mut Session,
+        ending: Ending,
+        begun: std::time::Instant,
+    ) -> Result<(), SqlError> {
+        if let Some(state) = &ending.state {
+            session.settings.lock().adopt_layers(&state.defaults, &state.settings);
+            session.sequences.adopt(&state.current_values, state.last_sequence);
+        }
+        let last = &mut session.last_timestamps;
+        last.read = ending.read_ts.map(Timestamp::from_nanos).or(last.read);
+        last.commit = ending.commit_ts.map(Timestamp::from_nanos).or(last.commit);
+        let is_monotonic = session.settings.lock().effective().receipts.is_monotonic;
+        match ending.commit_ts {
+            Some(at) => {
+                session.info.lock().causes.note(session.shared.kv.site().view, Timestamp::from_nanos(at))
+            }
+            None if is_monotonic => note_present(session),
+            None => {}
+        }
+        for region in &ending.trips {
+            trips::note(Trip::new(Cause::Call, (!region.is_empty()).then(|| region.as_str().into())));
+        }
+        let result = ending.error.map_or(Ok(()), |error| Err(error.into_sql()));
+        self.count(session, &ending.rows, &result, begun);
+        if ending.is_in_block {
+            // The caller fails it.
+            session.begin(true);
+        }
+        result
+    }
+
+    /// Adds the statements that have run to their statistics. They share the time evenly.
+    fn count(
+        &self,
+        session: &mut Session,
+        rows: &[u64],
+        result: &Result<(), SqlError>,
+        begun: std::time::Instant,
+    ) {
+        let ran = &self.plans[..self.plans.len().min(rows.len() + 1)];
+        let counted = ran.iter().filter(|plan| plan.shape.is_some()).count() as u32;
+        let mut whole = None;
+        for (at, plan) in ran.iter().enumerate() {
+            let Some(shape) = &plan.shape else { continue };
+            let other = session.shared.statistics.of_other_application(shape, &session.clock.application);
+            let shape = other.as_ref().unwrap_or(shape);
+            let done = rows.get(at).copied();
+            session.clock.row_count = done.unwrap_or(0);
+            let all: Took = *whole.get_or_insert_with(|| session.clock.end_run(begun, shape, None));
+            let took = Took { whole: all.whole / counted, send: all.send / counted, ..all };
+            let outcome = if done.is_some() { Ok(()) } else { result.clone() };
+            shape.note(&outcome, true, done.unwrap_or(0), took);
+        }
+        session.clock.last_shape = None;
+    }
+}
+
+/// Makes the session's receipt cover all that has committed so far.
+fn note_present(session: &Session) {
+    if let Ok(now) = session.shared.kv.now() {
+        session.info.lock().causes.note(session.shared.kv.site().view, now.latest());
+    }
+}

@@ -1,0 +1,1 @@
+//! Visits on the store in memory, with lost replies.
