@@ -212,3 +212,29 @@ async fn a_node_that_lost_its_folder_is_not_given_its_old_id() {
     };
     assert_eq!(admin.take_bootstrap(other), Err(AdminError::OtherFolder));
 }
+
+#[tokio::test]
+async fn a_call_within_the_demo_goes_both_ways_and_is_counted() {
+    use meridian_kv_api::trips;
+
+    let (scratch, one_way) = (Scratch::new("far"), std::time::Duration::from_millis(10));
+    let (_folder, admin) = scratch.start(address(2), Vec::new());
+    let peers = Peers::new(meridian_rpc::Security::none());
+    for (i, region) in [(1, "here"), (2, "there")] {
+        let node = NodeAddress { node: NodeId::new(i), region: region.into(), ..address(i) };
+        peers.put(node, Some(admin.handler()));
+    }
+    peers.set_me(NodeId::new(1));
+    let mut table = meridian_rpc::LatencyTable::none();
+    table.set("here", "there", one_way);
+    peers.set_delays(Arc::new(crate::peers::Delays { table, regions: Default::default() }));
+    let began = std::time::Instant::now();
+    let counted = trips::metered(async {
+        for i in 1..=2 {
+            peers.peer(NodeId::new(i)).unwrap().usage().await.unwrap();
+        }
+        trips::take()
+    });
+    assert_eq!(counted.await.to_string(), "1 (1 call in there)");
+    assert!(began.elapsed() >= 2 * one_way);
+}
