@@ -27,7 +27,7 @@ const LEASED_WITHIN: Duration = Duration::from_secs(30);
 /// A region needs a majority of a shard's three voters.
 const NODES_MIN: usize = 3;
 
-fn refusal(message: String, hint: &str) -> SqlError {
+fn refusal(message: String, hint: &'static str) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint)
 }
 
