@@ -405,7 +405,8 @@ impl SessionFactory {
         let stored = async {
             self.shared.catalog.check_serves().map_err(sql_error)?;
             if self.shared.catalog.latest().serves_logins() {
-                let leased = self.shared.catalog.acquire().await.map_err(sql_error)?.snapshot().clone();
+                let leased =
+                    self.shared.catalog.acquire_in(None).await.map_err(sql_error)?.snapshot().clone();
                 return Ok(leased.roles().named(name).map(|role| RoleDesc::clone(role)));
             }
             roles::role(&*self.shared.kv, name).await
