@@ -138,7 +138,7 @@ pub use replica_identity::ReplicaIdentity;
 pub use role::{
     Attributes, DATABASE_OWNER, Membership, PUBLIC_OWNER, ROOT, RoleDesc, RoleId, RoleSetting, Roles,
 };
-pub use row_region::{RegionalSpan, RowRegion};
+pub use row_region::{RegionalSpan, RowRegion, in_buckets};
 pub use scaffold::Scaffold;
 pub use shown_regions::{SHOW_REGIONS, shows_regions};
 pub use slot::{

@@ -6,8 +6,8 @@
 
 use std::ops::Range;
 
-use meridian_datum::DataType;
-use meridian_keys::regional::{self, BUCKETS};
+use meridian_datum::{DataType, Datum};
+use meridian_keys::regional::{self, BLOCK, BUCKETS};
 use meridian_keys::{self as keys, pieces};
 use meridian_types::Span;
 use prost::Message;
@@ -69,6 +69,24 @@ impl Regions {
         let place = std::iter::once(&self.primary).chain(others).position(|other| other == region);
         let border = |place: usize| (place as u32 * BUCKETS).div_ceil(self.all.len() as u32);
         place.map_or(0..0, |place| border(place)..border(place + 1))
+    }
+}
+
+/// A random uuid or number with the bits of its bucket changed, so that the bucket is one of these, if there are any.
+pub fn in_buckets(random: &Datum, buckets: Range<u32>) -> Datum {
+    let choose = |own: u32| buckets.start + own % (buckets.end - buckets.start);
+    match random {
+        _ if buckets.is_empty() => random.clone(),
+        Datum::Int(number) => {
+            let own = regional::bucket_of_number(*number);
+            Datum::Int(number + (i64::from(choose(own)) - i64::from(own)) * BLOCK)
+        }
+        Datum::Uuid(bytes) => {
+            let uuid = u128::from_be_bytes(*bytes);
+            let own = regional::bucket_of_uuid(uuid);
+            Datum::Uuid((uuid - u128::from(own) + u128::from(choose(own))).to_be_bytes())
+        }
+        other => other.clone(),
     }
 }
 
@@ -240,6 +258,18 @@ impl RowRegionRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn random_keys_come_into_their_buckets() {
+        for bits in [0, 21, 22, 63, 0xff] {
+            let number =
+                in_buckets(&Datum::Int(i64::MAX - i64::from(bits) * BLOCK), 22..43).as_int().unwrap();
+            assert!((22..43).contains(&regional::bucket_of_number(number)));
+            let Datum::Uuid(uuid) = in_buckets(&Datum::Uuid([bits; 16]), 22..43) else { panic!("no uuid") };
+            assert!((22..43).contains(&regional::bucket_of_uuid(u128::from_be_bytes(uuid))));
+            assert_eq!(uuid[..15], [bits; 15]);
+        }
+    }
 
     #[test]
     fn the_primary_region_has_the_first_buckets() {

@@ -301,11 +301,11 @@ impl Statement {
         Ok(())
     }
 
-    /// Tells the store whether to read at the nearest replica. In a table that is regional by row, a row is in its own
-    /// region, but secondary indexes have replicas everywhere. It is only a hint, so concurrent operators may overwrite
-    /// it.
+    /// Tells the store whether to read at the nearest replica. In a table that release 0.3 made regional by row, a row
+    /// is in its own region, but secondary indexes have replicas everywhere. It is only a hint, so concurrent operators
+    /// may overwrite it.
     pub(crate) fn read_nearby(&self, table: &TableDesc, index: IndexId) {
-        if table.notes.locality == Some(Locality::ByRow) {
+        if table.notes.locality == Some(Locality::ByRow) && table.row_region.is_none() {
             self.txn.read_nearby(index != IndexId::PRIMARY);
         }
     }

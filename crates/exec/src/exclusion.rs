@@ -14,11 +14,12 @@ use futures::future::BoxFuture;
 use meridian_catalog::{CatalogSnapshot, Excluded, IndexState, TableDesc};
 use meridian_datum::plain::ranges_overlap;
 use meridian_datum::{Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_operator, to_text};
-use meridian_kv_api::{KvTxn, Locking, ScanRequest};
+use meridian_kv_api::{KvTxn, Locking};
 use meridian_types::{Key, Span, limits};
 
 use crate::context::Statement;
 use crate::dml::{SpanPages, TableRow, WRITE_ROWS};
+use crate::ops::Merged;
 use crate::table::{Entries, IndexReader, IndexWriter};
 
 /// Entries that are checked together where each is compared with all of its kind.
@@ -111,7 +112,7 @@ impl Exclusion {
     fn conflicts(&self, one: &[Datum], other: &[Datum]) -> bool {
         let equal = self.equal(one);
         // Under a nondeterministic collation, different texts have the same key.
-        let key = |values: &[Datum]| self.writer.key_of_values(&values[..equal]).ok();
+        let key = |values: &[Datum]| self.writer.bare_key(&values[..equal]).ok();
         (one[..equal].iter().zip(other).all(|(a, b)| a.sql_cmp(b) == Some(Ordering::Equal))
             || key(one).is_some_and(|one| Some(one) == key(other)))
             && (!self.excluded.is_overlapping() || ranges_overlap(&one[equal], &other[equal]))
@@ -130,10 +131,17 @@ impl Exclusion {
             // A search ends at the next of these entries, because locks on nested spans take quadratic time.
             let mut keys: Vec<&Key> = entries.iter().map(|entry| &entry.0).collect();
             keys.sort_unstable();
+            // An entry is searched around in each region, at the place that it would have there.
+            let (homes, mut places) = (self.writer.homes(stmt), Vec::with_capacity(entries.len()));
+            for (at, (key, values)) in entries.iter().enumerate() {
+                for start in self.writer.places(&homes, &values[..self.equal(values)])? {
+                    places.push((at, self.writer.beside(key, &start)?, start));
+                }
+            }
             for &reverse in directions {
-                let mut spans = Vec::with_capacity(entries.len());
-                for (key, values) in entries {
-                    let all = Span::prefix(&self.writer.key_of_values(&values[..self.equal(values)])?);
+                let mut spans = Vec::with_capacity(places.len());
+                for (_, key, start) in &places {
+                    let all = Span::prefix(start);
                     let before = keys[..keys.partition_point(|other| *other < key)].last();
                     let after = keys.get(keys.partition_point(|other| *other <= key));
                     spans.push(match (by_neighbours, reverse) {
@@ -147,14 +155,17 @@ impl Exclusion {
                         }
                     });
                 }
-                let done = rivals.iter().map(Option::is_some).collect();
-                let mut look = |at: usize, key: &[u8], value: &[u8]| -> Result<bool> {
+                let done = places.iter().map(|(at, ..)| rivals[*at].is_some()).collect();
+                let mut look = |place: usize, key: &[u8], value: &[u8]| -> Result<bool> {
+                    let at = places[place].0;
                     let ((own, values), other) = (&entries[at], self.reader.read_row(key, value)?);
                     let is_rival = match by_neighbours {
                         true => self.takes_part(&other) && self.conflicts(values, &other),
                         false => key != own.as_bytes() && self.operators_hold(stmt, values, &other)?,
                     };
-                    rivals[at] = is_rival.then(|| (Key::copy_from(key), other));
+                    if is_rival {
+                        rivals[at] = Some((Key::copy_from(key), other));
+                    }
                     Ok(is_rival || by_neighbours)
                 };
                 let first_rows = if by_neighbours { 1 } else { limits::SCAN_PAGE_ROWS };
@@ -261,13 +272,13 @@ impl Exclusion {
         // The earlier rows that the next one may conflict with.
         let mut before: Vec<Vec<Datum>> = Vec::new();
         let mut bytes = 0;
-        let mut rest = Some(Span::prefix(&self.writer.key_of_values(&[])?));
-        while let Some(span) = rest {
+        let (prefix, all) =
+            (self.reader.layout().prefix.clone(), [Span::prefix(&self.writer.bare_key(&[])?)]);
+        let mut entries = Merged::new(prefix, &self.writer.homes(stmt), &all, false)?;
+        while let Some(rows) = entries.page(stmt, txn, limits::SCAN_PAGE_ROWS, Locking::SHARED).await? {
             stmt.checkpoint().await?;
-            let (limit, locking) = (limits::SCAN_PAGE_ROWS, Locking::SHARED);
-            let page = stmt.wait(txn.scan(ScanRequest { span, reverse: false, limit, locking })).await?;
-            on_page(page.rows.len() as u64)?;
-            for (key, value) in page.rows.iter() {
+            on_page(rows.len() as u64)?;
+            for (key, value) in rows.iter() {
                 let values = self.reader.read_row(key, value)?;
                 if !self.takes_part(&values) {
                     continue;
@@ -287,7 +298,6 @@ impl Exclusion {
                 bytes += values.iter().map(|value| size_of::<Datum>() + value.heap_size()).sum::<usize>();
                 before.push(values);
             }
-            rest = page.resume;
         }
         Ok(())
     }

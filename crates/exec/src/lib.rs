@@ -100,6 +100,7 @@ pub use majority::needs_majority;
 pub use memory::{MemoryAccount, MemoryLimits, Reservation};
 pub use node_memory::{Holding, NodeMemory, ProcessMemory};
 pub use notifications::{Notification, PendingNotifications, queue_is_full};
+pub use ops::Merged;
 pub use ops::sessions::check_may_signal;
 pub use ops::standby::refuse_on_standby;
 pub use panics::contained;

@@ -20,7 +20,7 @@ use crate::eval::Row;
 use crate::foreign_keys::Watch;
 use crate::large::{self, RowWrite};
 use crate::ops;
-use crate::table::{IndexReader, TableWriter};
+use crate::table::{Hit, IndexReader, Narrowing, TableWriter, Through};
 
 /// The row reader and writer of a point statement, reused by all its executions.
 #[derive(Debug)]
@@ -117,8 +117,8 @@ impl CompiledPoint {
         Ok(outcome)
     }
 
-    /// Evaluates and encodes the primary key. Returns `None` if a value is NULL, because no row can match.
-    async fn key(&self, ctx: Ctx<'_>, exprs: &[Expr]) -> Result<Option<Key>> {
+    /// Evaluates the primary key. Returns `None` if a value is NULL, because no row can match.
+    async fn key(&self, ctx: Ctx<'_>, exprs: &[Expr]) -> Result<Option<SmallVec<[Datum; 4]>>> {
         let mut values: SmallVec<[Datum; 4]> = SmallVec::new();
         for e in exprs {
             let value = match e {
@@ -130,19 +130,49 @@ impl CompiledPoint {
             }
             values.push(value);
         }
-        self.writer.primary.key_of_values(&values).map(Some)
+        Ok(Some(values))
+    }
+
+    /// Reads the row of a primary key. A `filter` over these `columns`, or over all, may name its region.
+    async fn read(
+        &self,
+        ctx: Ctx<'_>,
+        key: &[Datum],
+        filter: (Option<&Expr>, Option<&[usize]>),
+        locking: Locking,
+    ) -> Result<Hit> {
+        if self.writer.primary.is_regional() {
+            return Box::pin(self.find(ctx, key, filter, locking)).await;
+        }
+        let (stmt, key) = (ctx.stmt, self.writer.primary.key_of_values(key)?);
+        let value = if locking.wait == LockWait::SkipLocked {
+            stmt.wait(stmt.txn.multi_get(vec![key.clone()], locking)).await?.pop().flatten()
+        } else {
+            stmt.wait(stmt.txn.get(key.clone(), locking)).await?
+        };
+        Ok(value.map(|value| (key, value)))
+    }
+
+    /// [`Self::read`] in a regional table.
+    async fn find(
+        &self,
+        ctx: Ctx<'_>,
+        key: &[Datum],
+        (filter, columns): (Option<&Expr>, Option<&[usize]>),
+        locking: Locking,
+    ) -> Result<Hit> {
+        let all: Vec<usize> = (0..self.reader().types().len()).collect();
+        let narrowing =
+            Narrowing::by_filter(ctx, &self.writer.primary, filter, columns.unwrap_or(&all)).await;
+        let places = [narrowing.places(key, &[])?];
+        Ok(narrowing.homes.find(ctx.stmt, Through::Written, &places, locking).await?.pop().flatten())
     }
 
     async fn select(&self, ctx: Ctx<'_>, p: &PointSelect) -> Result<Option<Batch>> {
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok(None) };
-        let stmt = ctx.stmt;
-        let value = if p.locking.wait == LockWait::SkipLocked {
-            stmt.wait(stmt.txn.multi_get(vec![key.clone()], p.locking)).await?.pop().flatten()
-        } else {
-            stmt.wait(stmt.txn.get(key.clone(), p.locking)).await?
-        };
-        stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(value.is_some()));
-        let Some(value) = value else { return Ok(None) };
+        let found = self.read(ctx, &key, (p.filter.as_ref(), Some(&p.columns[..])), p.locking).await?;
+        ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(found.is_some()));
+        let Some((key, value)) = found else { return Ok(None) };
         let mut batch = self.reader().batch(1);
         self.reader().read(key.as_bytes(), &value, &mut batch)?;
         if self.reader().left_stand_ins(&batch) {
@@ -165,13 +195,13 @@ impl CompiledPoint {
     async fn old_row(
         &self,
         ctx: Ctx<'_>,
-        key: &Key,
+        key: &[Datum],
         filter: Option<&Expr>,
         locking: Locking,
-    ) -> Result<Option<Vec<Datum>>> {
+    ) -> Result<Option<(Key, Vec<Datum>)>> {
         let stmt = ctx.stmt;
         stmt.nested_writes.hold_rows();
-        let Some(value) = stmt.wait(stmt.txn.get(key.clone(), locking)).await? else {
+        let Some((key, value)) = self.read(ctx, key, (filter, None), locking).await? else {
             return Ok(None);
         };
         let mut old = self.reader().read_row(key.as_bytes(), &value)?;
@@ -185,7 +215,7 @@ impl CompiledPoint {
                 return Ok(None);
             }
         }
-        Ok(Some(old))
+        Ok(Some((key, old)))
     }
 
     async fn update(&self, ctx: Ctx<'_>, p: &PointUpdate) -> Result<(Option<Batch>, u64)> {
@@ -193,7 +223,7 @@ impl CompiledPoint {
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
         let old = self.old_row(ctx, &key, p.filter.as_ref(), Locking::UPDATE).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
-        let Some(mut old) = old else { return Ok((None, 0)) };
+        let Some((key, mut old)) = old else { return Ok((None, 0)) };
         if large::in_row(&old) {
             let mut exprs: Vec<&Expr> = p.assignments.iter().map(|(_, e)| e).collect();
             exprs.extend(p.checks.iter().map(|check| &check.condition).chain(p.returning.iter().flatten()));
@@ -209,7 +239,7 @@ impl CompiledPoint {
         let stmt = ctx.stmt;
         stmt.nested_writes.check("updated", [Ok(key)])?;
         if !self.keeps_unique_keys {
-            Box::pin(self.check_unique(ctx, p, &old, &new[0])).await?;
+            Box::pin(self.check_unique(ctx, p, std::slice::from_ref(&old), &new)).await?;
         }
         let mut writes = Vec::with_capacity(1 + 2 * self.writer.secondary.len());
         self.writer.update(&old, &new[0], &self.changed, &stmt.large, &mut writes)?;
@@ -226,11 +256,23 @@ impl CompiledPoint {
         Ok((rows, 1))
     }
 
-    async fn check_unique(&self, ctx: Ctx<'_>, p: &PointUpdate, old: &[Datum], new: &[Datum]) -> Result<()> {
-        let stmt = ctx.stmt;
-        dml::lock_rekeyed(stmt, dml::given_up(&self.writer, old, new, &self.changed)?).await?;
-        for index in self.writer.unique_indexes() {
-            if !index.is_constrained_by(&self.changed) {
+    /// Checks the keys of the one row, which may move to another region.
+    async fn check_unique(
+        &self,
+        ctx: Ctx<'_>,
+        p: &PointUpdate,
+        old: &[Vec<Datum>],
+        new: &[Vec<Datum>],
+    ) -> Result<()> {
+        let (stmt, writer) = (ctx.stmt, &*self.writer);
+        dml::lock_rekeyed(stmt, writer, dml::given_up(writer, &old[0], &new[0], &self.changed)?).await?;
+        if writer.is_regional() {
+            dml::check_regional(stmt, (&p.table, writer), old, new, &self.changed).await?;
+            crate::walk::note_moves(stmt, (p.table.id, &writer.primary), old, new).await?;
+        }
+        let (old, new) = (&old[0], &new[0]);
+        for index in writer.unique_indexes() {
+            if index.is_regional() || !index.is_constrained_by(&self.changed) {
                 continue;
             }
             let Some(key) = index.constrained_key(new)? else { continue };
@@ -247,7 +289,7 @@ impl CompiledPoint {
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
         let old = self.old_row(ctx, &key, p.filter.as_ref(), Locking::ROW).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
-        let Some(mut old) = old else { return Ok((None, 0)) };
+        let Some((key, mut old)) = old else { return Ok((None, 0)) };
         if large::in_row(&old) {
             let write = RowWrite { table: &p.table, writer: &self.writer, assigned: None };
             write.load(ctx.stmt, p.returning.as_deref().unwrap_or_default(), &mut old).await?;

@@ -163,6 +163,11 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// Waits until the store knows of the advisory locks that this node's sessions have released.
     async fn await_releases(&self) {}
 
+    /// Whether a test has planted the bug.
+    fn has_planted(&self, _bug: crate::table::ClaimBug) -> bool {
+        false
+    }
+
     /// What a sequence has given so far.
     async fn counter(&self, of: &SequenceDesc, cancel: &CancelHandle) -> Result<Counter>;
 

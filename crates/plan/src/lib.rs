@@ -38,6 +38,7 @@ pub mod partition;
 pub mod physical;
 pub mod planned;
 mod planner;
+mod regional;
 pub mod role;
 pub mod routine;
 mod same;
@@ -71,6 +72,7 @@ pub use planned::{CommandTag, OutputColumn, PlannedStatement, StatementPlan};
 pub use planner::{
     PlannedValue, plan_check, plan_default, plan_domain_check, plan_routing, plan_statement, plan_value,
 };
+pub use regional::{fixed_columns, listed_values};
 pub use same::{same_expr, same_value};
 pub use steering::{EnabledMethods, PlanMethod, Steering};
 pub use template::{Literal, Template};

@@ -47,7 +47,7 @@ impl Txn {
             && self.calls.is_first
             && !self.has_more
             && self.journal.lost().is_some()
-            && is_plain_insert(planned)
+            && (is_plain_insert(planned) || planned.takes_claims())
             && effective.plan_methods.has(PlanMethod::BatchedChecks);
         // Rows for the client of a block would have to wait for the leader anyway. A function may save several waits.
         let guesses = locks

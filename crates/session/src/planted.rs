@@ -19,6 +19,8 @@ pub(crate) enum Bug {
     BlockLeavesNoBarrier,
     /// A transaction moves to the new catalog, and its rows get no new entries.
     RowsAreNotCarried,
+    /// A writer breaks W-2.
+    Claim(meridian_exec::table::ClaimBug),
     /// An advisory lock is released while a commit under it may still take effect.
     ReleaseBeforeOutcome,
     /// A node gives values of a batch whose lease has ended.

@@ -340,6 +340,10 @@ impl SessionView for View {
         cancel.guard(self.sequences.call(call, catalog)).await?
     }
 
+    fn has_planted(&self, bug: meridian_exec::table::ClaimBug) -> bool {
+        crate::planted::has(crate::planted::Bug::Claim(bug))
+    }
+
     async fn row_ids(
         &self,
         catalog: &CatalogSnapshot,

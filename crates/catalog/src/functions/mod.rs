@@ -171,6 +171,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::CurrentDatabase
         | F::GatewayRegion
         | F::DatabaseRegion
+        | F::GatewayBuckets
         | F::CurrentSchema
         | F::CurrentSchemas
         | F::CurrentUser

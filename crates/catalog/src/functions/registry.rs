@@ -187,6 +187,8 @@ catalog_functions! {
     GatewayRegion -> Text: "gateway_region"();
     /// A region, if the session's database has it; an error otherwise.
     DatabaseRegion -> Text: "database_region"(Text);
+    /// The first bucket of claims that is at home in the gateway's region, and the one behind its last.
+    GatewayBuckets -> Int4Array: "gateway_buckets"();
     /// Where unqualified names are created.
     CurrentSchema -> Name: "current_schema"();
     /// The search path, as far as it exists.

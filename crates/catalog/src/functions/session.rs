@@ -131,6 +131,17 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
                 None => Datum::from(own),
             }
         }
+        F::GatewayBuckets => {
+            let region = evaluate(F::GatewayRegion, &[], scope)?;
+            let database = scope.snapshot.database(session.database());
+            let regions = database.and_then(|database| database.notes.regions.as_ref());
+            let own = regions.map_or(0..0, |regions| regions.buckets_of(region.as_str().unwrap_or_default()));
+            let bounds = vec![Datum::Int(own.start.into()), Datum::Int(own.end.into())];
+            Datum::Array(std::sync::Arc::new(meridian_datum::ArrayValue::new(
+                meridian_datum::DataType::Int4,
+                bounds,
+            )))
+        }
         F::DatabaseRegion => {
             let region = args[0].as_str().unwrap_or_default();
             let database = scope.snapshot.database(session.database());

@@ -148,7 +148,9 @@ impl Carry<'_> {
             if !is_kept(storage) {
                 txn.discard_writes(&keys::table_span(number(storage)));
             } else if indexes(new).all(|(at, kept)| (at, kept.id) != (storage, index.id)) {
-                txn.discard_writes(&keys::index_span(number(storage), keys::IndexId::new(index.id.0)));
+                for span in [keys::index_span, keys::regional::claims_span, keys::regional::flags_span] {
+                    txn.discard_writes(&span(number(storage), keys::IndexId::new(index.id.0)));
+                }
             }
         }
         if old.columns.iter().all(|known| new.columns.iter().any(|kept| kept.id == known.id)) {
@@ -217,7 +219,7 @@ async fn check_unique(
     let (mut seen, mut taken) = (HashSet::new(), Vec::new());
     for row in changes.iter().filter_map(|change| change.after.as_ref()) {
         let Some(key) = index.constrained_key(row)? else { continue };
-        if !seen.insert(key.clone()) {
+        if !seen.insert(index.identity(&key)?) {
             return Err(duplicate_key(stmt, table, index, row));
         }
         if !vacated.contains(&key) {
@@ -225,12 +227,25 @@ async fn check_unique(
         }
     }
     for taken in taken.chunks(WRITE_ROWS) {
-        let keys: Vec<Key> = taken.iter().map(|(key, _)| key.clone()).collect();
-        stmt.written(keys.clone(), Locking::EXCLUSIVE).await?;
+        let mut locked: Vec<Key> = taken.iter().map(|(key, _)| key.clone()).collect();
+        let (homes, mut places) = (index.homes(stmt), Vec::with_capacity(taken.len()));
+        for (key, row) in taken {
+            if !index.has_claims() {
+                places.push((key.clone(), *row));
+                continue;
+            }
+            // The transaction's own claim may hide the committed one, so all regions are asked.
+            let value = index.identity(key)?;
+            locked.push(index.claim_key(&value)?);
+            let everywhere = homes.everywhere(&value)?.into_iter().filter(|key| !vacated.contains(key));
+            places.extend(everywhere.map(|key| (key, *row)));
+        }
+        stmt.written(locked, Locking::EXCLUSIVE).await?;
         // The transaction's own entries would hide the committed ones.
+        let keys: Vec<Key> = places.iter().map(|(key, _)| key.clone()).collect();
         let committed = stmt.wait(rows::snapshot(stmt, None).multi_get(keys, Locking::PLAIN)).await?;
         if let Some(at) = committed.iter().position(Option::is_some) {
-            return Err(duplicate_key(stmt, table, index, taken[at].1));
+            return Err(duplicate_key(stmt, table, index, places[at].1));
         }
     }
     Ok(())
@@ -247,6 +262,7 @@ async fn write_entries(stmt: &Statement, index: &IndexWriter, changes: &[RowChan
             }
             if let Some(after) = after.as_ref().filter(|_| index.state != IndexState::DeleteOnly) {
                 index.entries(after, &mut additions)?;
+                additions.extend(index.new_claim(before.as_deref(), after)?);
             }
         }
     }

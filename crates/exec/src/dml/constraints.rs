@@ -195,7 +195,8 @@ pub fn key_text(stmt: &Statement, table: &TableDesc, index: &IndexWriter, row: &
     }
     let table = index.successor().unwrap_or(table);
     // Rows of a table that is REGIONAL BY ROW are unique in all regions.
-    let is_seen = |o: &usize| table.columns.get(*o).is_none_or(|column| column.name != ROW_REGION);
+    let is_seen =
+        |o: &usize| table.columns.get(*o).is_none_or(|column| !column.hidden || column.name != ROW_REGION);
     let name = |o| meridian_catalog::readable(&table.part_name(o), &stmt.catalog);
     let names: Vec<String> = index.own_columns().filter(is_seen).map(name).collect();
     // It was written, or found to be in the way, so that its key is known.

@@ -113,7 +113,7 @@ pub(crate) async fn remove(target: &Target<'_>, rows: &[TableRow]) -> Result<()>
 pub(super) async fn remove_quietly(target: &Target<'_>, rows: &[TableRow]) -> Result<()> {
     target.check_unchanged("updated", rows)?;
     let keys = rows.iter().map(|row| target.writer.primary.key(row)).collect::<Result<_>>()?;
-    super::lock_rekeyed(target.ctx.stmt, keys).await?;
+    super::lock_rekeyed(target.ctx.stmt, &target.writer, keys).await?;
     target.note_rows(Written::Deleted(rows)).await?;
     for chunk in rows.chunks(WRITE_ROWS) {
         let mut writes = Vec::with_capacity(chunk.len() * (1 + target.writer.secondary.len()));

@@ -86,13 +86,17 @@ fn fill_from<'a>(
         let mut inserter = Inserter::new(&target, None);
         let mut rows = ops::build(ctx, query)?;
         let mut none = Vec::new();
+        let region = Datum::from(target.writer.primary.homes(statement).own());
         while let Some(batch) = rows.next().await? {
             statement.checkpoint().await?;
             for r in 0..batch.len() {
                 let mut row = batch.row(r);
-                // The hidden row id comes last.
-                while row.len() < width {
-                    row.push(Datum::Int(statement.eval.next_row_id()));
+                // The hidden row id and the hidden region come last.
+                for column in &table.columns[row.len().min(width)..] {
+                    row.push(match table.is_region_column(column.id) {
+                        true => region.clone(),
+                        false => Datum::Int(statement.eval.next_row_id()),
+                    });
                 }
                 inserter.push(row, &mut none).await?;
             }

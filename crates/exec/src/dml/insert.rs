@@ -12,6 +12,7 @@ use meridian_types::Key;
 use super::{Loader, TableRow, Target, WRITE_ROWS, duplicate_key, literal_row, partitioned, upsert};
 use crate::changes::Written;
 use crate::ops::{self, BoxOperator};
+use crate::table::{Wanted, holders};
 
 /// Runs an INSERT; returns how many rows were written.
 pub(super) async fn run(
@@ -322,6 +323,10 @@ async fn new_entries(
     let mut owners = Vec::with_capacity(rows.len());
     // Also true if the key has a hidden region column. A unique index on the other key columns then finds duplicates.
     let has_row_id = table.hides_key();
+    let is_regional = target.writer.is_regional();
+    if is_regional {
+        target.writer.check_regions(stmt, &[], rows).map_err(other)?;
+    }
     for (at, row) in rows.iter().enumerate() {
         let primary_key = target.writer.primary.key(row).map_err(other)?;
         for index in target.writer.unique_indexes() {
@@ -336,7 +341,13 @@ async fn new_entries(
         }
         target.writer.insert(primary_key, row, &mut writes).map_err(other)?;
     }
-    if let [_] = keys.as_slice() {
+    if is_regional {
+        let wanted: Vec<Wanted<'_>> = owners.iter().map(|(_, index)| *index).zip(keys).collect();
+        if let Some(at) = Box::pin(first_taken(target, &wanted)).await.map_err(other)? {
+            let (row, index) = owners[at];
+            return Err((Some(row), duplicate_key(stmt, table, index, &rows[row])));
+        }
+    } else if let [_] = keys.as_slice() {
         let key = keys.pop().expect("there is one key");
         if stmt.written_at(key, Locking::EXCLUSIVE).await.map_err(other)?.is_some() {
             let (row, index) = owners[0];
@@ -357,6 +368,18 @@ async fn new_entries(
         }
     }
     Ok(writes)
+}
+
+/// Locks the values of new entries in a regional table. Returns the first that another row has, in any region.
+async fn first_taken(target: &Target<'_>, wanted: &[Wanted<'_>]) -> Result<Option<usize>> {
+    let mut seen: HashSet<Key> = HashSet::with_capacity(wanted.len());
+    for (at, holder) in holders(target.ctx.stmt, wanted).await?.into_iter().enumerate() {
+        let (index, key) = &wanted[at];
+        if holder.is_some() || !seen.insert(index.identity(key)?) {
+            return Ok(Some(at));
+        }
+    }
+    Ok(None)
 }
 
 /// Checks that each row of an interleaved table has its parent row, and locks that row.

@@ -183,6 +183,7 @@ impl<T> Loader<T> {
             }
             if rows.iter_mut().any(|row| writer.complete(row).is_err())
                 || target.constraints.check(target.ctx, &rows).await.is_err()
+                || writer.check_regions(stmt, &[], &rows).is_err()
             {
                 return Ok(None);
             }
@@ -194,6 +195,13 @@ impl<T> Loader<T> {
                 // A row id is drawn fresh and cannot be there already.
                 let may_meet = index.unique && !(index.is_table_primary() && table.hides_key());
                 if may_meet { &mut new.unique } else { &mut new.others }.push(entries.finish());
+                if index.has_claims() {
+                    // A claim that is there may be stale. The ordinary insertion finds out.
+                    let claims = rows.iter().filter_map(|row| index.new_claim(None, row).transpose());
+                    let claims =
+                        claims.map(|claim| claim.map(|claim| (claim.key, claim.value.unwrap_or_default())));
+                    new.unique.push(claims.collect::<Result<_>>()?);
+                }
             }
             target.added(&rows).await?;
         }

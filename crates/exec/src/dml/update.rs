@@ -10,6 +10,7 @@ use meridian_types::Key;
 
 use super::along::{keys_stay, looks_elsewhere, may_write_along};
 use super::insert::check_parents;
+use super::regional::check_regional;
 use super::{TableRow, Target, WRITE_ROWS, duplicate_key, partitioned};
 use crate::changes::Written;
 use crate::context::Statement;
@@ -17,7 +18,7 @@ use crate::eval::{Row, Scope};
 use crate::memory::Reservation;
 use crate::ops;
 use crate::spill::RowStore;
-use crate::table::TableWriter;
+use crate::table::{ClaimBug, TableWriter};
 
 /// Applies the assignments to a copy of `old`. Their expressions are evaluated on `row`.
 pub(crate) fn assign(
@@ -287,10 +288,20 @@ pub(crate) async fn write(
         for (old, new) in old.iter().zip(new) {
             keys.extend(given_up(&target.writer, old, new, changed)?);
         }
-        lock_rekeyed(target.ctx.stmt, keys).await?;
+        lock_rekeyed(target.ctx.stmt, &target.writer, keys).await?;
+        if target.writer.is_regional() {
+            Box::pin(check_regional(
+                target.ctx.stmt,
+                (&target.plan.table, &target.writer),
+                old,
+                new,
+                changed,
+            ))
+            .await?;
+        }
     }
     check_unique(target, old, new, changed).await?;
-    let moves = target.writer.primary.own_columns().any(|o| changed.contains(&o));
+    let moves = target.writer.primary.is_constrained_by(changed);
     if moves {
         check_parents(target, new).await?;
         super::delete::refuse_children(target, old, new).await?;
@@ -308,6 +319,12 @@ pub(crate) async fn write(
         let mut writes = Vec::with_capacity(old.len());
         for (old, new) in old.iter().zip(new) {
             target.writer.update(old, new, changed, &stmt.large, &mut writes)?;
+        }
+        if moves && stmt.session.has_planted(ClaimBug::MoveKeepsClaim) {
+            for claim in new.iter().filter_map(|row| target.writer.primary.new_claim(None, row).transpose()) {
+                let claim = claim?;
+                writes.retain(|write| *write != claim);
+            }
         }
         let (removals, puts): (Vec<_>, Vec<_>) = writes.into_iter().partition(|w| w.value.is_none());
         if !may_trade_keys && removals.is_empty() && additions.is_empty() {
@@ -341,7 +358,7 @@ pub(crate) fn given_up(
     let mut keys = Vec::new();
     for index in writer.unique_indexes().filter(|index| index.is_constrained_by(changed)) {
         // A row that only leaves a partial index keeps its keys.
-        if index.own_columns().any(|at| old.get(at) != new.get(at)) {
+        if index.own_columns().chain(index.region_ordinal()).any(|at| old.get(at) != new.get(at)) {
             keys.extend(index.existing_constrained_key(old).filter(|_| !index.is_table_primary()));
             keys.push(writer.primary.key(old)?);
         }
@@ -350,9 +367,11 @@ pub(crate) fn given_up(
 }
 
 /// Strengthens the locks of an UPDATE on keys that are [given up](given_up).
-pub(crate) async fn lock_rekeyed(stmt: &Statement, keys: Vec<Key>) -> Result<()> {
+pub(crate) async fn lock_rekeyed(stmt: &Statement, writer: &TableWriter, keys: Vec<Key>) -> Result<()> {
+    // A lone UPDATE of a regional table assumes that the keys of `Locking::EXCLUSIVE` are free, and these are not.
+    let locking = if writer.primary.is_regional() { Locking::ROW } else { Locking::EXCLUSIVE };
     for chunk in keys.chunks(WRITE_ROWS) {
-        stmt.wait(stmt.txn.multi_get(chunk.to_vec(), Locking::EXCLUSIVE)).await?;
+        stmt.wait(stmt.txn.multi_get(chunk.to_vec(), locking)).await?;
     }
     Ok(())
 }
@@ -365,7 +384,7 @@ async fn check_unique(
 ) -> Result<()> {
     let stmt = target.ctx.stmt;
     for index in target.writer.unique_indexes() {
-        if !index.is_constrained_by(changed) {
+        if index.is_regional() || !index.is_constrained_by(changed) {
             continue;
         }
         let mut vacated: HashSet<Key> = HashSet::new();

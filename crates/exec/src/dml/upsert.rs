@@ -16,7 +16,7 @@ use super::insert::insert_new;
 use super::{Constraints, TableRow, Target, update};
 use crate::eval::Row;
 use crate::large;
-use crate::table::{IndexReader, IndexWriter, unfinished_change};
+use crate::table::{IndexReader, IndexWriter, Wanted, unfinished_change};
 
 /// Unique keys of rows that this statement has added or changed.
 #[derive(Default)]
@@ -27,6 +27,9 @@ pub(super) struct Touched {
 /// A proposed row meets an existing one.
 struct Conflict<'t> {
     index: &'t IndexWriter,
+    /// The key without a region.
+    identity: Key,
+    /// The key of the entry, which may be in another region than the proposed row.
     key: Key,
     value: Option<Bytes>,
 }
@@ -125,13 +128,14 @@ async fn resolve(
         if !is_admitted(target, on_conflict, unwritten, &row).await? {
             continue;
         }
-        conflicts
-            .retain(|c| touched.keys.contains(&c.key) || (c.value.is_some() && !vacated.contains(&c.key)));
+        conflicts.retain(|c| {
+            touched.keys.contains(&c.identity) || (c.value.is_some() && !vacated.contains(&c.identity))
+        });
         if !conflicts.is_empty() && conflicts.iter().all(|c| !is_finished(c.index)) {
             return Err(unfinished_change(&target.plan.table));
         }
         conflicts.retain(|c| is_finished(c.index));
-        let own_conflict = conflicts.iter().any(|c| touched.keys.contains(&c.key));
+        let own_conflict = conflicts.iter().any(|c| touched.keys.contains(&c.identity));
         if let Some(conflict) = conflicts.first() {
             match &on_conflict.action {
                 ConflictAction::Nothing => {}
@@ -149,8 +153,10 @@ async fn resolve(
                         change(target, on_conflict, &old, &row, assignments, filter.as_ref()).await?;
                     if let Some((mut new, changed)) = changed {
                         if !keys_stay(target, &changed) {
-                            let indexes = target.writer.unique_indexes();
-                            vacated.extend(indexes.filter_map(|index| index.existing_constrained_key(&old)));
+                            for index in target.writer.unique_indexes() {
+                                let key = index.existing_constrained_key(&old);
+                                vacated.extend(key.map(|key| index.identity(&key)).transpose()?);
+                            }
                         }
                         unwritten.change(target, old, new.clone(), changed).await?;
                         remember(target, &new, touched)?;
@@ -193,7 +199,7 @@ async fn is_admitted(
 
 fn remember(target: &Target<'_>, row: &TableRow, touched: &mut Touched) -> Result<()> {
     for index in target.writer.unique_indexes() {
-        touched.keys.extend(index.constrained_key(row)?);
+        touched.keys.extend(index.constrained_key(row)?.map(|key| index.identity(&key)).transpose()?);
     }
     Ok(())
 }
@@ -236,7 +242,7 @@ async fn existing<'t>(
                 && let Some(key) = index.constrained_key(row)?
             {
                 keys.push(key.clone());
-                conflicts.push(Conflict { index, key, value: None });
+                conflicts.push(Conflict { index, identity: index.identity(&key)?, key, value: None });
             }
         }
         out.push(conflicts);
@@ -244,12 +250,44 @@ async fn existing<'t>(
     if keys.is_empty() {
         return Ok(out);
     }
+    if target.writer.is_regional() {
+        return Box::pin(in_all_regions(target, out)).await;
+    }
     // A transaction with one snapshot does not go by a row that is newer, nor write over it.
     let values = stmt.written(keys, Locking::UPDATE).await?;
     for (conflict, value) in out.iter_mut().flatten().zip(values) {
         conflict.value = value;
     }
     Ok(out)
+}
+
+/// The rest of [`existing`] for a regional table.
+async fn in_all_regions<'t>(
+    target: &Target<'_>,
+    mut rows: Vec<Vec<Conflict<'t>>>,
+) -> Result<Vec<Vec<Conflict<'t>>>> {
+    let stmt = target.ctx.stmt;
+    let wanted: Vec<Wanted<'t>> = rows.iter().flatten().map(|c| (c.index, c.key.clone())).collect();
+    let (hits, unclaimed) = crate::table::conflicts(stmt, &wanted).await?;
+    let (mut found, mut claims) = (hits.into_iter().zip(unclaimed), Vec::new());
+    for row in &mut rows {
+        let mut free = Vec::new();
+        for (conflict, (hit, is_unclaimed)) in row.iter_mut().zip(found.by_ref()) {
+            match hit {
+                Some((key, value)) => (conflict.key, conflict.value) = (key, Some(value)),
+                None if is_unclaimed => free.extend(conflict.index.claim_of(&conflict.key)?),
+                None => {}
+            }
+        }
+        if row.iter().all(|conflict| conflict.value.is_none()) {
+            claims.append(&mut free);
+        }
+    }
+    // The insertion finds these claims in the buffer, and does not travel to them again. A claim may lack its entry.
+    if !claims.is_empty() {
+        stmt.write(claims).await?;
+    }
+    Ok(rows)
 }
 
 /// Reads the rows behind conflicting keys.
@@ -269,7 +307,7 @@ impl StoredRows {
             let columns = if id == IndexId::PRIMARY {
                 (0..table.columns.len()).collect()
             } else {
-                table.key_ordinals()
+                table.locator_ordinals()
             };
             let index = table.index(id).expect("the index is the table's");
             self.readers.push((

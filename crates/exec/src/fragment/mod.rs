@@ -11,6 +11,7 @@
 //!
 //! This module sends the work of one scan, and streams its results. [`tree`] sends joins and the operators above them.
 
+mod along;
 mod expr;
 mod serve;
 mod tree;
@@ -31,6 +32,7 @@ use crate::ops::partial::{Partial, PartialCall};
 use crate::ops::{JoinFilter, JoinKeys};
 use crate::table::{IndexReader, Layout, Prefix};
 
+pub(crate) use along::RowsAlong;
 pub use serve::serve_fragment;
 pub(crate) use tree::{Distribution, offer};
 pub use tree::{TaskHost, TaskServices};
@@ -84,6 +86,7 @@ impl Shipped {
             conditions: sent,
             joins: joins.iter().filter(|join| join.keys.bits.len() <= JOIN_WORDS_MAX).map(join).collect(),
             aggregate,
+            lookup: None,
         };
         let aggregates = fragment.aggregate.is_some();
         Some(Shipped { bytes: fragment.encode_to_vec().into(), types, filters, aggregates })
@@ -160,6 +163,7 @@ struct Fragment {
     filter: Expr,
     joins: Vec<JoinFilter>,
     partial: Option<Partial>,
+    lookup: Option<wire::Lookup>,
 }
 
 impl Fragment {
@@ -190,6 +194,7 @@ impl Fragment {
             filter: Expr::And(all(&fragment.conditions)?),
             joins,
             partial,
+            lookup: fragment.lookup,
             reader: IndexReader::of(layout),
         })
     }

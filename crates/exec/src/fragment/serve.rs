@@ -59,6 +59,9 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
     let fragment = Fragment::decode(&fragment).ok_or_else(malformed)?;
     let began = Instant::now();
     let txn = kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::At(at), single_operation: false });
+    if let Some(lookup) = &fragment.lookup {
+        return super::along::serve(&*txn, at, &fragment.reader, lookup).await;
+    }
     let mut groups = fragment.partial.as_ref().map(Groups::new);
     let (mut rows, mut resume) = (fragment.reader.batch(0), Some(span));
     let (mut rows_read, mut passed) = (0, 0);

@@ -13,6 +13,9 @@ pub(super) struct Fragment {
     pub(super) joins: Vec<Join>,
     #[prost(message, optional, tag = "5")]
     pub(super) aggregate: Option<Aggregate>,
+    /// Replaces the scan.
+    #[prost(message, optional, tag = "230")]
+    pub(super) lookup: Option<Lookup>,
 }
 
 /// See [`crate::table::Layout`].
@@ -164,4 +167,37 @@ pub(super) struct Output {
     pub(super) passed: u64,
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub(super) columns: Vec<Vec<u8>>,
+}
+
+/// Unique entries to read, with the rows that they lead to. The fragment's layout gives the primary key of an entry.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Lookup {
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    pub(super) keys: Vec<Vec<u8>>,
+    /// Of the primary index, like [`Layout::prefix`].
+    #[prost(uint64, repeated, tag = "2")]
+    pub(super) prefix: Vec<u64>,
+    /// For each column of the primary key.
+    #[prost(bool, repeated, tag = "3")]
+    pub(super) descending: Vec<bool>,
+}
+
+/// The result of a [`Lookup`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Found {
+    /// The snapshot, in nanoseconds.
+    #[prost(fixed64, tag = "1")]
+    pub(super) at: u64,
+    /// The entries that exist, and their rows.
+    #[prost(message, repeated, tag = "2")]
+    pub(super) pairs: Vec<Pair>,
+}
+
+/// A stored key with its value.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Pair {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) key: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub(super) value: Vec<u8>,
 }

@@ -311,8 +311,9 @@ pub(super) async fn cluster_function(
                 let to = &table.columns[ordinal].ty;
                 values.push(cast(&stmt.eval, value.clone(), from, to, CastContext::Explicit)?);
             }
-            let at = writer.key_of_values(&values)?;
-            stmt.wait(if splits { stmt.cluster.split_at(at) } else { stmt.cluster.merge_at(at) }).await?;
+            for at in writer.places(&writer.homes(stmt), &values)? {
+                stmt.wait(if splits { stmt.cluster.split_at(at) } else { stmt.cluster.merge_at(at) }).await?;
+            }
         }
         ClusterFunction::CheckTable => {
             let table = find_table(stmt, args.first().unwrap_or(&Datum::Null))?;

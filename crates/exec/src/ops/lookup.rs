@@ -1,12 +1,14 @@
 //! Reads of rows by key, in batches: index joins and lookup joins.
 
+use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, IndexId, TableDesc};
+use meridian_catalog::{CatalogFunction, CatalogSnapshot, IndexId, TableDesc};
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_kv_api::{Locking, ReadLock, ScanRequest};
-use meridian_plan::Operator as Op;
-use meridian_plan::physical::{IndexJoin, LookupJoin};
+use meridian_plan::physical::{IndexJoin, LookupJoin, Spans};
+use meridian_plan::{Expr, Operator as Op, fixed_columns};
 use meridian_types::{Key, Span, limits};
 
 use super::filter::project;
@@ -18,9 +20,10 @@ use super::points::{POINTS_MAX, PointReader};
 use super::scan::{ScanOp, index_of, only};
 use super::{BoxOperator, JoinFilter, Next, Operator, Pieces, build};
 use crate::context::{Ctx, Statement};
+use crate::fragment::RowsAlong;
 use crate::large;
 use crate::node_memory::Holding;
-use crate::table::{Decoded, IndexReader, IndexWriter};
+use crate::table::{Decoded, IndexReader, IndexWriter, Narrowing};
 
 /// The next rows of an input: a whole batch, unless the rows that they lead to may be wide.
 async fn next_piece(
@@ -59,11 +62,20 @@ impl<'a> IndexJoinOp<'a> {
         let catalog = &ctx.stmt.catalog;
         let locks = plan.for_update && plan.locking.lock != ReadLock::None;
         // A scan with a limit knows all that is asked of its rows, and has locked them.
-        let (input, finds): (BoxOperator<'a>, bool) = match &plan.input.op {
+        let (mut input, finds): (BoxOperator<'a>, bool) = match &plan.input.op {
             Op::Scan(scan) if locks && scan.limit.is_none() => (Box::new(ScanOp::entries(ctx, scan)?), true),
             Op::InvertedScan(scan) if locks => (Box::new(InvertedScanOp::entries(ctx, scan)?), true),
             _ => (build(ctx, &plan.input)?, false),
         };
+        let mut points = PointReader::new();
+        if let Op::Scan(scan) = &plan.input.op
+            && plan.table.row_region.is_some()
+            && matches!(scan.spans, Spans::Points(_))
+        {
+            points.along =
+                RowsAlong::of(catalog, &plan.table, index_of(&plan.table, scan.index)?)?.map(Arc::new);
+            points.along.iter().for_each(|along| input.bring_rows(along));
+        }
         Ok(IndexJoinOp {
             ctx,
             plan,
@@ -71,7 +83,7 @@ impl<'a> IndexJoinOp<'a> {
             finds,
             left: None,
             entries: Pieces::default(),
-            points: PointReader::new(),
+            points,
             writer: IndexWriter::new(catalog, &plan.table, &plan.table.primary)?,
             reader: IndexReader::new(catalog, &plan.table, &plan.table.primary, &plan.columns)?
                 .with_stand_ins(),
@@ -146,7 +158,9 @@ impl Operator for IndexJoinOp<'_> {
 
 /// The inner side of a lookup join.
 pub(super) struct Inner {
-    pub(super) keys: IndexWriter,
+    keys: IndexWriter,
+    /// The ordinals of columns that tell the region, whose values follow those of the key.
+    pub(super) named: Vec<usize>,
     pub(super) points: PointReader,
     /// Reads the output columns from the index, where it has them all.
     reader: IndexReader,
@@ -174,6 +188,7 @@ impl Inner {
             let column = table.columns[*ordinal].id;
             index.columns.iter().chain(&table.primary.columns).any(|c| c.column == column)
                 || index.storing.contains(&column)
+                || table.is_region_column(column)
         };
         let covers = id == IndexId::PRIMARY || (!lock && columns.iter().all(has));
         let (reader, primary) = if covers {
@@ -181,9 +196,13 @@ impl Inner {
         } else {
             let writer = IndexWriter::new(catalog, table, &table.primary)?;
             let reader = IndexReader::new(catalog, table, &table.primary, columns)?;
-            (IndexReader::new(catalog, table, index, &table.key_ordinals())?, Some((writer, reader)))
+            (IndexReader::new(catalog, table, index, &table.locator_ordinals())?, Some((writer, reader)))
         };
-        Ok(Inner { keys, points: PointReader::new(), reader, primary })
+        let mut points = PointReader::new();
+        if !covers {
+            points.along = RowsAlong::of(catalog, table, index)?.map(Arc::new);
+        }
+        Ok(Inner { keys, named: Vec::new(), points, reader, primary })
     }
 
     /// See [`IndexReader::with_stand_ins`].
@@ -192,36 +211,89 @@ impl Inner {
         Inner { reader: self.reader.with_stand_ins(), primary, ..self }
     }
 
-    /// The rows of whole keys or of key prefixes: a batch, and for every key the rows in it.
+    /// Appends the entries under key prefixes. Returns where those of each prefix end.
+    async fn scan(
+        &self,
+        stmt: &Statement,
+        keys: &[Key],
+        locking: Locking,
+        entries: &mut Batch,
+    ) -> Result<Vec<usize>> {
+        let mut ends = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(POINTS_MAX) {
+            let spans = keys.iter().map(Span::prefix).collect();
+            for mut page in stmt.wait(stmt.rows().scan_many(spans, locking)).await? {
+                self.reader.read_all(page.rows.iter(), entries)?;
+                while let Some(span) = page.resume {
+                    stmt.checkpoint().await?;
+                    let request =
+                        ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking };
+                    page = stmt.wait(stmt.rows().scan(request)).await?;
+                    self.reader.read_all(page.rows.iter(), entries)?;
+                }
+                ends.push(entries.len());
+            }
+        }
+        Ok(ends)
+    }
+
+    /// Appends the entries of a regional index that begin with each list of values. Returns where those of each end.
+    async fn search_regions(
+        &mut self,
+        stmt: &Statement,
+        wanted: Vec<Vec<Datum>>,
+        (is_point, locking): (bool, Locking),
+        entries: &mut Batch,
+    ) -> Result<Vec<usize>> {
+        let (narrowing, mut places) = (Narrowing::new(stmt, &self.keys), Vec::with_capacity(wanted.len()));
+        for mut values in wanted {
+            let named = values.split_off(values.len() - self.named.len());
+            let named: Vec<(usize, Datum)> = self.named.iter().copied().zip(named).collect();
+            places.push(narrowing.places(&values, &named)?);
+        }
+        let mut ends = Vec::with_capacity(places.len());
+        if is_point {
+            for hit in self.points.find(stmt, &narrowing.homes, &places, locking).await? {
+                self.reader.read_all(hit.iter().map(|(key, value)| (key.as_bytes(), &value[..])), entries)?;
+                ends.push(entries.len());
+            }
+            return Ok(ends);
+        }
+        let (of_places, mut passed) = (self.scan(stmt, &places.concat(), locking, entries).await?, 0usize);
+        for keys in &places {
+            passed += keys.len();
+            ends.push(passed.checked_sub(1).map_or(0, |last| of_places[last]));
+        }
+        Ok(ends)
+    }
+
+    /// The rows of whole keys or of key prefixes, which are in the `wanted` rows of `columns`: a batch, and for every key
+    /// the rows in it.
     pub(super) async fn fetch(
         &mut self,
         stmt: &Statement,
-        keys: Vec<Key>,
+        (columns, wanted): (&[&Column], &[usize]),
         is_point: bool,
         locking: Locking,
     ) -> Result<(Batch, Vec<Range<u32>>)> {
-        let mut entries = self.reader.batch(keys.len());
-        let mut ends = Vec::with_capacity(keys.len());
-        if is_point {
-            let values = self.points.read(stmt, &keys, locking).await?;
-            for (key, value) in keys.iter().zip(values) {
-                self.reader.read_all(value.iter().map(|value| (key.as_bytes(), &value[..])), &mut entries)?;
-                ends.push(entries.len());
-            }
+        let mut entries = self.reader.batch(wanted.len());
+        let mut ends = Vec::with_capacity(wanted.len());
+        if self.keys.is_regional() {
+            let values =
+                wanted.iter().map(|row| columns.iter().map(|column| column.get(*row)).collect()).collect();
+            ends = Box::pin(self.search_regions(stmt, values, (is_point, locking), &mut entries)).await?;
         } else {
-            for keys in keys.chunks(POINTS_MAX) {
-                let spans = keys.iter().map(Span::prefix).collect();
-                for mut page in stmt.wait(stmt.rows().scan_many(spans, locking)).await? {
-                    self.reader.read_all(page.rows.iter(), &mut entries)?;
-                    while let Some(span) = page.resume {
-                        stmt.checkpoint().await?;
-                        let request =
-                            ScanRequest { span, reverse: false, limit: limits::SCAN_PAGE_ROWS, locking };
-                        page = stmt.wait(stmt.rows().scan(request)).await?;
-                        self.reader.read_all(page.rows.iter(), &mut entries)?;
-                    }
+            let keys =
+                wanted.iter().map(|row| self.keys.key_of_row(columns, *row)).collect::<Result<Vec<Key>>>()?;
+            if is_point {
+                let values = self.points.read(stmt, &keys, locking).await?;
+                for (key, value) in keys.iter().zip(values) {
+                    self.reader
+                        .read_all(value.iter().map(|value| (key.as_bytes(), &value[..])), &mut entries)?;
                     ends.push(entries.len());
                 }
+            } else {
+                ends = self.scan(stmt, &keys, locking, &mut entries).await?;
             }
         }
         let Some((writer, reader)) = &self.primary else { return Ok((entries, ranges(&ends))) };
@@ -254,6 +326,8 @@ pub(super) struct LookupJoinOp<'a> {
     plan: &'a LookupJoin,
     input: BoxOperator<'a>,
     inner: Inner,
+    /// The plan's key, and behind it the values of [`Inner::named`].
+    key: Cow<'a, [Expr]>,
     /// Left rows that are not looked up yet.
     rest: Pieces,
     /// Under a LIMIT, the left rows of the next lookup. A key may have many rows, so lookups begin small.
@@ -261,6 +335,18 @@ pub(super) struct LookupJoinOp<'a> {
     found: Found,
     out: Joined,
     memory: Holding,
+}
+
+/// Whether a value may be computed for left rows that the join's condition would never see.
+fn cannot_fail(value: &Expr) -> bool {
+    matches!(
+        value,
+        Expr::Const(..)
+            | Expr::Column { .. }
+            | Expr::Outer { .. }
+            | Expr::Param { .. }
+            | Expr::Session { function: CatalogFunction::GatewayRegion, .. }
+    )
 }
 
 /// Left rows with the inner rows of their keys.
@@ -276,13 +362,25 @@ struct Found {
 
 impl<'a> LookupJoinOp<'a> {
     pub(super) fn new(ctx: Ctx<'a>, plan: &'a LookupJoin) -> Result<Self> {
-        let inner = Inner::new(&ctx.stmt.catalog, &plan.table, plan.index, &plan.columns, plan.for_update)?
-            .with_stand_ins();
+        let mut inner =
+            Inner::new(&ctx.stmt.catalog, &plan.table, plan.index, &plan.columns, plan.for_update)?
+                .with_stand_ins();
+        let (mut key, width) = (Cow::Borrowed(&plan.key[..]), plan.input.types.len());
+        if let Some(on) = plan.on.as_ref().filter(|_| inner.keys.is_regional()) {
+            for (at, value) in fixed_columns(on, &|at| at >= width) {
+                let ordinal = plan.columns[at - width];
+                if inner.keys.tells_region(ordinal) && cannot_fail(value) {
+                    inner.named.push(ordinal);
+                    key.to_mut().push(value.clone());
+                }
+            }
+        }
         Ok(LookupJoinOp {
             ctx,
             plan,
             input: build(ctx, &plan.input)?,
             inner,
+            key,
             rest: Pieces::default(),
             rows_max: None,
             found: Found::default(),
@@ -292,10 +390,10 @@ impl<'a> LookupJoinOp<'a> {
     }
 
     async fn look_up(&mut self, left: Batch) -> Result<Found> {
-        let key_values = project(self.ctx, &self.plan.key, &left).await?;
+        let key_values = project(self.ctx, &self.key, &left).await?;
         let columns = columns_of(&key_values);
-        let types: Vec<_> = self.plan.key.iter().map(meridian_plan::Expr::ty).collect();
-        let mut keys: Vec<Key> = Vec::new();
+        let types: Vec<_> = self.key.iter().map(Expr::ty).collect();
+        let mut keys: Vec<usize> = Vec::new();
         // For each distinct row of values, which of the keys it is.
         let mut distinct: Vec<Option<usize>> = Vec::new();
         let of_row = GroupTable::new(&types).insert_all(&columns, left.len());
@@ -303,11 +401,13 @@ impl<'a> LookupJoinOp<'a> {
             if *number as usize == distinct.len() {
                 let has_key = !columns.iter().any(|c| c.is_null(row));
                 distinct.push(has_key.then_some(keys.len()));
-                keys.extend(has_key.then(|| self.inner.keys.key_of_row(&columns, row)).transpose()?);
+                keys.extend(has_key.then_some(row));
             }
         }
-        let (right, rows) =
-            self.inner.fetch(self.ctx.stmt, keys, self.plan.is_point, self.plan.locking).await?;
+        let (right, rows) = self
+            .inner
+            .fetch(self.ctx.stmt, (&columns[..], &keys[..]), self.plan.is_point, self.plan.locking)
+            .await?;
         self.ctx.stmt.note_lookups(&self.plan.table, self.plan.index, rows.len(), right.len());
         let bytes = right.heap_size();
         self.memory.resize(bytes)?;

@@ -58,6 +58,10 @@ impl Operator for MeasuredOp<'_> {
         self.op.limit(rows);
     }
 
+    fn bring_rows(&mut self, along: &Arc<crate::fragment::RowsAlong>) {
+        self.op.bring_rows(along);
+    }
+
     fn narrow(&mut self, filter: super::JoinFilter) {
         self.op.narrow(filter);
     }

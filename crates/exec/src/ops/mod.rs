@@ -62,6 +62,7 @@ use crate::large::{Loaded, address};
 use crate::spill::Spent;
 
 pub(crate) use apply::batched;
+pub use buckets::Merged;
 pub use cluster::timestamptz;
 pub(crate) use cluster::virtual_rows;
 pub(crate) use filter::{keep, passing, project};
@@ -105,6 +106,9 @@ pub(crate) trait Operator: Send + Sync {
 
     /// Rows that the filter drops are of no use above. It may give them all the same.
     fn narrow(&mut self, _filter: JoinFilter) {}
+
+    /// The operator above reads the rows of its entries. A lookup in another region may leave them in `along`.
+    fn bring_rows(&mut self, _along: &Arc<crate::fragment::RowsAlong>) {}
 
     /// No more than so many further rows are of use above. An operator whose expressions have effects heeds it.
     fn limit(&mut self, _rows: usize) {}

@@ -30,7 +30,8 @@ fn border(table: &TableDesc, prefix: &Prefix, key: &Key) -> Vec<Datum> {
         let ty = table.part_type(table.ordinal(part.column));
         // No COLLATE can give the order of bytes to the texts within a row or a document.
         let has_parts = ty.base().is_array() || ty.base().is_composite() || ty.base() == DataType::Jsonb;
-        let is_plain = prefix.buckets() == 0 && part.collator().is_none() && !has_parts;
+        let is_plain =
+            prefix.buckets() == 0 && !prefix.is_regional() && part.collator().is_none() && !has_parts;
         if !is_plain
             || part.direction != parts[0].direction
             || !prefix.enter(&mut reader, position).unwrap_or(false)

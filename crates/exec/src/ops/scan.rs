@@ -13,13 +13,14 @@ use super::buckets::Merged;
 use super::filter::{keep, limit_value};
 use super::locks::{ROWS_MAX, lock_between, lock_found};
 use super::partial::Partial;
-use super::points::PointReader;
+use super::points::{PointReader, by_value};
 use super::read_ahead::{self, BytesRead, Page, ReadAhead, Work};
 use super::short_spans::{SHORT_ROWS, ShortSpans};
 use super::{BATCH_ROWS, JoinFilter, Next, Operator};
 use crate::context::Ctx;
+use crate::fragment::RowsAlong;
 use crate::large::{self, Unread};
-use crate::table::{Decoded, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
+use crate::table::{Decoded, Homes, IndexReader, IndexWriter, KeySpans, Prefix, evaluate_spans, push_datum};
 
 /// A batch of partitioned DML locks fewer rows than this one by one.
 const DENSE_ROWS_MIN: usize = 64;
@@ -53,10 +54,12 @@ pub(super) struct ScanOp<'a> {
 enum State {
     New,
     Points(std::vec::IntoIter<Key>),
+    /// Unique values of a regional index, each with the keys that it may have.
+    Places(std::vec::IntoIter<Vec<Key>>),
     /// A stack of the spans still to read, and the number of pages read so far.
     Ranges(Vec<Span>, usize),
     Ahead(ReadAhead),
-    /// An ordered scan of a hash-sharded index, which merges the spans of all buckets.
+    /// A scan that merges the spans of all buckets or regions.
     Merged(Merged, usize),
     /// Many spans with few rows each, and the number of pages read so far.
     Short(ShortSpans, usize),
@@ -88,7 +91,7 @@ impl<'a> ScanOp<'a> {
         let reader = IndexReader::new(catalog, &scan.table, index, &scan.columns)?.with_stand_ins();
         let primary = if scan.for_update && scan.index != IndexId::PRIMARY {
             Some(RowLocker {
-                key_columns: IndexReader::new(catalog, &scan.table, index, &scan.table.key_ordinals())?,
+                key_columns: IndexReader::new(catalog, &scan.table, index, &scan.table.locator_ordinals())?,
                 writer: IndexWriter::new(catalog, &scan.table, &scan.table.primary)?,
             })
         } else {
@@ -134,24 +137,35 @@ impl<'a> ScanOp<'a> {
         let index = index_of(&self.scan.table, self.scan.index)?;
         let spans = match self.ctx.stmt.distribution.assignment().and_then(|task| task.spans(self.scan)) {
             Some(spans) => spans,
-            None => {
-                evaluate_spans(self.ctx, &self.ctx.stmt.catalog, &self.scan.table, index, &self.scan.spans)
-                    .await?
-            }
+            None => evaluate_spans(self.ctx, self.scan).await?,
         };
         let spans = match self.ctx.stmt.window_of(self.scan) {
             Some(window) => window.narrow(spans),
             None => spans,
         };
         let prefix = Prefix::of(&self.ctx.stmt.catalog, &self.scan.table, index)?;
-        let is_merged = self.scan.ordered && prefix.buckets() > 0;
+        let is_spread = prefix.is_regional() && spans_regions(&spans)?;
+        let is_limited = self.wanted != u64::MAX || self.scan.likely.is_some();
+        // A long scan is better served by fragments, which ask the regions side by side too.
+        let is_long = !is_limited
+            && self.scan.read >= read_ahead::REMOTE_ROWS_MIN
+            && self.ctx.stmt.planned.is_read_only;
+        let is_merged =
+            (self.scan.ordered && prefix.buckets() > 0) || (is_spread && (self.scan.ordered || !is_long));
         // One range of the plan becomes a span for each bucket or region.
         if matches!(&spans, KeySpans::Ranges(spans) if is_merged || spans.len() > 1) {
             self.ctx.stmt.txn.expect_several_reads().map_err(crate::sql_error)?;
         }
         self.state = match spans {
             KeySpans::Ranges(spans) if is_merged => {
-                State::Merged(Merged::new(prefix, &spans, self.scan.reverse), 0)
+                let merged = Merged::new(prefix, &self.homes(), &spans, self.scan.reverse)?;
+                State::Merged(
+                    if is_limited && !self.scan.ordered { merged.at_home_first() } else { merged },
+                    0,
+                )
+            }
+            KeySpans::Points(keys) if prefix.is_regional() => {
+                State::Places(by_value(&prefix, keys, self.scan.reverse)?.into_iter())
             }
             KeySpans::Points(mut keys) => {
                 if is_merged {
@@ -178,6 +192,14 @@ impl<'a> ScanOp<'a> {
             }
         };
         Ok(())
+    }
+
+    fn homes(&self) -> Homes<'a> {
+        if self.scan.table.row_region.is_some() {
+            Homes::of(self.ctx.stmt, &self.scan.table)
+        } else {
+            Homes::NONE
+        }
     }
 
     /// `true` if so many spans are better read together. A read that locks must not run ahead of a LIMIT.
@@ -223,6 +245,7 @@ impl<'a> ScanOp<'a> {
             }
             _ => 0,
         };
+        let homes = if matches!(self.state, State::Places(_)) { self.homes() } else { Homes::NONE };
         match &mut self.state {
             State::New | State::Ahead(_) | State::Done => Ok(None),
             State::Points(keys) => {
@@ -238,9 +261,21 @@ impl<'a> ScanOp<'a> {
                 let found = chunk.into_iter().zip(values).filter_map(|(k, v)| Some((k, v?)));
                 Ok(Some(Stored::Found(found.collect())))
             }
+            State::Places(places) => {
+                let chunk: Vec<Vec<Key>> =
+                    places.by_ref().take(self.points.at_once().min(self.reader.page_rows())).collect();
+                if chunk.is_empty() {
+                    return Ok(None);
+                }
+                if places.len() > 0 {
+                    stmt.txn.expect_several_reads().map_err(crate::sql_error)?;
+                }
+                let hits = self.points.find(stmt, &homes, &chunk, self.locking).await?;
+                Ok(Some(Stored::Found(hits.into_iter().flatten().collect())))
+            }
             State::Merged(merged, pages) => {
                 *pages += 1;
-                Ok(merged.page(stmt, limit, locking).await?.map(Stored::Page))
+                Ok(merged.page(stmt, stmt.rows(), limit, locking).await?.map(Stored::Page))
             }
             State::Short(spans, pages) => {
                 *pages += 1;
@@ -268,6 +303,7 @@ impl<'a> ScanOp<'a> {
             } else if table.ordinal(first.column) == self.scan.columns[join.column]
                 && first.direction == Direction::Ascending
                 && index.buckets == 0
+                && !table.is_regional(index)
             {
                 let prefix = Prefix::of(&self.ctx.stmt.catalog, table, index)?;
                 let key = |value: &i64| {
@@ -369,7 +405,9 @@ impl<'a> ScanOp<'a> {
             && !matches!(self.state, State::Short(..));
         self.found += keys.len();
         if is_many && self.locking.wait != LockWait::SkipLocked {
-            lock_between(self.ctx.stmt, &keys, self.locking).await?;
+            for keys in by_region(&self.scan.table, keys)? {
+                lock_between(self.ctx.stmt, &keys, self.locking).await?;
+            }
             return Ok(batch);
         }
         let have = lock_found(self.ctx.stmt, keys, self.locking, self.wanted).await?;
@@ -404,6 +442,29 @@ impl<'a> ScanOp<'a> {
         self.reader.read_all(rows, &mut batch)?;
         Ok(batch)
     }
+}
+
+fn region_of(key: &Key) -> Result<String> {
+    Ok(meridian_keys::regional::split(key).map_err(crate::table::corrupted)?.0)
+}
+
+/// Whether the ranges of a regional index lie in several regions.
+fn spans_regions(spans: &KeySpans) -> Result<bool> {
+    let KeySpans::Ranges(spans) = spans else { return Ok(false) };
+    let [first, .., last] = &spans[..] else { return Ok(false) };
+    Ok(region_of(&first.start)? != region_of(&last.start)?)
+}
+
+/// The keys of a table's rows, in one list for each region if they have any.
+fn by_region(table: &meridian_catalog::TableDesc, keys: Vec<Key>) -> Result<Vec<Vec<Key>>> {
+    if table.row_region.is_none() {
+        return Ok(vec![keys]);
+    }
+    let mut lists = std::collections::BTreeMap::<String, Vec<Key>>::new();
+    for key in keys {
+        lists.entry(region_of(&key)?).or_default().push(key);
+    }
+    Ok(lists.into_values().collect())
 }
 
 /// Keeps the rows whose flag in `have` is set.
@@ -501,6 +562,10 @@ impl Operator for ScanOp<'_> {
 
     fn bytes_read(&self) -> (u64, u64) {
         self.bytes.as_ref().map(|bytes| bytes.get()).unwrap_or_default()
+    }
+
+    fn bring_rows(&mut self, along: &Arc<RowsAlong>) {
+        self.points.along = Some(along.clone());
     }
 
     fn narrow(&mut self, filter: JoinFilter) {

@@ -4,6 +4,7 @@ use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, IndexId, TableDesc
 use meridian_datum::collation::Collator;
 use meridian_datum::{Column, DataType, Datum, IntKind, Result, SqlError, TimeType};
 use meridian_keys::{self as keys, KeyBuilder, KeyReader, Nulls};
+use meridian_types::Key;
 use smallvec::{SmallVec, smallvec};
 
 use super::corrupted;
@@ -86,9 +87,11 @@ pub(crate) fn push_token_start(key: &mut KeyBuilder, start: &[u8]) {
 }
 
 /// The part of an entry's key behind its token.
-pub(crate) fn after_token(key: &[u8]) -> Result<&[u8]> {
+pub(crate) fn after_token(key: &[u8], is_regional: bool) -> Result<&[u8]> {
     let mut columns = keys::IndexKey::parse(key).map_err(corrupted)?.columns;
-    columns.skip_value(keys::Direction::Ascending).map_err(corrupted)?;
+    for _ in 0..=usize::from(is_regional) {
+        columns.skip_value(keys::Direction::Ascending).map_err(corrupted)?;
+    }
     Ok(columns.rest())
 }
 
@@ -160,6 +163,8 @@ pub(crate) fn read_into(
 pub struct Prefix {
     levels: SmallVec<[Level; 1]>,
     index: keys::IndexId,
+    /// Keys begin with the row's region.
+    is_regional: bool,
     /// Keys go on with a bucket, of so many, if there are any.
     buckets: u32,
     /// The index's own columns, which decide on the bucket.
@@ -167,6 +172,9 @@ pub struct Prefix {
     /// The collators of those columns. Empty if none has one, and in a fragment, which makes no keys.
     collators: Vec<Option<Collator>>,
 }
+
+/// Marks a regional index among [`Prefix::numbers`].
+const REGIONAL: u64 = 1 << 32;
 
 #[derive(Clone, Copy, Debug)]
 struct Level {
@@ -208,7 +216,14 @@ impl Prefix {
         }
         let collators = index.columns.iter().map(|c| c.collator());
         let collators = if collators.clone().any(|c| c.is_some()) { collators.collect() } else { Vec::new() };
-        Ok(Prefix { levels, index: index_id, buckets: index.buckets, own: index.columns.len(), collators })
+        Ok(Prefix {
+            levels,
+            index: index_id,
+            is_regional: table.is_regional(index),
+            buckets: index.buckets,
+            own: index.columns.len(),
+            collators,
+        })
     }
 
     /// Appends the value of column `position`: its sort key, if the column has a collator.
@@ -220,6 +235,11 @@ impl Prefix {
         }
     }
 
+    /// Whether texts in column `position` are equal only if their bytes are.
+    pub(super) fn is_deterministic(&self, position: usize) -> bool {
+        self.collators.get(position).copied().flatten().is_none_or(Collator::is_deterministic)
+    }
+
     /// Fails if the stored keys of the index may differ from those that [`Prefix::push`] makes.
     pub(crate) fn check_collators(&self, index: &str) -> Result<()> {
         let outdated = self.collators.iter().flatten().find(|collator| !collator.is_current());
@@ -228,7 +248,11 @@ impl Prefix {
 
     /// As numbers, for another node: index, buckets, own columns, and of each level its table and the columns above it.
     pub(crate) fn numbers(&self) -> Vec<u64> {
-        let own = [u64::from(self.index.get()), u64::from(self.buckets), self.own as u64];
+        let own = [
+            u64::from(self.index.get()),
+            u64::from(self.buckets),
+            self.own as u64 | if self.is_regional { REGIONAL } else { 0 },
+        ];
         own.into_iter()
             .chain(self.levels.iter().flat_map(|l| [l.table.get(), l.columns_before as u64]))
             .collect()
@@ -245,7 +269,8 @@ impl Prefix {
             levels,
             index,
             buckets,
-            own: *own as usize,
+            is_regional: own & REGIONAL != 0,
+            own: (own & !REGIONAL) as usize,
             collators: Vec::new(),
         })
     }
@@ -253,6 +278,37 @@ impl Prefix {
     /// A key without columns.
     pub fn start(&self) -> KeyBuilder {
         KeyBuilder::index(self.levels[0].table, self.index)
+    }
+
+    /// Whether the keys have a region before their bucket and their columns.
+    pub fn is_regional(&self) -> bool {
+        self.is_regional
+    }
+
+    /// The index's number.
+    pub(super) fn index(&self) -> keys::IndexId {
+        self.index
+    }
+
+    /// Encodes a key or a key prefix from its columns, without a region.
+    ///
+    /// # Errors
+    /// 0A000 for a prefix of a hash-sharded key, because the bucket depends on all columns.
+    pub(crate) fn bare_key<'d>(
+        &self,
+        columns: impl ExactSizeIterator<Item = (&'d Datum, Direction)> + Clone,
+    ) -> Result<Key> {
+        let mut key = self.start();
+        if self.buckets > 0 {
+            let bucket = self.bucket_of(columns.clone())?;
+            let bucket = bucket.ok_or_else(|| SqlError::unsupported("a part of a key that is USING HASH"))?;
+            self.push_bucket(&mut key, bucket);
+        }
+        for (position, (value, direction)) in columns.enumerate() {
+            self.before_column(&mut key, position);
+            self.push(&mut key, position, value, direction);
+        }
+        Ok(key.finish())
     }
 
     /// Over how many buckets the keys are spread; 0 for none.
@@ -280,10 +336,10 @@ impl Prefix {
         Ok(Some(keys::bucket(own.as_bytes(), self.buckets)))
     }
 
-    /// The columns of a key, which its bucket does not order.
+    /// The columns of a key, which its region and its bucket do not order.
     pub(crate) fn behind_bucket<'k>(&self, key: &'k [u8]) -> Result<&'k [u8]> {
         let mut columns = keys::IndexKey::parse(key).map_err(corrupted)?.columns;
-        if self.buckets > 0 {
+        for _ in 0..usize::from(self.is_regional) + usize::from(self.buckets > 0) {
             columns.skip_value(keys::Direction::Ascending).map_err(corrupted)?;
         }
         Ok(columns.rest())
@@ -304,9 +360,9 @@ impl Prefix {
     }
 
     /// To be called before column `position` is read. False when the key is not of this index but of an ancestor, or
-    /// of another table on its way.
+    /// of another table on its way. A region counts as a column.
     pub(crate) fn enter(&self, key: &mut KeyReader<'_>, position: usize) -> Result<bool> {
-        if position == 0 && self.buckets > 0 {
+        if self.buckets > 0 && position == usize::from(self.is_regional) {
             key.skip_value(keys::Direction::Ascending).map_err(corrupted)?;
         }
         for level in &self.levels[1..] {

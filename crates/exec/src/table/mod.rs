@@ -20,14 +20,18 @@
 //! - An index expression counts as a column whose ordinal follows the table's. A *full* row includes those values.
 //! - During an online rewrite, a table has a *successor* in another storage. Writers maintain each index of the
 //!   successor, the primary one included, like a secondary index of the table.
+//! - In a REGIONAL BY ROW table the row's region follows `table/index`, and is in no value ([`Homes`], [`holders`]).
 //! - A row has references in the place of its [large values](crate::large). Index entries hold the values themselves.
 //! - Generated columns are stored like others. Writers compute them with `TableWriter::complete`.
 
+mod claims;
 mod columns;
 mod conflict;
 mod entries;
 mod generated;
+mod homes;
 mod key;
+mod narrowing;
 mod reader;
 mod sketch;
 mod spans;
@@ -35,15 +39,20 @@ mod stored;
 mod successor;
 mod writer;
 
+pub use claims::{ClaimBug, Wanted, holders};
 pub(crate) use conflict::misfit;
 pub use conflict::{REWRITE_LOCK, awaits_schema_change, check_writable, outdated_plan, unfinished_change};
 pub use entries::{Entries, all_entries};
+pub use homes::{Hit, Homes, Through, in_region};
 pub use key::{Prefix, pieces_span, push_datum};
 pub use reader::{Decoded, IndexReader};
 pub use successor::Occasion;
 pub use writer::{EntryBuffer, IndexWriter, TableWriter};
 
+pub(crate) use claims::{conflicts, lock_moves};
+pub(crate) use homes::Search;
 pub(crate) use key::{after_token, key_direction, push_token, push_token_start};
+pub(crate) use narrowing::Narrowing;
 pub(crate) use reader::Layout;
 pub(crate) use sketch::{list_token, sketch_of};
 pub(crate) use spans::{KeySpans, evaluate as evaluate_spans};

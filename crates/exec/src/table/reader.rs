@@ -106,6 +106,11 @@ impl IndexReader {
         let prefix = Prefix::of(catalog, table, index)?;
         let is_primary = index.id == IndexId::PRIMARY;
         let token = index.is_inverted().then_some((Direction::Ascending, None));
+        let key = key_columns(table, index);
+        let region = table.region_ordinal().filter(|_| prefix.is_regional()).map(|region| {
+            let is_repeated = key.iter().any(|(ordinal, _)| *ordinal == region);
+            (Direction::Ascending, columns.iter().position(|&c| c == region).filter(|_| !is_repeated))
+        });
         let part = |(at, (ordinal, direction))| {
             let output = columns.iter().position(|&c| c == ordinal);
             (direction, output.filter(|_| is_exact_at(index, at, table.part_type(ordinal))))
@@ -120,11 +125,9 @@ impl IndexReader {
             )
         };
         Ok(IndexReader::of(Layout {
-            key: token
-                .into_iter()
-                .chain(key_columns(table, index).into_iter().enumerate().map(part))
-                .collect(),
-            suffix_from: (!is_primary && index.unique).then_some(index.columns.len()),
+            key: region.into_iter().chain(token).chain(key.into_iter().enumerate().map(part)).collect(),
+            suffix_from: (!is_primary && index.unique)
+                .then_some(usize::from(region.is_some()) + index.columns.len()),
             columns: columns.iter().map(column).collect(),
             has_children: is_primary && (prefix.is_interleaved() || catalog.has_rows_of_children(table.id)),
             has_sketch: index.near.is_some(),

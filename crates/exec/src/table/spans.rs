@@ -1,13 +1,15 @@
 //! From the planner's spans to spans of keys.
 
-use meridian_catalog::{CatalogSnapshot, Direction, IndexDesc, TableDesc};
+use meridian_catalog::{Direction, IndexDesc};
 use meridian_datum::{Datum, Result};
 use meridian_keys::KeyBuilder;
-use meridian_plan::physical::{SpanBound, SpanKey, SpanRange, Spans};
+use meridian_plan::physical::{Scan, SpanBound, SpanKey, SpanRange, Spans};
 use meridian_types::{Key, Span};
 
 use super::key::{Prefix, key_direction};
+use super::{IndexWriter, Narrowing, in_region};
 use crate::context::Ctx;
+use crate::ops::index_of;
 
 /// The most keys that several arrays are multiplied out to.
 const COMBINATIONS_MAX: usize = 16_384;
@@ -21,16 +23,14 @@ pub(crate) enum KeySpans {
     Ranges(Vec<Span>),
 }
 
-/// Evaluates a scan's spans.
-pub(crate) async fn evaluate(
-    ctx: Ctx<'_>,
-    catalog: &CatalogSnapshot,
-    table: &TableDesc,
-    index: &IndexDesc,
-    spans: &Spans,
-) -> Result<KeySpans> {
-    let builder = Builder { ctx, prefix: Prefix::of(catalog, table, index)?, index };
-    match spans {
+/// Evaluates a scan's spans. Those of a regional index lie in each region that can have rows.
+pub(crate) async fn evaluate(ctx: Ctx<'_>, scan: &Scan) -> Result<KeySpans> {
+    let index = index_of(&scan.table, scan.index)?;
+    let builder = Builder { ctx, prefix: Prefix::of(&ctx.stmt.catalog, &scan.table, index)?, index };
+    if builder.prefix.is_regional() {
+        return Box::pin(builder.in_regions(scan)).await;
+    }
+    match &scan.spans {
         Spans::Empty => Ok(KeySpans::Ranges(Vec::new())),
         Spans::All => Ok(KeySpans::Ranges(vec![Span::prefix(&builder.prefix.start().finish())])),
         Spans::Points(points) => {
@@ -168,6 +168,15 @@ impl Builder<'_> {
     }
 
     async fn prefixes_in_buckets(&self, columns: &[SpanKey]) -> Result<Vec<KeyBuilder>> {
+        let mut keys = Vec::new();
+        for row in self.combinations(columns).await? {
+            self.push_prefixes(&row, &mut keys)?;
+        }
+        Ok(keys)
+    }
+
+    /// The values behind [`Self::prefixes`].
+    async fn combinations(&self, columns: &[SpanKey]) -> Result<Vec<Vec<Datum>>> {
         let mut rows: Vec<Vec<Datum>> = vec![Vec::with_capacity(columns.len())];
         for column in columns {
             let values = match column {
@@ -186,23 +195,81 @@ impl Builder<'_> {
             let values = values.iter().filter(|value| !value.is_null());
             rows = values.flat_map(|value| rows.iter().map(move |row| with(row, value))).collect();
         }
-        let mut keys = Vec::with_capacity(rows.len());
-        for row in &rows {
-            let columns = row.iter().enumerate().map(|(at, value)| (value, self.direction(at)));
-            let buckets = match self.prefix.bucket_of(columns.clone())? {
-                Some(bucket) => bucket..bucket + 1,
-                None => 0..self.prefix.buckets(),
-            };
-            for bucket in buckets {
-                let mut key = self.prefix.start();
+        Ok(rows)
+    }
+
+    /// Appends the key prefix of some values, once for each bucket that can have them. The index is not interleaved.
+    fn push_prefixes(&self, row: &[Datum], keys: &mut Vec<KeyBuilder>) -> Result<()> {
+        let columns = row.iter().enumerate().map(|(at, value)| (value, self.direction(at)));
+        let buckets = match self.prefix.bucket_of(columns.clone())? {
+            Some(bucket) => bucket..bucket + 1,
+            None => 0..self.prefix.buckets().max(1),
+        };
+        for bucket in buckets {
+            let mut key = self.prefix.start();
+            if self.prefix.buckets() > 0 {
                 self.prefix.push_bucket(&mut key, bucket);
-                for (position, (value, direction)) in columns.clone().enumerate() {
-                    self.prefix.push(&mut key, position, value, direction);
-                }
-                keys.push(key);
+            }
+            for (position, (value, direction)) in columns.clone().enumerate() {
+                self.prefix.push(&mut key, position, value, direction);
+            }
+            keys.push(key);
+        }
+        Ok(())
+    }
+
+    /// The spans of a regional index without their regions, each with the values that its keys begin with. Also tells
+    /// whether each span is one whole key.
+    async fn bare_spans(&self, spans: &Spans) -> Result<(Vec<(Vec<Datum>, Vec<Span>)>, bool)> {
+        let lists: Vec<(&[SpanKey], Option<&SpanRange>)> = match spans {
+            Spans::Empty => Vec::new(),
+            Spans::All => vec![(&[][..], None)],
+            Spans::Points(points) => points.iter().map(|point| (&point[..], None)).collect(),
+            Spans::Ranges(ranges) => ranges.iter().map(|range| (&range.equal[..], Some(range))).collect(),
+        };
+        let (mut found, mut are_points) = (Vec::new(), matches!(spans, Spans::Points(_)));
+        for &(columns, range) in &lists {
+            let fewer = self.fewer(columns, lists.len()).await?;
+            are_points &= fewer.is_none();
+            let bounds = match range.filter(|_| fewer.is_none()) {
+                Some(range) => self.bound(&range.lower).await?.zip(self.bound(&range.upper).await?),
+                None => Some((Bound::Open { nulls: true }, Bound::Open { nulls: true })),
+            };
+            let Some(bounds) = bounds else { continue };
+            for row in self.combinations(fewer.unwrap_or(columns)).await? {
+                let (mut prefixes, mut spans) = (Vec::new(), Vec::new());
+                self.push_prefixes(&row, &mut prefixes)?;
+                self.push_ranges(prefixes, row.len(), &bounds, &mut spans)?;
+                found.push((row, spans));
             }
         }
-        Ok(keys)
+        Ok((found, are_points))
+    }
+
+    async fn in_regions(&self, scan: &Scan) -> Result<KeySpans> {
+        let writer = IndexWriter::new(&self.ctx.stmt.catalog, &scan.table, self.index)?;
+        let narrowing = Narrowing::by_filter(self.ctx, &writer, scan.filter.as_ref(), &scan.columns).await;
+        let (bare, are_points) = self.bare_spans(&scan.spans).await?;
+        let (start, mut out) = (self.prefix.start().finish(), Vec::new());
+        for (values, spans) in &bare {
+            for region in narrowing.regions(values, &[])? {
+                for span in spans {
+                    let end =
+                        match span.end.as_ref().filter(|end| end.as_bytes().starts_with(start.as_bytes())) {
+                            Some(end) => Some(in_region(end, region)?),
+                            None => in_region(&start, region)?.prefix_end(),
+                        };
+                    out.push(Span::new(in_region(&span.start, region)?, end));
+                }
+            }
+        }
+        if !are_points {
+            return Ok(KeySpans::Ranges(merge(out)));
+        }
+        let mut keys: Vec<Key> = out.into_iter().map(|span| span.start).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        Ok(KeySpans::Points(keys))
     }
 
     fn direction(&self, position: usize) -> Direction {
@@ -232,10 +299,20 @@ impl Builder<'_> {
         else {
             return Ok(());
         };
-        let position = range.equal.len();
+        self.push_ranges(self.prefixes(&range.equal).await?, range.equal.len(), &(lower, upper), out)
+    }
+
+    /// Appends for each prefix the keys whose column `position` is within the bounds.
+    fn push_ranges(
+        &self,
+        prefixes: Vec<KeyBuilder>,
+        position: usize,
+        (lower, upper): &(Bound, Bound),
+        out: &mut Vec<Span>,
+    ) -> Result<()> {
         let direction = self.direction(position);
-        for mut prefix in self.prefixes(&range.equal).await? {
-            if matches!((&lower, &upper), (Bound::Open { nulls: true }, Bound::Open { nulls: true })) {
+        for mut prefix in prefixes {
+            if matches!((lower, upper), (Bound::Open { nulls: true }, Bound::Open { nulls: true })) {
                 out.push(Span::prefix(&prefix.finish()));
                 continue;
             }
@@ -243,8 +320,8 @@ impl Builder<'_> {
             self.prefix.before_column(&mut prefix, position);
             // In key order: where the range starts and ends, and on which side the NULLs lie.
             let (first, last) = match direction {
-                Direction::Ascending => (&lower, &upper),
-                Direction::Descending => (&upper, &lower),
+                Direction::Ascending => (lower, upper),
+                Direction::Descending => (upper, lower),
             };
             let nulls_first = key_direction(direction).1 == meridian_keys::Nulls::First;
             let with = |d: &Datum| -> Result<Key> {

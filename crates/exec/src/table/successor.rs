@@ -128,7 +128,7 @@ impl RowConverter {
 
     /// Whether an update may give rows another primary key.
     fn moves(&self, changed: &[usize]) -> bool {
-        self.0.key.as_ref().is_some_and(|key| key.own_columns().any(|o| changed.contains(&o)))
+        self.0.key.as_ref().is_some_and(|key| key.is_constrained_by(changed))
     }
 
     #[cold]

@@ -1,6 +1,7 @@
 //! Encodes rows as keys and values.
 
 mod large;
+mod regional;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use meridian_types::limits::KEY_BYTES_MAX;
 use meridian_types::{Gate, Key, KeyValues};
 use smallvec::SmallVec;
 
+use self::regional::Regional;
 use super::entries::all_entries;
 use super::generated::Generated;
 use super::key::{Prefix, is_exact_at, push_token};
@@ -60,6 +62,8 @@ pub struct IndexWriter {
     value: Vec<ValuePart>,
     value_with_suffix: Vec<ValuePart>,
     stored: Stored,
+    /// `Some` if keys begin with the row's region.
+    regional: Option<Box<Regional>>,
     /// For an inverted index: each column's ordinal and the operator class that extracts its tokens. The token precedes
     /// `key`.
     classes: Vec<(usize, &'static Class)>,
@@ -90,6 +94,9 @@ impl IndexWriter {
             let inexact = position.is_some_and(|at| !is_exact_at(index, at, table.part_type(ordinal)));
             let is_kept = if is_primary { position.is_none() } else { index.storing.contains(&id) };
             let is_kept = is_kept && ordinal < table.columns.len();
+            // A regional key has the region, and the entry of a global index needs it to lead to its row.
+            let is_kept =
+                if table.is_region_column(id) { index.is_global && position.is_none() } else { is_kept };
             let in_suffix = position.is_some_and(|p| p >= own);
             let column = table.columns.get(ordinal);
             let keeps_null = is_primary && column.is_some_and(|c| c.missing.is_some());
@@ -118,6 +125,7 @@ impl IndexWriter {
             value,
             value_with_suffix,
             stored: Stored::of(catalog, table, index)?,
+            regional: Regional::of(catalog, table, index)?,
             classes: index.token_classes(table),
             lists: index
                 .near
@@ -173,11 +181,14 @@ impl IndexWriter {
         self.key[..self.own].iter().map(|(o, _)| *o)
     }
 
-    /// `true` if updating these ordinals can cause a conflict in this index: they include one of its own columns, or a
-    /// column that its condition or expressions read.
+    /// `true` if updating these ordinals can cause a conflict in this index: they include one of its own columns, its
+    /// region, or a column that its condition or expressions read.
     pub(crate) fn is_constrained_by(&self, changed: &[usize]) -> bool {
         let changed = self.changed(changed);
-        self.own_columns().chain(self.stored_reads()).any(|o| changed.contains(&o))
+        self.own_columns()
+            .chain(self.region_ordinal())
+            .chain(self.stored_reads())
+            .any(|o| changed.contains(&o))
     }
 
     fn changed<'c>(&self, changed: &'c [usize]) -> Cow<'c, [usize]> {
@@ -287,6 +298,9 @@ impl IndexWriter {
     fn push_columns(&self, key: &mut KeyBuilder, full: &[Datum], token: Option<&[u8]>) -> Result<()> {
         let has_tokens = self.lists.is_some() || !self.classes.is_empty();
         assert!(token.is_some() == has_tokens, "entries of an inverted index have tokens");
+        if let Some(regional) = &self.regional {
+            regional.push(key, full)?;
+        }
         let own = self.key[..self.own].iter().map(|(ordinal, direction)| (&full[*ordinal], *direction));
         if let Some(bucket) = self.prefix.bucket_of(own)? {
             self.prefix.push_bucket(key, bucket);
@@ -302,24 +316,22 @@ impl IndexWriter {
         Ok(())
     }
 
-    /// Encodes a key, or a key prefix, from values in key order.
+    /// Encodes a key, or a key prefix, from values in key order. A regional index must be the primary one, and takes the
+    /// values of `TableDesc::locator_ordinals`.
+    ///
+    /// # Errors
+    /// Those of [`Self::bare_key`].
+    pub fn key_of_values(&self, values: &[Datum]) -> Result<Key> {
+        if self.regional.is_some() { self.located_key(values) } else { self.bare_key(values) }
+    }
+
+    /// Encodes a key, or a key prefix, from values in key order. It lacks the region that a regional index begins with.
     ///
     /// # Errors
     /// 0A000 for a prefix of a hash-sharded key, because the bucket depends on all columns.
-    pub(crate) fn key_of_values(&self, values: &[Datum]) -> Result<Key> {
+    pub fn bare_key(&self, values: &[Datum]) -> Result<Key> {
         self.prefix.check_collators(&self.name)?;
-        let mut key = self.prefix.start();
-        if self.prefix.buckets() > 0 {
-            let columns = values.iter().zip(&self.key).map(|(value, (_, direction))| (value, *direction));
-            let bucket = self.prefix.bucket_of(columns)?;
-            let bucket = bucket.ok_or_else(|| SqlError::unsupported("a part of a key that is USING HASH"))?;
-            self.prefix.push_bucket(&mut key, bucket);
-        }
-        for (position, (value, (_, direction))) in values.iter().zip(&self.key).enumerate() {
-            self.prefix.before_column(&mut key, position);
-            self.prefix.push(&mut key, position, value, *direction);
-        }
-        Ok(key.finish())
+        self.prefix.bare_key(values.iter().zip(&self.key).map(|(value, (_, direction))| (value, *direction)))
     }
 
     /// Like `key_of_values`, for one row of a batch.
@@ -442,7 +454,8 @@ impl IndexWriter {
         let changed = self.changed(changed);
         let mut key = self.key.iter().map(|(o, _)| o).chain(self.classes.iter().map(|(o, _)| o));
         let in_key = key.any(|o| changed.contains(o))
-            || self.lists.as_ref().is_some_and(|(ordinal, _)| changed.contains(ordinal));
+            || self.lists.as_ref().is_some_and(|(ordinal, _)| changed.contains(ordinal))
+            || self.region_ordinal().is_some_and(|ordinal| changed.contains(&ordinal));
         let decides = self.stored_reads().any(|o| changed.contains(&o));
         !in_key && !decides && !self.value_with_suffix.iter().any(|p| changed.contains(&p.ordinal))
     }
@@ -539,7 +552,11 @@ impl TableWriter {
         if let Some(stamping) = self.stamping.as_ref().filter(|s| !assigned.contains(&s.ordinal)) {
             assigned.push(stamping.ordinal);
         }
-        self.generated.changed(assigned)
+        // A generated region whose inputs stay must not make the update count as one of the key.
+        let stays = self.primary.regional.as_ref().and_then(|regional| regional.spared_by(&assigned));
+        let mut changed = self.generated.changed(assigned);
+        changed.retain(|ordinal| Some(*ordinal) != stays);
+        changed
     }
 
     /// The primary index of the table's successor, if it has one.
@@ -553,8 +570,9 @@ impl TableWriter {
             .chain(self.secondary.iter().filter(|i| i.unique && i.state != IndexState::DeleteOnly))
     }
 
-    /// Appends the writes that insert a row. The caller has already encoded `primary_key`.
+    /// Appends the writes that insert a row, and its claims. The caller has already encoded `primary_key`.
     pub fn insert(&self, primary_key: Key, row: &[Datum], out: &mut Vec<KvWrite>) -> Result<()> {
+        out.extend(self.primary.claim_of(&primary_key)?);
         if self.primary.has_large(row) {
             self.primary.put_large(primary_key, row, None, out)?;
         } else {
@@ -562,6 +580,7 @@ impl TableWriter {
         }
         for index in self.secondary.iter().filter(|i| i.state != IndexState::DeleteOnly) {
             index.entries(row, out)?;
+            out.extend(index.new_claim(None, row)?);
         }
         Ok(())
     }
@@ -592,6 +611,9 @@ impl TableWriter {
         for index in std::iter::once(&self.primary).chain(&self.secondary) {
             if index.is_untouched_by(changed) || index.keeps_entries(old, new, changed) {
                 continue;
+            }
+            if index.has_claims() && index.is_constrained_by(changed) {
+                out.extend(index.new_claim(Some(old), new)?);
             }
             if index.is_primary && (has_large || index.is_of_successor()) {
                 index.change_row(old, new, known, out)?;

@@ -97,7 +97,7 @@ pub async fn spans_to_walk(stmt: &Statement, tables: &BTreeSet<TableId>) -> Resu
     let scans = stmt.planned.batched_write().map(|(_, scans)| scans).unwrap_or_default();
     let mut all = SpanSet::default();
     for scan in scans.iter().filter(|scan| tables.contains(&scan.table.id)) {
-        let found = evaluate_spans(stmt.ctx(), &stmt.catalog, &scan.table, &scan.table.primary, &scan.spans);
+        let found = evaluate_spans(stmt.ctx(), scan);
         let spans: Vec<Span> = match found.await? {
             KeySpans::Points(keys) => keys.iter().map(Span::point).collect(),
             KeySpans::Ranges(ranges) => ranges,

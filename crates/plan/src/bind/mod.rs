@@ -52,6 +52,7 @@ mod fold;
 mod from;
 mod func;
 mod group;
+mod home_key;
 mod hstore;
 mod inheritance;
 mod inline;

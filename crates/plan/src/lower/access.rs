@@ -30,6 +30,8 @@ pub(super) struct Path<'t> {
     /// The estimated rows read before the limit is reached.
     read: f64,
     pub(super) cost: f64,
+    /// The part of `cost` for asking other regions.
+    pub(super) abroad: f64,
 }
 
 impl Path<'_> {
@@ -167,7 +169,8 @@ impl Lowerer<'_> {
                     && !(demand.must_sort && path.order.is_some());
                 let penalty =
                     if self.est.guide.shuns(get, index, is_full_scan) { cost::SHUNNED } else { 0.0 };
-                Path { cost: path.cost + penalty, ..path }
+                let abroad = self.cost_abroad(get, index, &path.spans, conds);
+                Path { cost: path.cost + penalty + abroad, abroad, ..path }
             });
             paths.extend(path);
         }
@@ -250,7 +253,18 @@ impl Lowerer<'_> {
         if index.buckets > 0 && spans.fixed < index.columns.len() {
             cost += f64::from(index.buckets);
         }
-        Path { index, spans, search: None, conds: substituted, covering, order, rows, read: read_rows, cost }
+        Path {
+            index,
+            spans,
+            search: None,
+            conds: substituted,
+            covering,
+            order,
+            rows,
+            read: read_rows,
+            cost,
+            abroad: 0.0,
+        }
     }
 
     /// The part of an index's entries that lie within its spans.
@@ -308,7 +322,9 @@ impl Lowerer<'_> {
         conds.iter_mut().for_each(|c| partial::substitute(c, virtuals));
         let search = inverted::search(get, index, &conds, self.est.guide)?;
         let rows = (total * self.est.keeps_of(search.used.iter().map(|at| &written[*at]), get)).max(1.0);
-        let order = inverted::has_order(get, &demand.order).then_some(false);
+        // A regional index gives its rows region by region.
+        let order =
+            (!get.table.is_regional(index) && inverted::has_order(get, &demand.order)).then_some(false);
         let read_rows = self.read_rows(get, (written, &search.used), demand, order.is_some(), rows);
         // Each posting list is a separate span, and is longer than the intersection of the lists.
         let mut cost = 2.0 * cost::SEEK + read_rows * (2.0 + cost::FETCH);
@@ -326,15 +342,17 @@ impl Lowerer<'_> {
             rows,
             read: read_rows,
             cost,
+            abroad: 0.0,
         })
     }
 
     /// The primary keys within the spans of a path, unfiltered.
     pub(super) fn keys_of(&mut self, get: &Get, mut path: Path<'_>) -> Result<Plan> {
         if let Some(search) = path.search.take() {
-            return self.inverted_scan(get, path.index, search, false, path.rows);
+            return self.inverted_scan(get, path.index, search, &[], false, path.rows);
         }
-        let key: Vec<ColId> = get.table.key_ordinals().into_iter().map(|ordinal| get.col(ordinal)).collect();
+        let key: Vec<ColId> =
+            get.table.locator_ordinals().into_iter().map(|ordinal| get.col(ordinal)).collect();
         let demand = Demand::columns(ColSet::from_cols(key.iter().copied()));
         super::arrange(self.read(get, &[], &demand, Path { covering: true, ..path })?, &key)
     }
@@ -342,7 +360,7 @@ impl Lowerer<'_> {
     fn read(&mut self, get: &Get, conds: &[Expr], demand: &Demand, path: Path<'_>) -> Result<Lowered> {
         if let Some(search) = path.search {
             let ordered = path.order.is_some();
-            let input = self.inverted_scan(get, path.index, search, ordered, path.rows)?;
+            let input = self.inverted_scan(get, path.index, search, conds, ordered, path.rows)?;
             let rows = (self.est.table_rows(&get.table) * self.est.keeps_of(conds, get)).max(1.0);
             // An inverted index is lossy, so all conditions are rechecked on the rows.
             return self.fetched(get, demand, (input, ordered), conds, rows);
@@ -403,7 +421,7 @@ impl Lowerer<'_> {
         for (c, written) in left {
             if on_entry(&c) && !c.has_subquery() { entry_conds.push(c) } else { row_conds.push(written) }
         }
-        let mut entry = get.table.key_ordinals();
+        let mut entry = get.table.locator_ordinals();
         for c in &entry_conds {
             for k in c.cols().iter() {
                 if let Some(o) = get.ordinal(k)
@@ -449,7 +467,7 @@ impl Lowerer<'_> {
         let join = IndexJoin {
             input,
             table: get.table.clone(),
-            key: (0..get.table.primary.columns.len()).collect(),
+            key: (0..get.table.locator_ordinals().len()).collect(),
             columns: wanted.clone(),
             filter: self.conjunction(conds, &cols)?,
             locking: get.locking,
@@ -520,7 +538,7 @@ fn read_ordinals(get: &Get, read: &ColSet) -> Vec<usize> {
 /// The ordinals of the columns stored in a secondary index entry.
 fn stored_columns(get: &Get, index: &IndexDesc) -> Vec<usize> {
     let mut out = get.table.index_ordinals(index);
-    out.extend(get.table.key_ordinals());
+    out.extend(get.table.locator_ordinals());
     out.extend(index.storing.iter().map(|c| get.table.ordinal(*c)));
     out
 }

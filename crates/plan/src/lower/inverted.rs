@@ -154,10 +154,11 @@ impl Lowerer<'_> {
         get: &Get,
         index: &IndexDesc,
         search: Search,
+        conds: &[Expr],
         ordered: bool,
         rows: f64,
     ) -> Result<Plan> {
-        let columns = get.table.key_ordinals();
+        let columns = get.table.locator_ordinals();
         let types = types_of(get, &columns);
         let whole = Scan {
             likely: None,
@@ -166,7 +167,7 @@ impl Lowerer<'_> {
             index: get.table.primary.id,
             spans: Spans::All,
             columns,
-            filter: None,
+            filter: self.region_filter(get, conds)?,
             reverse: false,
             ordered,
             limit: None,

@@ -597,7 +597,7 @@ pub(super) fn equalities(on: &[Expr], left: &ColSet, right: &ColSet) -> (Vec<Pai
 }
 
 /// Both arguments have one representation, so that equal values hash alike.
-fn hashable(types: &[DataType]) -> bool {
+pub(crate) fn hashable(types: &[DataType]) -> bool {
     let integer = |t: &DataType| t.is_integer() || t.is_oid_like();
     let text = |t: &DataType| matches!(t, DataType::Text | DataType::Varchar(_) | DataType::Name);
     matches!(types, [a, b] if a.same_type(b) && a.is_comparable() || integer(a) && integer(b) || text(a) && text(b))

@@ -192,7 +192,7 @@ impl Marker {
         }
         let mut row = vec![Expr::Const(Datum::Int(self.tables.len() as i64), DataType::Int8)];
         let column = |at: usize| Expr::column(get.cols[at], get.table.columns[at].ty.of_values());
-        row.extend(get.table.key_ordinals().into_iter().map(column));
+        row.extend(get.table.locator_ordinals().into_iter().map(column));
         self.tables.push(get.table.clone());
         let locking = get.locking;
         if !keeps_lock {

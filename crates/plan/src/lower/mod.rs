@@ -23,6 +23,7 @@ mod once;
 mod parameterized;
 pub(crate) mod partial;
 mod point;
+mod regional;
 mod rel;
 mod spans;
 mod system;
@@ -39,6 +40,7 @@ use crate::optimize::{Estimator, UNGUIDED};
 use crate::physical::{Aggregate, Operator, Plan};
 
 pub(crate) use access::{access_cost, end_cost};
+pub(crate) use join::hashable;
 pub(crate) use point::{is_single_operation, shorten};
 pub(crate) use spans::index_key;
 

@@ -9,7 +9,7 @@ use meridian_datum::{Datum, Result};
 
 use super::access::types_of;
 use super::partial::{self, Row, all_implied};
-use super::spans::is_value;
+use super::spans::{IndexSpans, is_value};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Get, Order};
@@ -84,7 +84,8 @@ impl Lowerer<'_> {
                 .as_ref()
                 .map_or(1.0, |near| near.lists.searched(None) as f64 / near.lists.count() as f64);
             let looked_at = (wanted / self.est.keeps_of(conds, get).max(1e-6)).min(total);
-            if looked_at * (1.0 + cost::FETCH) + total * lists * ENTRY > best_cost {
+            let abroad = self.cost_abroad(get, index, &IndexSpans::all(), conds);
+            if looked_at * (1.0 + cost::FETCH) + total * lists * ENTRY + abroad > best_cost {
                 continue;
             }
             return self.nearest_by(get, conds, demand, near, index, wanted).map(Some);
@@ -101,7 +102,7 @@ impl Lowerer<'_> {
         index: &IndexDesc,
         rows: f64,
     ) -> Result<Lowered> {
-        let columns = get.table.key_ordinals();
+        let columns = get.table.locator_ordinals();
         let types = types_of(get, &columns);
         let whole = Scan {
             likely: None,
@@ -110,7 +111,7 @@ impl Lowerer<'_> {
             index: get.table.primary.id,
             spans: Spans::All,
             columns,
-            filter: None,
+            filter: self.region_filter(get, conds)?,
             reverse: false,
             ordered: false,
             limit: None,

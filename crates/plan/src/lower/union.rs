@@ -64,7 +64,7 @@ impl Lowerer<'_> {
                 path.cost < cost::SHUNNED && (!path.used().is_empty() || path.index.predicate.is_some())
             });
             let Some(path) = paths.min_by(|a, b| a.rows.total_cmp(&b.rows)) else { return Ok(None) };
-            found.cost += cost::SEEK + path.rows * (1.0 + cost::GROUP + cost::FETCH);
+            found.cost += cost::SEEK + path.abroad + path.rows * (1.0 + cost::GROUP + cost::FETCH);
             found.cost += if must_sort { sort_cost(path.rows) } else { 0.0 };
             if found.cost >= cost_max {
                 return Ok(None);

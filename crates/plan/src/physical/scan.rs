@@ -136,7 +136,7 @@ pub struct IndexJoin {
     pub input: Plan,
     /// The table.
     pub table: TableRef,
-    /// Positions of the primary key's columns in the input row.
+    /// Positions in the input row of the primary key's columns, and of the region of a regional row.
     pub key: Vec<usize>,
     /// Output columns as ordinals; the input's columns are not passed on.
     pub columns: Vec<usize>,

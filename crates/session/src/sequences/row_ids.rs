@@ -9,11 +9,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures::future::try_join;
+use futures::future::{try_join, try_join_all};
 use meridian_catalog::{CatalogSnapshot, Counter, TableDesc, TableId};
 use meridian_datum::{Datum, Result, row_id};
 use meridian_exec::sql_error;
-use meridian_exec::table::{IndexReader, Prefix, push_datum};
+use meridian_exec::table::{IndexReader, Prefix, in_region, push_datum};
 use meridian_kv_api::{Kv, KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_types::{Gate, NodeId, ReadMostly, Span};
 use parking_lot::Mutex;
@@ -191,13 +191,26 @@ impl NodeRowIds {
             push_datum(&mut key, &Datum::Int(id), table.primary.columns[0].direction);
             key.finish()
         };
-        let lane = Span::new(key(row_id::NUMBERS.start), Some(key(row_id::NUMBERS.end)));
-        let all = Span::prefix(&prefix.start().finish());
+        let bounds = [prefix.start().finish(), key(row_id::NUMBERS.start), key(row_id::NUMBERS.end)];
+        let mut places = Vec::new();
+        for region in catalog.regions_of(table).filter(|_| prefix.is_regional()).iter().flat_map(|r| &r.all) {
+            let [start, from, to] = bounds.each_ref().map(|bare| in_region(bare, region));
+            places.push([start?, from?, to?]);
+        }
+        if places.is_empty() {
+            places.push(bounds);
+        }
         let txn =
             self.kv.begin_read_only(ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false });
-        let (of_lane, of_all) = try_join(last_id(&*txn, &reader, lane), last_id(&*txn, &reader, all)).await?;
-        let is_narrow = of_all.is_none_or(|id| row_id::number(id).is_some());
-        Ok(is_narrow.then(|| of_lane.and_then(row_id::number).unwrap_or(0)))
+        let mut probes = Vec::with_capacity(places.len());
+        for [start, from, to] in places {
+            let (lane, all) = (Span::new(from, Some(to)), Span::prefix(&start));
+            probes.push(try_join(last_id(&*txn, &reader, lane), last_id(&*txn, &reader, all)));
+        }
+        let last = try_join_all(probes).await?;
+        let is_narrow = last.iter().all(|(_, of_all)| of_all.is_none_or(|id| row_id::number(id).is_some()));
+        let highest = last.iter().filter_map(|(of_lane, _)| of_lane.and_then(row_id::number)).max();
+        Ok(is_narrow.then(|| highest.unwrap_or(0)))
     }
 }
 

@@ -25,7 +25,7 @@ use super::wire::{self, Report, Request, State, Verb};
 use super::{BROADCAST_BYTES, VERSION, blocks};
 use crate::context::Ctx;
 use crate::large::address;
-use crate::ops::{self, index_of};
+use crate::ops;
 use crate::spill::{RowStore, StoredRows};
 use crate::table::{KeySpans, evaluate_spans};
 
@@ -128,8 +128,7 @@ async fn attempt<'a>(
     let (ctx, stmt, begun) = (subtree.ctx, subtree.ctx.stmt, Instant::now());
     let mut spans: Vec<Vec<Span>> = Vec::with_capacity(cutter.scans.len());
     for scan in &cutter.scans {
-        let index = index_of(&scan.table, scan.index)?;
-        spans.push(match evaluate_spans(ctx, &stmt.catalog, &scan.table, index, &scan.spans).await? {
+        spans.push(match evaluate_spans(ctx, scan).await? {
             KeySpans::Points(keys) => keys.iter().map(Span::point).collect(),
             KeySpans::Ranges(spans) => spans,
         });

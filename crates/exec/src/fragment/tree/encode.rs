@@ -201,6 +201,10 @@ impl<'a> Encoder<'a> {
         if locking != Locking::PLAIN || !columns.iter().chain(&table.key_ordinals()).all(is_portable) {
             return None;
         }
+        // A task has no database, and so does not know the regions.
+        if table.row_region.is_some() {
+            return None;
+        }
         self.add_table(table)?;
         // One child is enough to make the reader skip the rows of all.
         if catalog.has_rows_of_children(table.id) {

@@ -25,18 +25,20 @@ pub(super) struct List {
     /// Of several tokens: entries that are yet to be brought into the order of the primary key.
     gathered: Vec<KeyValues>,
     is_gathered: bool,
+    /// Their keys have a region before the token.
+    is_regional: bool,
 }
 
 impl List {
     /// The entries whose keys begin with `token`.
     pub(super) fn new(token: Key) -> List {
         let (page, rest) = (KeyValues::default(), Some(Span::prefix(&token)));
-        List { token, page, passed: 0, rest, gathered: Vec::new(), is_gathered: false }
+        List { token, page, passed: 0, rest, gathered: Vec::new(), is_gathered: false, is_regional: false }
     }
 
     /// The entries in a span of several tokens, as if they all had one.
-    pub(super) fn of_several(span: Span, token: Key) -> List {
-        List { rest: Some(span), is_gathered: true, ..List::new(token) }
+    pub(super) fn of_several(span: Span, token: Key, is_regional: bool) -> List {
+        List { rest: Some(span), is_gathered: true, is_regional, ..List::new(token) }
     }
 
     /// Brings all that was gathered into order.
@@ -44,7 +46,7 @@ impl List {
         let token = self.token.as_bytes();
         let mut all: Vec<(Vec<u8>, &[u8])> = Vec::new();
         for (key, value) in self.gathered.iter().flat_map(KeyValues::iter) {
-            all.push(([token, after_token(key)?].concat(), value));
+            all.push(([token, after_token(key, self.is_regional)?].concat(), value));
         }
         all.sort_unstable();
         all.dedup_by(|a, b| a.0 == b.0);

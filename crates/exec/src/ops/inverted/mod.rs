@@ -17,6 +17,7 @@ mod nearest;
 use futures::future::{BoxFuture, FutureExt, try_join_all};
 use meridian_datum::inverted::{Class, Search};
 use meridian_datum::{Batch, Result};
+use meridian_keys::KeyBuilder;
 use meridian_kv_api::{ScanPage, ScanRequest};
 use meridian_plan::physical::{InvertedScan, Sought};
 use meridian_types::{Span, limits};
@@ -26,7 +27,9 @@ use self::nearest::Nearest;
 use super::scan::{ScanOp, index_of};
 use super::{Next, Operator};
 use crate::context::Ctx;
-use crate::table::{Decoded, IndexReader, Prefix, push_token, push_token_start};
+use crate::table::{
+    Decoded, IndexReader, IndexWriter, Narrowing, Prefix, in_region, push_token, push_token_start,
+};
 
 /// Entries in the first page of each list. Rare tokens have no more, and it shows which are rare.
 const FIRST_PAGE_ROWS: usize = 256;
@@ -52,8 +55,9 @@ enum State<'a> {
     New,
     /// What is sought has no tokens.
     Whole(Box<ScanOp<'a>>),
-    Lists(Merge),
-    Nearest(Box<Nearest>, Prefix),
+    /// One merge for each region, the next one last.
+    Lists(Vec<Merge>),
+    Nearest(Box<Nearest>, Vec<KeyBuilder>),
     Done,
 }
 
@@ -75,9 +79,9 @@ impl<'a> InvertedScanOp<'a> {
         let index = index_of(&whole.table, self.scan.index)?;
         ctx.stmt.note_lookups(&whole.table, index.id, 1, 0);
         if let (Sought::Nearest { query, wanted }, Some(near)) = (&self.scan.sought, &index.near) {
-            let prefix = Prefix::of(&ctx.stmt.catalog, &whole.table, index)?;
+            let starts = self.starts().await?;
             return match Nearest::new(ctx, &near.lists, (query, wanted)).await? {
-                Some(nearest) => Ok(State::Nearest(Box::new(nearest), prefix)),
+                Some(nearest) => Ok(State::Nearest(Box::new(nearest), starts)),
                 None => self.whole(),
             };
         }
@@ -87,20 +91,38 @@ impl<'a> InvertedScanOp<'a> {
         if search == Search::Nothing {
             return Ok(State::Done);
         }
-        let prefix = Prefix::of(&ctx.stmt.catalog, &whole.table, index)?.start();
-        let mut lists = Vec::new();
-        let node = node(search, &mut |token, is_start| {
-            let (mut key, mut start) = (prefix.clone(), prefix.clone());
-            push_token(&mut key, token);
-            push_token_start(&mut start, token);
-            let (key, start) = (key.finish(), start.finish());
-            lists.push(if is_start { List::of_several(Span::prefix(&start), key) } else { List::new(key) });
-            lists.len() - 1
-        });
-        match node.filter(|_| lists.len() <= LISTS_MAX) {
-            Some(node) => Ok(State::Lists(Merge::new(node, lists))),
-            None => self.whole(),
+        let (mut merges, is_regional) = (Vec::new(), whole.table.is_regional(index));
+        for prefix in self.starts().await?.into_iter().rev() {
+            let mut lists = Vec::new();
+            let node = node(search.clone(), &mut |token, is_start| {
+                let (mut key, mut start) = (prefix.clone(), prefix.clone());
+                push_token(&mut key, token);
+                push_token_start(&mut start, token);
+                let (key, start) = (key.finish(), start.finish());
+                lists.push(match is_start {
+                    true => List::of_several(Span::prefix(&start), key, is_regional),
+                    false => List::new(key),
+                });
+                lists.len() - 1
+            });
+            let Some(node) = node.filter(|_| lists.len() <= LISTS_MAX) else { return self.whole() };
+            merges.push(Merge::new(node, lists));
         }
+        Ok(State::Lists(merges))
+    }
+
+    /// What the keys of the index begin with, in each region that has to be asked.
+    async fn starts(&self) -> Result<Vec<KeyBuilder>> {
+        let (catalog, whole) = (&self.ctx.stmt.catalog, &self.scan.whole);
+        let index = index_of(&whole.table, self.scan.index)?;
+        let start = Prefix::of(catalog, &whole.table, index)?.start();
+        if !whole.table.is_regional(index) {
+            return Ok(vec![start]);
+        }
+        let (writer, bare) = (IndexWriter::new(catalog, &whole.table, index)?, start.finish());
+        let narrowing = Narrowing::by_filter(self.ctx, &writer, whole.filter.as_ref(), &whole.columns).await;
+        let start = |region: &str| Ok(KeyBuilder::from_prefix(in_region(&bare, region)?.as_bytes()));
+        narrowing.regions(&[], &[])?.into_iter().map(start).collect()
     }
 
     fn whole(&self) -> Result<State<'a>> {
@@ -112,20 +134,23 @@ impl<'a> InvertedScanOp<'a> {
     /// Reads until the lists can be merged some way. False where there are too many entries to go on, which shows before
     /// the first row.
     async fn read(&mut self) -> Result<bool> {
-        let State::Lists(merge) = &mut self.state else { return Ok(true) };
+        let State::Lists(merges) = &mut self.state else { return Ok(true) };
         let stmt = self.ctx.stmt;
         let locking = self.scan.whole.locking;
         let locking = if self.finds { locking.to_find() } else { locking };
         let is_first = self.page_rows == FIRST_PAGE_ROWS;
         stmt.read_nearby(&self.scan.whole.table, self.scan.index);
         loop {
-            let wanted: Vec<(usize, Span)> = merge.wanted().collect();
+            let mut wanted: Vec<((usize, usize), Span)> = Vec::new();
+            for (region, merge) in merges.iter().enumerate() {
+                wanted.extend(merge.wanted().map(|(list, span)| ((region, list), span)));
+            }
             if wanted.is_empty() {
                 break;
             }
             // Statements that write or lock read one list after the other, so that they act in an order.
             let together = if stmt.planned.is_read_only { LISTS_AT_A_TIME } else { 1 };
-            for chunk in wanted.chunks(together) {
+            for chunk in wanted.chunks(together * merges.len()) {
                 stmt.checkpoint().await?;
                 let read = chunk.iter().map(|(_, span)| {
                     let span = span.clone();
@@ -137,8 +162,8 @@ impl<'a> InvertedScanOp<'a> {
                     }))
                 });
                 let pages: Vec<ScanPage> = try_join_all(read).await?;
-                for ((list, _), page) in chunk.iter().zip(pages) {
-                    if !merge.add(*list, page.rows, page.resume)? {
+                for (((region, list), _), page) in chunk.iter().zip(pages) {
+                    if !merges[*region].add(*list, page.rows, page.resume)? {
                         return Ok(false);
                     }
                 }
@@ -146,14 +171,15 @@ impl<'a> InvertedScanOp<'a> {
             self.page_rows = (self.page_rows * PAGE_GROWTH).min(limits::SCAN_PAGE_ROWS);
         }
         if is_first {
-            merge.thin();
+            merges.iter_mut().for_each(Merge::thin);
         }
         Ok(true)
     }
 
     /// The next rows that have the tokens, as far as the lists were read; `None` at the end.
     fn merged(&mut self) -> Result<Option<Batch>> {
-        let State::Lists(merge) = &mut self.state else { return Ok(None) };
+        let State::Lists(merges) = &mut self.state else { return Ok(None) };
+        let Some(merge) = merges.last_mut() else { return Ok(None) };
         let mut batch = self.reader.batch(FIRST_PAGE_ROWS);
         let mut failure = Ok(());
         let goes_on = merge.next(&mut |key, value| {
@@ -163,7 +189,10 @@ impl<'a> InvertedScanOp<'a> {
         });
         failure?;
         self.ctx.stmt.note_lookups(&self.scan.whole.table, self.scan.index, 0, batch.len());
-        Ok(goes_on.then_some(batch))
+        if !goes_on {
+            merges.pop();
+        }
+        Ok((!merges.is_empty()).then_some(batch))
     }
 }
 
@@ -209,9 +238,9 @@ impl Operator for InvertedScanOp<'_> {
             loop {
                 match &mut self.state {
                     State::Whole(scan) => return scan.next().await,
-                    State::Nearest(nearest, prefix) => {
+                    State::Nearest(nearest, starts) => {
                         self.ctx.stmt.read_nearby(&self.scan.whole.table, self.scan.index);
-                        return nearest.next(self.ctx, prefix, &self.reader).await;
+                        return nearest.next(self.ctx, starts, &self.reader).await;
                     }
                     _ => {}
                 }

@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use futures::future::try_join_all;
 use meridian_datum::plain::near::{Distance, Estimate, Lists, Query};
 use meridian_datum::{Batch, Datum, Result};
+use meridian_keys::KeyBuilder;
 use meridian_kv_api::{ScanPage, ScanRequest};
 use meridian_plan::Expr;
 use meridian_types::{Key, Span, limits};
@@ -19,7 +20,7 @@ use meridian_types::{Key, Span, limits};
 use super::LISTS_AT_A_TIME;
 use crate::context::Ctx;
 use crate::memory::Reservation;
-use crate::table::{Decoded, IndexReader, Prefix, list_token, push_token, sketch_of};
+use crate::table::{Decoded, IndexReader, list_token, push_token, sketch_of};
 
 /// Rows whose distances are computed for each that is wanted, and some more: conditions may drop some.
 const FACTOR: usize = 2;
@@ -98,11 +99,11 @@ impl Nearest {
         }))
     }
 
-    /// The next primary keys; `None` at the end.
+    /// The next primary keys; `None` at the end. `starts` begin the keys of the index, in each of its regions.
     pub(super) async fn next(
         &mut self,
         ctx: Ctx<'_>,
-        prefix: &Prefix,
+        starts: &[KeyBuilder],
         reader: &IndexReader,
     ) -> Result<Option<Batch>> {
         loop {
@@ -111,7 +112,7 @@ impl Nearest {
                 if self.is_round_whole() {
                     self.last_round = self.found.len();
                 }
-                self.read(ctx, prefix, reader).await?;
+                self.read(ctx, starts, reader).await?;
             }
             if self.found.iter().all(|candidate| candidate.entry.is_none()) {
                 return Ok(None);
@@ -172,22 +173,21 @@ impl Nearest {
     }
 
     /// Reads as many lists as were read before.
-    async fn read(&mut self, ctx: Ctx<'_>, prefix: &Prefix, reader: &IndexReader) -> Result<()> {
+    async fn read(&mut self, ctx: Ctx<'_>, starts: &[KeyBuilder], reader: &IndexReader) -> Result<()> {
         let stmt = ctx.stmt;
         let count = self.lists_read.max(self.first_lists).min(self.lists.len());
         let lists: Vec<u16> = self.lists.drain(..count).collect();
         self.lists_read += count;
-        let mut spans: VecDeque<Span> = lists
-            .into_iter()
-            .map(|list| {
-                let mut key = prefix.start();
+        let mut spans: VecDeque<Span> = VecDeque::new();
+        for list in lists {
+            for mut key in starts.iter().cloned() {
                 push_token(&mut key, &list_token(list));
-                Span::prefix(&key.finish())
-            })
-            .collect();
+                spans.push_back(Span::prefix(&key.finish()));
+            }
+        }
         while !spans.is_empty() {
             stmt.checkpoint().await?;
-            let together = spans.len().min(LISTS_AT_A_TIME);
+            let together = spans.len().min(LISTS_AT_A_TIME * starts.len());
             let read = spans.drain(..together).map(|span| {
                 let (limit, locking) = (limits::SCAN_PAGE_ROWS, meridian_kv_api::Locking::PLAIN);
                 stmt.wait(stmt.rows().scan(ScanRequest { span, reverse: false, limit, locking }))

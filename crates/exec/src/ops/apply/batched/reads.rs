@@ -11,14 +11,16 @@ use super::{Grouped, OWNER_ROWS_MAX, Run, given_up};
 use crate::ops::groups::columns_of;
 use crate::ops::lookup::Inner;
 use crate::ops::pairs::Pairs;
-use crate::ops::points::{POINTS_MAX, PointReader};
+use crate::ops::points::{POINTS_MAX, PointReader, by_value};
 use crate::ops::scan::index_of;
-use crate::table::{IndexReader, KeySpans, Prefix, evaluate_spans};
+use crate::table::{Homes, IndexReader, KeySpans, Prefix, evaluate_spans};
 
-/// The keys or spans that a scan reads for its owners, in the order of its output. One of the lists is empty.
+/// The keys or spans that a scan reads for its owners, in the order of its output. Only one of the lists is used.
 #[derive(Default)]
 struct Places {
     keys: Vec<Key>,
+    /// Unique values of a regional index, each with the keys that it may have.
+    values: Vec<Vec<Key>>,
     spans: Vec<Span>,
     owners: Vec<usize>,
 }
@@ -44,8 +46,8 @@ impl<'a> Run<'a> {
     async fn places(self, scan: &'a Scan) -> Result<Places> {
         let (catalog, index) = (&self.ctx.stmt.catalog, index_of(&scan.table, scan.index)?);
         let prefix = Prefix::of(catalog, &scan.table, index)?;
-        let simple =
-            outer_prefix(&scan.spans).filter(|of| prefix.buckets() == 0 && of.len() <= index.columns.len());
+        let simple = outer_prefix(&scan.spans)
+            .filter(|of| prefix.buckets() == 0 && !prefix.is_regional() && of.len() <= index.columns.len());
         let mut places = Places::default();
         for (owner, args) in self.args.iter().enumerate() {
             match &simple {
@@ -63,19 +65,24 @@ impl<'a> Run<'a> {
                         places.spans.push(Span { end: key.prefix_end(), start: key });
                     }
                 }
-                None => match evaluate_spans(self.ctx_of(owner), catalog, &scan.table, index, &scan.spans)
-                    .await?
-                {
+                None => match evaluate_spans(self.ctx_of(owner), scan).await? {
+                    KeySpans::Points(keys) if prefix.is_regional() => {
+                        places.values.extend(by_value(&prefix, keys, scan.reverse)?);
+                    }
                     KeySpans::Points(keys) if scan.reverse => places.keys.extend(keys.into_iter().rev()),
                     KeySpans::Points(keys) => places.keys.extend(keys),
                     KeySpans::Ranges(spans) if scan.reverse => places.spans.extend(spans.into_iter().rev()),
                     KeySpans::Ranges(spans) => places.spans.extend(spans),
                 },
             }
-            places.owners.resize(places.keys.len() + places.spans.len(), owner);
+            places.owners.resize(places.keys.len() + places.values.len() + places.spans.len(), owner);
             self.check_size(places.owners.len(), 0)?;
         }
-        if places.keys.is_empty() || places.spans.is_empty() { Ok(places) } else { Err(given_up()) }
+        if (places.keys.is_empty() && places.values.is_empty()) || places.spans.is_empty() {
+            Ok(places)
+        } else {
+            Err(given_up())
+        }
     }
 
     pub(super) async fn scan(self, scan: &'a Scan, wanted: usize) -> Result<Grouped> {
@@ -87,7 +94,7 @@ impl<'a> Run<'a> {
             return Err(given_up());
         }
         let (_, most) = self.bounds(None, scan.limit.as_ref()).await?;
-        let Places { keys, mut spans, owners } = self.places(scan).await?;
+        let Places { keys, values, mut spans, owners } = self.places(scan).await?;
         let mut out = Grouped { rows: reader.batch(owners.len()), ..Grouped::empty(&[], self.args.len()) };
         let (mut points, mut next) = (PointReader::new(), 0);
         stmt.read_nearby(&scan.table, scan.index);
@@ -96,6 +103,16 @@ impl<'a> Run<'a> {
             let values = points.read(stmt, chunk, scan.locking).await?;
             for (key, value) in chunk.iter().zip(values) {
                 reader.read_all(value.iter().map(|value| (key.as_bytes(), &value[..])), &mut out.rows)?;
+                out.claim(owners[next]);
+                next += 1;
+            }
+            self.check_size(out.rows.len(), out.rows.heap_size())?;
+        }
+        while next < values.len() {
+            let chunk = &values[next..values.len().min(next + points.at_once())];
+            for hit in points.find(stmt, &Homes::of(stmt, &scan.table), chunk, scan.locking).await? {
+                reader
+                    .read_all(hit.iter().map(|(key, value)| (key.as_bytes(), &value[..])), &mut out.rows)?;
                 out.claim(owners[next]);
                 next += 1;
             }
@@ -136,6 +153,10 @@ impl<'a> Run<'a> {
     ) -> Result<(Batch, Pairs)> {
         let (stmt, key_columns) = (self.ctx.stmt, columns_of(values));
         let mut inner = Inner::new(&stmt.catalog, table, index, columns, false)?;
+        // An index join has the region behind the primary key.
+        if index == IndexId::PRIMARY && key_columns.len() > table.primary.columns.len() {
+            inner.named.extend(table.region_ordinal());
+        }
         let mut found = Batch::with_capacity(columns.iter().map(|at| table.part_type(*at)), 0);
         let (mut pairs, mut next) = (Pairs::default(), 0);
         stmt.read_nearby(table, index);
@@ -143,11 +164,8 @@ impl<'a> Run<'a> {
             let end = values.len().min(next + inner.keys_at_once());
             let lefts: Vec<usize> =
                 (next..end).filter(|row| !key_columns.iter().any(|c| c.is_null(*row))).collect();
-            let keys = lefts
-                .iter()
-                .map(|row| inner.keys.key_of_row(&key_columns, *row))
-                .collect::<Result<Vec<Key>>>()?;
-            let (rows, matches) = inner.fetch(stmt, keys, is_point, Locking::PLAIN).await?;
+            let (rows, matches) =
+                inner.fetch(stmt, (&key_columns[..], &lefts[..]), is_point, Locking::PLAIN).await?;
             inner.points.learn(end - next, rows.heap_size());
             for (left, rights) in lefts.into_iter().zip(matches) {
                 pairs.right.extend(rights.map(|row| row + found.len() as u32));

@@ -1,5 +1,6 @@
 //! Which plans can run for many outer rows at once: those that have no effects, and read by the outer row's values.
 
+use meridian_catalog::IndexDesc;
 use meridian_kv_api::Locking;
 use meridian_plan::physical::{
     AggregateCall, Aggregation, FrameBound, Scan, SetFunction, SetOpKind, SpanBound, SpanKey, Spans,
@@ -93,8 +94,9 @@ fn scan_suits(scan: &Scan) -> bool {
             exprs.push(e);
         }
     }
-    // The order of a hash-sharded index takes a merge of its buckets.
-    let needs_merge = scan.ordered && scan.table.index(scan.index).is_none_or(|index| index.buckets > 0);
+    // The order of a hash-sharded index takes a merge of its buckets, and that of a regional one of its regions.
+    let is_spread = |index: &IndexDesc| index.buckets > 0 || scan.table.is_regional(index);
+    let needs_merge = scan.ordered && scan.table.index(scan.index).is_none_or(is_spread);
     scan.locking == Locking::PLAIN
         && !scan.for_update
         && !needs_merge
