@@ -92,6 +92,12 @@ fn parts(catalog: &CatalogSnapshot, table: &TableDesc) -> Vec<(Span, Policy)> {
         let regional = regions.map(|regions| policy(regions, locality)).unwrap_or_default();
         Policy { available_in, ..placed(regional, catalog.placement_of(table, part)) }
     };
+    let regional = catalog.regional_spans(table);
+    if !regional.is_empty() {
+        let locality =
+            |home: Option<String>| home.map_or(Locality::Global, |home| Locality::Regional(Some(home)));
+        return regional.into_iter().map(|own| (own.span, of(own.part, &locality(own.home)))).collect();
+    }
     let rows = index_span(id, IndexId::PRIMARY);
     let by_row = regions.filter(|_| locality == Locality::ByRow && table.hides_key());
     // Large values lie where their rows do.

@@ -37,6 +37,7 @@ mod pruning;
 mod random_alter;
 mod random_backups;
 mod receipts;
+mod regional_rows;
 mod rehearsal;
 mod relabel;
 mod replace;

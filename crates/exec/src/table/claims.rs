@@ -97,7 +97,7 @@ async fn follow(
             named.push((at, in_region(&bare, &claim.region)?));
         }
         if claim.is_flagged || (claim.region != own && index.has_flags()) {
-            flags.push(KvWrite { key: index.flag_key(entry)?, value: Some(Bytes::new()) });
+            flags.push(KvWrite { key: index.flag_key(entry)?, value: Some(entry.clone().into_bytes()) });
         }
     }
     if !named.is_empty() {
