@@ -59,6 +59,7 @@ tests:
       - {series: 'up{job="meridian", instance="well"}', values: 1x60}
       - {series: 'meridian_replicas_without_leader{instance="well"}', values: 0 3 0x60}
       - {series: 'meridian_shards_short_of_voters{instance="well"}', values: 0 1 1 0x60}
+      - {series: 'meridian_shards_misplaced{instance="well"}', values: 0 4 4 0x60}
       - {series: 'meridian_disk_failed{instance="well"}', values: 0x60}
       - {series: 'meridian_disk_late{instance="well"}', values: 0 2 0x60}
       - {series: 'meridian_disk_used_bytes{instance="well"}', values: 70x60}
@@ -85,6 +86,7 @@ tests:
       - {series: 'up{job="meridian", instance="ill"}', values: 0x60}
       - {series: 'meridian_replicas_without_leader{instance="ill"}', values: 3x60}
       - {series: 'meridian_shards_short_of_voters{instance="ill"}', values: 1x60}
+      - {series: 'meridian_shards_misplaced{instance="ill"}', values: 4x60}
       - {series: 'meridian_disk_failed{instance="ill"}', values: 1x60}
       - {series: 'meridian_disk_late{instance="ill"}', values: 2x60}
       - {series: 'meridian_disk_used_bytes{instance="ill"}', values: 91x60}
@@ -111,7 +113,7 @@ tests:
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
-        exp_samples: [{labels: '{instance="ill"}', value: 24}]
+        exp_samples: [{labels: '{instance="ill"}', value: 25}]
   - interval: 10s
     input_series:
       - {series: 'meridian_damaged_ranges{instance="repaired"}', values: 0 3 0x60}

@@ -43,6 +43,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} shards have fewer than three voters, and stop with the loss of one node"
           action: Stop no node. See that a third node is up and has room, and that `placement.automatic` is on.
+      - alert: MeridianShardMisplaced
+        expr: meridian_shards_misplaced > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} shards are not where their home or survival goal wants them"
+          action: Give each region three nodes with room, and see that `placement.automatic` is on.
       - alert: MeridianNodeDown
         expr: up{job="meridian"} == 0
         for: 1m

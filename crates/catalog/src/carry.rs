@@ -88,6 +88,7 @@ impl CatalogSnapshot {
     fn can_carry_table(&self, next: &CatalogSnapshot, old: &TableDesc, new: &TableDesc) -> bool {
         self.keeps_rights(next, old.id.into())
             && self.logs_the_same(next, old.id)
+            && self.has_same_row_regions(next, old)
             && old.partition == new.partition
             && old.is_available() == new.is_available()
             && self.relatives(old) == next.relatives(new)

@@ -41,6 +41,7 @@ mod information_schema;
 mod inheritance;
 mod job;
 mod memo;
+mod new_storage;
 mod notes;
 pub mod notify;
 mod object;
@@ -103,6 +104,7 @@ pub use inheritance::{Lineage, NamedPart};
 pub use job::{Checkpoint, Times, WalkParameter, WalkPlan};
 pub use job::{Job, JobError, JobPhase, JobSession, JobState, JobWish, JobWork, Transition};
 pub use memo::Memo;
+pub use new_storage::{NewStorage, Reservation, StoragePlacer};
 pub use notes::{Notes, Part};
 pub use object::RangeDesc;
 pub use object::{

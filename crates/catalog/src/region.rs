@@ -1,7 +1,7 @@
 //! Regions of databases and localities of tables, as users name them. The placement of replicas follows from both
 //! (`member/policy.rs`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use meridian_types::Duration;
@@ -43,7 +43,7 @@ impl Survival {
 
 /// The regions of a database.
 ///
-/// Invariant: `all` contains `primary`.
+/// Invariant: `all` contains `primary`, and the regions of `supers`. Super regions are disjoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Regions {
     /// Where tables are at home that name no region.
@@ -52,6 +52,8 @@ pub struct Regions {
     pub all: BTreeSet<String>,
     /// What the rows outlive.
     pub survival: Survival,
+    /// The super regions by name. Data that is at home in one stays within it (docs/decisions/0139).
+    pub supers: BTreeMap<String, BTreeSet<String>>,
     /// For how long a region that is cut off goes on (docs/decisions/0138).
     pub autonomy: Option<Duration>,
 }
@@ -59,7 +61,13 @@ pub struct Regions {
 impl Regions {
     /// A database that has one region.
     pub fn new(primary: String) -> Self {
-        Regions { all: BTreeSet::from([primary.clone()]), primary, survival: Survival::Zone, autonomy: None }
+        let (all, supers) = (BTreeSet::from([primary.clone()]), BTreeMap::new());
+        Regions { all, primary, survival: Survival::Zone, supers, autonomy: None }
+    }
+
+    /// The name and the regions of the super region that a region belongs to.
+    pub fn super_of(&self, region: &str) -> Option<(&String, &BTreeSet<String>)> {
+        self.supers.iter().find(|(_, regions)| regions.contains(region))
     }
 }
 
@@ -90,7 +98,46 @@ impl fmt::Display for Locality {
     }
 }
 
+impl TableDesc {
+    /// Whether the keys of its rows begin with their regions, in either layout.
+    pub fn lies_by_region(&self) -> bool {
+        self.row_region.is_some() || self.has_old_row_regions()
+    }
+
+    /// Whether it is REGIONAL BY ROW as in release 0.3, with indexes that lie in all regions.
+    pub fn has_old_row_regions(&self) -> bool {
+        self.row_region.is_none() && self.column_by_name(ROW_REGION).is_some_and(|(_, column)| column.hidden)
+    }
+}
+
 impl CatalogSnapshot {
+    /// Whether readers and writers of a table use the same regions under `other`.
+    pub(crate) fn has_same_row_regions(&self, other: &CatalogSnapshot, table: &TableDesc) -> bool {
+        let is_by_row =
+            table.lies_by_region() || table.successor.as_ref().is_some_and(|s| s.table.lies_by_region());
+        !is_by_row || self.regions_of(table).map(|r| &r.all) == other.regions_of(table).map(|r| &r.all)
+    }
+
+    /// Whether a database has other regions under `other`.
+    pub(crate) fn differs_in_regions(&self, other: &CatalogSnapshot) -> bool {
+        self.databases()
+            .any(|own| other.database_by_id(own.id).is_some_and(|d| d.notes.regions != own.notes.regions))
+    }
+
+    /// The name and the regions of the super region of a table that is at home in one region.
+    pub fn super_region_of(&self, table: &TableDesc) -> Option<(&String, &BTreeSet<String>)> {
+        self.regions_of(table)?.super_of(&self.home_of(table)?)
+    }
+
+    /// The region of a table that is at home in one. `None` if it is GLOBAL or lies by region, or without regions.
+    pub fn home_of(&self, table: &TableDesc) -> Option<String> {
+        let regions = self.regions_of(table)?;
+        match self.locality_of(table) {
+            Locality::Regional(home) => Some(home.unwrap_or_else(|| regions.primary.clone())),
+            Locality::Global | Locality::ByRow => None,
+        }
+    }
+
     /// The regions of the database that a table is in.
     pub fn regions_of(&self, table: &TableDesc) -> Option<&Regions> {
         let schema = self.schema_by_id(table.schema)?;
@@ -150,9 +197,19 @@ pub(crate) struct RegionsRecord {
     /// 1 a zone, 2 a region.
     #[prost(uint32, tag = "3")]
     survival: u32,
+    #[prost(message, repeated, tag = "210")]
+    supers: Vec<SuperRecord>,
     /// In nanoseconds.
     #[prost(uint64, optional, tag = "270")]
     autonomy: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct SuperRecord {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, repeated, tag = "2")]
+    regions: Vec<String>,
 }
 
 impl RegionsRecord {
@@ -165,6 +222,11 @@ impl RegionsRecord {
             primary: regions.primary.clone(),
             all: regions.all.iter().cloned().collect(),
             survival,
+            supers: regions
+                .supers
+                .iter()
+                .map(|(name, own)| SuperRecord { name: name.clone(), regions: own.iter().cloned().collect() })
+                .collect(),
             autonomy: regions.autonomy.map(Duration::as_nanos),
         }
     }
@@ -183,6 +245,7 @@ impl RegionsRecord {
             primary: self.primary,
             all,
             survival,
+            supers: self.supers.into_iter().map(|s| (s.name, s.regions.into_iter().collect())).collect(),
             autonomy: self.autonomy.map(Duration::from_nanos),
         })
     }
@@ -227,6 +290,7 @@ mod tests {
             primary: "a".into(),
             all: ["a", "b", "c"].map(str::to_owned).into(),
             survival: Survival::Region,
+            supers: [("s".to_owned(), ["a", "b"].map(str::to_owned).into())].into(),
             autonomy: Some(Duration::from_secs(60)),
         };
         assert_eq!(RegionsRecord::of(&regions).regions(), Ok(regions));

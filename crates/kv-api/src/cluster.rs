@@ -246,6 +246,11 @@ pub trait Cluster: Send + Sync {
     /// All nodes.
     async fn nodes(&self) -> Result<Vec<NodeInfo>, KvError>;
 
+    /// The region of each node. Unlike [`Cluster::nodes`], this sends no message.
+    async fn node_regions(&self) -> Result<Vec<String>, KvError> {
+        Ok(self.nodes().await?.into_iter().map(|node| node.region).collect())
+    }
+
     /// All shards.
     async fn shards(&self) -> Result<Vec<ShardInfo>, KvError>;
 

@@ -147,6 +147,8 @@ pub struct ClusterAdmin {
     /// Each has the site's epoch, since a rewind may take the counter back.
     blocks: tokio::sync::Mutex<BTreeMap<Counter, (u64, std::ops::Range<u64>)>>,
     pub(crate) stock: crate::announce::Stock,
+    /// The whole block from which descriptors now get their ids.
+    pub(crate) own_ids: parking_lot::Mutex<std::ops::Range<u64>>,
     /// The first key of each group when the whole map was last read. A group keeps it for as long as it is there.
     pub(crate) starts: parking_lot::Mutex<BTreeMap<GroupId, Key>>,
     /// In bytes a second.
@@ -196,8 +198,17 @@ impl ClusterAdmin {
     pub fn new(gateway: Gateway, nodes: Arc<dyn NodeAdmin>, schema_lease: Duration) -> Self {
         gateway.set_node_admin(Arc::clone(&nodes));
         let scrub_rate = AtomicU64::new(SCRUB_RATE);
-        let (blocks, starts) = Default::default();
-        ClusterAdmin { gateway, nodes, schema_lease, blocks, stock: Default::default(), starts, scrub_rate }
+        let (blocks, starts, own_ids) = Default::default();
+        ClusterAdmin {
+            gateway,
+            nodes,
+            schema_lease,
+            blocks,
+            stock: Default::default(),
+            own_ids,
+            starts,
+            scrub_rate,
+        }
     }
 
     async fn allocate(&self, counter: Counter) -> Result<u64, KvError> {
@@ -214,6 +225,9 @@ impl ClusterAdmin {
             Some(spare) => spare,
             None => self.fetch_ids(counter).await?,
         };
+        if counter == Counter::Descriptor {
+            *self.own_ids.lock() = block.clone();
+        }
         block.next().ok_or_else(|| KvError::Internal { detail: "a block of ids is empty".into() })
     }
 
@@ -374,6 +388,10 @@ impl Cluster for ClusterAdmin {
 
     async fn nodes(&self) -> Result<Vec<NodeInfo>, KvError> {
         self.nodes.nodes().await
+    }
+
+    async fn node_regions(&self) -> Result<Vec<String>, KvError> {
+        Ok(self.nodes.places().await?.into_iter().map(|place| place.region).collect())
     }
 
     async fn shards(&self) -> Result<Vec<ShardInfo>, KvError> {

@@ -73,7 +73,12 @@ impl Txn {
         let mut is_split = false;
         for Part { shard, writes, .. } in parts {
             let border = self.live().state.lock().load.fills.border(shard.group(), writes, splitter.bytes);
-            let Some(border) = border else { continue };
+            let Some(mut border) = border else { continue };
+            if self.core().has_home(&border) {
+                // The shard map is stored in every region.
+                let reach = self.live().state.lock().load.fills.0[&shard.group()].1.clone();
+                border = crate::resettle::shortest_above(&border, reach.as_bytes());
+            }
             match cluster.split_by_itself(border, crate::Urgency::Optional).await {
                 Ok(()) => is_split = true,
                 Err(error) => {

@@ -26,6 +26,8 @@ pub(crate) enum Annotation {
     Move,
     /// Under the root group: the nodes that are being decommissioned.
     Leaving,
+    /// Under the root group: the storages that open blocks are filling.
+    Reserved,
 }
 
 impl Annotation {
@@ -37,6 +39,7 @@ impl Annotation {
             Annotation::Recovered => "recovered",
             Annotation::Move => "move",
             Annotation::Leaving => "leaving",
+            Annotation::Reserved => "reserved",
         }
     }
 

@@ -203,6 +203,8 @@ impl Txn {
         if parts().flat_map(KeyValues::iter).any(is_large) {
             return Ok(Box::pin(std::future::ready(Ok(false))));
         }
+        self.core().await_places(&rows.unique).await?;
+        self.core().await_places(&rows.others).await?;
         self.hide_buffer().await?;
         let (layer, wait_limits) = {
             let mut state = self.open()?;

@@ -19,6 +19,8 @@ pub enum Planted {
     ForgetMap,
     /// A move has no plan, and removes the old replica whenever the new node votes (two moves to one node cost a voter).
     MoveUnplanned,
+    /// The first write of new storage does not wait for its move (breaks W-1).
+    WriteBeforeMove,
     /// Nobody heeds that a node is being decommissioned (it is given replicas while it is emptied).
     ForgetLeaving,
     /// A schema change does not compare the lessees that it has told with the stored ones (a node that has started

@@ -80,6 +80,7 @@ impl TwoPhase {
         bounds.is_prompt = bounds.min == Timestamp::ZERO
             && !parts.iter().any(Part::is_big)
             && core.latest().as_nanos() >= core.slow_until.load(Ordering::Relaxed);
+        core.name_by_borders(&mut parts);
         let rank = |part: &Part| (part.key.is_some(), part.shard.leader() == Some(core.node), part.bytes);
         let best = (0..parts.len()).rev().max_by_key(|i| rank(&parts[*i])).expect("a transaction has parts");
         let coordinator = parts.remove(best);

@@ -58,7 +58,7 @@ impl Leading {
         match remedy {
             Remedy::Split { at, is_contended } => {
                 if is_contended || self.has_another_machine().await? {
-                    self.cluster.split_by_itself(at, Urgency::Optional).await?;
+                    self.cluster.split_near(at, Urgency::Optional).await?;
                     tracing::info!(
                         group = group.get(),
                         is_contended,

@@ -98,6 +98,7 @@ pub struct Member {
     /// The bases and logs of available tables.
     pub copies: Arc<Copies>,
     pub(crate) shard_map: Arc<ShardMap>,
+    pub(crate) goals: Arc<crate::goals::Goals>,
     pub(crate) autonomy: Arc<crate::autonomy::Autonomy>,
     settings: Arc<ClusterSettings>,
     /// The outcome of reaching the cluster, once there is one.
@@ -234,6 +235,7 @@ impl Member {
             sql: config.sql,
             copies,
             shard_map: Arc::default(),
+            goals: Arc::default(),
             settings,
             joined: tokio::sync::watch::Sender::new(None),
             long_statements: config.long_statements,
@@ -360,6 +362,19 @@ impl Member {
         records::retry("load the catalog", || async { catalog.start().await }).await;
         // No session may begin under defaults: it would miss the audit log, and get another isolation level.
         records::retry("read the cluster's settings", || settings.load(&gateway)).await;
+        let means = crate::storage::Means {
+            node: self.node.clone(),
+            gateway: gateway.clone(),
+            cluster: cluster.clone(),
+            nodes: self.nodes.clone(),
+            catalog: catalog.clone(),
+            settings: settings.clone(),
+        };
+        let storage = crate::storage::Storage::start(means, shutdown);
+        if !self.me.region.is_empty() {
+            let goals = self.goals.clone().watch(self.node.clone(), self.nodes.clone(), catalog.clone());
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(goals));
+        }
         let pinning = self.copies.clone();
         let heed = records::heed_settings(
             settings.clone(),
@@ -393,6 +408,7 @@ impl Member {
         let scrubbing = scrubs::run(self.node.clone(), cluster.clone(), settings.clone());
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(scrubbing));
         let placing = Placing {
+            storage,
             copies: self.copies.clone(),
             node: self.node.clone(),
             gateway: gateway.clone(),

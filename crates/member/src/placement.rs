@@ -16,14 +16,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_catalog::CatalogCache;
+use meridian_keys::{TableId, table_span};
 use meridian_kv::{ClusterAdmin, Gateway, NodeAdmin, NodeReport, ROOT_GROUP, Urgency, moves};
 use meridian_kv_api::{Cluster as _, Kv, KvError, MoveInfo, ReplicaChange};
 use meridian_node::Node;
 use meridian_paxos::MemberKind;
-use meridian_placement::{Away, Cluster, Move, NodeState, NodeView, Place, ShardView, Why};
+use meridian_placement::{Away, Cluster, Move, NodeState, NodeView, Nodes, Place, Policy, ShardView, Why};
 use meridian_session::ClusterSettings;
 use meridian_shard::{ShardDescriptor, ShardWork};
-use meridian_types::{GroupId, Key, NodeId, Timestamp};
+use meridian_types::{GroupId, Key, NodeId, Span, Timestamp};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -84,7 +85,7 @@ pub(crate) async fn split_large(node: Arc<Node>, cluster: Arc<ClusterAdmin>, set
                 .replica_status(group)
                 .is_some_and(|status| status.bytes / 2 > settings.shard_bytes_max());
             let urgency = if is_huge { Urgency::commanded() } else { Urgency::Optional };
-            match cluster.split_by_itself(key, urgency).await {
+            match cluster.split_near(key, urgency).await {
                 Ok(()) => tracing::info!(group = group.get(), "a shard has grown too large and was split"),
                 Err(error) => tracing::info!(group = group.get(), %error, "a large shard is not split yet"),
             }
@@ -94,6 +95,7 @@ pub(crate) async fn split_large(node: Arc<Node>, cluster: Arc<ClusterAdmin>, set
 
 /// What a placer works with.
 pub(crate) struct Placing {
+    pub(crate) storage: Arc<crate::storage::Storage>,
     pub(crate) copies: Arc<crate::Copies>,
     pub(crate) node: Arc<Node>,
     pub(crate) gateway: Gateway,
@@ -108,6 +110,8 @@ pub(crate) struct Placing {
 struct Placer {
     known: Cluster,
     away: Away,
+    /// The nodes at the last look.
+    nodes: Nodes,
     /// Moves that go on, and how to stop them.
     running: JoinSet<(GroupId, bool)>,
     stops: BTreeMap<GroupId, (Move, CancellationToken)>,
@@ -268,7 +272,7 @@ impl Placing {
             && placer.chores.is_empty()
             && reports.iter().all(|report| report.load.is_some());
         for (group, at) in splits {
-            if let Err(error) = self.cluster.split_by_itself(at, Urgency::Optional).await {
+            if let Err(error) = self.cluster.split_near(at, Urgency::Optional).await {
                 tracing::debug!(group = group.get(), %error, "a busy shard is not split yet");
                 continue;
             }
@@ -317,6 +321,7 @@ impl Placing {
                 free: load.map_or(0, |load| load.free),
                 total: load.map_or(0, |load| load.total),
             };
+            placer.nodes.insert(report.node, view.clone());
             placer.known.note_node(report.node, view);
         }
         let is_gone = |node: &_| reports.iter().all(|report| report.node != *node);
@@ -363,6 +368,9 @@ impl Placing {
         let mut borders = Vec::new();
         let mut measured = Vec::new();
         let is_recovering = self.cluster.is_recovering().await?;
+        let has_homes = !policies.is_empty() && self.gateway.geography().spans_regions();
+        let reserved = if has_homes { self.cluster.reserved().await? } else { BTreeSet::new() };
+        let reserved: Vec<Span> = reserved.into_iter().map(|id| table_span(TableId::new(id))).collect();
         for ShardDescriptor { group, span, generation, replicas: members } in newest.into_values() {
             let led = leaders.get(&group).copied();
             let (work, is_shared) = placer.weigh(group, led, now);
@@ -370,16 +378,25 @@ impl Placing {
             if since.0 != generation {
                 *since = (generation, now);
             }
+            let is_reserved = reserved.iter().any(|storage| storage.overlaps(&span));
+            let is_placing = self.storage.is_placing(&span);
+            // Rows that the catalog does not name, or that have several policies, may have a home all the same.
+            let is_unnamed = has_homes && (is_reserved || policies.inside(&span).next().is_none());
             let policy = match policies.look(&span) {
-                Found::One(policy) => policy,
-                Found::Border(key) => {
-                    borders.push(key);
-                    Arc::default()
+                Found::One(policy) if !is_unnamed => policy,
+                found => {
+                    borders.extend((found == Found::Border).then(|| policies.borders(&span)));
+                    Arc::new(if has_homes {
+                        Policy::keeping(&members, &placer.nodes)
+                    } else {
+                        Policy::default()
+                    })
                 }
             };
             let policy = needs.add_to(policy, &span, &members);
             let bytes = sizes.get(&group).copied().unwrap_or_default();
-            if !placer.stops.contains_key(&group) && !placer.known.is_placed_by_work(group) {
+            let is_busy = is_reserved || is_placing || placer.stops.contains_key(&group);
+            if !is_busy && !placer.known.is_placed_by_work(group) {
                 measured.push(Measured {
                     group,
                     span,
@@ -394,15 +411,20 @@ impl Placing {
                 policy,
                 work,
                 is_shared,
-                is_loading: led.is_some_and(|(_, work)| work.is_loading),
+                is_loading: is_placing || led.is_some_and(|(_, work)| work.is_loading),
                 is_steady: now.since(since.1) >= STEADY_AFTER,
                 is_changing: is_recovering || now.since(since.1) < CHANGING_FOR,
                 bytes,
                 rests_until: Timestamp::ZERO,
             });
         }
-        for border in borders.into_iter().take(SPLITS_MAX) {
-            if let Err(error) = self.cluster.split_by_itself(border, Urgency::Optional).await {
+        for mut keys in borders.into_iter().take(SPLITS_MAX) {
+            let split = if has_homes {
+                self.cluster.split_all(keys, Urgency::Optional).await
+            } else {
+                self.cluster.split_by_itself(keys.swap_remove(0), Urgency::Optional).await
+            };
+            if let Err(error) = split {
                 tracing::info!(%error, "tables with other localities are not parted yet");
             }
         }
@@ -443,9 +465,24 @@ impl Placing {
             return;
         }
         let (this, tables) = (self.clone(), merges::tables(&self.catalog.latest()));
+        // A merge moves the right shard to the nodes of the left one.
+        let regions = |group: &GroupId| Policy::keeping(&placer.map[group].replicas, &placer.nodes);
+        let crossing = |right: Measured| {
+            let left = shards.iter().find(|left| left.span.end.as_ref() == Some(&right.span.start))?;
+            let crosses = !policies.is_empty() && regions(&left.group) != regions(&right.group);
+            match policies.inside(&right.span).next() {
+                Some((_, policy)) if crosses && policy.has_home() => None,
+                // Rows of dropped storage had a home too.
+                named => Some((right, crosses && named.is_none())),
+            }
+        };
+        let due: Vec<(Measured, bool)> = due.into_iter().filter_map(crossing).collect();
         // Ends with the last merge, or with the placer.
         placer.chores.spawn(async move {
-            for right in due {
+            for (right, must_be_empty) in due {
+                if must_be_empty && this.cluster.is_empty(&right.span).await != Ok(true) {
+                    continue;
+                }
                 match merges::merge(&this.cluster, &right, &tables).await {
                     Ok(true) => tracing::info!(
                         group = right.group.get(),

@@ -16,6 +16,7 @@ use meridian_catalog::{
     CatalogSnapshot, DatabaseDesc, Locality, Part, Placement, Regions, Survival, TableDesc,
 };
 use meridian_keys::change_log::Lane;
+use meridian_keys::home::Home;
 use meridian_keys::large_object::Space;
 use meridian_keys::{Direction, IndexId, KeyBuilder, TableId, index_span, pieces, system_span, table_span};
 use meridian_placement::{Policy, Votes};
@@ -35,8 +36,8 @@ pub(crate) struct Policies {
 pub(crate) enum Found {
     /// One policy holds for all of them.
     One(Arc<Policy>),
-    /// Another one begins at this key.
-    Border(Key),
+    /// They have several; see [`Policies::borders`].
+    Border,
 }
 
 fn policy(regions: &Regions, locality: &Locality) -> Policy {
@@ -44,16 +45,25 @@ fn policy(regions: &Regions, locality: &Locality) -> Policy {
         Locality::Global | Locality::ByRow => (&regions.primary, regions.all.clone()),
         Locality::Regional(home) => (home.as_ref().unwrap_or(&regions.primary), Default::default()),
     };
+    let is_global = !readers.is_empty();
+    let within = regions.super_of(home).filter(|_| !is_global).map(|(_, within)| within);
     let spread = match regions.survival {
         Survival::Zone => Default::default(),
-        Survival::Region => regions.all.clone(),
+        Survival::Region => within.unwrap_or(&regions.all).clone(),
     };
-    Policy { home: Some(home.clone()), is_global: !readers.is_empty(), spread, readers, ..Policy::default() }
+    let within = within.cloned().unwrap_or_default();
+    Policy { home: Some(home.clone()), is_global, spread, within, readers, ..Policy::default() }
 }
 
 /// A policy with what a placement says in the place of its own.
 fn placed(mut policy: Policy, placement: Placement) -> Policy {
-    let Placement { votes, regions, readers, leader } = placement;
+    let Placement { votes, mut regions, mut readers, mut leader } = placement;
+    // A super region goes before a placement.
+    for named in [&mut regions, &mut readers] {
+        named.iter_mut().for_each(|named| named.retain(|region| policy.tolerates(region)));
+        named.take_if(|named| named.is_empty());
+    }
+    leader.take_if(|leader| !policy.tolerates(leader));
     if let Some(regions) = regions {
         let kept = policy.home.filter(|home| regions.contains(home));
         policy.home = kept.or_else(|| regions.first().cloned());
@@ -128,6 +138,44 @@ fn parts(catalog: &CatalogSnapshot, table: &TableDesc) -> Vec<(Span, Policy)> {
     parts
 }
 
+/// The parts of a table, and of the storage that its rows are on their way to.
+fn all_parts(catalog: &CatalogSnapshot, table: &TableDesc) -> Vec<(Span, Policy)> {
+    let storages = std::iter::once(table).chain(table.successor.as_ref().map(|successor| &successor.table));
+    storages.filter(|table| table.partitioning.is_none()).flat_map(|table| parts(catalog, table)).collect()
+}
+
+/// The parts of some tables, which the catalog need not have.
+pub(crate) fn of_tables(catalog: &CatalogSnapshot, tables: &[&TableDesc]) -> Vec<(Span, Arc<Policy>)> {
+    let stored = tables.iter().filter(|table| !table.id.is_temporary());
+    stored
+        .flat_map(|table| all_parts(catalog, table))
+        .map(|(span, policy)| (span, Arc::new(policy)))
+        .collect()
+}
+
+/// The system's data that has a home in a region of a database.
+fn homes(database: &DatabaseDesc) -> Vec<(Span, Policy)> {
+    let Some(regions) = &database.notes.regions else { return Vec::new() };
+    let placement = database.notes.placements.get(&Part::Whole).cloned().unwrap_or_default();
+    let home = |region: &String| {
+        let wanted = placed(policy(regions, &Locality::Regional(Some(region.clone()))), placement.clone());
+        (Home::of_database(database.id.0, region).span(), wanted)
+    };
+    regions.all.iter().map(home).collect()
+}
+
+/// The cluster's data that has a home in a region. It stays within each super region that has this region.
+fn cluster_homes(catalog: &CatalogSnapshot) -> Vec<(Span, Policy)> {
+    let all = || catalog.databases().filter_map(|database| database.notes.regions.as_ref());
+    let named: BTreeSet<&String> = all().flat_map(|regions| &regions.all).collect();
+    let home = |region: &String| {
+        let supers = all().filter_map(|regions| Some(regions.super_of(region)?.1.clone()));
+        let within = supers.reduce(|a, b| &a & &b).unwrap_or_default();
+        (Home::of_cluster(region).span(), Policy { home: Some(region.clone()), within, ..Policy::default() })
+    };
+    named.into_iter().map(home).collect()
+}
+
 /// The lanes of a database's change log. They are shared out among its regions, and survive what its tables survive.
 fn lanes(database: &DatabaseDesc) -> impl Iterator<Item = (Span, Policy)> {
     Lane::all(database.id.0).map(|lane| {
@@ -162,19 +210,21 @@ fn counters(catalog: &CatalogSnapshot, database: &DatabaseDesc) -> Vec<(Span, Po
 /// The policy of the system shard, which survives whatever another shard is to survive.
 ///
 /// It has the most votes that any policy asks for. Its voters spread over all regions that are named, also by databases
-/// that only survive a zone: their tables must not fail with a region that is not their home.
+/// that only survive a zone: their tables must not fail with a region that is not their home. Each of them has
+/// a replica, also where they are too few for that.
 fn of_system<'a>(
     others: impl Iterator<Item = &'a Policy> + Clone,
     of_databases: impl Iterator<Item = &'a String>,
 ) -> Policy {
     let named = others.clone().flat_map(|policy| policy.home.iter().chain(&policy.spread));
     let mut spread: BTreeSet<String> = named.chain(of_databases).cloned().collect();
+    let readers = if spread.len() > 1 { spread.clone() } else { BTreeSet::new() };
     if spread.len() < REGIONS_TO_SURVIVE {
         spread.clear();
     }
     let most = others.filter_map(|policy| policy.votes).map(|votes| votes.voters + votes.witnesses).max();
     let votes = most.filter(|most| *most > meridian_kv::VOTERS).map(|voters| Votes { voters, witnesses: 0 });
-    Policy { readers: spread.clone(), spread, votes, ..Policy::default() }
+    Policy { readers, spread, votes, ..Policy::default() }
 }
 
 impl Policies {
@@ -190,14 +240,16 @@ impl Policies {
         // Tables share policies, of which there are few.
         let mut known = vec![Arc::new(Policy::default())];
         let mut tables = Vec::new();
-        let stored = catalog.tables().filter(|table| table.partitioning.is_none());
         let publishing = catalog
             .databases()
             .filter(|d| catalog.logs_changes() && catalog.publications(d.id).next().is_some());
         let of_databases =
             publishing.flat_map(|d| lanes(d)).chain(catalog.databases().filter_map(|d| large_objects(d)));
         let of_databases = of_databases.chain(catalog.databases().flat_map(|d| counters(catalog, d)));
-        for (span, wanted) in stored.flat_map(|table| parts(catalog, table)).chain(of_databases) {
+        let of_databases =
+            of_databases.chain(catalog.databases().flat_map(|d| homes(d))).chain(cluster_homes(catalog));
+        for (span, wanted) in catalog.tables().flat_map(|table| all_parts(catalog, table)).chain(of_databases)
+        {
             let shared = known.iter().find(|policy| ***policy == wanted).cloned().unwrap_or_else(|| {
                 known.push(Arc::new(wanted));
                 known[known.len() - 1].clone()
@@ -215,15 +267,32 @@ impl Policies {
         self.tables.iter().all(|(_, policy)| **policy == Policy::default())
     }
 
-    /// What holds for the keys of a shard.
-    pub(crate) fn look(&self, shard: &Span) -> Found {
+    /// All spans, in the order of their keys.
+    pub(crate) fn into_spans(self) -> Vec<(Span, Arc<Policy>)> {
+        self.tables
+    }
+
+    /// The spans that overlap a shard.
+    pub(crate) fn inside<'a>(&'a self, shard: &Span) -> std::slice::Iter<'a, (Span, Arc<Policy>)> {
         let first = self
             .tables
             .partition_point(|(table, _)| table.end.as_ref().is_some_and(|end| *end <= shard.start));
-        let mut inside = self.tables[first..].iter().take_while(|(table, _)| table.overlaps(shard));
+        let rest = &self.tables[first..];
+        rest[..rest.iter().take_while(|(table, _)| table.overlaps(shard)).count()].iter()
+    }
+
+    /// The keys in a shard at which another policy begins.
+    pub(crate) fn borders(&self, shard: &Span) -> Vec<Key> {
+        let changes = self.inside(shard).as_slice().windows(2).filter(|pair| pair[0].1 != pair[1].1);
+        changes.map(|pair| pair[1].0.start.clone()).collect()
+    }
+
+    /// What holds for the keys of a shard.
+    pub(crate) fn look(&self, shard: &Span) -> Found {
+        let mut inside = self.inside(shard);
         let Some((_, policy)) = inside.next() else { return Found::One(Arc::default()) };
         match inside.find(|(_, other)| other != policy) {
-            Some((table, _)) => Found::Border(table.start.clone()),
+            Some(_) => Found::Border,
             None => Found::One(policy.clone()),
         }
     }
@@ -269,6 +338,22 @@ mod tests {
     }
 
     #[test]
+    fn a_super_region_goes_before_goals_and_placements() {
+        let mut regions = regions(Survival::Region);
+        regions.supers.insert("s".into(), ["a", "b"].map(str::to_owned).into());
+        let of = |locality| policy(&regions, &locality);
+        let inside = of(Locality::Regional(None));
+        assert_eq!((inside.spread.len(), inside.within.len()), (2, 2));
+        assert!(
+            of(Locality::Global).within.is_empty()
+                && of(Locality::Regional(Some("c".into()))).within.is_empty()
+        );
+        let abroad =
+            Placement { leader: Some("c".into()), readers: Some(vec!["c".into()]), ..Placement::default() };
+        assert_eq!(placed(inside.clone(), abroad), inside);
+    }
+
+    #[test]
     fn every_region_has_lanes_of_the_change_log() {
         let notes =
             meridian_catalog::Notes { regions: Some(regions(Survival::Region)), ..Default::default() };
@@ -292,7 +377,9 @@ mod tests {
     fn the_system_shard_survives_what_any_shard_does() {
         let home = |region: &str| Policy { home: Some(region.into()), ..Policy::default() };
         let of = |others: &[Policy]| of_system(others.iter(), std::iter::empty());
-        assert_eq!(of(&[home("a"), home("b")]), Policy::default(), "one of two regions has a majority");
+        assert_eq!(of(&[home("a")]), Policy::default());
+        let two = of(&[home("a"), home("b")]);
+        assert_eq!((two.spread.len(), two.readers.len()), (0, 2), "one of two regions has a majority");
         let spread = of(&[home("a"), home("b"), home("c")]);
         assert_eq!((spread.spread.len(), &spread.home), (3, &None));
         assert_eq!(of(&[policy(&regions(Survival::Region), &Locality::Regional(None))]), spread);
@@ -314,8 +401,8 @@ mod tests {
         let look = |from: u64, to: u64| policies.look(&Span::new(span(from).start, Some(span(to).start)));
         assert_eq!(look(1, 7), Found::One(none.clone()), "no table is there");
         assert_eq!(look(1, 8), Found::One(none));
-        assert_eq!(look(1, 20), Found::Border(span(8).start));
-        assert_eq!(look(8, 20), Found::Border(span(12).start));
+        assert_eq!((look(1, 20), look(8, 20)), (Found::Border, Found::Border));
+        assert_eq!(policies.borders(&Span::ALL), [span(8).start, span(12).start]);
         assert_eq!(look(8, 12), Found::One(eu.clone()));
         assert_eq!(look(10, 20), Found::One(us), "only one is inside");
         let inner = Span::new(span(9).start.next(), Some(span(9).start.next().next()));

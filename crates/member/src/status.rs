@@ -14,6 +14,7 @@ impl Member {
         status.clock = node.clock().status();
         status.replicas = node.status_within(within);
         status.mapped = self.shard_map.others(&status.replicas, within);
+        status.misplaced = self.goals.misplaced();
         status.unserved = gateway.unserved();
         status.trusted_lag_ns = gateway.trusted_lag().as_nanos();
         status.autonomy = self.autonomy.describe();

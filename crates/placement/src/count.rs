@@ -6,13 +6,14 @@
 //! Where no policy names a number, a shard keeps the members that it has, and gets voters until [`VOTES_MIN`] members vote.
 
 use meridian_paxos::MemberKind::{self, Observer, Voter, Witness};
+use meridian_types::NodeId;
 
 use crate::cluster::Cluster;
 use crate::planted::Planted;
 use crate::view::{Move, NodeState, ShardView, Votes, Why};
 
 /// With fewer members that vote, the loss of one node stops a shard.
-const VOTES_MIN: usize = 3;
+pub(crate) const VOTES_MIN: usize = 3;
 
 impl ShardView {
     fn count(&self) -> Votes {
@@ -72,7 +73,17 @@ impl Cluster {
         if takers.take(missing).count() < missing || self.has(Planted::CountNamedOnly) {
             return None;
         }
-        Some(shard.join(self.destination(shard, None, Voter)?, Voter, Why::TooFew))
+        let to = self.destination(shard, None, Voter)?;
+        // A node at home that is merely away is waited for.
+        let is_awaited = |node: &NodeId| {
+            self.state(*node) == NodeState::Away
+                && !shard.votes(*node)
+                && shard.policy.wants_voters_in(self.region(*node))
+        };
+        if !shard.policy.wants_voters_in(self.region(to)) && self.nodes.keys().any(is_awaited) {
+            return None;
+        }
+        Some(shard.join(to, Voter, Why::TooFew))
     }
 
     /// Takes away the member of a kind that is missed least.

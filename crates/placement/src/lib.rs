@@ -33,6 +33,7 @@ mod cluster;
 mod copies;
 mod count;
 mod even;
+mod first;
 mod mend;
 mod planted;
 mod policy;
@@ -45,6 +46,7 @@ mod work;
 
 pub use cluster::Cluster;
 pub use copies::{Candidate, choose_copies};
+pub use first::Nodes;
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;
 pub use view::{Away, Move, NodeState, NodeView, Place, Policy, ShardView, Votes, Why};

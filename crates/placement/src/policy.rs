@@ -28,15 +28,16 @@ impl Policy {
         let voters = regions.clone().count();
         let is_led = |home: &str| members.clone().any(|(region, kind)| region == home && kind.holds_data());
         let unled = usize::from(voters > 0 && !self.home.as_deref().is_none_or(is_led));
+        let escaped = regions.clone().filter(|region| !self.tolerates(region)).count();
         if self.spread.is_empty() {
-            return self.home.as_deref().map_or(0, |home| voters - in_region(home) + unled);
+            return self.home.as_deref().map_or(0, |home| voters - in_region(home) + unled + escaped);
         }
         // Without these the others are a quorum, where there are enough regions for that.
         let most = (voters.saturating_sub(1) / 2).max(voters.div_ceil(self.spread.len()));
         let outside = regions.clone().filter(|r| !self.spread.contains(*r)).count();
         let too_many: usize = self.spread.iter().map(|r| in_region(r).saturating_sub(most)).sum();
         // It counts twice, so that a voter comes home although a witness is there, which then leaves.
-        outside + too_many + 2 * unled
+        outside + too_many + 2 * unled + escaped
     }
 }
 

@@ -148,6 +148,7 @@ impl Cluster {
                 }
             }
         }
+        found.retain(|id| shard.policy.tolerates(self.region(*id)));
         found
     }
 

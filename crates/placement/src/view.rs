@@ -61,6 +61,8 @@ pub struct Policy {
     pub home: Option<String>,
     /// Regions over which the voters are spread so that those outside of any one region are a quorum.
     pub spread: BTreeSet<String>,
+    /// The super region, which no replica leaves even if `home` and `spread` have too few nodes. Empty without one.
+    pub within: BTreeSet<String>,
     /// Regions that have a replica which serves reads, whether it votes or not.
     pub readers: BTreeSet<String>,
     /// How many members vote.

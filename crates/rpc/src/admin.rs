@@ -237,6 +237,8 @@ pub struct NodeStatus {
     pub replicas: Vec<ReplicaStatus>,
     /// The shards of the shard map that have no replica here. Empty unless the node has a replica of the map.
     pub mapped: Vec<ShardDescriptor>,
+    /// The shards that it leads, and that have not met their policy for long.
+    pub misplaced: Vec<GroupId>,
     /// The shards that fail its calls.
     pub unserved: Vec<UnservedShard>,
     /// See [`AdminHandler::node_report`].

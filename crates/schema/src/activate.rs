@@ -67,9 +67,9 @@ pub(crate) fn concerns_plans(change: &CatalogChange, before: &CatalogSnapshot) -
             before.object(object.id()).is_some_and(|old| !old.means_the_same(object))
         }
         CatalogChange::DropObject(id) => before.object(*id).is_some(),
-        CatalogChange::ReplaceDatabase(next) => {
-            before.database_by_id(next.id).is_none_or(|old| old.name != next.name)
-        }
+        CatalogChange::ReplaceDatabase(next) => before
+            .database_by_id(next.id)
+            .is_none_or(|old| old.name != next.name || old.notes.regions != next.notes.regions),
         CatalogChange::ReplaceSchema(next) => {
             before.schema_by_id(next.id).is_none_or(|old| old.name != next.name)
         }

@@ -229,6 +229,9 @@ impl DdlServices {
                             rows::truncate(statement, table).await?;
                         }
                     }
+                    if let Ddl::Regions { database, dropped: Some(region), .. } = ddl {
+                        crate::regions::check_vacated(statement, *database, region).await?;
+                    }
                     let changes = self.simple_changes(ddl, &statement.catalog).await?;
                     self.apply(statement, committed, changes, &mut outcome).await?;
                 }
@@ -292,7 +295,9 @@ impl DdlServices {
             let mut draft = block.lock();
             scaffold::wait_for_others(scaffold::replaced_tables(&changes), &newest, draft.scaffold_job())?;
             draft.concerns_plans |= changes.iter().any(|c| activate::concerns_plans(c, committed));
+            let touched = crate::regions::Touched::of(&changes);
             draft.apply(changes, &claims).map_err(catalog_error)?;
+            touched.reserve(&self.catalog, &mut draft);
         }
         let mut catalog = block.lock().catalog().clone();
         if let Some(objects) = &self.temporary {

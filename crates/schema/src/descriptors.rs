@@ -135,11 +135,12 @@ impl DdlServices {
                 notes.placements.remove(part);
                 if let Some(placement) = placement {
                     self.check_placement(placement).await?;
+                    crate::regions::check_residence(catalog, *object, placement)?;
                     notes.placements.insert(*part, placement.clone());
                 }
                 catalog.annotated(*object, notes).into_iter().collect()
             }
-            Ddl::Regions { database, regions } => {
+            Ddl::Regions { database, regions, .. } => {
                 let mut notes = catalog.notes((*database).into()).ok_or_else(outdated_plan)?.clone();
                 self.check_regions(notes.regions.as_ref(), regions.as_ref()).await?;
                 Box::pin(self.check_autonomy(notes.regions.as_ref(), regions.as_ref())).await?;

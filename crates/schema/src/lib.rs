@@ -84,7 +84,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use meridian_catalog::{
     CatalogCache, CatalogChange, CatalogError, CatalogSnapshot, CatalogStore, IndexId, Job, JobSession,
-    Object, ObjectId, Part, SchemaId, TableDesc, TableId, TableRef, Temporary,
+    NewStorage, Object, ObjectId, Part, SchemaId, TableDesc, TableId, TableRef, Temporary,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::{
@@ -341,6 +341,7 @@ impl DdlServices {
                     let guard = self.catalog.acquire().await.map_err(sql_error)?;
                     let mut changes = create::changes(guard.snapshot(), desc.clone())?;
                     changes.extend(sequences);
+                    let _reserved = self.catalog.reserve(guard.snapshot(), NewStorage::Tables(&[&desc]));
                     drop(guard);
                     self.change(changes).await?;
                     create::split(self, &desc).await?;

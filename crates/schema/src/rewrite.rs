@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, IndexId, JobPhase, JobWork, TableDesc, TableId, TableRef,
+    CatalogChange, CatalogSnapshot, IndexId, JobPhase, JobWork, NewStorage, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::for_schema::{Exclusion, key_text};
@@ -158,6 +158,7 @@ async fn rows(
     let statement = services.reading(planned).await?;
     alteration.register_sequences(&statement);
     check_apart(&statement.catalog, old, alteration)?;
+    let _reserved = services.catalog.reserve(&statement.catalog, NewStorage::Tables(&[&alteration.table]));
     let copy = Copier::new(&statement.catalog, &alteration.table)?;
     let mut pages = RowPages::new(&statement, old, Locking::SHARED)?;
     let mut under_way = FuturesUnordered::new();

@@ -68,6 +68,8 @@ fn is_never_alone(ddl: &Ddl) -> bool {
         Ddl::AlterTable { table, actions } if needs_transaction(table, actions) => true,
         // These change large objects too, which are rows.
         Ddl::DropOwned { .. } => true,
+        // It locks the region's rows, of which there must be none.
+        Ddl::Regions { dropped: Some(_), .. } => true,
         Ddl::ChangeOwner { from, .. } if !from.is_empty() => true,
         _ => ddl.is_temporary(),
     }

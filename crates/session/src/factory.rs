@@ -379,7 +379,8 @@ impl SessionFactory {
         }
         let defaults = &self.shared.server.defaults;
         let catalog = self.shared.known_catalog();
-        let setter = Setter::at_login(&catalog, &params.user, login.is_unlisted);
+        let at_login = Setter::at_login(&catalog, &params.user, login.is_unlisted);
+        let setter = Setter { geography: Some(self.shared.kv.geography()), ..at_login };
         let settings = Settings::at_login(setter, defaults, &login.settings, &params.settings)?;
         let session = Session::new(
             self.shared.clone(),

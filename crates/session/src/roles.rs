@@ -149,6 +149,7 @@ impl Session {
             session_user: &effective.session_user,
             role: &effective.role,
             owner: owner.as_ref(),
+            geography: Some(self.shared.kv.geography()),
             ..at_login
         })
     }

@@ -203,7 +203,8 @@ impl SessionView for View {
         let owner = owner.or(procedure.as_ref());
         let (catalog, effective) = (self.shared.known_catalog(), settings.effective().clone());
         let at_login = Setter::at_login(&catalog, &self.user, self.is_unlisted);
-        Setter { session_user: &effective.session_user, role: &effective.role, owner, ..at_login }
+        let geography = Some(self.shared.kv.geography());
+        Setter { session_user: &effective.session_user, role: &effective.role, owner, geography, ..at_login }
             .check(name, value)?;
         settings.set(name, value, local)?;
         Ok(settings.show(name)?.1.to_string())

@@ -50,6 +50,7 @@ impl CatalogSnapshot {
             (table.partition.is_some() || table.partitioning.is_some(), "with partitions"),
             (table.key_index().is_none(), "without a primary key"),
             (table.hides_key() || table.row_region.is_some(), "with a region for each row"),
+            (self.super_region_of(table).is_some(), "in a super region"),
         ];
         faults.into_iter().find(|(is, _)| *is).map_or(Ok(()), |(_, what)| Err(refused(what)))
     }

@@ -62,6 +62,7 @@ pub struct CatalogCache {
     lease: Duration,
     licence: Option<Licence>,
     reinstate: Option<Reinstate>,
+    pub(crate) placer: std::sync::OnceLock<std::sync::Weak<dyn crate::StoragePlacer>>,
     state: ReadMostly<SchemaLease>,
     /// Snapshots of the past, latest use first.
     history: Mutex<VecDeque<Arc<CatalogSnapshot>>>,
@@ -105,6 +106,7 @@ impl CatalogCache {
             lease,
             licence: None,
             reinstate: None,
+            placer: Default::default(),
             state: ReadMostly::default(),
             history: Mutex::default(),
             version: AtomicU64::new(0),

@@ -39,6 +39,8 @@ pub struct Draft {
     scaffold_job: Option<JobId>,
     /// Counts the transaction's changes of tables that may have scaffolds. A savepoint returns to its count.
     pub table_changes: usize,
+    /// Lets the node know the homes of the transaction's new storage.
+    reservations: VectorSync<crate::Reservation>,
 }
 
 impl Draft {
@@ -54,12 +56,18 @@ impl Draft {
             concerns_plans: false,
             scaffold_job: None,
             table_changes: 0,
+            reservations: VectorSync::new_sync(),
         }
     }
 
     /// `true` if there is nothing to store.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty() && self.scaffold_job.is_none()
+    }
+
+    /// Keeps a reservation for as long as the changes so far.
+    pub fn keep(&mut self, reservation: crate::Reservation) {
+        self.reservations.push_back_mut(reservation);
     }
 
     /// The job of the transaction's scaffolds.
@@ -234,7 +242,14 @@ impl Draft {
             let after = self.over(newest);
             !self.descriptors.keys().all(|id| self.catalog.logs_the_same(&after, TableId(*id)))
         };
-        if is_orphaning || misses_rows {
+        // One side has changed a database's regions, and the other a table whose rows lie in them.
+        let is_by_row = |catalog: &CatalogSnapshot, other: &CatalogSnapshot, id: &u32| {
+            catalog.table(TableId(*id)).is_some_and(|table| !base.has_same_row_regions(other, table))
+        };
+        let misses_regions = self.descriptors.keys().any(|id| is_by_row(&self.catalog, newest, id))
+            || (base.differs_in_regions(&self.catalog)
+                && differing(base, newest).iter().any(|id| is_by_row(newest, &self.catalog, id)));
+        if is_orphaning || misses_rows || misses_regions {
             return Err(CatalogError::Overtaken { planned_on: base.version(), found: newest.version() });
         }
         Ok(())

@@ -74,6 +74,7 @@ pub(super) async fn database_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
                 regions.autonomy.map_or(Datum::Null, |lasts| {
                     Datum::Interval(Interval::new(0, 0, lasts.as_micros() as i64))
                 }),
+                regions.super_of(region).map_or(Datum::Null, |(name, _)| text(name)),
             ]);
         }
     }

@@ -70,6 +70,7 @@ impl Gateway {
         pairs: Vec<KeyValues>,
     ) -> Result<(), KvError> {
         let core = &self.core;
+        core.await_places(&pairs).await?;
         if !self.is_gated || core.site.role() == SiteRole::Alone {
             return core.fill(at, until, pairs).await;
         }

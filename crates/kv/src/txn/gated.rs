@@ -16,6 +16,9 @@ impl Txn {
         if self.has_guessed_far.load(Ordering::Relaxed) && self.shows_far_guess(keys) {
             Box::pin(self.confirm_far_guesses()).await?;
         }
+        if let Some(placing) = self.core.placing(keys) {
+            placing.await?;
+        }
         match self.epoch {
             Some(epoch) if !self.core.site.is_plain() && keys.has_shared() => {
                 self.has_entered.store(true, Ordering::Relaxed);

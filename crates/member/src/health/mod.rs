@@ -103,6 +103,8 @@ pub enum Cause {
     FewVoters,
     /// The system shard would not survive the loss of one region.
     VitalRegion,
+    /// A shard has long been elsewhere than its home or its survival goal wants.
+    Misplaced,
 }
 
 /// The part of the cluster that an alert is about.

@@ -21,6 +21,15 @@ pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
             format!("the system shard does not survive the loss of region {region}, and all regions need it");
         Alert::of_cluster(Cause::VitalRegion, text)
     }));
+    let misplaced: BTreeSet<_> = survey.statuses().flat_map(|(_, status)| &status.misplaced).collect();
+    if let Some(first) = misplaced.first() {
+        let (count, first) = (misplaced.len(), first.get());
+        let text = format!(
+            "{count} shards, such as shard {first}, are not where their home or survival goal wants them: \
+             a region may have too few nodes"
+        );
+        alerts.push(Alert::of_cluster(Cause::Misplaced, text));
+    }
     alerts
 }
 
@@ -80,5 +89,17 @@ mod tests {
         assert_eq!(vital(&[1, 2, 4], &[1, 4, 5]).as_deref(), Some("us"));
         assert_eq!(vital(&[1, 4, 5], &[1, 2, 3]), None);
         assert_eq!(vital(&[1, 2, 3], &[1, 2, 4]), None, "two regions allow no better");
+    }
+
+    #[test]
+    fn misplaced_shards_are_one_alert() {
+        let status = |groups: &[u64]| {
+            let misplaced = groups.iter().map(|group| meridian_types::GroupId::new(*group)).collect();
+            Some(NodeStatus { misplaced, ..well() })
+        };
+        let nodes = [seen(1, status(&[9, 7])), seen(2, status(&[8]))];
+        let found: Vec<_> =
+            alerts(&Survey::of(&nodes)).into_iter().filter(|a| a.cause == Cause::Misplaced).collect();
+        assert!(found.len() == 1 && found[0].text.starts_with("3 shards, such as shard 7,"), "{found:?}");
     }
 }

@@ -53,6 +53,8 @@ pub enum Ddl {
         database: DatabaseId,
         /// All of them.
         regions: Option<Regions>,
+        /// The one that it loses, where no row may be at home.
+        dropped: Option<String>,
     },
     /// `ALTER TABLE ... SET LOCALITY`
     Locality {

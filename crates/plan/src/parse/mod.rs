@@ -100,7 +100,7 @@ pub use pretty::pretty;
 pub(crate) use publications::{MemberSyntax, OptionSyntax, PublicationSyntax};
 pub(crate) use range_types::RangeOptions;
 pub(crate) use rebuild::Rebuilt;
-pub(crate) use regions::{LocalityClause, NewRegions, RegionChange, RegionName, RegionSyntax};
+pub(crate) use regions::{LocalityClause, NewRegions, RegionChange, RegionName, RegionSyntax, SuperChange};
 pub(crate) use rewrite::{ExtraClauses, Overriding, exclusion, markers, without_name};
 pub(crate) use roles::{Members, RoleName, RoleSyntax};
 pub(crate) use routines::{

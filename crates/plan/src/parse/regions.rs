@@ -3,6 +3,7 @@
 //! ```text
 //!   ALTER DATABASE d [SET] PRIMARY REGION r | ADD REGION r | DROP REGION r | SURVIVE {ZONE | REGION} FAILURE
 //!   ALTER DATABASE d SET REGIONAL AUTONOMY 'interval' | RESET REGIONAL AUTONOMY
+//!   ALTER DATABASE d {ADD | ALTER} SUPER REGION s VALUES r, ... | DROP SUPER REGION s
 //!   CREATE DATABASE d PRIMARY REGION r REGIONS r, ... SURVIVE ...
 //!   CREATE TABLE t (...) LOCALITY ...        ALTER TABLE t SET LOCALITY ...
 //! ```
@@ -33,8 +34,17 @@ pub(crate) enum RegionChange {
         if_exists: bool,
     },
     Survive(Survival),
+    Super(RegionName, SuperChange),
     /// The text of the interval with its position; `None` for RESET.
     Autonomy(Option<(String, u32)>),
+}
+
+/// A change of a super region, with the regions that it is to have.
+#[derive(Clone, Debug)]
+pub(crate) enum SuperChange {
+    Add(Vec<RegionName>),
+    Alter(Vec<RegionName>),
+    Drop,
 }
 
 /// `ALTER DATABASE` about regions.
@@ -74,6 +84,15 @@ fn region(c: &mut Cursor<'_>) -> Result<RegionName> {
     Ok(RegionName { name, position })
 }
 
+fn values(c: &mut Cursor<'_>) -> Result<Vec<RegionName>> {
+    c.expect_word("VALUES")?;
+    let mut regions = vec![region(c)?];
+    while c.token(&Token::Comma) {
+        regions.push(region(c)?);
+    }
+    Ok(regions)
+}
+
 fn survival(c: &mut Cursor<'_>) -> Result<Survival> {
     let _ = c.token(&Token::Eq);
     let survival = if c.word("ZONE") {
@@ -89,9 +108,6 @@ fn survival(c: &mut Cursor<'_>) -> Result<Survival> {
 
 /// CockroachDB's actions of ALTER DATABASE that Meridian refuses, each with its name for the error.
 const MISSING: &[(&[&str], &str)] = &[
-    (&["ADD", "SUPER", "REGION"], "SUPER REGION"),
-    (&["ALTER", "SUPER", "REGION"], "SUPER REGION"),
-    (&["DROP", "SUPER", "REGION"], "SUPER REGION"),
     (&["SET", "SECONDARY", "REGION"], "secondary regions"),
     (&["DROP", "SECONDARY", "REGION"], "secondary regions"),
     (&["PLACEMENT"], "ALTER DATABASE ... PLACEMENT"),
@@ -124,6 +140,12 @@ pub(super) fn alter(c: &mut Cursor<'_>) -> Result<Option<Command>> {
     } else if c.words(&["DROP", "REGION"]) {
         let if_exists = c.words(&["IF", "EXISTS"]);
         RegionChange::Drop { region: region(c)?, if_exists }
+    } else if c.words(&["ADD", "SUPER", "REGION"]) {
+        RegionChange::Super(region(c)?, SuperChange::Add(values(c)?))
+    } else if c.words(&["ALTER", "SUPER", "REGION"]) {
+        RegionChange::Super(region(c)?, SuperChange::Alter(values(c)?))
+    } else if c.words(&["DROP", "SUPER", "REGION"]) {
+        RegionChange::Super(region(c)?, SuperChange::Drop)
     } else if c.word("SURVIVE") {
         RegionChange::Survive(survival(c)?)
     } else if c.words(&["SET", "REGIONAL", "AUTONOMY"]) {

@@ -311,6 +311,7 @@ impl From<NodeStatus> for proto::NodeStatusReply {
             trusted_lag_ns: s.trusted_lag_ns,
             autonomy: each(s.autonomy),
             report: s.report.number,
+            misplaced: s.misplaced.into_iter().map(GroupId::get).collect(),
             is_partial: s.report.is_partial,
             gone: s.report.gone.into_iter().map(GroupId::get).collect(),
             sessions: s.sessions,
@@ -357,6 +358,7 @@ impl TryFrom<proto::NodeStatusReply> for NodeStatus {
             unserved: each(s.unserved),
             trusted_lag_ns: s.trusted_lag_ns,
             autonomy: each(s.autonomy),
+            misplaced: s.misplaced.into_iter().map(GroupId::new).collect(),
             report: crate::admin::Report {
                 number: s.report,
                 is_partial: s.is_partial,

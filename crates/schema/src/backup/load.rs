@@ -184,6 +184,7 @@ async fn restore(services: &DdlServices, running: &Running, plan: RestorePlan) -
     }
     running.set_plan(RestorePlan { storages, shared_storages, ..plan.clone() }.to_bytes()).await?;
 
+    let _reserved = services.catalog.reserve(&landed.snapshot, meridian_catalog::NewStorage::All);
     // The new tables by the storages that the backup files their rows under.
     let mut families: BTreeMap<u32, Vec<_>> = BTreeMap::new();
     for (old, table) in &landed.tables {

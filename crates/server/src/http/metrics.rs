@@ -107,6 +107,11 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
             .filter(|r| r.is_leader && too_few_votes(&r.descriptor, nodes).is_some())
             .count() as f64,
     );
+    gauge(
+        "shards_misplaced",
+        "Shards that this node leads, and that have not met their home or survival goal for 90 seconds.",
+        status.misplaced.len() as f64,
+    );
     gauge("prepared_transactions", "Prepared and undecided transactions.", sum(|r| r.prepared));
     gauge("lock_holders", "Transactions that hold locks here.", sum(|r| r.lock_holders));
     gauge("lock_waiters", "Requests that wait for a lock here.", sum(|r| r.lock_waiters));

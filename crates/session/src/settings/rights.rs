@@ -3,9 +3,12 @@
 //! Every route by which a client names a setting asks [`Setter::check`]: SET and RESET, `set_config`, a function's SET
 //! clause, the options of a connection, and the settings of roles and databases.
 
+use std::collections::BTreeSet;
+
 use meridian_catalog::{Authority, CatalogSnapshot};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::Owner;
+use meridian_kv_api::Geography;
 
 use super::table;
 
@@ -21,6 +24,8 @@ pub(crate) struct Setter<'a> {
     pub(crate) role: &'a str,
     /// The owner whose code is running. Its privileges count instead of those of `role`.
     pub(crate) owner: Option<&'a Owner>,
+    /// The regions of the nodes, where a client names the setting.
+    pub(crate) geography: Option<&'a dyn Geography>,
 }
 
 fn denied(message: String) -> SqlError {
@@ -30,7 +35,7 @@ fn denied(message: String) -> SqlError {
 impl<'a> Setter<'a> {
     /// A session that has just logged in.
     pub(crate) fn at_login(catalog: &'a CatalogSnapshot, login: &'a str, is_unlisted: bool) -> Self {
-        Setter { catalog, login, is_unlisted, session_user: login, role: login, owner: None }
+        Setter { catalog, login, is_unlisted, session_user: login, role: login, owner: None, geography: None }
     }
 
     fn authority(&self, role: &str) -> Authority {
@@ -40,7 +45,25 @@ impl<'a> Setter<'a> {
     /// Refuses a value that the session may not give; `None` is the default. Unknown names pass.
     pub(crate) fn check(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
         self.check_superuser_setting(name)?;
+        self.check_region(name, value)?;
         self.check_identity(name, value)
+    }
+
+    /// Refuses a `gateway_region` that no database and no node has. Rows would silently go to the primary region.
+    fn check_region(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
+        let value = value.filter(|value| !value.is_empty() && name.eq_ignore_ascii_case("gateway_region"));
+        let Some((region, geography)) = value.zip(self.geography) else { return Ok(()) };
+        let (own, regions) =
+            (geography.own_region(), self.catalog.databases().filter_map(|d| d.notes.regions.as_ref()));
+        let mut known: BTreeSet<&str> =
+            regions.flat_map(|regions| &regions.all).map(String::as_str).collect();
+        known.extend(own.as_deref());
+        if known.is_empty() || known.contains(region) || !geography.nodes_in(region).is_empty() {
+            return Ok(());
+        }
+        let known: Vec<&str> = known.into_iter().collect();
+        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("region \"{region}\" does not exist"))
+            .with_hint(format!("There are these: {}.", known.join(", "))))
     }
 
     /// Refuses a setting that only superusers change. Roles and databases are asked when they get such a setting, and

@@ -63,6 +63,7 @@ mod statement;
 mod statistics;
 mod stored;
 mod subject;
+mod super_region;
 mod table;
 mod trigger;
 mod truncate;

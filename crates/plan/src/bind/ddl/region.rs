@@ -23,7 +23,7 @@ fn no_regions(database: &str) -> SqlError {
     )
 }
 
-fn not_added(database: &str, region: &str) -> SqlError {
+pub(super) fn not_added(database: &str, region: &str) -> SqlError {
     let (name, added) = (quote_ident(database), quote_ident(region));
     error(
         SqlState::UNDEFINED_OBJECT,
@@ -105,6 +105,10 @@ impl DdlBinder<'_> {
                     let regions = known.ok_or_else(|| no_regions(&database.name))?;
                     Some(Regions { survival: *survival, ..regions.clone() })
                 }
+                RegionChange::Super(name, change) => {
+                    let regions = known.ok_or_else(|| no_regions(&database.name))?.clone();
+                    Some(self.change_super_region(&database, regions, name, change)?)
+                }
                 RegionChange::Autonomy(None) => {
                     known.map(|regions| Regions { autonomy: None, ..regions.clone() })
                 }
@@ -115,10 +119,15 @@ impl DdlBinder<'_> {
             };
         regions.as_ref().map_or(Ok(()), super::autonomy::check_goal)?;
         regions.as_ref().map_or(Ok(()), check_goal)?;
+        regions.as_ref().map_or(Ok(()), super::super_region::check_goal)?;
         if regions.as_ref() == known {
             return Ok(Ddl::Nothing);
         }
-        Ok(Ddl::Regions { database: database.id, regions })
+        let dropped = match &s.change {
+            RegionChange::Drop { region, .. } => Some(region.name.clone()),
+            _ => None,
+        };
+        Ok(Ddl::Regions { database: database.id, regions, dropped })
     }
 
     /// What is left when a region goes: nothing where it was the only one.
@@ -138,9 +147,28 @@ impl DdlBinder<'_> {
                 .with_detail(format!("They are: {}.", tables.join(", ")))
                 .with_hint("Give them another home: ALTER TABLE ... SET LOCALITY ..."));
         }
+        let in_use = |message: String, hint: &str| {
+            Err(error(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message, hint.to_owned()))
+        };
+        if let Some((name, _)) = regions.super_of(region) {
+            let message = format!("region \"{region}\" belongs to super region \"{name}\"");
+            return in_use(message, "Change or drop that first: ALTER DATABASE ... ALTER SUPER REGION ...");
+        }
         regions.all.remove(region);
         if regions.all.is_empty() {
-            return Ok(None);
+            let Some(table) = snapshot.tables().find(|t| is_here(t) && t.row_region.is_some()) else {
+                return Ok(None);
+            };
+            let message = format!("table \"{}\" is REGIONAL BY ROW, and needs a region", table.name);
+            return in_use(message, "Drop the table first, or keep one region.");
+        }
+        let of_tables = snapshot.tables().filter(|t| is_here(t)).map(|t| (&t.name, &t.notes));
+        let mut all = of_tables.chain([(&database.name, &database.notes)]);
+        if let Some((name, _)) =
+            all.find(|(_, notes)| notes.placements.values().any(|said| said.named().any(|r| r == region)))
+        {
+            let message = format!("the placement of \"{name}\" names region \"{region}\"");
+            return in_use(message, "Change that first: ALTER ... RESET PLACEMENT");
         }
         if regions.primary == region {
             return Err(error(

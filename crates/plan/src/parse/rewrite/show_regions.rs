@@ -1,4 +1,4 @@
-//! `SHOW REGIONS [FROM ...]` and `SHOW SURVIVAL GOAL FROM DATABASE`, as queries of the schema `meridian`.
+//! `SHOW [SUPER] REGIONS [FROM ...]` and `SHOW SURVIVAL GOAL FROM DATABASE`, as queries of the schema `meridian`.
 
 use meridian_datum::Result;
 use sqlparser::tokenizer::TokenWithSpan;
@@ -13,11 +13,12 @@ pub(super) fn expand(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Op
         return Ok(None);
     }
     let is_goal = c.words(&["SURVIVAL", "GOAL", "FROM", "DATABASE"]);
-    if !is_goal && !c.word("REGIONS") {
+    let is_super = c.words(&["SUPER", "REGIONS"]);
+    if !is_goal && !is_super && !c.word("REGIONS") {
         return Ok(None);
     }
     let mut database = None;
-    let query = if is_goal || c.words(&["FROM", "DATABASE"]) {
+    let query = if is_goal || c.words(&["FROM", "DATABASE"]) || is_super {
         let mut condition = "database = current_database()".to_owned();
         if !c.at_end() {
             let position = c.position();
@@ -25,7 +26,13 @@ pub(super) fn expand(tokens: &mut Vec<TokenWithSpan>, source: &str) -> Result<Op
             condition = format!("database = '{}'", name.replace('\'', "''"));
             database = Some(RegionName { name, position });
         }
-        if is_goal {
+        if is_super {
+            format!(
+                "SELECT database AS database_name, super_region AS super_region_name, \
+                 array_agg(region ORDER BY region) AS regions FROM meridian.database_regions \
+                 WHERE {condition} AND super_region IS NOT NULL GROUP BY 1, 2 ORDER BY 2"
+            )
+        } else if is_goal {
             format!(
                 "SELECT DISTINCT database, survival_goal FROM meridian.database_regions WHERE {condition}"
             )
