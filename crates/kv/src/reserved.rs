@@ -25,10 +25,11 @@ impl ClusterAdmin {
     /// The system shard can't be written.
     pub async fn note_reserved(&self, storages: &BTreeSet<u64>, time: Duration) -> Result<(), KvError> {
         let (key, now) = (Annotation::Reserved.key(ROOT_GROUP), self.gateway.core.now()?.earliest());
+        let until = now + meridian_types::Duration::from(time);
         let change = |stored: Vec<Option<Bytes>>| {
             let note = stored.iter().flatten().find_map(|row| serde_json::from_slice(row).ok());
             let mut entries = entries(note, now.as_nanos());
-            let own = json!({ "until": (now + time.into()).as_nanos(), "storages": storages });
+            let own = json!({ "until": until.as_nanos(), "storages": storages });
             entries.insert(self.gateway.core.node.get().to_string(), own);
             Ok(vec![KvWrite { key: key.clone(), value: Some(Value::Object(entries).to_string().into()) }])
         };

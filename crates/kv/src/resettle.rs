@@ -9,7 +9,6 @@
 //! Invariant: no voter leaves before the map names all voters. Otherwise a search could miss the shard.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_keys::root_row;
@@ -21,7 +20,6 @@ use meridian_types::{Gate, GroupId, Key, NodeId, Span};
 use crate::admin::ClusterAdmin;
 use crate::annotations::Annotation;
 use crate::call::{Failure, Resend, Tries, unexpected};
-use crate::gateway::Gateway;
 use crate::membership::{kind_of, refuse};
 use crate::shard_update::ShardUpdate;
 use crate::urgency::Urgency;
@@ -211,7 +209,7 @@ impl ClusterAdmin {
         if updates.is_empty() && automatic.is_empty() {
             return;
         }
-        let gateway = Gateway { core: Arc::clone(&self.gateway.core), is_gated: true };
+        let gateway = self.gateway.clone();
         self.gateway.core.background(async move {
             let note = |group: &GroupId| KvWrite {
                 key: Annotation::Automatic.key(*group),

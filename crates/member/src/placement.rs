@@ -465,11 +465,12 @@ impl Placing {
             return;
         }
         let (this, tables) = (self.clone(), merges::tables(&self.catalog.latest()));
+        let has_homes = !policies.is_empty() && self.gateway.geography().spans_regions();
         // A merge moves the right shard to the nodes of the left one.
         let regions = |group: &GroupId| Policy::keeping(&placer.map[group].replicas, &placer.nodes);
         let crossing = |right: Measured| {
             let left = shards.iter().find(|left| left.span.end.as_ref() == Some(&right.span.start))?;
-            let crosses = !policies.is_empty() && regions(&left.group) != regions(&right.group);
+            let crosses = has_homes && regions(&left.group) != regions(&right.group);
             match policies.inside(&right.span).next() {
                 Some((_, policy)) if crosses && policy.has_home() => None,
                 // Rows of dropped storage had a home too.
