@@ -151,7 +151,7 @@ impl Binder<'_> {
                     let received = Expr::column(cols[at], desc.ty.base());
                     self.coerce(received, &desc.ty, CastContext::Assignment, 0)?
                 }
-                None => super::home_key::at_home(table, desc, self.default_of(desc)?),
+                None => super::home_key::at_home(&table, desc, self.default_of(desc)?),
             });
         }
         let routed = table.partitioning.is_some();
