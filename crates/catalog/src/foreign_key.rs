@@ -12,6 +12,7 @@ use crate::collation::CollatorRecord;
 use crate::descriptor::{IndexDesc, IndexState, TableDesc, TableRef};
 use crate::ids::{ColumnId, IndexId, ObjectId, TableId};
 use crate::notes::Part;
+use crate::parent_flags::{FlaggedData, FlaggedDataRecord};
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CodecError;
 
@@ -100,6 +101,8 @@ pub struct ForeignKeyDesc {
     pub validated: bool,
     /// For each column, the nondeterministic collator by which the parent's key compares it. Empty if none has one.
     pub equalities: Vec<Option<Collator>>,
+    /// Between regional tables: the data for which the parents' flags are known to be complete.
+    pub flags: Option<FlaggedData>,
 }
 
 impl ForeignKeyDesc {
@@ -242,6 +245,8 @@ pub(crate) struct ForeignKeyRecord {
     validated: bool,
     #[prost(message, repeated, tag = "115")]
     equalities: Vec<CollatorRecord>,
+    #[prost(message, optional, tag = "240")]
+    flags: Option<FlaggedDataRecord>,
 }
 
 fn action_number(action: KeyAction) -> u32 {
@@ -287,6 +292,7 @@ impl ForeignKeyRecord {
                 Timing::Deferred => 3,
             },
             validated: k.validated,
+            flags: k.flags.map(FlaggedDataRecord::of),
             equalities: k.equalities.iter().copied().map(CollatorRecord::of).collect(),
         }
     }
@@ -314,6 +320,7 @@ impl ForeignKeyRecord {
                 value => return Err(CodecError::Unknown { field: "timing", value: u64::from(value) }),
             },
             validated: self.validated,
+            flags: self.flags.map(FlaggedDataRecord::data),
             equalities: self
                 .equalities
                 .into_iter()
@@ -342,6 +349,7 @@ mod tests {
             set_columns: ids(&columns[..1]),
             timing: Timing::Deferred,
             equalities: Vec::new(),
+            flags: Some(FlaggedData { child: ORDERS, parent, index: IndexId::PRIMARY }),
             validated: false,
         }
     }

@@ -141,12 +141,23 @@ impl TableDesc {
 
     /// Repeats what a schema change did to the hints. The others may have changed meanwhile, and stay.
     pub fn repeat_hints(&mut self, before: &TableDesc, after: &TableDesc) {
+        self.repeat_layout(before, after);
         let (before, after) = (&before.notes.hints, &after.notes.hints);
         self.notes.hints.retain(|key, _| after.contains_key(key) || !before.contains_key(key));
         for (key, value) in after {
             if before.get(key) != Some(value) {
                 self.notes.hints.insert(*key, value.clone());
             }
+        }
+    }
+
+    /// Repeats a change of locality that has rewritten the table.
+    fn repeat_layout(&mut self, before: &TableDesc, after: &TableDesc) {
+        if before.notes.locality != after.notes.locality {
+            self.notes.locality.clone_from(&after.notes.locality);
+        }
+        if let Some(key) = before.indexes.iter().find(|index| index.oid == after.primary.oid) {
+            self.notes.pass_on(Part::Index(key.id), Part::Index(after.primary.id));
         }
     }
 

@@ -47,6 +47,7 @@ pub mod notify;
 mod object;
 mod objects;
 mod operator_functions;
+mod parent_flags;
 mod partition;
 mod pg_catalog;
 mod placement;
@@ -117,6 +118,7 @@ pub use object::{
 pub use object::{Atomic, ColumnList, DdlEvent, EventTriggerDesc, Listed};
 pub use objects::relation_name;
 pub use operator_functions::{OperatorFunction, fixed_type, operator_functions};
+pub use parent_flags::FlaggedData;
 pub use partition::{
     Bound, Edge, PartitionKey, PartitionMap, PartitionOf, Partitioning, Reader, Strategy, ValueBound,
     is_empty_range,

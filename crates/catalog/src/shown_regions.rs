@@ -7,7 +7,7 @@ use meridian_datum::{SqlError, SqlState};
 
 use crate::descriptor::{ColumnDesc, TableDesc};
 use crate::functions::SessionInfo;
-use crate::region::ROW_REGION;
+use crate::region::{ROW_REGION, Regions};
 use crate::snapshot::CatalogSnapshot;
 
 /// The setting by which a session asks for the column. Its name has a dot, so that servers of any release accept it.
@@ -44,11 +44,21 @@ impl CatalogSnapshot {
         let database =
             self.schema_by_id(table.schema).and_then(|schema| self.database_by_id(schema.database));
         let (Some(database), Some(regions)) = (database, self.regions_of(table)) else { return Ok(()) };
-        if regions.all.contains(region) {
+        regions.check_name(&database.name, region)
+    }
+}
+
+impl Regions {
+    /// Checks the name of one of the regions of `database`.
+    ///
+    /// # Errors
+    /// 42704 if it is none of them.
+    pub fn check_name(&self, database: &str, region: &str) -> Result<(), SqlError> {
+        if self.all.contains(region) {
             return Ok(());
         }
-        let all: Vec<&str> = regions.all.iter().map(String::as_str).collect();
-        let message = format!("region \"{region}\" is not a region of database \"{}\"", database.name);
+        let all: Vec<&str> = self.all.iter().map(String::as_str).collect();
+        let message = format!("region \"{region}\" is not a region of database \"{database}\"");
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             .with_hint(format!("It has these: {}.", all.join(", "))))
     }

@@ -11,12 +11,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use meridian_catalog::{CatalogSnapshot, IndexDesc, TableDesc};
 use meridian_datum::{Datum, Result, SqlError, SqlState, to_text};
+use meridian_keys::regional::{self, Claim};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanPage, ScanRequest};
 use meridian_types::{Key, KeyValues, Span, limits};
 
 use crate::context::Statement;
 use crate::large::{check_pieces, inline_page};
-use crate::table::{Decoded, Entries, IndexReader, IndexWriter, Prefix};
+use crate::table::{Decoded, Entries, IndexReader, IndexWriter, Prefix, corrupted};
 
 /// A multiset of entries, as far as telling two of them apart goes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -44,6 +45,16 @@ pub enum Disagreement {
     /// An entry (the columns of its index and of the primary key, by ordinal) whose row is not there, or has other
     /// values. In a successor, which one is not looked for.
     NoRow(Vec<(usize, Datum)>),
+}
+
+/// A unique entry whose claim is missing, or names another region.
+#[derive(Debug)]
+pub struct Unclaimed {
+    /// The position of its index in the [`Check`].
+    pub index: usize,
+    pub row: Vec<Datum>,
+    /// Its key without the region.
+    pub bare: Key,
 }
 
 /// Compares a table with some of its indexes in a transaction.
@@ -157,6 +168,41 @@ impl<'a> Check<'a> {
         Ok(None)
     }
 
+    /// The keys of all rows.
+    pub fn row_span(&self) -> Span {
+        self.row_span.clone()
+    }
+
+    /// The index at a position of [`Unclaimed`].
+    pub fn index(&self, at: usize) -> &Entries<'a> {
+        &self.indexes[at].entries
+    }
+
+    /// Reads a page of rows. Returns the entries that break W-2, and the rest of the span.
+    pub async fn unclaimed(&self, span: Span) -> Result<(Vec<Unclaimed>, Option<Span>)> {
+        let (page, next) = self.row_page(span).await?;
+        let (rows, mut found) = (self.rows_of(&page)?, Vec::new());
+        for (index, Index { entries, .. }) in self.indexes.iter().enumerate() {
+            if !entries.writer.has_claims() {
+                continue;
+            }
+            let (mut claims, mut owners) = (Vec::new(), Vec::new());
+            for row in &rows {
+                let Some(entry) = entries.writer.constrained_key(row)? else { continue };
+                let (region, bare) = regional::split(&entry).map_err(corrupted)?;
+                claims.push(entries.writer.claim_key(&bare)?);
+                owners.push((row, region, bare));
+            }
+            for ((row, region, bare), claim) in owners.into_iter().zip(self.values(claims).await?) {
+                let claim = claim.map(|claim| Claim::decode(&claim)).transpose().map_err(corrupted)?;
+                if claim.is_none_or(|claim| claim.region != region) {
+                    found.push(Unclaimed { index, row: row.clone(), bare });
+                }
+            }
+        }
+        Ok((found, next))
+    }
+
     async fn count(
         &self,
         span: &Span,
@@ -235,7 +281,7 @@ impl<'a> Check<'a> {
         // A token is not a value of a column.
         let mut columns = if desc.is_inverted() { Vec::new() } else { table.index_ordinals(desc) };
         let own = columns.len();
-        columns.extend(table.key_ordinals());
+        columns.extend(table.locator_ordinals());
         let reader = IndexReader::new(&self.statement.catalog, table, desc, &columns)?;
         let primary = IndexWriter::new(&self.statement.catalog, self.table, &self.table.primary)?;
         let mut rest = Some(index.span.clone());
@@ -315,6 +361,32 @@ impl<'a> Check<'a> {
     }
 }
 
+/// Fails with XX002 unless W-2 holds for the table's readable indexes.
+async fn check_claims(statement: &Statement, table: &TableDesc) -> Result<()> {
+    let indexes = table
+        .all_indexes()
+        .filter(|i| i.state == meridian_catalog::IndexState::Public && table.has_claims(i));
+    let indexes =
+        indexes.map(|index| Entries::new(&statement.catalog, table, index)).collect::<Result<_>>()?;
+    let check = Check::new(statement, &*statement.txn, table, indexes)?;
+    let mut rest = Some(check.row_span());
+    while let Some(span) = rest {
+        let (unclaimed, next) = check.unclaimed(span).await?;
+        if let Some(Unclaimed { index, row, .. }) = unclaimed.first() {
+            let Entries { index, writer, .. } = check.index(*index);
+            let message =
+                format!("the claims of index \"{}\" do not agree with table \"{}\"", index.name, table.name);
+            let key = crate::dml::key_text(statement, table, writer, row);
+            return Err(SqlError::new(SqlState::INDEX_CORRUPTED, message)
+                .with_detail(format!("{key} has no claim that names its region."))
+                .with_table(statement.catalog.schema_name(table), table.name.clone())
+                .with_constraint(index.name.clone()));
+        }
+        rest = next;
+    }
+    Ok(())
+}
+
 /// `meridian.check_table`: fails with XX002 where an index and the table disagree.
 pub(crate) async fn check_table(statement: &Statement, table: &TableDesc) -> Result<()> {
     let indexes = table.indexes.iter().filter(|i| i.state == meridian_catalog::IndexState::Public);
@@ -322,7 +394,13 @@ pub(crate) async fn check_table(statement: &Statement, table: &TableDesc) -> Res
         indexes.map(|index| Entries::new(&statement.catalog, table, index)).collect::<Result<_>>()?;
     let check = Check::new(statement, &*statement.txn, table, indexes)?;
     check_pieces(statement, table, &check.rows, check.row_span.clone()).await?;
-    let Some((found, disagreement)) = check.run(|_| Ok(())).await? else { return Ok(()) };
+    let Some((found, disagreement)) = check.run(|_| Ok(())).await? else {
+        if table.row_region.is_none() {
+            return Ok(());
+        }
+        Box::pin(check_claims(statement, table)).await?;
+        return Box::pin(crate::foreign_keys::check_flags(statement, table)).await;
+    };
     let name = found.index.name.as_str();
     let text = |ordinal: usize, value: &Datum| {
         format!("{}={}", table.part_name(ordinal), to_text(&statement.eval, value, table.part_type(ordinal)))

@@ -4,10 +4,10 @@
 //! Operators and the rest of INSERT, UPDATE and DELETE stay private.
 
 // Validation of existing rows: indexes, exclusion constraints, foreign keys, and conditions evaluated on a row.
-pub use crate::check::{Check, Disagreement};
+pub use crate::check::{Check, Disagreement, Unclaimed};
 pub use crate::eval::Row;
 pub use crate::exclusion::Exclusion;
-pub use crate::foreign_keys::KeyValidation;
+pub use crate::foreign_keys::{Children, FlagCheck, KeyValidation, needed_flags};
 
 // Statements that change rows: TRUNCATE logs its changes and fires triggers, CREATE TABLE AS fills a table.
 pub use crate::changes::TableLog;

@@ -41,7 +41,12 @@ fn may_fill(job: &Job) -> bool {
     let has_begun = job.state != JobState::Queued || job.started.is_some();
     let never_fills = matches!(
         job.work,
-        JobWork::Backup | JobWork::Schedule | JobWork::Clean { .. } | JobWork::PartitionedDml { .. }
+        JobWork::Backup
+            | JobWork::Schedule
+            | JobWork::Clean { .. }
+            | JobWork::PartitionedDml { .. }
+            | JobWork::Flag
+            | JobWork::Sweep
     );
     has_begun && !job.state.is_over() && !never_fills
 }

@@ -65,11 +65,18 @@ impl Search<'_> {
     }
 
     fn changed(&mut self, table: &TableDesc, columns: &[ColumnId]) {
-        self.parents(table, Some(columns));
+        // A row that changes its region may have to flag its parents, or to be flagged itself.
+        let moves = table.row_region.as_ref().is_some_and(|region| match region.inputs.is_empty() {
+            true => columns.contains(&region.column),
+            false => region.inputs.iter().any(|input| columns.contains(input)),
+        });
+        self.parents(table, Some(columns).filter(|_| !moves));
         for (child, key) in self.snapshot.keys_to(table.id) {
             if key.referenced.iter().any(|c| columns.contains(c)) {
                 self.find(child.id);
                 self.follow(child, key.on_update);
+            } else if moves {
+                self.find(child.id);
             }
         }
         // Keys to a table above it name that one's columns.

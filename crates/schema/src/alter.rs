@@ -1,5 +1,7 @@
 //! ALTER TABLE: computes the new descriptor and the work on existing rows, and chooses how to run the change.
 
+mod layout;
+
 use std::sync::Arc;
 
 use meridian_catalog::{
@@ -190,6 +192,7 @@ impl Alteration {
             }
         }
         self.check(ctx, &slots).await?;
+        self.check_regions(&ctx.stmt.catalog, &slots)?;
         let columns = slots.into_columns().into_iter().zip(&self.slots);
         Ok(Batch::new(columns.filter(|(_, s)| s.column.is_some()).map(|(c, _)| c).collect(), len))
     }
@@ -465,6 +468,10 @@ impl Alteration {
                 parts.for_each(|c| c.collation = *collation);
             }
             AlterAction::Reindex => {}
+            AlterAction::HideRegion { column } => self.hide_region(*column)?,
+            AlterAction::SetLayout { locality, region, copied } => {
+                self.set_layout(locality.clone(), region.as_ref(), *copied)?;
+            }
             AlterAction::SetExpressionType { expression, ty } => {
                 let expressions = self.table.indexes.iter_mut().flat_map(|i| &mut i.expressions);
                 expressions.filter(|e| e.id == *expression).for_each(|e| e.ty = ty.clone());

@@ -35,9 +35,9 @@ use meridian_exec::{Statement, sql_error};
 use meridian_kv_api::{KvWrite, Locking, ScanRequest};
 use meridian_types::{Key, KeyValues, Span, Timestamp, limits};
 
-use crate::DdlServices;
 use crate::index::has_all;
 use crate::jobs::{Directive, Running};
+use crate::{DdlServices, claims};
 
 /// Written entries are ingested after this many bytes and at the end, because replicas store them twice until then.
 /// Each ingestion briefly stalls the replicas' writes.
@@ -66,7 +66,10 @@ async fn spans_of(
     table: &TableDesc,
     index: &IndexDesc,
 ) -> Result<Vec<Span>> {
-    let all = whole(catalog, table, index)?;
+    by_shard(services, whole(catalog, table, index)?).await
+}
+
+async fn by_shard(services: &DdlServices, all: Span) -> Result<Vec<Span>> {
     let shards = services.cluster.shards().await.map_err(sql_error)?;
     let mut spans: Vec<Span> = shards
         .into_iter()
@@ -141,6 +144,7 @@ pub(crate) async fn fill(
     let mut filled: Vec<Span> =
         indexes.iter().map(|i| whole(catalog, i.table, i.index)).collect::<Result<_>>()?;
     filled.extend(indexes.iter().filter(|i| i.index.id == IndexId::PRIMARY).map(|i| pieces_span(i.table)));
+    filled.extend(indexes.iter().filter_map(claims::span_of));
     let mut unsettled = 0;
     while !spans.is_empty() && running.directive() == Directive::Go {
         if unsettled >= SETTLED_BYTES {
@@ -185,7 +189,11 @@ pub(crate) async fn touch_shards(
     index: &IndexDesc,
 ) -> Result<()> {
     let whole = Prefix::of(catalog, table, index)?.start().finish();
-    let spans = spans_of(services, catalog, table, index).await?;
+    let mut spans = spans_of(services, catalog, table, index).await?;
+    if table.has_claims(index) {
+        let [claimed, _] = claims::spans(table.storage, index.id);
+        spans.extend(by_shard(services, claimed).await?);
+    }
     // Neither the bare index prefix nor a complete key with a byte appended is the key of an entry.
     let key = |start: Key| if start == whole { start } else { start.next() };
     let touched = spans.into_iter().map(|span| KvWrite { key: key(span.start), value: None }).collect();
@@ -211,8 +219,12 @@ impl Encoder {
     ) -> Result<Encoder> {
         let indexes: Vec<IndexWriter> = indexes.iter().map(|i| i.writer.clone()).collect();
         // Decode only the columns that the indexes use. A successor needs the whole row.
+        let locator = table.locator_ordinals();
         let needs = |column: usize| {
-            indexes.iter().any(|writer| writer.is_of_successor() || !writer.is_untouched_by(&[column]))
+            indexes.iter().any(|writer| match writer.is_table_primary() {
+                true => locator.contains(&column),
+                false => writer.is_of_successor() || !writer.is_untouched_by(&[column]),
+            })
         };
         let width = table.columns.len();
         let columns: Vec<usize> = (0..width).filter(|column| needs(*column)).collect();
@@ -222,7 +234,7 @@ impl Encoder {
 
     /// The number of the table's rows in a page, and their entries.
     pub(crate) fn encode(&self, page: &KeyValues) -> Result<(u64, KeyValues)> {
-        let mut entries = EntryBuffer::default();
+        let (mut entries, mut claimed) = (EntryBuffer::default(), Vec::new());
         let mut rows = 0;
         let (mut read, mut row) = (vec![Datum::Null; self.columns.len()], vec![Datum::Null; self.width]);
         for (key, value) in page.iter() {
@@ -235,16 +247,24 @@ impl Encoder {
             }
             // The indexes all belong to the table or all to its successor, so one conversion serves them all.
             let Some(first) = self.indexes.first() else { continue };
-            let row = first.convert(&row).inspect_err(|error| {
+            let converted = first.convert(&row).inspect_err(|error| {
                 if crate::failed_row::is_of_row(error) {
                     self.failed.get_or_init(|| (error.clone(), row.clone()));
                 }
             })?;
             for index in &self.indexes {
-                index.push_entries(&row, &mut entries)?;
+                // A row has its entry already, and only its claim to be made.
+                if !index.is_table_primary() {
+                    index.push_entries(&converted, &mut entries)?;
+                }
+                claimed.extend(claims::of_row(index, &row)?);
             }
         }
-        Ok((rows, entries.finish()))
+        if claimed.is_empty() {
+            return Ok((rows, entries.finish()));
+        }
+        let claimed = claimed.into_iter().map(|claim| (claim.key, claim.value.unwrap_or_default()));
+        Ok((rows, entries.finish().into_iter().chain(claimed).collect()))
     }
 }
 
@@ -285,6 +305,9 @@ pub(crate) async fn validate(
     indexes: Vec<Entries<'_>>,
 ) -> Result<Directive> {
     let exclusions = Exclusion::of(&statement.catalog, &indexes)?;
+    let with_claims = indexes.iter().filter(|i| i.writer.has_claims());
+    let with_claims =
+        with_claims.map(|i| Entries { table: i.table, index: i.index, writer: i.writer.clone() }).collect();
     let indexes = indexes.into_iter().filter(|i| i.index.unique).collect();
     let check = Check::new(statement, &*statement.txn, table, indexes)?;
     let mut stop = None;
@@ -308,7 +331,7 @@ pub(crate) async fn validate(
         return Ok(directive);
     }
     match found? {
-        None => Ok(Directive::Go),
+        None => claims::settle(running, statement, table, with_claims).await,
         Some((index, Disagreement::NoEntry(row))) => {
             // The row has only the columns of its entries, which name it if it has a key.
             let error = duplicated(statement, &index, &row);
@@ -321,7 +344,7 @@ pub(crate) async fn validate(
 }
 
 #[cold]
-fn duplicated(statement: &Statement, entries: &Entries<'_>, row: &[Datum]) -> SqlError {
+pub(crate) fn duplicated(statement: &Statement, entries: &Entries<'_>, row: &[Datum]) -> SqlError {
     let Entries { table, index, writer } = entries;
     let message = format!("could not create unique index \"{}\"", index.name);
     SqlError::new(SqlState::UNIQUE_VIOLATION, message)

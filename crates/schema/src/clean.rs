@@ -39,6 +39,14 @@ async fn is_in_use(
     Ok(table.storage == storage && index.is_none_or(|index| table.index(index).is_some()))
 }
 
+/// `true` if the storage may have claims and flags. One that its table has given up is removed as a whole.
+async fn lies_by_region(services: &DdlServices, running: &Running, storage: TableId) -> Result<bool> {
+    let Some(table) = services.current(running.table()).await? else { return Ok(false) };
+    let mut tables =
+        std::iter::once(&*table).chain(table.successor.as_deref().map(|successor| &successor.table));
+    Ok(tables.any(|table| table.storage == storage && table.row_region.is_some()))
+}
+
 /// Runs a job that removes a storage, or one index of it.
 pub(crate) async fn run(
     services: &DdlServices,
@@ -81,6 +89,13 @@ pub(crate) async fn run(
     running.confirm().await?;
     // The schema that does not reach them is in force: `is_in_use` has seen it.
     services.kv.abandon(span, unread).await.map_err(sql_error)?;
+    if let Some(index) = index
+        && lies_by_region(services, running, storage).await?
+    {
+        for span in crate::claims::spans(storage, index) {
+            services.kv.abandon(span, unread).await.map_err(sql_error)?;
+        }
+    }
     let mut changes: Vec<CatalogChange> = dropped.map(CatalogChange::RemoveTable).into_iter().collect();
     if changes.is_empty() {
         running.end(None).await?;

@@ -189,8 +189,16 @@ fn partitioning(new: &NewPartitioning, ids: &[ColumnId]) -> Partitioning {
 ///
 /// # Errors
 /// 40001 while they do.
-pub(crate) fn changes(catalog: &CatalogSnapshot, desc: TableDesc) -> Result<Vec<CatalogChange>> {
+pub(crate) fn changes(catalog: &CatalogSnapshot, mut desc: TableDesc) -> Result<Vec<CatalogChange>> {
     catalog.check_available(None, &desc)?;
+    // A table without rows needs no flag.
+    for at in 0..desc.foreign_keys.len() {
+        let key = &desc.foreign_keys[at];
+        let parent =
+            if key.parent == desc.id { Some(&desc) } else { catalog.table(key.parent).map(|t| &**t) };
+        let flags = parent.and_then(|parent| key.flagged_data(&desc, parent));
+        desc.foreign_keys[at].flags = flags;
+    }
     let parent = desc.interleave.and_then(|i| catalog.table(i.parent));
     if parent.is_some_and(|parent| parent.successor.is_some()) {
         return Err(outdated_plan());

@@ -45,6 +45,7 @@ pub(crate) async fn desc(
         set_columns: new.set_columns.iter().map(|o| ids[*o]).collect(),
         timing: new.timing,
         validated: !new.not_valid,
+        flags: None,
     })
 }
 

@@ -1,8 +1,9 @@
 //! CREATE INDEX and DROP INDEX.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use meridian_catalog::{
     CatalogChange, CatalogSnapshot, ColumnId, IndexId, IndexState, JobPhase, JobWork, TableDesc, TableRef,
 };
@@ -17,7 +18,7 @@ use meridian_types::{Key, KeyValues};
 use crate::backfill;
 use crate::jobs::{Directive, Running, cancelled, is_outage};
 use crate::rows::RowPages;
-use crate::{DdlServices, create, foreign_key, near};
+use crate::{DdlServices, claims, create, foreign_key, near};
 
 /// Entries that a transaction loads at a time.
 const LOT_BYTES: usize = 8 << 20;
@@ -181,7 +182,7 @@ impl<'a> Backfill<'a> {
         Ok(Backfill {
             table,
             writer: IndexWriter::new(catalog, table, index)?,
-            entry_key: IndexReader::new(catalog, table, index, &table.key_ordinals())?,
+            entry_key: IndexReader::new(catalog, table, index, &table.locator_ordinals())?,
         })
     }
 
@@ -202,6 +203,7 @@ impl<'a> Backfill<'a> {
                 return Err(self.duplicated(statement, row));
             }
         }
+        writes.extend(self.claims(statement, txn, rows).await?);
         if !constrained.is_empty() {
             let wanted: Vec<(Key, usize)> = constrained.into_iter().collect();
             let keys = wanted.iter().map(|(k, _)| k.clone()).collect();
@@ -211,10 +213,38 @@ impl<'a> Backfill<'a> {
                 // A live writer may have been here already: the row's own entry is no conflict.
                 let owner = self.entry_key.read_row(key.as_bytes(), &value)?;
                 let own: Vec<Datum> =
-                    self.table.key_ordinals().iter().map(|&o| rows[*at][o].clone()).collect();
+                    self.table.locator_ordinals().iter().map(|&o| rows[*at][o].clone()).collect();
                 if owner != own {
                     return Err(self.duplicated(statement, &rows[*at]));
                 }
+            }
+        }
+        Ok(writes)
+    }
+
+    /// The claims of rows; fails when two regions have one value. The index is new, so each claim has its entry.
+    async fn claims(
+        &self,
+        statement: &Statement,
+        txn: &dyn KvTxn,
+        rows: &[Vec<Datum>],
+    ) -> Result<Vec<KvWrite>> {
+        let (mut writes, mut owners, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+        for row in rows {
+            let Some(claim) = claims::of_row(&self.writer, row)? else { continue };
+            if !seen.insert(claim.key.clone()) {
+                return Err(self.duplicated(statement, row));
+            }
+            writes.push(claim);
+            owners.push(row);
+        }
+        if !writes.is_empty() {
+            let keys = writes.iter().map(|claim| claim.key.clone()).collect();
+            let found = statement.wait(txn.multi_get(keys, Locking::EXCLUSIVE)).await?;
+            let differs =
+                |(claim, found): (&KvWrite, &Option<Bytes>)| found.is_some() && *found != claim.value;
+            if let Some(at) = writes.iter().zip(&found).position(differs) {
+                return Err(self.duplicated(statement, owners[at]));
             }
         }
         Ok(writes)

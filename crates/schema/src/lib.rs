@@ -38,6 +38,7 @@ mod autonomy;
 mod backfill;
 mod backup;
 mod block;
+mod claims;
 mod clean;
 mod constrain;
 mod create;
@@ -45,6 +46,7 @@ mod descriptors;
 mod domain;
 mod elements;
 mod failed_row;
+mod flags;
 mod foreign_key;
 mod history;
 mod index;
@@ -66,7 +68,9 @@ mod sequence;
 mod shifted;
 mod small;
 pub mod stored;
+mod sweep;
 mod truncate;
+mod upkeep;
 mod violations;
 
 pub use backup::{LostParts, Names};
@@ -77,6 +81,7 @@ pub use near::outgrown_indexes;
 pub use pace::Pace;
 pub use scaffold::{Scaffolding, Scaffolds};
 pub use shifted::clamp_record;
+pub use upkeep::RegionalUpkeep;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -332,6 +337,7 @@ impl DdlServices {
             let before = self.catalog.latest();
             if Box::pin(self.change_small_table(ddl, planned)).await? {
                 self.await_rows_carried_over(ddl, &before).await?;
+                self.flag_after(ddl).await;
                 return Ok(outcome);
             }
             match ddl {
@@ -392,6 +398,7 @@ impl DdlServices {
                 Box::pin(self.await_first_leases(*database, regions.as_ref())).await;
             }
             self.await_rows_carried_over(ddl, &before).await?;
+            self.flag_after(ddl).await;
             outcome.notices.clear();
             Ok(outcome)
         })

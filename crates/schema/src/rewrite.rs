@@ -19,7 +19,7 @@ use meridian_types::Key;
 use crate::alter::Alteration;
 use crate::jobs::{Directive, Running, cancelled};
 use crate::rows::RowPages;
-use crate::{ATTEMPTS_MAX, DdlServices, backfill};
+use crate::{ATTEMPTS_MAX, DdlServices, backfill, claims};
 
 /// Pages of a rewrite whose commits are under way while the next one is read: enough to hide a quorum's disks.
 const PAGES_UNDER_WAY: usize = 4;
@@ -292,7 +292,12 @@ impl<'a> Copier<'a> {
         let mut keys: HashMap<Key, (usize, &IndexWriter)> = HashMap::with_capacity(rows.len());
         for (at, row) in rows.iter().enumerate() {
             for index in self.writer.unique_indexes() {
-                if let Some(key) = index.constrained_key(row)?
+                // Equal values in two regions meet only at their claim.
+                let key = match claims::of_row(index, row)? {
+                    Some(claim) => Some(claim.key),
+                    None => index.constrained_key(row)?,
+                };
+                if let Some(key) = key
                     && keys.insert(key, (at, index)).is_some()
                 {
                     return Err(self.duplicated(statement, index, row));

@@ -43,6 +43,7 @@ impl SessionFactory {
         };
         // Dropped with the shutdown, which ends what still runs: another node goes on with it.
         let mut tasks: JoinSet<()> = JoinSet::new();
+        let mut upkeep = meridian_schema::RegionalUpkeep::default();
         loop {
             tokio::select! {
                 biased;
@@ -50,6 +51,12 @@ impl SessionFactory {
                 () = tokio::time::sleep(LOOK) => {}
             }
             while tasks.try_join_next().is_some() {}
+            let sweep_every = self.shared.server.cluster.sweep_every();
+            tokio::select! {
+                biased;
+                () = &mut shutdown => return,
+                () = upkeep.queue_due_jobs(&services, sweep_every) => {}
+            }
             let adopted = tokio::select! {
                 biased;
                 () = &mut shutdown => return,
@@ -80,7 +87,7 @@ impl SessionFactory {
             JobWork::Alter | JobWork::AddIndexes { .. } => self.run_change(job).await,
             JobWork::Schedule => crate::Scheduler::of(&self).run(services, job).await,
             JobWork::Undrop => crate::undrop::adopt(&self, services, job).await,
-            JobWork::Scaffold => services.run_job(job).await,
+            JobWork::Scaffold | JobWork::Flag | JobWork::Sweep => services.run_job(job).await,
             JobWork::Rewrite { .. } | JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore => {
                 services.run_job(job).await
             }

@@ -155,6 +155,8 @@ pub(super) fn encode(job: &Job) -> Bytes {
         JobWork::Schedule => (8, None, 0, 0, false),
         JobWork::Undrop => (170, None, 0, 0, false),
         JobWork::Scaffold => (70, None, 0, 0, false),
+        JobWork::Flag => (240, None, 0, 0, false),
+        JobWork::Sweep => (241, None, 0, 0, false),
     };
     let state = match job.state {
         JobState::Queued => 1,
@@ -264,6 +266,8 @@ pub(super) fn decode(id: JobId, bytes: &[u8]) -> Result<Job, JobCodecError> {
         8 => JobWork::Schedule,
         70 => JobWork::Scaffold,
         170 => JobWork::Undrop,
+        240 => JobWork::Flag,
+        241 => JobWork::Sweep,
         value => return Err(JobCodecError::Unknown { field: "work", value }),
     };
     let state = match r.state {

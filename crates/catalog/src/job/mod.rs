@@ -89,6 +89,10 @@ pub enum JobWork {
     Schedule,
     /// Builds and keeps the [scaffolds](crate::Scaffold) of an open transaction block. A node that adopts it undoes them.
     Scaffold,
+    /// Sets the flags that existing rows need under foreign keys between regional tables.
+    Flag,
+    /// Removes the claims and flags of regional tables that no row needs.
+    Sweep,
 }
 
 impl JobWork {
@@ -107,6 +111,8 @@ impl JobWork {
             JobWork::Undrop => "undrop",
             JobWork::Schedule => "schedule",
             JobWork::Scaffold => "scaffold",
+            JobWork::Flag => "flag parents",
+            JobWork::Sweep => "sweep claims",
         }
     }
 
@@ -357,6 +363,8 @@ impl Job {
             | JobWork::Alter
             | JobWork::Clean { .. }
             | JobWork::Backup
+            | JobWork::Flag
+            | JobWork::Sweep
             | JobWork::Schedule => true,
             JobWork::Rewrite { .. } | JobWork::Restore | JobWork::Undrop | JobWork::Scaffold => false,
         }

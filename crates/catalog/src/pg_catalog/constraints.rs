@@ -138,6 +138,7 @@ fn of_interleave(table: &TableRef, parent: &TableRef, i: Interleave) -> ForeignK
         parent: parent.id,
         referenced: key(parent),
         equalities: Vec::new(),
+        flags: None,
         matching: Matching::Simple,
         on_update: KeyAction::NoAction,
         on_delete: if i.cascade { KeyAction::Cascade } else { KeyAction::NoAction },

@@ -274,6 +274,8 @@ impl Renumber<'_> {
         let key = |key: ForeignKeyDesc| ForeignKeyDesc {
             oid: (self.id)(key.oid),
             parent: self.of_table(key.parent),
+            // Backups have no flags.
+            flags: None,
             ..key
         };
         let of_key = |key: PartitionKey| match key {

@@ -88,7 +88,7 @@ impl Carry<'_> {
             }
             // Foreign keys come last, because they look into the indexes of other tables.
             let concerns = |link: &Link| has_lost_locks || self.is_new(link);
-            for (watch, changes) in carried.iter().filter(|_| !self.statement.session.is_replica()) {
+            for (watch, changes) in &carried {
                 watch.check_carried(self.statement, changes, &concerns).await?;
             }
             Ok(has_missed)

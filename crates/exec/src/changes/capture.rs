@@ -12,7 +12,7 @@ use super::table_log::{Route, TableLog};
 use crate::context::Statement;
 use crate::dml::TableRow;
 use crate::kv_error::sql_error;
-use crate::table::TableWriter;
+use crate::table::{IndexWriter, TableWriter};
 
 /// Rows of one table that a statement writes.
 #[derive(Clone, Copy)]
@@ -38,7 +38,11 @@ impl<'a> Written<'a> {
         // Meridian checks unique values at the end of the statement, and a subscriber after each row.
         let values = |(old, new): (&TableRow, &TableRow)| {
             let keys = writer.unique_indexes();
-            UniqueValues::of(keys.map(|index| [old, new].map(|row| index.existing_constrained_key(row))))
+            // Equal values conflict at a subscriber whatever their regions are.
+            let value = |index: &IndexWriter, row: &TableRow| {
+                index.identity(&index.existing_constrained_key(row)?).ok()
+            };
+            UniqueValues::of(keys.map(|index| [old, new].map(|row| value(index, row))))
         };
         let values: Vec<UniqueValues> = old.iter().zip(new).map(values).collect();
         let (whole, split) = order_updates(&values);

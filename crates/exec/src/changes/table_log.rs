@@ -76,6 +76,7 @@ impl TableLog {
         let Some((first, _)) = publications.first() else { return Ok(None) };
         let regions = catalog.regions_of(table);
         let home = regions.map_or(Home::Anywhere, |regions| match catalog.locality_of(table) {
+            _ if table.row_region.is_some() => table.region_ordinal().map_or(Home::Anywhere, Home::Column),
             Locality::ByRow if table.hides_key() => Home::Column(table.key_ordinals()[0]),
             Locality::Regional(Some(region)) => Home::Region(region),
             _ => Home::Region(regions.primary.clone()),

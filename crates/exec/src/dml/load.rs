@@ -126,8 +126,11 @@ impl<T> Loader<T> {
     async fn send(&mut self, target: &Target<'_>) -> Result<Lot<T>> {
         let lot = std::mem::take(&mut self.gathered);
         (self.bytes, self.rows) = (0, 0);
+        // The checks of these rows may write flags, which a transaction can't while a lot is on its way.
+        let may_flag = target.watch.as_ref().is_some_and(|watch| watch.flags_parents());
+        let mut back = if may_flag { self.settle(target).await? } else { Vec::new() };
         let entries = Self::entries(target, lot.iter().map(|(batch, _)| batch).collect()).await;
-        let mut back = self.settle(target).await?;
+        back.extend(self.settle(target).await?);
         let Some(entries) = entries?.filter(|_| back.is_empty()) else {
             self.tries = Some(false);
             back.extend(lot);

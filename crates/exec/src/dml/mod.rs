@@ -124,7 +124,8 @@ impl<'a> Target<'a> {
         };
         let parts = plan.routing.as_deref().map(|routing| Parts::new(ctx, routing));
         let triggers = Triggers::of(ctx.stmt, &plan.table);
-        let watch = watch.filter(|_| !ctx.stmt.session.is_replica());
+        let watch = watch
+            .and_then(|watch| if ctx.stmt.session.is_replica() { watch.for_replica() } else { Some(watch) });
         let target = Target { ctx, plan, writer, constraints, watch, triggers, parts, is_row_by_row: false };
         if target.triggers.is_some() || target.parts.as_ref().is_some_and(Parts::have_triggers) {
             target.expect_several_writes();

@@ -4,7 +4,7 @@ use meridian_catalog::{KeyAction, ObjectId};
 use meridian_datum::{Datum, Result};
 
 use super::follow::{Cause, broken_by, violation};
-use super::{Link, Watch, pick};
+use super::{Link, Side, Watch, pick};
 use crate::carry::RowChange;
 use crate::context::Statement;
 
@@ -24,6 +24,31 @@ impl Watch {
         changes: &[RowChange],
         concerns: &(dyn Fn(&Link) -> bool + Sync),
     ) -> Result<()> {
+        for link in self.own.iter().filter(|link| concerns(link) && link.keeps_flags()) {
+            let rows = changes.iter().filter_map(|change| change.after.as_deref());
+            let all = rows.map(|row| link.children_of(row, pick(row, link.from())));
+            let children = all.filter(|children| !children.key.iter().any(Datum::is_null)).collect();
+            Box::pin(link.adopt(stmt, Side::Child, children)).await?;
+        }
+        for link in self.pointing.iter().filter(|link| concerns(link) && link.keeps_flags()) {
+            // A row that keeps its region and its key needs no flag that the committed one does not.
+            let place = |row: &Vec<Datum>| {
+                (pick(row, link.to()), link.parent().region_ordinal().map(|at| row[at].clone()))
+            };
+            let places = changes
+                .iter()
+                .map(|change| [&change.before, &change.after].map(|row| row.as_ref().map(place)));
+            let keys = places
+                .filter(|[before, after]| before != after)
+                .flatten()
+                .flatten()
+                .map(|(key, _)| key)
+                .collect();
+            Box::pin(link.flag_referred(stmt, keys)).await?;
+        }
+        if !self.is_checked || stmt.session.is_replica() {
+            return Ok(());
+        }
         for link in self.own.iter().filter(|link| concerns(link)) {
             let mut keys = Vec::new();
             for RowChange { before, after } in changes {

@@ -212,7 +212,14 @@ impl Deferred {
         Some(fired)
     }
 
-    pub(super) fn add(&self, link: &Link, cause: Cause, keys: Vec<Vec<Datum>>) {
+    /// `true` if keys of the foreign key with this oid wait to be looked at again.
+    pub(super) fn has_keys_of(&self, oid: u32) -> bool {
+        self.0.state.lock().keys.keys().any(|(_, own, _)| *own == oid)
+    }
+
+    pub(super) fn add(&self, link: &Link, cause: Cause, mut keys: Vec<Vec<Datum>>) {
+        // A parent's region may mean nothing under the catalog of the commit.
+        keys.iter_mut().for_each(|key| key.truncate(link.from().len()));
         let mut state = self.0.state.lock();
         let of = (link.child().id, link.key().oid, cause);
         Arc::make_mut(&mut state).keys.entry(of).or_default().extend(keys);

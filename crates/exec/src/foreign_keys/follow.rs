@@ -44,6 +44,7 @@ impl Cause {
 /// A key, and the one that the parent has instead.
 #[derive(Debug)]
 pub(crate) struct KeyChange {
+    /// A parent's key may be followed by its region: see [`Link::key_with_region`].
     pub(crate) key: Vec<Datum>,
     pub(crate) next: Option<Vec<Datum>>,
 }
@@ -69,7 +70,21 @@ impl KeyEvent {
     }
 
     /// Does what the constraint asks for.
-    pub(crate) async fn follow(mut self, stmt: &Statement) -> Result<()> {
+    pub(crate) async fn follow(self, stmt: &Statement) -> Result<()> {
+        // A trigger of the child can keep a row from following its parent, and so make it an orphan.
+        let may_stay = self.link.keeps_flags()
+            && self.writes()
+            && stmt.catalog.triggers(self.link.child()).iter().any(|trigger| trigger.is_of_rows);
+        let left = may_stay
+            .then(|| (self.link.clone(), self.keys.iter().map(|k| k.key.clone()).collect::<Vec<_>>()));
+        self.act(stmt).await?;
+        match left {
+            Some((link, keys)) => Box::pin(link.flag_referred(stmt, keys)).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn act(mut self, stmt: &Statement) -> Result<()> {
         let action = self.action();
         if stmt.turn.is_some() && action != KeyAction::NoAction {
             // A merged write has its own cascades already. Rows under a key that it gave to another parent stay.

@@ -8,12 +8,13 @@ use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, SqlError
 use meridian_kv_api::{Locking, Reads, ScanRequest};
 use meridian_types::{Key, Span};
 
+use super::flags::{Flags, region_of};
 use super::follow::{Cause, KeyChange};
 use super::parents::{Parents, same_columns};
 use crate::context::Statement;
 use crate::dml::{SpanPages, TableRow, WRITE_ROWS};
 use crate::memory::Reservation;
-use crate::table::{Decoded, IndexReader, IndexWriter, Prefix};
+use crate::table::{Decoded, Homes, IndexReader, IndexWriter, Prefix};
 
 /// Whose values a list is of; always in the order of the constraint's columns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -36,6 +37,8 @@ pub(crate) struct Link {
     to: Vec<usize>,
     /// Where parents have their entries.
     entries: Parents,
+    /// `None` unless both tables lie by region, and the parents have claims.
+    pub(super) flags: Option<Flags>,
     /// The link belongs to the change that adds the key, and not to a writer.
     pub(super) validates: bool,
     is_checked_by_vote: bool,
@@ -60,6 +63,7 @@ impl Link {
             from: key.columns.iter().map(|c| child.ordinal(*c)).collect(),
             to: referenced.iter().map(|c| table.ordinal(*c)).collect(),
             entries: Parents::new(catalog, key, whole, &key.referenced)?,
+            flags: Flags::of(catalog, child, key, table)?,
             child: child.clone(),
             parent: table.clone(),
             key: key.clone(),
@@ -105,18 +109,50 @@ impl Link {
         child.zip(self.to.iter().map(|&o| self.parent.part_type(o)))
     }
 
-    /// Where a parent with these values has its entry; `None` where there can be none.
+    /// `true` if a parent's entry may lie in any region.
+    pub(super) fn has_regional_parent(&self) -> bool {
+        self.parent.row_region.is_some()
+    }
+
+    /// Where a parent with these values has its entry; `None` where there can be none. Not for regional parents.
     pub(crate) fn parent_key(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Result<Option<Key>> {
+        self.of_parent(stmt, side, values).map_or(Ok(None), |there| self.entries.key(&there))
+    }
+
+    /// The same without a region.
+    pub(super) fn bare_parent_key(
+        &self,
+        stmt: &Statement,
+        side: Side,
+        values: &[Datum],
+    ) -> Result<Option<Key>> {
+        let index = self.of_parent(stmt, side, values).and_then(|there| self.entries.index(&there));
+        index.map(|(unique, ordered)| unique.bare_key(&ordered)).transpose()
+    }
+
+    /// All keys at which a parent with these values may have its entry.
+    pub(super) fn parent_places(
+        &self,
+        stmt: &Statement,
+        homes: &Homes<'_>,
+        side: Side,
+        values: &[Datum],
+    ) -> Result<Vec<Key>> {
+        let index = self.of_parent(stmt, side, values).and_then(|there| self.entries.index(&there));
+        index.map_or(Ok(Vec::new()), |(unique, ordered)| unique.places(homes, &ordered))
+    }
+
+    /// The values in the parent's types; `None` where these have no equal ones.
+    fn of_parent(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Option<Vec<Datum>> {
         let mut there = Vec::with_capacity(values.len());
         for (value, (from, to)) in values.iter().zip(self.types()) {
             let value = match side {
                 Side::Child => translate(&stmt.eval, value, from, to),
                 Side::Parent => Some(value.clone()),
             };
-            let Some(value) = value else { return Ok(None) };
-            there.push(value);
+            there.push(value?);
         }
-        self.entries.key(&there)
+        Some(there)
     }
 
     /// Those of the keys that no parent has.
@@ -126,6 +162,9 @@ impl Link {
         side: Side,
         keys: Vec<Vec<Datum>>,
     ) -> Result<Vec<Vec<Datum>>> {
+        if self.has_regional_parent() {
+            return Box::pin(self.without_regional_parent(stmt, side, keys)).await;
+        }
         let (mut left, at_once) = (Vec::new(), keys_at_once(stmt, keys.len()));
         let mut keys = keys.into_iter().peekable();
         while keys.peek().is_some() {
@@ -203,6 +242,8 @@ pub(super) struct Finder<'a> {
     is_primary: bool,
     rows: IndexReader,
     row_key: IndexWriter,
+    /// The index, if its keys begin with a region.
+    regional: Option<IndexWriter>,
 }
 
 impl<'a> Finder<'a> {
@@ -212,7 +253,9 @@ impl<'a> Finder<'a> {
         let place = |id| link.key.columns.iter().position(|c| *c == id);
         let is_primary = index.id == IndexId::PRIMARY;
         let all: Vec<usize> = (0..table.columns.len()).collect();
-        let wanted = if is_primary { all.clone() } else { table.key_ordinals() };
+        let wanted = if is_primary { all.clone() } else { table.locator_ordinals() };
+        let regional =
+            table.is_regional(index).then(|| IndexWriter::new(catalog, table, index)).transpose()?;
         Ok(Finder {
             link,
             prefix: Prefix::of(catalog, table, index)?,
@@ -220,6 +263,7 @@ impl<'a> Finder<'a> {
             has_more: index.columns.len() > link.from.len(),
             entry: IndexReader::new(catalog, table, index, &wanted)?.with_stand_ins(),
             is_primary,
+            regional,
             rows: IndexReader::new(catalog, table, &table.primary, &all)?.with_stand_ins(),
             row_key: IndexWriter::new(catalog, table, &table.primary)?,
         })
@@ -227,19 +271,18 @@ impl<'a> Finder<'a> {
 
     /// Where the entries lie of rows that refer to a key: one span for each region that can have some.
     pub(super) fn spans_of(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Result<Vec<Span>> {
-        Ok(self.span(stmt, side, values)?.into_iter().collect())
-    }
-
-    /// The same in one span; `None` where no row can refer to the key.
-    pub(super) fn span(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Result<Option<Span>> {
         let mut own = Vec::with_capacity(values.len());
         for (value, (child, parent)) in values.iter().zip(self.link.types()) {
             let value = match side {
                 Side::Child => Some(value.clone()),
                 Side::Parent => translate(&stmt.eval, value, parent, child),
             };
-            let Some(value) = value else { return Ok(None) };
+            let Some(value) = value else { return Ok(Vec::new()) };
             own.push(value);
+        }
+        if let Some(index) = &self.regional {
+            let ordered: Vec<Datum> = self.order.iter().map(|(at, _)| own[*at].clone()).collect();
+            return Ok(index.places(&index.homes(stmt), &ordered)?.iter().map(Span::prefix).collect());
         }
         let mut key = self.prefix.start();
         for (position, (at, direction)) in self.order.iter().enumerate() {
@@ -249,16 +292,42 @@ impl<'a> Finder<'a> {
         if self.has_more {
             self.prefix.before_column(&mut key, self.order.len());
         }
-        Ok(Some(Span::prefix(&key.finish())))
+        Ok(vec![Span::prefix(&key.finish())])
     }
 
     /// The spans of those keys that rows can refer to, each with its position.
-    fn spans(&self, stmt: &Statement, side: Side, keys: &[&[Datum]]) -> Result<Vec<(usize, Span)>> {
+    async fn spans(&self, stmt: &Statement, side: Side, keys: &[&[Datum]]) -> Result<Vec<(usize, Span)>> {
         let mut spans = Vec::with_capacity(keys.len());
         for (at, values) in keys.iter().enumerate() {
-            spans.extend(self.span(stmt, side, values)?.map(|span| (at, span)));
+            spans.extend(self.spans_of(stmt, side, values)?.into_iter().map(|span| (at, span)));
+        }
+        if self.regional.is_some() && side == Side::Parent && spans.len() > keys.len() {
+            let only = Box::pin(self.link.only_regions(stmt, keys)).await?;
+            // This transaction may have given the key other children since the parent has lost it.
+            spans.retain(|(at, span)| match (&only[*at], region_of(&span.start)) {
+                (Some(only), Ok(region)) => region == *only || stmt.txn.may_have_written(span),
+                _ => true,
+            });
         }
         Ok(spans)
+    }
+
+    /// For each key of a parent with its region, whether a row in another region refers to it.
+    pub(super) async fn have_rows_elsewhere(
+        &self,
+        stmt: &Statement,
+        parents: &[(Vec<Datum>, String)],
+    ) -> Result<Vec<bool>> {
+        let mut spans = Vec::new();
+        for (at, (values, home)) in parents.iter().enumerate() {
+            for span in self.spans_of(stmt, Side::Parent, values)? {
+                // The keys of a GLOBAL index do not tell the region, so each of its rows counts.
+                if self.regional.is_none() || region_of(&span.start)? != *home {
+                    spans.push((at, span));
+                }
+            }
+        }
+        self.have_rows(stmt, spans, parents.len(), Locking::SHARED).await
     }
 
     /// For each key, whether any row refers to it. Where none does, none will before the transaction ends.
@@ -271,7 +340,7 @@ impl<'a> Finder<'a> {
     ) -> Result<Vec<bool>> {
         let mut answers = Vec::with_capacity(keys.len());
         for keys in keys.chunks(keys_at_once(stmt, keys.len())) {
-            let spans = self.spans(stmt, side, keys)?;
+            let spans = self.spans(stmt, side, keys).await?;
             if locking == Locking::SHARED && !self.is_primary && stmt.txn.reads() == Reads::Statement {
                 let has_rows = self.have_rows(stmt, spans.clone(), keys.len(), Locking::PLAIN).await?;
                 for (at, span) in &spans {
@@ -337,7 +406,7 @@ impl<'a> Finder<'a> {
         let mut found: Vec<Vec<TableRow>> = vec![Vec::new(); keys.len()];
         let at_once = keys_at_once(stmt, keys.len());
         for (keys, found) in keys.chunks(at_once).zip(found.chunks_mut(at_once)) {
-            let spans = self.spans(stmt, Side::Parent, &KeyChange::old_keys(keys))?;
+            let spans = self.spans(stmt, Side::Parent, &KeyChange::old_keys(keys)).await?;
             let mut scans = SpanPages::new(spans, usize::MAX, Locking::EXCLUSIVE);
             while let Some(pages) = scans.next(stmt).await? {
                 let (mut parents, mut entries) = (Vec::new(), Vec::new());
@@ -384,7 +453,7 @@ impl<'a> Finder<'a> {
 }
 
 /// The most keys of one request. A single key spares the lookup of the setting.
-fn keys_at_once(stmt: &Statement, keys: usize) -> usize {
+pub(super) fn keys_at_once(stmt: &Statement, keys: usize) -> usize {
     if keys > 1 && stmt.is_enabled("enable_batched_foreign_keys") { WRITE_ROWS } else { 1 }
 }
 

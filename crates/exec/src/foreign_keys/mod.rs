@@ -10,15 +10,20 @@
 //!
 //! Parents that are missing, and keys that parents have lost, are looked at in batches when the statement has made all its
 //! writes. Where the constraint is deferred, those that break it are looked at again before the commit ([`Deferred`]).
+//!
+//! Between regional tables, writers also keep the parents' [`flags`], even where checks are disabled.
 
 mod carried;
 mod deferred;
+mod flag_check;
+mod flags;
 mod follow;
 mod global;
 mod link;
 mod moving;
 mod parents;
 mod referenced;
+mod search;
 mod validation;
 
 use std::sync::Arc;
@@ -31,15 +36,20 @@ use meridian_plan::same_value;
 use meridian_types::Key;
 
 pub use deferred::{Deferred, DeferredMark};
+pub(crate) use flag_check::check_flags;
+pub use flag_check::{FlagCheck, needed_flags};
+pub use flags::Children;
 pub(crate) use follow::{Cause, KeyChange, KeyEvent, nested, with_context};
 pub(crate) use global::lock_all_children;
 pub(crate) use link::{Link, Side};
 pub(crate) use referenced::ReferencedEntries;
+pub(crate) use search::child_regions;
 pub use validation::KeyValidation;
 
 use crate::context::Statement;
 use crate::dml::TableRow;
 use crate::events::Event;
+use crate::table::Homes;
 
 /// The foreign keys that writes to a table concern.
 #[derive(Debug)]
@@ -50,6 +60,8 @@ pub(crate) struct Watch {
     pointing: Vec<Arc<Link>>,
     /// The secondary entries that those refer to.
     entries: Option<ReferencedEntries>,
+    /// `false` if checks and actions are disabled. The links are then those that keep flags.
+    is_checked: bool,
 }
 
 impl Watch {
@@ -62,8 +74,9 @@ impl Watch {
 
     pub(crate) fn new(catalog: &CatalogSnapshot, table: &TableRef) -> Result<Watch> {
         let above = if table.partition.is_some() { catalog.partition_ancestors(table) } else { Vec::new() };
-        if table.notes.skips_keys || above.iter().any(|above| above.notes.skips_keys) {
-            return Ok(Watch { own: Vec::new(), pointing: Vec::new(), entries: None });
+        let is_checked = !table.notes.skips_keys && above.iter().all(|above| !above.notes.skips_keys);
+        if !is_checked && table.row_region.is_none() {
+            return Ok(Watch { own: Vec::new(), pointing: Vec::new(), entries: None, is_checked });
         }
         let link = |child: &TableRef, key| Link::new(catalog, child, key).map(Arc::new);
         let own = table.foreign_keys.iter().map(|key| link(table, key));
@@ -72,11 +85,28 @@ impl Watch {
             catalog.keys_to_rows(table).into_iter().filter(|(child, _)| child.partitioning.is_none());
         let pointing =
             pointing.map(|(child, key)| Link::to_rows_of(catalog, child, key, table).map(Arc::new));
-        Ok(Watch {
+        let watch = Watch {
             own: own.collect::<Result<_>>()?,
             pointing: pointing.collect::<Result<_>>()?,
             entries: ReferencedEntries::of(catalog, table)?,
-        })
+            is_checked: true,
+        };
+        Ok(if is_checked { watch } else { watch.unchecked() })
+    }
+
+    fn unchecked(&self) -> Watch {
+        let flagged = |links: &[Arc<Link>]| links.iter().filter(|link| link.keeps_flags()).cloned().collect();
+        Watch { own: flagged(&self.own), pointing: flagged(&self.pointing), entries: None, is_checked: false }
+    }
+
+    /// The watch of a session whose role is `replica`; `None` if it has nothing to do.
+    pub(crate) fn for_replica(&self) -> Option<Arc<Watch>> {
+        self.has_link(Link::keeps_flags).then(|| Arc::new(self.unchecked()))
+    }
+
+    /// `true` if new rows may have to write flags.
+    pub(crate) fn flags_parents(&self) -> bool {
+        self.own.iter().any(|link| link.keeps_flags())
     }
 
     /// Rows were added.
@@ -92,9 +122,13 @@ impl Watch {
         new: &[TableRow],
         changed: &[usize],
     ) -> Result<()> {
+        for link in self.pointing.iter().filter(|link| link.keeps_flags()) {
+            Box::pin(link.flag_moved(stmt, old, new)).await?;
+        }
         self.rekeyed(stmt, old, new, |ordinal| changed.contains(&ordinal)).await?;
         let differs = |link: &Link, at: usize| {
             link.from().iter().any(|&o| changed.contains(&o) && old[at][o] != new[at][o])
+                || link.moves_child(&old[at], &new[at])
         };
         self.refer(stmt, new, differs).await
     }
@@ -108,11 +142,12 @@ impl Watch {
         may_differ: impl Fn(usize) -> bool,
     ) -> Result<()> {
         for link in self.pointing.iter().filter(|l| l.to().iter().any(|o| may_differ(*o))) {
-            let keys = old.iter().zip(new).map(|(old, new)| (pick(old, link.to()), pick(new, link.to())));
+            let keys =
+                old.iter().zip(new).map(|(old, new)| (link.key_with_region(old), pick(new, link.to())));
             // Children follow a key that is only spelled differently, such as 1.0 and 1.00.
             let changes = keys.filter(|(old, new)| !old.iter().zip(new).all(|(a, b)| same_value(a, b)));
             let changes = changes.map(|(key, next)| KeyChange { key, next: Some(next) }).collect();
-            gone(stmt, link, Cause::Changed, changes).await?;
+            self.gone(stmt, link, Cause::Changed, changes).await?;
         }
         Ok(())
     }
@@ -126,10 +161,23 @@ impl Watch {
     /// Rows were removed.
     pub(crate) async fn removed(&self, stmt: &Statement, rows: &[TableRow]) -> Result<()> {
         for link in &self.pointing {
-            let changes = rows.iter().map(|row| KeyChange { key: pick(row, link.to()), next: None });
-            gone(stmt, link, Cause::Removed, changes.collect()).await?;
+            let changes = rows.iter().map(|row| KeyChange { key: link.key_with_region(row), next: None });
+            self.gone(stmt, link, Cause::Removed, changes.collect()).await?;
         }
         Ok(())
+    }
+
+    async fn gone(
+        &self,
+        stmt: &Statement,
+        link: &Arc<Link>,
+        cause: Cause,
+        changes: Vec<KeyChange>,
+    ) -> Result<()> {
+        if self.is_checked {
+            return gone(stmt, link, cause, changes).await;
+        }
+        Box::pin(link.flag_referred(stmt, changes.into_iter().map(|change| change.key).collect())).await
     }
 
     /// The keys of the parents that a new or changed row needs.
@@ -144,10 +192,33 @@ impl Watch {
             if let Some(values) = link.reference(stmt, new)?
                 && old.is_none_or(|old| pick(old, link.from()) != values)
             {
-                keys.extend(link.parent_key(stmt, Side::Child, &values)?);
+                keys.extend(link.parent_places(
+                    stmt,
+                    &Homes::of(stmt, link.parent()),
+                    Side::Child,
+                    &values,
+                )?);
             }
         }
         Ok(keys)
+    }
+
+    /// Looks for the parents of rows in a table that lies by region, and flags them where W-3 needs it.
+    async fn refer_by_region(&self, stmt: &Statement, link: &Arc<Link>, rows: Vec<&TableRow>) -> Result<()> {
+        let mut children = Vec::with_capacity(rows.len());
+        for row in rows {
+            let key = match self.is_checked {
+                true => link.reference(stmt, row)?,
+                false => Some(pick(row, link.from())).filter(|key| !key.iter().any(Datum::is_null)),
+            };
+            children.extend(key.map(|key| link.children_of(row, key)));
+        }
+        if children.is_empty() {
+            return Ok(());
+        }
+        let orphans = link.adopt(stmt, Side::Child, children).await?;
+        let checked = orphans.into_iter().filter(|_| self.is_checked);
+        push(stmt, link, Cause::Referring, checked.map(|key| KeyChange { key, next: None }).collect())
     }
 
     /// Looks for the parents of rows.
@@ -157,8 +228,13 @@ impl Watch {
         rows: &[TableRow],
         concerns: impl Fn(&Link, usize) -> bool,
     ) -> Result<()> {
+        for link in self.own.iter().filter(|link| link.has_regional_parent()) {
+            let rows =
+                rows.iter().enumerate().filter(|(at, _)| concerns(link, *at)).map(|(_, row)| row).collect();
+            Box::pin(self.refer_by_region(stmt, link, rows)).await?;
+        }
         let mut wanted = Vec::new();
-        for link in &self.own {
+        for link in self.own.iter().filter(|link| !link.has_regional_parent()) {
             for (_, row) in rows.iter().enumerate().filter(|(at, _)| concerns(link, *at)) {
                 if let Some(values) = link.reference(stmt, row)? {
                     wanted.push((link.parent_key(stmt, Side::Child, &values)?, link, values));

@@ -59,17 +59,18 @@ impl Parents {
 
     /// The key of the entry of a parent with these values; `None` where there can be none.
     pub(super) fn key(&self, values: &[Datum]) -> Result<Option<Key>, SqlError> {
+        self.index(values).map(|(unique, ordered)| unique.key_of_values(&ordered)).transpose()
+    }
+
+    /// The index that would have a parent with these values, and the values in its order.
+    pub(super) fn index(&self, values: &[Datum]) -> Option<(&IndexWriter, Vec<Datum>)> {
         match self {
             Parents::Table(entries) => {
-                let ordered: Vec<Datum> = entries.order.iter().map(|&at| values[at].clone()).collect();
-                entries.unique.key_of_values(&ordered).map(Some)
+                Some((&entries.unique, entries.order.iter().map(|&at| values[at].clone()).collect()))
             }
             Parents::Partitions { map, key, below } => {
                 let key: Vec<Datum> = key.iter().map(|&at| values[at].clone()).collect();
-                match map.find(&key) {
-                    Some(partition) => below[partition].key(values),
-                    None => Ok(None),
-                }
+                below[map.find(&key)?].index(values)
             }
         }
     }

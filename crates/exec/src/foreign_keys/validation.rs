@@ -73,8 +73,8 @@ impl KeyValidation {
         }
         let mut rest = page.resume;
         if let (Some(last), Some(left)) = (keys.last(), &mut rest)
-            && let Some(same) = link.finder(stmt)?.span(stmt, Side::Child, last)?
-            && same.contains(left.start.as_bytes())
+            && let spans = link.finder(stmt)?.spans_of(stmt, Side::Child, last)?
+            && let Some(same) = spans.into_iter().find(|same| same.contains(left.start.as_bytes()))
             && let Some(end) = same.end
         {
             left.start = end;

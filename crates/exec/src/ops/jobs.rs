@@ -68,7 +68,7 @@ pub(super) async fn schema_change_rows(stmt: &Statement) -> Result<Vec<Vec<Datum
     let jobs = jobs(stmt).await?;
     let is_change = |job: &&Job| {
         !matches!(job.work, JobWork::Clean { .. } | JobWork::Backup | JobWork::Restore | JobWork::Schedule)
-            && !matches!(job.work, JobWork::PartitionedDml { .. } | JobWork::Undrop)
+            && !matches!(job.work, JobWork::PartitionedDml { .. } | JobWork::Undrop | JobWork::Flag | JobWork::Sweep)
             // The statements of a committed block have rows of their own.
             && (job.work, job.state) != (JobWork::Scaffold, JobState::Succeeded)
     };

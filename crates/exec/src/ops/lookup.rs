@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogFunction, CatalogSnapshot, IndexId, TableDesc};
+use meridian_catalog::{CatalogFunction, CatalogSnapshot, IndexId, TableDesc, TableId};
 use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_kv_api::{Locking, ReadLock, ScanRequest};
 use meridian_plan::physical::{IndexJoin, LookupJoin, Spans};
@@ -23,7 +23,7 @@ use crate::context::{Ctx, Statement};
 use crate::fragment::RowsAlong;
 use crate::large;
 use crate::node_memory::Holding;
-use crate::table::{Decoded, IndexReader, IndexWriter, Narrowing};
+use crate::table::{Decoded, IndexReader, IndexWriter, Narrowing, in_region, narrow_by_parents};
 
 /// The next rows of an input: a whole batch, unless the rows that they lead to may be wide.
 async fn next_piece(
@@ -158,6 +158,7 @@ impl Operator for IndexJoinOp<'_> {
 
 /// The inner side of a lookup join.
 pub(super) struct Inner {
+    table: TableId,
     keys: IndexWriter,
     /// The ordinals of columns that tell the region, whose values follow those of the key.
     pub(super) named: Vec<usize>,
@@ -202,7 +203,7 @@ impl Inner {
         if !covers {
             points.along = RowsAlong::of(catalog, table, index)?.map(Arc::new);
         }
-        Ok(Inner { keys, named: Vec::new(), points, reader, primary })
+        Ok(Inner { table: table.id, keys, named: Vec::new(), points, reader, primary })
     }
 
     /// See [`IndexReader::with_stand_ins`].
@@ -241,15 +242,26 @@ impl Inner {
     async fn search_regions(
         &mut self,
         stmt: &Statement,
-        wanted: Vec<Vec<Datum>>,
+        mut wanted: Vec<Vec<Datum>>,
         (is_point, locking): (bool, Locking),
         entries: &mut Batch,
     ) -> Result<Vec<usize>> {
-        let (narrowing, mut places) = (Narrowing::new(stmt, &self.keys), Vec::with_capacity(wanted.len()));
-        for mut values in wanted {
+        let (narrowing, mut regions) = (Narrowing::new(stmt, &self.keys), Vec::with_capacity(wanted.len()));
+        for values in &mut wanted {
             let named = values.split_off(values.len() - self.named.len());
             let named: Vec<(usize, Datum)> = self.named.iter().copied().zip(named).collect();
-            places.push(narrowing.places(&values, &named)?);
+            regions.push(narrowing.regions(values, &named)?);
+        }
+        if !is_point {
+            let searches: Vec<&[Datum]> = wanted.iter().map(Vec::as_slice).collect();
+            narrow_by_parents(stmt, (self.table, self.keys.id), &searches, &mut regions).await?;
+        }
+        let mut places = Vec::with_capacity(wanted.len());
+        for (values, regions) in wanted.iter().zip(regions) {
+            let bare = self.keys.bare_key(values)?;
+            places.push(
+                regions.into_iter().map(|region| in_region(&bare, region)).collect::<Result<Vec<Key>>>()?,
+            );
         }
         let mut ends = Vec::with_capacity(places.len());
         if is_point {

@@ -52,7 +52,7 @@ pub use writer::{EntryBuffer, IndexWriter, TableWriter};
 pub(crate) use claims::{conflicts, lock_moves};
 pub(crate) use homes::Search;
 pub(crate) use key::{after_token, key_direction, push_token, push_token_start};
-pub(crate) use narrowing::Narrowing;
+pub(crate) use narrowing::{Narrowing, narrow_by_parents};
 pub(crate) use reader::Layout;
 pub(crate) use sketch::{list_token, sketch_of};
 pub(crate) use spans::{KeySpans, evaluate as evaluate_spans};

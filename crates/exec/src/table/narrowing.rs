@@ -1,11 +1,13 @@
 //! The regions that a search of a regional index has to ask (docs/decisions/0133).
 
+use meridian_catalog::{IndexId, TableId};
 use meridian_datum::{Datum, Result};
 use meridian_plan::{Expr, fixed_columns, listed_values};
 use meridian_types::Key;
 
 use super::{Homes, IndexWriter, in_region};
 use crate::context::{Ctx, Statement};
+use crate::foreign_keys::child_regions;
 
 /// Narrows the regions by the key's values and by the search's other conditions.
 pub(crate) struct Narrowing<'a> {
@@ -61,4 +63,20 @@ impl<'a> Narrowing<'a> {
         let bare = self.index.bare_key(values)?;
         self.regions(values, named)?.into_iter().map(|region| in_region(&bare, region)).collect()
     }
+}
+
+/// Narrows the regions of searches by foreign key to those of their unflagged parents (W-3).
+pub(crate) async fn narrow_by_parents(
+    stmt: &Statement,
+    index: (TableId, IndexId),
+    searches: &[&[Datum]],
+    regions: &mut [Vec<&str>],
+) -> Result<()> {
+    if regions.iter().all(|regions| regions.len() <= 1) {
+        return Ok(());
+    }
+    for (regions, only) in regions.iter_mut().zip(child_regions(stmt, index, searches).await?) {
+        regions.retain(|region| only.as_deref().is_none_or(|only| only == *region));
+    }
+    Ok(())
 }

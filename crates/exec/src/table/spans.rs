@@ -7,7 +7,7 @@ use meridian_plan::physical::{Scan, SpanBound, SpanKey, SpanRange, Spans};
 use meridian_types::{Key, Span};
 
 use super::key::{Prefix, key_direction};
-use super::{IndexWriter, Narrowing, in_region};
+use super::{IndexWriter, Narrowing, in_region, narrow_by_parents};
 use crate::context::Ctx;
 use crate::ops::index_of;
 
@@ -251,8 +251,14 @@ impl Builder<'_> {
         let narrowing = Narrowing::by_filter(self.ctx, &writer, scan.filter.as_ref(), &scan.columns).await;
         let (bare, are_points) = self.bare_spans(&scan.spans).await?;
         let (start, mut out) = (self.prefix.start().finish(), Vec::new());
-        for (values, spans) in &bare {
-            for region in narrowing.regions(values, &[])? {
+        let mut regions =
+            bare.iter().map(|(values, _)| narrowing.regions(values, &[])).collect::<Result<Vec<_>>>()?;
+        if !are_points {
+            let searches: Vec<&[Datum]> = bare.iter().map(|(values, _)| &values[..]).collect();
+            narrow_by_parents(self.ctx.stmt, (scan.table.id, scan.index), &searches, &mut regions).await?;
+        }
+        for ((_, spans), regions) in bare.iter().zip(regions) {
+            for region in regions {
                 for span in spans {
                     let end =
                         match span.end.as_ref().filter(|end| end.as_bytes().starts_with(start.as_bytes())) {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, Successor, TableDesc};
+use meridian_catalog::{CatalogSnapshot, Regions, Successor, TableDesc};
 use meridian_datum::{DateStyle, Datum, EvalContext, Result, SqlError, SqlState, TimeZone};
 use meridian_plan::partition::PARTITION_CHECK;
 use meridian_plan::{Expr, plan_successor};
@@ -31,6 +31,8 @@ struct Conversion {
     eval: EvalContext,
     /// The row's primary key, where values are random.
     key: Option<IndexWriter>,
+    /// The ordinal of the successor's region, with the name and the regions of its database.
+    regions: Option<(usize, String, Regions)>,
 }
 
 /// Why a row is converted for the successor: a statement writes it, or a backfill has read it.
@@ -70,7 +72,13 @@ impl RowConverter {
         let exprs = plan_successor(catalog, table, successor, &eval)?;
         let refuses = successor.table.columns.iter().enumerate().filter(|(_, c)| !c.accepts_null());
         let key = exprs.values.iter().any(Expr::is_volatile);
+        let database =
+            catalog.schema_by_id(table.schema).and_then(|schema| catalog.database_by_id(schema.database));
+        let regions = successor.table.region_ordinal().zip(database);
         Ok(RowConverter(Arc::new(Conversion {
+            regions: regions.and_then(|(at, database)| {
+                Some((at, database.name.clone(), database.notes.regions.clone()?))
+            }),
             successor: successor.clone(),
             schema: catalog.schema_name(table).to_owned(),
             not_null: refuses.map(|(at, _)| at).collect(),
@@ -97,6 +105,11 @@ impl RowConverter {
         let new = values.iter().map(|e| scope.datum(e, Row::Values(row))).collect::<Result<Vec<_>>>()?;
         if let Some(&column) = not_null.iter().find(|&&c| new[c].is_null()) {
             return Err(self.has_null(column, occasion));
+        }
+        if let Some((at, database, regions)) = &self.0.regions
+            && let Some(region) = new[*at].as_str()
+        {
+            regions.check_name(database, region)?;
         }
         for (name, condition) in checks {
             if Scope::of_row_in(eval).datum(condition, Row::Values(&new))?.as_bool() == Some(false) {

@@ -149,7 +149,7 @@ impl IndexWriter {
     }
 
     /// Whether it is the table's own primary index, not the one of its successor.
-    pub(crate) fn is_table_primary(&self) -> bool {
+    pub fn is_table_primary(&self) -> bool {
         self.is_primary && self.converter.is_none()
     }
 

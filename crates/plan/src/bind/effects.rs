@@ -60,6 +60,10 @@ impl Effects {
     /// Records a dependency on a table and on the user-defined types of its columns.
     pub(super) fn note_table(&mut self, table: &TableRef) {
         self.note_use(table.id.into());
+        // A search by foreign key may read the parent's flags.
+        for key in table.foreign_keys.iter().filter(|key| key.flags.is_some()) {
+            self.note_use(key.parent.into());
+        }
         for ty in table.columns.iter().filter_map(|c| c.ty.user_type()) {
             self.note_use(ObjectId(ty.oid));
         }

@@ -1,12 +1,12 @@
 //! The actions of ALTER TABLE, and what they ask of rows and of writers.
 
 use meridian_catalog::{
-    Bound, ColumnId, Hint, Identity, IndexId, Lineage, NamedPart, SchemaId, SequenceDesc, TableDesc, TableId,
-    TableRef, Timing,
+    Bound, ColumnId, Hint, Identity, IndexId, Lineage, Locality, NamedPart, SchemaId, SequenceDesc,
+    TableDesc, TableId, TableRef, Timing,
 };
 use meridian_datum::DataType;
 
-use super::{Dropped, NewCheck, NewColumn, NewForeignKey, NewIndex};
+use super::{Dropped, NewCheck, NewColumn, NewForeignKey, NewIndex, NewRowRegion};
 use crate::expr::Expr;
 
 /// One action of `ALTER TABLE`. Ordinals count in the table as it was before the statement, with columns that earlier
@@ -185,6 +185,21 @@ pub enum AlterAction {
         /// The new collation.
         collation: Option<meridian_catalog::collation::KeyCollation>,
     },
+    /// A plain column becomes the hidden region column.
+    HideRegion {
+        /// Which.
+        column: usize,
+    },
+    /// `SET LOCALITY` to, from or within REGIONAL BY ROW: rows move to other keys. Other actions add or drop the hidden
+    /// region column.
+    SetLayout {
+        /// `None` for a partition, which has its parent's.
+        locality: Option<Locality>,
+        /// The column by which rows lie from then on.
+        region: Option<NewRowRegion>,
+        /// The column that has the region so far, if a new hidden one takes its values.
+        copied: Option<usize>,
+    },
     /// Writes all keys anew, with this release's collations.
     Reindex,
     /// The COLLATE of `ALTER COLUMN ... TYPE`.
@@ -269,6 +284,7 @@ impl AlterAction {
             AlterAction::AddPrimaryKey { .. } | AlterAction::DropPrimaryKey { .. } | AlterAction::Reindex => {
                 true
             }
+            AlterAction::SetLayout { .. } => true,
             AlterAction::SetType { is_relabel, .. } => !is_relabel,
             _ => false,
         }

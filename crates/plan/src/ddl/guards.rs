@@ -168,6 +168,8 @@ impl Locked<'_> {
             | AlterAction::SetNullable { .. }
             | AlterAction::SetKeyCollation { .. }
             | AlterAction::Reindex
+            | AlterAction::HideRegion { .. }
+            | AlterAction::SetLayout { .. }
             | AlterAction::SetCollation { .. }
             | AlterAction::SetExpressionType { .. }
             | AlterAction::SetLineage(_)

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{self, StreamExt};
 use meridian_backup::Layers;
-use meridian_catalog::{CatalogSnapshot, TableRef};
+use meridian_catalog::{CatalogSnapshot, IndexId, TableRef};
 use meridian_datum::large::has_references;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::for_schema::inline_page;
@@ -77,8 +77,8 @@ impl Loading {
         storages: BTreeMap<u64, u64>,
     ) -> Result<Loading> {
         let mut encoders = Vec::with_capacity(tables.len());
-        for table in tables.iter().filter(|table| !table.indexes.is_empty()) {
-            let ids: Vec<_> = table.indexes.iter().map(|index| index.id).collect();
+        for table in tables.iter().filter(|table| !derived(table).is_empty()) {
+            let ids = derived(table);
             encoders.push(Encoder::new(catalog, table, &backfill::entries(catalog, table, &ids)?)?);
         }
         Ok(Loading { tables, encoders: Arc::new(encoders), storages: Arc::new(storages) })
@@ -164,7 +164,7 @@ impl Loading {
         running: &Running,
         catalog: &CatalogSnapshot,
     ) -> Result<Directive> {
-        let tables: Vec<&TableRef> = self.tables.iter().filter(|table| !table.indexes.is_empty()).collect();
+        let tables: Vec<&TableRef> = self.tables.iter().filter(|table| !derived(table).is_empty()).collect();
         for (table, encoder) in tables.into_iter().zip(self.encoders.iter()) {
             let mut rest = Some(rows::row_span(catalog, table)?);
             while let Some(span) = rest {
@@ -230,6 +230,12 @@ impl Loading {
         });
         async move { made.await.map_err(|e| SqlError::internal(format!("rows were not made: {e}")))? }.boxed()
     }
+}
+
+/// The indexes whose entries or claims are made from the rows, because backups have neither.
+fn derived(table: &TableRef) -> Vec<IndexId> {
+    let claimed = Some(&table.primary).filter(|primary| table.has_claims(primary));
+    claimed.into_iter().chain(&table.indexes).map(|index| index.id).collect()
 }
 
 /// Rows under the numbers of other storages. Those of tables that are not restored are left out.

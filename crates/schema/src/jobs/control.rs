@@ -256,6 +256,8 @@ impl DdlServices {
                     clean::run(self, running, storage, index, forget, unread).await
                 }
                 JobWork::Scaffold => crate::scaffold::undo_abandoned(self, running).await,
+                JobWork::Flag => crate::flags::run(self, running).await,
+                JobWork::Sweep => crate::sweep::run(self, running).await,
                 JobWork::Backup => backup::write(self, running).await,
                 JobWork::Restore => backup::load(self, running).await,
                 JobWork::Statement | JobWork::Schedule | JobWork::PartitionedDml { .. } | JobWork::Undrop => {

@@ -14,6 +14,7 @@
 //! clean         starts again; data that is already deleted costs nothing
 //! backup        continues after the last complete file
 //! restore       starts again, and deletes what the dead node had loaded
+//! flag, sweep   start again; both leave all that is right as it is
 //! undrop        adds the parts of other tables that are still missing
 //! ```
 //!

@@ -336,7 +336,8 @@ impl Design {
         // Writers need the successor's rows and entries only. Its other parts may name objects of the block.
         table.checks.retain(|check| checks.contains(&check.name));
         table.foreign_keys.clear();
-        table.notes = Notes { hints: std::mem::take(&mut table.notes.hints), ..Notes::default() };
+        let (hints, locality) = (std::mem::take(&mut table.notes.hints), table.notes.locality.take());
+        table.notes = Notes { hints, locality, ..Notes::default() };
         (table.schema, table.partition) = (self.host.schema, None);
         self.host.successor = Some(Box::new(successor));
         self.scaffold.has_successor = true;

@@ -211,6 +211,11 @@ impl ClusterSettings {
         self.duration(MERGE_AFTER)
     }
 
+    /// How often unused claims and flags are removed.
+    pub fn sweep_every(&self) -> Duration {
+        self.duration(table::SWEEP_EVERY)
+    }
+
     /// How often the replicas of a shard are compared.
     pub fn scrub_every(&self) -> Duration {
         self.duration(SCRUB_EVERY)

@@ -75,6 +75,7 @@ pub(super) const CACHE_PERCENT: &str = "scans.cache_percent";
 pub(super) const RESULTS_PERCENT: &str = "results.cache_percent";
 pub(super) const SCRUB_EVERY: &str = "scrubs.every";
 pub(super) const SCRUB_RATE: &str = "scrubs.bytes_per_second";
+pub(super) const SWEEP_EVERY: &str = "claims.sweep_every";
 pub(super) const PLACEMENT: &str = "placement.automatic";
 pub(super) const COPY_RATE: &str = "placement.bytes_per_second";
 pub(super) const LOST_AFTER: &str = "placement.dead_after";
@@ -177,6 +178,12 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         default: "30m",
         range: Range::Durations(Duration::from_secs(1), Duration::from_secs(10 * 366 * 86_400)),
         description: "Neighbours that together stay below a quarter of what splits a shard for so long are merged.",
+    },
+    Definition {
+        name: SWEEP_EVERY,
+        default: "12h",
+        range: Range::Durations(Duration::from_secs(1), Duration::from_secs(86_400)),
+        description: "How often the claims and flags that REGIONAL BY ROW tables no longer need are removed.",
     },
     Definition {
         name: CACHE_PERCENT,

@@ -74,6 +74,7 @@ async fn a_foreign_key_acts_only_once_it_is_valid() {
                 timing: Default::default(),
                 validated: true,
                 equalities: Vec::new(),
+                flags: None,
             });
         })
         .await;

@@ -336,7 +336,7 @@ impl DdlBinder<'_> {
     }
 
     /// Drops the generated columns that read a dropped column, or fails without CASCADE.
-    fn drop_generated(
+    pub(super) fn drop_generated(
         &mut self,
         table: &TableRef,
         ident: &ast::Ident,

@@ -39,6 +39,7 @@ mod guarded;
 mod hint;
 mod index;
 mod inherit;
+mod layout;
 mod like;
 mod materialized;
 mod name;

@@ -186,6 +186,7 @@ impl DdlBinder<'_> {
         name: &TableName,
         if_exists: bool,
         locality: &Locality,
+        column: Option<&str>,
     ) -> Result<Ddl> {
         let Some(table) = self.altered(&name.parts, name.position, if_exists)? else {
             return Ok(Ddl::Nothing);
@@ -199,10 +200,15 @@ impl DdlBinder<'_> {
             return Ok(ordinary.clone());
         }
         self.check_locality(locality, table.schema, table.interleave.is_some()).at(name.position)?;
-        let has_regions = table.column_by_name(ROW_REGION).is_some_and(|(_, column)| column.hidden);
-        if *locality == Locality::ByRow && !has_regions {
+        let has_regions = super::layout::lies_by_region(&table);
+        if self.ctx.snapshot.has(meridian_types::Gate::Regions4)
+            && (*locality == Locality::ByRow || has_regions)
+        {
+            return self.set_layout(&table, locality, column).at(name.position);
+        }
+        if *locality == Locality::ByRow && (!has_regions || column.is_some()) {
             return Err(SqlError::unsupported("REGIONAL BY ROW for a table that is there")
-                .with_hint("Make a new table with this locality, and copy the rows.")
+                .with_hint("Finalize the upgrade of the cluster first.")
                 .at(name.position));
         }
         if table.notes.locality.as_ref() == Some(locality) {

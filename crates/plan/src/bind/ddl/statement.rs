@@ -72,12 +72,7 @@ impl DdlBinder<'_> {
                 (self.set_placement(s)?, tag)
             }
             Command::Locality { table, if_exists, locality, column } => {
-                if column.is_some() {
-                    return Err(meridian_datum::SqlError::unsupported(
-                        "REGIONAL BY ROW AS for a table that is there",
-                    ));
-                }
-                let ddl = self.set_locality(table, *if_exists, locality)?;
+                let ddl = self.set_locality(table, *if_exists, locality, column.as_deref())?;
                 (ddl, "ALTER TABLE")
             }
             Command::CreateDatabase {

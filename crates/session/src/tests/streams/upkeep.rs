@@ -67,6 +67,19 @@ async fn rows_that_lie_by_region_are_known_by_their_key() {
 }
 
 #[tokio::test]
+async fn a_subscriber_that_asks_is_sent_the_regions() {
+    let setup = [
+        "ALTER DATABASE defaultdb SET PRIMARY REGION \"local\"",
+        "CREATE TABLE t (id int PRIMARY KEY, u int) LOCALITY REGIONAL BY ROW",
+        PUBLICATION,
+    ];
+    let (world, client, mut replica) = world(&setup).await;
+    run(&mut replica, "SET meridian.show_regions = on").await;
+    let sent = changes((world, client, replica), &["INSERT INTO t VALUES (1, 1)", "DELETE FROM t"]).await;
+    assert_eq!(sent, ["I t N:1,1,local", "D t K:1,-,-"]);
+}
+
+#[tokio::test]
 async fn a_subscriber_is_heard_and_answered_within_a_transaction() {
     let (_world, mut client, mut replica) = world(&[TABLE, PUBLICATION]).await;
     run(&mut client, "INSERT INTO t SELECT g, g FROM generate_series(1, 5000) g").await;

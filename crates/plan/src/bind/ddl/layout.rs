@@ -1,0 +1,153 @@
+//! SET LOCALITY that rewrites a table: to REGIONAL BY ROW, away from it, or to another region column.
+
+use meridian_catalog::{Locality, ROW_REGION, RowRegion, TableDesc, TableRef};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+
+use super::DdlBinder;
+use super::stored::plain_ident;
+use crate::bind::definition::definition_of;
+use crate::ddl::{AlterAction, Ddl, NewColumn, NewRowRegion};
+use crate::expr::Expr;
+
+/// `true` if the table's keys have the rows' regions, in this release's layout or in that of 0.3.
+pub(super) fn lies_by_region(table: &TableDesc) -> bool {
+    table.row_region.is_some() || table.hidden_region().is_some()
+}
+
+/// `true` if the table is REGIONAL BY ROW in this release's layout, by `column` or else by the hidden one.
+fn has_layout(table: &TableDesc, column: Option<&str>) -> bool {
+    let own = table.region_ordinal().map(|ordinal| &table.columns[ordinal]);
+    own.is_some_and(|own| column.map_or(own.hidden, |name| own.name == name))
+}
+
+impl DdlBinder<'_> {
+    /// Converts a table and its partitions. `column` is the one that `AS` names.
+    pub(super) fn set_layout(
+        &mut self,
+        table: &TableRef,
+        locality: &Locality,
+        column: Option<&str>,
+    ) -> Result<Ddl> {
+        let snapshot = self.ctx.snapshot;
+        if *locality == Locality::ByRow && has_layout(table, column) {
+            return Ok(Ddl::Nothing);
+        }
+        if let Some(whole) = snapshot.partitioned_parent(table) {
+            let message = "either all partitions of a table are REGIONAL BY ROW, or none";
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+                .with_hint(format!("Set the locality of \"{}\".", whole.name)));
+        }
+        if table.is_available() {
+            return Err(SqlError::unsupported("REGIONAL BY ROW for an available table")
+                .with_hint("Make it REGIONAL BY TABLE first."));
+        }
+        if table.materialized.is_some() {
+            return Err(SqlError::unsupported("REGIONAL BY ROW for a materialized view"));
+        }
+        let is_related = !table.notes.lineage.parents.is_empty() || snapshot.has_heirs(table.id);
+        if *locality == Locality::ByRow && is_related && !lies_by_region(table) {
+            return Err(SqlError::unsupported("REGIONAL BY ROW for a table with inheritance"));
+        }
+        let mut changes = Vec::new();
+        for own in snapshot.partition_tree(table.id).into_iter().chain([table]) {
+            self.guard(own);
+            let (mut actions, region, copied) = match locality {
+                Locality::ByRow => self.region_column(own, column)?,
+                Locality::Global | Locality::Regional(_) => (self.drop_hidden_region(own)?, None, None),
+            };
+            let locality = (own.id == table.id).then(|| locality.clone());
+            actions.push(AlterAction::SetLayout { locality, region, copied });
+            changes.push(Ddl::AlterTable { table: own.clone(), actions });
+        }
+        Ok(if changes.len() == 1 { changes.remove(0) } else { Ddl::Several(changes) })
+    }
+
+    /// The actions that give a table its region column, that column, and the one whose values it takes.
+    fn region_column(
+        &mut self,
+        table: &TableRef,
+        column: Option<&str>,
+    ) -> Result<(Vec<AlterAction>, Option<NewRowRegion>, Option<usize>)> {
+        let not_null = |column| AlterAction::SetNullable { column, nullable: false, is_proven: false };
+        if let Some(name) = column {
+            let region = self.named_region(table, name)?;
+            let mut actions = vec![not_null(region.column)];
+            if table.hidden_region() != Some(region.column) {
+                actions.extend(self.drop_hidden_region(table)?);
+            }
+            return Ok((actions, Some(region), None));
+        }
+        if let Some((ordinal, own)) = table.column_by_name(ROW_REGION) {
+            // A restored dump has the regions in a plain column of this name.
+            let mut actions = vec![not_null(ordinal)];
+            if !own.hidden {
+                if own.ty != DataType::Text || own.generated {
+                    let message =
+                        format!("column \"{ROW_REGION}\" of relation \"{}\" already exists", table.name);
+                    return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message)
+                        .with_hint(format!("Rename it, or say REGIONAL BY ROW AS {ROW_REGION}.")));
+                }
+                // Values of the table's row type lose the field, as they do with DROP COLUMN.
+                self.refuse_stored(table.id.into(), &[])?;
+                actions.push(AlterAction::HideRegion { column: ordinal });
+            }
+            return Ok((actions, Some(NewRowRegion { column: ordinal, inputs: Vec::new() }), None));
+        }
+        let region = NewRowRegion { column: table.columns.len(), inputs: Vec::new() };
+        let column = NewColumn {
+            nullable: false,
+            default: Some("gateway_region()".to_owned()),
+            hidden: true,
+            ..NewColumn::plain(ROW_REGION.to_owned(), DataType::Text)
+        };
+        let default = Some(Expr::Const(Datum::from(self.home_of(table).as_str()), DataType::Text));
+        Ok((vec![AlterAction::AddColumn { column, default }], Some(region), table.region_ordinal()))
+    }
+
+    /// The column that `AS` names.
+    fn named_region(&self, table: &TableDesc, name: &str) -> Result<NewRowRegion> {
+        let Some((column, own)) =
+            table.column_by_name(name).filter(|(_, c)| !c.hidden || c.is_hidden_region())
+        else {
+            let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+        };
+        if !RowRegion::admits(&own.ty) {
+            let message = format!("column \"{name}\" must be of type text to name a region");
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        let generated = crate::generated_columns(self.ctx.snapshot, table)?;
+        let value = generated.iter().find(|(at, _)| *at == column).map(|(_, value)| value);
+        let reads = |at: &usize| {
+            value.is_some_and(|value| {
+                value.any(&mut |e| matches!(e, Expr::Column { index, .. } if index == at))
+            })
+        };
+        Ok(NewRowRegion { column, inputs: (0..table.columns.len()).filter(reads).collect() })
+    }
+
+    /// The region where a table's rows are at home so far. They stay there.
+    fn home_of(&self, table: &TableDesc) -> String {
+        let snapshot = self.ctx.snapshot;
+        match snapshot.locality_of(table) {
+            Locality::Regional(Some(region)) => region,
+            _ => snapshot.regions_of(table).map(|regions| regions.primary.clone()).unwrap_or_default(),
+        }
+    }
+
+    /// Drops the hidden region column with its indexes and checks, unless other objects use it.
+    fn drop_hidden_region(&mut self, table: &TableRef) -> Result<Vec<AlterAction>> {
+        let Some(column) = table.hidden_region() else { return Ok(Vec::new()) };
+        let (mut actions, ident) = (Vec::new(), plain_ident(ROW_REGION));
+        let mut d = definition_of(self.ctx.snapshot, table);
+        self.drop_users(table, &ident, false, &mut actions)
+            .and_then(|()| self.drop_generated(table, &ident, false, &mut d, &mut actions))
+            .map_err(|error| {
+                error.with_hint("The column goes with its locality. Drop or change these objects first.")
+            })?;
+        let (indexes, checks) = self.users_of_column(table, column)?;
+        let checks = checks.into_iter().map(|check| check.name.clone()).collect();
+        actions.push(AlterAction::DropColumn { column, indexes, checks });
+        Ok(actions)
+    }
+}

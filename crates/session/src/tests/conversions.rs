@@ -1,0 +1,134 @@
+//! Tables that become regional, or get new indexes and storages, and the clients that must keep the rows' regions.
+
+use meridian_catalog::JobWork;
+
+use super::backups::{Place, in_database, run};
+use super::jobs::{self, settle, table};
+use super::parent_flags::{erase, fails, rows, run_job, spans, three_regions};
+use super::run_block;
+
+const CHECK: &str = "select meridian.check_table('p'), meridian.check_table('c')";
+const REGIONS: &str = "select id, meridian_region from p order by 1";
+
+#[tokio::test]
+async fn tables_become_regional_and_plain_again() {
+    // By a job, on a scaffold, and under locks.
+    for (before, after) in
+        [("", ""), ("begin; ", "; commit"), ("begin; update p set v = v; update c set p = p; ", "; commit")]
+    {
+        let (world, mut s) = three_regions().await;
+        run(&mut s, "create table p (id int primary key, v text unique) locality regional by table in eu")
+            .await;
+        run(&mut s, "create table c (id int, p int references p on delete cascade, r text)").await;
+        run(&mut s, "create view w as select * from p; create publication all_of_it for table p").await;
+        run(
+            &mut s,
+            "insert into p values (1, 'a'), (2, 'b'); insert into c values (1, 1, 'eu'), (2, 2, 'us')",
+        )
+        .await;
+        let alter = |change: &str| format!("{before}alter table {change}{after}");
+        run(&mut s, &alter("p set locality regional by row")).await;
+        run(&mut s, &alter("c set locality regional by row as r")).await;
+        run_job(&world, JobWork::Flag, 0).await;
+        assert!(table(&world, "c").await.foreign_keys[0].flags.is_some());
+        run(&mut s, CHECK).await;
+        assert_eq!(rows(&mut s, REGIONS).await, "1 | eu; 2 | eu");
+        assert_eq!(rows(&mut s, "select * from w order by 1").await, "1 | a; 2 | b");
+        fails(&mut s, "insert into p (id, v, meridian_region) values (3, 'a', 'us')", "23505").await;
+        run(&mut s, "delete from p where id = 2").await;
+        assert_eq!(rows(&mut s, "select * from c").await, "1 | 1 | eu");
+
+        run(&mut s, &alter("c set locality regional by row")).await;
+        assert_eq!(rows(&mut s, "select meridian_region from c").await, "eu");
+        run(&mut s, &alter("p set locality global")).await;
+        run(&mut s, &alter("c set locality regional by table in us")).await;
+        run(&mut s, CHECK).await;
+        fails(&mut s, REGIONS, "42703").await;
+        let localities = "select table_name, locality from meridian.localities order by 1";
+        assert_eq!(rows(&mut s, localities).await, "c | REGIONAL BY TABLE IN us; p | GLOBAL");
+    }
+}
+
+#[tokio::test]
+async fn a_row_without_a_region_stops_the_conversion() {
+    let (world, mut s) = three_regions().await;
+    run(&mut s, "create table p (id int primary key, r text); insert into p values (1, null)").await;
+    let convert = "alter table p set locality regional by row as r";
+    fails(&mut s, convert, "23502").await;
+    run(&mut s, "update p set r = 'mars'").await;
+    fails(&mut s, convert, "42704").await;
+    fails(&mut s, &format!("update p set r = r; {convert}"), "42704").await;
+    assert_eq!(table(&world, "p").await.row_region, None);
+}
+
+#[tokio::test]
+async fn equal_values_in_two_regions_fail_a_unique_build() {
+    let (world, mut s) = three_regions().await;
+    run(&mut s, "create table p (id int primary key, v numeric) locality regional by row").await;
+    run(&mut s, "insert into p (id, v, meridian_region) values (1, 1.0, 'eu'), (2, 1.00, 'us')").await;
+    for change in ["create unique index on p (v)", "alter table p alter id type bigint using 0"] {
+        for (before, after) in [("", ""), ("select 1; ", ""), ("update p set v = v; ", "; select 1")] {
+            fails(&mut s, &format!("{before}{change}{after}"), "23505").await;
+        }
+    }
+    settle(&world).await;
+    jobs::forget_past(&world);
+    let storage = table(&world, "p").await.storage;
+    assert_eq!(jobs::keys(&world, storage).await, 4, "two rows and their claims");
+    run(&mut s, "update p set v = id").await;
+    run(&mut s, "create unique index on p (v)").await;
+    fails(&mut s, "insert into p (id, v) values (3, 2)", "23505").await;
+    run(&mut s, "select meridian.check_table('p')").await;
+    let [claims, _] = spans(&table(&world, "p").await);
+    erase(&world, claims).await;
+    fails(&mut s, "select meridian.check_table('p')", "XX002").await;
+}
+
+#[tokio::test]
+async fn a_restored_database_has_regions_claims_and_flags() {
+    let ((world, mut s), place) = (three_regions().await, Place::new("regional-rows"));
+    run(&mut s, "create table p (id int primary key) locality regional by row").await;
+    run(&mut s, "create table c (p int references p on delete cascade) locality regional by row").await;
+    run(&mut s, "insert into p (id, meridian_region) values (1, 'eu'), (2, 'us')").await;
+    run(&mut s, "insert into c (p, meridian_region) values (1, 'us')").await;
+    run(&mut s, &format!("backup database defaultdb into {}", place.url())).await;
+    run(&mut s, &format!("restore database defaultdb from {} into twin", place.url())).await;
+    run_job(&world, JobWork::Flag, 0).await;
+    let mut twin = in_database(&world, "twin").await;
+    run(&mut twin, CHECK).await;
+    assert_eq!(rows(&mut twin, REGIONS).await, "1 | eu; 2 | us");
+    fails(&mut twin, "insert into p values (1)", "23505").await;
+    run(&mut twin, "delete from p where id = 1").await;
+    assert_eq!(rows(&mut twin, "select count(*) from c").await, "0");
+}
+
+#[tokio::test]
+async fn copy_dumps_and_triggers_name_the_region() {
+    let (_world, mut s) = three_regions().await;
+    run(&mut s, "create table p (id int primary key) locality regional by row").await;
+    let copy = |data: &str| format!("copy p (id, meridian_region) from stdin\n\\copy\n{data}");
+    run(&mut s, &copy("1\teu\n")).await;
+    fails(&mut s, &copy("2\tmars\n"), "42704").await;
+    assert!(run_block(&mut s, "copy p (meridian_region, id) to stdout").await.contains("eu\t1\n"));
+
+    let function = "create function home() returns trigger language plpgsql as
+        $$ begin new.meridian_region := case new.id when 2 then 'us' else 'mars' end; return new; end $$";
+    run(&mut s, function).await;
+    run(&mut s, "create trigger home before insert on p for each row execute function home()").await;
+    run(&mut s, "insert into p values (2)").await;
+    fails(&mut s, "insert into p values (3)", "42704").await;
+    assert_eq!(rows(&mut s, REGIONS).await, "1 | eu; 2 | us");
+
+    let columns =
+        "select attname from pg_attribute where attrelid = 'p'::regclass and attnum > 0 order by attnum";
+    assert_eq!(rows(&mut s, columns).await, "id");
+    run(&mut s, "set application_name = pg_dump").await;
+    assert_eq!(rows(&mut s, columns).await, "id; meridian_region");
+    run(
+        &mut s,
+        "create table dumped (id int primary key, meridian_region text); insert into dumped values (1, 'us')",
+    )
+    .await;
+    run(&mut s, "alter table dumped set locality regional by row").await;
+    assert_eq!(rows(&mut s, "select *, meridian_region from dumped").await, "1 | us");
+}
