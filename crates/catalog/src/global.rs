@@ -29,6 +29,10 @@ impl CatalogSnapshot {
 
     /// True if logins trust the leased catalog. New roles and new passwords are then fenced changes.
     pub fn serves_logins(&self) -> bool {
-        self.has(Gate::Regions4) && self.databases().any(|database| database.notes.regions.is_some())
+        self.has(Gate::Regions4) && self.has_regional_database()
+    }
+
+    pub fn has_regional_database(&self) -> bool {
+        self.databases().any(|database| database.notes.regions.is_some())
     }
 }

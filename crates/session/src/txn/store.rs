@@ -113,7 +113,9 @@ impl Txn {
                 _ => None,
             };
             self.began_stale = old.is_some();
-            let takes_votes = self.retries <= VOTED_RETRIES_MAX;
+            let takes_votes = self.retries <= VOTED_RETRIES_MAX
+                && store.geography().spans_regions()
+                && self.lease.as_ref().is_some_and(|lease| lease.base().has_regional_database());
             let kv = store.begin(ReadWriteOptions {
                 retry_of: self.retry_of,
                 reads: self.reads,
