@@ -31,6 +31,7 @@ mod logical;
 mod lower;
 pub mod modify;
 pub mod moment;
+mod named_regions;
 pub mod needs;
 mod optimize;
 mod parse;

@@ -2,6 +2,7 @@
 
 mod cases;
 mod changes;
+mod far_transactions;
 mod global_tables;
 mod histories;
 
@@ -17,6 +18,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 pub use self::cases::round_trips;
 pub use self::changes::{change_after_a_return, change_that_fails};
+pub use self::far_transactions::far_transactions;
 pub use self::global_tables::{global_parents, global_reads};
 pub use self::histories::regional_histories;
 use crate::place::NodePlace;

@@ -4,6 +4,8 @@
 mod bad_blocks;
 #[path = "whole_nodes/far_changes.rs"]
 mod far_changes;
+#[path = "whole_nodes/far_work.rs"]
+mod far_work;
 #[path = "whole_nodes/future.rs"]
 mod future;
 #[path = "whole_nodes/global_tables.rs"]

@@ -8,6 +8,8 @@ mod changes;
 mod clocks;
 #[path = "nodes/disks.rs"]
 mod disks;
+#[path = "nodes/far.rs"]
+mod far;
 #[path = "nodes/future.rs"]
 mod future;
 #[path = "nodes/links.rs"]

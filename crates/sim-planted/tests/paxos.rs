@@ -1,5 +1,8 @@
 //! Every planted bug of the Paxos core must be found within a stated number of seeds.
 
+#[path = "paxos/accepts.rs"]
+mod accepts;
+
 use meridian_paxos::Planted;
 use meridian_sim::paxos::{Broken, SimConfig, Violation, run};
 use meridian_types::Duration;

@@ -1,7 +1,8 @@
 //! Decides whether a request runs in another region, and in which.
 //!
-//! It does if all of its tables but the GLOBAL ones are at home in that region. The plans name most of them. Those of
-//! functions and triggers are known from earlier runs. A wrong choice costs trips, and changes no result.
+//! It does if all of its tables but the GLOBAL ones are at home in that region, or its conditions name that region. The
+//! plans name most tables. Those of functions and triggers are known from earlier runs. A wrong choice costs trips, and
+//! changes no result.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -9,7 +10,8 @@ use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, Locality, ObjectId, Part, Regions, Survival, TableDesc, TableId};
 use meridian_datum::plain::check_binary_tids;
-use meridian_datum::write_binary;
+use meridian_datum::{Datum, write_binary};
+use meridian_keys::regional::region_span;
 use meridian_keys::{IndexId, index_span};
 use meridian_plan::needs::Need;
 use meridian_plan::session::SessionStatement;
@@ -146,7 +148,10 @@ fn portable_session(
         .then_some(catalog)
 }
 
-/// Where a table's rows are.
+/// The region of each access to a table by row; see [`PlannedStatement::named_regions`].
+type Named = Vec<(TableId, Option<String>)>;
+
+/// Where the rows are that a request needs of a table.
 enum Place<'a> {
     Everywhere,
     Region(&'a str),
@@ -154,41 +159,54 @@ enum Place<'a> {
     Unknown,
 }
 
-fn place<'a>(catalog: &'a CatalogSnapshot, regions: &'a Regions, table: &TableDesc) -> Place<'a> {
+fn place<'a>(catalog: &CatalogSnapshot, regions: &'a Regions, table: &TableDesc, named: &Named) -> Place<'a> {
     let placement = catalog.placement_of(table, Part::Whole);
-    match catalog.locality_of(table) {
-        Locality::Global => Place::Everywhere,
-        _ if placement.regions.is_some() || placement.leader.is_some() => Place::Unknown,
-        Locality::Regional(None) => Place::Region(&regions.primary),
-        Locality::Regional(Some(home)) => {
-            regions.all.get(&home).map_or(Place::Unknown, |home| Place::Region(home))
+    let home = match catalog.locality_of(table) {
+        Locality::Global => return Place::Everywhere,
+        _ if placement.regions.is_some() || placement.leader.is_some() => None,
+        Locality::Regional(None) => Some(&regions.primary),
+        Locality::Regional(Some(home)) => regions.all.get(&home),
+        Locality::ByRow => {
+            let mut accesses =
+                named.iter().filter(|(id, _)| *id == table.id).map(|(_, region)| region.as_deref());
+            let first = accesses.next().flatten();
+            first.filter(|_| accesses.all(|region| region == first)).and_then(|home| regions.all.get(home))
         }
-        Locality::ByRow => Place::Unknown,
+    };
+    home.map_or(Place::Unknown, |home| Place::Region(home))
+}
+
+/// The first key of a table's rows in a region.
+fn first_key(table: &TableDesc, region: &str) -> Key {
+    let id = meridian_keys::TableId::new(table.storage.0.into());
+    match table.row_region {
+        Some(_) => region_span(id, IndexId::PRIMARY, region).start,
+        None => index_span(id, IndexId::PRIMARY).start,
     }
 }
 
-fn first_key(table: &TableDesc) -> Key {
-    index_span(meridian_keys::TableId::new(table.storage.0.into()), IndexId::PRIMARY).start
+/// The regional tables of a request.
+enum Tables<'a> {
+    None,
+    /// All lie in this region, which is not the node's.
+    Abroad(&'a str, Vec<&'a TableDesc>),
 }
 
-/// The other region that has all regional tables among the objects, with these tables. `Some(None)` if there are no such
-/// tables, and `None` if one of them lies here or elsewhere.
-fn home_of<'a>(
+/// Returns `None` if the tables among `objects` keep their request here.
+fn tables_of<'a>(
     session: &Session,
     catalog: &'a CatalogSnapshot,
     objects: impl Iterator<Item = ObjectId>,
-) -> Option<Option<(&'a str, Vec<&'a TableDesc>)>> {
+    named: &Named,
+) -> Option<Tables<'a>> {
     let regions = catalog.database(&session.database)?.notes.regions.as_ref()?;
     let own = session.shared.kv.geography().own_region()?;
-    let mut found: Option<(&str, Vec<&TableDesc>)> = None;
+    let (mut home, mut tables): (Option<&'a str>, Vec<&'a TableDesc>) = (None, Vec::new());
     for table in objects.filter_map(|id| catalog.table(TableId(id.0))) {
-        match place(catalog, regions, table) {
+        match place(catalog, regions, table, named) {
             Place::Everywhere => {}
-            Place::Region(region) if region != &*own => {
-                let (home, tables) = found.get_or_insert((region, Vec::new()));
-                if *home != region {
-                    return None;
-                }
+            Place::Region(region) if region != &*own && home.is_none_or(|home| home == region) => {
+                home = Some(region);
                 if tables.iter().all(|known| known.id != table.id) {
                     tables.push(table);
                 }
@@ -196,16 +214,23 @@ fn home_of<'a>(
             Place::Region(_) | Place::Unknown => return None,
         }
     }
-    Some(found)
+    Some(home.map_or(Tables::None, |home| Tables::Abroad(home, tables)))
 }
 
-/// False if the plan alone keeps its request here.
-fn may_go(session: &Session, catalog: &CatalogSnapshot, planned: &PlannedStatement) -> bool {
-    home_of(session, catalog, planned.uses.iter().copied()).is_some()
+/// Returns `None` if the plan alone keeps its request here.
+fn may_go(
+    session: &Session,
+    catalog: &CatalogSnapshot,
+    planned: &PlannedStatement,
+    params: &[Datum],
+) -> Option<Named> {
+    let named = planned.named_regions(params);
+    let may_go = tables_of(session, catalog, planned.uses.iter().copied(), &named).is_some()
         && is_portable(planned)
         && planned.as_of.is_none()
         && !matches!(&planned.plan, StatementPlan::Explain(explain) if !explain.analyze)
-        && !planned.needs.all().iter().any(|need| matches!(need, Need::Virtual(_) | Need::At(..)))
+        && !planned.needs.all().iter().any(|need| matches!(need, Need::Virtual(_) | Need::At(..)));
+    may_go.then_some(named)
 }
 
 fn is_point_read(planned: &PlannedStatement) -> bool {
@@ -220,6 +245,7 @@ fn choose(
     catalog: &CatalogSnapshot,
     text: Arc<str>,
     plans: Vec<Arc<CachedPlan>>,
+    named: &Named,
 ) -> Option<Request> {
     // The transaction must end with the request, and not before.
     let is_begin =
@@ -239,23 +265,28 @@ fn choose(
         None => Vec::new(),
     };
     let planned_uses = plans.iter().flat_map(|plan| plan.planned.uses.iter().copied());
-    let (region, tables) = home_of(session, catalog, planned_uses.chain(earlier))??;
+    let Tables::Abroad(region, tables) = tables_of(session, catalog, planned_uses.chain(earlier), named)?
+    else {
+        return None;
+    };
     let database = catalog.database(&session.database)?;
     let geography = session.shared.kv.geography();
     let nodes = geography.nodes_in(region);
     let may_write = inner.iter().any(|plan| !plan.planned.is_read_only || command(&plan.planned).is_some());
-    let is_stored_nearby = tables.iter().all(|table| geography.is_stored_nearby(&first_key(table)));
+    let is_stored_nearby = tables.iter().all(|table| geography.is_stored_nearby(&first_key(table, region)));
+    let leader = geography.leader_of(&first_key(tables.first()?, region));
     let has_own_quorum = database.notes.regions.as_ref()?.survival == Survival::Zone && nodes.len() > 1;
     let is_quicker_here = match inner {
         // Rows come from the near replica, and the commit costs one trip here and two there (docs/decisions/0140).
-        _ if may_write => is_stored_nearby && !has_own_quorum,
+        // A node that has not met the shard yet finds out by running the request.
+        _ if may_write => !has_own_quorum && (is_stored_nearby || leader.is_none()),
         [plan] if is_point_read(&plan.planned) => true,
         _ => is_stored_nearby && tables.len() == 1,
     };
     if is_quicker_here {
         return None;
     }
-    let leader = geography.leader_of(&first_key(tables.first()?)).filter(|leader| nodes.contains(leader));
+    let leader = leader.filter(|leader| nodes.contains(leader));
     let node = leader.or_else(|| nodes.get(session.id() as usize % nodes.len().max(1)).copied())?;
     Some(Request {
         node,
@@ -279,25 +310,30 @@ fn reads_past(parsed: &ParsedStatement) -> bool {
 pub(crate) fn of_query(session: &mut Session, query: &Query, sink: &dyn ResultSink) -> Option<Request> {
     let text = session.info.lock().query.clone();
     let catalog = portable_session(session, &text, sink)?;
-    let plans = match query {
+    let (plans, named) = match query {
         Query::Empty => return None,
+        Query::One(statement) if reads_past(&statement.parsed) => return None,
         Query::One(statement) => {
-            let may_go = !reads_past(&statement.parsed) && may_go(session, &catalog, &statement.plan.planned);
-            may_go.then(|| vec![statement.plan.clone()])?
+            let named = may_go(session, &catalog, &statement.plan.planned, &statement.params)?;
+            (vec![statement.plan.clone()], named)
         }
         Query::Several(statements) => {
-            let stays = |parsed: &Arc<ParsedStatement>| reads_past(parsed) || parsed.is_about_backups();
+            let stays = |parsed: &Arc<ParsedStatement>| {
+                reads_past(parsed) || parsed.is_planned_late() || parsed.is_about_backups()
+            };
             if statements.len() > STATEMENTS_MAX || statements.iter().any(stays) {
                 return None;
             }
-            let plan = |parsed: &Arc<ParsedStatement>| {
+            let (mut plans, mut named) = (Vec::new(), Vec::new());
+            for parsed in statements {
                 let plan = session.plan(parsed, &[]).ok()?;
-                may_go(session, &catalog, &plan.planned).then(|| Arc::new(plan))
-            };
-            statements.iter().map(plan).collect::<Option<Vec<_>>>()?
+                named.extend(may_go(session, &catalog, &plan.planned, &[])?);
+                plans.push(Arc::new(plan));
+            }
+            (plans, named)
         }
     };
-    choose(session, &catalog, text, plans)
+    choose(session, &catalog, text, plans, &named)
 }
 
 /// The request for the first Execute of a portal outside a block, if it is to be sent.
@@ -309,7 +345,8 @@ pub(crate) fn of_portal(
 ) -> Option<Request> {
     let text = portal.prepared.text().clone();
     let may_suspend = max_rows > 0 && portal.rows.is_some();
-    if !session.sync_follows || may_suspend || reads_past(portal.prepared.parsed.as_ref()?) {
+    let parsed = portal.prepared.parsed.as_ref()?;
+    if !session.sync_follows || may_suspend || reads_past(parsed) || parsed.is_planned_late() {
         return None;
     }
     let catalog = portable_session(session, &text, sink)?;
@@ -318,10 +355,11 @@ pub(crate) fn of_portal(
     // A prepared statement keeps its literals as they were first read, and the visit would read them anew.
     let profile = session.settings.lock().effective().profile.clone();
     let is_fresh = plan.is_planned_under(&profile) && !plan.has_read_clock;
-    if !is_fresh || !may_go(session, &catalog, &plan.planned) {
+    if !is_fresh {
         return None;
     }
-    let request = choose(session, &catalog, text, vec![plan.clone()])?;
+    let named = may_go(session, &catalog, &plan.planned, &portal.params)?;
+    let request = choose(session, &catalog, text, vec![plan.clone()], &named)?;
     let mut parameters = Vec::new();
     for (value, ty) in portal.params.iter().zip(&plan.planned.param_types) {
         check_binary_tids(value).ok()?;
