@@ -15,6 +15,7 @@ mod constrain;
 mod contexts;
 mod conversions;
 mod copies;
+mod counters;
 mod ctid;
 mod cursors;
 mod differential;

@@ -194,8 +194,12 @@ impl NodeAdmin for WorldAdmin {
         asked.await?.ok_or_else(not_run)
     }
 
-    async fn signal_session(&self, _node: NodeId, _session: u64, _signal: Signal) -> Result<bool, KvError> {
-        Ok(false)
+    async fn signal_session(&self, node: NodeId, session: u64, signal: Signal) -> Result<bool, KvError> {
+        let signalled = self.ask_face(node, Cause::Call, move |face| {
+            let found = face.sessions.get().is_some_and(|sessions| sessions.signal(session, signal));
+            Box::pin(std::future::ready(found))
+        });
+        signalled.await
     }
 
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {

@@ -16,6 +16,8 @@ mod links;
 mod liveness;
 #[path = "whole_nodes/regions.rs"]
 mod regions;
+#[path = "whole_nodes/regions_counters.rs"]
+mod regions_counters;
 #[path = "whole_nodes/sites.rs"]
 mod sites;
 #[path = "whole_nodes/wrong_clocks.rs"]

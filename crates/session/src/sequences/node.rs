@@ -57,6 +57,8 @@ struct Ahead {
     block: Option<Block>,
     /// The next batch from a far counter, and its size.
     fetching: Option<(JoinHandle<Option<Block>>, u64)>,
+    /// Since when, and how many, values of a far counter were given after the last fetch began.
+    pace: Option<(Instant, u64)>,
     /// How many were taken last, and when.
     last: Option<(u64, Instant)>,
     /// Somebody sees to it that what is left is put back.
@@ -117,19 +119,30 @@ impl Ahead {
         Some(value)
     }
 
-    /// How many values to fetch from a far counter now, because half of the batch is gone or its lease will end.
-    fn size_to_fetch(&self, now: Timestamp) -> Option<u64> {
+    /// Counts a value that was given from a far counter's batch. Returns how many to fetch now, because half of the
+    /// batch is gone or its lease will end.
+    fn size_to_fetch(&mut self, now: Timestamp) -> Option<u64> {
         let block = self.block.as_ref()?;
         let trip = Span::from(block.far?);
-        if self.fetching.is_some() || self.last.is_none_or(|(size, _)| size < FETCH_FROM) {
+        let (since, given) = self.pace.get_or_insert((block.used, 0));
+        *given += 1;
+        let last =
+            self.last.map(|(size, _)| size).filter(|size| *size >= FETCH_FROM && self.fetching.is_none())?;
+        let (left, elapsed) = (block.run.left(), Span::from(since.elapsed()).as_nanos());
+        // The values of one lease, at the pace since the last fetch.
+        let needed =
+            (given.saturating_mul(GOOD.as_nanos()) / elapsed.max(1)).min(block.size.saturating_mul(4));
+        let size = if left <= block.size / 2 {
+            needed.max(last.saturating_mul(2))
+        } else if now + trip + trip.half_up() < block.good_until {
             return None;
-        }
-        let given = block.size - block.run.left();
-        let size = match given >= block.run.left() {
-            true => block.size.saturating_mul(2),
-            false if now + trip + trip.half_up() >= block.good_until => given * 2,
-            false => return None,
+        } else if left > needed.saturating_mul(2) {
+            // Earlier batches have left enough, and only their lease is renewed.
+            0
+        } else {
+            needed
         };
+        self.pace = None;
         Some(size.clamp(FETCH_FROM, AHEAD_MAX))
     }
 
@@ -226,7 +239,7 @@ impl NodeSequences {
         let rest = ahead.block.take();
         let mut block = Box::pin(pool.trips.join(self.take(of, &source, rest, wanted))).await?;
         let value = block.run.give().expect("at least one value was taken");
-        ahead.last = Some((size, Instant::now()));
+        (ahead.last, ahead.pace) = (Some((size, Instant::now())), None);
         if block.run.left() > 0 {
             ahead.block = Some(block);
             if !std::mem::replace(&mut ahead.is_tended, true) {
