@@ -165,8 +165,9 @@ impl PublishedTable {
         }
         let unique = match (&old, &new, &before, &after) {
             (Some(_), Some(_), Some(before), Some(after)) => {
-                let keys =
-                    |index: &IndexWriter| [before, after].map(|row| index.existing_constrained_key(row));
+                let keys = |index: &IndexWriter| {
+                    [before, after].map(|row| index.identity(&index.existing_constrained_key(row)?).ok())
+                };
                 UniqueValues::of(self.unique.iter().map(keys))
             }
             _ => UniqueValues::default(),
