@@ -58,6 +58,7 @@ mod reach;
 mod references;
 mod region;
 mod replica_identity;
+mod residence;
 mod role;
 mod row_region;
 mod row_type;
@@ -139,6 +140,7 @@ pub use reach::Reach;
 pub use references::{Bond, Reference};
 pub use region::{Locality, ROW_REGION, Regions, Survival};
 pub use replica_identity::ReplicaIdentity;
+pub use residence::KeyHomes;
 pub use role::{
     Attributes, DATABASE_OWNER, Membership, PUBLIC_OWNER, ROOT, RoleDesc, RoleId, RoleSetting, Roles,
 };

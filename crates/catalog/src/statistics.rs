@@ -3,8 +3,10 @@
 //! A table has one record, and each of its columns one besides, so that `ANALYZE t (a)` leaves the other columns alone. A
 //! snapshot keeps the columns' records as they are stored. A plan decodes those that it asks for, once.
 
+mod values;
+
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use meridian_datum::{DataType, Datum, decode_values, encode_values};
@@ -81,6 +83,8 @@ struct Kept {
     record: Bytes,
     /// With the oid of the type that it was decoded as: the record outlives a change of the column's type.
     decoded: OnceLock<(u32, Option<Box<ColumnStatistics>>)>,
+    /// The same with the [`values`] that the record lacks, once they are fetched. Later snapshots share them.
+    whole: Arc<OnceLock<(u32, ColumnStatistics)>>,
 }
 
 /// The ordinals of columns, each with its value in every combination and that combination's frequency.
@@ -88,6 +92,9 @@ type Combinations<'a> = Vec<(usize, &'a [(Datum, f64)])>;
 
 impl Kept {
     fn decode(&self, column: &ColumnDesc) -> Option<&ColumnStatistics> {
+        if let Some((of, whole)) = self.whole.get() {
+            return (*of == family(column.ty.oid())).then_some(whole);
+        }
         let (of, decoded) = self
             .decoded
             .get_or_init(|| (family(column.ty.oid()), decode_column(&column.ty, &self.record).map(Box::new)));
@@ -103,7 +110,7 @@ impl PartialEq for Kept {
 
 impl From<Bytes> for Kept {
     fn from(record: Bytes) -> Kept {
-        Kept { record, decoded: OnceLock::new() }
+        Kept { record, decoded: OnceLock::new(), whole: Arc::default() }
     }
 }
 
@@ -144,7 +151,9 @@ impl TableStatistics {
     pub fn combinations<'a>(&'a self, table: &'a TableDesc) -> impl Iterator<Item = Combinations<'a>> {
         let part = move |(id, kept): &'a (ColumnId, Kept)| {
             let ordinal = table.columns.iter().position(|column| column.id == *id)?;
-            Some((ordinal, kept.decode(&table.columns[ordinal])?.common.as_slice()))
+            let common = kept.decode(&table.columns[ordinal])?.common.as_slice();
+            // Its values may not be fetched yet.
+            (!common.is_empty()).then_some((ordinal, common))
         };
         self.combinations.iter().map(move |columns| columns.iter().filter_map(part).collect())
     }
@@ -244,6 +253,8 @@ struct ColumnRecord {
     bound_count: u32,
     #[prost(double, optional, tag = "9")]
     correlation: Option<f64>,
+    #[prost(message, optional, tag = "210")]
+    withheld: Option<values::Withheld>,
 }
 
 /// The table's record, written by a version of the catalog.
@@ -294,6 +305,7 @@ fn encode_column(ty: &DataType, found: &ColumnStatistics) -> Bytes {
         bounds: encoded(&found.bounds),
         bound_count: found.bounds.len() as u32,
         correlation: found.correlation,
+        withheld: None,
     };
     record.encode_to_vec().into()
 }

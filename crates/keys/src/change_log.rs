@@ -8,6 +8,7 @@
 
 use meridian_types::{Key, Span, Timestamp, TxnId};
 
+use crate::home::{self, Home, Kind};
 use crate::{Direction, IndexId, IndexKey, KeyBuilder, KeyError, TableId, table_span};
 
 /// The ids of users' tables begin at 16,384.
@@ -60,6 +61,40 @@ pub fn chunk(entry: &[u8], number: u64) -> Key {
     let mut key = KeyBuilder::from_prefix(entry);
     key.push_int(number as i64, Direction::Ascending);
     key.finish()
+}
+
+/// The part of their keys that the rows of a transaction have in common if they lie apart, each in its [`home`].
+pub fn apart_at(time: Timestamp, txn: TxnId) -> Key {
+    let mut key = KeyBuilder::new();
+    for column in [time.as_nanos(), txn.node.get().into(), txn.seq] {
+        key.push_int(column as i64, Direction::Ascending);
+    }
+    key.finish()
+}
+
+/// The key of a chunk of such a row.
+pub fn apart(home: Home<'_>, apart_at: &[u8], number: u64) -> Key {
+    let mut key = home.key(Kind::Changes);
+    key.push_raw(apart_at);
+    key.push_int(number as i64, Direction::Ascending);
+    key.finish()
+}
+
+/// The same key with another [`apart_at`]; `None` for a key of any other kind.
+pub fn apart_again(key: &[u8], apart_at: &[u8]) -> Option<Key> {
+    let parsed = home::parse(key).filter(|parsed| parsed.kind == Kind::Changes as i64)?;
+    let own = Home::of_database(parsed.database, &parsed.region);
+    let mut columns = crate::KeyReader::new(&key[own.key(Kind::Changes).finish().as_bytes().len()..]);
+    let mut next = || columns.read_int(Direction::Ascending).ok();
+    let (_time, _node, _seq, number) = (next()?, next()?, next()?, next()?);
+    Some(apart(own, apart_at, number as u64))
+}
+
+/// The rows in a home whose transactions began to write them before a time.
+pub fn apart_before(home: Home<'_>, time: Timestamp) -> Span {
+    let mut end = home.key(Kind::Changes);
+    end.push_int(time.as_nanos() as i64, Direction::Ascending);
+    Span::new(home.section(Kind::Changes).start, Some(end.finish()))
 }
 
 /// The lane and the time of a head or a chunk.
@@ -124,6 +159,17 @@ mod tests {
         assert!(!lane.during(Section::Chunks, at(0)..at(9)).contains(bytes));
         assert!(!lane.during(Section::Heads, at(0)..at(99)).contains(bytes));
         assert!(!span().contains(last_trim().as_bytes()));
+    }
+
+    #[test]
+    fn rows_that_lie_apart_can_be_dated_anew() {
+        let (home, at) = (Home::of_database(5, "eu"), Timestamp::from_nanos);
+        let txn = TxnId { first_start: at(1), node: NodeId::new(3), seq: 4 };
+        let [old, new] = [9, 90_000].map(|time| apart_at(at(time), txn));
+        let key = apart(home, old.as_bytes(), 6);
+        assert_eq!(apart_again(key.as_bytes(), new.as_bytes()), Some(apart(home, new.as_bytes(), 6)));
+        assert!(apart_before(home, at(10)).contains(key.as_bytes()));
+        assert!(!apart_before(home, at(9)).contains(key.as_bytes()));
     }
 
     #[test]

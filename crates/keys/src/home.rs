@@ -8,7 +8,7 @@
 
 use meridian_types::{Key, Span};
 
-use crate::{Direction, IndexId, KeyBuilder, TableId, table_span};
+use crate::{Direction, IndexId, IndexKey, KeyBuilder, TableId, table_span};
 
 /// No database has this id, and those of users' tables begin at 16,384.
 const TABLE: TableId = TableId::new(8);
@@ -28,8 +28,10 @@ pub enum Kind {
     Leases = 4,
     /// The writes and locks of prepared transactions.
     Prepared = 5,
-    /// Checkpoints and errors of jobs.
+    /// Checkpoints of partitioned DML.
     Jobs = 6,
+    /// Rows of the change log that lie apart from their transaction's other records.
+    Changes = 7,
 }
 
 /// The span of a database, or of the cluster, in one region.
@@ -85,6 +87,35 @@ pub fn database_span(database: u32) -> Span {
     Span::prefix(&database_prefix(database))
 }
 
+/// The start of a key in a home.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Parsed {
+    /// 0 for the cluster.
+    pub database: u32,
+    /// The home's region.
+    pub region: String,
+    /// The number of a [`Kind`].
+    pub kind: i64,
+    /// The next column, if it is an integer.
+    pub first: Option<i64>,
+}
+
+/// `None` for a key of no home.
+pub fn parse(key: &[u8]) -> Option<Parsed> {
+    let mut columns = IndexKey::parse(key).ok().filter(|key| key.table == TABLE)?.columns;
+    let database = u32::try_from(columns.read_int(Direction::Ascending).ok()?).ok()?;
+    let region = String::from_utf8(columns.read_bytes(Direction::Ascending).ok()?).ok()?;
+    let kind = columns.read_int(Direction::Ascending).ok()?;
+    Some(Parsed { database, region, kind, first: columns.read_int(Direction::Ascending).ok() })
+}
+
+/// A key that ends in another, and so keeps its order.
+pub fn ending_in(prefix: &Key, key: &Key) -> Key {
+    let mut whole = KeyBuilder::from_prefix(prefix.as_bytes());
+    whole.push_raw(key.as_bytes());
+    whole.finish()
+}
+
 /// All homes.
 pub fn span() -> Span {
     table_span(TABLE)
@@ -104,6 +135,8 @@ mod tests {
                 .iter()
                 .all(|s| s.contains(key.as_bytes()))
         );
+        let parsed = Parsed { database: 5, region: "eu".into(), kind: Kind::Jobs as i64, first: None };
+        assert_eq!(parse(key.as_bytes()), Some(parsed));
         assert!(!eu.span().overlaps(&europe.span()) && !eu.span().overlaps(&Home::of_cluster("eu").span()));
     }
 }

@@ -141,6 +141,16 @@ pub trait Kv: Send + Sync {
     /// Ends the locks that [`KvTxn::hold`] has made durable, and prevents a late call from making them. Idempotent.
     async fn release_hold(&self, id: TxnId, spans: Vec<Span>) -> Result<(), KvError>;
 
+    /// Divides the locks that [`KvTxn::hold`] has returned. `share_of` names the key under which a lock is to be stored
+    /// apart. Returns the other locks, which refer to the shares, and the writes of those.
+    fn share_locks(
+        &self,
+        locks: Bytes,
+        _share_of: &mut dyn FnMut(&Key) -> Option<Key>,
+    ) -> Result<(Bytes, Vec<KvWrite>), KvError> {
+        Ok((locks, Vec::new()))
+    }
+
     /// The regions of nodes and leaders, and the distances to them.
     fn geography(&self) -> &dyn Geography {
         &OneRegion

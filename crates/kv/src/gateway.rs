@@ -305,6 +305,14 @@ impl Kv for Gateway {
         }
     }
 
+    fn share_locks(
+        &self,
+        locks: bytes::Bytes,
+        share_of: &mut dyn FnMut(&meridian_types::Key) -> Option<meridian_types::Key>,
+    ) -> Result<(bytes::Bytes, Vec<meridian_kv_api::KvWrite>), KvError> {
+        crate::site::holds::share(locks, share_of)
+    }
+
     async fn release_hold(&self, id: TxnId, spans: Vec<Span>) -> Result<(), KvError> {
         self.core.release_hold(id, spans).await
     }

@@ -27,6 +27,7 @@ mod roles;
 mod scrubs;
 mod shard_map;
 mod site;
+mod statistics;
 mod status;
 mod storage;
 mod succession;

@@ -374,6 +374,8 @@ impl Member {
         if !self.me.region.is_empty() {
             let goals = self.goals.clone().watch(self.node.clone(), self.nodes.clone(), catalog.clone());
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(goals));
+            let values = crate::statistics::fetch(gateway.clone(), catalog.clone(), self.node.clone());
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(values));
         }
         let pinning = self.copies.clone();
         let heed = records::heed_settings(

@@ -243,6 +243,16 @@ impl From<&SqlError> for JobError {
 }
 
 impl JobError {
+    /// Removes the texts that may quote a row: those of data exceptions, violated constraints and routines.
+    pub fn withhold_values(&mut self) {
+        if ["22", "23", "P0"].iter().any(|class| self.code.starts_with(class)) {
+            if !self.code.starts_with("23") {
+                self.message = format!("a row has caused error {}", self.code);
+            }
+            self.detail = Some("The row lies in a super region, so its values are not recorded.".to_owned());
+        }
+    }
+
     /// The error for the client that waits for the job.
     pub fn to_sql(&self) -> SqlError {
         let state = SqlState::from_code(&self.code).unwrap_or(SqlState::INTERNAL_ERROR);

@@ -1,12 +1,17 @@
 //! The stored state of partitioned DML: a job that *walks* the primary key of a table in batches.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use meridian_keys::{JobId, SystemKey};
+use meridian_keys::home::{self, Home, Kind};
+use meridian_keys::{Direction, JobId, SystemKey};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
-use meridian_types::{Key, Span};
+use meridian_types::{Key, Span, SpanSet};
 use prost::Message;
 
 use super::codec::SpanRecord;
+use crate::ids::DatabaseId;
+use crate::snapshot::CatalogSnapshot;
 use crate::store::CatalogError;
 
 /// A walk's statement beside its text: the value of [`Job::plan`](super::Job::plan).
@@ -20,7 +25,7 @@ pub struct WalkPlan {
     pub signature: String,
     /// The storage of each walked table at the start, by the table's id. The checkpoint has keys of these storages.
     #[prost(btree_map = "uint32, uint32", tag = "3")]
-    pub storages: std::collections::BTreeMap<u32, u32>,
+    pub storages: BTreeMap<u32, u32>,
     /// The client's `lock_timeout` in milliseconds; 0 for none.
     #[prost(uint64, tag = "4")]
     pub lock_timeout: u64,
@@ -69,6 +74,9 @@ pub struct Checkpoint {
     pub rows_seen: u64,
     /// The rows updated or deleted so far.
     pub rows_changed: u64,
+    /// The spans that lie in a super region, in order. Their part of `ahead` is stored under a key in their region, and
+    /// their notes behind it.
+    pub homes: Vec<(Span, Key)>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -81,6 +89,11 @@ struct CheckpointRecord {
     rows_seen: u64,
     #[prost(uint64, optional, tag = "4")]
     rows_changed: Option<u64>,
+    #[prost(message, repeated, tag = "210")]
+    homed: Vec<SpanRecord>,
+    /// A key for each of `homed`.
+    #[prost(bytes = "bytes", repeated, tag = "211")]
+    homes: Vec<Bytes>,
 }
 
 fn corrupt(key: &Key, error: &dyn std::fmt::Display) -> CatalogError {
@@ -91,28 +104,90 @@ fn corrupt(key: &Key, error: &dyn std::fmt::Display) -> CatalogError {
 }
 
 impl Checkpoint {
+    /// The [`Checkpoint::homes`] of a job that walks `spans` of a database.
+    pub fn homes_of(
+        catalog: &CatalogSnapshot,
+        database: DatabaseId,
+        job: JobId,
+        spans: &[Span],
+    ) -> Vec<(Span, Key)> {
+        let regions = catalog.database_by_id(database).and_then(|own| own.notes.regions.as_ref());
+        let Some(regions) = regions.filter(|regions| !regions.supers.is_empty()) else { return Vec::new() };
+        let mut homes = Vec::new();
+        for (span, region) in catalog.key_homes(database).spans() {
+            if regions.super_of(region).is_some() && spans.iter().any(|walked| walked.overlaps(span)) {
+                let mut key = Home::of_database(database.0, region).key(Kind::Jobs);
+                key.push_int(job.get() as i64, Direction::Ascending);
+                homes.push((span.clone(), key.finish()));
+            }
+        }
+        homes
+    }
+
+    fn home_keys(&self) -> Vec<Key> {
+        let mut keys: Vec<Key> = self.homes.iter().map(|(_, key)| key.clone()).collect();
+        keys.sort();
+        keys.dedup();
+        keys
+    }
+
     /// Reads a job's checkpoint; `None` if the job has not begun, or is forgotten.
     pub async fn get(txn: &dyn KvTxn, job: JobId, locking: Locking) -> Result<Option<Self>, CatalogError> {
         let key = SystemKey::Checkpoint(job).encode();
         let Some(bytes) = txn.get(key.clone(), locking).await? else { return Ok(None) };
         let record = CheckpointRecord::decode(bytes).map_err(|e| corrupt(&key, &e))?;
-        Ok(Some(Checkpoint {
+        let homed: Vec<Span> = record.homed.into_iter().map(SpanRecord::span).collect();
+        let mut checkpoint = Checkpoint {
             is_starting: record.is_starting,
             ahead: record.ahead.into_iter().map(SpanRecord::span).collect(),
             rows_seen: record.rows_seen,
             rows_changed: record.rows_changed.unwrap_or_default(),
-        }))
+            homes: homed.into_iter().zip(record.homes.into_iter().map(Key::new)).collect(),
+        };
+        if !checkpoint.homes.is_empty() {
+            let shares = txn.multi_get(checkpoint.home_keys(), locking).await?;
+            let mut ahead = SpanSet::default();
+            for share in shares.into_iter().flatten() {
+                let share = CheckpointRecord::decode(share).map_err(|e| corrupt(&key, &e))?;
+                checkpoint.ahead.extend(share.ahead.into_iter().map(SpanRecord::span));
+            }
+            checkpoint.ahead.drain(..).for_each(|span| ahead.insert(span));
+            checkpoint.ahead = ahead.iter().collect();
+        }
+        Ok(Some(checkpoint))
     }
 
-    /// The write that stores it.
-    pub fn write(&self, job: JobId) -> KvWrite {
+    /// The writes that store it.
+    pub fn writes(&self, job: JobId) -> Vec<KvWrite> {
+        let mut shares: BTreeMap<Key, CheckpointRecord> =
+            self.home_keys().into_iter().map(|key| (key, CheckpointRecord::default())).collect();
+        let mut ahead = Vec::new();
+        for span in &self.ahead {
+            let mut start = Some(span.start.clone());
+            for (homed, key) in self.homes.iter().filter(|(homed, _)| homed.overlaps(span)) {
+                let part = homed.intersect(span);
+                ahead.extend(start.map(|start| Span::new(start, Some(part.start.clone()))));
+                shares.entry(key.clone()).or_default().ahead.push(SpanRecord::of(&part));
+                start = part.end;
+            }
+            ahead.extend(start.map(|start| Span::new(start, span.end.clone())));
+        }
         let record = CheckpointRecord {
             is_starting: self.is_starting,
-            ahead: self.ahead.iter().map(SpanRecord::of).collect(),
+            ahead: ahead.iter().filter(|span| !span.is_empty()).map(SpanRecord::of).collect(),
             rows_seen: self.rows_seen,
             rows_changed: Some(self.rows_changed),
+            homed: self.homes.iter().map(|(span, _)| SpanRecord::of(span)).collect(),
+            homes: self.homes.iter().map(|(_, key)| key.clone().into_bytes()).collect(),
         };
-        KvWrite { key: SystemKey::Checkpoint(job).encode(), value: Some(record.encode_to_vec().into()) }
+        let all = std::iter::once((SystemKey::Checkpoint(job).encode(), record)).chain(shares);
+        all.map(|(key, record)| KvWrite { key, value: Some(record.encode_to_vec().into()) }).collect()
+    }
+
+    /// The writes that delete it, without its notes.
+    pub fn removals(&self, job: JobId) -> Vec<KvWrite> {
+        let keys = std::iter::once(SystemKey::Checkpoint(job).encode()).chain(self.home_keys());
+        keys.map(|key| KvWrite { key, value: None }).collect()
     }
 
     /// `true` if the walk has yet to pass the key.
@@ -122,38 +197,44 @@ impl Checkpoint {
     }
 
     /// The key of the note on a row's key.
-    pub fn note_key(job: JobId, key: &Key) -> Key {
-        SystemKey::Moved { job, key: key.clone() }.encode()
+    pub fn note_key(&self, job: JobId, key: &Key) -> Key {
+        match self.homes.iter().find(|(span, _)| span.contains(key.as_bytes())) {
+            Some((_, prefix)) => home::ending_in(prefix, key),
+            None => SystemKey::Moved { job, key: key.clone() }.encode(),
+        }
     }
 
     /// The write that adds or removes the note on a row's key.
-    pub fn note(job: JobId, key: &Key, is_noted: bool) -> KvWrite {
-        KvWrite { key: Checkpoint::note_key(job, key), value: is_noted.then(|| Bytes::from_static(&[1])) }
+    pub fn note(&self, job: JobId, key: &Key, is_noted: bool) -> KvWrite {
+        KvWrite { key: self.note_key(job, key), value: is_noted.then(|| Bytes::from_static(&[1])) }
     }
 
-    /// The first `most` noted keys of rows, within `rows` or else anywhere.
+    /// At most `most` noted keys of rows in ascending order, within `rows` or else anywhere.
     pub async fn noted_keys(
+        &self,
         txn: &dyn KvTxn,
         job: JobId,
         rows: Option<&Span>,
         most: usize,
     ) -> Result<Vec<Key>, CatalogError> {
-        let prefix = Checkpoint::note_key(job, &Key::MIN);
-        let mut rest = Some(match rows {
-            None => Span::prefix(&prefix),
-            Some(rows) => {
-                let end = rows.end.as_ref().map(|end| Checkpoint::note_key(job, end));
-                Span::new(Checkpoint::note_key(job, &rows.start), end.or_else(|| prefix.prefix_end()))
-            }
-        });
+        let rows = rows.cloned().unwrap_or_else(meridian_keys::user_span);
+        let mut prefixes = self.home_keys();
+        prefixes.retain(|prefix| self.homes.iter().any(|(span, key)| key == prefix && span.overlaps(&rows)));
+        prefixes.push(SystemKey::Moved { job, key: Key::MIN }.encode());
         let mut keys = Vec::new();
-        while let Some(span) = rest.filter(|_| keys.len() < most) {
-            let limit = (most - keys.len()).min(meridian_types::limits::SCAN_PAGE_ROWS);
-            let page =
-                txn.scan(ScanRequest { span, reverse: false, limit, locking: Locking::SHARED }).await?;
-            keys.extend(page.rows.iter().map(|(key, _)| Key::copy_from(&key[prefix.as_bytes().len()..])));
-            rest = page.resume;
+        for prefix in prefixes {
+            let end = rows.end.as_ref().map(|end| home::ending_in(&prefix, end));
+            let mut rest =
+                Some(Span::new(home::ending_in(&prefix, &rows.start), end.or_else(|| prefix.prefix_end())));
+            while let Some(span) = rest.filter(|_| keys.len() < most) {
+                let limit = (most - keys.len()).min(meridian_types::limits::SCAN_PAGE_ROWS);
+                let page =
+                    txn.scan(ScanRequest { span, reverse: false, limit, locking: Locking::SHARED }).await?;
+                keys.extend(page.rows.iter().map(|(key, _)| Key::copy_from(&key[prefix.as_bytes().len()..])));
+                rest = page.resume;
+            }
         }
+        keys.sort();
         Ok(keys)
     }
 }

@@ -111,10 +111,13 @@ impl Statement {
                 || PendingLog::new(table.lane(new.or(old), self.lane_choice())),
                 |log| {
                     log.describe(table);
-                    log.push(Record::Row(row));
-                    log.take_chunks(&*self.kv, &*self.txn)
-                        .map(|chunks| (chunks, log.written_bytes))
-                        .map_err(sql_error)
+                    let (kv, txn, mut writes) = (&*self.kv, &*self.txn, Vec::new());
+                    match table.region_apart(new.or(old), log.lane) {
+                        Some(region) => writes = log.push_apart(&row, region, kv, txn).map_err(sql_error)?,
+                        None => log.push(Record::Row(row)),
+                    }
+                    writes.extend(log.take_chunks(kv, txn).map_err(sql_error)?);
+                    Ok::<_, SqlError>((writes, log.written_bytes))
                 },
             )?;
             if !chunks.is_empty() {

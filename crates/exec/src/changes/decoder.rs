@@ -87,6 +87,7 @@ impl Decoder {
                 }
                 out.truncate(at, relations, restarts_identity);
             }
+            Record::Apart(_) => return Err(damaged("a row was not fetched from its region")),
             Record::Message(_) if !wanted.messages => {}
             Record::Message(m) if m.is_transactional => out.message(at, &m.prefix, &m.content),
             Record::Message(m) => out.lone_message(at, is_last, &m.prefix, &m.content),

@@ -10,13 +10,14 @@ use bytes::BytesMut;
 use meridian_catalog::{CatalogSnapshot, ObjectId};
 use meridian_datum::Result;
 use meridian_keys::change_log::{self, Lane, Section};
+use meridian_keys::home::Home;
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_stream::{Merge, Next};
 use meridian_types::{Duration, Span, Timestamp};
 use prost::Message;
 
 use super::decoder::{Decoder, Followed};
-use super::record::{Head, Record, damaged};
+use super::record::{Head, Record, Row, damaged};
 use super::{COMMIT_WINDOW, PIECE_BYTES, Progress, Stream, undefined_publication};
 use crate::kv_error::sql_error;
 use crate::records;
@@ -26,6 +27,9 @@ const STRETCH: Duration = Duration::from_secs(30);
 
 /// Chunks that are read at once: one megabyte.
 const PAGE_CHUNKS: usize = 64;
+
+/// Records whose rows are fetched from their regions at once.
+const PAGE_RECORDS: usize = 256;
 
 #[derive(Default)]
 pub(super) struct LogReader {
@@ -112,10 +116,16 @@ impl LogReader {
             commit.read_chunks(stream).await?;
         }
         let read = commit.unread.len();
-        while let Some(record) = Record::take_from(&mut commit.unread)? {
-            self.unsent = self.unsent.map(|records| records.saturating_sub(1));
-            stream.output.set_following(self.unsent);
-            self.decoder.send(record, commit.at, commit.is_last, &stream.wanted, &mut stream.output)?;
+        loop {
+            let records = commit.take_records(stream).await?;
+            if records.is_empty() {
+                break;
+            }
+            for record in records {
+                self.unsent = self.unsent.map(|records| records.saturating_sub(1));
+                stream.output.set_following(self.unsent);
+                self.decoder.send(record, commit.at, commit.is_last, &stream.wanted, &mut stream.output)?;
+            }
         }
         if !is_tail {
             self.commits.push_front(commit);
@@ -198,6 +208,37 @@ fn under_former_name(catalog: &CatalogSnapshot, name: &str, intended: &[Followed
 }
 
 impl Commit {
+    /// Some of the whole records that are read, with the rows that lie apart in their places.
+    async fn take_records(&mut self, stream: &Stream) -> Result<Vec<Record>> {
+        let (mut records, mut keys) = (Vec::new(), Vec::new());
+        while records.len().max(keys.len()) < PAGE_RECORDS
+            && let Some(record) = Record::take_from(&mut self.unread)?
+        {
+            if let Record::Apart(apart) = &record {
+                let home = Home::of_database(stream.wanted.database.0, &apart.region);
+                let numbers = apart.first..apart.first + apart.chunks;
+                keys.extend(numbers.map(|number| change_log::apart(home, &self.head.apart_at, number)));
+            }
+            records.push(record);
+        }
+        if keys.is_empty() {
+            return Ok(records);
+        }
+        let txn = stream
+            .kv
+            .begin_read_only(ReadOnlyOptions { bound: ReadBound::At(self.at), single_operation: true });
+        let mut chunks = txn.multi_get(keys, Locking::PLAIN).await.map_err(sql_error)?.into_iter();
+        for record in &mut records {
+            let Record::Apart(apart) = &*record else { continue };
+            let mut row = BytesMut::new();
+            for _ in 0..apart.chunks {
+                row.extend_from_slice(&chunks.next().flatten().ok_or_else(super::trimmed)?);
+            }
+            *record = Record::Row(Row::decode(row.freeze()).map_err(damaged)?);
+        }
+        Ok(records)
+    }
+
     async fn read_chunks(&mut self, stream: &Stream) -> Result<()> {
         let key = |number| change_log::chunk(&self.head.chunks_at, number);
         let span = Span::new(key(self.next_chunk), Some(key(self.head.chunks)));

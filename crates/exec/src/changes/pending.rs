@@ -10,17 +10,21 @@ use bytes::{Bytes, BytesMut};
 use meridian_catalog::TableId;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::change_log::{self, Lane, Section};
+use meridian_keys::home::{self, Home, Kind};
 use meridian_kv_api::{Kv, KvError, KvTxn, KvWrite, ReadWriteOptions, write_bytes};
 use meridian_types::{Duration, Key, Timestamp};
 use prost::Message;
 
 use super::COMMIT_WINDOW;
-use super::record::{Head, Record};
+use super::record::{Apart, Head, Record, Row};
 use super::table_log::TableLog;
 use crate::kv_error::sql_error;
 
 /// Small, because the first write after a savepoint copies the unfinished chunk.
 const CHUNK_BYTES: usize = 16 << 10;
+
+/// A row that lies apart is cut into chunks of this size.
+const APART_BYTES: usize = 256 << 10;
 
 /// Attempts of a log that is committed by itself. It has no conflicts, and fails only with a leader.
 const ATTEMPTS: u32 = 8;
@@ -30,7 +34,7 @@ const ATTEMPTS: u32 = 8;
 /// Invariant: the records are `written` chunks in the transaction, then `unwritten`, then `tail`.
 #[derive(Clone, Debug)]
 pub struct PendingLog {
-    lane: Lane,
+    pub(crate) lane: Lane,
     /// The last description of each table in the log.
     described: BTreeMap<TableId, Bytes>,
     /// The time and the key prefix of the chunks, once one is written.
@@ -41,6 +45,10 @@ pub struct PendingLog {
     unwritten: Vec<Bytes>,
     tail: BytesMut,
     records: u64,
+    /// The time and the common part of the keys of rows that lie apart, once one does.
+    apart_at: Option<(Timestamp, Key)>,
+    /// The number of their chunks.
+    apart: u64,
 }
 
 impl PendingLog {
@@ -55,6 +63,8 @@ impl PendingLog {
             unwritten,
             tail,
             records: 0,
+            apart_at: None,
+            apart: 0,
         }
     }
 
@@ -64,6 +74,53 @@ impl PendingLog {
         while self.tail.len() >= CHUNK_BYTES {
             self.unwritten.push(self.tail.split_to(CHUNK_BYTES).freeze());
         }
+    }
+
+    fn date_apart(&mut self, kv: &dyn Kv, txn: &dyn KvTxn) -> Result<Key, KvError> {
+        let (now, id) = (kv.now()?.earliest(), txn.id().expect("a transaction that writes has an id"));
+        Ok(self.apart_at.get_or_insert_with(|| (now, change_log::apart_at(now, id))).1.clone())
+    }
+
+    /// Adds a reference to a row that must stay in its region. Returns the writes that store it there.
+    pub(super) fn push_apart(
+        &mut self,
+        row: &Row,
+        region: &str,
+        kv: &dyn Kv,
+        txn: &dyn KvTxn,
+    ) -> Result<Vec<KvWrite>, KvError> {
+        let (at, home) = (self.date_apart(kv, txn)?, Home::of_database(self.lane.database, region));
+        let (bytes, first) = (Bytes::from(row.encode_to_vec()), self.apart);
+        let mut writes = Vec::new();
+        for chunk in bytes.chunks(APART_BYTES) {
+            let (key, value) =
+                (change_log::apart(home, at.as_bytes(), self.apart), Some(bytes.slice_ref(chunk)));
+            self.written_bytes += write_bytes(&key, value.as_ref());
+            self.apart += 1;
+            writes.push(KvWrite { key, value });
+        }
+        self.push(Record::Apart(Apart { region: region.to_owned(), first, chunks: self.apart - first }));
+        Ok(writes)
+    }
+
+    /// `true` for the keys that [`PendingLog::push_apart`] makes.
+    pub(crate) fn is_apart(key: &Key) -> bool {
+        home::parse(key.as_bytes()).is_some_and(|key| key.kind == Kind::Changes as i64)
+    }
+
+    /// Gives those writes of a detached log the present time, since they would be trimmed by their own.
+    pub(crate) fn reattach_apart(
+        &mut self,
+        mut writes: Vec<KvWrite>,
+        kv: &dyn Kv,
+        txn: &dyn KvTxn,
+    ) -> Result<Vec<KvWrite>, KvError> {
+        for write in &mut writes {
+            let key = change_log::apart_again(write.key.as_bytes(), self.date_apart(kv, txn)?.as_bytes());
+            write.key =
+                key.ok_or_else(|| KvError::Internal { detail: "a logged row has a damaged key".into() })?;
+        }
+        Ok(writes)
     }
 
     /// Describes a table, unless the log has this description of it already.
@@ -127,7 +184,9 @@ impl PendingLog {
         let mut writes = self.take_chunks(kv, txn)?;
         let (now, key) = self.entry(Section::Heads, kv, txn)?;
         let chunks_at = self.chunks_at.map(|(_, prefix)| prefix.into_bytes()).unwrap_or_default();
-        let head = Head { chunks_at, chunks: self.written, tail: self.tail.freeze(), records: self.records };
+        let apart_at = self.apart_at.map(|(_, common)| common.into_bytes()).unwrap_or_default();
+        let (chunks, records) = (self.written, self.records);
+        let head = Head { chunks_at, chunks, tail: self.tail.freeze(), records, apart_at };
         writes.push(KvWrite { key, value: Some(head.encode_to_vec().into()) });
         // Readers look no further back for heads. A commit is never below the time of its last write.
         txn.limit_commit_timestamp(now + COMMIT_WINDOW);
@@ -142,7 +201,7 @@ impl PendingLog {
     /// 72000 where the first chunks would be trimmed before subscribers have had time to read them.
     pub async fn seal(self: Arc<Self>, kv: &dyn Kv, txn: &dyn KvTxn, retention: Duration) -> Result<()> {
         let longest = COMMIT_WINDOW + Duration::from_nanos(retention.as_nanos() / 2);
-        if let Some((first, _)) = self.chunks_at
+        if let Some(first) = self.chunks_at.iter().chain(&self.apart_at).map(|(time, _)| *time).min()
             && kv.now().map_err(sql_error)?.earliest().since(first) > longest
         {
             let message = "the transaction has written to published tables for more than half of \"gc.ttl\"";

@@ -23,6 +23,21 @@ pub(super) struct Head {
     /// The number of records; 0 where release 0.3 has written the log.
     #[prost(uint64, tag = "135")]
     pub(super) records: u64,
+    /// The part of their keys that the [`Apart`] rows have in common.
+    #[prost(bytes = "bytes", tag = "210")]
+    pub(super) apart_at: Bytes,
+}
+
+/// Stands for a [`Row`] that is stored in its own region, in chunks of its own.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Apart {
+    #[prost(string, tag = "1")]
+    pub(super) region: String,
+    /// The number of its first chunk.
+    #[prost(uint64, tag = "2")]
+    pub(super) first: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) chunks: u64,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
@@ -36,11 +51,13 @@ pub(super) enum Record {
     Truncate(Truncate),
     #[prost(message, tag = "4")]
     Message(LogicalMessage),
+    #[prost(message, tag = "210")]
+    Apart(Apart),
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct Envelope {
-    #[prost(oneof = "Record", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "Record", tags = "1, 2, 3, 4, 210")]
     record: Option<Record>,
 }
 

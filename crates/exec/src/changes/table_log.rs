@@ -28,6 +28,8 @@ pub struct TableLog {
     database: u32,
     /// The regions of the database, in order.
     regions: Vec<String>,
+    /// Those that belong to a super region; `None` while no row may lie apart from its lane.
+    confined: Option<Vec<String>>,
     home: Home,
 }
 
@@ -88,6 +90,12 @@ impl TableLog {
             routes: Vec::new(),
             database: first.database().0,
             regions: regions.iter().flat_map(|regions| regions.all.iter().cloned()).collect(),
+            confined: regions
+                .filter(|_| {
+                    catalog.has(meridian_types::Gate::Regions4)
+                        && catalog.locality_of(table) != Locality::Global
+                })
+                .map(|regions| regions.supers.values().flatten().cloned().collect()),
             home,
         };
         let mut stored = record::Table { id: table.id.0, ..record::Table::default() };
@@ -187,13 +195,25 @@ impl TableLog {
         self.routes.iter().any(sends)
     }
 
-    /// A lane in the region of a row, so that logging takes the commit to no other region. `spread` picks one of several.
-    pub(super) fn lane(&self, row: Option<&[Datum]>, spread: u64) -> Lane {
-        let region = match &self.home {
+    fn region<'a>(&'a self, row: Option<&'a [Datum]>) -> Option<&'a str> {
+        match &self.home {
             Home::Anywhere => None,
             Home::Region(region) => Some(region.as_str()),
             Home::Column(ordinal) => row.and_then(|row| row[*ordinal].as_str()),
-        };
+        }
+    }
+
+    /// The region of a row, if a lane would take it elsewhere. A lane changes its region when the database gets another,
+    /// so the rows of a super region never lie in one.
+    pub(super) fn region_apart<'a>(&'a self, row: Option<&'a [Datum]>, lane: Lane) -> Option<&'a str> {
+        let (confined, region) = (self.confined.as_ref()?, self.region(row)?);
+        let is_in_lane = self.regions.get(lane.home(self.regions.len())).is_some_and(|home| home == region);
+        (!is_in_lane || confined.iter().any(|own| own == region)).then_some(region)
+    }
+
+    /// A lane in the region of a row, so that logging takes the commit to no other region. `spread` picks one of several.
+    pub(super) fn lane(&self, row: Option<&[Datum]>, spread: u64) -> Lane {
+        let region = self.region(row);
         let home = self.regions.iter().position(|known| Some(known.as_str()) == region);
         let is_near = |lane: &Lane| Some(lane.home(self.regions.len())) == home;
         let mut lanes: Vec<Lane> = Lane::all(self.database).collect();

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use meridian_datum::Result;
 use meridian_keys::change_log::{self, Section};
+use meridian_keys::home::{self, Home};
 use meridian_kv_api::Kv;
 use meridian_types::{Duration, Timestamp};
 
@@ -39,6 +40,18 @@ pub async fn trim_change_log(kv: &dyn Kv, retention: Duration) -> Result<usize> 
             }
         }
         rest.start = lane.span().end.expect("a lane has an end");
+    }
+    // Rows that lie apart are older than their heads, so none is left when the lanes are empty.
+    let mut rest = home::span();
+    while let Some(key) = records::first_key(kv, rest.clone()).await? {
+        let parsed = home::parse(key.as_bytes()).ok_or_else(|| damaged("a key belongs to no region"))?;
+        let own = Home::of_database(parsed.database, &parsed.region);
+        let old = change_log::apart_before(own, now.saturating_sub(COMMIT_WINDOW));
+        if records::first_key(kv, old.clone()).await?.is_some() {
+            kv.abandon(old, false).await.map_err(sql_error)?;
+            abandoned += 1;
+        }
+        rest.start = own.span().end.expect("a home has an end");
     }
     Ok(abandoned)
 }

@@ -8,9 +8,11 @@
 
 mod advisory;
 mod record;
+mod shares;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use meridian_catalog::KeyHomes;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_keys::SystemKey;
 use meridian_kv_api::{
@@ -72,10 +74,10 @@ pub struct Backlog {
 
 /// A change of a record.
 enum Step<'a> {
-    /// Stores it with its encoded [`Writes`] and its [reach](Held::reach).
-    Create(Bytes, Bytes),
+    /// Stores it with the writes of its [`Writes`], and its [reach](Held::reach).
+    Create(Vec<KvWrite>, Bytes),
     /// Stores the locks that the shards hold, and takes the session's advisory locks over.
-    Confirm(Bytes, &'a AdvisoryLocks),
+    Confirm(Vec<KvWrite>, &'a AdvisoryLocks),
     Commit,
     /// Ends it without effect, if it is in this phase.
     Abort(Phase),
@@ -89,6 +91,7 @@ pub fn prepare<'a>(
     named: &'a Named,
     log: Option<&'a PendingLog>,
     advisory: &'a AdvisoryLocks,
+    homes: &'a KeyHomes,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let others = list(kv, ReadBound::Strong).await?;
@@ -102,7 +105,7 @@ pub fn prepare<'a>(
             forget(kv, ended).await?;
         }
         let TxnId { first_start, node, seq } = txn.id().expect("a transaction that locks has an id");
-        let record = Record {
+        let mut record = Record {
             gid: named.gid.clone(),
             owner: named.role.clone(),
             owner_id: named.role_id,
@@ -114,7 +117,7 @@ pub fn prepare<'a>(
             spans: held.spans.into_iter().map(Into::into).collect(),
             ..Record::default()
         };
-        let writes = Writes::new(held.writes, log).encode_to_vec().into();
+        let writes = record.share_writes(held.writes, log, homes);
         if !take(kv, &record, Step::Create(writes, held.reach)).await? {
             let message = format!("transaction identifier \"{}\" is already in use", named.gid);
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
@@ -124,7 +127,8 @@ pub fn prepare<'a>(
             take(kv, &record, Step::Abort(Phase::Preparing)).await?;
             forget(kv, &record).await?;
         }
-        if !take(kv, &record, Step::Confirm(locks.map_err(sql_error)?, advisory)).await? {
+        let locks = record.share_locks(kv, locks.map_err(sql_error)?, homes)?;
+        if !take(kv, &record, Step::Confirm(locks, advisory)).await? {
             // A sweep has ended it, or an advisory lock was lost.
             if take(kv, &record, Step::Abort(Phase::Preparing)).await? {
                 forget(kv, &record).await?;
@@ -291,25 +295,29 @@ async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step<'_>
     if stored.map(|stored| (stored.id(), stored.phase())) != from.map(|from| (record.id(), from)) {
         return txn.rollback_confirmed().await.map(|()| false).map_err(sql_error);
     }
-    let key = SystemKey::PreparedWrites(record.gid.clone()).encode();
     let mut writes = match step {
-        Step::Create(writes, _) => vec![KvWrite { key, value: Some(writes.clone()) }],
+        Step::Create(writes, _) => writes.clone(),
         Step::Confirm(_, locks) => match advisory::hand_over(txn, locks, record.advisory_holder()).await? {
             Some(writes) => writes,
             None => return Ok(false),
         },
-        Step::Delete => Vec::new(),
-        Step::Abort(_) => vec![KvWrite { key, value: None }],
+        Step::Delete | Step::Abort(_) => Vec::new(),
         Step::Commit => {
-            let stored = txn.get(key.clone(), Locking::EXCLUSIVE).await.map_err(sql_error)?;
-            let stored =
-                stored.ok_or_else(|| SqlError::internal("a prepared transaction has lost its writes"))?;
-            let (mut rows, log) = decode::<Writes>(stored)?.into_parts();
+            let (mut rows, mut log) = (Vec::<KvWrite>::new(), None::<PendingLog>);
+            for key in record.write_keys() {
+                let stored = txn.get(key, Locking::EXCLUSIVE).await.map_err(sql_error)?;
+                let stored =
+                    stored.ok_or_else(|| SqlError::internal("a prepared transaction has lost its writes"))?;
+                let (own, own_log) = decode::<Writes>(stored)?.into_parts();
+                rows.extend(own);
+                log = log.or(own_log);
+            }
+            let apart = rows.extract_if(.., |write| PendingLog::is_apart(&write.key)).collect();
             lock_writes(txn, &rows).await.map_err(sql_error)?;
-            if let Some(log) = log {
+            if let Some(mut log) = log {
+                rows.extend(log.reattach_apart(apart, kv, txn).map_err(sql_error)?);
                 log.write(kv, txn).await.map_err(sql_error)?;
             }
-            rows.push(KvWrite { key, value: None });
             rows
         }
     };
@@ -318,13 +326,18 @@ async fn try_step(kv: &dyn Kv, txn: &dyn KvTxn, record: &Record, step: &Step<'_>
     }
     // After a change of roles, the store takes and releases locks by these records.
     let gid = record.gid.clone();
-    let (key, value) = match step {
-        Step::Create(_, reach) => (SystemKey::Hold(gid), Some(reach.clone())),
-        Step::Confirm(locks, _) => (SystemKey::PreparedLocks(gid), Some(locks.clone())),
-        Step::Commit | Step::Abort(_) => (SystemKey::PreparedLocks(gid), None),
-        Step::Delete => (SystemKey::Hold(gid), None),
-    };
-    writes.push(KvWrite { key: key.encode(), value });
+    match step {
+        Step::Create(_, reach) => {
+            writes.push(KvWrite { key: SystemKey::Hold(gid).encode(), value: Some(reach.clone()) })
+        }
+        Step::Confirm(locks, _) => writes.extend_from_slice(locks),
+        Step::Commit | Step::Abort(_) => {
+            let keys =
+                [record.write_keys(), record.lock_keys(), vec![SystemKey::PreparedLocks(gid).encode()]];
+            writes.extend(keys.into_iter().flatten().map(|key| KvWrite { key, value: None }));
+        }
+        Step::Delete => writes.push(KvWrite { key: SystemKey::Hold(gid).encode(), value: None }),
+    }
     let since = kv.now().map_err(sql_error)?.earliest().as_nanos();
     bucket.records.extend(to.map(|to| Record { phase: to.into(), since, ..record.clone() }));
     let value = (!bucket.records.is_empty()).then(|| bucket.encode_to_vec().into());

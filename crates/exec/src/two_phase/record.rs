@@ -69,6 +69,12 @@ pub(super) struct Record {
     /// [`Record::advisory_holder`] has a lease.
     #[prost(bool, tag = "101")]
     pub(super) has_advisory_locks: bool,
+    /// The regions that store a share of its writes.
+    #[prost(string, repeated, tag = "210")]
+    pub(super) write_homes: Vec<String>,
+    /// The regions that store a share of its locks.
+    #[prost(string, repeated, tag = "211")]
+    pub(super) lock_homes: Vec<String>,
 }
 
 impl Record {

@@ -61,12 +61,12 @@ impl Moves {
             let Some(checkpoint) = stored.map_err(|e| e.into_sql(sql_error))? else { continue };
             let mut are_due = Vec::with_capacity(keys.len());
             for chunk in keys.chunks(WRITE_ROWS) {
-                let wanted = chunk.iter().map(|key| Checkpoint::note_key(job, key)).collect();
+                let wanted = chunk.iter().map(|key| checkpoint.note_key(job, key)).collect();
                 let notes = stmt.wait(stmt.txn.multi_get(wanted, Locking::EXCLUSIVE)).await?;
                 let mut removals = Vec::new();
                 for (key, note) in chunk.iter().zip(notes) {
                     are_due.push(checkpoint.is_starting || checkpoint.is_ahead(key) != note.is_some());
-                    removals.extend(note.map(|_| Checkpoint::note(job, key, false)));
+                    removals.extend(note.map(|_| checkpoint.note(job, key, false)));
                 }
                 stmt.wait(stmt.txn.write(removals)).await?;
             }
@@ -93,7 +93,7 @@ impl Moves {
             assert_eq!(keys.len(), are_due.len(), "each row that has left arrives");
             // A key without need of a note may still have that of a deleted row, which this removes.
             let note = |(key, is_due): (&Key, &bool)| {
-                Checkpoint::note(*job, key, checkpoint.is_ahead(key) != *is_due)
+                checkpoint.note(*job, key, checkpoint.is_ahead(key) != *is_due)
             };
             let notes = keys.iter().zip(are_due).map(note).collect();
             stmt.wait(stmt.txn.write(notes)).await?;

@@ -4,11 +4,12 @@
 //! before it opens. A site that was the primary before may still have holds of transactions that have since ended at
 //! the other site. It finds them by its own `Hold` records.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use meridian_keys::SystemKey;
+use meridian_keys::{SystemKey, home};
 use meridian_kv_api::{KvError, KvTxn, KvWrite, Locking, ReadLock};
 use meridian_shard::{HeldLocks, LockMode};
 use meridian_types::{Key, Span};
@@ -29,6 +30,30 @@ const MODES: [(LockMode, ReadLock); 4] = [
 
 fn decode(value: Bytes) -> Result<HeldLocks, KvError> {
     HeldLocks::decode(value).map_err(|_| malformed("a prepared transaction's locks"))
+}
+
+/// See [`meridian_kv_api::Kv::share_locks`]. The other locks refer to a share by a lock on its key.
+pub(crate) fn share(
+    locks: Bytes,
+    share_of: &mut dyn FnMut(&Key) -> Option<Key>,
+) -> Result<(Bytes, Vec<KvWrite>), KvError> {
+    let HeldLocks { txn, locks } = decode(locks)?;
+    let (mut rest, mut shares) = (Vec::new(), BTreeMap::<Key, Vec<(Span, LockMode)>>::new());
+    for lock in locks {
+        match share_of(&lock.0.start) {
+            Some(key) => shares.entry(key).or_default().push(lock),
+            None => rest.push(lock),
+        }
+    }
+    rest.extend(shares.keys().map(|key| (Span::point(key), LockMode::Shared)));
+    let writes = shares
+        .into_iter()
+        .map(|(key, locks)| KvWrite { key, value: Some(HeldLocks { txn, locks }.encode()) });
+    Ok((HeldLocks { txn, locks: rest }.encode(), writes.collect()))
+}
+
+fn is_share(span: &Span) -> bool {
+    home::parse(span.start.as_bytes()).is_some_and(|key| key.kind == home::Kind::Prepared as i64)
 }
 
 async fn lock(txn: &dyn KvTxn, held: &HeldLocks) -> Result<(), KvError> {
@@ -83,7 +108,15 @@ impl Gateway {
     }
 
     async fn hold_again(&self, gid: String, record: Bytes) -> Result<(), KvError> {
-        let held = decode(record)?;
+        let mut held = decode(record)?;
+        let shares: Vec<Key> =
+            held.locks.extract_if(.., |(span, _)| is_share(span)).map(|(span, _)| span.start).collect();
+        for key in shares {
+            // A share is gone only if the transaction has ended, which is checked below.
+            if let Some(share) = self.core.present().get(key, Locking::PLAIN).await? {
+                held.locks.extend(decode(share)?.locks);
+            }
+        }
         let txn = Txn::resume(Arc::clone(&self.core), held.txn);
         lock(&txn, &held).await?;
         let reach = txn.lock_for_hold().await?.reach;

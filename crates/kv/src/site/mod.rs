@@ -9,7 +9,7 @@
 //!
 //! Invariant: a record that was committed at `m` binds every commit of every node above `m + SITE_LEASE`.
 
-mod holds;
+pub(crate) mod holds;
 mod known;
 mod reads;
 mod refresh;

@@ -4,6 +4,7 @@
 //! says what the columns are like. What is found is a version of the catalog; no plan is wrong for being older, so that
 //! nothing is announced and nobody waits.
 
+mod home;
 mod sample;
 mod summary;
 
@@ -48,14 +49,21 @@ impl DdlServices {
         columns: &'a [(TableId, Vec<ColumnId>)],
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let mut found = Vec::new();
-            for id in self.tables_to_count(database, named).await? {
+            let (mut found, tables) = (Vec::new(), self.tables_to_count(database, named).await?);
+            for id in tables.clone() {
                 let wanted =
                     columns.iter().find(|(table, _)| *table == id).map(|(_, columns)| columns.as_slice());
                 found.extend(self.explored(id, wanted).await?);
             }
             if !found.is_empty() {
                 self.change(found).await?;
+            }
+            // The session's next statement is to see the values. Other nodes fetch them in the background.
+            let catalog = self.catalog.latest();
+            for id in tables {
+                if let Some(table) = catalog.table(id) {
+                    let _fetched = self.cancel.guard(catalog.fetch_statistics(&*self.kv, table)).await?;
+                }
             }
             Ok(())
         })
@@ -151,6 +159,10 @@ impl DdlServices {
                     &common,
                 );
             }
+        }
+        let values = self.withhold_values(&statement, &table, &sampled, &mut found)?;
+        if !values.is_empty() {
+            self.store_values(values).await?;
         }
         let is_known = statement.catalog.statistics(id).is_some_and(|known| *known == found);
         Ok((!is_known).then_some(CatalogChange::SetStatistics(id, found)))

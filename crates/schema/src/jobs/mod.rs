@@ -156,10 +156,27 @@ impl Running {
 
     /// The job's last record. A job that is over is ready for nothing, so it shows the phase of its last work.
     fn ended(&self, error: Option<&SqlError>) -> Result<Job> {
-        let at = self.services.timestamp()?;
+        let (at, is_confined) = (self.services.timestamp()?, self.is_confined());
         let state = self.state.lock();
         let phase = if state.job.phase == JobPhase::Ready { state.last_work } else { state.job.phase };
-        Ok(Job { phase, ..state.job.ended(at, error) })
+        let mut job = Job { phase, ..state.job.ended(at, error) };
+        if let Some(error) = job.error.as_mut().filter(|_| is_confined) {
+            error.withhold_values();
+        }
+        Ok(job)
+    }
+
+    /// Whether the record, which is stored in every region, must hold no value of the job's rows.
+    fn is_confined(&self) -> bool {
+        let catalog = self.services.catalog.latest();
+        match self.table().and_then(|id| catalog.table(id)) {
+            Some(table) => catalog.is_confined(table),
+            None => {
+                let mut regions = catalog.databases().filter_map(|database| database.notes.regions.as_ref());
+                regions.any(|regions| !regions.supers.is_empty())
+                    && self.job().work == meridian_catalog::JobWork::Restore
+            }
+        }
     }
 
     /// The runner's row writes must not take effect above this timestamp.
@@ -186,9 +203,15 @@ impl Running {
 
     /// Counts finished rows, and sets the checkpoint to the spans in `rest`.
     pub(crate) fn advance(&self, rows: u64, rest: Vec<Span>) {
+        let is_confined = self.is_confined();
         let job = &mut self.state.lock().job;
         job.rows_done += rows;
-        job.rest = rest;
+        if is_confined {
+            // The rest begins at a row's key. Another runner reads the whole of each unfinished span again.
+            job.rest.retain(|span| rest.iter().any(|left| left.overlaps(span)));
+        } else {
+            job.rest = rest;
+        }
     }
 
     /// Counts finished rows, and then pauses as the node's load and the settings require.

@@ -16,8 +16,8 @@ use meridian_catalog::{
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::table::Prefix;
 use meridian_exec::{is_retry, sql_error};
-use meridian_keys::{JobId, SystemKey};
-use meridian_kv_api::{KvTxn, KvWrite, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
+use meridian_keys::JobId;
+use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ReadWriteOptions, ScanRequest};
 use meridian_types::{Key, Span, limits};
 use tokio::task::JoinHandle;
 
@@ -173,12 +173,14 @@ impl Walks<'_> {
         let (services, job) = (self.services, running.job());
         let mut checkpoint = self.checkpoint(job.id).await?;
         if checkpoint.as_ref().is_none_or(|checkpoint| checkpoint.is_starting) {
+            let homes = checkpoint.map_or_else(|| self.homes(job.id, tables, spans), |started| started.homes);
+            let first = Checkpoint { homes, ..Checkpoint::default() };
             if job.work == (JobWork::PartitionedDml { is_expiry: false }) {
-                self.store(running, Checkpoint { is_starting: true, ..Checkpoint::default() }).await?;
+                self.store(running, Checkpoint { is_starting: true, ..first.clone() }).await?;
                 self.mark(job.id, tables).await?;
             }
             let ahead = self.up_to_last_keys(spans).await?;
-            checkpoint = Some(self.store(running, Checkpoint { ahead, ..Checkpoint::default() }).await?);
+            checkpoint = Some(self.store(running, Checkpoint { ahead, ..first }).await?);
         }
         let checkpoint = checkpoint.unwrap_or_default();
         let total = match job.rows_total {
@@ -190,6 +192,12 @@ impl Walks<'_> {
         services.cancel.check().map(|()| checkpoint)
     }
 
+    fn homes(&self, id: JobId, tables: &BTreeSet<TableId>, spans: &[Span]) -> Vec<(Span, Key)> {
+        let catalog = self.services.catalog.latest();
+        let schema = tables.iter().find_map(|table| catalog.schema_by_id(catalog.table(*table)?.schema));
+        schema.map_or_else(Vec::new, |schema| Checkpoint::homes_of(&catalog, schema.database, id, spans))
+    }
+
     /// Stores a first checkpoint, unless the batches have begun. Returns the checkpoint that counts.
     async fn store(&self, running: &Running, first: Checkpoint) -> Result<Checkpoint> {
         let (id, txn) = (running.id(), self.services.kv.begin(ReadWriteOptions::default()));
@@ -199,9 +207,9 @@ impl Walks<'_> {
             let begun = stored.filter(|stored| !stored.is_starting);
             if begun.is_none() {
                 // While the job was starting, writers have noted all rows that they moved. Those ahead need no note.
-                let noted = Checkpoint::noted_keys(&*txn, id, None, usize::MAX).await?;
+                let noted = first.noted_keys(&*txn, id, None, usize::MAX).await?;
                 let needless = noted.iter().filter(|key| first.is_ahead(key));
-                let writes = needless.map(|key| Checkpoint::note(id, key, false)).chain([first.write(id)]);
+                let writes = needless.map(|key| first.note(id, key, false)).chain(first.writes(id));
                 txn.write(writes.collect()).await?;
             }
             txn.limit_commit_timestamp(running.lease_end());
@@ -303,14 +311,16 @@ impl Walks<'_> {
 
     /// Deletes the checkpoint and the notes of a job that is over. Without a checkpoint, no writer adds a note.
     pub(super) async fn forget(&self, id: JobId) -> Result<()> {
+        let mut last = Checkpoint::default();
         loop {
             let txn = self.services.kv.begin(ReadWriteOptions::default());
             txn.set_lock_timeout(Some(WALK_PATIENCE));
             let step = async {
-                Checkpoint::get(&*txn, id, Locking::EXCLUSIVE).await?;
-                let noted = Checkpoint::noted_keys(&*txn, id, None, limits::SCAN_PAGE_ROWS).await?;
-                let checkpoint = KvWrite { key: SystemKey::Checkpoint(id).encode(), value: None };
-                let writes = noted.iter().map(|key| Checkpoint::note(id, key, false)).chain([checkpoint]);
+                if let Some(stored) = Checkpoint::get(&*txn, id, Locking::EXCLUSIVE).await? {
+                    last = stored;
+                }
+                let noted = last.noted_keys(&*txn, id, None, limits::SCAN_PAGE_ROWS).await?;
+                let writes = noted.iter().map(|key| last.note(id, key, false)).chain(last.removals(id));
                 txn.write(writes.collect()).await?;
                 txn.commit().await?;
                 Ok(noted.len())

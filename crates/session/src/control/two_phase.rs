@@ -94,7 +94,11 @@ impl Session {
             return Err(outdated_plan());
         }
         // No wait for a lock follows. A cancel from here on would leave the outcome unknown.
-        two_phase::prepare(store, (&*txn, held), &named, log.as_deref(), &advisory).await?;
+        let homes = match store.geography().spans_regions() {
+            true => catalog.key_homes(meridian_catalog::DatabaseId(named.database)),
+            false => Default::default(),
+        };
+        two_phase::prepare(store, (&*txn, held), &named, log.as_deref(), &advisory, &homes).await?;
         let t = self.transaction.as_mut().expect("the transaction is open");
         (t.kv, t.deferred) = (None, Deferred::default());
         Ok(())

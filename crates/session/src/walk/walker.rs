@@ -295,7 +295,7 @@ impl Walker {
             self.session.run_query(&plan, statement.on_window(window), None, false, None, &mut sink).await?;
             self.session.cancel.set_timeout(None);
             checkpoint.rows_changed += sink.rows;
-            txn.write(vec![checkpoint.write(self.id)]).await.map_err(sql_error)?;
+            txn.write(checkpoint.writes(self.id)).await.map_err(sql_error)?;
         }
         let worked = begun.elapsed();
         self.session.commit().await?;
@@ -314,7 +314,8 @@ impl Walker {
         let mut rows = stretch.rows;
         if stored.ahead.is_empty() {
             // All keys are behind now, so the noted ones are due.
-            noted = Checkpoint::noted_keys(txn, id, None, self.size.rows())
+            noted = stored
+                .noted_keys(txn, id, None, self.size.rows())
                 .await
                 .map_err(|e| e.into_sql(sql_error))?;
             noted.retain(|_| !has(Bug::DueKeysAreLeft));
@@ -322,13 +323,13 @@ impl Walker {
             rows = noted.len();
         }
         for span in stretch.spans {
-            let done = Checkpoint::noted_keys(txn, id, Some(&span), usize::MAX).await;
+            let done = stored.noted_keys(txn, id, Some(&span), usize::MAX).await;
             let done = done.map_err(|e| e.into_sql(sql_error))?;
             spans.extend(without(span, if has(Bug::DoneKeysAreNotSkipped) { &[] } else { &done }));
             noted.extend(done);
         }
         let next = Checkpoint { ahead: stretch.rest, rows_seen: stored.rows_seen + rows as u64, ..stored };
-        let writes = noted.iter().map(|key| Checkpoint::note(id, key, false)).chain([next.write(id)]);
+        let writes = noted.iter().map(|key| next.note(id, key, false)).chain(next.writes(id));
         txn.write(writes.collect()).await.map_err(sql_error)?;
         Ok((spans, next))
     }
