@@ -159,7 +159,11 @@ impl ClusterAdmin {
         let mut first = None;
         for shard in &shards {
             let group = shard.group.get();
-            if let Some(departure) = plan_departure(shard, node, &nodes, &loads) {
+            let mut allowed = nodes.clone();
+            allowed.retain(|info| {
+                kind_of(shard, info.node).is_some() || self.gateway.core.tolerates(&shard.span, &info.region)
+            });
+            if let Some(departure) = plan_departure(shard, node, &allowed, &loads) {
                 first.get_or_insert((shard, departure));
             } else if self.finish_move(group).await? || self.has_changed(shard).await? {
                 return Ok(shards.len());

@@ -29,6 +29,9 @@ pub trait Residence: Send + Sync {
 
     /// Whether the key holds values that must stay in some regions.
     fn has_home(&self, key: &Key) -> bool;
+
+    /// Whether the super regions of a shard's keys allow a replica in a region.
+    fn tolerates(&self, shard: &Span, region: &str) -> bool;
 }
 
 impl Gateway {
@@ -77,6 +80,11 @@ impl Core {
     /// Whether the key holds values that must stay in some regions.
     pub(crate) fn has_home(&self, key: &Key) -> bool {
         self.residence().is_some_and(|residence| residence.has_home(key))
+    }
+
+    /// See [`Residence::tolerates`].
+    pub(crate) fn tolerates(&self, shard: &Span, region: &str) -> bool {
+        self.residence().is_none_or(|residence| residence.tolerates(shard, region))
     }
 
     /// Names the shards of a commit by their first keys, where their written keys must stay at home. The records of

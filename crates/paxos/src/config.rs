@@ -36,6 +36,8 @@ pub struct Config {
     pub short_lease: Option<Duration>,
     /// Sends [`Message::Extended`](crate::Message::Extended), which older releases do not know.
     pub extends_at_once: bool,
+    /// A former member learns no entry behind the last change of members, since its region may have no right to the data.
+    pub teaches_until_change: bool,
     /// The bug that the simulation must find.
     #[cfg(feature = "planted-bugs")]
     pub planted: Option<crate::Planted>,
@@ -58,6 +60,7 @@ impl Config {
             pace: Duration::ZERO,
             short_lease: None,
             extends_at_once: false,
+            teaches_until_change: false,
             #[cfg(feature = "planted-bugs")]
             planted: None,
         }

@@ -95,7 +95,9 @@ impl Core {
             out.snapshot_to.push(from);
             return;
         }
-        let chosen = self.log.chosen();
+        let is_limited = self.config.teaches_until_change && self.membership.kind(from).is_none();
+        let chosen =
+            if is_limited { self.log.chosen().min(self.membership_since) } else { self.log.chosen() };
         let mut bytes = 0;
         let entries = self.log.from(from_slot).take_while(|e| e.slot <= chosen);
         let entries = entries.take_while(|e| {

@@ -5,6 +5,7 @@ mod changes;
 mod far_transactions;
 mod global_tables;
 mod histories;
+mod residence;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +22,7 @@ pub use self::changes::{change_after_a_return, change_that_fails};
 pub use self::far_transactions::far_transactions;
 pub use self::global_tables::{global_parents, global_reads};
 pub use self::histories::regional_histories;
+pub use self::residence::residence;
 use crate::place::NodePlace;
 use crate::planted::Planted;
 use crate::run::{Violation, on_a_thread};

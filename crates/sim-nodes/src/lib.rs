@@ -95,6 +95,7 @@ pub use bad_blocks::bad_blocks;
 pub use cold_reads::cold_reads;
 pub use copies::{Shopped, copies};
 pub use future::future;
+pub use globe::residence;
 pub use globe::{
     AMERICA, ASIA, EUROPE, Globe, GlobeOptions, REGIONS, Reply, Sent, Sql, globe, regional_histories,
     round_trips,

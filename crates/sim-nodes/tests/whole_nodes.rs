@@ -18,6 +18,8 @@ mod liveness;
 mod regions;
 #[path = "whole_nodes/regions_counters.rs"]
 mod regions_counters;
+#[path = "whole_nodes/residence.rs"]
+mod residence;
 #[path = "whole_nodes/sites.rs"]
 mod sites;
 #[path = "whole_nodes/wrong_clocks.rs"]

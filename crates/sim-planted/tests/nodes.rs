@@ -18,6 +18,8 @@ mod links;
 mod outages;
 #[path = "nodes/reads.rs"]
 mod reads;
+#[path = "nodes/residence.rs"]
+mod residence;
 #[path = "nodes/sites.rs"]
 mod sites;
 #[path = "nodes/turns.rs"]

@@ -313,4 +313,8 @@ impl Residence for Storage {
         let is_kept = |piece: &Arc<Piece>| piece.policy.has_home() && piece.storage().is_some();
         self.read(|known| known.at(key.as_bytes()).is_some_and(is_kept))
     }
+
+    fn tolerates(&self, shard: &Span, region: &str) -> bool {
+        self.read(|known| known.within(shard).all(|piece| piece.policy.tolerates(region)))
+    }
 }

@@ -150,6 +150,7 @@ impl Replicas {
         let mut config = Config::new(group, self.node, seed);
         config.log_retain = self.options.log_retain;
         config.paxos.economize();
+        config.paxos.teaches_until_change = true;
         #[cfg(feature = "planted-bugs")]
         if let Some(crate::Planted::Shard(bug)) = self.bugs.get() {
             config.planted = Some(*bug);
