@@ -38,7 +38,9 @@ pub enum Planted {
     TrustFarGuess,
     /// A commit ignores the end of a replica's window (a child that has waited outlives its parent).
     CommitBeyondVote,
-    /// PREPARE TRANSACTION takes the near replica's word for its parents, and locks none (the same).
+    /// A commit ignores the start of that window (breaks I-7: it precedes a row that it has read).
+    CommitBelowVote,
+    /// PREPARE TRANSACTION takes the near replica's word for its parents, and locks none (it prepares an orphan).
     PrepareTrustsReplica,
     /// A node that starts trusts its clock (a jump between two starts destroys the past).
     TrustAtStart,

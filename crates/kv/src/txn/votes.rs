@@ -260,7 +260,9 @@ impl Txn {
         }
         let mut state = self.open()?;
         // A replica applies a commit only once its timestamp has passed, so every leader's clock allows this `since`.
-        state.bounds.since = state.bounds.since.max(window.prepare_ts).max(read_at.next());
+        if !self.core.has(Planted::CommitBelowVote) {
+            state.bounds.since = state.bounds.since.max(window.prepare_ts).max(read_at.next());
+        }
         if !self.core.has(Planted::CommitBeyondVote) {
             state.bounds.max = state.bounds.max.min(window.max_ts);
         }

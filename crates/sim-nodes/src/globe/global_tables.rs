@@ -17,7 +17,8 @@ fn factory(globe: &mut Globe) -> Result<Sql, String> {
     let admin = globe.connect(AMERICA, "factory")?;
     let tables = format!(
         r#"CREATE TABLE part (id int PRIMARY KEY, weight int) LOCALITY GLOBAL;
-           CREATE TABLE usage (id int PRIMARY KEY, part int REFERENCES part) LOCALITY REGIONAL BY TABLE IN "{EUROPE}""#
+           CREATE TABLE usage (id int PRIMARY KEY, part int REFERENCES part, count int)
+           LOCALITY REGIONAL BY TABLE IN "{EUROPE}""#
     );
     globe.run(&admin, &tables)?;
     globe
@@ -87,6 +88,17 @@ pub fn global_parents(seed: u64, planted: Planted) -> Result<(), Violation> {
             }
             globe.run(&us, "COMMIT")?;
             globe.receive(child)?;
+        }
+
+        // The block's last write precedes the GLOBAL commit that it then reads.
+        run_all(globe, &eu, &["BEGIN", "UPDATE usage SET count = 1 WHERE id = 0"])?;
+        globe.run(&us, "UPDATE part SET weight = 2 WHERE id = 14")?;
+        run_all(globe, &eu, &["SELECT weight FROM part WHERE id = 14", "COMMIT"])?;
+        let at = globe.run(&eu, "SHOW commit_timestamp")?.text();
+        let then =
+            globe.run(&eu, &format!("SELECT weight FROM part AS OF SYSTEM TIME '{at}' WHERE id = 14"))?;
+        if then.text() != "2" {
+            return Err("a block has committed before a row that it has read".to_owned());
         }
 
         for changed in [13, 12] {

@@ -172,6 +172,7 @@ fn a_vote_that_overlooks_an_old_prepare_record_is_found() {
 fn gateways_that_trust_a_replica_for_too_long_are_found() {
     for (bug, says) in [
         (Gateway::CommitBeyondVote, "a child that has waited"),
+        (Gateway::CommitBelowVote, "before a row that it has read"),
         (Gateway::PrepareTrustsReplica, "the preparation of an orphan"),
     ] {
         let planted = Planted { gateway: Some(bug), ..Planted::default() };
