@@ -1,5 +1,7 @@
 //! Scripts for GLOBAL tables beside regional ones (docs/decisions/0132).
 
+use meridian_types::NodeId;
+
 use super::{AMERICA, ASIA, EUROPE, Globe, GlobeOptions, Reply, Sql, globe};
 use crate::planted::Planted;
 use crate::run::Violation;
@@ -28,7 +30,7 @@ fn factory(globe: &mut Globe) -> Result<Sql, String> {
 }
 
 /// A session whose node has learned where the tables are.
-fn warm(globe: &mut Globe, node: meridian_types::NodeId) -> Result<Sql, String> {
+fn warm(globe: &mut Globe, node: NodeId) -> Result<Sql, String> {
     let session = globe.connect_to(node, "factory")?;
     for _ in 0..2 {
         globe.run(&session, "SET send_statements = off; SELECT count(*) FROM part, usage")?;
@@ -45,7 +47,12 @@ fn fails(what: &str, answer: Result<Reply, String>, state: &str) -> Result<(), S
 }
 
 fn run_all(globe: &mut Globe, session: &Sql, statements: &[&str]) -> Result<u64, String> {
-    statements.iter().map(|sql| Ok(globe.run(session, sql)?.millis)).sum()
+    statements.iter().map(|sql| globe.run(session, sql).map(|reply| reply.millis)).sum()
+}
+
+fn is_local(globe: &mut Globe, session: &Sql, statements: &[&str]) -> Result<(), String> {
+    let millis = run_all(globe, session, statements)?;
+    if millis < LOCAL_MS { Ok(()) } else { Err(format!("{statements:?} took {millis} ms")) }
 }
 
 /// Children in Europe meet transactions in America that delete, lock or change their parents.
@@ -121,12 +128,6 @@ pub fn global_parents(seed: u64, planted: Planted) -> Result<(), Violation> {
 pub fn global_reads(seed: u64) -> Result<(), Violation> {
     globe(seed, GlobeOptions::default(), |globe| {
         let us = factory(globe)?;
-        let is_local = |globe: &mut Globe, session: &Sql, statements: &[&str]| match run_all(
-            globe, session, statements,
-        )? {
-            0..LOCAL_MS => Ok(()),
-            millis => Err(format!("{statements:?} took {millis} ms")),
-        };
         let (read, join) = (
             "SELECT weight FROM part WHERE id = 1",
             "SELECT weight FROM usage JOIN part p ON p.id = usage.part",
