@@ -5,7 +5,7 @@ use meridian_types::Gate;
 use crate::{CatalogSnapshot, ForeignKeyDesc, Locality, TableDesc, TableRef};
 
 impl CatalogSnapshot {
-    /// True if a new child may take no lock on its parent, because the region's replica of a GLOBAL table votes instead.
+    /// True if a new child may take no lock on its GLOBAL parent, because the region's replica votes instead.
     pub fn is_checked_by_vote(&self, child: &TableDesc, key: &ForeignKeyDesc) -> bool {
         let is_read_abroad = |parent: &TableRef| {
             self.regions_of(parent).is_some_and(|regions| regions.all.len() > 1)

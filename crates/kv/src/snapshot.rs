@@ -8,7 +8,7 @@
 //!   AtLeast(t)          max(t, now - closed lag), or what the near replicas can serve (see `stale`)
 //! ```
 //! A point read at a fresh timestamp goes to the leader, which answers without waiting. If the leader is far away, or
-//! the table is GLOBAL, the region's replica has the timestamp closed and then serves all reads at it ([`crate::near`]).
+//! the table is GLOBAL, the region's replica has the timestamp closed and then serves all reads at it.
 //!
 //! Scans prefer the local replica, and reads at a closed timestamp the quickest one. The leader is the fallback for
 //! both. A slow read is also sent to a second replica ([`crate::hedge`]). Many reads in a row are a

@@ -1,7 +1,7 @@
 //! Locks that keep new children away from the rows of a GLOBAL table (docs/decisions/0132).
 //!
-//! A child finds such a parent at its region's replica, which sees no locks. So FOR UPDATE and LOCK TABLE lock the spans
-//! where the children's entries lie, as DELETE does.
+//! A child finds such a parent at its region's replica, which sees no locks. So FOR UPDATE and LOCK TABLE lock the
+//! spans where the children's entries lie, as DELETE does.
 
 use meridian_catalog::{TableDesc, TableRef};
 use meridian_datum::{Datum, Result, SqlState};

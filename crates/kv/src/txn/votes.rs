@@ -108,7 +108,7 @@ struct Poll {
 }
 
 impl Txn {
-    /// False if a plain read of these keys must lock, because the attempt reads under locks and no replica votes on them.
+    /// False if a plain read of these keys must lock, because the attempt reads under locks and they get no vote.
     pub(crate) fn may_read_unlocked(&self, keys: Keys<'_>) -> bool {
         let votes = |shard: Arc<Shard>| self.core.voting_replica(&shard).is_some();
         !self.voting.locks_others
@@ -174,7 +174,7 @@ impl Txn {
         self.voting.is_on && (self.needs_validation() || !self.live.state.lock().parents.keys.is_empty())
     }
 
-    /// Precedes the commit's messages. Afterwards no parent is deferred, and the read set has only what leaders must prove.
+    /// Precedes the commit's messages. Afterwards no parent is deferred, and leaders must prove the whole read set.
     pub(super) async fn collect_votes(&self) -> Result<(), KvError> {
         let wait_limits = self.commit_wait_limits(&self.live.state.lock());
         let settled = wait_limits.unless_stopped(async {
@@ -286,8 +286,8 @@ impl Txn {
         self.note(locked).map(drop)
     }
 
-    /// One replica's window; `None` if it declines. The ballot's reads were made at `read_at`, and its parents were found
-    /// at `parents_at` or later.
+    /// One replica's window; `None` if it declines. The ballot's reads were made at `read_at`, and its parents were
+    /// found at `parents_at` or later.
     ///
     /// # Errors
     /// [`KvError::Retry`] if a read has changed or a parent is gone.

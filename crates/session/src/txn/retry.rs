@@ -308,8 +308,8 @@ impl Txn {
         }
     }
 
-    /// `true` if a replayed step violates a foreign key whose parents are checked at the commit. The violation is then the
-    /// commit's error, as for a deferred constraint.
+    /// `true` if a replayed step violates a foreign key whose parents are checked at the commit. The violation is then
+    /// the commit's error, as for a deferred constraint.
     fn has_lost_global_parent(&self, error: &SqlError) -> bool {
         let Some(lease) = self.lease.as_ref().filter(|_| error.state == SqlState::FOREIGN_KEY_VIOLATION)
         else {
