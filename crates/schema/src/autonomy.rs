@@ -5,7 +5,7 @@
 //! ```
 //! Only the recall is needed for safety. The wait before it keeps other changes from queueing behind this one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -14,7 +14,7 @@ use meridian_catalog::{AutonomyScope, CatalogChange, CatalogSnapshot, DatabaseId
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_kv_api::{ClockInfo, FAR_ROUND_TRIP, KvTxn, SiteRole};
-use meridian_types::Timestamp;
+use meridian_types::{NodeId, Timestamp};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::DdlServices;
@@ -24,18 +24,14 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How long SET REGIONAL AUTONOMY waits for the first leases.
 const LEASED_WITHIN: Duration = Duration::from_secs(30);
+/// How often, and at which intervals, the round trips to time masters are looked at before a refusal.
+const MASTER_LOOKS: usize = 5;
+const MASTER_PAUSE: Duration = Duration::from_secs(1);
 /// A region needs a majority of a shard's three voters.
 const NODES_MIN: usize = 3;
 
 fn refusal(message: String, hint: &'static str) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint)
-}
-
-/// `true` unless the node needs time masters in other regions for a majority.
-fn has_near_masters(clock: &ClockInfo) -> bool {
-    let near =
-        clock.sources.iter().filter(|source| Duration::from_nanos(source.round_trip_ns) < FAR_ROUND_TRIP);
-    clock.sources.is_empty() || 2 * near.count() > clock.sources.len()
 }
 
 impl DdlServices {
@@ -57,9 +53,7 @@ impl DdlServices {
         if new.is_empty() {
             return Ok(());
         }
-        let (nodes, clocks) =
-            self.cancel.guard(futures::future::join(self.cluster.nodes(), self.cluster.clocks())).await?;
-        let (nodes, clocks) = (nodes.map_err(sql_error)?, clocks.map_err(sql_error)?);
+        let nodes = self.cancel.guard(self.cluster.nodes()).await?.map_err(sql_error)?;
         for region in new {
             let here: Vec<_> =
                 nodes.iter().filter(|node| node.region == *region).map(|node| node.node).collect();
@@ -70,18 +64,35 @@ impl DdlServices {
                 );
                 return Err(refusal(message, "Start more nodes in that region."));
             }
-            if let Some(clock) =
-                clocks.iter().find(|clock| here.contains(&clock.node) && !has_near_masters(clock))
-            {
+            if self.has_far_masters(&here).await? {
                 let message = format!("regional autonomy needs time masters in region \"{region}\"");
                 return Err(refusal(message, "Give its nodes time masters of their own, or --clock system.")
-                    .with_detail(format!(
-                        "Most masters of node {} are {FAR_ROUND_TRIP:?} away or more.",
-                        clock.node.get()
-                    )));
+                    .with_detail("Half of their masters or more are about as far away as another region."));
             }
         }
         Ok(())
+    }
+
+    /// `true` if one of these nodes needs masters in other regions for a majority. Masters name no region, so their
+    /// round trips decide. A busy machine lengthens those, so each master's shortest one counts.
+    async fn has_far_masters(&self, nodes: &[NodeId]) -> Result<bool> {
+        let Some(distances) = self.distances() else { return Ok(false) };
+        let far = FAR_ROUND_TRIP.max(distances.farthest / 4).as_nanos() as u64;
+        let mut shortest: BTreeMap<String, u64> = BTreeMap::new();
+        for _ in 0..MASTER_LOOKS {
+            let mut clocks = self.cancel.guard(self.cluster.clocks()).await?.map_err(sql_error)?;
+            clocks.retain(|clock| nodes.contains(&clock.node) && !clock.sources.is_empty());
+            for source in clocks.iter().flat_map(|clock| &clock.sources) {
+                let known = shortest.entry(source.master.clone()).or_insert(u64::MAX);
+                *known = source.round_trip_ns.min(*known);
+            }
+            let near = |clock: &ClockInfo| clock.sources.iter().filter(|s| shortest[&s.master] < far).count();
+            if clocks.iter().all(|clock| 2 * near(clock) > clock.sources.len()) {
+                return Ok(false);
+            }
+            self.cancel.guard(sleep(MASTER_PAUSE)).await?;
+        }
+        Ok(true)
     }
 
     /// After a change of its regions, waits until each region of a database with autonomy holds its lease.
