@@ -148,8 +148,8 @@ fn portable_session(
         .then_some(catalog)
 }
 
-/// The region of each access to a table by row; see [`PlannedStatement::named_regions`].
-type Named = Vec<(TableId, Option<String>)>;
+/// An access to a table by row, with its region; see [`PlannedStatement::named_regions`].
+type Access = (TableId, Option<String>);
 
 /// Where the rows are that a request needs of a table.
 enum Place<'a> {
@@ -159,7 +159,12 @@ enum Place<'a> {
     Unknown,
 }
 
-fn place<'a>(catalog: &CatalogSnapshot, regions: &'a Regions, table: &TableDesc, named: &Named) -> Place<'a> {
+fn place<'a>(
+    catalog: &CatalogSnapshot,
+    regions: &'a Regions,
+    table: &TableDesc,
+    named: &[Access],
+) -> Place<'a> {
     let placement = catalog.placement_of(table, Part::Whole);
     let home = match catalog.locality_of(table) {
         Locality::Global => return Place::Everywhere,
@@ -197,7 +202,7 @@ fn tables_of<'a>(
     session: &Session,
     catalog: &'a CatalogSnapshot,
     objects: impl Iterator<Item = ObjectId>,
-    named: &Named,
+    named: &[Access],
 ) -> Option<Tables<'a>> {
     let regions = catalog.database(&session.database)?.notes.regions.as_ref()?;
     let own = session.shared.kv.geography().own_region()?;
@@ -223,7 +228,7 @@ fn may_go(
     catalog: &CatalogSnapshot,
     planned: &PlannedStatement,
     params: &[Datum],
-) -> Option<Named> {
+) -> Option<Vec<Access>> {
     let named = planned.named_regions(params);
     let may_go = tables_of(session, catalog, planned.uses.iter().copied(), &named).is_some()
         && is_portable(planned)
@@ -245,7 +250,7 @@ fn choose(
     catalog: &CatalogSnapshot,
     text: Arc<str>,
     plans: Vec<Arc<CachedPlan>>,
-    named: &Named,
+    named: &[Access],
 ) -> Option<Request> {
     // The transaction must end with the request, and not before.
     let is_begin =
