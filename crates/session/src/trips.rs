@@ -189,6 +189,10 @@ pub(crate) fn send_analyzed(
 ) -> Result<(), SqlError> {
     let (start, trips) = (sink.position(), spans_regions(session).then(trips::so_far));
     send_lines(&analyzed.lines(trips.clone()), &rows, eval, sink)?;
+    // A visit keeps no statistics, so its commit would find these trips again.
+    if let Some(visit) = session.view.visit.get() {
+        visit.note_trips(&trips::take());
+    }
     if let Some(trips) = trips.filter(|_| session.transaction.as_ref().is_some_and(|t| !t.is_explicit)) {
         let (end, bytes) = (sink.position(), sink.appended(start).map(<[u8]>::to_vec));
         let shown = ShownPlan { analyzed, rows, trips, of_commit: Trips::default(), start, end, bytes };
