@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use meridian_datum::{Batch, Result};
-use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanRequest, Stretch, trips};
+use meridian_kv_api::{FragmentPage, Locking, ReadLock, ScanRequest, SpansRequest, Stretch, trips};
 use meridian_plan::Expr;
 use meridian_plan::physical::Scan;
 use meridian_types::{KeyValues, Span};
@@ -118,6 +118,28 @@ pub(super) fn has_abroad(statement: &Statement, spans: &[Span]) -> bool {
         spans.iter().rev().take(SPANS_AHEAD).flat_map(|span| statement.txn.stretches(span.clone()));
     geography.spans_regions()
         && stretches.any(|stretch| stretch.is_remote && !geography.is_stored_nearby(&stretch.span.start))
+}
+
+/// Reads a row from each near replica whose leader is in another region, side by side. Such a replica asks its leader to
+/// close the scan's timestamp, which would otherwise cost a round trip for each shard.
+pub(super) async fn close_abroad(statement: &Statement, spans: &[Span], locking: Locking) -> Result<()> {
+    let geography = statement.kv.geography();
+    if !geography.spans_regions() {
+        return Ok(());
+    }
+    let spans: Vec<Span> = spans
+        .iter()
+        .take(SPANS_AHEAD)
+        .flat_map(|span| statement.txn.stretches(span.clone()))
+        .map(|stretch| stretch.span)
+        .filter(|span| geography.is_led_abroad(&span.start) && geography.is_stored_nearby(&span.start))
+        .collect();
+    if spans.len() > 1 {
+        statement.txn.expect_several_reads().map_err(crate::sql_error)?;
+        let request = SpansRequest { spans, reverse: false, limit: 1, locking };
+        statement.wait(statement.rows().scan_spans(request)).await?;
+    }
+    Ok(())
 }
 
 impl ReadAhead {

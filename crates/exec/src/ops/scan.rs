@@ -185,6 +185,9 @@ impl<'a> ScanOp<'a> {
                 State::Short(ShortSpans::new(spans, self.scan.reverse, wanted), 0)
             }
             KeySpans::Ranges(mut spans) => {
+                if !is_limited && self.locking.lock == ReadLock::None && !self.scan.for_update {
+                    read_ahead::close_abroad(self.ctx.stmt, &spans, self.locking).await?;
+                }
                 if !self.scan.reverse {
                     spans.reverse();
                 }

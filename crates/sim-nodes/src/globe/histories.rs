@@ -52,7 +52,7 @@ pub fn regional_histories(seed: u64, time: Duration, planted: Planted) -> Result
     })
 }
 
-fn schema(name: &str, rng: &mut SmallRng) -> Vec<String> {
+fn schema(name: &str, has_zones: bool, rng: &mut SmallRng) -> Vec<String> {
     let in_europe = format!("REGIONAL BY TABLE IN \"{EUROPE}\"");
     let mut statements = vec![
         format!("ALTER DATABASE defaultdb SET PRIMARY REGION \"{AMERICA}\""),
@@ -61,7 +61,7 @@ fn schema(name: &str, rng: &mut SmallRng) -> Vec<String> {
     ];
     match rng.random_range(0..4) {
         0 => statements.push("ALTER DATABASE defaultdb SURVIVE REGION FAILURE".to_owned()),
-        1 => statements.push("ALTER DATABASE defaultdb SET REGIONAL AUTONOMY '1min'".to_owned()),
+        1 if has_zones => statements.push("ALTER DATABASE defaultdb SET REGIONAL AUTONOMY '1min'".to_owned()),
         _ => {}
     }
     let localities = ["REGIONAL BY ROW", in_europe.as_str(), "GLOBAL"];
@@ -97,7 +97,7 @@ fn run(globe: &mut Globe, seed: u64, time: Duration, events: &mut Vec<String>) -
     let (name, moved) = if seed.is_multiple_of(2) { ("bank", "bank_0") } else { ("list-append", "list_0") };
     let mut rng = stream(seed, 132);
     let admin = globe.connect(AMERICA, "defaultdb")?;
-    for sql in schema(name, &mut rng) {
+    for sql in schema(name, globe.nodes_in(ASIA).len() > 1, &mut rng) {
         globe.run(&admin, &sql)?;
         events.push(sql);
     }
