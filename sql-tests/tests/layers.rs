@@ -199,7 +199,8 @@ fn only_the_retry_loop_restarts_a_transaction() {
         // These write in transactions of the node, which no client sees.
         (
             "retry_of",
-            "advisory/node.rs available/committer.rs notify/node.rs sequences/node.rs system_rows.rs",
+            "advisory/node.rs available/committer.rs notify/node.rs sequences/node.rs sequences/store.rs \
+             sent/answers.rs system_rows.rs",
         ),
         // These define or forward the method.
         ("run_again", "advisory/session.rs sequences/session.rs"),
