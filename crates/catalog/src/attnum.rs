@@ -22,8 +22,14 @@ impl TableDesc {
         ids.into_iter().flatten()
     }
 
-    /// The number of a column.
+    /// The number of a column. A hidden region, which dumps are shown, comes behind all others.
     pub fn attnum(&self, column: ColumnId) -> u32 {
+        if self.is_region_column(column) && self.columns[self.ordinal(column)].hidden {
+            let shown = self.columns.iter().filter(|c| !c.hidden).map(|c| c.id);
+            let last =
+                shown.chain(self.notes.dropped_columns.keys().copied()).filter(|id| *id != column).max();
+            return last.map_or(0, |id| self.attnum(id)) + 1;
+        }
         column.0 - self.uncounted().filter(|id| *id < column).count() as u32
     }
 

@@ -119,11 +119,11 @@ async fn copy_dumps_and_triggers_name_the_region() {
     fails(&mut s, "insert into p values (3)", "42704").await;
     assert_eq!(rows(&mut s, REGIONS).await, "1 | eu; 2 | us");
 
-    let columns =
-        "select attname from pg_attribute where attrelid = 'p'::regclass and attnum > 0 order by attnum";
-    assert_eq!(rows(&mut s, columns).await, "id");
+    run(&mut s, "alter table p add later int").await;
+    let columns = "select attname, attnum from pg_attribute where attrelid = 'p'::regclass and attnum > 0 order by attnum";
+    assert_eq!(rows(&mut s, columns).await, "id | 1; later | 2");
     run(&mut s, "set application_name = pg_dump").await;
-    assert_eq!(rows(&mut s, columns).await, "id; meridian_region");
+    assert_eq!(rows(&mut s, columns).await, "id | 1; later | 2; meridian_region | 3");
     run(
         &mut s,
         "create table dumped (id int primary key, meridian_region text); insert into dumped values (1, 'us')",

@@ -1,18 +1,13 @@
 //! SET LOCALITY that rewrites a table: to REGIONAL BY ROW, away from it, or to another region column.
 
-use meridian_catalog::{Locality, ROW_REGION, RowRegion, TableDesc, TableRef};
+use meridian_catalog::{Locality, ROW_REGION, TableDesc, TableRef};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
 use super::DdlBinder;
 use super::stored::plain_ident;
 use crate::bind::definition::definition_of;
-use crate::ddl::{AlterAction, Ddl, NewColumn, NewRowRegion};
+use crate::ddl::{AlterAction, Ddl, NewRowRegion};
 use crate::expr::Expr;
-
-/// `true` if the table's keys have the rows' regions, in this release's layout or in that of 0.3.
-pub(super) fn lies_by_region(table: &TableDesc) -> bool {
-    table.row_region.is_some() || table.hidden_region().is_some()
-}
 
 /// `true` if the table is REGIONAL BY ROW in this release's layout, by `column` or else by the hidden one.
 fn has_layout(table: &TableDesc, column: Option<&str>) -> bool {
@@ -45,7 +40,7 @@ impl DdlBinder<'_> {
             return Err(SqlError::unsupported("REGIONAL BY ROW for a materialized view"));
         }
         let is_related = !table.notes.lineage.parents.is_empty() || snapshot.has_heirs(table.id);
-        if *locality == Locality::ByRow && is_related && !lies_by_region(table) {
+        if *locality == Locality::ByRow && is_related && !table.lies_by_region() {
             return Err(SqlError::unsupported("REGIONAL BY ROW for a table with inheritance"));
         }
         let mut changes = Vec::new();
@@ -69,12 +64,11 @@ impl DdlBinder<'_> {
         column: Option<&str>,
     ) -> Result<(Vec<AlterAction>, Option<NewRowRegion>, Option<usize>)> {
         let not_null = |column| AlterAction::SetNullable { column, nullable: false, is_proven: false };
-        if let Some(name) = column {
-            let region = self.named_region(table, name)?;
+        let mut d = definition_of(self.ctx.snapshot, table);
+        if column.is_some() {
+            let region = self.row_region(&mut d, column)?;
             let mut actions = vec![not_null(region.column)];
-            if table.hidden_region() != Some(region.column) {
-                actions.extend(self.drop_hidden_region(table)?);
-            }
+            actions.extend(self.drop_hidden_region(table)?);
             return Ok((actions, Some(region), None));
         }
         if let Some((ordinal, own)) = table.column_by_name(ROW_REGION) {
@@ -93,37 +87,10 @@ impl DdlBinder<'_> {
             }
             return Ok((actions, Some(NewRowRegion { column: ordinal, inputs: Vec::new() }), None));
         }
-        let region = NewRowRegion { column: table.columns.len(), inputs: Vec::new() };
-        let column = NewColumn {
-            nullable: false,
-            default: Some("gateway_region()".to_owned()),
-            hidden: true,
-            ..NewColumn::plain(ROW_REGION.to_owned(), DataType::Text)
-        };
+        let region = self.row_region(&mut d, None)?;
+        let column = d.columns[region.column].clone();
         let default = Some(Expr::Const(Datum::from(self.home_of(table).as_str()), DataType::Text));
         Ok((vec![AlterAction::AddColumn { column, default }], Some(region), table.region_ordinal()))
-    }
-
-    /// The column that `AS` names.
-    fn named_region(&self, table: &TableDesc, name: &str) -> Result<NewRowRegion> {
-        let Some((column, own)) =
-            table.column_by_name(name).filter(|(_, c)| !c.hidden || c.is_hidden_region())
-        else {
-            let message = format!("column \"{name}\" of relation \"{}\" does not exist", table.name);
-            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
-        };
-        if !RowRegion::admits(&own.ty) {
-            let message = format!("column \"{name}\" must be of type text to name a region");
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-        }
-        let generated = crate::generated_columns(self.ctx.snapshot, table)?;
-        let value = generated.iter().find(|(at, _)| *at == column).map(|(_, value)| value);
-        let reads = |at: &usize| {
-            value.is_some_and(|value| {
-                value.any(&mut |e| matches!(e, Expr::Column { index, .. } if index == at))
-            })
-        };
-        Ok(NewRowRegion { column, inputs: (0..table.columns.len()).filter(reads).collect() })
     }
 
     /// The region where a table's rows are at home so far. They stay there.

@@ -200,7 +200,7 @@ impl DdlBinder<'_> {
             return Ok(ordinary.clone());
         }
         self.check_locality(locality, table.schema, table.interleave.is_some()).at(name.position)?;
-        let has_regions = super::layout::lies_by_region(&table);
+        let has_regions = table.lies_by_region();
         if self.ctx.snapshot.has(meridian_types::Gate::Regions4)
             && (*locality == Locality::ByRow || has_regions)
         {
