@@ -4,7 +4,7 @@
 //! so that the store can make sorted files of it.
 //! Large values come behind the rows, so entries that need one are made at the end, from the restored table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt};
@@ -18,7 +18,7 @@ use meridian_exec::sql_error;
 use meridian_exec::table::corrupted;
 use meridian_keys::{self as keys, KeyBuilder};
 use meridian_kv_api::{Locking, ReadBound, ReadOnlyOptions, ScanRequest};
-use meridian_types::{Gate, KeyValues, Timestamp};
+use meridian_types::{Gate, Key, KeyValues, Timestamp};
 
 use super::file_error;
 use super::source::Rows;
@@ -60,6 +60,8 @@ pub(super) struct Loading {
     encoders: Arc<Vec<Encoder>>,
     /// Storages of the backup with those of the new tables.
     storages: Arc<BTreeMap<u64, u64>>,
+    /// For a table that lies by region: its name, and the regions of its new database.
+    homes: Option<Arc<(String, BTreeSet<String>)>>,
 }
 
 struct Encoded {
@@ -81,7 +83,12 @@ impl Loading {
             let ids = derived(table);
             encoders.push(Encoder::new(catalog, table, &backfill::entries(catalog, table, &ids)?)?);
         }
-        Ok(Loading { tables, encoders: Arc::new(encoders), storages: Arc::new(storages) })
+        // Such a table is never interleaved, so all rows are its own.
+        let homes = tables.iter().find(|table| table.row_region.is_some()).map(|table| {
+            let regions = catalog.regions_of(table).map(|regions| regions.all.clone());
+            Arc::new((table.name.clone(), regions.unwrap_or_default()))
+        });
+        Ok(Loading { tables, encoders: Arc::new(encoders), storages: Arc::new(storages), homes })
     }
 
     /// Writes all rows. Stops early where operators want that.
@@ -212,9 +219,12 @@ impl Loading {
 
     /// The rows of a page as the new tables have them, and what their indexes have of them.
     fn encoded(&self, page: KeyValues) -> BoxFuture<'static, Result<Encoded>> {
-        let (encoders, storages) = (self.encoders.clone(), self.storages.clone());
+        let (encoders, storages, homes) = (self.encoders.clone(), self.storages.clone(), self.homes.clone());
         let made = tokio::spawn(async move {
             let moved = moved(page, &storages)?;
+            if let Some((table, regions)) = homes.as_deref() {
+                check_regions(&moved, table, regions)?;
+            }
             let mut entries = Vec::with_capacity(1 + encoders.len());
             let rows = moved.iter().filter(|(key, _)| !keys::pieces::contains(key)).count();
             let has_large = rows < moved.len() || moved.iter().any(|(_, value)| has_references(value));
@@ -230,6 +240,20 @@ impl Loading {
         });
         async move { made.await.map_err(|e| SqlError::internal(format!("rows were not made: {e}")))? }.boxed()
     }
+}
+
+/// Refuses rows of a region that their new database lacks. No search would find them there.
+fn check_regions(page: &KeyValues, table: &str, regions: &BTreeSet<String>) -> Result<()> {
+    for (key, _) in page.iter().filter(|(key, _)| !keys::pieces::contains(key)) {
+        let (region, _) = keys::regional::split(&Key::copy_from(key)).map_err(corrupted)?;
+        if !regions.contains(&region) {
+            let message =
+                format!("table \"{table}\" has rows in region \"{region}\", which the database lacks");
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+                .with_hint("Give the database that region first, or restore the whole database."));
+        }
+    }
+    Ok(())
 }
 
 /// The indexes whose entries or claims are made from the rows, because backups have neither.

@@ -50,6 +50,37 @@ async fn tables_become_regional_and_plain_again() {
 }
 
 #[tokio::test]
+async fn writers_go_on_during_a_conversion() {
+    let (world, mut s) = three_regions().await;
+    for name in ["p", "plain"] {
+        run(&mut s, &format!("create table {name} (id int primary key, v int unique, r text not null)"))
+            .await;
+        run(&mut s, &format!("insert into {name} select g, g, 'eu' from generate_series(1, 3000) g")).await;
+    }
+    run(&mut s, "set cluster setting schema_changes.rest = '50ms'").await;
+    let mut other = world.session().await;
+    let write = async {
+        let mut n = 0;
+        while table(&world, "p").await.row_region.is_none() {
+            n += 1;
+            let write = match n % 4 {
+                0 => format!("update # set r = 'us' where id = {n}"),
+                1 => format!("delete from # where id = {n}; insert into # values ({n}, {n}, 'local')"),
+                2 => format!("update # set v = -v where id = {n}"),
+                _ => format!("delete from # where id = {n}"),
+            };
+            run(&mut other, &format!("{}; {}", write.replace('#', "p"), write.replace('#', "plain"))).await;
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
+    };
+    tokio::join!(run(&mut s, "alter table p set locality regional by row as r"), write);
+    run(&mut s, "select meridian.check_table('p')").await;
+    let differences =
+        "select count(*) from ((table p except table plain) union all (table plain except table p)) d";
+    assert_eq!(rows(&mut s, differences).await, "0");
+}
+
+#[tokio::test]
 async fn a_row_without_a_region_stops_the_conversion() {
     let (world, mut s) = three_regions().await;
     run(&mut s, "create table p (id int primary key, r text); insert into p values (1, null)").await;
@@ -100,6 +131,9 @@ async fn a_restored_database_has_regions_claims_and_flags() {
     fails(&mut twin, "insert into p values (1)", "23505").await;
     run(&mut twin, "delete from p where id = 1").await;
     assert_eq!(rows(&mut twin, "select count(*) from c").await, "0");
+    run(&mut s, "create database narrow primary region \"local\"").await;
+    let restore = format!("restore table defaultdb.public.p from {}", place.url());
+    fails(&mut in_database(&world, "narrow").await, &restore, "42704").await;
 }
 
 #[tokio::test]
