@@ -51,7 +51,7 @@ chaos: release
 	$(TARGET)/release/meridian sim --for 60s
 	MORE_SEEDS=1 $(CARGO) test --release $(CRATES) --test whole_nodes
 	MERIDIAN_BACKUP_SEEDS=100 $(CARGO) test --release $(CRATES) --lib random_backups
-	$(CARGO) build --release $(CRATES) --bin chaos
+	$(CARGO) build --release $(CRATES) --bin chaos --bin slt
 	$(TARGET)/release/chaos run
 	$(TARGET)/release/chaos network
 	for seed in 1 2; do $(TARGET)/release/chaos outages 10 $$seed || exit; done
@@ -66,6 +66,8 @@ chaos: release
 	for seed in 1 2 3 4 5; do ./sql-tests/drills/operators $$seed 14 || exit; done
 	./sql-tests/drills/power --losses 30
 	./sql-tests/drills/blocks 1 500
+	./sql-tests/drills/by_row
+	./sql-tests/drills/residence
 	./sql-tests/drills/growth
 	./sql-tests/drills/memory
 	./sql-tests/drills/steady
