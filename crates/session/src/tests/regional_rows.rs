@@ -18,7 +18,7 @@ const COMPUTED: &str = "home text generated always as \
 const DESIGNS: [&str; 6] = [
     ", primary key (a, b), unique (u)) @; create index on t (s, b desc); create index on t using gin (j)",
     ", primary key (a, b) using hash with (buckets = 3)) @; create unique index on t (u desc) where b > 1",
-    ", unique nulls not distinct (a, b, u), exclude (s with =, r with &&)) @; create index on t (lower(s))",
+    ", unique nulls not distinct (a, b, u), exclude using gist (r with &&)) @; create index on t (lower(s))",
     ", primary key (b, a), unique (u) deferrable) @; create index on t (s) include (u)",
     ", primary key (a, b)) partition by range (b) @; create table t1 partition of t for values from (0) to (2);
      create table t2 partition of t default; create index on t (u)",
@@ -28,7 +28,7 @@ const DESIGNS: [&str; 6] = [
 
 /// Each `#` becomes a small number.
 const STATEMENTS: [&str; 26] = [
-    "insert into t (a, b, u, s, r, j) values (#, #, #.0, 's#', int4range(#, 7), '[#, #]')",
+    "insert into t (a, b, u, s, r, j) values (#, #, #.0, 's#', int4range(#, 7) * int4range(0, #), '[#, #]')",
     "insert into t (a, b, u, s, j) values (#, #, #.00, 's#', '[#]'), (#, #, null, null, '[#]')",
     "insert into t (a, b, u) values (#, #, #), (#, #, #) on conflict do nothing",
     "insert into t (a, b, u) values (#, #, #) on conflict (a, b) do update set s = 's#' returning a, b, u, s",
