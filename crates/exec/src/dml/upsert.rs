@@ -275,7 +275,10 @@ async fn in_all_regions<'t>(
         for (conflict, (hit, is_unclaimed)) in row.iter_mut().zip(found.by_ref()) {
             match hit {
                 Some((key, value)) => (conflict.key, conflict.value) = (key, Some(value)),
-                None if is_unclaimed => free.extend(conflict.index.claim_of(&conflict.key)?),
+                // A claim of an unfinished index may be missing although its entry is not.
+                None if is_unclaimed && is_finished(conflict.index) => {
+                    free.extend(conflict.index.claim_of(&conflict.key)?)
+                }
                 None => {}
             }
         }

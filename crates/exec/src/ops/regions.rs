@@ -96,7 +96,12 @@ pub(super) fn locality_rows(stmt: &Statement) -> Vec<Vec<Datum>> {
             Locality::ByRow => "",
         };
         let home = if home.is_empty() { Datum::Null } else { text(home) };
-        let locality = if table.is_available() { "AVAILABLE".to_owned() } else { locality.to_string() };
+        let named = table.region_ordinal().map(|at| &table.columns[at]).filter(|column| !column.hidden);
+        let locality = match named {
+            Some(column) => format!("{locality} AS {}", meridian_catalog::quote_ident(&column.name)),
+            None if table.is_available() => "AVAILABLE".to_owned(),
+            None => locality.to_string(),
+        };
         Some(vec![text(&schema.name), text(&table.name), text(locality), home])
     };
     catalog.tables().filter_map(row).collect()

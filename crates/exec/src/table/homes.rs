@@ -95,13 +95,7 @@ impl<'s> Homes<'s> {
         let (Some(database), Some(regions)) = (self.database, self.regions()) else {
             return Err(no_regions());
         };
-        if regions.all.contains(region) {
-            return Ok(());
-        }
-        let all: Vec<&str> = regions.all.iter().map(String::as_str).collect();
-        let message = format!("region \"{region}\" is not a region of database \"{}\"", database.name);
-        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-            .with_hint(format!("It has these: {}.", all.join(", "))))
+        regions.check_name(&database.name, region)
     }
 
     /// Looks up unique values, each of which has one of its `places` at most.

@@ -213,7 +213,15 @@ fn locality(c: &mut Cursor<'_>) -> Result<Locality> {
 
 /// Reads `AS column` after REGIONAL BY ROW, if it follows.
 fn region_column(locality: &Locality, c: &mut Cursor<'_>) -> Result<Option<String>> {
-    if *locality == Locality::ByRow && c.word("AS") { c.ident().map(Some) } else { Ok(None) }
+    // The AS of CREATE TABLE AS may stand there too.
+    let begins_query = |token: &Token| {
+        *token == Token::LParen
+            || ["SELECT", "WITH", "VALUES", "TABLE", "EXECUTE"]
+                .iter()
+                .any(|word| super::cursor::is_word(token, word))
+    };
+    let is_named = *locality == Locality::ByRow && !c.peek_nth(1).is_some_and(begins_query) && c.word("AS");
+    is_named.then(|| c.ident()).transpose()
 }
 
 /// Reads `SET LOCALITY ...` after `ALTER TABLE name`, if it follows.
