@@ -71,7 +71,7 @@ impl Policy {
     /// The members for an empty shard that has `members`, the leader first. Witnesses are left to the placer. `salt`
     /// spreads shards over equal nodes.
     ///
-    /// A voter goes abroad only for a node that its regions lack, and never for one that is merely away. `None` if the
+    /// Voters go abroad only if their regions have too few nodes, and not if those are merely away. `None` if the
     /// living nodes would then be no quorum.
     pub fn first_members(&self, members: &[Member], nodes: &Nodes, salt: u64) -> Option<Vec<Member>> {
         let kind = |id: NodeId| members.iter().find(|(member, _)| *member == id).map(|(_, kind)| *kind);
@@ -89,10 +89,9 @@ impl Policy {
         let staying = nodes.iter().filter(|(_, view)| view.takes && self.tolerates(&view.place.region));
         let staying: Vec<NodeId> = staying.map(|(id, _)| *id).collect();
         let wanted = self.votes.map_or(VOTES_MIN, |votes| votes.voters + votes.witnesses).min(staying.len());
-        let abroad_max = wanted.saturating_sub(staying.iter().filter(|id| is_proper(**id)).count());
+        let may_go_abroad = staying.iter().filter(|id| is_proper(**id)).count() < wanted;
         let mut voters: Vec<NodeId> = Vec::new();
         while voters.len() < wanted {
-            let may_go_abroad = voters.iter().filter(|id| !is_proper(**id)).count() < abroad_max;
             let is_free = |id: &NodeId| {
                 !voters.contains(id)
                     && (is_live(*id) || kind(*id) == Some(Voter))
@@ -174,6 +173,7 @@ mod tests {
     fn voters_go_abroad_only_for_nodes_that_do_not_exist() {
         assert_eq!(placed(&at_home("e"), "uuueee").as_deref(), Some("eee"));
         assert_eq!(placed(&at_home("e"), "uuue").as_deref(), Some("euu"));
+        assert_eq!(placed(&at_home("e"), "uuuE").as_deref(), Some("uuu"));
         assert_eq!(placed(&at_home("e"), "uuueeE").as_deref(), Some("ee"));
         assert_eq!(placed(&at_home("e"), "uuueEE"), None);
         let within = Policy { within: ["e", "f"].map(str::to_owned).into(), ..at_home("e") };

@@ -131,6 +131,9 @@ impl Session {
                 Ddl::CreateTableAs { .. } | Ddl::Refresh { .. } | Ddl::Truncate { .. } => {
                     return Err(SqlError::unsupported("AT TIMESTAMP with a statement that changes rows"));
                 }
+                Ddl::Regions { dropped: Some(_), .. } => {
+                    return Err(SqlError::unsupported("AT TIMESTAMP with DROP REGION"));
+                }
                 _ => Some(Defer { statement, at: Some(at) }),
             },
             (Some(_), _) => return Err(SqlError::unsupported("AT TIMESTAMP with this statement")),

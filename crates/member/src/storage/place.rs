@@ -88,7 +88,13 @@ impl Storage {
         let (cluster, mut nodes) =
             (&self.means.cluster, self::nodes(&*self.means.nodes, &self.means.node).await?);
         let shard = cluster.current(key).await?;
-        let is_placed = shard.span.contains_span(&piece.span) && is_in_place(&shard, &self.known(), &nodes);
+        let known = self.known();
+        let is_placed = shard.span.contains_span(&piece.span) && is_in_place(&shard, &known, &nodes);
+        if is_placed {
+            // One answer serves all tables of the shard, but for those that are being placed.
+            let inside = known.within(&shard.span).filter(|other| shard.span.contains_span(&other.span));
+            inside.filter(|other| other.turn.try_lock().is_ok()).for_each(|other| other.admit());
+        }
         // The near shard is asked first, since others may be unavailable.
         if is_placed
             || !cluster.is_empty(&shard.span.intersect(&piece.span)).await?

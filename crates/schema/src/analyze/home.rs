@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_catalog::{TableDesc, TableStatistics};
+use meridian_catalog::{Part, TableDesc, TableStatistics};
 use meridian_datum::large::StandIn;
 use meridian_datum::{Datum, Result};
 use meridian_exec::{Statement, is_retry, sql_error};
@@ -43,7 +43,13 @@ impl DdlServices {
     ) -> Result<Vec<KvWrite>> {
         let catalog = &statement.catalog;
         let is_kept = self.kv.geography().spans_regions() && catalog.has(Gate::Regions4);
-        let home = catalog.home_of(table);
+        // A placement may have taken the rows from the home of their locality.
+        let placement = catalog.placement_of(table, Part::Whole);
+        let home = catalog.home_of(table).map(|home| match (placement.leader, placement.regions) {
+            (Some(leader), _) => leader,
+            (None, Some(regions)) if !regions.contains(&home) => regions.into_iter().next().unwrap_or(home),
+            _ => home,
+        });
         let has_home = home.is_some() || (table.lies_by_region() && catalog.regions_of(table).is_some());
         let Some(schema) = catalog.schema_by_id(table.schema).filter(|_| is_kept && has_home) else {
             return Ok(Vec::new());
