@@ -42,6 +42,7 @@ pub(crate) struct Link {
     /// The link belongs to the change that adds the key, and not to a writer.
     pub(super) validates: bool,
     is_checked_by_vote: bool,
+    has_regional_entries: bool,
 }
 
 impl Link {
@@ -59,10 +60,12 @@ impl Link {
     ) -> Result<Link> {
         let whole = catalog.table(key.parent).ok_or_else(|| broken(key, "its parent"))?;
         let referenced = same_columns(whole, &key.referenced, table);
+        let entries = Parents::new(catalog, key, whole, &key.referenced)?;
         Ok(Link {
+            has_regional_entries: entries.has_regions(),
             from: key.columns.iter().map(|c| child.ordinal(*c)).collect(),
             to: referenced.iter().map(|c| table.ordinal(*c)).collect(),
-            entries: Parents::new(catalog, key, whole, &key.referenced)?,
+            entries,
             flags: Flags::of(catalog, child, key, table)?,
             child: child.clone(),
             parent: table.clone(),
@@ -111,7 +114,7 @@ impl Link {
 
     /// `true` if a parent's entry may lie in any region.
     pub(super) fn has_regional_parent(&self) -> bool {
-        self.parent.row_region.is_some()
+        self.has_regional_entries
     }
 
     /// Where a parent with these values has its entry; `None` where there can be none. Not for regional parents.

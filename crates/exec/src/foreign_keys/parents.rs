@@ -62,6 +62,14 @@ impl Parents {
         self.index(values).map(|(unique, ordered)| unique.key_of_values(&ordered)).transpose()
     }
 
+    /// `true` if the keys of an index begin with a region. Each partition has a locality of its own.
+    pub(super) fn has_regions(&self) -> bool {
+        match self {
+            Parents::Table(entries) => entries.unique.is_regional(),
+            Parents::Partitions { below, .. } => below.iter().any(Parents::has_regions),
+        }
+    }
+
     /// The index that would have a parent with these values, and the values in its order.
     pub(super) fn index(&self, values: &[Datum]) -> Option<(&IndexWriter, Vec<Datum>)> {
         match self {

@@ -1,11 +1,12 @@
 //! Tables that become regional, or get new indexes and storages, and the clients that must keep the rows' regions.
 
-use meridian_catalog::JobWork;
+use meridian_catalog::{CatalogChange, JobWork};
+use meridian_types::Spoken;
 
 use super::backups::{Place, in_database, run};
 use super::jobs::{self, settle, table};
 use super::parent_flags::{erase, fails, rows, run_job, spans, three_regions};
-use super::run_block;
+use super::{World, run_block};
 
 const CHECK: &str = "select meridian.check_table('p'), meridian.check_table('c')";
 const REGIONS: &str = "select id, meridian_region from p order by 1";
@@ -78,6 +79,50 @@ async fn writers_go_on_during_a_conversion() {
     let differences =
         "select count(*) from ((table p except table plain) union all (table plain except table p)) d";
     assert_eq!(rows(&mut s, differences).await, "0");
+}
+
+#[tokio::test]
+async fn partitions_are_converted_together_or_alone() {
+    let (_world, mut s) = three_regions().await;
+    let tables = "create table p (id int primary key, r text) partition by range (id);
+        create table low partition of p for values from (0) to (9) locality regional by table in eu;
+        create table high partition of p default;
+        create table c (p int references p on delete cascade);
+        insert into p values (1, 'us'), (10, 'us'); insert into c values (1), (10)";
+    run(&mut s, tables).await;
+    fails(&mut s, "alter table low set locality regional by row", "0A000").await;
+    run(&mut s, "alter table high set locality regional by row as r").await;
+    run(&mut s, "insert into c values (1), (10)").await;
+    fails(&mut s, "insert into c values (11)", "23503").await;
+    run(&mut s, "alter table p set locality regional by row").await;
+    assert_eq!(rows(&mut s, REGIONS).await, "1 | eu; 10 | us");
+    run(&mut s, "delete from p where id = 1").await;
+    run(&mut s, "alter table p set locality global").await;
+    assert_eq!(rows(&mut s, "select * from p join c on c.p = p.id").await, "10 | us | 10; 10 | us | 10");
+}
+
+#[tokio::test]
+async fn a_table_of_the_last_release_gets_the_new_layout() {
+    let world = World::before_upgrade().await;
+    let mut s = world.session().await;
+    run(&mut s, "alter database defaultdb set primary region \"local\"").await;
+    run(&mut s, "create table p (id int primary key, v int unique) locality regional by row").await;
+    run(&mut s, "create table c (p int references p on delete cascade) locality regional by row").await;
+    run(&mut s, "insert into p values (1, 1), (2, 2); insert into c values (1), (2)").await;
+    run(&mut s, "comment on index p_pkey is 'the key'").await;
+    let upgrade = [CatalogChange::BeginChangeLog, CatalogChange::Upgrade(Spoken::BUILD.newest)];
+    jobs::commit_change(&world, upgrade).await;
+    for name in ["p", "c"] {
+        assert_eq!(table(&world, name).await.row_region, None);
+        run(&mut s, &format!("alter table {name} set locality regional by row")).await;
+        assert!(table(&world, name).await.row_region.is_some());
+    }
+    assert_eq!(table(&world, "p").await.indexes.len(), 1, "the key has no second index any more");
+    assert_eq!(rows(&mut s, "select obj_description('p_pkey'::regclass, 'pg_class')").await, "the key");
+    fails(&mut s, "insert into p values (1, 3)", "23505").await;
+    run(&mut s, "delete from p where id = 2").await;
+    assert_eq!(rows(&mut s, "select *, meridian_region from c").await, "1 | local");
+    run(&mut s, CHECK).await;
 }
 
 #[tokio::test]

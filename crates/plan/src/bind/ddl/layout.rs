@@ -4,6 +4,7 @@ use meridian_catalog::{Locality, ROW_REGION, TableDesc, TableRef};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
 use super::DdlBinder;
+use super::row_region::check_hidden_region;
 use super::stored::plain_ident;
 use crate::bind::definition::definition_of;
 use crate::ddl::{AlterAction, Ddl, NewRowRegion};
@@ -27,10 +28,8 @@ impl DdlBinder<'_> {
         if *locality == Locality::ByRow && has_layout(table, column) {
             return Ok(Ddl::Nothing);
         }
-        if let Some(whole) = snapshot.partitioned_parent(table) {
-            let message = "either all partitions of a table are REGIONAL BY ROW, or none";
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
-                .with_hint(format!("Set the locality of \"{}\".", whole.name)));
+        if *locality == Locality::ByRow && column.is_none() {
+            snapshot.partitioned_parent(table).map_or(Ok(()), |whole| check_hidden_region(whole))?;
         }
         if table.is_available() {
             return Err(SqlError::unsupported("REGIONAL BY ROW for an available table")
@@ -39,12 +38,12 @@ impl DdlBinder<'_> {
         if table.materialized.is_some() {
             return Err(SqlError::unsupported("REGIONAL BY ROW for a materialized view"));
         }
-        let is_related = !table.notes.lineage.parents.is_empty() || snapshot.has_heirs(table.id);
-        if *locality == Locality::ByRow && is_related && !table.lies_by_region() {
-            return Err(SqlError::unsupported("REGIONAL BY ROW for a table with inheritance"));
-        }
         let mut changes = Vec::new();
         for own in snapshot.partition_tree(table.id).into_iter().chain([table]) {
+            // A partition that does not lie by region keeps its own locality on the way back.
+            if *locality != Locality::ByRow && !own.lies_by_region() {
+                continue;
+            }
             self.guard(own);
             let (mut actions, region, copied) = match locality {
                 Locality::ByRow => self.region_column(own, column)?,
