@@ -328,9 +328,10 @@ fn query_statement(
         )
     };
     let is_read_only = !is_write && !lowerer.has_locks && is_read(&plan) && ctes.iter().all(is_read);
-    let writes_apart = ctes.iter().any(has_write) || reads_while_writing(&plan);
-    // Only operator trees can leave the thread of their session.
-    let plan = if binder.effects.is_costly || parsed.only_defines || parsed.is_batched {
+    let writes_in_with = ctes.iter().any(has_write);
+    let writes_apart = writes_in_with || reads_while_writing(&plan);
+    // Only operator trees run the WITH list, and can leave the thread of their session.
+    let plan = if writes_in_with || binder.effects.is_costly || parsed.only_defines || parsed.is_batched {
         StatementPlan::Query(plan)
     } else {
         shorten(plan)
