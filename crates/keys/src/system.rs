@@ -471,14 +471,6 @@ impl SystemKey {
         kind_span(ROLE)
     }
 
-    /// The span of a table's statistics.
-    pub fn statistics(table: TableId) -> Span {
-        let mut key = KeyBuilder::new();
-        key.push_raw(&[SYSTEM, STATISTICS]);
-        key.push_id(table.get());
-        Span::prefix(&key.finish())
-    }
-
     /// The span of the statistics of all tables.
     pub fn all_statistics() -> Span {
         kind_span(STATISTICS)
