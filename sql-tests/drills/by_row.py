@@ -16,9 +16,9 @@ KNOWN = Path(__file__).with_suffix(".known")
 
 # Strings, quoted names and comments are single tokens, so that their parentheses and semicolons do not count.
 TOKEN = re.compile(r"""'(?:[^']|'')*'|"[^"]*"|(\$\w*\$).*?\1|--[^\n]*|\w+|\S""", re.DOTALL)
-# Only a list of columns ends where a locality may follow.
+# A locality may follow the list of columns, or that of PARTITION BY.
 PLAIN_TABLE = re.compile(r"CREATE TABLE (IF NOT EXISTS )?\S+( \. \S+)? \( .*\)$", re.DOTALL | re.IGNORECASE)
-OTHER_KIND = re.compile(r"\) (PARTITION BY|INHERITS|INTERLEAVE|AS|WITH)\b|\bLOCALITY\b", re.IGNORECASE)
+OTHER_KIND = re.compile(r"\) (INHERITS|INTERLEAVE|AS|WITH)\b|\b(LOCALITY|pg_temp)\b", re.IGNORECASE)
 RECORD = re.compile(r"^((?:statement|query)\b[^\n]*\n)(.*?)(?=\n----|\n\n|\n?\Z)", re.DOTALL | re.MULTILINE)
 SHOWS_LAYOUT = re.compile(r"\bEXPLAIN\b|\bmeridian\.|\bctid\b", re.IGNORECASE)
 
