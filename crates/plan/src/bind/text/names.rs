@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use meridian_catalog::{ColumnId, Object, ObjectId, Part, Relation, TableId, quote_ident};
+use meridian_catalog::{ColumnId, Object, ObjectId, Part, ROW_REGION, Relation, TableId, quote_ident};
 use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, TableFactor};
 
@@ -52,6 +52,8 @@ pub(super) struct Item<'q> {
     /// What stands before its columns: a name or a mark, and a dot.
     qualifier: String,
     columns: Vec<Column>,
+    /// The hidden region column, which is found by name alone.
+    region: Option<Column>,
     /// The row types that its columns come from.
     pub(super) layout: Layout,
     /// Its list of aliases is stored by number.
@@ -61,6 +63,11 @@ pub(super) struct Item<'q> {
 }
 
 impl Item<'_> {
+    /// The columns that a query can name.
+    fn named(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().chain(&self.region)
+    }
+
     pub(super) fn is(&self, factor: &TableFactor) -> bool {
         self.factor.is_some_and(|own| std::ptr::eq(own, factor))
     }
@@ -100,6 +107,7 @@ impl<'q> Writer<'_, 'q> {
             shown: None,
             qualifier: format!("{}.", self.mark(id, Part::Whole)),
             columns: columns_of(table, Some(id)),
+            region: region_of(table, Some(id)),
             layout: Layout::default(),
             is_numbered: false,
             is_target: false,
@@ -125,7 +133,10 @@ impl<'q> Writer<'_, 'q> {
             text: Text::Marked(id, Part::Column(column)),
             origin: (id.0, column.0 as i16),
         };
+        let table = self.b.ctx.snapshot.table(TableId(id.0));
+        let region = table.and_then(|t| Some(column((t.columns[t.hidden_region()?].id, ROW_REGION))));
         level.items.push(Item {
+            region,
             factor: None,
             alias: name.into(),
             shown: None,
@@ -219,6 +230,7 @@ impl<'q> Writer<'_, 'q> {
             shown: (!is_marked).then_some(unique),
             qualifier: format!("{qualifier}."),
             columns,
+            region: region_of(table, id),
             layout,
             is_numbered,
             is_target: false,
@@ -247,7 +259,7 @@ impl<'q> Writer<'_, 'q> {
     /// Whether a column is one of this query's own tables.
     pub(super) fn is_own(&self, col: ColId) -> bool {
         let items = self.levels.last().into_iter().flat_map(|level| &level.items);
-        items.flat_map(|item| &item.columns).any(|c| c.col == Some(col))
+        items.flat_map(|item| item.named()).any(|c| c.col == Some(col))
     }
 
     /// What was found of an item of this query.
@@ -348,7 +360,7 @@ impl<'q> Writer<'_, 'q> {
             items.filter(|item| qualifier.as_ref().is_none_or(|q| **q == *item.alias)).find_map(|item| {
                 let matches =
                     |c: &&Column| *c.name == *name && (col.is_none() || c.col == col || item.is_target);
-                let column = item.columns.iter().find(matches)?;
+                let column = item.named().find(matches)?;
                 Some((item.qualifier.clone(), column.text.clone(), column.origin))
             });
         let (qualifier, text, origin) = found?;
@@ -502,19 +514,24 @@ fn part_of(column: &ScopeColumn) -> Part {
     Part::Column(ColumnId(u32::from(column.origin.1.unsigned_abs())))
 }
 
-fn columns_of(table: &ScopeTable, marked: Option<ObjectId>) -> Vec<Column> {
-    let column = |c: &ScopeColumn| {
-        let col = match c.expr {
-            Expr::Column { index, .. } => Some(index),
-            _ => None,
-        };
-        let text = match marked {
-            Some(id) if c.origin != (0, 0) => Text::Marked(id, part_of(c)),
-            _ => Text::Plain(c.name.to_string()),
-        };
-        Column { name: c.name.clone(), col, text, origin: c.origin }
+fn column_of(c: &ScopeColumn, marked: Option<ObjectId>) -> Column {
+    let col = match c.expr {
+        Expr::Column { index, .. } => Some(index),
+        _ => None,
     };
-    table.columns.iter().filter(|c| !c.hidden).map(column).collect()
+    let text = match marked {
+        Some(id) if c.origin != (0, 0) => Text::Marked(id, part_of(c)),
+        _ => Text::Plain(c.name.to_string()),
+    };
+    Column { name: c.name.clone(), col, text, origin: c.origin }
+}
+
+fn columns_of(table: &ScopeTable, marked: Option<ObjectId>) -> Vec<Column> {
+    table.columns.iter().filter(|c| !c.hidden).map(|c| column_of(c, marked)).collect()
+}
+
+fn region_of(table: &ScopeTable, marked: Option<ObjectId>) -> Option<Column> {
+    table.columns.iter().find(|c| c.hidden && *c.name == *ROW_REGION).map(|c| column_of(c, marked))
 }
 
 /// The name, or the first `name_1`, `name_2` and so on that is free.
