@@ -55,6 +55,7 @@ mod ids;
 pub mod lessees;
 mod limits;
 mod load;
+mod map_queue;
 mod membership;
 mod merge;
 mod meta;

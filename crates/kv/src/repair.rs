@@ -58,12 +58,15 @@ impl<'a> Attempts<'a> {
 
 /// What the map claims about keys of `span`. A record's key is the end of its claim, and its value the descriptor as
 /// the shard gave it: where newer records have taken keys from it, the claim is smaller than the descriptor's span.
-async fn claims_in(txn: &dyn KvTxn, span: &Span) -> Result<Vec<Claim<ShardDescriptor>>, KvError> {
+async fn claims_in(
+    txn: &dyn KvTxn,
+    span: &Span,
+    limit: usize,
+) -> Result<Vec<Claim<ShardDescriptor>>, KvError> {
     let mut claims: Vec<Claim<ShardDescriptor>> = Vec::new();
     let mut rest = Some(meta_lookup_span(&span.start));
     while let Some(part) = rest {
-        // One at a time: mostly there is one, and what is read is locked.
-        let request = ScanRequest { span: part, reverse: false, limit: 1, locking: Locking::EXCLUSIVE };
+        let request = ScanRequest { span: part, reverse: false, limit, locking: Locking::EXCLUSIVE };
         let page = txn.scan(request).await?;
         for (key, record) in page.rows {
             let shard = decode_descriptor(&record)?;
@@ -98,8 +101,32 @@ async fn claims_in(txn: &dyn KvTxn, span: &Span) -> Result<Vec<Claim<ShardDescri
 
 /// Merges updates with the records of the shard map.
 async fn settle_in_map(txn: &dyn KvTxn, update: &ShardDescriptor) -> Result<(), KvError> {
-    let known = claims_in(txn, &update.span).await?;
+    // One at a time: mostly there is one, and what is read is locked.
+    let known = claims_in(txn, &update.span, 1).await?;
     let settled = settle(known.clone(), update);
+    write_claims(txn, &known, &settled).await
+}
+
+/// The same for many updates, which reads and locks all records from the first of them to the last.
+pub(crate) async fn settle_all_in_map(txn: &dyn KvTxn, updates: &[ShardDescriptor]) -> Result<(), KvError> {
+    let Some(start) = updates.iter().map(|update| update.span.start.clone()).min() else { return Ok(()) };
+    let ends: Option<Vec<Key>> = updates.iter().map(|update| update.span.end.clone()).collect();
+    let hull = Span::new(start, ends.and_then(|ends| ends.into_iter().max()));
+    let known = claims_in(txn, &hull, crate::limits::META_PAGE_ROWS).await?;
+    let mut settled = known.clone();
+    for update in updates {
+        let touched = settled.extract_if(.., |claim| claim.span.overlaps(&update.span)).collect();
+        settled.extend(settle(touched, update));
+        settled.sort_by(|a, b| a.span.start.cmp(&b.span.start));
+    }
+    write_claims(txn, &known, &settled).await
+}
+
+async fn write_claims(
+    txn: &dyn KvTxn,
+    known: &[Claim<ShardDescriptor>],
+    settled: &[Claim<ShardDescriptor>],
+) -> Result<(), KvError> {
     let key = |claim: &Claim<_>| SystemKey::Meta { end: claim.span.end.clone() }.encode();
     let is_gone = |old: &&Claim<_>| settled.iter().all(|new| new.span.end != old.span.end);
     let gone = known.iter().filter(is_gone).map(|old| KvWrite { key: key(old), value: None });

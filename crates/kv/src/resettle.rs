@@ -8,17 +8,13 @@
 //!
 //! Invariant: no voter leaves before the map names all voters. Otherwise a search could miss the shard.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use meridian_keys::root_row;
-use meridian_kv_api::{Kv, KvError, KvWrite, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
+use meridian_kv_api::{Kv, KvError, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_paxos::MemberKind;
 use meridian_shard::{Request, Response, ShardDescriptor, ShardError};
 use meridian_types::{Gate, GroupId, Key, NodeId, Span};
 
 use crate::admin::ClusterAdmin;
-use crate::annotations::Annotation;
 use crate::call::{Failure, Resend, Tries, unexpected};
 use crate::membership::{kind_of, refuse};
 use crate::shard_update::ShardUpdate;
@@ -149,32 +145,21 @@ impl ClusterAdmin {
     pub async fn split_all(&self, mut keys: Vec<Key>, urgency: Urgency) -> Result<(), KvError> {
         // From the right, so that no split waits for the election of a new group.
         keys.sort_by(|a, b| b.cmp(a));
-        let (mut halves, mut groups, mut outcome) = (BTreeMap::new(), Vec::new(), Ok(()));
         for key in &keys {
-            outcome = self.split_unmapped(key, urgency, &mut groups).await.map(|made| {
-                halves.extend(made.into_iter().map(|half| (half.descriptor().group, half)));
-            });
-            if outcome.is_err() {
-                break;
-            }
+            self.split_unmapped(key, urgency).await?;
         }
-        self.publish_later(halves.into_values().collect(), groups);
-        outcome
+        Ok(())
     }
 
-    /// Returns the halves, unless the border is there already. Adds the group that it may make to `groups`.
-    async fn split_unmapped(
-        &self,
-        key: &Key,
-        urgency: Urgency,
-        groups: &mut Vec<GroupId>,
-    ) -> Result<Vec<ShardUpdate>, KvError> {
-        let (core, mut tries, mut allocated) = (&self.gateway.core, Tries::new(), None);
+    async fn split_unmapped(&self, key: &Key, urgency: Urgency) -> Result<(), KvError> {
+        let (core, mut tries, mut allocated) = (&self.gateway.core, Tries::new(), None::<GroupId>);
         loop {
             let shard = core.route(key, &mut tries).await?.shard;
             if shard.descriptor.span.start == *key {
-                groups.extend(allocated.filter(|group| *group == shard.group()));
-                return Ok(Vec::new());
+                if allocated == Some(shard.group()) {
+                    self.gateway.publish_later(Vec::from_iter(ShardUpdate::of_cached(&shard)), allocated);
+                }
+                return Ok(());
             }
             let new_group = match allocated {
                 Some(group) => group,
@@ -187,8 +172,8 @@ impl ClusterAdmin {
                 Ok(response @ Response::Split { .. }) => {
                     let halves = ShardUpdate::of_response(response);
                     core.router.learn_all(&halves);
-                    groups.push(new_group);
-                    return Ok(halves);
+                    self.gateway.publish_later(halves, allocated);
+                    return Ok(());
                 }
                 Ok(other) => return Err(unexpected("Split", &other)),
                 Err(Failure::Refused(ShardError::WouldBlock)) => {
@@ -202,25 +187,6 @@ impl ClusterAdmin {
             }
             tries.pause(core, "a shard can't be split").await?;
         }
-    }
-
-    /// If this fails, the next lookup repairs the map, and the borders of `automatic` merely stay.
-    fn publish_later(&self, updates: Vec<ShardUpdate>, automatic: Vec<GroupId>) {
-        if updates.is_empty() && automatic.is_empty() {
-            return;
-        }
-        let gateway = self.gateway.clone();
-        self.gateway.core.background(async move {
-            let note = |group: &GroupId| KvWrite {
-                key: Annotation::Automatic.key(*group),
-                value: Some(Bytes::from_static(b"true")),
-            };
-            let notes: Vec<KvWrite> = automatic.iter().map(note).collect();
-            let noted = gateway.update(Vec::new(), |_| Ok(notes.clone()));
-            if let Err(error) = futures::try_join!(gateway.publish(&updates), noted) {
-                tracing::info!(%error, "new shards are not in the shard map yet");
-            }
-        });
     }
 
     /// Gives the shard of `key` the members that `choose` wants. It copies without a limit on the rate, so the shard
@@ -237,7 +203,9 @@ impl ClusterAdmin {
             let next =
                 choose(&shard).and_then(|target| Some((next_change(&shard, &target)?, target.first()?.0)));
             let Some(((node, kind), first)) = next else {
-                self.publish_later(Vec::from_iter((steps > 0).then_some(known)), Vec::new());
+                if steps > 0 {
+                    self.gateway.publish_later(vec![known], None);
+                }
                 return Ok(());
             };
             if kind_of(&shard, node).is_some_and(MemberKind::votes) {
@@ -245,7 +213,7 @@ impl ClusterAdmin {
                     shard.replicas.iter().all(|member| !member.1.votes() || mapped.contains(member));
                 let is_due = leader != Some(first) && kind_of(&shard, first) == Some(MemberKind::Voter);
                 let publish = async {
-                    if is_mapped { Ok(()) } else { self.gateway.publish(std::slice::from_ref(&known)).await }
+                    if is_mapped { Ok(()) } else { self.gateway.publish_together(known.clone()).await }
                 };
                 let hand_over = async { if is_due { self.hand_over(key, first).await } else { Ok(()) } };
                 futures::try_join!(publish, hand_over)?;

@@ -112,9 +112,14 @@ impl Storage {
         self.means.gateway.geography().spans_regions()
     }
 
-    /// Whether some keys of a shard are yet to be placed, which ordinary moves would only delay.
+    /// Whether a shard is about to be placed here or by the maker of its storage, which ordinary moves would only delay.
     pub(crate) fn is_placing(&self, shard: &Span) -> bool {
-        self.has_regions() && self.read(|known| known.within(shard).any(|piece| !piece.is_admitted()))
+        self.has_regions()
+            && self.read(|known| {
+                let is_alone = known.within(shard).count() == 1;
+                let is_new = |piece: &Piece| piece.since.elapsed() < 2 * LEFT_TO_MAKER;
+                known.within(shard).any(|piece| !piece.is_admitted() && (is_alone || is_new(piece)))
+            })
     }
 
     /// Looks at the present pieces.
@@ -171,7 +176,22 @@ impl Storage {
 
     /// Places the pieces of a reservation beside the statement that has made it. Their first writes retry a failure.
     async fn place_ahead(self: Arc<Self>, reserved: Arc<Reserved>) {
-        if reserved.cut.get_or_try_init(|| self.cut(&reserved.pieces, Urgency::Optional)).await.is_err() {
+        let is_given_up = || {
+            let known = self.known();
+            Arc::strong_count(&reserved) == 1
+                && reserved.pieces.iter().all(|piece| known.stored.within(&piece.span).is_empty())
+        };
+        let given_up = async {
+            while !is_given_up() {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        };
+        let is_cut = tokio::select! {
+            biased;
+            cut = reserved.cut.get_or_try_init(|| self.cut(&reserved.pieces, Urgency::Optional)) => cut.is_ok(),
+            () = given_up => false,
+        };
+        if !is_cut || is_given_up() {
             return;
         }
         let mut moves = JoinSet::new();
@@ -182,7 +202,7 @@ impl Storage {
         while moves.join_next().await.is_some() {}
     }
 
-    /// Admits the stored pieces that are in place. The placer's node also places those that have been left alone.
+    /// Admits the stored pieces that are in place. The placer's node also places those that their makers have left.
     async fn watch(self: Arc<Self>) {
         let mut from = Key::MIN;
         loop {
@@ -198,16 +218,37 @@ impl Storage {
             from = last.and_then(|piece| piece.span.end.clone()).unwrap_or(Key::MIN);
             let mut looks = JoinSet::new();
             for piece in batch {
-                let urgency = (places && piece.since.elapsed() >= LEFT_TO_MAKER).then(Urgency::commanded);
-                let this = self.clone();
-                looks.spawn(async move { this.settle(&piece, &piece.span.start, urgency).await });
+                let (this, is_due) = (self.clone(), places && piece.since.elapsed() >= LEFT_TO_MAKER);
+                looks.spawn(async move { this.look_at(&piece, is_due).await });
             }
+            let mut is_done = true;
             while let Some(ended) = looks.join_next().await {
+                is_done &= matches!(ended, Ok(Ok(true)));
                 if let Ok(Err(error)) = ended {
                     tracing::debug!(%error, "new storage is not placed yet");
                 }
             }
+            if !is_done && !places {
+                // The questions of all nodes would slow the moves down.
+                tokio::time::sleep(LEFT_TO_MAKER).await;
+            }
         }
+    }
+
+    /// Returns whether the piece is admitted now. One that `is_due` is placed if it has a shard of its own, or one with a
+    /// move half done. The placer moves the others, so that many empty tables do not get a shard each.
+    async fn look_at(&self, piece: &Arc<Piece>, is_due: bool) -> Result<bool, KvError> {
+        let mut urgency = None;
+        if is_due {
+            let shard = self.means.cluster.current(&piece.span.start).await?;
+            let votes = shard.replicas.iter().filter(|(_, kind)| kind.votes()).count();
+            let wanted =
+                piece.policy.votes.map_or(meridian_kv::VOTERS, |votes| votes.voters + votes.witnesses);
+            let is_alone = self.known().within(&shard.span).count() == 1;
+            urgency = (is_alone || votes > wanted).then(Urgency::commanded);
+        }
+        self.settle(piece, &piece.span.start, urgency).await?;
+        Ok(piece.is_admitted())
     }
 
     /// Tells the placer of the storages that this node's open blocks and jobs have reserved.
