@@ -179,12 +179,12 @@ async fn a_region_without_values_left_takes_those_of_others() {
 
 /// Draws in two regions, before and after each change of the database's regions.
 async fn repeats_a_value_across_deals() -> bool {
-    let world = three_regions(&format!("{BY_ROW}; alter sequence t_id_seq increment 100")).await;
+    let world = three_regions(BY_ROW).await;
     let mut drawn = Vec::new();
     for others in [&["eu", "jp"][..], &["eu"], &["jp"], &["au", "eu", "jp"]] {
         set_regions(&world, others).await;
         for region in ["eu", "jp"] {
-            let sql = "select nextval('t_id_seq') from generate_series(1, 450)";
+            let sql = "select nextval('t_id_seq') from generate_series(1, 45000)";
             drawn.extend(numbers(&mut session(&world, region).await, sql).await);
         }
     }
