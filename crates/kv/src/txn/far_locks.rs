@@ -21,7 +21,6 @@ use meridian_types::{Duration, Gate, Key, Span, Timestamp};
 use parking_lot::Mutex;
 
 use super::{LockingReader, Txn};
-use crate::limits::CLOSED_LAG;
 use crate::plain::CHANGED;
 use crate::planted::Planted;
 use crate::read::{self, value_of};
@@ -91,11 +90,11 @@ impl Txn {
 
     /// The timestamp for a guess of `key`; `None` if the read must wait for its lock.
     fn far_timestamp(&self, key: &Key) -> Result<Option<Timestamp>, KvError> {
-        let now = self.core.now()?.earliest();
-        let is_warm = self.core.warm_keys.note(key, now);
+        let now = self.core.now()?;
+        let (is_warm, closed) =
+            (self.core.warm_keys.note(key, now.earliest()), self.core.closed_everywhere(now));
         let state = self.open()?;
         let FarWrites::Guess { from } = state.far.mode else { return Ok(None) };
-        let closed = now.saturating_sub(CLOSED_LAG);
         // The commit proves all reads from the oldest one on, so a guess must not be older than those of the snapshot.
         let at = if state.view.has_read_set() { closed.max(state.view.at()) } else { closed };
         let is_fit = state.view.mode() == Reads::Proved
