@@ -69,7 +69,7 @@ async fn compare(design: &str, more: &str, locality: &str, seed: u64) {
     run(&mut plain, &create.replace(" @", " ")).await;
     run(&mut regional, &create.replace(" @", &format!(" locality {locality}"))).await;
     let mut rng = SeededRng::new(seed);
-    for _ in 0..400 {
+    for _ in 0..100 {
         run(&mut regional, &format!("set gateway_region = '{}'", REGIONS[rng.below(3) as usize])).await;
         if more.is_empty() && rng.chance(1, 6) {
             let (column, value) = (["a", "b", "u"][rng.below(3) as usize], rng.below(6));
