@@ -20,7 +20,7 @@ use crate::eval::Row;
 use crate::foreign_keys::Watch;
 use crate::large::{self, RowWrite};
 use crate::ops;
-use crate::table::{Hit, IndexReader, Narrowing, TableWriter, Through};
+use crate::table::{Hit, IndexReader, Narrowing, Search, TableWriter, Through};
 
 /// The row reader and writer of a point statement, reused by all its executions.
 #[derive(Debug)]
@@ -165,7 +165,8 @@ impl CompiledPoint {
         let narrowing =
             Narrowing::by_filter(ctx, &self.writer.primary, filter, columns.unwrap_or(&all)).await;
         let places = [narrowing.places(key, &[])?];
-        Ok(narrowing.homes.find(ctx.stmt, Through::Written, &places, locking).await?.pop().flatten())
+        let search = Search { stmt: ctx.stmt, through: Through::Written, locking, along: None };
+        Ok(narrowing.homes.find_rows(search, &places).await?.pop().flatten())
     }
 
     async fn select(&self, ctx: Ctx<'_>, p: &PointSelect) -> Result<Option<Batch>> {

@@ -55,7 +55,7 @@ impl PointReader {
         let (mut out, mut held) = (Vec::with_capacity(places.len()), 0);
         while out.len() < places.len() {
             let chunk = &places[out.len()..places.len().min(out.len() + self.at_once)];
-            let hits = Box::pin(homes.find_with(search, chunk)).await?;
+            let hits = Box::pin(homes.find_rows(search, chunk)).await?;
             let bytes = hits.iter().flatten().map(|(_, value)| value.len()).sum();
             self.learn(chunk.len(), bytes);
             held += bytes;

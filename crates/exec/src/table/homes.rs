@@ -14,7 +14,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use meridian_catalog::{DatabaseDesc, Regions, SchemaId, TableDesc};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::regional;
-use meridian_kv_api::{LockWait, Locking};
+use meridian_kv_api::{LockWait, Locking, ReadLock, Reads};
 use meridian_types::Key;
 
 use super::corrupted;
@@ -107,6 +107,25 @@ impl<'s> Homes<'s> {
         locking: Locking,
     ) -> Result<Vec<Hit>> {
         self.find_with(Search { stmt, through, locking, along: None }, places).await
+    }
+
+    /// Like [`Homes::find_with`], for rows that the client gets or counts. A search under locks repeats its misses. While
+    /// it waited in one region, a writer may have wounded it in another and moved the row there. The second search then
+    /// meets the lost lock, and the statement is retried.
+    pub(crate) async fn find_rows(&self, search: Search<'_>, places: &[Vec<Key>]) -> Result<Vec<Hit>> {
+        let mut hits = self.find_with(search, places).await?;
+        let missed: Vec<usize> =
+            (0..hits.len()).filter(|at| hits[*at].is_none() && places[*at].len() > 1).collect();
+        if missed.is_empty() || search.locking.wait == LockWait::SkipLocked {
+            return Ok(hits);
+        }
+        let txn = &search.stmt.txn;
+        if txn.id().is_some() && (search.locking.lock != ReadLock::None || txn.reads() == Reads::Locked) {
+            let again: Vec<Vec<Key>> = missed.iter().map(|at| places[*at].clone()).collect();
+            let found = Box::pin(self.find_with(search, &again)).await?;
+            missed.into_iter().zip(found).for_each(|(at, hit)| hits[at] = hit);
+        }
+        Ok(hits)
     }
 
     pub(crate) async fn find_with(&self, search: Search<'_>, places: &[Vec<Key>]) -> Result<Vec<Hit>> {

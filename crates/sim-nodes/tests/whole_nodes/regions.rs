@@ -41,7 +41,7 @@ fn own_rows_take_no_trip_and_other_work_keeps_its_count() {
 #[test]
 fn histories_are_valid_while_regions_are_cut_off() {
     let time = Duration::from_secs(if more_seeds() { 90 } else { 30 });
-    hold(seeds(2, 24), |seed| regional_histories(seed, time, Planted::default()));
+    hold(seeds(1, 24), |seed| regional_histories(seed, time, Planted::default()));
 }
 
 /// Checks the line of EXPLAIN ANALYZE, on a second run, which finds the node's caches filled.
