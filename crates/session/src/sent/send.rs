@@ -224,8 +224,7 @@ impl Request {
             }
             let message =
                 format!("the statement has stopped in region {} after a part of its answer", self.region);
-            Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message)
-                .with_hint("It has had no effect. Run it again."))
+            Err(SqlError::conflict(message).with_hint("It has had no effect. Run it again."))
         })
     }
 

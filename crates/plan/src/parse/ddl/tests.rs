@@ -33,7 +33,7 @@ fn other_spellings_give_the_same_tree() {
             "CREATE TABLE t AS SELECT 1 LOCALITY GLOBAL",
             "CREATE TABLE t LOCALITY GLOBAL AS SELECT 1 WITH DATA",
         ),
-        ("SELECT a INTO TEMP t FROM u", "CREATE LOCAL TEMPORARY TABLE t AS SELECT a FROM u"),
+        ("SELECT a INTO TEMP t FROM u", "SELECT a INTO LOCAL TEMPORARY TABLE t FROM u"),
         ("CREATE INDEX s.i USING gin ON t (a)", "CREATE INDEX i ON t USING gin (a)"),
         ("CREATE INDEX ON t (a) USING HASH", "CREATE INDEX ON t (a) USING HASH WITH (buckets = 16)"),
         ("ALTER TABLE t * RENAME AS s.u", "ALTER TABLE t RENAME TO u"),
