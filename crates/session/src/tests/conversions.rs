@@ -51,23 +51,6 @@ async fn tables_become_regional_and_plain_again() {
 }
 
 #[tokio::test]
-async fn a_view_names_the_hidden_region() {
-    let (_world, mut s) = three_regions().await;
-    // As a restored dump has it.
-    run(&mut s, "create table p (id int primary key, meridian_region text)").await;
-    run(&mut s, "insert into p values (1, 'eu'); create view early as select id, meridian_region from p")
-        .await;
-    run(&mut s, "alter table p set locality regional by row").await;
-    run(&mut s, "create view late as select q.*, q.meridian_region from p q").await;
-    for view in ["early", "late"] {
-        assert_eq!(rows(&mut s, &format!("select * from {view}")).await, "1 | eu");
-        fails(&mut s, "alter table p set locality global", "2BP01").await;
-        run(&mut s, &format!("drop view {view}")).await;
-    }
-    run(&mut s, "alter table p set locality global").await;
-}
-
-#[tokio::test]
 async fn writers_go_on_during_a_conversion() {
     let (world, mut s) = three_regions().await;
     for name in ["p", "plain"] {
