@@ -52,6 +52,8 @@ struct Peer {
     is_written: bool,
     /// Both histories agree, as far as the present connection goes.
     agrees: bool,
+    /// It has told another total of time shifts, so what it sends over this connection must never be heeded.
+    has_other_shift: bool,
     held: Vec<PeerMessage>,
     asked: Timestamp,
 }
@@ -132,6 +134,9 @@ impl Marks {
         if let Some(peer) = self.state.lock().peers.get_mut(&peer) {
             peer.agrees = false;
             peer.asked = Timestamp::ZERO;
+            if std::mem::take(&mut peer.has_other_shift) {
+                peer.held.clear();
+            }
         }
     }
 
@@ -209,7 +214,8 @@ impl Marks {
         let latest = state.latest();
         state.peers_shift = state.peers_shift.max(marks.shift);
         let peer = state.peers.entry(from).or_default();
-        if marks.shift != self.shift {
+        peer.has_other_shift = marks.shift != self.shift;
+        if peer.has_other_shift {
             peer.agrees = false;
             peer.held.clear();
             // The answer tells a peer that is behind how far it has to shift.
