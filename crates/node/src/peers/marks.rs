@@ -52,7 +52,7 @@ struct Peer {
     is_written: bool,
     /// Both histories agree, as far as the present connection goes.
     agrees: bool,
-    /// It has told another total of time shifts, so what it sends over this connection must never be heeded.
+    /// It has told another total of time shifts, so the messages that are held bear other times, and must be dropped.
     has_other_shift: bool,
     held: Vec<PeerMessage>,
     asked: Timestamp,
@@ -214,10 +214,12 @@ impl Marks {
         let latest = state.latest();
         state.peers_shift = state.peers_shift.max(marks.shift);
         let peer = state.peers.entry(from).or_default();
+        if peer.has_other_shift || marks.shift != self.shift {
+            peer.held.clear();
+        }
         peer.has_other_shift = marks.shift != self.shift;
         if peer.has_other_shift {
             peer.agrees = false;
-            peer.held.clear();
             // The answer tells a peer that is behind how far it has to shift.
             let answer =
                 PeerMarks { latest, yours: peer.heard, confirms: None, asks: false, shift: self.shift };
