@@ -89,6 +89,7 @@ failover: release
 # the release before.
 drills: release
 	./sql-tests/drills/manual
+	./sql-tests/drills/regions
 	./sql-tests/drills/postgres
 	./sql-tests/drills/set_back_publisher
 	./sql-tests/drills/psycopg2
