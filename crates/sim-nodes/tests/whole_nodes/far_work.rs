@@ -125,7 +125,5 @@ fn statements_go_to_their_rows() {
 
 #[test]
 fn a_far_transaction_takes_one_trip_and_loses_nothing() {
-    if crate::more_seeds() {
-        far_transactions(1, Planted::default()).unwrap_or_else(|found| panic!("{found}"));
-    }
+    far_transactions(1, Planted::default()).unwrap_or_else(|found| panic!("{found}"));
 }

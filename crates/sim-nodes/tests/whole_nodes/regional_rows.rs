@@ -4,9 +4,6 @@ use meridian_sim_nodes::{AMERICA, ASIA, EUROPE, GlobeOptions, globe};
 
 #[test]
 fn regions_go_on_with_their_rows_while_the_primary_one_is_cut_off() {
-    if !super::more_seeds() {
-        return;
-    }
     super::listen();
     globe(1, GlobeOptions::default(), |g| {
         let america = g.connect(AMERICA, "defaultdb")?;

@@ -11,9 +11,7 @@ fn is_found(bug: Gateway, says: &str) {
 
 #[test]
 fn a_guess_that_is_not_proved_is_found() {
-    if std::env::var_os("MORE_SEEDS").is_some() {
-        is_found(Gateway::TrustFarGuess, "a lost update");
-    }
+    is_found(Gateway::TrustFarGuess, "a lost update");
 }
 
 #[test]
