@@ -88,6 +88,8 @@ pub(crate) struct Admin {
     late: Mutex<Option<BootstrapRequest>>,
     /// Nodes that were decommissioned.
     gone: Mutex<BTreeSet<NodeId>>,
+    /// Held while the address book is stored, so that an older one cannot overwrite a newer one.
+    storing_book: Mutex<()>,
     reported: Mutex<crate::reports::Reported>,
     /// Cancelled once this node is one of them.
     pub(crate) departed: CancellationToken,
@@ -112,6 +114,7 @@ impl Admin {
             running: OnceLock::new(),
             late: Mutex::new(None),
             gone: Mutex::default(),
+            storing_book: Mutex::default(),
             reported: Mutex::default(),
             departed: CancellationToken::new(),
         })
@@ -178,6 +181,14 @@ impl Admin {
         self.book_changed();
     }
 
+    /// Like [`Admin::learn`], on a thread that may wait for the disk. The caller's also polls the time masters.
+    pub(crate) async fn learn_aside(&self, nodes: Vec<NodeAddress>) {
+        let Some(this) = self.this.upgrade() else { return };
+        if let Err(error) = tokio::task::spawn_blocking(move || this.learn(nodes)).await {
+            tracing::error!(%error, "cannot learn of nodes");
+        }
+    }
+
     /// Nodes have been decommissioned: whoever still names them is not believed.
     pub(crate) fn forget(&self, nodes: BTreeSet<NodeId>) {
         let known = self.peers.addresses();
@@ -190,6 +201,7 @@ impl Admin {
     }
 
     fn book_changed(&self) {
+        let _turn = self.storing_book.lock();
         if let Err(error) = self.folder.set_peers(&self.peers.addresses()) {
             tracing::error!(%error, "cannot remember the address book");
         }
@@ -262,10 +274,9 @@ impl AdminHandler for Admin {
                 None => None,
             },
         };
-        if let Some(id) = node
-            && id != self.me.lock().node
-        {
-            self.learn(vec![NodeAddress { node: id, ..request.node }]);
+        let me = self.me.lock().node;
+        if let Some(id) = node.filter(|id| *id != me) {
+            self.learn_aside(vec![NodeAddress { node: id, ..request.node }]).await;
         }
         Ok(JoinReply { cluster, node, nodes: self.peers.addresses() })
     }
@@ -275,7 +286,7 @@ impl AdminHandler for Admin {
     }
 
     async fn set_peers(&self, nodes: Vec<NodeAddress>) -> Result<(), AdminError> {
-        self.learn(nodes);
+        self.learn_aside(nodes).await;
         Ok(())
     }
 

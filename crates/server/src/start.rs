@@ -347,7 +347,7 @@ async fn join(
                     let (Some(cluster), Some(node)) = (reply.cluster, reply.node) else { continue };
                     if identity.is_some() {
                         heard.insert(address);
-                        admin.learn(reply.nodes);
+                        admin.learn_aside(reply.nodes).await;
                     } else {
                         admin.admitted(Identity { cluster, node }, reply.nodes);
                     }
