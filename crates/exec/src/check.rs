@@ -173,8 +173,8 @@ impl<'a> Check<'a> {
         self.row_span.clone()
     }
 
-    /// The index at a position of [`Unclaimed`].
-    pub fn index(&self, at: usize) -> &Entries<'a> {
+    /// The entries of the index at a position of [`Unclaimed`].
+    pub fn entries_of(&self, at: usize) -> &Entries<'a> {
         &self.indexes[at].entries
     }
 
@@ -373,7 +373,7 @@ async fn check_claims(statement: &Statement, table: &TableDesc) -> Result<()> {
     while let Some(span) = rest {
         let (unclaimed, next) = check.unclaimed(span).await?;
         if let Some(Unclaimed { index, row, .. }) = unclaimed.first() {
-            let Entries { index, writer, .. } = check.index(*index);
+            let Entries { index, writer, .. } = check.entries_of(*index);
             let message =
                 format!("the claims of index \"{}\" do not agree with table \"{}\"", index.name, table.name);
             let key = crate::dml::key_text(statement, table, writer, row);

@@ -58,7 +58,7 @@ pub(crate) async fn settle(
         }
         let (unclaimed, next) = check.unclaimed(span).await?;
         for Unclaimed { index, row, bare } in unclaimed {
-            let entries = check.index(index);
+            let entries = check.entries_of(index);
             let mut step = running.step();
             loop {
                 let writes =
