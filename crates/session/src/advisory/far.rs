@@ -112,6 +112,9 @@ impl NodeLocks {
         let is_settled = doubt == Timestamp::ZERO || self.kv.now().is_ok_and(|now| now.earliest() > doubt);
         if is_settled {
             self.far.note_released(&left);
+        } else {
+            // Without the holder's lease, the locks would be free at once.
+            self.far.0.lock().last_request = Some(Instant::now());
         }
         let locks = self.clone();
         tokio::spawn(async move {
