@@ -73,6 +73,8 @@ pub enum Gate {
     Machines4,
     /// The additions of version 4 for regions: indexes by region, claims, regional counters, and statements sent abroad.
     Regions4,
+    /// The additions of version 4 to the language: the SQL of PostgreSQL 16 to 18, `xml`, and the types of more extensions.
+    Sql4,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -80,7 +82,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 16] = [
+    pub const ALL: [Gate; 17] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
@@ -96,6 +98,7 @@ impl Gate {
         Gate::Replication4,
         Gate::Machines4,
         Gate::Regions4,
+        Gate::Sql4,
         Gate::Rehearsal,
     ];
 
@@ -116,7 +119,8 @@ impl Gate {
             | Gate::Migrations4
             | Gate::Replication4
             | Gate::Machines4
-            | Gate::Regions4 => 4,
+            | Gate::Regions4
+            | Gate::Sql4 => 4,
             Gate::Rehearsal => 1_000_000,
         })
     }
@@ -242,7 +246,7 @@ mod tests {
     fn numbers_are_frozen() {
         assert_eq!(
             Gate::ALL.map(|gate| gate.version().get()),
-            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 1_000_000]
+            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 4, 1_000_000]
         );
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");
