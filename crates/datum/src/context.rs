@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::date_style::DateStyle;
 use crate::formats::Formats;
 use crate::observed::Observed;
+use crate::postgres_version::PostgresVersion;
 use crate::timezone::TimeZone;
 
 /// Tells the time in microseconds since 2000-01-01 00:00 UTC.
@@ -86,6 +87,7 @@ pub struct EvalContext {
     pub date_style: Observed<DateStyle>,
     /// The session's other settings of how values are written and read.
     pub formats: Observed<Formats>,
+    postgres_version: PostgresVersion,
     /// `now()`: microseconds since 2000-01-01 00:00 UTC. Functions read it through [`Self::now`].
     pub transaction_timestamp: i64,
     /// `statement_timestamp()`, in the same unit.
@@ -185,6 +187,7 @@ impl EvalContext {
             time_zone: Observed::new(time_zone),
             date_style: Observed::new(DateStyle::default()),
             formats: Observed::new(formats),
+            postgres_version: PostgresVersion::default(),
             transaction_timestamp: now,
             statement_timestamp: now,
             clock: None,
@@ -211,6 +214,18 @@ impl EvalContext {
         EvalContext { key, ..self }
     }
 
+    /// The same for a session of this version.
+    pub fn with_postgres_version(self, postgres_version: PostgresVersion) -> Self {
+        EvalContext { postgres_version, ..self }
+    }
+
+    /// The session's version. Every kept plan and cached result depends on it. Generated columns and index expressions
+    /// are computed under the default, so that stored values do not depend on their writer.
+    #[inline]
+    pub fn postgres_version(&self) -> PostgresVersion {
+        self.postgres_version
+    }
+
     /// The environment of a statement within this one, which draws other random numbers: the same ones when both are run again.
     pub fn within(&self) -> EvalContext {
         let mut key = self.key;
@@ -221,6 +236,7 @@ impl EvalContext {
             time_zone: Observed::new(self.time_zone.clone()),
             date_style: Observed::new(*self.date_style),
             formats: Observed::new(*self.formats),
+            postgres_version: self.postgres_version,
             transaction_timestamp: self.transaction_timestamp,
             statement_timestamp: self.statement_timestamp,
             clock: self.clock.clone(),

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{Authority, CatalogSnapshot};
-use meridian_datum::{Clock, DateStyle, EvalContext, Formats, Observed, TimeZone};
+use meridian_datum::{Clock, DateStyle, EvalContext, Formats, Observed, PostgresVersion, TimeZone};
 use meridian_plan::routine::Conflict;
 use meridian_plan::{EnabledMethods, NO_VARIABLES, PlanContext, Steering};
 
@@ -36,7 +36,7 @@ pub struct PlanInputs(u8);
 impl PlanInputs {
     /// The empty set.
     pub const NONE: PlanInputs = PlanInputs(0);
-    /// The role, the search path and the planner's switches. They count as read by every plan.
+    /// The role, the version, the search path and the planner's switches. They count as read by every plan.
     pub const BASIC: PlanInputs = PlanInputs(1);
     const LOGIN: PlanInputs = PlanInputs(1 << 1);
     const TIME_ZONE: PlanInputs = PlanInputs(1 << 2);
@@ -84,6 +84,8 @@ pub struct RunProfile {
     pub is_unlisted: bool,
     /// See [`Owner::is_restricted`].
     pub is_restricted: bool,
+    /// `postgres_version`
+    pub postgres_version: PostgresVersion,
     /// `TimeZone`
     pub time_zone: TimeZone,
     /// `DateStyle`
@@ -118,6 +120,7 @@ impl Default for RunProfile {
             role: NO_LOGIN.into(),
             is_unlisted: false,
             is_restricted: false,
+            postgres_version: PostgresVersion::default(),
             time_zone: TimeZone::Utc,
             date_style: DateStyle::default(),
             formats: Formats::default(),
@@ -156,6 +159,7 @@ impl RunProfile {
             role,
             is_unlisted,
             is_restricted,
+            postgres_version,
             time_zone,
             date_style,
             formats,
@@ -172,6 +176,7 @@ impl RunProfile {
         let is_basically_equal = self.role == *role
             && self.is_unlisted == *is_unlisted
             && self.is_restricted == *is_restricted
+            && self.postgres_version == *postgres_version
             && self.search_path == *search_path
             && self.row_security == *row_security
             && self.checks_bodies == *checks_bodies
@@ -201,13 +206,14 @@ impl RunProfile {
         *eval.time_zone == self.time_zone
             && *eval.date_style == self.date_style
             && *eval.formats == self.formats
+            && eval.postgres_version() == self.postgres_version
     }
 
     /// Makes `eval` read and write values as this profile says.
     pub(crate) fn govern(&self, mut eval: EvalContext) -> EvalContext {
         (*eval.time_zone, *eval.date_style, *eval.formats) =
             (self.time_zone.clone(), self.date_style, self.formats);
-        eval
+        eval.with_postgres_version(self.postgres_version)
     }
 }
 
@@ -254,7 +260,7 @@ impl RunContext {
             EvalContext::with_formats(profile.time_zone.clone(), profile.formats, clock.statement, seed);
         *eval.date_style = profile.date_style;
         (eval.transaction_timestamp, eval.clock) = (clock.transaction, clock.source.clone());
-        eval
+        eval.with_postgres_version(profile.postgres_version)
     }
 
     /// Calls `plan` with the planner's inputs. The caller adds those of its statement, such as parameter types.

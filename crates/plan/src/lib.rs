@@ -52,7 +52,7 @@ mod wire_types;
 mod writes;
 
 use meridian_catalog::CatalogSnapshot;
-use meridian_datum::{DataType, EvalContext, Observed};
+use meridian_datum::{DataType, EvalContext, Observed, PostgresVersion};
 use routine::Variables;
 
 pub use accesses::{Accesses, IndexRead};
@@ -112,6 +112,11 @@ pub struct PlanContext<'a> {
 pub static NO_VARIABLES: Variables = Variables(Vec::new(), routine::Conflict::Column);
 
 impl<'a> PlanContext<'a> {
+    /// The release of PostgreSQL that the session behaves as.
+    pub fn postgres_version(&self) -> PostgresVersion {
+        self.eval.postgres_version()
+    }
+
     /// A context for stored SQL, which must mean the same in every session. It has no search path, because stored SQL
     /// refers to user-defined objects by id.
     pub(crate) fn fixed(snapshot: &'a CatalogSnapshot, eval: &'a EvalContext) -> Self {

@@ -11,7 +11,7 @@ use meridian_catalog::{
     CatalogSnapshot, ClusterTable, Counter, CursorPlace, Relation, SequenceDesc, SessionTable, TableDesc,
     TableId, VirtualTable,
 };
-use meridian_datum::{ArrayValue, DataType, Datum, SqlError};
+use meridian_datum::{ArrayValue, DataType, Datum, PostgresVersion, SqlError};
 use meridian_exec::{CancelHandle, Owner, Rows, RunProfile, SequenceCall, SessionView, sql_error};
 use meridian_keys::{AdvisoryKey, DescriptorId};
 use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
@@ -125,6 +125,10 @@ impl meridian_catalog::SessionInfo for View {
 
     fn search_path(&self) -> Vec<String> {
         self.settings.lock().effective().search_path.to_vec()
+    }
+
+    fn postgres_version(&self) -> PostgresVersion {
+        self.settings.lock().effective().postgres_version
     }
 
     fn backend_pid(&self) -> i32 {

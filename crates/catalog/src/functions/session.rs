@@ -51,6 +51,13 @@ pub trait SessionInfo {
     /// 42704 for an unknown setting, 22023 for a value that it does not take, 55P02 for one that cannot be changed.
     fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String>;
 
+    /// The release of PostgreSQL that the session behaves as.
+    fn postgres_version(&self) -> meridian_datum::PostgresVersion {
+        self.setting("postgres_version")
+            .and_then(|name| meridian_datum::PostgresVersion::named(&name))
+            .unwrap_or_default()
+    }
+
     /// Where one of its cursors stands.
     fn cursor_place(&self, _cursor: &str) -> Option<CursorPlace> {
         None

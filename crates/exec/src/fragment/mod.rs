@@ -22,7 +22,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_catalog::Direction;
 use meridian_datum::{
-    Batch, Column, DataType, Datum, Result, SqlError, decode_values, encode_values, lookup_aggregate,
+    Batch, Column, DataType, Datum, EvalContext, PostgresVersion, Result, SqlError, decode_values,
+    encode_values, lookup_aggregate,
 };
 use meridian_plan::Expr;
 use prost::Message;
@@ -87,6 +88,7 @@ impl Shipped {
             joins: joins.iter().filter(|join| join.keys.bits.len() <= JOIN_WORDS_MAX).map(join).collect(),
             aggregate,
             lookup: None,
+            postgres_version: sent_version(scope.eval),
         };
         let aggregates = fragment.aggregate.is_some();
         Some(Shipped { bytes: fragment.encode_to_vec().into(), types, filters, aggregates })
@@ -157,8 +159,20 @@ fn encode_partial(scope: Scope<'_>, partial: &Partial) -> Option<wire::Aggregate
     })
 }
 
+/// The session's version, as work for another node names it. The default is left out.
+fn sent_version(eval: &EvalContext) -> Option<String> {
+    let version = eval.postgres_version();
+    (version != PostgresVersion::default()).then(|| version.name().to_owned())
+}
+
+/// The inverse of [`sent_version`]; `None` for a version that this node lacks.
+fn received_version(sent: Option<&str>) -> Option<PostgresVersion> {
+    sent.map_or(Some(PostgresVersion::default()), PostgresVersion::named)
+}
+
 /// A decoded fragment on the node that runs it.
 struct Fragment {
+    eval: EvalContext,
     reader: IndexReader,
     filter: Expr,
     joins: Vec<JoinFilter>,
@@ -190,7 +204,9 @@ impl Fragment {
                 .then_some(JoinFilter { column: column as usize, keys })
         };
         let joins = fragment.joins.into_iter().map(join).collect::<Option<_>>()?;
+        let version = received_version(fragment.postgres_version.as_deref())?;
         Some(Fragment {
+            eval: EvalContext::default().with_postgres_version(version),
             filter: Expr::And(all(&fragment.conditions)?),
             joins,
             partial,

@@ -70,12 +70,12 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
             ScanRequest { span, reverse, limit: fragment.reader.page_rows(), locking: Locking::PLAIN };
         let page = txn.scan(request).await.map_err(sql_error)?;
         let batch = JoinFilter::thin(&fragment.joins, fragment.reader.read_page(&page.rows)?);
-        let kept = Scope::of_row().filter(&fragment.filter, &batch)?;
+        let kept = Scope::of_row_in(&fragment.eval).filter(&fragment.filter, &batch)?;
         let batch = if kept.len() == batch.len() { batch } else { batch.gather(&kept) };
         (rows_read, passed, resume) =
             (rows_read + page.rows.len() as u64, passed + kept.len() as u64, page.resume);
         let held = if let Some(groups) = &mut groups {
-            groups.feed(Scope::of_row(), &batch)?;
+            groups.feed(Scope::of_row_in(&fragment.eval), &batch)?;
             groups.heap_size()
         } else {
             rows.append(&batch);

@@ -16,6 +16,9 @@ pub(super) struct Fragment {
     /// Replaces the scan.
     #[prost(message, optional, tag = "230")]
     pub(super) lookup: Option<Lookup>,
+    /// See [`super::sent_version`].
+    #[prost(string, optional, tag = "300")]
+    pub(super) postgres_version: Option<String>,
 }
 
 /// See [`crate::table::Layout`].

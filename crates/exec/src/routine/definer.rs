@@ -10,7 +10,7 @@ use meridian_catalog::{
     CatalogSnapshot, ClusterTable, Counter, CursorPlace, Relation, SequenceDesc, SessionInfo, SessionTable,
     TableId, VirtualTable,
 };
-use meridian_datum::{Result, SqlError};
+use meridian_datum::{PostgresVersion, Result, SqlError};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::{SessionStatus, Signal};
 use meridian_plan::routine::syntax::Level;
@@ -46,6 +46,10 @@ impl SessionInfo for AsOwner {
 
     fn search_path(&self) -> Vec<String> {
         self.session.search_path()
+    }
+
+    fn postgres_version(&self) -> PostgresVersion {
+        self.session.postgres_version()
     }
 
     fn backend_pid(&self) -> i32 {

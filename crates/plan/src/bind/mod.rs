@@ -221,6 +221,10 @@ impl<'a> Binder<'a> {
         }
     }
 
+    pub(crate) fn postgres_version(&self) -> meridian_datum::PostgresVersion {
+        self.ctx.postgres_version()
+    }
+
     /// Marks the SQL that this binder binds as stored rather than run.
     fn defining(&mut self) -> &mut Self {
         self.only_defines = true;

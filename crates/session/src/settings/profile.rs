@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use meridian_datum::{Abbreviations, Encoding, Formats, IntervalStyle, Thresholds, TimeZone};
+use meridian_datum::{
+    Abbreviations, Encoding, Formats, IntervalStyle, PostgresVersion, Thresholds, TimeZone,
+};
 use meridian_exec::RunProfile;
 use meridian_plan::routine::Conflict;
 use meridian_plan::{EnabledMethods, PlanMethod};
@@ -12,13 +14,14 @@ use super::{Settings, list, table, value};
 use crate::custom::Choice;
 
 /// Built-in settings that a job's statement or its values depend on. Three more have their own fields in the record.
-const OF_JOBS: [&str; 10] = [
+const OF_JOBS: [&str; 11] = [
     "IntervalStyle",
     "array_nulls",
     "bytea_output",
     "check_function_bodies",
     "default_text_search_config",
     "extra_float_digits",
+    "postgres_version",
     "quote_all_identifiers",
     "row_security",
     "serial_values",
@@ -38,6 +41,7 @@ impl Settings {
             is_restricted: false,
             session_user,
             role,
+            postgres_version: PostgresVersion::named(given("postgres_version")).unwrap_or_default(),
             time_zone: self.time_zone(),
             date_style: value::date_style(&self.value("DateStyle")),
             formats: self.formats(),

@@ -307,6 +307,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("pg_trgm.strict_word_similarity_threshold", "0.5", SHARE),
     user("pg_trgm.word_similarity_threshold", "0.6", SHARE),
     user("plan_cache_mode", "auto", Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"])),
+    user("postgres_version", "15", Kind::Enum(&["15", "18"])),
     user("quote_all_identifiers", "off", B),
     user("random_page_cost", "4", COST),
     user("read_quorum", BY_TABLE, Kind::Quorum { is_for_writes: false }),

@@ -10,7 +10,7 @@ use meridian_catalog::{
     CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionInfo, SessionTable, TableId,
     VirtualTable,
 };
-use meridian_datum::{Result, SqlError};
+use meridian_datum::{PostgresVersion, Result, SqlError};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::{SessionStatus, Signal, Use};
 use meridian_plan::routine::syntax::Level;
@@ -24,6 +24,7 @@ use crate::{CancelHandle, Owner, Rows, RunProfile, SequenceCall, SessionView};
 pub(super) struct Detached {
     pub(super) services: TaskServices,
     pub(super) database: String,
+    pub(super) postgres_version: PostgresVersion,
 }
 
 /// Fails the task, so that the gateway does the work. A made-up answer could change the result.
@@ -34,6 +35,10 @@ fn absent() -> ! {
 impl SessionInfo for Detached {
     fn database(&self) -> &str {
         &self.database
+    }
+
+    fn postgres_version(&self) -> PostgresVersion {
+        self.postgres_version
     }
 
     /// All `enable_*` settings count as on.

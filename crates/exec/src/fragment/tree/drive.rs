@@ -315,6 +315,7 @@ impl<'a> Attempt<'a, '_> {
             memory_limit: memory_limit as u64,
             disk_limit,
             is_measured: stmt.stats.is_some(),
+            postgres_version: crate::fragment::sent_version(&stmt.eval),
         };
         task.encode_to_vec().into()
     }

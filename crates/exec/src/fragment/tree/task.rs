@@ -20,7 +20,7 @@ use super::input::{InputOp, Link};
 use super::wire::{self, Node, Page, Report, Request, State};
 use super::{blocks, inputs_of};
 use crate::context::{Environment, Statement};
-use crate::fragment::malformed;
+use crate::fragment::{malformed, received_version};
 use crate::large::address;
 use crate::ops::partial::Groups;
 use crate::ops::{self, BoxOperator, Pieces, index_of};
@@ -138,15 +138,16 @@ fn statement(
     txn.read_nearby(true);
     txn.set_hedging(false);
     txn.set_batching(Batching { reads: true, ..Batching::default() });
+    let postgres_version = received_version(task.postgres_version.as_deref())?;
     let environment = Environment {
         txn,
         kv: services.kv.clone(),
         cluster: services.cluster.clone(),
         catalog,
-        session: Arc::new(Detached { services, database: task.database.clone() }),
+        session: Arc::new(Detached { services, database: task.database.clone(), postgres_version }),
         cancel,
         memory,
-        eval: EvalContext::new(TimeZone::Utc, 0, 0),
+        eval: EvalContext::new(TimeZone::Utc, 0, 0).with_postgres_version(postgres_version),
         params: Vec::new(),
         deferred: Deferred::default(),
     };

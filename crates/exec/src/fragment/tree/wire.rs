@@ -82,6 +82,9 @@ pub(super) struct Task {
     pub(super) disk_limit: Option<u64>,
     #[prost(bool, tag = "10")]
     pub(super) is_measured: bool,
+    /// See [`crate::fragment::sent_version`].
+    #[prost(string, optional, tag = "300")]
+    pub(super) postgres_version: Option<String>,
 }
 
 /// The ascending spans that a scan reads in one task.

@@ -117,6 +117,10 @@ impl<'a> DdlBinder<'a> {
         }
     }
 
+    pub(crate) fn postgres_version(&self) -> meridian_datum::PostgresVersion {
+        self.ctx.postgres_version()
+    }
+
     /// Checks that the current role may make the change, and ends binding.
     pub(crate) fn finish(self, ddl: &Ddl) -> Result<Byproducts> {
         self.permit(ddl)?;
