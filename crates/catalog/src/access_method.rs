@@ -84,7 +84,7 @@ impl AccessMethod {
     }
 
     /// The function that PostgreSQL lists for it.
-    pub(crate) fn handler(self) -> u32 {
+    pub fn handler(self) -> u32 {
         match self {
             AccessMethod::Btree => 330,
             AccessMethod::Gin => 333,

@@ -56,17 +56,17 @@ impl<'a> Cron<'a> {
     }
 
     /// The value of `pg_extension.extconfig`.
-    pub(crate) fn with_data(self) -> impl Iterator<Item = ObjectId> + 'a {
+    pub fn with_data(self) -> impl Iterator<Item = ObjectId> + 'a {
         WITH_DATA.into_iter().filter_map(move |name| self.relation(name))
     }
 
     /// Its tables, sequences and views.
-    pub(crate) fn relations(self) -> impl Iterator<Item = ObjectId> + 'a {
+    pub fn relations(self) -> impl Iterator<Item = ObjectId> + 'a {
         self.with_data().chain(VIEWS.into_iter().filter_map(move |name| self.relation(name)))
     }
 
     /// Its functions.
-    pub(crate) fn routines(self) -> impl Iterator<Item = ObjectId> + 'a {
+    pub fn routines(self) -> impl Iterator<Item = ObjectId> + 'a {
         let named = move |name| self.catalog.routines_in(self.schema.id, name).map(|routine| routine.head.id);
         ROUTINES.into_iter().flat_map(named)
     }

@@ -4,13 +4,11 @@
 
 use rpds::RedBlackTreeSetSync;
 
+use crate::derived_oids::{default_oid, interleave_name, interleave_oid, primary_key_oid, rule_oid};
 use crate::descriptor::{TableDesc, TableRef};
-use crate::functions::rule_oid;
 use crate::ids::{ColumnId, ObjectId, TableId};
 use crate::object::Object;
 use crate::objects::{derived_oid, identity_sequences};
-use crate::pg_catalog::constraints::{interleave_name, interleave_oid, primary_key_oid};
-use crate::pg_catalog::relations::default_oid;
 use crate::row_type;
 use crate::snapshot::CatalogSnapshot;
 
@@ -36,7 +34,7 @@ impl Directory {
 }
 
 /// The entry of a name.
-pub(crate) fn of_name(name: &str) -> u32 {
+pub fn of_name(name: &str) -> u32 {
     derived_oid("name", &[name.as_bytes()])
 }
 
@@ -86,12 +84,17 @@ pub(crate) fn of_object(object: &Object) -> Vec<u32> {
 
 impl CatalogSnapshot {
     /// The tables that may hold an entry.
-    pub(crate) fn tables_with(&self, entry: u32) -> impl Iterator<Item = &TableRef> {
+    pub fn tables_with(&self, entry: u32) -> impl Iterator<Item = &TableRef> {
         self.directory.holders(entry).filter_map(|id| self.table(TableId(id)))
     }
 
+    /// The ids of all descriptors that may hold an entry, ascending.
+    pub fn holders(&self, entry: u32) -> impl Iterator<Item = u32> {
+        self.directory.holders(entry)
+    }
+
     /// The other objects that may hold an entry.
-    pub(crate) fn objects_with(&self, entry: u32) -> impl Iterator<Item = &Object> {
+    pub fn objects_with(&self, entry: u32) -> impl Iterator<Item = &Object> {
         self.directory.holders(entry).filter_map(|id| self.object(ObjectId(id)))
     }
 }

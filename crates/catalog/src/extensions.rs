@@ -27,7 +27,7 @@ pub struct Extension {
 }
 
 /// The extension that has the schema `meridian`: dumps leave out what belongs to one.
-pub(crate) const OWN: u32 = 13_400;
+pub const OWN: u32 = 13_400;
 
 const fn extension(
     name: &'static str,
@@ -97,7 +97,7 @@ pub fn extension_of_type(ty: &DataType) -> Option<&'static Extension> {
 }
 
 /// The types of an extension, without the arrays over them.
-pub(crate) fn types_of(extension: &'static Extension) -> impl Iterator<Item = &'static DataType> {
+pub fn types_of(extension: &'static Extension) -> impl Iterator<Item = &'static DataType> {
     DataType::all_scalars().iter().filter(|ty| ty.extension() == Some(extension.object))
 }
 
@@ -111,7 +111,7 @@ pub fn describe_extension(id: ObjectId) -> Option<String> {
 }
 
 /// The extension that a reference leads to, or to a type of it, if that is of no use before it is made.
-pub(crate) fn needed_extension(to: ObjectId) -> Option<&'static Extension> {
+pub fn needed_extension(to: ObjectId) -> Option<&'static Extension> {
     EXTENSIONS.iter().find(|e| e.object == to.0 / 10 * 10 && e.functions.is_empty())
 }
 
@@ -153,7 +153,7 @@ pub(crate) fn mark_at(text: &str) -> Option<(&'static Extension, &str, usize)> {
 }
 
 /// The text without such marks. Names for whose extension `schema` gives one are qualified by it.
-pub(crate) fn with_schemas(text: &str, schema: &dyn Fn(&Extension) -> Option<String>) -> String {
+pub fn with_schemas(text: &str, schema: &dyn Fn(&Extension) -> Option<String>) -> String {
     let (mut out, quoted) = (text.to_owned(), crate::stored_oids::quoted(text));
     for (at, _) in
         text.rmatch_indices(EXTENSION_MARK).filter(|(at, _)| !quoted.iter().any(|range| range.contains(at)))

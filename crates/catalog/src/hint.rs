@@ -115,7 +115,7 @@ impl TableDesc {
     }
 
     /// The parameters of an index itself, or of the operator class of one of its columns.
-    pub(crate) fn parameters_of(&self, index: IndexId, column: Option<usize>) -> Vec<(String, String)> {
+    pub fn parameters_of(&self, index: IndexId, column: Option<usize>) -> Vec<(String, String)> {
         let own = |(name, value): (String, String)| match column {
             None => (!name.contains('.')).then_some((name, value)),
             Some(at) => Some((name.strip_prefix(&format!("{at}."))?.to_owned(), value)),

@@ -1,5 +1,4 @@
-//! Descriptors of databases, schemas, tables and other objects; their storage; and the system tables and functions that
-//! show them to clients.
+//! Descriptors of databases, schemas, tables and other objects, and their storage.
 //!
 //! - `descriptor`, `foreign_key`, `partition`, `region`: tables, their constraints and their placement.
 //! - `object`: views, sequences, types, routines and the other objects that are not tables.
@@ -7,14 +6,16 @@
 //! - `role`, `privilege`: roles and access control.
 //! - `store`: descriptors in the system keyspace.
 //! - `snapshot`: the whole catalog at one version. `cache`: the snapshot that a node plans on, under a schema lease.
-//! - `virtual_table`, `pg_catalog`, `information_schema`: system tables, computed from a snapshot.
-//! - `functions`: `pg_get_indexdef()`, `current_schema()`, casts to `regclass` and the like.
+//! - `virtual_table`: the names and columns of system tables. `meridian-introspection` computes their rows.
 //! - `job`, `slot`, `subscription`, `notify`: stored records of jobs, replication slots, subscriptions and LISTEN.
 //! - `transfer`: the selection of descriptors for a backup, and their new ids in a restore.
 //!
-//! System tables and functions are pure functions of a snapshot and a [`SessionInfo`]. This crate knows neither plans
-//! nor table rows, and `meridian-schema` runs the schema changes.
+//! This crate knows neither plans nor table rows, and `meridian-schema` runs the schema changes.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+
+// The tests of `meridian-introspection` compile `fixture` too, so it names this crate from outside.
+#[cfg(test)]
+extern crate self as meridian_catalog;
 
 mod access_method;
 pub mod advisory;
@@ -26,18 +27,18 @@ mod carry;
 pub mod collation;
 mod cron;
 pub mod derived;
+mod derived_oids;
 mod descriptor;
-mod directory;
+pub mod directory;
 mod exclusion;
-mod extensions;
+pub mod extensions;
 #[cfg(test)]
 mod fixture;
 mod foreign_key;
-mod functions;
 mod global;
 mod hint;
+mod ident;
 mod ids;
-mod information_schema;
 mod inheritance;
 mod job;
 mod memo;
@@ -45,15 +46,12 @@ mod new_storage;
 mod notes;
 pub mod notify;
 mod object;
-mod objects;
-mod operator_functions;
+pub mod objects;
 mod parent_flags;
 mod partition;
-mod pg_catalog;
 mod placement;
 mod policy;
 mod privilege;
-mod procs;
 mod reach;
 mod references;
 mod region;
@@ -61,7 +59,7 @@ mod replica_identity;
 mod residence;
 mod role;
 mod row_region;
-mod row_type;
+pub mod row_type;
 mod scaffold;
 mod search_path;
 mod shown_regions;
@@ -69,7 +67,7 @@ mod slot;
 mod snapshot;
 mod statistics;
 mod store;
-mod stored_oids;
+pub mod stored_oids;
 mod subscription;
 mod successor;
 mod temporary;
@@ -77,7 +75,7 @@ mod transfer;
 mod trigger;
 mod trigger_function;
 mod ttl;
-mod types;
+pub mod types;
 mod virtual_table;
 
 pub use access_method::{AccessMethod, NearDesc, near_class};
@@ -87,6 +85,7 @@ pub use available::{
 };
 pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Refresh, Reinstate, SchemaLease};
 pub use cron::{Cron, PG_CRON};
+pub use derived_oids::{default_oid, interleave_name, interleave_oid, primary_key_oid, rule_oid};
 pub use descriptor::{
     CheckDesc, ColumnDesc, DatabaseDesc, Direction, Excluded, ExpressionDesc, Identity, IndexColumn,
     IndexDesc, IndexState, Interleave, SchemaDesc, TableDesc, TableRef,
@@ -96,11 +95,8 @@ pub use extensions::{
     EXTENSIONS, Extension, FUNCTION_MARK, describe_extension, extension_of, extension_of_type,
 };
 pub use foreign_key::{ForeignKeyDesc, KeyAction, Matching, Timing};
-pub use functions::{
-    CatalogFunction, CursorPlace, Pretty, SEQUENCE_PARAMETERS, SessionInfo, evaluate,
-    lookup_catalog_function, parse_reg, quote_ident, reg_input, reg_output, reg_text,
-};
 pub use hint::{Hint, hint_pairs, index_parameters_text, settings_in};
+pub use ident::quote_ident;
 pub use ids::{ColumnId, DatabaseId, FIRST_USER_OID, IndexId, ObjectId, SchemaId, TableId};
 pub use inheritance::{Lineage, NamedPart};
 pub use job::{Checkpoint, Times, WalkParameter, WalkPlan};
@@ -117,18 +113,14 @@ pub use object::{
     ViewColumn, ViewDesc, signature,
 };
 pub use object::{Atomic, ColumnList, DdlEvent, EventTriggerDesc, Listed};
+pub use object::{Piece, pieces, unique_names};
 pub use objects::relation_name;
-pub use operator_functions::{OperatorFunction, fixed_type, operator_functions};
 pub use parent_flags::FlaggedData;
 pub use partition::{
     Bound, Edge, PartitionKey, PartitionMap, PartitionOf, Partitioning, Reader, Strategy, ValueBound,
     is_empty_range,
 };
-pub use pg_catalog::identity::Identified;
-pub use pg_catalog::types::opclass_name;
-pub use pg_catalog::{
-    Rows, SEQUENCE_COLUMNS, operator_class, sequence_rows, virtual_rows, virtual_rows_with,
-};
+pub use partition::{bound_text, key_text};
 pub use placement::Placement;
 pub use policy::{PolicyCommand, PolicyDesc, RowSecurity};
 pub use privilege::Outdated;
@@ -146,7 +138,7 @@ pub use role::{
 };
 pub use row_region::{RegionalSpan, RowRegion, in_buckets};
 pub use scaffold::Scaffold;
-pub use shown_regions::{SHOW_REGIONS, shows_regions};
+pub use shown_regions::SHOW_REGIONS;
 pub use slot::{
     PGOUTPUT, SLOT_LEASE, Slot, SlotHold, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };
@@ -162,12 +154,15 @@ pub use subscription::{
 };
 pub use successor::{Source, Successor};
 pub use temporary::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, OnCommit, Temporary};
+pub use transfer::OWN_PARAMETERS;
 pub use transfer::{Carried, Landed, Landing, Wanted};
 pub use trigger::{Enabled, TriggerDesc, TriggerEvent, TriggerTime};
+pub use trigger_function::trigger_function_name;
 pub use trigger_function::{LO_MANAGE, trigger_arguments_min, trigger_function, trigger_function_named};
 pub use ttl::Ttl;
 pub use types::{readable, stored_constant};
 pub use virtual_table::Readers;
 pub use virtual_table::{
-    ClusterTable, SessionTable, VirtualColumn, VirtualSource, VirtualTable, virtual_table, virtual_tables,
+    ClusterTable, SessionTable, VirtualColumn, VirtualKey, VirtualSource, VirtualTable, virtual_table,
+    virtual_tables,
 };

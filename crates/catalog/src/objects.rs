@@ -9,7 +9,7 @@ use crate::virtual_table::{VirtualTable, virtual_tables};
 
 /// A relation that an oid names.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum RelationRef<'a> {
+pub enum RelationRef<'a> {
     Table(&'a TableRef),
     Index(&'a TableRef, &'a IndexDesc),
     Virtual(&'a VirtualTable),
@@ -17,7 +17,7 @@ pub(crate) enum RelationRef<'a> {
 }
 
 impl<'a> RelationRef<'a> {
-    pub(crate) fn name(&self) -> &'a str {
+    pub fn name(&self) -> &'a str {
         match self {
             RelationRef::Table(t) => &t.name,
             RelationRef::Index(_, i) => &i.name,
@@ -26,7 +26,7 @@ impl<'a> RelationRef<'a> {
         }
     }
 
-    pub(crate) fn is_temporary(&self) -> bool {
+    pub fn is_temporary(&self) -> bool {
         match self {
             RelationRef::Table(t) | RelationRef::Index(t, _) => t.id.is_temporary(),
             RelationRef::Object(o) => o.id().is_temporary(),
@@ -34,7 +34,7 @@ impl<'a> RelationRef<'a> {
         }
     }
 
-    pub(crate) fn schema_name(&self, snapshot: &'a CatalogSnapshot) -> &'a str {
+    pub fn schema_name(&self, snapshot: &'a CatalogSnapshot) -> &'a str {
         match self {
             RelationRef::Table(t) | RelationRef::Index(t, _) => snapshot.schema_name(t),
             RelationRef::Virtual(v) => v.schema,
@@ -44,7 +44,7 @@ impl<'a> RelationRef<'a> {
 }
 
 /// The relation with this oid.
-pub(crate) fn relation(snapshot: &CatalogSnapshot, oid: u32) -> Option<RelationRef<'_>> {
+pub fn relation(snapshot: &CatalogSnapshot, oid: u32) -> Option<RelationRef<'_>> {
     if let Some(t) = snapshot.table(TableId(oid)) {
         return Some(RelationRef::Table(t));
     }
@@ -63,23 +63,26 @@ pub fn relation_name(snapshot: &CatalogSnapshot, oid: u32) -> Option<&str> {
 }
 
 /// Whether an index shows in the catalog's listings.
-pub(crate) fn is_listed(table: &TableDesc, index: &IndexDesc) -> bool {
+pub fn is_listed(table: &TableDesc, index: &IndexDesc) -> bool {
     table.is_named(index)
 }
 
 /// The generator of an identity column without a sequence, as tools ask for it: by a name and a row of `pg_sequence`. There is
 /// no relation behind it, and so none is listed: values are drawn at random, and nothing is counted.
-pub(crate) struct IdentitySequence<'a> {
-    pub(crate) oid: u32,
-    pub(crate) name: String,
-    pub(crate) column: &'a ColumnDesc,
+pub struct IdentitySequence<'a> {
+    /// Its oid.
+    pub oid: u32,
+    /// Its name.
+    pub name: String,
+    /// Its column.
+    pub column: &'a ColumnDesc,
 }
 
 /// Longest name, in bytes.
 const NAME_BYTES_MAX: usize = 63;
 
 /// The generators of a table's identity columns that have no sequence.
-pub(crate) fn identity_sequences(table: &TableDesc) -> impl Iterator<Item = IdentitySequence<'_>> {
+pub fn identity_sequences(table: &TableDesc) -> impl Iterator<Item = IdentitySequence<'_>> {
     let counts =
         |c: &ColumnDesc| c.default.as_deref().is_some_and(|d| stored_oids::objects(d).next().is_some());
     table.columns.iter().filter(move |c| c.identity.is_some() && !counts(c)).map(|column| {
@@ -93,16 +96,13 @@ pub(crate) fn identity_sequences(table: &TableDesc) -> impl Iterator<Item = Iden
 }
 
 /// The table and the generator with this oid.
-pub(crate) fn identity_sequence(
-    snapshot: &CatalogSnapshot,
-    oid: u32,
-) -> Option<(&TableRef, IdentitySequence<'_>)> {
+pub fn identity_sequence(snapshot: &CatalogSnapshot, oid: u32) -> Option<(&TableRef, IdentitySequence<'_>)> {
     snapshot.tables_with(oid).find_map(|t| identity_sequences(t).find(|s| s.oid == oid).map(|s| (t, s)))
 }
 
 /// An oid for what the catalog derives from a descriptor and numbers nowhere (a column's default, a role): a hash in
 /// the upper half of the range, which the counter of descriptors does not reach.
-pub(crate) fn derived_oid(kind: &str, parts: &[&[u8]]) -> u32 {
+pub fn derived_oid(kind: &str, parts: &[&[u8]]) -> u32 {
     const OFFSET: u32 = 0x811c_9dc5;
     const PRIME: u32 = 0x0100_0193;
     let mut hash = OFFSET;

@@ -8,7 +8,7 @@ use meridian_types::Duration;
 use prost::Message;
 
 use crate::descriptor::{TableDesc, TableRef};
-use crate::functions::quote_ident;
+use crate::ident::quote_ident;
 use crate::ids::{ObjectId, TableId};
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CodecError;

@@ -14,7 +14,7 @@ use crate::quote_ident;
 use crate::snapshot::CatalogSnapshot;
 
 /// The array over a row type has its oid with this bit, which the counter of descriptors does not reach.
-pub(crate) const ARRAY: u32 = 0x8000_0000;
+pub const ARRAY: u32 = 0x8000_0000;
 
 /// The schema, the name and the visible columns of a table or a view.
 fn relation(snapshot: &CatalogSnapshot, id: ObjectId) -> Option<(SchemaId, &str, Vec<Field>)> {

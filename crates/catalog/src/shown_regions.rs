@@ -6,20 +6,11 @@
 use meridian_datum::{SqlError, SqlState};
 
 use crate::descriptor::{ColumnDesc, TableDesc};
-use crate::functions::SessionInfo;
 use crate::region::{ROW_REGION, Regions};
 use crate::snapshot::CatalogSnapshot;
 
 /// The setting by which a session asks for the column. Its name has a dot, so that servers of any release accept it.
 pub const SHOW_REGIONS: &str = "meridian.show_regions";
-
-/// `true` if `pg_attribute` and change streams show the column to this session.
-pub fn shows_regions(session: &dyn SessionInfo) -> bool {
-    match session.setting(SHOW_REGIONS).filter(|value| !value.is_empty()) {
-        Some(value) => ["on", "true", "yes", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes)),
-        None => session.setting("application_name").is_some_and(|name| name == "pg_dump"),
-    }
-}
 
 impl ColumnDesc {
     /// `true` for the hidden column with a row's region.

@@ -10,7 +10,7 @@ use meridian_datum::DataType;
 use crate::ids::ObjectId;
 
 /// Where the string literals and quoted names of a text stand, with their quotes.
-pub(crate) fn quoted(text: &str) -> Vec<Range<usize>> {
+pub fn quoted(text: &str) -> Vec<Range<usize>> {
     let (bytes, mut found, mut at) = (text.as_bytes(), Vec::new(), 0);
     while at < bytes.len() {
         let (quote, start) = (bytes[at], at);
@@ -63,7 +63,7 @@ pub(crate) fn objects(text: &str) -> impl Iterator<Item = ObjectId> {
 }
 
 /// The text with names in the places of oids.
-pub(crate) fn with_names<'t>(text: &'t str, name: &dyn Fn(u32, &DataType) -> String) -> Cow<'t, str> {
+pub fn with_names<'t>(text: &'t str, name: &dyn Fn(u32, &DataType) -> String) -> Cow<'t, str> {
     let mut out = Cow::Borrowed(text);
     for (range, oid, ty) in literals(text).into_iter().rev() {
         out.to_mut().replace_range(range, &name(oid, &ty).replace('\'', "''"));

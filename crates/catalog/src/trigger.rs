@@ -1,21 +1,16 @@
 //! Triggers of tables: which function is called when rows are written.
 
 use std::borrow::Cow;
-use std::fmt::Write;
 
-use meridian_datum::Datum;
 use prost::Message;
 
 use crate::descriptor::TableDesc;
 use crate::foreign_key::Timing;
-use crate::functions::quote_ident;
-use crate::functions::{Pretty, in_form};
 use crate::ids::{ColumnId, ObjectId};
 use crate::memo::Memo;
 use crate::objects::derived_oid;
 use crate::snapshot::CatalogSnapshot;
 use crate::store::CodecError;
-use crate::trigger_function::trigger_function_name;
 
 /// When a trigger's function is called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,7 +65,7 @@ impl Enabled {
     }
 
     /// `pg_trigger.tgenabled`
-    pub(crate) fn letter(self) -> &'static str {
+    pub fn letter(self) -> &'static str {
         match self {
             Enabled::AtOrigin => "O",
             Enabled::AtReplica => "R",
@@ -152,7 +147,7 @@ impl CatalogSnapshot {
     }
 
     /// The same as `pg_trigger` lists them, each with the oid of the one above that it stands for, or 0.
-    pub(crate) fn listed_triggers(&self, table: &TableDesc) -> Vec<(TriggerDesc, u32)> {
+    pub fn listed_triggers(&self, table: &TableDesc) -> Vec<(TriggerDesc, u32)> {
         let oid_at = |table: &TableDesc, oid: u32| match table.notes.triggers.iter().any(|t| t.oid == oid) {
             true => oid,
             false => derived_oid("trigger", &[&table.id.0.to_be_bytes(), &oid.to_be_bytes()]),
@@ -173,91 +168,13 @@ impl TriggerDesc {
     }
 
     /// `pg_trigger.tgtype`
-    pub(crate) fn kind(&self) -> u32 {
+    pub fn kind(&self) -> u32 {
         let time = match self.time {
             TriggerTime::Before => 2,
             TriggerTime::After => 0,
             TriggerTime::Instead => 64,
         };
         u32::from(self.is_of_rows) | time | self.events
-    }
-
-    /// The statement that makes it. `function` is the name of a user's function, as the session has to write it.
-    pub(crate) fn definition(
-        &self,
-        table: &TableDesc,
-        catalog: &CatalogSnapshot,
-        function: Option<String>,
-        pretty: Option<Pretty>,
-    ) -> String {
-        let time = self.time.words();
-        let mut events = Vec::new();
-        for (event, word) in [
-            (TriggerEvent::Insert, "INSERT"),
-            (TriggerEvent::Delete, "DELETE"),
-            (TriggerEvent::Update, "UPDATE"),
-            (TriggerEvent::Truncate, "TRUNCATE"),
-        ] {
-            if !self.is_about(event) {
-                continue;
-            }
-            let name = |id: &ColumnId| {
-                let column = table.columns.iter().find(|c| c.id == *id);
-                quote_ident(column.map_or("", |c| &c.name))
-            };
-            let columns: Vec<String> = self.columns.iter().map(name).collect();
-            events.push(match event {
-                TriggerEvent::Update if !columns.is_empty() => format!("UPDATE OF {}", columns.join(", ")),
-                _ => word.to_owned(),
-            });
-        }
-        let schema = catalog.schema_name(table);
-        let of = match pretty.is_some() && schema == "public" {
-            true => quote_ident(&table.name),
-            false => format!("{}.{}", quote_ident(schema), quote_ident(&table.name)),
-        };
-        let kind = if self.constraint.is_some() { "CONSTRAINT TRIGGER" } else { "TRIGGER" };
-        let each = if self.is_of_rows { "ROW" } else { "STATEMENT" };
-        let mut out =
-            format!("CREATE {kind} {} {time} {} ON {of} ", quote_ident(&self.name), events.join(" OR "));
-        out.push_str(match self.constraint {
-            None => "",
-            Some(Timing::Immediate) => "NOT DEFERRABLE INITIALLY IMMEDIATE ",
-            Some(Timing::Deferrable) => "DEFERRABLE INITIALLY IMMEDIATE ",
-            Some(Timing::Deferred) => "DEFERRABLE INITIALLY DEFERRED ",
-        });
-        if self.old_table.is_some() || self.new_table.is_some() {
-            out.push_str("REFERENCING ");
-        }
-        for (word, name) in [("OLD", &self.old_table), ("NEW", &self.new_table)] {
-            if let Some(name) = name {
-                let _ = write!(out, "{word} TABLE AS {} ", quote_ident(name));
-            }
-        }
-        let _ = write!(out, "FOR EACH {each} ");
-        if let Some(condition) = &self.condition {
-            let condition = in_form(condition, pretty);
-            let _ = write!(out, "WHEN ({condition}) ");
-        }
-        out + &self.action(function)
-    }
-
-    /// The end of that statement.
-    pub(crate) fn action(&self, function: Option<String>) -> String {
-        let function = function.as_deref().or(trigger_function_name(self.function)).unwrap_or("-");
-        let arguments: Vec<String> =
-            self.arguments.iter().map(|a| format!("'{}'", a.replace('\'', "''"))).collect();
-        format!("EXECUTE FUNCTION {function}({})", arguments.join(", "))
-    }
-
-    /// `pg_trigger.tgargs`: each of them with a zero behind it.
-    pub(crate) fn argument_bytes(&self) -> Datum {
-        let mut bytes = Vec::new();
-        for argument in &self.arguments {
-            bytes.extend(argument.as_bytes());
-            bytes.push(0);
-        }
-        Datum::bytea(bytes.as_slice())
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Each becomes a function in PL/pgSQL whose text has the columns of the trigger's arguments.
 
-use crate::functions::quote_ident;
+use crate::ident::quote_ident;
 use crate::ids::{ObjectId, SchemaId};
 use crate::memo::Memo;
 use crate::notes::Notes;
@@ -38,7 +38,7 @@ pub fn trigger_function_named(name: &str) -> Option<ObjectId> {
 }
 
 /// The name of a function.
-pub(crate) fn trigger_function_name(id: ObjectId) -> Option<&'static str> {
+pub fn trigger_function_name(id: ObjectId) -> Option<&'static str> {
     ALL.into_iter().find(|(known, _)| *known == id).map(|(_, name)| name)
 }
 

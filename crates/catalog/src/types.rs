@@ -15,7 +15,7 @@ use meridian_datum::{
 
 use crate::descriptor::TableDesc;
 use crate::extensions::{EXTENSION_MARK, with_schemas};
-use crate::functions::quote_ident;
+use crate::ident::quote_ident;
 use crate::ids::{ColumnId, ObjectId};
 use crate::notes::Part;
 use crate::object::{Object, TypeDesc, TypeKind};
@@ -276,7 +276,7 @@ fn with_nested_labels(mut text: String, snapshot: &CatalogSnapshot) -> String {
 }
 
 /// The text with each `B'101'` as PostgreSQL prints it.
-pub(crate) fn with_bit_strings(mut text: Cow<'_, str>) -> Cow<'_, str> {
+pub fn with_bit_strings(mut text: Cow<'_, str>) -> Cow<'_, str> {
     for range in crate::stored_oids::quoted(&text).into_iter().rev() {
         if text[..=range.start].ends_with("B'") {
             text.to_mut().insert_str(range.end, "::\"bit\"");
@@ -310,16 +310,12 @@ fn labels_literal(stored: &str, snapshot: &CatalogSnapshot) -> Option<String> {
 }
 
 /// Whether a text has marks that clients must not see.
-pub(crate) fn has_marks(text: &str) -> bool {
+pub fn has_marks(text: &str) -> bool {
     text.contains('\0') || text.contains(EXTENSION_MARK)
 }
 
 /// An expression of a descriptor as clients see it: with the names that types and labels have now.
-pub(crate) fn with_names(
-    text: &str,
-    snapshot: &CatalogSnapshot,
-    name: impl Fn(&str) -> Option<String>,
-) -> String {
+pub fn with_names(text: &str, snapshot: &CatalogSnapshot, name: impl Fn(&str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut text = with_nested_labels(crate::collation::without_cases(text), snapshot);
     while let Some(start) = text.find(LABELS)

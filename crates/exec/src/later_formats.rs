@@ -3,8 +3,9 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use meridian_catalog::{CatalogFunction, RoutineVolatility};
+use meridian_catalog::RoutineVolatility;
 use meridian_datum::{DataType, EvalContext, Volatility};
+use meridian_introspection::CatalogFunction;
 use meridian_plan::Expr;
 
 use crate::context::Statement;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, parse_reg, reg_text};
+use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{Budget, DataType, ObjectNames, Result};
+use meridian_introspection::{parse_reg, reg_text};
 
 use crate::context::Environment;
 use crate::memory::Limits;

@@ -1,8 +1,7 @@
 //! Refuses the locks and functions that an available transaction cannot have, because they need a majority.
 
-use meridian_catalog::CatalogFunction;
-use meridian_catalog::advisory::AdvisoryCall;
 use meridian_datum::{Result, SqlError};
+use meridian_introspection::{AdvisoryCall, CatalogFunction};
 use meridian_kv_api::KvError;
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
@@ -39,7 +38,7 @@ impl Deferred {
 /// Checks a call in an available transaction.
 pub(crate) fn check_call(function: CatalogFunction) -> Result<()> {
     use CatalogFunction as F;
-    use meridian_catalog::advisory::AdvisoryAction::{Lock, TryLock};
+    use meridian_introspection::AdvisoryAction::{Lock, TryLock};
     Err(match function {
         F::NextValue | F::SetValue | F::SequenceLastValue => needs_majority("sequences")
             .with_hint("Use gen_random_uuid() for keys, or SET consistency = strict."),

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use meridian_catalog::{CatalogFunction, TableDesc, TableId, VirtualTable, virtual_table};
+use meridian_catalog::{TableDesc, TableId, VirtualTable, virtual_table};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_introspection::CatalogFunction;
 use meridian_kv_api::{Upkeep, Usage, Use};
 
 use crate::context::Statement;

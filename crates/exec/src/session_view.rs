@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use meridian_catalog::advisory::AdvisoryCall;
 use meridian_catalog::{
-    CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionInfo, SessionTable, TableDesc,
-    TableId, VirtualTable,
+    CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionTable, TableDesc, TableId,
+    VirtualTable,
 };
 use meridian_datum::{Datum, Result, SqlError};
+use meridian_introspection::{AdvisoryCall, SessionInfo};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
 use meridian_plan::routine::syntax::Level;

@@ -9,8 +9,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogFunction, RoutineVolatility};
+use meridian_catalog::RoutineVolatility;
 use meridian_datum::{CastContext, DataType, Datum, ResolvedFunction, Volatility};
+use meridian_introspection::CatalogFunction;
 
 use crate::logical::Unplanned;
 use crate::physical::Plan;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::SessionInfo;
 use meridian_datum::{SqlError, SqlState, interruptible};
 use meridian_exec::SessionView;
+use meridian_introspection::SessionInfo;
 use meridian_plan::routine::syntax::Level;
 
 use crate::session::Session;

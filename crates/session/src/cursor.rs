@@ -9,9 +9,10 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogSnapshot, CursorPlace, TableRef};
+use meridian_catalog::{CatalogSnapshot, TableRef};
 use meridian_datum::{Batch, Datum, SqlError, SqlState};
 use meridian_exec::is_retry;
+use meridian_introspection::CursorPlace;
 use meridian_plan::PlannedStatement;
 use meridian_plan::ddl::{AlterAction, Ddl};
 use meridian_plan::session::{CursorOptions, FetchDirection};

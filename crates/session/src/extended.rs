@@ -59,7 +59,7 @@ impl Session {
     /// # Errors
     /// 42883 for an unknown function, and those of [`Session::parse`].
     pub async fn parse_call(&mut self, name: &str, function: u32) -> Result<(), SqlError> {
-        let Some((function, types)) = self.snapshot().callable(function) else {
+        let Some((function, types)) = meridian_introspection::callable(&self.snapshot(), function) else {
             self.fail().await;
             return Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
@@ -276,7 +276,8 @@ impl Session {
         }
         let path = self.settings.lock().effective().search_path.clone();
         let snapshot = self.snapshot();
-        let oid = meridian_catalog::parse_reg(&snapshot, &self.database, &path, &self.role(), text, ty)?;
+        let oid =
+            meridian_introspection::parse_reg(&snapshot, &self.database, &path, &self.role(), text, ty)?;
         Ok(Datum::Int(i64::from(oid)))
     }
 

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::{BoxFuture, FutureExt};
 use meridian_catalog::collation::{Locale, TEMPLATE};
-use meridian_catalog::{CatalogCache, CursorPlace, RoleDesc};
+use meridian_catalog::{CatalogCache, RoleDesc};
 use meridian_datum::{DataType, SqlError, SqlState};
 use meridian_exec::{CancelHandle, MemoryLimits, TemporaryFiles, sql_error};
+use meridian_introspection::CursorPlace;
 use meridian_kv_api::{Awaited, Cluster, Kv, SHOWN_BYTES, SessionStatus, Signal, txn_name};
 use meridian_plan::session::Isolation;
 use meridian_types::{NodeId, TxnId};

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CursorPlace, TableId};
+use meridian_catalog::TableId;
 use meridian_datum::Datum;
+use meridian_introspection::CursorPlace;
 
 use crate::api::{CommandTag, Format, RowDescription};
 use crate::cache::CachedPlan;

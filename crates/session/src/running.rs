@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::CursorPlace;
 use meridian_datum::{Batch, DataType, Datum, SqlError, to_text};
 use meridian_exec::routine::only_forward;
 use meridian_exec::{CompiledPoint, Execution, Statement, Tape};
+use meridian_introspection::CursorPlace;
 use meridian_plan::routine::KEY_COLUMN;
 use meridian_plan::session::FetchDirection;
 use meridian_plan::{PlannedStatement, StatementPlan};

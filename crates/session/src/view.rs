@@ -6,13 +6,13 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
-use meridian_catalog::advisory::{AdvisoryAction, AdvisoryCall};
 use meridian_catalog::{
-    CatalogSnapshot, ClusterTable, Counter, CursorPlace, Relation, SequenceDesc, SessionTable, TableDesc,
-    TableId, VirtualTable,
+    CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionTable, TableDesc, TableId,
+    VirtualTable,
 };
 use meridian_datum::{ArrayValue, DataType, Datum, PostgresVersion, SqlError};
 use meridian_exec::{CancelHandle, Owner, Rows, RunProfile, SequenceCall, SessionView, sql_error};
+use meridian_introspection::{AdvisoryAction, AdvisoryCall, CursorPlace};
 use meridian_keys::{AdvisoryKey, DescriptorId};
 use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
 use meridian_plan::routine::syntax::Level;
@@ -110,7 +110,7 @@ fn by_name(table: &VirtualTable, rows: impl IntoIterator<Item = Vec<(&'static st
         .collect()
 }
 
-impl meridian_catalog::SessionInfo for View {
+impl meridian_introspection::SessionInfo for View {
     fn database(&self) -> &str {
         &self.database
     }

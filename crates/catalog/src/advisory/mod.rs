@@ -15,13 +15,11 @@
 //!
 //! The module knows records and rules. Who writes them, and when, is the session's business.
 
-mod call;
 mod codec;
 
 #[cfg(test)]
 mod tests;
 
-pub use call::{AdvisoryAction, AdvisoryCall};
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;

@@ -20,7 +20,7 @@ pub struct KeyCollation {
 
 impl KeyCollation {
     /// The COLLATE clause of a key part in a definition.
-    pub(crate) fn clause(collation: Option<KeyCollation>) -> String {
+    pub fn clause(collation: Option<KeyCollation>) -> String {
         let named = collation.filter(|c| c.is_named);
         named.map_or_else(String::new, |c| format!(" COLLATE {}", quote_ident(&super::stored_name(c.oid))))
     }

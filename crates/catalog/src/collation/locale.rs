@@ -79,7 +79,7 @@ impl Locale {
     }
 
     /// The provider's letter in the system catalog.
-    pub(crate) fn provider(&self) -> &'static str {
+    pub fn provider(&self) -> &'static str {
         if self.icu.is_some() { "i" } else { "c" }
     }
 

@@ -4,7 +4,7 @@
 
 mod key;
 mod locale;
-pub(crate) mod predefined;
+pub mod predefined;
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ pub const ASCII_CASES: &str = "\0ascii cases";
 pub const ASCII_CASES_CLAUSE: &str = " COLLATE \"\0ascii cases\"";
 
 /// A stored text without that clause, which clients do not see.
-pub(crate) fn without_cases(text: &str) -> String {
+pub fn without_cases(text: &str) -> String {
     text.replace(ASCII_CASES_CLAUSE, "")
 }
 
@@ -185,6 +185,12 @@ impl Locale {
 }
 
 impl CatalogSnapshot {
+    /// The schema and the name of a collation.
+    pub fn collation_name(&self, oid: u32) -> Option<(&str, &str)> {
+        let schema = self.object(ObjectId(oid)).and_then(|own| self.schema_by_id(own.head().schema));
+        Some((schema.map_or("pg_catalog", |schema| &schema.name), self.collation(oid)?.0))
+    }
+
     /// The name and the definition of a collation.
     pub fn collation(&self, oid: u32) -> Option<(&str, &Locale)> {
         match self.object(ObjectId(oid)) {

@@ -13,14 +13,17 @@ const LOCALES: &str = include_str!("locales.txt");
 /// The oid of the first collation that has no fixed one in PostgreSQL.
 const FIRST_OID: u32 = 12_340;
 
-pub(crate) struct Predefined {
-    pub(crate) oid: u32,
-    pub(crate) name: String,
-    pub(crate) locale: Locale,
+pub struct Predefined {
+    /// Its oid.
+    pub oid: u32,
+    /// Its name.
+    pub name: String,
+    /// Its rules.
+    pub locale: Locale,
 }
 
 /// In order of oid.
-pub(crate) static ALL: LazyLock<Vec<Predefined>> = LazyLock::new(|| {
+pub static ALL: LazyLock<Vec<Predefined>> = LazyLock::new(|| {
     let libc = |name: &str| Locale { collate: name.to_owned(), ctype: name.to_owned(), ..Locale::default() };
     let icu = |tag: &str| Locale {
         icu: Some(tag.to_owned()),

@@ -102,7 +102,7 @@ impl ColumnList {
     }
 
     /// The columns in order, under names that may repeat.
-    pub(crate) fn entries(
+    pub fn entries(
         &self,
         snapshot: &CatalogSnapshot,
         object: &dyn Fn(usize) -> Option<(ObjectId, Part)>,
@@ -140,7 +140,7 @@ impl ColumnList {
 }
 
 /// Gives each name that is no alias a suffix if it is taken.
-pub(crate) fn unique_names(names: &[Entry]) -> Vec<String> {
+pub fn unique_names(names: &[Entry]) -> Vec<String> {
     let mut taken: HashSet<String> =
         names.iter().filter(|(.., is_alias)| *is_alias).map(|(name, ..)| name.clone()).collect();
     let unique = |(name, _, is_alias): &Entry| {

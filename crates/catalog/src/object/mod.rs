@@ -29,7 +29,7 @@ pub use aggregate::{AggregateDesc, Fold};
 pub(crate) use callee::routines_in;
 pub use callee::{Callee, ROUTINE_MARK};
 pub use cast::CastDesc;
-pub(crate) use column_list::unique_names;
+pub use column_list::unique_names;
 pub use column_list::{ColumnList, Listed};
 pub use counter::{Counter, Run};
 pub use counter_site::{CounterSite, StoredCounter};
@@ -43,7 +43,7 @@ pub use routine::{
 pub use sequence::SequenceDesc;
 pub use statistics::{STATISTICS_KINDS, StatisticsDesc};
 pub use text::{Mark, Side};
-pub(crate) use text::{Piece, pieces};
+pub use text::{Piece, pieces};
 pub use user_type::{CompositeDesc, DomainCheck, DomainDesc, LabelPosition, TypeDesc, TypeKind};
 pub use view::{CheckOption, Materialized, Sql, ViewColumn, ViewDesc};
 pub(crate) use view::{MaterializedRecord, SqlRecord};

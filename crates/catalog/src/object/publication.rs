@@ -130,13 +130,13 @@ impl PublicationDesc {
     }
 
     /// The tables and schemas that it names.
-    pub(crate) fn members(&self) -> impl Iterator<Item = ObjectId> + '_ {
+    pub fn members(&self) -> impl Iterator<Item = ObjectId> + '_ {
         let tables = self.tables.iter().map(|member| ObjectId::from(member.table));
         tables.chain(self.schemas.iter().map(|id| (*id).into()))
     }
 
     /// The number of a member's row in `pg_publication_rel` or `pg_publication_namespace`.
-    pub(crate) fn member_oid(&self, member: ObjectId) -> u32 {
+    pub fn member_oid(&self, member: ObjectId) -> u32 {
         derived_oid("publication", &[&self.head.id.0.to_be_bytes(), &member.0.to_be_bytes()])
     }
 

@@ -141,7 +141,7 @@ impl Default for Planning {
 
 impl Returns {
     /// The oid of the pseudo-type `event_trigger`.
-    pub(crate) const EVENT_TRIGGER: u32 = 3838;
+    pub const EVENT_TRIGGER: u32 = 3838;
 
     /// Whether nothing tells what the rows consist of, but for parameters that go out.
     pub fn is_untyped_record(&self) -> bool {
@@ -194,7 +194,7 @@ impl RoutineDesc {
     }
 
     /// `pg_proc.prosrc`. It is empty for a body by number, whose names may have changed since it was written.
-    pub(crate) fn source(&self) -> &str {
+    pub fn source(&self) -> &str {
         if self.bound_body().is_some() { "" } else { &self.body }
     }
 

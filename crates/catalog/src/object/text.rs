@@ -38,7 +38,7 @@ pub enum Side<'a> {
 
 /// A part of a stored text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Piece<'a> {
+pub enum Piece<'a> {
     Text(&'a str),
     /// The name of `refs[n]`.
     Reference(usize),
@@ -86,7 +86,7 @@ fn side(text: &str) -> Option<Side<'_>> {
 ///
 /// # Panics
 /// When there is a mark that nothing writes.
-pub(crate) fn pieces(text: &str) -> Vec<Piece<'_>> {
+pub fn pieces(text: &str) -> Vec<Piece<'_>> {
     let mut pieces = Vec::new();
     let mut rest = text;
     let mut seen = 0;
@@ -150,7 +150,7 @@ impl Sql {
     }
 
     /// `false` for a grouping view of an earlier release, which did not note such keys.
-    pub(crate) fn states_keys(&self) -> bool {
+    pub fn states_keys(&self) -> bool {
         self.text.ends_with(KEYS_STATED)
     }
 

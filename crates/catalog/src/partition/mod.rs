@@ -29,7 +29,7 @@ use crate::types::{kept_bytes, kept_value};
 pub use map::{PartitionMap, is_empty_range};
 pub(crate) use record::{PartitionRecord, PartitioningRecord};
 pub use text::Reader;
-pub(crate) use text::{bound_text, key_text};
+pub use text::{bound_text, key_text};
 
 /// How rows are told apart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

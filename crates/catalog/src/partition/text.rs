@@ -5,7 +5,7 @@ use meridian_datum::{DataType, Datum, EvalContext, Result, to_text};
 use super::{Bound, Edge, PartitionKey, PartitionMap, Partitioning, Strategy, ValueBound};
 use crate::collation::{C, DEFAULT, KeyCollation};
 use crate::descriptor::TableDesc;
-use crate::functions::quote_ident;
+use crate::ident::quote_ident;
 use crate::snapshot::CatalogSnapshot;
 
 /// Whose text it is.
@@ -38,7 +38,7 @@ fn constant(value: &Datum, ty: &DataType, is_typed: bool) -> String {
 }
 
 /// `FOR VALUES FROM (1) TO (10)`
-pub(crate) fn bound_text(bound: &ValueBound, types: &[DataType]) -> String {
+pub fn bound_text(bound: &ValueBound, types: &[DataType]) -> String {
     let edges = |edges: &[Edge<Datum>]| {
         let edge = |(edge, ty): (&Edge<Datum>, &DataType)| match edge {
             Edge::Min => "MINVALUE".to_owned(),
@@ -61,7 +61,7 @@ pub(crate) fn bound_text(bound: &ValueBound, types: &[DataType]) -> String {
 }
 
 /// `RANGE (a, lower(b))`
-pub(crate) fn key_text(snapshot: &CatalogSnapshot, partitioning: &Partitioning, table: &TableDesc) -> String {
+pub fn key_text(snapshot: &CatalogSnapshot, partitioning: &Partitioning, table: &TableDesc) -> String {
     let part = |part: &PartitionKey| match part {
         PartitionKey::Column(id) => quote_ident(&table.part_name(table.ordinal(*id))),
         PartitionKey::Expression { text, is_call: true, .. } => text.clone(),

@@ -281,12 +281,7 @@ impl Authority {
     }
 
     /// Whether it has a grant option on some column.
-    pub(crate) fn may_grant_a_column(
-        &self,
-        snapshot: &CatalogSnapshot,
-        id: ObjectId,
-        wanted: Privileges,
-    ) -> bool {
+    pub fn may_grant_a_column(&self, snapshot: &CatalogSnapshot, id: ObjectId, wanted: Privileges) -> bool {
         let Some(secured) = snapshot.secured(id) else { return false };
         let mut columns = secured.notes.grants.keys().filter(|part| matches!(part, Part::Column(_)));
         columns.any(|column| self.may_grant(snapshot, id, *column).has(wanted))

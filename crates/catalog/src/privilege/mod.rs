@@ -9,7 +9,6 @@ mod list;
 mod present;
 #[cfg(test)]
 mod tests;
-pub(crate) mod views;
 
 use std::fmt;
 

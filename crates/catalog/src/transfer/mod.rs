@@ -33,7 +33,7 @@ use crate::snapshot::CatalogSnapshot;
 use crate::store::Descriptor;
 
 /// Marks of changes that are under way, among a table's storage parameters.
-pub(crate) const OWN_PARAMETERS: &str = "meridian_";
+pub const OWN_PARAMETERS: &str = "meridian_";
 
 /// The catalog of a backup.
 #[derive(Debug)]
@@ -104,7 +104,7 @@ fn unchanging(table: &TableDesc) -> TableDesc {
     // A column that is hidden and in no primary key is about to be added, with constraints that nothing meets yet.
     let coming: Vec<_> =
         table.columns.iter().filter(|c| c.hidden && !c.is_stamps() && !in_key.contains(&c.id)).collect();
-    let coming: Vec<_> = coming.into_iter().map(|c| (c.id, crate::functions::quote_ident(&c.name))).collect();
+    let coming: Vec<_> = coming.into_iter().map(|c| (c.id, crate::ident::quote_ident(&c.name))).collect();
     let is_coming = |id| coming.iter().any(|(column, _)| *column == id);
     table.checks.retain(|check| check.validated || !coming.iter().any(|(_, name)| check.expr.contains(name)));
     table.foreign_keys.retain(|key| !key.columns.iter().any(|id| is_coming(*id)));

@@ -4,11 +4,11 @@ use super::{VirtualSource, VirtualTable};
 
 /// How a column's value leads to descriptors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Key {
+pub struct Key {
     /// Rows also come from the descriptors that refer to the value's holder, as a foreign key does to its parent.
-    pub(crate) includes_users: bool,
+    pub includes_users: bool,
     /// A value that no descriptor holds may stand in any row: 0, or the oid of a schema.
-    pub(crate) is_partial: bool,
+    pub is_partial: bool,
 }
 
 const OWN: Key = Key { includes_users: false, is_partial: false };

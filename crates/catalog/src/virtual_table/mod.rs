@@ -12,6 +12,8 @@ use std::sync::{Arc, OnceLock};
 
 use meridian_datum::DataType;
 
+pub use self::keys::Key as VirtualKey;
+
 /// A column of a virtual table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VirtualColumn {
@@ -20,7 +22,7 @@ pub struct VirtualColumn {
     /// Its type.
     pub ty: DataType,
     /// How its values lead to descriptors.
-    pub(crate) key: Option<keys::Key>,
+    pub key: Option<VirtualKey>,
 }
 
 /// Where a virtual table's rows come from.

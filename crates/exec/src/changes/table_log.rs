@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_catalog::{
-    CatalogSnapshot, Changes, Locality, Published, ROW_REGION, TableDesc, TableId, reg_text,
-};
+use meridian_catalog::{CatalogSnapshot, Changes, Locality, Published, ROW_REGION, TableDesc, TableId};
 use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, encode_values, to_text};
+use meridian_introspection::reg_text;
 use meridian_keys::change_log::Lane;
 use meridian_plan::{Expr, published_rows};
 use meridian_stream::{Relation, RelationColumn, rendered};

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, Ready, ready};
-use meridian_catalog::advisory::AdvisoryCall;
-use meridian_catalog::{CatalogFunction, ObjectId, Part, Privileges, SequenceDesc, permission_denied};
+use meridian_catalog::{ObjectId, Part, Privileges, SequenceDesc, permission_denied};
 use meridian_datum::{Batch, Datum, Result, SqlError, SqlState, Volatility};
+use meridian_introspection::{AdvisoryCall, CatalogFunction};
 use meridian_keys::SystemKey;
 use meridian_kv_api::Locking;
 use meridian_plan::Expr;

@@ -1,7 +1,7 @@
 //! Classifies catalog functions for the result cache.
 
-use meridian_catalog::CatalogFunction as F;
 use meridian_datum::{Datum, Input};
+use meridian_introspection::CatalogFunction as F;
 
 /// The input that a call uses; `None` if the catalog, the role and the built-in settings determine its value. A function
 /// that is not listed keeps a result from being cached.

@@ -302,7 +302,7 @@ impl Scope<'_> {
         let catalog = present.as_ref().map_or(&self.stmt().catalog, |present| &present.catalog);
         // Some of these functions change the session.
         meridian_budget::shielded(|| {
-            let value = meridian_catalog::evaluate(
+            let value = meridian_introspection::evaluate(
                 *function,
                 &args,
                 catalog,

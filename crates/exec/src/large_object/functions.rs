@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use meridian_catalog::{CatalogFunction, Privileges};
+use meridian_catalog::Privileges;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_introspection::CatalogFunction;
 use meridian_keys::large_object::Section;
 use meridian_kv_api::Locking;
 use meridian_types::Timestamp;

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use meridian_catalog::advisory::{AdvisoryAction, AdvisoryCall, AdvisoryLock, LockOwner, decode_lease};
+use meridian_catalog::advisory::{AdvisoryLock, LockOwner, decode_lease};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_introspection::{AdvisoryAction, AdvisoryCall};
 use meridian_keys::{AdvisoryId, AdvisoryKey, DescriptorId, SystemKey};
 use meridian_kv_api::{KvTxn, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_types::{Key, Span, limits};

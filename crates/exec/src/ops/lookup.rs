@@ -4,8 +4,9 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogFunction, CatalogSnapshot, IndexId, TableDesc, TableId};
+use meridian_catalog::{CatalogSnapshot, IndexId, TableDesc, TableId};
 use meridian_datum::{Batch, Column, Datum, Result};
+use meridian_introspection::CatalogFunction;
 use meridian_kv_api::{Locking, ReadLock, ScanRequest};
 use meridian_plan::physical::{IndexJoin, LookupJoin, Spans};
 use meridian_plan::{Expr, Operator as Op, fixed_columns};

@@ -1,8 +1,9 @@
 //! What sequences have given so far: queries of one, and `pg_sequences`.
 
-use meridian_catalog::{ObjectId, sequence_rows};
+use meridian_catalog::ObjectId;
 use meridian_catalog::{Part, Privileges};
 use meridian_datum::{Datum, Result};
+use meridian_introspection::sequence_rows;
 
 use crate::context::Statement;
 use crate::eval::sequence;

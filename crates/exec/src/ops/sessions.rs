@@ -4,10 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_catalog::{
-    Authority, CatalogFunction, CatalogSnapshot, Claims, ClusterTable, DatabaseId, TableRef,
-};
+use meridian_catalog::{Authority, CatalogSnapshot, Claims, ClusterTable, DatabaseId, TableRef};
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
+use meridian_introspection::CatalogFunction;
 use meridian_keys::IndexKey;
 use meridian_kv_api::{Awaited, LockInfo, SessionStatus, Signal};
 use meridian_types::Span;

@@ -1,7 +1,8 @@
 //! Functions and tables on replication slots.
 
-use meridian_catalog::{CatalogFunction, Slot, check_may_replicate, check_slot_name, check_slot_plugin};
+use meridian_catalog::{Slot, check_may_replicate, check_slot_name, check_slot_plugin};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, parse_text, to_text};
+use meridian_introspection::CatalogFunction;
 use meridian_stream::Lsn;
 use meridian_types::Timestamp;
 use std::collections::HashMap;

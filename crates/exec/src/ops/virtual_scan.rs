@@ -8,8 +8,9 @@ mod kept;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use meridian_catalog::{Rows, VirtualSource, VirtualTable, virtual_rows_with};
+use meridian_catalog::{VirtualSource, VirtualTable};
 use meridian_datum::{Batch, Column, Datum, Result, SqlError};
+use meridian_introspection::{Rows, virtual_rows_with};
 use meridian_plan::Expr;
 use parking_lot::Mutex;
 

@@ -5,12 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use meridian_catalog::advisory::AdvisoryCall;
 use meridian_catalog::{
-    CatalogSnapshot, ClusterTable, Counter, CursorPlace, Relation, SequenceDesc, SessionInfo, SessionTable,
-    TableId, VirtualTable,
+    CatalogSnapshot, ClusterTable, Counter, Relation, SequenceDesc, SessionTable, TableId, VirtualTable,
 };
 use meridian_datum::{PostgresVersion, Result, SqlError};
+use meridian_introspection::{AdvisoryCall, CursorPlace, SessionInfo};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::{SessionStatus, Signal};
 use meridian_plan::routine::syntax::Level;

@@ -89,7 +89,8 @@ pub(super) fn has_signature_of(routine: &meridian_catalog::RoutineDesc) -> bool 
     meridian_datum::lookup_function(name, &types)
         .is_ok_and(|f| f.def.extension.is_empty() && are_declared(f.def.args))
         || meridian_datum::lookup_aggregate(name, &types).is_ok_and(|f| are_these(&f.arg_types))
-        || meridian_catalog::lookup_catalog_function(name, &types).is_some_and(|(_, args)| are_these(&args))
+        || meridian_introspection::lookup_catalog_function(name, &types)
+            .is_some_and(|(_, args)| are_these(&args))
         || meridian_datum::func::all_set_functions().any(|def| def.name == name && are_declared(def.args))
         || (name == "generate_series"
             && types.len() >= 2

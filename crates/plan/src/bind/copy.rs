@@ -1,7 +1,8 @@
 //! COPY.
 
-use meridian_catalog::{CatalogFunction, TableRef};
+use meridian_catalog::TableRef;
 use meridian_datum::{CastContext, Result, SqlError, SqlState};
+use meridian_introspection::CatalogFunction;
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};

@@ -3,8 +3,9 @@
 //! The query of a cursor gives the keys of its rows behind its own columns, if each of these is a row of one table. The condition
 //! compares them with those of the table that is written.
 
-use meridian_catalog::{CatalogFunction, Relation, TableRef};
+use meridian_catalog::{Relation, TableRef};
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
+use meridian_introspection::CatalogFunction;
 use sqlparser::ast;
 
 use super::scope::Scope;

@@ -1,7 +1,8 @@
 //! Calls the functions that implement user-defined aggregates, operators and casts.
 
-use meridian_catalog::{Callee, fixed_type, operator_functions};
+use meridian_catalog::Callee;
 use meridian_datum::{CastContext, DataType, Result, can_cast};
+use meridian_introspection::{fixed_type, operator_functions};
 
 use super::{At, Binder};
 use crate::expr::Expr;

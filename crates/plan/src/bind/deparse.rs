@@ -5,9 +5,10 @@
 //! folded, AND is not flattened.
 
 use meridian_catalog::{
-    Callee, CatalogFunction, CatalogSnapshot, FUNCTION_MARK, Mode, extension_of, quote_ident, stored_constant,
+    Callee, CatalogSnapshot, FUNCTION_MARK, Mode, extension_of, quote_ident, stored_constant,
 };
 use meridian_datum::{DataType, Datum, EvalContext, TimeZone, to_text};
+use meridian_introspection::CatalogFunction;
 
 use super::extension::{extension_of_rows, stored_operator};
 use crate::expr::Expr;

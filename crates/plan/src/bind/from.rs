@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Mark, Object, Relation, SEQUENCE_COLUMNS, SequenceDesc, TableRef, VirtualTable};
+use meridian_catalog::{Mark, Object, Relation, SequenceDesc, TableRef, VirtualTable};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_introspection::SEQUENCE_COLUMNS;
 use meridian_kv_api::Locking;
 use sqlparser::ast::{self, TableFactor, TableWithJoins};
 

@@ -1,12 +1,12 @@
 //! Function calls: scalar functions, functions of the catalog, casts in the guise of calls; aggregates and window
 //! functions are told apart here.
 
-use meridian_catalog::advisory::AdvisoryCall;
-use meridian_catalog::{FUNCTION_MARK, ObjectId, extension_of, lookup_catalog_function};
+use meridian_catalog::{FUNCTION_MARK, ObjectId, extension_of};
 use meridian_datum::{
     CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState,
     TimeType, Ty, Volatility, can_cast, is_ordered_set, lookup_function,
 };
+use meridian_introspection::{AdvisoryCall, lookup_catalog_function};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::arguments::{Named, has_parameters, in_order};
@@ -283,7 +283,8 @@ impl Binder<'_> {
                     sets || !matches!(s.owned_by, Some((.., meridian_catalog::Bond::Internal)))
                 });
                 if is_asked {
-                    use meridian_catalog::{CatalogFunction, Privileges};
+                    use meridian_catalog::Privileges;
+                    use meridian_introspection::CatalogFunction;
                     let wanted = match function {
                         CatalogFunction::SetValue => Privileges::UPDATE,
                         CatalogFunction::NextValue => Privileges::USAGE.and(Privileges::UPDATE),
@@ -378,11 +379,11 @@ impl Binder<'_> {
             if let Expr::Const(Datum::Text(s), _) = expr {
                 return Ok(Some(Expr::Const(self.resolver.reg_literal(s, to)?, to.clone())));
             }
-            let function = meridian_catalog::reg_input(to);
+            let function = meridian_introspection::reg_input(to);
             return Ok(Some(Expr::Session { function, args: vec![expr.clone()] }));
         }
         if named(from) && to.is_string() {
-            let function = meridian_catalog::reg_output(from);
+            let function = meridian_introspection::reg_output(from);
             return Ok(Some(Expr::Session { function, args: vec![expr.clone()] }));
         }
         Ok(None)
@@ -393,7 +394,7 @@ impl Resolver<'_> {
     /// A name of the catalog as its oid: `'t'::regclass`. PostgreSQL looks literals up while parsing, and so the plan
     /// depends on the catalog's version, which every cached plan is checked against.
     pub(super) fn reg_literal(&self, text: &str, to: &DataType) -> Result<Datum> {
-        meridian_catalog::parse_reg(
+        meridian_introspection::parse_reg(
             self.ctx.snapshot,
             self.ctx.database,
             self.ctx.search_path,

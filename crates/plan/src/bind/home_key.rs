@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogFunction, ColumnDesc, TableDesc, in_buckets};
+use meridian_catalog::{ColumnDesc, TableDesc, in_buckets};
 use meridian_datum::{DataType, FunctionDef, ResolvedFunction, Ty, Volatility};
+use meridian_introspection::CatalogFunction;
 
 use crate::expr::Expr;
 

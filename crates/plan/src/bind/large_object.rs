@@ -1,7 +1,8 @@
 //! Statements about large objects. The objects are rows, so the executor finds them and checks the rights.
 
-use meridian_catalog::{CatalogFunction, GrantChange, Privileges, RoleId, Securable};
+use meridian_catalog::{GrantChange, Privileges, RoleId, Securable};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_introspection::CatalogFunction;
 
 use super::Binder;
 use crate::expr::Expr;

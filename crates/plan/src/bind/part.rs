@@ -7,11 +7,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use meridian_catalog::{CatalogFunction, ROW_REGION, TableRef};
+use meridian_catalog::{ROW_REGION, TableRef};
 use meridian_datum::func::parts;
 use meridian_datum::{
     ArrayValue, CastContext, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError, SqlState,
 };
+use meridian_introspection::CatalogFunction;
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx, position};

@@ -7,10 +7,11 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Authority, CatalogFunction, CatalogSnapshot, Part, PolicyCommand, Privileges, RoutineVolatility, Sql,
-    TableId, TableRef, ViewDesc, permission_denied,
+    Authority, CatalogSnapshot, Part, PolicyCommand, Privileges, RoutineVolatility, Sql, TableId, TableRef,
+    ViewDesc, permission_denied,
 };
 use meridian_datum::{DataType, Result, lookup_operator};
+use meridian_introspection::CatalogFunction;
 use meridian_kv_api::Locking;
 use sqlparser::ast;
 

@@ -3,10 +3,11 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use meridian_catalog::{Authority, CatalogFunction, CatalogSnapshot, Language, Part, quote_ident};
+use meridian_catalog::{Authority, CatalogSnapshot, Language, Part, quote_ident};
 use meridian_datum::{
     CastContext, DataType, Datum, FunctionDef, ResolvedFunction, SqlError, SqlState, Ty, Volatility,
 };
+use meridian_introspection::CatalogFunction;
 
 use super::inline::{own_path, variables_of};
 use super::{Binder, VariableType, plan_type};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::CatalogFunction;
 use meridian_datum::plain::{range_in, ranges_of};
 use meridian_datum::{
     ArrayValue, CastContext, DataType, Datum, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
     Volatility, is_set_function, lookup_function, lookup_set_function, natural_type,
 };
+use meridian_introspection::CatalogFunction;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
 use super::collation::without_collations;
@@ -566,7 +566,8 @@ impl Binder<'_> {
             }
             "pg_sequence_parameters" => {
                 let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
-                let outputs = meridian_catalog::SEQUENCE_PARAMETERS.map(|(name, ty)| (Arc::from(name), ty));
+                let outputs =
+                    meridian_introspection::SEQUENCE_PARAMETERS.map(|(name, ty)| (Arc::from(name), ty));
                 let types = outputs.iter().map(|(_, ty)| ty.clone()).collect();
                 Ok((SetFunction::Given(types), vec![call], outputs.to_vec()))
             }

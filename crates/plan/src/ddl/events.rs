@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Bond, CatalogSnapshot, DatabaseId, Identified, Object, ObjectId, Part, Relation, SchemaId, TableId,
-    TableRef,
+    Bond, CatalogSnapshot, DatabaseId, Object, ObjectId, Part, Relation, SchemaId, TableId, TableRef,
 };
 use meridian_datum::{ArrayValue, DataType, Datum};
+use meridian_introspection::{Identified, identified};
 
 use super::{AlterAction, Ddl, Dropped, GrantList};
 
@@ -217,7 +217,7 @@ impl Made<'_> {
     }
 
     fn commands_of(&self, change: &Ddl, id: ObjectId) -> Vec<Vec<Datum>> {
-        let (old, now) = (self.before.identified(id), self.after.identified(id));
+        let (old, now) = (identified(self.before, id), identified(self.after, id));
         let is_new = |found: &&Identified| old.iter().all(|known| known.address != found.address);
         let is_renamed = |found: &&Identified| !old.contains(found);
         let main = match change {
@@ -268,7 +268,7 @@ impl Made<'_> {
     fn new_sequences(&self, table: &TableRef) -> Vec<Identified> {
         let all =
             table.columns.iter().flat_map(|c| self.after.sequences_of(table.id, c.id)).map(|s| s.head.id);
-        all.filter(|id| self.before.object(*id).is_none()).flat_map(|id| self.after.identified(id)).collect()
+        all.filter(|id| self.before.object(*id).is_none()).flat_map(|id| identified(self.after, id)).collect()
     }
 
     /// The trigger or the policy of a relation that is new or altered.
@@ -322,8 +322,8 @@ impl Made<'_> {
 
     /// The dropped parts of an object. The columns of a dropped relation are not listed.
     fn gone(&self, id: ObjectId) -> Vec<Identified> {
-        let left: BTreeSet<_> = self.after.identified(id).iter().map(|found| found.address).collect();
-        let mut all = self.before.identified(id);
+        let left: BTreeSet<_> = identified(self.after, id).iter().map(|found| found.address).collect();
+        let mut all = identified(self.before, id);
         all.retain(|found| !left.contains(&found.address) && (found.address.2 == 0 || !left.is_empty()));
         all.retain(|found| found.kind != "event trigger");
         all

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{ObjectId, SEQUENCE_COLUMNS, VirtualTable};
+use meridian_catalog::{ObjectId, VirtualTable};
 use meridian_datum::{DataType, Field, ResolvedFunction, SetDef};
+use meridian_introspection::SEQUENCE_COLUMNS;
 
 use crate::expr::Expr;
 use crate::moment::MomentQuery;

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use meridian_backup::{LostPart, RestorePlan};
 use meridian_catalog::{
-    Carried, CatalogFunction, CatalogSnapshot, Enabled, Landing, Object, ObjectId, Part, Relation, TableDesc,
-    TableId, TableRef, quote_ident, virtual_rows, virtual_table,
+    Carried, CatalogSnapshot, Enabled, Landing, Object, ObjectId, Part, Relation, TableDesc, TableId,
+    TableRef, quote_ident, virtual_table,
 };
 use meridian_datum::{Datum, Result};
+use meridian_introspection::{CatalogFunction, identified, virtual_rows};
 
 use super::load::wanted;
 use crate::DdlServices;
@@ -132,7 +133,7 @@ impl Dependents<'_> {
         let old_schema = then.schema_by_id(schema)?;
         if let Some(schema) = self.now.schema(old_schema.database, &old_schema.name) {
             let identity =
-                |catalog: &CatalogSnapshot, id| catalog.identified(id).first().map(|i| i.identity.clone());
+                |catalog: &CatalogSnapshot, id| identified(catalog, id).first().map(|i| i.identity.clone());
             let is_same = |other: &Object| {
                 (other.head().schema, &other.head().name) == (schema.id, name)
                     && identity(self.now, other.id()) == identity(then, id)
@@ -234,12 +235,12 @@ impl Dependents<'_> {
     /// Calls one of the functions that print definitions, on the earlier catalog.
     fn print(&self, function: CatalogFunction, args: &[Datum]) -> Result<String> {
         let (then, session) = (self.carried.snapshot(), &*self.services.session);
-        let text = meridian_catalog::evaluate(function, args, then, session, meridian_plan::pretty)?;
+        let text = meridian_introspection::evaluate(function, args, then, session, meridian_plan::pretty)?;
         Ok(text.as_str().unwrap_or_default().to_owned())
     }
 
     fn describe(&self, source: (ObjectId, Part)) -> String {
-        let all = self.carried.snapshot().identified(source.0);
+        let all = identified(self.carried.snapshot(), source.0);
         match all.iter().find(|one| one.source == Some(source)) {
             Some(one) => format!("{} {}", one.kind, one.identity),
             None => format!("a part of {}", all.first().map_or("an object", |whole| &whole.identity)),

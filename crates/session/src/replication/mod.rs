@@ -382,7 +382,7 @@ impl Session {
             database,
             publications: options.publications.clone(),
             messages: options.messages,
-            regions: meridian_catalog::shows_regions(&*self.view),
+            regions: meridian_introspection::shows_regions(&*self.view),
             has_near_places: self.shared.server.cluster.has(meridian_types::Gate::Jobs4),
         };
         let changes =

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::SessionInfo;
 use meridian_datum::{Datum, encode_values};
 use meridian_exec::Statement;
+use meridian_introspection::SessionInfo;
 use meridian_plan::{PlannedStatement, StatementPlan};
 
 use super::planted::Bug;

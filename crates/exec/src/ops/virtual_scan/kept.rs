@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
-use meridian_catalog::{CatalogSnapshot, Rows, VirtualTable};
+use meridian_catalog::{CatalogSnapshot, VirtualTable};
 use meridian_datum::Result;
+use meridian_introspection::Rows;
 use parking_lot::Mutex;
 
 use crate::Statement;
@@ -48,7 +49,7 @@ pub(super) async fn whole(stmt: &Statement, table: &VirtualTable) -> Result<Arc<
         database: session.database().to_owned(),
         users: [session.user().into_owned(), session.session_user().into_owned()],
         search_path: session.search_path(),
-        shows_regions: meridian_catalog::shows_regions(&**session),
+        shows_regions: meridian_introspection::shows_regions(&**session),
     };
     if let Some(rows) = find(&catalog, &view) {
         return Ok(rows);

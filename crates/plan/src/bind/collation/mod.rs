@@ -451,7 +451,7 @@ impl Binder<'_> {
             return Ok(Expr::null(DataType::Text));
         }
         check_collatable(&value.ty())?;
-        let function = meridian_catalog::reg_output(&DataType::RegCollation);
+        let function = meridian_introspection::reg_output(&DataType::RegCollation);
         let name = |oid| Expr::Session { function, args: vec![collated::oid(oid)] };
         Ok(self.derive(value)?.oid().map_or(Expr::null(DataType::Text), name))
     }

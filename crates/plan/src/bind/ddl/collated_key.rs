@@ -47,7 +47,7 @@ fn for_index(
     class: Option<u32>,
 ) -> Result<Option<KeyCollation>> {
     let Some(mut own) = collation else { return Ok(None) };
-    let class = class.map(meridian_catalog::opclass_name).filter(|name| name.ends_with("_pattern_ops"));
+    let class = class.map(meridian_introspection::opclass_name).filter(|name| name.ends_with("_pattern_ops"));
     if let Some(class) = class.filter(|_| own.collator.is_some_and(|c| !c.is_deterministic())) {
         let message = format!("nondeterministic collations are not supported for operator class \"{class}\"");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));

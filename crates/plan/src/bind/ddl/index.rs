@@ -190,7 +190,7 @@ pub(super) fn key_parts(
         let descending = c.direction == Some(Direction::Descending);
         let class = match &c.operator_class {
             None => None,
-            Some(name) => meridian_catalog::operator_class(method, name.last(), ty).at(name.position)?,
+            Some(name) => meridian_introspection::operator_class(method, name.last(), ty).at(name.position)?,
         };
         Ok(KeyPart {
             class,

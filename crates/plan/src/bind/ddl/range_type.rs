@@ -1,10 +1,9 @@
 //! `CREATE TYPE ... AS RANGE`.
 
-use meridian_catalog::{
-    AccessMethod, Object, ObjectId, RangeDesc, SchemaId, TypeKind, operator_class, quote_ident,
-};
+use meridian_catalog::{AccessMethod, Object, ObjectId, RangeDesc, SchemaId, TypeKind, quote_ident};
 use meridian_datum::plain::is_subtype;
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_introspection::operator_class;
 
 use super::DdlBinder;
 use super::user_type::new_type;

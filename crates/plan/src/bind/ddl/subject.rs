@@ -197,7 +197,7 @@ impl DdlBinder<'_> {
             Relation::Table(t) => t,
             _ => self.resolver.stored_table(&table.parts, table.position)?,
         };
-        match self.ctx.snapshot.constraint(&table, name) {
+        match meridian_introspection::constraint_oid(self.ctx.snapshot, &table, name) {
             Some(oid) => Ok((table.id.into(), Part::Constraint(oid))),
             None => {
                 let message = format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);

@@ -93,7 +93,7 @@ impl<'q> Writer<'_, 'q> {
         let of_literal =
             DataType::from_name(name).filter(|ty| *from == DataType::Unknown && ty.pg_name() == name);
         let is_function = lookup_function(name, std::slice::from_ref(from)).is_ok()
-            || meridian_catalog::lookup_catalog_function(name, std::slice::from_ref(from)).is_some();
+            || meridian_introspection::lookup_catalog_function(name, std::slice::from_ref(from)).is_some();
         let of_user = || self.b.resolver.user_type(&[name.to_owned()]).ok().flatten();
         of_literal
             .or_else(|| of_user().filter(|ty| !is_function && !ty.is_composite() && from.fields().is_empty()))

@@ -1,8 +1,8 @@
 //! From a syntax tree with its findings to the expressions that PostgreSQL would keep.
 
 use meridian_catalog::collation::stored_name;
-use meridian_catalog::lookup_catalog_function;
 use meridian_datum::{DataType, Datum, Result, SqlError, Ty, lookup_function, lookup_operator, parse_text};
+use meridian_introspection::lookup_catalog_function;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::Writer;

@@ -1,0 +1,188 @@
+//! Objects in words.
+
+use std::sync::Arc;
+
+use meridian_catalog::objects::RelationRef;
+use meridian_catalog::{Direction, IndexDesc, Object, ObjectId, Part, objects};
+use meridian_datum::{ArrayValue, DataType, Datum, Result};
+
+use super::reg::{builtin_type_text, type_text_in};
+use super::visible::resolve_class;
+use super::{CatalogFunction, Scope, signed};
+use crate::pg_catalog::{CLASS_OID, ROLE, dependencies, descriptions, role_name, schema_name, views};
+
+pub(super) fn array(element: DataType, elements: Vec<Datum>) -> Datum {
+    Datum::Array(Arc::new(ArrayValue::new(element, elements)))
+}
+
+/// What may be done to a table: 4 update, 8 insert, 16 delete (`1 << CmdType`).
+const ALL_EVENTS: i64 = 28;
+
+pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+    use CatalogFunction as F;
+    let oid = || args[0].as_int().unwrap_or_default() as u32;
+    Ok(match function {
+        F::GetUserbyid => {
+            let oid = oid();
+            Datum::from(role_name(scope, oid).unwrap_or_else(|| format!("unknown (OID={oid})")))
+        }
+        F::FormatType => format_type(args, scope),
+        F::RelationFilenode => match resolve_class(&args[0], scope)? {
+            Some(RelationRef::Table(t)) => Datum::Int(i64::from(t.storage.0)),
+            Some(RelationRef::Index(_, i)) => Datum::Int(i64::from(i.oid)),
+            Some(RelationRef::Virtual(_) | RelationRef::Object(_)) | None => Datum::Null,
+        },
+        F::RelationIsUpdatable => {
+            let is_updatable = match resolve_class(&args[0], scope)? {
+                Some(RelationRef::Object(Object::View(v))) => views::is_updatable(scope.snapshot, v),
+                relation => matches!(relation, Some(RelationRef::Table(_))),
+            };
+            Datum::Int(if is_updatable { ALL_EVENTS } else { 0 })
+        }
+        F::ColumnIsUpdatable => Datum::Bool(match resolve_class(&args[0], scope)? {
+            Some(RelationRef::Object(Object::View(v))) => {
+                let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
+                at.is_some_and(|at| views::is_column_updatable(scope.snapshot, v, at))
+            }
+            relation => matches!(relation, Some(RelationRef::Table(_))),
+        }),
+        F::DescribeObject => describe(args, scope),
+        F::IndexColumnProperty => index_column_property(args, scope)?,
+        other => panic!("{other:?} describes nothing"),
+    })
+}
+
+fn format_type(args: &[Datum], scope: Scope<'_>) -> Datum {
+    let Some(oid) = args[0].as_int() else { return Datum::Null };
+    let oid = oid as u32;
+    let modifier = args[1].as_int();
+    let text = match DataType::from_oid(oid, modifier.map_or(-1, |m| m as i32)) {
+        // With an explicit -1, which columns have, the bare name is not SQL's `character`, whose length is 1.
+        Some(DataType::Char(None)) if modifier.is_some() => "bpchar".to_owned(),
+        Some(DataType::Array(e)) if *e == DataType::Char(None) && modifier.is_some() => "bpchar[]".to_owned(),
+        // Nor is it SQL's `bit`.
+        Some(t) if modifier.is_some() && matches!(t.to_string().as_str(), "bit" | "bit[]") => {
+            t.to_string().replacen("bit", "\"bit\"", 1)
+        }
+        Some(t) => builtin_type_text(&t, scope),
+        None if oid == 0 => "-".to_owned(),
+        None => type_text_in(oid, scope).unwrap_or_else(|| "???".to_owned()),
+    };
+    Datum::from(text)
+}
+
+fn describe(args: &[Datum], scope: Scope<'_>) -> Datum {
+    let part = |i: usize| args[i].as_int().unwrap_or_default();
+    let (class, oid, column) = (part(0) as u32, part(1) as u32, part(2));
+    if class == CLASS_OID {
+        let Some(object) = objects::relation(scope.snapshot, oid) else { return Datum::Null };
+        let word = match object {
+            RelationRef::Table(t) => t.kind(),
+            RelationRef::Index(..) => "index",
+            RelationRef::Virtual(v) if v.is_view => "view",
+            RelationRef::Virtual(_) => "table",
+            RelationRef::Object(o) => o.kind(),
+        };
+        if column > 0
+            && let RelationRef::Table(t) = object
+            && let Some(c) = t.columns.iter().find(|c| !c.hidden && i64::from(t.attnum(c.id)) == column)
+        {
+            return Datum::from(format!("column {} of {word} {}", c.name, t.name));
+        }
+        return Datum::from(format!("{word} {}", object.name()));
+    }
+    if let Some(part) = dependencies::part(scope.snapshot, class, oid).or_else(|| defined(class, oid, scope))
+    {
+        return Datum::from(part);
+    }
+    if let Some(name) = schema_name(scope.snapshot, oid) {
+        return Datum::from(format!("schema {name}"));
+    }
+    type_text_in(oid, scope).map(|name| format!("type {name}")).into()
+}
+
+/// An object that is no relation, type or schema, in the words of `pg_describe_object`.
+fn defined(class: u32, oid: u32, scope: Scope<'_>) -> Option<String> {
+    let type_text = |ty: &DataType| type_text_in(ty.oid(), scope).unwrap_or_else(|| ty.to_string());
+    Some(match class {
+        // PostgreSQL calls procedures and aggregates functions too.
+        descriptions::PROC => format!("function {}", signed::procedure_text(oid, scope)?),
+        dependencies::EXTENSION => format!("extension {}", dependencies::extension_name(oid)?),
+        ROLE => format!("role {}", role_name(scope, oid)?),
+        _ => {
+            let id = ObjectId(oid);
+            let is_of_class = dependencies::address(scope.snapshot, (id, Part::Whole))?.0 == class;
+            match scope.snapshot.object(id).filter(|_| is_of_class)? {
+                Object::Type(_) => return None,
+                Object::Operator(operator) => {
+                    let left = if operator.operands.len() == 1 { "NONE," } else { "" };
+                    let operands: Vec<String> = operator.operands.iter().map(type_text).collect();
+                    format!("operator {}({left}{})", operator.head.name, operands.join(","))
+                }
+                Object::Cast(cast) => {
+                    format!("cast from {} to {}", type_text(&cast.from), type_text(&cast.to))
+                }
+                other => format!("{} {}", other.kind(), other.head().name),
+            }
+        }
+    })
+}
+
+fn index_column_property(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+    let Some(RelationRef::Index(_, index)) = resolve_class(&args[0], scope)? else { return Ok(Datum::Null) };
+    let number = args[1].as_int().unwrap_or_default();
+    let property = args[2].as_str().unwrap_or_default().to_lowercase();
+    Ok(usize::try_from(number - 1).ok().and_then(|at| property_of(index, at, &property)).into())
+}
+
+fn property_of(index: &IndexDesc, at: usize, property: &str) -> Option<bool> {
+    let Some(column) = index.columns.get(at) else {
+        // An included column is kept for reading and has no order.
+        let included = at < index.columns.len() + index.storing.len();
+        return match property {
+            "orderable" | "distance_orderable" | "search_array" | "search_nulls" if included => Some(false),
+            "returnable" if included => Some(true),
+            _ => None,
+        };
+    };
+    let descending = column.direction == Direction::Descending;
+    match property {
+        "asc" => Some(!descending),
+        "desc" => Some(descending),
+        "nulls_first" => Some(column.nulls_first()),
+        "nulls_last" => Some(!column.nulls_first()),
+        "orderable" | "returnable" | "search_array" | "search_nulls" => Some(true),
+        "distance_orderable" => Some(false),
+        _ => None,
+    }
+}
+
+/// The columns of `pg_sequence_parameters`.
+pub const SEQUENCE_PARAMETERS: [(&str, DataType); 7] = [
+    ("start_value", DataType::Int8),
+    ("minimum_value", DataType::Int8),
+    ("maximum_value", DataType::Int8),
+    ("increment", DataType::Int8),
+    ("cycle_option", DataType::Bool),
+    ("cache_size", DataType::Int8),
+    ("data_type", DataType::Oid),
+];
+
+pub(super) fn sequence_parameters(oid: &Datum, scope: Scope<'_>) -> Result<Datum> {
+    let oid = oid.as_int().unwrap_or_default() as u32;
+    let Some(s) = scope.snapshot.sequence(meridian_catalog::ObjectId(oid)) else {
+        let message = format!("sequence with OID {oid} does not exist");
+        return Err(meridian_datum::SqlError::new(meridian_datum::SqlState::UNDEFINED_TABLE, message));
+    };
+    let numbers = [s.start, s.min, s.max, s.increment].map(Datum::Int);
+    let others = [Datum::Bool(s.cycle), Datum::Int(s.cache), Datum::Int(s.ty.oid().into())];
+    Ok(Datum::Record(numbers.into_iter().chain(others).collect()))
+}
+
+/// `oidvectortypes`
+pub(super) fn type_names(oids: &Datum, scope: Scope<'_>) -> Datum {
+    let oids = oids.as_array().into_iter().flat_map(|a| a.elements()).filter_map(Datum::as_int);
+    let names =
+        oids.map(|oid| super::reg::type_text_in(oid as u32, scope).unwrap_or_else(|| "???".to_owned()));
+    Datum::from(names.collect::<Vec<_>>().join(", "))
+}

@@ -1,0 +1,543 @@
+//! Names of objects as numbers and back: `regclass`, `regtype` and their kin.
+
+use meridian_catalog::{
+    CatalogSnapshot, Object, ObjectId, Relation, RoutineDesc, SchemaId, extension_of, extension_of_type,
+    objects, quote_ident, row_type,
+};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+
+use super::session::effective_path;
+use super::{CatalogFunction, Scope, SessionInfo, signed, visible};
+use crate::pg_catalog::{pseudo_type, role_name, schema_name, schema_oid};
+use crate::procs;
+
+/// What a name is looked up in.
+#[derive(Clone, Copy)]
+pub(super) struct Names<'a> {
+    snapshot: &'a CatalogSnapshot,
+    database: &'a str,
+    search_path: &'a [String],
+    user: &'a str,
+}
+
+/// The oid that a text means as a value of an oid-like type: a number, `-`, or a name.
+///
+/// # Errors
+/// What PostgreSQL says of a name that does not exist: 42P01, 42704, 42883, 3F000.
+pub fn parse_reg(
+    snapshot: &CatalogSnapshot,
+    database: &str,
+    search_path: &[String],
+    user: &str,
+    text: &str,
+    to: &DataType,
+) -> Result<u32> {
+    let names = Names { snapshot, database, search_path, user };
+    names.parse(text, to)?.ok_or_else(|| names.missing(text, to))
+}
+
+/// The function that casts a text to an oid-like type.
+///
+/// # Panics
+/// For any other type.
+pub fn reg_input(to: &DataType) -> CatalogFunction {
+    match to {
+        DataType::RegClass => CatalogFunction::RegclassIn,
+        DataType::RegType => CatalogFunction::RegtypeIn,
+        DataType::RegProc => CatalogFunction::RegprocIn,
+        DataType::RegNamespace => CatalogFunction::RegnamespaceIn,
+        DataType::RegRole => CatalogFunction::RegroleIn,
+        DataType::RegProcedure => CatalogFunction::RegprocedureIn,
+        DataType::RegOper => CatalogFunction::RegoperIn,
+        DataType::RegOperator => CatalogFunction::RegoperatorIn,
+        DataType::RegCollation => CatalogFunction::RegcollationIn,
+        other => panic!("{other} is no type of names"),
+    }
+}
+
+/// The function that casts an oid-like type to a text.
+///
+/// # Panics
+/// For any other type.
+pub fn reg_output(from: &DataType) -> CatalogFunction {
+    match from {
+        DataType::RegClass => CatalogFunction::RegclassOut,
+        DataType::RegType => CatalogFunction::RegtypeOut,
+        DataType::RegProc => CatalogFunction::RegprocOut,
+        DataType::RegNamespace => CatalogFunction::RegnamespaceOut,
+        DataType::RegRole => CatalogFunction::RegroleOut,
+        DataType::RegProcedure => CatalogFunction::RegprocedureOut,
+        DataType::RegOper => CatalogFunction::RegoperOut,
+        DataType::RegOperator => CatalogFunction::RegoperatorOut,
+        DataType::RegCollation => CatalogFunction::RegcollationOut,
+        other => panic!("{other} is no type of names"),
+    }
+}
+
+/// The text of an oid-like value, as results show it.
+pub fn reg_text(oid: u32, ty: &DataType, snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> String {
+    let scope = Scope { snapshot, session };
+    let found = match ty {
+        DataType::RegOper | DataType::RegOperator => signed::operator_text(oid, ty, scope),
+        _ if oid == 0 => Some("-".to_owned()),
+        DataType::RegProcedure => signed::procedure_text(oid, scope),
+        DataType::RegCollation => super::collation::text(oid, scope),
+        DataType::RegClass => class_text(oid, scope),
+        DataType::RegType => type_text_in(oid, scope),
+        DataType::RegProc => match super::routine::routine(scope, oid) {
+            Some(routine) => Some(routine_text(routine, scope)),
+            None => procs::by_oid(oid).map(|p| quote_ident(p.name)),
+        },
+        DataType::RegNamespace => schema_name(snapshot, oid).map(|n| quote_ident(&n)),
+        DataType::RegRole => role_name(scope, oid).map(|n| quote_ident(&n)),
+        _ => None,
+    };
+    found.unwrap_or_else(|| oid.to_string())
+}
+
+/// The SQL name of a type, with its schema where the search path does not find it.
+pub(super) fn type_text_in(oid: u32, scope: Scope<'_>) -> Option<String> {
+    let Some(ty) = scope.snapshot.user_type(oid) else {
+        return match DataType::from_oid(oid, -1) {
+            Some(ty) => Some(builtin_type_text(&ty, scope)),
+            None => crate::pg_catalog::type_name(oid),
+        };
+    };
+    if let Some(relation) = scope.snapshot.relation_of_type(&ty) {
+        return class_text(relation.0, scope)
+            .map(|name| if ty.is_array() { format!("{name}[]") } else { name });
+    }
+    let object = scope.snapshot.object(ObjectId(ty.user_type()?.oid))?;
+    let mut name = quote_ident(&object.head().name);
+    if !visible::is_visible_type(object, scope) {
+        let schema = scope.snapshot.schema_by_id(object.head().schema)?;
+        name = format!("{}.{name}", quote_ident(&schema.name));
+    }
+    Some(if ty.is_array() { format!("{name}[]") } else { name })
+}
+
+/// The name of a built-in type. Those of extensions have a schema.
+pub(super) fn builtin_type_text(ty: &DataType, scope: Scope<'_>) -> String {
+    let extension = extension_of_type(ty);
+    let schema = extension.and_then(|e| scope.snapshot.extension_schema(scope.session.database(), e));
+    let schema = schema.and_then(|id| scope.snapshot.schema_by_id(id));
+    match schema.filter(|s| !search_schemas(scope).contains(&s.name)) {
+        Some(schema) => format!("{}.{ty}", quote_ident(&schema.name)),
+        None => ty.to_string(),
+    }
+}
+
+/// An expression of a descriptor with the names that types and labels have now.
+pub(crate) fn stored_text(text: &str, scope: Scope<'_>) -> String {
+    let schema_of = |extension: &meridian_catalog::Extension| {
+        let schema = scope
+            .snapshot
+            .schema_by_id(scope.snapshot.extension_schema(scope.session.database(), extension)?)?;
+        (!search_schemas(scope).contains(&schema.name)).then(|| quote_ident(&schema.name))
+    };
+    let text = meridian_catalog::extensions::with_schemas(
+        &super::shown_text(text, scope.snapshot, scope.session),
+        &schema_of,
+    );
+    meridian_catalog::types::with_names(&text, scope.snapshot, |marker| match marker.split_once(' ')? {
+        ("type", oid) => type_text_in(oid.parse().ok()?, scope),
+        ("function", name) => Some(function_text(name, scope)),
+        ("routine", oid) => Some(routine_text(super::routine::routine(scope, oid.parse().ok()?)?, scope)),
+        ("collation", oid) => super::collation::text(oid.parse().ok()?, scope),
+        ("row", star) => Some(star.to_owned()),
+        _ => None,
+    })
+}
+
+/// The name of a function that an extension has brought, with the extension's schema where the search path does not have it.
+fn function_text(name: &str, scope: Scope<'_>) -> String {
+    let made = scope.snapshot.database(scope.session.database()).map(|d| &d.notes.extensions);
+    let schema = made.and_then(|made| made.get(extension_of(name)?.name));
+    let schema = schema.and_then(|id| scope.snapshot.schema_by_id(*id));
+    match schema.filter(|s| !search_schemas(scope).contains(&s.name)) {
+        Some(schema) => format!("{}.{}", quote_ident(&schema.name), quote_ident(name)),
+        None => quote_ident(name),
+    }
+}
+
+/// The name of a user's routine, with its schema where the search path does not lead there, or a built-in one is alike.
+pub(super) fn routine_text(routine: &RoutineDesc, scope: Scope<'_>) -> String {
+    let name = quote_ident(&routine.head.name);
+    let schema = scope.snapshot.schema_by_id(routine.head.schema).map_or("public", |s| s.name.as_str());
+    let is_alike = |p: &procs::Proc| p.args.iter().copied().eq(routine.inputs().map(|input| input.ty.oid()));
+    let is_built_in = procs::by_name(&routine.head.name).any(|p| p.extension().is_none() && is_alike(p));
+    if !is_built_in && visible::is_visible_routine(routine, scope) {
+        name
+    } else {
+        format!("{}.{name}", quote_ident(schema))
+    }
+}
+
+pub(super) fn class_text(oid: u32, scope: Scope<'_>) -> Option<String> {
+    let Some(object) = objects::relation(scope.snapshot, oid) else {
+        let has_it = |o: &&Object| matches!(o, Object::Type(ty) if ty.relation() == Some(oid));
+        if let Some(composite) = scope.snapshot.objects_with(oid).find(has_it) {
+            return type_text_in(composite.id().0, scope);
+        }
+        let (table, sequence) = objects::identity_sequence(scope.snapshot, oid)?;
+        let schema = scope.snapshot.schema_name(table);
+        let name = quote_ident(&sequence.name);
+        let on_path = search_schemas(scope).iter().any(|s| s == schema);
+        return Some(if on_path { name } else { format!("{}.{name}", quote_ident(schema)) });
+    };
+    let name = quote_ident(object.name());
+    if visible::is_visible(&object, scope) {
+        return Some(name);
+    }
+    Some(format!("{}.{name}", quote_ident(object.schema_name(scope.snapshot))))
+}
+
+pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+    use CatalogFunction as F;
+    let output = |ty: &DataType| {
+        let oid = args[0].as_int().unwrap_or_default() as u32;
+        Ok(Datum::from(reg_text(oid, ty, scope.snapshot, scope.session)))
+    };
+    let path = scope.session.search_path();
+    let user = scope.session.user();
+    let names = Names {
+        snapshot: scope.snapshot,
+        database: scope.session.database(),
+        search_path: &path,
+        user: &user,
+    };
+    let text = || args[0].as_str().unwrap_or_default();
+    let input = |ty: &DataType| {
+        let oid = names.parse(text(), ty)?.ok_or_else(|| names.missing(text(), ty))?;
+        Ok(Datum::Int(i64::from(oid)))
+    };
+    // Unlike the casts, these take no numbers, and answer NULL for what does not exist.
+    let search = |ty: &DataType| {
+        let text = text();
+        if text.bytes().all(|b| b.is_ascii_digit()) {
+            return Ok(Datum::Null);
+        }
+        Ok(names.parse(text, ty)?.map(i64::from).into())
+    };
+    match function {
+        F::ToRegclass => search(&DataType::RegClass),
+        F::ToRegtype => search(&DataType::RegType),
+        // A name of several functions or operators is nobody's.
+        F::ToRegproc | F::ToRegoper => match search(&function.result_type()) {
+            Err(e) if e.state == SqlState::AMBIGUOUS_FUNCTION => Ok(Datum::Null),
+            found => found,
+        },
+        F::ToRegprocedure | F::ToRegoperator | F::ToRegcollation => search(&function.result_type()),
+        F::RegprocedureIn | F::RegoperIn | F::RegoperatorIn | F::RegcollationIn => {
+            input(&function.result_type())
+        }
+        F::RegprocedureOut => output(&DataType::RegProcedure),
+        F::RegoperOut => output(&DataType::RegOper),
+        F::RegoperatorOut => output(&DataType::RegOperator),
+        F::RegcollationOut => output(&DataType::RegCollation),
+        F::ToRegnamespace => search(&DataType::RegNamespace),
+        F::ToRegrole => {
+            let name = single_name(text())?;
+            let known = crate::pg_catalog::role_names(scope).contains(&name);
+            Ok(known.then(|| i64::from(scope.snapshot.roles().id_of(&name).0)).into())
+        }
+        F::RegclassIn => input(&DataType::RegClass),
+        F::RegtypeIn => input(&DataType::RegType),
+        F::RegprocIn => input(&DataType::RegProc),
+        F::RegnamespaceIn => input(&DataType::RegNamespace),
+        F::RegroleIn => input(&DataType::RegRole),
+        F::RegclassOut => output(&DataType::RegClass),
+        F::RegtypeOut => output(&DataType::RegType),
+        F::RegprocOut => output(&DataType::RegProc),
+        F::RegnamespaceOut => output(&DataType::RegNamespace),
+        F::RegroleOut => output(&DataType::RegRole),
+        other => panic!("{other:?} is no function of names"),
+    }
+}
+
+impl Names<'_> {
+    pub(super) fn parse(&self, text: &str, to: &DataType) -> Result<Option<u32>> {
+        let text = text.trim();
+        if text == "-" && !matches!(to, DataType::RegOper | DataType::RegOperator) {
+            return Ok(Some(0));
+        }
+        if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
+            return match text.parse() {
+                Ok(oid) => Ok(Some(oid)),
+                Err(_) => Err(SqlError::literal_out_of_range(text, "oid")),
+            };
+        }
+        self.check_schema(text)?;
+        match to {
+            DataType::RegClass => self.class(text),
+            DataType::RegType => match parse_type(text)? {
+                Some(ty) if self.has_type(&ty, None) => Ok(Some(ty.oid())),
+                _ => match self.user_type(text)?.or_else(|| pseudo_type(text)) {
+                    Some(oid) => Ok(Some(oid)),
+                    None => self.type_in_schema(text),
+                },
+            },
+            DataType::RegProc => match self.functions(text)?.as_slice() {
+                [_, _, ..] => {
+                    let message = format!("more than one function named \"{text}\"");
+                    Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message))
+                }
+                found => Ok(found.first().map(|(oid, _)| *oid)),
+            },
+            DataType::RegProcedure => self.procedure(text),
+            DataType::RegOper | DataType::RegOperator => self.operator(text, to),
+            DataType::RegCollation => Ok(self.snapshot.find_collation(
+                self.database,
+                self.search_path,
+                self.user,
+                &split_name(text)?,
+            )),
+            DataType::RegNamespace => {
+                let name = single_name(text)?;
+                Ok(schema_oid(self.snapshot, self.database, &name))
+            }
+            DataType::RegRole => {
+                let name = single_name(text)?;
+                let roles = self.snapshot.roles();
+                // Where there are no passwords, a client may be called what it likes.
+                let is_let_in = name == self.user;
+                Ok((roles.named(&name).is_some() || is_let_in).then(|| roles.id_of(&name).0))
+            }
+            other => Err(SqlError::invalid_text(&other.to_string(), text)),
+        }
+    }
+
+    /// The functions of a name in the order of the search path, with the types of their arguments.
+    pub(super) fn functions(&self, text: &str) -> Result<Vec<(u32, Vec<u32>)>> {
+        let mut parts = split_name(text)?;
+        let name = parts.pop().unwrap_or_default();
+        let qualified = parts.pop();
+        let is_found = |p: &&procs::Proc| match meridian_catalog::EXTENSIONS
+            .iter()
+            .find(|e| Some(e.object) == p.extension())
+        {
+            Some(extension) => self.has_extension(extension, qualified.as_deref()),
+            None => matches!(qualified.as_deref(), None | Some("pg_catalog")),
+        };
+        let mut found: Vec<_> =
+            procs::by_name(&name).filter(is_found).map(|p| (p.oid, p.args.clone())).collect();
+        if let Some(database) = self.snapshot.database(self.database) {
+            let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
+            let schemas: Vec<&str> = qualified.as_deref().map_or_else(|| path.collect(), |s| vec![s]);
+            for schema in schemas.iter().filter_map(|s| self.snapshot.schema(database.id, s)) {
+                let routines = self.snapshot.routines_in(schema.id, &name);
+                found.extend(routines.map(|r| (r.head.id.0, r.inputs().map(|p| p.ty.oid()).collect())));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The error for a name that was not found. It is about the schema where that is missing too.
+    fn missing(&self, text: &str, to: &DataType) -> SqlError {
+        match split_name(signed::name_in(text)).as_deref() {
+            _ if *to == DataType::RegOperator => undefined(text, to),
+            Ok([schema, _]) if schema != "pg_temp" && !self.snapshot.has_schema(self.database, schema) => {
+                undefined(schema, &DataType::RegNamespace)
+            }
+            _ => undefined(text, to),
+        }
+    }
+
+    fn check_schema(&self, text: &str) -> Result<()> {
+        let name = text.split_once(['(', '[']).map_or(text, |(name, _)| name);
+        let parts = split_name(name).unwrap_or_default();
+        let [.., schema, _] = parts.as_slice() else { return Ok(()) };
+        let who = meridian_catalog::Authority::of(self.snapshot, self.user, self.database, true);
+        who.check_schema(self.snapshot, self.database, schema)
+    }
+
+    fn class(&self, text: &str) -> Result<Option<u32>> {
+        let parts = split_name(text)?;
+        let (schema, name) = match parts.as_slice() {
+            [name] => (None, name),
+            [schema, name] => (Some(schema.as_str()), name),
+            [database, schema, name] if database == self.database => (Some(schema.as_str()), name),
+            _ => {
+                return Err(SqlError::unsupported("cross-database references"));
+            }
+        };
+        let found = self.snapshot.resolve(self.database, self.search_path, self.user, schema, name);
+        Ok(match found {
+            Some(Relation::Table(t)) => Some(t.id.oid()),
+            Some(Relation::Virtual(v)) => Some(v.oid),
+            Some(Relation::Index(t, id)) => Some(t.index(id).map_or(0, |i| i.oid)),
+            Some(Relation::Object(o)) => Some(o.id().oid()),
+            None => match self.user_type(text)?.and_then(|oid| self.snapshot.object(ObjectId(oid))) {
+                Some(Object::Type(ty)) if ty.relation().is_some() => ty.relation(),
+                _ => self.identity_sequence(schema, name),
+            },
+        })
+    }
+
+    /// Whether the session's database has a built-in type: those of extensions have to be made, in the schema that is named or in
+    /// one of the search path.
+    fn has_type(&self, ty: &DataType, schema: Option<&str>) -> bool {
+        extension_of_type(ty).is_none_or(|extension| self.has_extension(extension, schema))
+    }
+
+    fn has_extension(&self, extension: &meridian_catalog::Extension, schema: Option<&str>) -> bool {
+        let made = self.snapshot.extension_schema(self.database, extension);
+        let Some(own) = made.and_then(|id| self.snapshot.schema_by_id(id)) else { return false };
+        schema.map_or_else(|| self.search_path.contains(&own.name), |schema| own.name == schema)
+    }
+
+    /// A type of an extension with its schema: `public.citext`.
+    fn type_in_schema(&self, text: &str) -> Result<Option<u32>> {
+        let Some((schema, name)) = text.split_once('.') else { return Ok(None) };
+        let schema = split_name(schema)?.pop().unwrap_or_default();
+        let ty = parse_type(name)?.filter(|ty| ty.extension().is_some());
+        Ok(ty.filter(|ty| self.has_type(ty, Some(&schema))).map(|ty| ty.oid()))
+    }
+
+    /// A user's type, or the array over one: `mood`, `app.mood[]`, `_mood`.
+    fn user_type(&self, text: &str) -> Result<Option<u32>> {
+        let base = text.split_once('[').map_or(text, |(base, _)| base);
+        let parts = split_name(base)?;
+        let (schema, name) = match parts.as_slice() {
+            [name] => (None, name.as_str()),
+            [.., schema, name] => (Some(schema.as_str()), name.as_str()),
+            [] => return Ok(None),
+        };
+        let Some(database) = self.snapshot.database(self.database) else { return Ok(None) };
+        let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
+        let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s]);
+        let mut schemas = schemas.into_iter().filter_map(|s| self.snapshot.schema(database.id, s));
+        Ok(schemas.find_map(|s| {
+            let plain = self.type_oids(s.id, name).map(|(oid, array)| if base == text { oid } else { array });
+            plain.or_else(|| Some(self.type_oids(s.id, name.strip_prefix('_')?)?.1))
+        }))
+    }
+
+    /// The oids of a user's type or a row type, and of the array over it.
+    fn type_oids(&self, schema: SchemaId, name: &str) -> Option<(u32, u32)> {
+        if let Some(Object::Type(desc)) = self.snapshot.type_in(schema, name) {
+            return Some((desc.head.id.oid(), desc.array_oid));
+        }
+        let id = match self.snapshot.relation_in(schema, name)? {
+            Relation::Table(table) => table.id.0,
+            Relation::Object(Object::View(view)) => view.head.id.0,
+            _ => return None,
+        };
+        Some((id, id | row_type::ARRAY))
+    }
+
+    /// The generator of an identity column, where no relation has the name.
+    fn identity_sequence(&self, schema: Option<&str>, name: &str) -> Option<u32> {
+        let database = self.snapshot.database(self.database)?.id;
+        let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
+        let schemas: Vec<&str> = schema.map_or_else(|| path.collect(), |s| vec![s]);
+        schemas.into_iter().find_map(|s| {
+            let schema = self.snapshot.schema(database, s)?.id;
+            let mut tables = self
+                .snapshot
+                .tables_with(meridian_catalog::directory::of_name(name))
+                .filter(|t| t.schema == schema);
+            tables.find_map(|t| objects::identity_sequences(t).find(|q| q.name == name).map(|q| q.oid))
+        })
+    }
+}
+
+pub(super) fn undefined(text: &str, to: &DataType) -> SqlError {
+    let (state, what) = match to {
+        DataType::RegClass => (SqlState::UNDEFINED_TABLE, "relation"),
+        DataType::RegType => (SqlState::UNDEFINED_OBJECT, "type"),
+        DataType::RegProc | DataType::RegProcedure => (SqlState::UNDEFINED_FUNCTION, "function"),
+        DataType::RegOper | DataType::RegOperator => {
+            return SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {text}"));
+        }
+        DataType::RegCollation => (SqlState::UNDEFINED_OBJECT, "collation"),
+        DataType::RegRole => (SqlState::UNDEFINED_OBJECT, "role"),
+        _ => (SqlState::INVALID_SCHEMA_NAME, "schema"),
+    };
+    SqlError::new(state, format!("{what} \"{}\" does not exist", text.trim()))
+}
+
+/// The name of a role or a schema, which lies in no schema.
+fn single_name(text: &str) -> Result<String> {
+    let [name] = split_name(text)?
+        .try_into()
+        .map_err(|_| SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"))?;
+    Ok(name)
+}
+
+/// Splits a possibly qualified and quoted name and folds what is not quoted.
+pub(crate) fn split_name(text: &str) -> Result<Vec<String>> {
+    let invalid = || SqlError::new(SqlState::INVALID_NAME, "invalid name syntax");
+    let mut parts = Vec::new();
+    let mut chars = text.trim().chars().peekable();
+    loop {
+        let mut part = String::new();
+        while chars.next_if(char::is_ascii_whitespace).is_some() {}
+        if chars.next_if_eq(&'"').is_some() {
+            loop {
+                match chars.next() {
+                    Some('"') if chars.next_if_eq(&'"').is_some() => part.push('"'),
+                    Some('"') => break,
+                    Some(c) => part.push(c),
+                    None => return Err(invalid()),
+                }
+            }
+        } else {
+            while let Some(c) = chars.next_if(|c| *c != '.' && *c != '"') {
+                part.push(c.to_ascii_lowercase());
+            }
+            part.truncate(part.trim_end().len());
+        }
+        if part.is_empty() {
+            return Err(invalid());
+        }
+        parts.push(part);
+        while chars.next_if(char::is_ascii_whitespace).is_some() {}
+        match chars.next() {
+            None => return Ok(parts),
+            Some('.') => {}
+            Some(_) => return Err(invalid()),
+        }
+    }
+}
+
+/// The built-in type of a name with modifiers and brackets: `numeric(10,2)[]`, `pg_catalog.int4`.
+fn parse_type(text: &str) -> Result<Option<DataType>> {
+    let mut base = text.trim();
+    let mut is_array = false;
+    while let Some(rest) = base.strip_suffix(']') {
+        let Some(open) = rest.rfind('[') else { return Ok(None) };
+        base = rest[..open].trim_end();
+        is_array = true;
+    }
+    let mut name = base.to_lowercase();
+    if let (Some(open), Some(close)) = (name.find('('), name.rfind(')')) {
+        if close < open {
+            return Ok(None);
+        }
+        name.replace_range(open..=close, "");
+    }
+    let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
+    let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
+    // The fields of an interval are a modifier too.
+    let is_field = |word| matches!(word, "year" | "month" | "day" | "hour" | "minute" | "second" | "to");
+    let has_fields = name.strip_prefix("interval ").is_some_and(|fields| fields.split(' ').all(is_field));
+    let found = match DataType::from_name(if has_fields { "interval" } else { name }) {
+        Some(t) => Some(t),
+        None => match split_name(base)?.as_slice() {
+            [name] => DataType::from_name(name),
+            [schema, name] if schema == "pg_catalog" => DataType::from_name(name),
+            _ => None,
+        },
+    };
+    Ok(found.map(|t| if is_array && !t.is_array() { DataType::array(t) } else { t }))
+}
+
+/// The schemas that unqualified names are searched in, `pg_catalog` included.
+pub(super) fn search_schemas(scope: Scope<'_>) -> Vec<String> {
+    let mut path = effective_path(scope.snapshot, scope.session);
+    if !path.iter().any(|s| s == "pg_catalog") {
+        path.insert(0, "pg_catalog".to_owned());
+    }
+    path
+}

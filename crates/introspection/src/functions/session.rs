@@ -1,0 +1,268 @@
+//! What the session knows of itself.
+
+use std::borrow::Cow;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use meridian_catalog::{CatalogSnapshot, SHOW_REGIONS, TableId};
+use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, parse_text};
+
+use super::{CatalogFunction, Scope, describe};
+
+/// The session, as functions and tables of the catalog see it.
+pub trait SessionInfo {
+    /// Its database.
+    fn database(&self) -> &str;
+
+    /// `current_user`.
+    fn user(&self) -> Cow<'_, str>;
+
+    /// `session_user`: who logged in.
+    fn session_user(&self) -> Cow<'_, str>;
+
+    /// The search path, as set; `$user` is not replaced.
+    fn search_path(&self) -> Vec<String>;
+
+    /// The process id of cancel requests.
+    fn backend_pid(&self) -> i32;
+
+    /// Where the client connects from; `None` over a local socket.
+    fn client_address(&self) -> Option<SocketAddr>;
+
+    /// Where the node accepted the connection.
+    fn server_address(&self) -> Option<SocketAddr>;
+
+    /// When the node started: microseconds since 2000-01-01 UTC.
+    fn server_start(&self) -> i64;
+
+    /// A number that tells the transactions of the session's node apart. Who asks for it gives it to the transaction.
+    fn transaction_id(&self) -> i64;
+
+    /// The same; `None` for a transaction that has needed none so far.
+    fn assigned_transaction_id(&self) -> Option<i64>;
+
+    /// A setting as `SHOW` prints it; `None` where there is none of this name.
+    fn setting(&self, name: &str) -> Option<String>;
+
+    /// Sets a setting, until the end of the transaction where `local`, and returns its value as `SHOW` prints it.
+    ///
+    /// # Errors
+    /// 42704 for an unknown setting, 22023 for a value that it does not take, 55P02 for one that cannot be changed.
+    fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String>;
+
+    /// The release of PostgreSQL that the session behaves as.
+    fn postgres_version(&self) -> meridian_datum::PostgresVersion {
+        self.setting("postgres_version")
+            .and_then(|name| meridian_datum::PostgresVersion::named(&name))
+            .unwrap_or_default()
+    }
+
+    /// Where one of its cursors stands.
+    fn cursor_place(&self, _cursor: &str) -> Option<CursorPlace> {
+        None
+    }
+
+    /// `meridian.merge_receipts`
+    fn merge_receipts(&self, _first: &str, _second: &str) -> Result<String> {
+        Err(SqlError::unsupported("meridian.merge_receipts in this place"))
+    }
+
+    /// The text that the client has sent; `None` in work without a client.
+    fn current_query(&self) -> Option<Arc<str>> {
+        None
+    }
+
+    /// The channels that it listens to.
+    fn channels(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+/// `true` if `pg_attribute` and change streams show the column to this session.
+pub fn shows_regions(session: &dyn SessionInfo) -> bool {
+    match session.setting(SHOW_REGIONS).filter(|value| !value.is_empty()) {
+        Some(value) => ["on", "true", "yes", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes)),
+        None => session.setting("application_name").is_some_and(|name| name == "pg_dump"),
+    }
+}
+
+/// Where a cursor stands.
+#[derive(Clone, Debug)]
+pub enum CursorPlace {
+    /// Before the first row or behind the last.
+    Nowhere,
+    /// On a row that is none of one table.
+    OtherRow,
+    /// On a row of a table, with its key as text.
+    Row {
+        /// The table.
+        table: u32,
+        /// The key.
+        key: Vec<Option<String>>,
+    },
+}
+
+/// UTF8 in PostgreSQL's numbering.
+pub(crate) const UTF8: i64 = 6;
+
+/// Encodings by number, as far as clients ask for them.
+const ENCODINGS: &[(i64, &str)] =
+    &[(0, "SQL_ASCII"), (UTF8, "UTF8"), (8, "LATIN1"), (16, "LATIN9"), (24, "WIN1252")];
+
+/// The search path with `$user` replaced, without schemas that do not exist.
+pub(crate) fn effective_path(snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> Vec<String> {
+    let user = session.user();
+    let mut path: Vec<String> = Vec::new();
+    for entry in session.search_path() {
+        let name = if entry == "$user" { user.clone().into_owned() } else { entry };
+        if snapshot.has_schema(session.database(), &name) && !path.contains(&name) {
+            path.push(name);
+        }
+    }
+    path
+}
+
+pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+    use CatalogFunction as F;
+    let session = scope.session;
+    let port = |a: Option<SocketAddr>| a.map(|a| i32::from(a.port())).into();
+    let read = |text: Option<String>| {
+        text.map_or(Ok(Datum::Null), |text| {
+            parse_text(&EvalContext::default(), &text, &function.result_type())
+        })
+    };
+    let host = |a: Option<SocketAddr>| read(a.map(|a| a.ip().to_string()));
+    Ok(match function {
+        F::Version => Datum::from(version()),
+        F::CurrentDatabase => Datum::from(session.database()),
+        F::GatewayRegion => {
+            let own = session.setting("gateway_region").unwrap_or_default();
+            let database = scope.snapshot.database(session.database());
+            let regions = database.and_then(|database| database.notes.regions.as_ref());
+            // Rows of a region that the database does not have are at home in its primary one.
+            match regions.filter(|regions| !regions.all.contains(&own)) {
+                Some(regions) => Datum::from(regions.primary.as_str()),
+                None => Datum::from(own),
+            }
+        }
+        F::GatewayBuckets => {
+            let region = evaluate(F::GatewayRegion, &[], scope)?;
+            let database = scope.snapshot.database(session.database());
+            let regions = database.and_then(|database| database.notes.regions.as_ref());
+            let own = regions.map_or(0..0, |regions| regions.buckets_of(region.as_str().unwrap_or_default()));
+            let bounds = vec![Datum::Int(own.start.into()), Datum::Int(own.end.into())];
+            Datum::Array(std::sync::Arc::new(meridian_datum::ArrayValue::new(
+                meridian_datum::DataType::Int4,
+                bounds,
+            )))
+        }
+        F::DatabaseRegion => {
+            let region = args[0].as_str().unwrap_or_default();
+            let database = scope.snapshot.database(session.database());
+            let regions = database.and_then(|database| database.notes.regions.as_ref());
+            if let Some(regions) = regions.filter(|regions| !regions.all.contains(region)) {
+                let all: Vec<&str> = regions.all.iter().map(String::as_str).collect();
+                let message =
+                    format!("region \"{region}\" is not a region of database \"{}\"", session.database());
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+                    .with_hint(format!("It has these: {}.", all.join(", "))));
+            }
+            args[0].clone()
+        }
+        F::CurrentSchema => effective_path(scope.snapshot, session).into_iter().next().into(),
+        F::CurrentSchemas => {
+            let mut path = effective_path(scope.snapshot, session);
+            if args[0].as_bool() == Some(true) && !path.iter().any(|s| s == "pg_catalog") {
+                path.insert(0, "pg_catalog".to_owned());
+            }
+            describe::array(DataType::Name, path.into_iter().map(Datum::from).collect())
+        }
+        F::CurrentUser => Datum::from(&*session.user()),
+        F::SessionUser => Datum::from(&*session.session_user()),
+        F::BackendPid => Datum::from(session.backend_pid()),
+        F::ServerAddress => host(session.server_address())?,
+        F::ServerPort => port(session.server_address()),
+        F::ClientAddress => host(session.client_address())?,
+        F::ClientPort => port(session.client_address()),
+        F::TransactionId => Datum::Int(session.transaction_id()),
+        F::AssignedTransactionId => session.assigned_transaction_id().map_or(Datum::Null, Datum::Int),
+        F::FullTransactionId => read(Some(session.transaction_id().to_string()))?,
+        F::AssignedFullTransactionId => read(session.assigned_transaction_id().map(|id| id.to_string()))?,
+        F::ServerStart => Datum::TimestampTz(session.server_start()),
+        F::CurrentQuery => session.current_query().map_or(Datum::Null, |text| Datum::from(&*text)),
+        F::CurrentSetting => current_setting(args, session)?,
+        F::SetConfig => set_config(args, session)?,
+        F::ListeningChannels => {
+            describe::array(DataType::Text, session.channels().into_iter().map(Datum::from).collect())
+        }
+        F::MergeReceipts => {
+            let [first, second] = [0, 1].map(|at| args[at].as_str().unwrap_or_default());
+            Datum::from(session.merge_receipts(first, second)?)
+        }
+        F::CursorKey => cursor_key(args, scope)?,
+        F::EncodingToChar => {
+            let number = args[0].as_int();
+            Datum::from(ENCODINGS.iter().find(|(n, _)| Some(*n) == number).map_or("", |(_, name)| *name))
+        }
+        F::CharToEncoding => {
+            let wanted = args[0].as_str().unwrap_or_default().replace(['-', '_'], "");
+            let found =
+                ENCODINGS.iter().find(|(_, name)| name.replace('_', "").eq_ignore_ascii_case(&wanted));
+            Datum::Int(found.map_or(-1, |(n, _)| *n))
+        }
+        F::DatabaseEncoding => Datum::from("UTF8"),
+        F::ClientEncoding => scope.session.setting("client_encoding").into(),
+        other => panic!("{other:?} does not ask the session"),
+    })
+}
+
+/// What `version()` answers. Clients parse the number behind the first word.
+fn version() -> String {
+    format!("PostgreSQL 15.0 (Meridian {})", env!("CARGO_PKG_VERSION"))
+}
+
+fn cursor_key(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+    let cursor = args[0].as_str().unwrap_or_default();
+    let wanted = args[1].as_int().unwrap_or_default() as u32;
+    let at = args[2].as_int().unwrap_or_default() as usize;
+    match scope.session.cursor_place(cursor) {
+        Some(CursorPlace::Row { table, key }) if table == wanted => {
+            Ok(key.into_iter().nth(at).flatten().map_or(Datum::Null, Datum::from))
+        }
+        Some(CursorPlace::Nowhere) => {
+            let message = format!("cursor \"{cursor}\" is not positioned on a row");
+            Err(SqlError::new(SqlState::INVALID_CURSOR_STATE, message))
+        }
+        Some(_) => {
+            let table = scope.snapshot.table(TableId(wanted)).map_or("", |t| t.name.as_str());
+            let message = format!("cursor \"{cursor}\" is not a simply updatable scan of table \"{table}\"");
+            Err(SqlError::new(SqlState::INVALID_CURSOR_STATE, message))
+        }
+        None => {
+            let message = format!("cursor \"{cursor}\" does not exist");
+            Err(SqlError::new(SqlState::INVALID_CURSOR_NAME, message))
+        }
+    }
+}
+
+fn current_setting(args: &[Datum], session: &dyn SessionInfo) -> Result<Datum> {
+    let name = args[0].as_str().unwrap_or_default();
+    let missing_ok = args.get(1).and_then(Datum::as_bool).unwrap_or(false);
+    match session.setting(name) {
+        Some(value) => Ok(Datum::from(value)),
+        None if missing_ok => Ok(Datum::Null),
+        None => {
+            meridian_datum::plain::refuse_absent_of_pgvector("setting", name)?;
+            let message = format!("unrecognized configuration parameter \"{name}\"");
+            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
+        }
+    }
+}
+
+fn set_config(args: &[Datum], session: &dyn SessionInfo) -> Result<Datum> {
+    let Some(name) = args[0].as_str() else {
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"));
+    };
+    let local = args[2].as_bool().unwrap_or(false);
+    session.set_setting(name, args[1].as_str(), local).map(Datum::from)
+}

@@ -1,0 +1,223 @@
+//! The queries of views, as people see them: under the names of the moment, with schemas where the search path does not find
+//! what is named.
+
+use meridian_catalog::objects::RelationRef;
+use meridian_catalog::{
+    ColumnList, Listed, Materialized, Object, ObjectId, Part, Piece, Side, Sql, TableDesc, TableId, ViewDesc,
+    objects, pieces, quote_ident, rule_oid, unique_names,
+};
+use meridian_datum::{Datum, Result};
+
+use super::join_aliases::JoinAliases;
+use super::reg::stored_text;
+use super::visible::{class, is_visible};
+use super::{CatalogFunction, Scope};
+
+pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+    // Either whether to be pretty, or how long lines may be.
+    let is_pretty = args.get(1).is_some_and(|a| !matches!(a, Datum::Bool(false)));
+    if function == CatalogFunction::GetRuledef {
+        let oid = args[0].as_int().unwrap_or_default() as u32;
+        let mut objects = scope.snapshot.objects_with(oid);
+        let view = objects.find_map(|o| as_view(o).filter(|v| rule_oid(v.head.id) == oid));
+        return Ok(view.map(|v| rule_def(v, scope, is_pretty)).into());
+    }
+    let Some(oid) = class(&args[0], scope)? else { return Ok(Datum::Null) };
+    if let Some(table) = scope.snapshot.table(TableId(oid)) {
+        let view = table.materialized.as_ref();
+        return Ok(view.map(|m| materialized_def(table, m, scope, is_pretty)).into());
+    }
+    Ok(scope.snapshot.object(ObjectId(oid)).and_then(as_view).map(|v| view_def(v, scope, is_pretty)).into())
+}
+
+pub(crate) fn as_view(object: &Object) -> Option<&ViewDesc> {
+    if let Object::View(view) = object { Some(view) } else { None }
+}
+
+/// `CREATE RULE`, as if it had made the view.
+fn rule_def(view: &ViewDesc, scope: Scope<'_>, is_pretty: bool) -> String {
+    let name = relation_name(view.head.id, scope, !is_pretty);
+    let query = view_def(view, scope, is_pretty);
+    format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD {query}")
+}
+
+/// The query of a view.
+pub(crate) fn view_def(view: &ViewDesc, scope: Scope<'_>, is_pretty: bool) -> String {
+    let columns: Vec<String> = view.columns.iter().map(|c| quote_ident(&c.name)).collect();
+    format!("{};", shown(&view.query, &columns, scope, is_pretty))
+}
+
+/// The query of a materialized view.
+pub(crate) fn materialized_def(
+    table: &TableDesc,
+    view: &Materialized,
+    scope: Scope<'_>,
+    is_pretty: bool,
+) -> String {
+    let columns: Vec<String> = table.columns.iter().map(|c| quote_ident(&c.name)).collect();
+    format!("{};", shown(&view.query, &columns, scope, is_pretty))
+}
+
+/// A stored text without marks. `own` are the quoted names of its view's columns, or of its routine's parameters.
+pub(crate) fn shown(sql: &Sql, own: &[String], scope: Scope<'_>, is_pretty: bool) -> String {
+    let mut out = String::new();
+    let (mut column, mut alias) = (0, 0);
+    // Where this form has left out a parenthesis.
+    let mut left_out = None;
+    // Whether the last reference stood for an item of FROM, and not for its relation.
+    let mut is_qualifier = false;
+    let pieces = pieces(&sql.text);
+    let aliases = JoinAliases::of(sql, &pieces, scope.snapshot);
+    let object = |number: usize| sql.refs.get(number).copied();
+    let own_name = |id, name: &str| aliases.name(id, name).to_owned();
+    let list_of = |mark: &str| ColumnList::of(&mark.replace("\"\"", "\"")).unwrap_or_default();
+    // The columns of joins that get another name in their list, each behind the text that ends with the join's alias.
+    let mut renamed = Vec::new();
+    for pair in pieces.windows(2) {
+        if let [Piece::Text(before), Piece::Columns(mark)] = pair
+            && let list = list_of(mark)
+            && list.0.first() == Some(&Listed::IfRepeated)
+        {
+            let entries = list.entries(scope.snapshot, &object, &own_name);
+            let qualifier = format!("{}.", before.rsplit_once(") ").map_or(*before, |(_, alias)| alias));
+            let names = unique_names(&entries).into_iter().zip(&entries);
+            renamed.extend(
+                names.filter_map(|(name, (_, column, _))| Some((qualifier.clone(), (*column)?, name))),
+            );
+        }
+    }
+    for (at, piece) in pieces.iter().enumerate() {
+        match piece {
+            Piece::Text(text) => {
+                if text.starts_with('\n') && left_out == Some(out.len()) {
+                    // The line that began with it has nothing else.
+                    out.truncate(out.trim_end_matches([' ', '\n']).len());
+                }
+                let with_aliases = match at.checked_sub(1).map(|before| pieces[before]) {
+                    Some(Piece::Reference(number)) if sql.refs[number].1 == Part::Whole && !is_qualifier => {
+                        aliases.behind(sql.refs[number].0, text, scope.snapshot)
+                    }
+                    _ => None,
+                };
+                out.push_str(with_aliases.as_deref().unwrap_or(text));
+            }
+            Piece::Reference(number) => {
+                // FOR UPDATE OF names an item of FROM, too.
+                is_qualifier = out.ends_with(" OF ")
+                    || matches!(pieces.get(at + 1), Some(Piece::Text(text)) if text.starts_with('.'));
+                let is_behind = |qualifier: &str| {
+                    out.strip_suffix(qualifier)
+                        .is_some_and(|rest| !rest.ends_with(|c: char| c.is_alphanumeric() || c == '_'))
+                };
+                let listed = renamed.iter().find(|(qualifier, (id, column), _)| {
+                    sql.refs[*number] == (*id, Part::Column(*column)) && is_behind(qualifier)
+                });
+                out.push_str(&match listed {
+                    Some((.., name)) => quote_ident(name),
+                    None => reference(sql, *number, &aliases, scope, is_qualifier),
+                });
+            }
+            Piece::Constant(number) => {
+                let name = relation_name(sql.refs[*number].0, scope, false);
+                out.push_str(&format!("'{}'", name.replace('\'', "''")));
+            }
+            Piece::Own(number) => out.push_str(own.get(number - 1).map_or("\"?column?\"", String::as_str)),
+            Piece::Columns(mark) => {
+                let list = list_of(mark);
+                let entries = list.entries(scope.snapshot, &object, &own_name);
+                let names = unique_names(&entries);
+                let text = names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(", ");
+                match list.0.first() {
+                    Some(Listed::Padding) => {
+                        for _ in &names {
+                            out.insert_str(
+                                out.len() - 1,
+                                if out.ends_with("ROW()") { "NULL" } else { ", NULL" },
+                            );
+                        }
+                    }
+                    Some(Listed::IfRepeated) if names.iter().eq(entries.iter().map(|(name, ..)| name)) => {}
+                    Some(Listed::IfRepeated) => out.push_str(&format!("({text})")),
+                    _ => out.push_str(&text),
+                }
+            }
+            Piece::Merged(Side::Reference(number), _) => {
+                out.push_str(&reference(sql, *number, &aliases, scope, true))
+            }
+            Piece::Merged(Side::Name(name), _) => out.push_str(&quote_ident(&name.replace("\"\"", "\""))),
+            Piece::Control(b'(') if !is_pretty => out.push('('),
+            Piece::Control(b')') if !is_pretty => out.push(')'),
+            Piece::Control(b'[') if is_pretty => out.push('('),
+            Piece::Control(b']') if is_pretty => out.push(')'),
+            Piece::Control(b'(' | b'[') => left_out = Some(out.len()),
+            Piece::Control(b'~') => column = out.len(),
+            Piece::Control(b'=') => alias = out.len(),
+            Piece::Control(b';') => {
+                let shown = out[alias..].strip_prefix(" AS ");
+                if shown == Some(&out[column..alias]) {
+                    out.truncate(alias);
+                }
+            }
+            Piece::Control(_) => {}
+        }
+    }
+    stored_text(&with_user_operators(out, sql, scope), scope)
+}
+
+/// Gives each `OPERATOR(schema.symbol)` the schema that its operator has now.
+fn with_user_operators(mut text: String, sql: &Sql, scope: Scope<'_>) -> String {
+    const WORD: &str = "OPERATOR(";
+    let quoted = meridian_catalog::stored_oids::quoted(&text);
+    let is_code = |at: &usize| !quoted.iter().any(|range| range.contains(at));
+    let starts: Vec<usize> = text.rmatch_indices(WORD).map(|(at, _)| at).filter(is_code).collect();
+    for start in starts {
+        let Some(end) = text[start..].match_indices(')').map(|(at, _)| start + at).find(is_code) else {
+            continue;
+        };
+        let Some((written, symbol)) = text[start + WORD.len()..end].rsplit_once('.') else { continue };
+        let schemas = sql.refs.iter().filter_map(|(id, _)| match scope.snapshot.object(*id)? {
+            Object::Operator(o) if o.head.name == symbol => scope.snapshot.schema_by_id(o.head.schema),
+            _ => None,
+        });
+        let Some(schema) = schemas.max_by_key(|schema| quote_ident(&schema.name) == written) else {
+            continue;
+        };
+        let shown = format!("{WORD}{}.{symbol})", quote_ident(&schema.name));
+        text.replace_range(start..=end, &shown);
+    }
+    text
+}
+
+fn reference(
+    sql: &Sql,
+    number: usize,
+    aliases: &JoinAliases,
+    scope: Scope<'_>,
+    is_qualifier: bool,
+) -> String {
+    let (id, part) = sql.refs[number];
+    let Part::Column(column) = part else {
+        if !is_qualifier {
+            return relation_name(id, scope, false);
+        }
+        return objects::relation(scope.snapshot, id.0).map_or_else(String::new, |r| quote_ident(r.name()));
+    };
+    scope
+        .snapshot
+        .column_name(id, column)
+        .map_or_else(String::new, |name| quote_ident(aliases.name(id, name)))
+}
+
+/// A relation's name, with its schema where the search path does not find it, or always.
+fn relation_name(id: ObjectId, scope: Scope<'_>, always: bool) -> String {
+    let Some(relation) = objects::relation(scope.snapshot, id.0) else { return String::new() };
+    let name = quote_ident(relation.name());
+    if !always && is_visible(&relation, scope) {
+        return name;
+    }
+    let schema = match relation {
+        RelationRef::Virtual(v) => v.schema,
+        other => other.schema_name(scope.snapshot),
+    };
+    format!("{}.{name}", quote_ident(schema))
+}

@@ -1,0 +1,157 @@
+//! Visibility: which object an unqualified name finds.
+
+use meridian_catalog::objects::RelationRef;
+use meridian_catalog::{Object, ObjectId, Relation, RoutineDesc, SchemaId, objects};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+
+use super::reg::{parse_reg, search_schemas};
+use super::{CatalogFunction, Scope};
+use crate::pg_catalog::type_name;
+use crate::procs;
+
+/// Whether an unqualified name finds the relation: its schema is on the path, and none before has the name.
+pub(super) fn is_visible(object: &RelationRef<'_>, scope: Scope<'_>) -> bool {
+    let own = object.schema_name(scope.snapshot);
+    let name = object.name();
+    if scope.snapshot.relation_in(SchemaId::TEMPORARY, name).is_some() {
+        let found = find_relation(scope, None, name);
+        let is_temporary = matches!(&found, Some(Relation::Table(t) | Relation::Index(t, _)) if t.id.is_temporary())
+            || matches!(&found, Some(Relation::Object(o)) if o.id().is_temporary());
+        if is_temporary || object.is_temporary() {
+            return is_temporary == object.is_temporary();
+        }
+    }
+    for schema in search_schemas(scope) {
+        if schema == own {
+            return true;
+        }
+        let taken = scope.snapshot.resolve(scope.session.database(), &[], "", Some(&schema), name);
+        if taken.is_some() {
+            return false;
+        }
+    }
+    false
+}
+
+/// Whether an unqualified name finds the user's type.
+pub(super) fn is_visible_type(object: &Object, scope: Scope<'_>) -> bool {
+    let (snapshot, head) = (scope.snapshot, object.head());
+    let Some(database) = snapshot.database(scope.session.database()) else { return false };
+    let path = search_schemas(scope);
+    let mut schemas = path.iter().filter_map(|s| snapshot.schema(database.id, s));
+    let first = schemas.find_map(|s| snapshot.type_in(s.id, &head.name));
+    first.is_some_and(|first| first.id() == head.id)
+}
+
+/// Whether the search path leads to it first among those of its signature.
+pub(super) fn is_visible_routine(routine: &RoutineDesc, scope: Scope<'_>) -> bool {
+    let snapshot = scope.snapshot;
+    let Some(database) = snapshot.database(scope.session.database()) else { return false };
+    let signature = routine.signature();
+    let path = search_schemas(scope);
+    let mut schemas = path.iter().filter_map(|s| snapshot.schema(database.id, s));
+    let first = schemas.find_map(|s| {
+        snapshot.routines_in(s.id, &routine.head.name).find(|other| other.signature() == signature)
+    });
+    first.is_some_and(|first| first.head.id == routine.head.id)
+}
+
+fn oid(d: &Datum) -> u32 {
+    d.as_int().unwrap_or_default() as u32
+}
+
+fn exists(found: bool) -> Datum {
+    if found { Datum::Bool(true) } else { Datum::Null }
+}
+
+/// An argument that is a name or an oid. A name that does not exist is an error, an oid that does not exist is NULL.
+pub(super) fn class(d: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
+    match d {
+        Datum::Int(oid) => {
+            let oid = *oid as u32;
+            Ok(objects::relation(scope.snapshot, oid).is_some().then_some(oid))
+        }
+        other => {
+            let path = scope.session.search_path();
+            let (snapshot, session) = (scope.snapshot, scope.session);
+            let text = other.as_str().unwrap_or_default();
+            parse_reg(snapshot, session.database(), &path, &session.user(), text, &DataType::RegClass)
+                .map(Some)
+        }
+    }
+}
+
+/// The id of a column that a name or a number means; `None` for a number that no column has.
+pub(super) fn column_number(class: u32, column: &Datum, scope: Scope<'_>) -> Result<Option<u32>> {
+    let Some(object) = objects::relation(scope.snapshot, class) else { return Ok(None) };
+    let named = |name: &str| match &object {
+        RelationRef::Table(t) => t.column_by_name(name).map(|(_, c)| c.id.0),
+        RelationRef::Virtual(v) => v.columns.iter().position(|c| c.name == name).map(|at| at as u32 + 1),
+        RelationRef::Object(o) => o.column(name).map(|id| id.0),
+        RelationRef::Index(..) => None,
+    };
+    let has = |number: u32| match &object {
+        RelationRef::Table(t) => t.columns.iter().any(|c| c.id.0 == number),
+        RelationRef::Virtual(v) => number > 0 && number as usize <= v.columns.len(),
+        RelationRef::Object(Object::View(v)) => number > 0 && number as usize <= v.columns.len(),
+        RelationRef::Object(_) | RelationRef::Index(..) => false,
+    };
+    match column {
+        Datum::Int(number) => {
+            Ok(u32::try_from(*number).ok().map(|n| scope.snapshot.numbered(class, n).0).filter(|id| has(*id)))
+        }
+        other => {
+            let name = other.as_str().unwrap_or_default();
+            let undefined = || {
+                let message = format!("column \"{name}\" of relation \"{}\" does not exist", object.name());
+                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+            };
+            named(name).map(Some).ok_or_else(undefined)
+        }
+    }
+}
+
+pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+    use CatalogFunction as F;
+    let snapshot = scope.snapshot;
+    Ok(match function {
+        F::TableIsVisible => {
+            let relation = oid(&args[0]);
+            // A composite type has a row among the relations, whose columns are its fields.
+            let is_of = |o: &&Object| matches!(o, Object::Type(t) if t.relation() == Some(relation));
+            match objects::relation(snapshot, relation) {
+                Some(found) => Datum::Bool(is_visible(&found, scope)),
+                None => snapshot.objects_with(relation).find(is_of).map(|o| is_visible_type(o, scope)).into(),
+            }
+        }
+        F::TypeIsVisible => {
+            let oid = oid(&args[0]);
+            // The type of a relation's rows has its name.
+            let own = snapshot.user_type(oid).and_then(|t| t.user_type().map(|t| t.oid));
+            if let Some(relation) = own.and_then(|own| objects::relation(snapshot, own)) {
+                return Ok(Datum::Bool(is_visible(&relation, scope)));
+            }
+            match snapshot.user_type(oid).and_then(|t| snapshot.object(ObjectId(t.user_type()?.oid))) {
+                Some(object) => Datum::Bool(is_visible_type(object, scope)),
+                None => exists(type_name(oid).is_some()),
+            }
+        }
+        F::FunctionIsVisible => match super::routine::routine(scope, oid(&args[0])) {
+            Some(routine) => Datum::Bool(is_visible_routine(routine, scope)),
+            None => exists(procs::by_oid(oid(&args[0])).is_some()),
+        },
+        other => panic!("{other:?} is not about visibility"),
+    })
+}
+
+/// The table behind a name or an oid, for functions that are about tables.
+pub(super) fn resolve_class<'a>(d: &Datum, scope: Scope<'a>) -> Result<Option<RelationRef<'a>>> {
+    Ok(class(d, scope)?.and_then(|oid| objects::relation(scope.snapshot, oid)))
+}
+
+/// Whether a name resolves at all; used where PostgreSQL reports a missing relation.
+pub(super) fn find_relation(scope: Scope<'_>, schema: Option<&str>, name: &str) -> Option<Relation> {
+    let path = scope.session.search_path();
+    let session = scope.session;
+    scope.snapshot.resolve(session.database(), &path, &session.user(), schema, name)
+}

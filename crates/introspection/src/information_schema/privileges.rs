@@ -1,0 +1,282 @@
+//! What `information_schema` tells of privileges and roles.
+
+use meridian_catalog::{
+    Authority, ColumnId, Grant, Object, ObjectId, Part, Privileges, RoleId, Roles, SchemaId, Securable,
+    VirtualTable,
+};
+use meridian_datum::Datum;
+
+use crate::pg_catalog::maker::{Maker, text, yes_no};
+use crate::pg_catalog::relations::columns;
+use crate::pg_catalog::{Context, Rows};
+
+fn role_text(roles: &Roles, id: RoleId, names: &[(RoleId, String)]) -> Datum {
+    if id == RoleId::PUBLIC {
+        return text("PUBLIC");
+    }
+    let listed = roles.get(id).map(|role| role.name.as_str());
+    let unlisted = || names.iter().find(|(known, _)| *known == id).map(|(_, name)| name.as_str());
+    listed.or_else(unlisted).map_or_else(|| text(id.0.to_string()), text)
+}
+
+/// A privilege of somebody on something, as all these views show it.
+struct Shown {
+    grantor: Datum,
+    grantee: Datum,
+    privilege: Privileges,
+    is_grantable: Datum,
+}
+
+struct Viewer<'a> {
+    ctx: Context<'a>,
+    who: Authority,
+    /// Owners without a role.
+    names: Vec<(RoleId, String)>,
+    /// `role_..._grants`: not what others have granted to everybody.
+    own: bool,
+}
+
+impl<'a> Viewer<'a> {
+    fn new(ctx: Context<'a>, table: &VirtualTable) -> Self {
+        let session = ctx.scope.session;
+        let who = Authority::of(ctx.scope.snapshot, &session.user(), session.database(), true);
+        let names = crate::pg_catalog::role_names(ctx.scope);
+        let names = names.into_iter().map(|name| (RoleId::of_name(&name), name)).collect();
+        Viewer { ctx, who, names, own: table.name.starts_with("role_") }
+    }
+
+    fn shown(&self, owner: &str, entries: &[Grant]) -> Vec<Shown> {
+        let roles = self.ctx.scope.snapshot.roles();
+        let owner = roles.id_of(owner);
+        let concerns = |e: &&Grant| {
+            let is_public = e.to == RoleId::PUBLIC;
+            self.who.is_member(e.by) || if is_public { !self.own } else { self.who.is_member(e.to) }
+        };
+        let each = |e: &Grant| {
+            let e = *e;
+            e.privileges.each().map(move |one| (e, one)).collect::<Vec<_>>()
+        };
+        let entries = entries.iter().filter(concerns).flat_map(each);
+        let show = |(e, privilege): (Grant, Privileges)| Shown {
+            grantor: role_text(roles, e.by, &self.names),
+            grantee: role_text(roles, e.to, &self.names),
+            privilege,
+            is_grantable: yes_no(e.options.has(privilege) || e.to == owner),
+        };
+        entries.map(show).collect()
+    }
+
+    fn catalog(&self) -> Datum {
+        text(self.ctx.scope.session.database())
+    }
+
+    /// Tables and views with their schemas: id, schema, name, owner.
+    fn tables(&self) -> Vec<(ObjectId, String, String, String)> {
+        let tables =
+            self.ctx.tables().filter(|(t, _)| t.materialized.is_none()).map(|(t, schema)| {
+                (ObjectId::from(t.id), schema.name.clone(), t.name.clone(), t.owner.clone())
+            });
+        let views = self.ctx.objects().filter(|o| o.securable() == Securable::Table);
+        let views = views.filter_map(|o| {
+            let head = o.head();
+            Some((head.id, self.schema(head.schema)?, head.name.clone(), head.owner.clone()))
+        });
+        tables.chain(views).collect()
+    }
+
+    fn schema(&self, id: SchemaId) -> Option<String> {
+        self.ctx.schemas().find(|s| s.id == id).map(|s| s.name.clone())
+    }
+
+    fn columns(&self, id: ObjectId) -> Vec<(ColumnId, String)> {
+        let snapshot = self.ctx.scope.snapshot;
+        match (snapshot.table(meridian_catalog::TableId(id.0)), snapshot.object(id)) {
+            (Some(t), _) => columns(t).map(|c| (c.id, c.name.clone())).collect(),
+            (None, Some(Object::View(v))) => {
+                let numbered = v.columns.iter().zip(1..);
+                numbered.map(|(c, number)| (ColumnId(number), c.name.clone())).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// `table_privileges`, `role_table_grants`
+pub(crate) fn tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "grantor grantee table_catalog table_schema table_name privilege_type is_grantable with_hierarchy",
+    );
+    let viewer = Viewer::new(ctx, table);
+    for (id, schema, name, owner) in viewer.tables() {
+        let list = ctx.scope.snapshot.access_list(id, Part::Whole).unwrap_or_default();
+        for s in viewer.shown(&owner, &list.0) {
+            let hierarchy = yes_no(s.privilege == Privileges::SELECT);
+            let (kind, at) =
+                (text(s.privilege.to_string()), (viewer.catalog(), text(&*schema), text(&*name)));
+            rows.push([s.grantor, s.grantee, at.0, at.1, at.2, kind, s.is_grantable, hierarchy]);
+        }
+    }
+    rows.finish()
+}
+
+/// `column_privileges`, `role_column_grants`
+pub(crate) fn of_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "grantor grantee table_catalog table_schema table_name column_name privilege_type is_grantable",
+    );
+    let viewer = Viewer::new(ctx, table);
+    for (id, schema, name, owner) in viewer.tables() {
+        let whole = ctx.scope.snapshot.access_list(id, Part::Whole).unwrap_or_default();
+        for (column, column_name) in viewer.columns(id) {
+            let own = ctx.scope.snapshot.access_list(id, Part::Column(column)).unwrap_or_default();
+            let mut entries = whole.0.clone();
+            for entry in own.0 {
+                match entries.iter_mut().find(|e| e.to == entry.to && e.by == entry.by) {
+                    Some(e) => {
+                        (e.privileges, e.options) =
+                            (e.privileges.and(entry.privileges), e.options.and(entry.options))
+                    }
+                    None => entries.push(entry),
+                }
+            }
+            entries.iter_mut().for_each(|e| e.privileges = e.privileges.common(Securable::Column.all()));
+            for s in viewer.shown(&owner, &entries) {
+                let at = (viewer.catalog(), text(&*schema), text(&*name), text(&*column_name));
+                let kind = text(s.privilege.to_string());
+                rows.push([s.grantor, s.grantee, at.0, at.1, at.2, at.3, kind, s.is_grantable]);
+            }
+        }
+    }
+    rows.finish()
+}
+
+/// `usage_privileges`, `role_usage_grants`, of sequences and domains.
+pub(crate) fn usage(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "grantor grantee object_catalog object_schema object_name object_type privilege_type is_grantable",
+    );
+    let viewer = Viewer::new(ctx, table);
+    for object in ctx.objects() {
+        let (head, kind) = match object {
+            Object::Sequence(sequence) => (&sequence.head, "SEQUENCE"),
+            Object::Type(desc) if desc.domain().is_some() => (&desc.head, "DOMAIN"),
+            _ => continue,
+        };
+        let Some(schema) = viewer.schema(head.schema) else { continue };
+        let list = ctx.scope.snapshot.access_list(head.id, Part::Whole).unwrap_or_default();
+        let shown = viewer.shown(&head.owner, &list.0);
+        for s in shown.into_iter().filter(|s| s.privilege == Privileges::USAGE) {
+            let at = (viewer.catalog(), text(&*schema), text(&*head.name), text(kind));
+            let kind = text(s.privilege.to_string());
+            rows.push([s.grantor, s.grantee, at.0, at.1, at.2, at.3, kind, s.is_grantable]);
+        }
+    }
+    rows.finish()
+}
+
+/// `routine_privileges`, `role_routine_grants`
+pub(crate) fn of_routines(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "grantor grantee specific_catalog specific_schema specific_name routine_catalog routine_schema routine_name \
+         privilege_type is_grantable",
+    );
+    let viewer = Viewer::new(ctx, table);
+    for head in ctx.objects().filter(|o| matches!(o, Object::Routine(_))).map(Object::head) {
+        let Some(schema) = viewer.schema(head.schema) else { continue };
+        let list = ctx.scope.snapshot.access_list(head.id, Part::Whole).unwrap_or_default();
+        for s in viewer.shown(&head.owner, &list.0) {
+            rows.push([
+                s.grantor,
+                s.grantee,
+                viewer.catalog(),
+                text(&*schema),
+                text(crate::information_schema::specific_name(head)),
+                viewer.catalog(),
+                text(&*schema),
+                text(&*head.name),
+                text(s.privilege.to_string()),
+                s.is_grantable,
+            ]);
+        }
+    }
+    rows.finish()
+}
+
+/// `udt_privileges`, `role_udt_grants`, without the row types of tables, which have no privileges here.
+pub(crate) fn of_composites(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows =
+        Maker::new(table, "grantor grantee udt_catalog udt_schema udt_name privilege_type is_grantable");
+    let viewer = Viewer::new(ctx, table);
+    for head in crate::pg_catalog::user_types::composites(ctx).map(|(desc, _)| &desc.head) {
+        let Some(schema) = viewer.schema(head.schema) else { continue };
+        let list = ctx.scope.snapshot.access_list(head.id, Part::Whole).unwrap_or_default();
+        for s in viewer.shown(&head.owner, &list.0) {
+            let at = (viewer.catalog(), text(&*schema), text(&*head.name));
+            rows.push([s.grantor, s.grantee, at.0, at.1, at.2, text("TYPE USAGE"), s.is_grantable]);
+        }
+    }
+    rows.finish()
+}
+
+/// `enabled_roles`: those whose rights the current role has.
+pub(crate) fn enabled_roles(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(table, "role_name");
+    let viewer = Viewer::new(ctx, table);
+    for name in crate::pg_catalog::role_names(ctx.scope) {
+        if viewer.who.is(&name) {
+            rows.push([text(name)]);
+        }
+    }
+    rows.finish()
+}
+
+/// `applicable_roles`, `administrable_role_authorizations`: memberships that the current role has a part in.
+pub(crate) fn applicable_roles(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(table, "grantee role_name is_grantable");
+    let viewer = Viewer::new(ctx, table);
+    let roles = ctx.scope.snapshot.roles();
+    let only_grantable = table.name == "administrable_role_authorizations";
+    for member in roles.iter().filter(|role| viewer.who.is_member(role.id)) {
+        for m in member.memberships.iter().filter(|m| m.admin || !only_grantable) {
+            let of = roles.get(m.of).map_or_else(String::new, |role| role.name.clone());
+            rows.push([text(&*member.name), text(of), yes_no(m.admin)]);
+        }
+    }
+    rows.finish()
+}
+
+/// Leaves out what a role may not know of: rows about tables with which it may do nothing. Only `information_schema`
+/// keeps anything to itself.
+pub(crate) fn visible(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows) -> Rows {
+    let at = |name: &str| table.columns.iter().position(|c| c.name == name);
+    let session = ctx.scope.session;
+    let who = Authority::of(ctx.scope.snapshot, &session.user(), session.database(), true);
+    let (Some(schema), Some(name)) = (at("table_schema"), at("table_name")) else { return rows };
+    if who.is_superuser() {
+        return rows;
+    }
+    let snapshot = ctx.scope.snapshot;
+    rows.retain(|row| {
+        let (Some(schema), Some(name)) = (row[schema].as_str(), row[name].as_str()) else { return true };
+        let found = snapshot.resolve(session.database(), &[], "", Some(schema), name);
+        let id = match found {
+            Some(meridian_catalog::Relation::Table(t)) => t.id.into(),
+            Some(meridian_catalog::Relation::Object(o)) => o.id(),
+            _ => return true,
+        };
+        let named = at("column_name").filter(|_| table.name == "columns").and_then(|at| row[at].as_str());
+        let column = named.and_then(|name| match snapshot.object(id) {
+            Some(object) => object.column(name),
+            None => Some(snapshot.table(meridian_catalog::TableId(id.0))?.column_by_name(name)?.1.id),
+        });
+        let some = |privilege| who.may_with_columns(snapshot, id, column.as_slice(), privilege);
+        who.owns(snapshot, id)
+            || !who.may(snapshot, id, Part::Whole).is_empty()
+            || Securable::Column.all().each().any(some)
+    });
+    rows
+}

@@ -1,0 +1,134 @@
+//! Domains, composite types, and the elements of arrays.
+
+use meridian_catalog::{DomainDesc, Head, Object, Returns, VirtualTable};
+use meridian_datum::{DataType, Datum};
+
+use super::routines::{all_routines, specific_name};
+use super::shape::{measure_type, name_type};
+use super::{catalog, concerns, schema_of, viewer};
+use crate::functions::shown_text;
+use crate::pg_catalog::maker::{Maker, int, text, yes_no};
+use crate::pg_catalog::relations::columns;
+use crate::pg_catalog::{Context, Rows, user_types, views};
+
+pub(super) fn all_domains(ctx: Context<'_>) -> impl Iterator<Item = (&Head, &DomainDesc)> {
+    let who = viewer(ctx);
+    ctx.objects().filter_map(move |object| match object {
+        Object::Type(desc) if concerns(ctx, &who, desc.head.id) => Some((&desc.head, desc.domain()?)),
+        _ => None,
+    })
+}
+
+pub(super) fn domains(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows =
+        Maker::new(table, "domain_catalog domain_schema domain_name domain_default dtd_identifier");
+    for (head, domain) in all_domains(ctx) {
+        let shown = |default| text(&*shown_text(default, ctx.scope.snapshot, ctx.scope.session));
+        let default = domain.default.as_deref().map_or(Datum::Null, shown);
+        rows.push([catalog(ctx), schema_of(ctx, head), text(&*head.name), default, text("1")]);
+        name_type(&mut rows, ctx, table, "udt", &domain.base);
+        measure_type(&mut rows, table, &domain.base);
+    }
+    rows.finish()
+}
+
+pub(super) fn domain_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "constraint_catalog constraint_schema constraint_name domain_catalog domain_schema domain_name is_deferrable \
+         initially_deferred",
+    );
+    for (head, domain) in all_domains(ctx) {
+        for check in &domain.checks {
+            let (schema, no) = (schema_of(ctx, head), yes_no(false));
+            let (name, of) = (text(&*check.name), text(&*head.name));
+            rows.push([catalog(ctx), schema.clone(), name, catalog(ctx), schema, of, no.clone(), no]);
+        }
+    }
+    rows.finish()
+}
+
+/// `user_defined_types`
+pub(super) fn composites(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "user_defined_type_catalog user_defined_type_schema user_defined_type_name user_defined_type_category \
+         is_instantiable",
+    );
+    let who = viewer(ctx);
+    for (desc, _) in user_types::composites(ctx).filter(|(desc, _)| concerns(ctx, &who, desc.head.id)) {
+        let head = &desc.head;
+        rows.push([catalog(ctx), schema_of(ctx, head), text(&*head.name), text("STRUCTURED"), yes_no(true)]);
+    }
+    rows.finish()
+}
+
+pub(super) fn attributes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "udt_catalog udt_schema udt_name attribute_name ordinal_position is_nullable dtd_identifier \
+         is_derived_reference_attribute",
+    );
+    let who = viewer(ctx);
+    for (desc, composite) in user_types::composites(ctx).filter(|(desc, _)| concerns(ctx, &who, desc.head.id))
+    {
+        for (field, number) in composite.fields.iter().zip(1..) {
+            rows.push([
+                catalog(ctx),
+                schema_of(ctx, &desc.head),
+                text(&*desc.head.name),
+                text(&*field.name),
+                int(number),
+                yes_no(true),
+                text(number.to_string()),
+                yes_no(false),
+            ]);
+            name_type(&mut rows, ctx, table, "attribute_udt", &field.ty);
+            measure_type(&mut rows, table, &field.ty);
+        }
+    }
+    rows.finish()
+}
+
+/// `element_types`: of everything that the other views give the type `ARRAY`.
+pub(super) fn elements(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "object_catalog object_schema object_name object_type collection_type_identifier dtd_identifier",
+    );
+    let mut add = |schema: Datum, name: &str, kind: &str, number: u32, ty: &DataType| {
+        let DataType::Array(element) = ty else { return };
+        let (array, own) = (text(number.to_string()), text(format!("a{number}")));
+        rows.push([catalog(ctx), schema, text(name), text(kind), array, own]);
+        name_type(&mut rows, ctx, table, "udt", element);
+    };
+    let who = viewer(ctx);
+    let tables = ctx.tables().filter(|(t, _)| t.materialized.is_none() && concerns(ctx, &who, t.id.into()));
+    for (t, schema) in tables {
+        columns(t).for_each(|c| add(text(&*schema.name), &t.name, "TABLE", t.attnum(c.id), &c.ty));
+    }
+    for (view, schema) in views::views(ctx).filter(|(view, _)| concerns(ctx, &who, view.head.id)) {
+        for (column, number) in view.columns.iter().zip(1..) {
+            add(text(&*schema.name), &view.head.name, "TABLE", number, &column.ty);
+        }
+    }
+    for (desc, composite) in user_types::composites(ctx).filter(|(desc, _)| concerns(ctx, &who, desc.head.id))
+    {
+        for (field, number) in composite.fields.iter().zip(1..) {
+            add(schema_of(ctx, &desc.head), &desc.head.name, "USER-DEFINED TYPE", number, &field.ty);
+        }
+    }
+    for (head, domain) in all_domains(ctx) {
+        add(schema_of(ctx, head), &head.name, "DOMAIN", 1, &domain.base);
+    }
+    for routine in all_routines(ctx) {
+        let name = specific_name(&routine.head);
+        if let Returns::Value(ty) = &routine.returns {
+            add(schema_of(ctx, &routine.head), &name, "ROUTINE", 0, ty);
+        }
+        for (parameter, number) in routine.parameters.iter().zip(1..) {
+            add(schema_of(ctx, &routine.head), &name, "ROUTINE", number, &parameter.ty);
+        }
+    }
+    rows.finish()
+}

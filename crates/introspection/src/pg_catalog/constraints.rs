@@ -1,0 +1,267 @@
+//! Constraints, wherever a descriptor keeps them.
+
+use std::borrow::Cow;
+
+use meridian_catalog::objects::{derived_oid, is_listed};
+use meridian_catalog::{
+    CatalogSnapshot, CheckDesc, ColumnId, Excluded, ForeignKeyDesc, IndexDesc, Interleave, KeyAction,
+    Matching, TableRef, Timing, VirtualTable, interleave_name, interleave_oid, primary_key_oid,
+};
+use meridian_datum::{DataType, Datum};
+
+use super::maker::{Maker, flag, ints, oid, text};
+use super::{Context, Rows};
+use crate::procs;
+
+/// One constraint of a table.
+#[derive(Clone, Debug)]
+pub(crate) enum Kind<'a> {
+    Primary(&'a IndexDesc),
+    Unique(&'a IndexDesc),
+    /// What no two rows may have in common.
+    Exclusion(&'a IndexDesc, Excluded),
+    Check(&'a CheckDesc),
+    /// Interleaving, too: a child's key begins with that of an existing parent, which is what a foreign key says.
+    Foreign {
+        parent: &'a TableRef,
+        key: Cow<'a, ForeignKeyDesc>,
+    },
+}
+
+/// A constraint with what all kinds have.
+#[derive(Clone, Debug)]
+pub(crate) struct Constraint<'a> {
+    pub(crate) oid: u32,
+    pub(crate) name: String,
+    pub(crate) kind: Kind<'a>,
+}
+
+impl Kind<'_> {
+    /// When it is checked.
+    pub(crate) fn timing(&self) -> Timing {
+        match self {
+            Kind::Primary(i) | Kind::Unique(i) | Kind::Exclusion(i, _) => i.timing(),
+            Kind::Check(_) => Timing::Immediate,
+            Kind::Foreign { key, .. } => key.timing,
+        }
+    }
+
+    /// `pg_constraint.contype`.
+    pub(crate) fn letter(&self) -> &'static str {
+        match self {
+            Kind::Primary(_) => "p",
+            Kind::Unique(_) => "u",
+            Kind::Exclusion(..) => "x",
+            Kind::Check(_) => "c",
+            Kind::Foreign { .. } => "f",
+        }
+    }
+
+    /// The columns of `table` that it is about.
+    pub(crate) fn columns(&self, table: &TableRef) -> Vec<ColumnId> {
+        match self {
+            Kind::Primary(i) | Kind::Unique(i) | Kind::Exclusion(i, _) => {
+                i.columns.iter().map(|c| c.column).collect()
+            }
+            Kind::Check(check) => mentioned(&check.expr, table),
+            Kind::Foreign { key, .. } => key.columns.clone(),
+        }
+    }
+}
+
+/// The constraints of a table.
+pub(crate) fn of<'a>(snapshot: &'a CatalogSnapshot, table: &'a TableRef) -> Vec<Constraint<'a>> {
+    let mut out = Vec::new();
+    for index in table.all_indexes().filter(|i| is_listed(table, i)) {
+        let primary = table.is_key(index);
+        let oid = match (index.constraint_oid, primary) {
+            (Some(oid), _) => oid,
+            (None, true) => primary_key_oid(table),
+            (None, false) => continue,
+        };
+        let kind = match index.excluded {
+            _ if primary => Kind::Primary(index),
+            None | Some(Excluded::Duplicate(_)) => Kind::Unique(index),
+            Some(excluded) => Kind::Exclusion(index, excluded),
+        };
+        out.push(Constraint { oid, name: index.name.clone(), kind });
+    }
+    // One without a name is a partition's to be, whose rows are being looked at.
+    let checks = table.checks.iter().filter(|c| !c.name.starts_with('\0'));
+    out.extend(checks.map(|c| Constraint { oid: c.oid, name: c.name.clone(), kind: Kind::Check(c) }));
+    let interleaved = table.interleave.and_then(|i| Some(of_interleave(table, snapshot.table(i.parent)?, i)));
+    // Where it is declared besides, that is the one to show.
+    let is_declared = |k: &ForeignKeyDesc| {
+        table.foreign_keys.iter().any(|d| d.parent == k.parent && d.columns == k.columns)
+    };
+    let interleaved = interleaved.filter(|k| !is_declared(k)).map(Cow::Owned);
+    for key in table.foreign_keys.iter().map(Cow::Borrowed).chain(interleaved) {
+        if let Some(parent) = snapshot.table(key.parent) {
+            out.push(Constraint {
+                oid: key.oid,
+                name: key.name.clone(),
+                kind: Kind::Foreign { parent, key },
+            });
+        }
+    }
+    out
+}
+
+/// The oid of a table's constraint by its name.
+pub fn constraint_oid(snapshot: &CatalogSnapshot, table: &TableRef, name: &str) -> Option<u32> {
+    of(snapshot, table).into_iter().find(|c| c.name == name).map(|c| c.oid)
+}
+
+/// Interleaving in the words of a foreign key.
+fn of_interleave(table: &TableRef, parent: &TableRef, i: Interleave) -> ForeignKeyDesc {
+    let key = |t: &TableRef| t.primary.columns.iter().take(i.shared_columns).map(|c| c.column).collect();
+    ForeignKeyDesc {
+        oid: interleave_oid(table),
+        name: interleave_name(table),
+        columns: key(table),
+        parent: parent.id,
+        referenced: key(parent),
+        equalities: Vec::new(),
+        flags: None,
+        matching: Matching::Simple,
+        on_update: KeyAction::NoAction,
+        on_delete: if i.cascade { KeyAction::Cascade } else { KeyAction::NoAction },
+        set_columns: Vec::new(),
+        timing: Timing::Immediate,
+        validated: true,
+    }
+}
+
+/// `pg_constraint.confupdtype`, `confdeltype`.
+fn action_letter(action: KeyAction) -> &'static str {
+    match action {
+        KeyAction::NoAction => "a",
+        KeyAction::Restrict => "r",
+        KeyAction::Cascade => "c",
+        KeyAction::SetNull => "n",
+        KeyAction::SetDefault => "d",
+    }
+}
+
+/// The operator by which values of two types are equal.
+fn equality(left: &DataType, right: &DataType) -> i64 {
+    operator_of("=", left, right)
+}
+
+fn operator_of(name: &str, left: &DataType, right: &DataType) -> i64 {
+    let (left, right) = (left.without_modifier().oid(), right.without_modifier().oid());
+    let is_listed = procs::has_operator(name, [left, right]);
+    let right = if is_listed { right } else { left };
+    let key = [name.as_bytes(), &left.to_be_bytes(), &right.to_be_bytes()];
+    i64::from(derived_oid("operator", &key))
+}
+
+/// The constraint with this oid and its table.
+pub(crate) fn by_oid(snapshot: &CatalogSnapshot, oid: u32) -> Option<(&TableRef, Kind<'_>)> {
+    snapshot
+        .tables_with(oid)
+        .find_map(|t| of(snapshot, t).into_iter().find(|c| c.oid == oid).map(|c| (t, c.kind)))
+}
+
+pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "oid conname connamespace contype condeferrable condeferred convalidated conrelid conindid confrelid \
+         confupdtype confdeltype confmatchtype conislocal connoinherit conkey confkey conpfeqop conppeqop conffeqop \
+         confdelsetcols conbin conexclop",
+    );
+    let numbers = |of: &meridian_catalog::TableDesc, ids: &[ColumnId]| {
+        ints(DataType::Int2, ids.iter().map(|c| i64::from(of.attnum(*c))))
+    };
+    for (t, schema) in ctx.tables() {
+        for c in of(ctx.scope.snapshot, t) {
+            let (mut validated, mut index, mut parent_oid, timing) = (true, 0, 0, c.kind.timing());
+            let (mut update, mut delete, mut matching) = (" ", " ", " ");
+            let (mut referenced, mut condition, mut set) = (Datum::Null, Datum::Null, Datum::Null);
+            let mut equal = [Datum::Null, Datum::Null, Datum::Null];
+            let mut exclusive = Datum::Null;
+            match &c.kind {
+                Kind::Primary(i) | Kind::Unique(i) => index = i.oid,
+                Kind::Exclusion(i, excluded) => {
+                    index = i.oid;
+                    let types = i.columns.iter().map(|c| t.part_type(t.ordinal(c.column)));
+                    let operator = |(at, ty)| operator_of(excluded.operator(at, i.columns.len()), ty, ty);
+                    exclusive = ints(DataType::Oid, types.enumerate().map(operator));
+                }
+                Kind::Check(check) => {
+                    validated = check.validated;
+                    condition = text(&*check.expr);
+                }
+                Kind::Foreign { parent, key } => {
+                    index = parent.unique_on(&key.referenced).map_or(0, |i| i.oid);
+                    (parent_oid, validated) = (parent.id.oid(), key.validated);
+                    (update, delete) = (action_letter(key.on_update), action_letter(key.on_delete));
+                    matching = if key.matching == Matching::Full { "f" } else { "s" };
+                    referenced = numbers(parent, &key.referenced);
+                    if !key.set_columns.is_empty() {
+                        set = numbers(t, &key.set_columns);
+                    }
+                    let own = key.columns.iter().map(|c| t.part_type(t.ordinal(*c)));
+                    let theirs = key.referenced.iter().map(|c| parent.part_type(parent.ordinal(*c)));
+                    let types: Vec<(&DataType, &DataType)> = theirs.zip(own).collect();
+                    let operators = |of: &dyn Fn(&(&DataType, &DataType)) -> i64| {
+                        ints(DataType::Oid, types.iter().map(of).collect::<Vec<_>>())
+                    };
+                    equal = [
+                        operators(&|(p, f)| equality(p, f)),
+                        operators(&|(p, _)| equality(p, p)),
+                        operators(&|(_, f)| equality(f, f)),
+                    ];
+                }
+            }
+            let [between, of_parent, own] = equal;
+            rows.push([
+                oid(c.oid),
+                text(&*c.name),
+                oid(schema.id.oid()),
+                text(c.kind.letter()),
+                flag(timing != Timing::Immediate),
+                flag(timing == Timing::Deferred),
+                flag(validated),
+                oid(t.id.oid()),
+                oid(index),
+                oid(parent_oid),
+                text(update),
+                text(delete),
+                text(matching),
+                flag(true),
+                flag(!matches!(c.kind, Kind::Check(_))),
+                numbers(t, &c.kind.columns(t)),
+                referenced,
+                between,
+                of_parent,
+                own,
+                set,
+                condition,
+                exclusive,
+            ]);
+        }
+    }
+    rows.finish()
+}
+
+/// The columns that an expression's text mentions, in order of their number.
+fn mentioned(expr: &str, table: &TableRef) -> Vec<ColumnId> {
+    let mut words: Vec<String> = Vec::new();
+    let mut chars = expr.chars().peekable();
+    while let Some(c) = chars.next() {
+        match c {
+            '\'' => while chars.next().is_some_and(|c| c != '\'') {},
+            '"' => words.push(chars.by_ref().take_while(|c| *c != '"').collect()),
+            c if c.is_alphabetic() || c == '_' => {
+                let mut word: String = c.to_lowercase().collect();
+                while let Some(c) = chars.next_if(|c| c.is_alphanumeric() || *c == '_' || *c == '$') {
+                    word.extend(c.to_lowercase());
+                }
+                words.push(word);
+            }
+            _ => {}
+        }
+    }
+    table.columns.iter().filter(|c| words.contains(&c.name)).map(|c| c.id).collect()
+}

@@ -1,0 +1,176 @@
+//! Users' aggregates, operators, casts and event triggers, and the row types of their relations.
+
+use meridian_catalog::{Callee, Object, OperatorDesc, SchemaId, VirtualTable, row_type};
+use meridian_datum::{DataType, Datum};
+
+use super::maker::{Maker, flag, int, oid, text};
+use super::{Context, Rows};
+use crate::procs;
+
+/// `pg_operator` in `pg_class`.
+pub(super) const OPERATOR: u32 = 2617;
+/// `pg_cast` in `pg_class`.
+pub(super) const CAST: u32 = 2605;
+/// `pg_event_trigger` in `pg_class`.
+pub(super) const EVENT_TRIGGER: u32 = 3466;
+
+/// A function's oid in `pg_proc`, where it is called with arguments of these types; 0 for none.
+fn function(callee: Option<&Callee>, args: &[&DataType]) -> Datum {
+    oid(match callee {
+        None => 0,
+        Some(Callee::Routine(id)) => id.0,
+        Some(Callee::BuiltIn(name)) => {
+            let named = || procs::all().iter().filter(|p| p.name == name);
+            let exact = named().find(|p| p.args.iter().copied().eq(args.iter().map(|ty| ty.oid())));
+            exact.or_else(|| named().next()).map_or(0, |p| p.oid)
+        }
+    })
+}
+
+pub(super) fn pg_aggregate(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "aggfnoid aggkind aggtransfn aggfinalfn aggcombinefn aggmtransfn aggminvtransfn aggmfinalfn aggfinalextra \
+         aggmfinalextra aggfinalmodify aggmfinalmodify aggtranstype aggmtranstype agginitval aggminitval",
+    );
+    for object in ctx.objects() {
+        let Object::Routine(routine) = object else { continue };
+        let Some(aggregate) = &routine.aggregate else { continue };
+        let (forward, moving) = (&aggregate.forward, aggregate.moving.as_ref().map(|(fold, _)| fold));
+        let with = |state| std::iter::once(state).chain(routine.inputs().map(|p| &p.ty)).collect::<Vec<_>>();
+        let (stepped, moved) = (with(&forward.state), with(&moving.unwrap_or(forward).state));
+        rows.push([
+            oid(routine.head.id.0),
+            text("n"),
+            function(Some(&forward.step), &stepped),
+            function(forward.finish.as_ref(), &stepped[..1]),
+            function(aggregate.combine.as_ref(), &[stepped[0], stepped[0]]),
+            function(moving.map(|fold| &fold.step), &moved),
+            function(aggregate.moving.as_ref().map(|(_, inverse)| inverse), &moved),
+            function(moving.and_then(|fold| fold.finish.as_ref()), &moved[..1]),
+            flag(forward.finish_takes_arguments),
+            flag(moving.is_some_and(|fold| fold.finish_takes_arguments)),
+            text("r"),
+            text("r"),
+            oid(forward.state.oid()),
+            oid(moving.map_or(0, |fold| fold.state.oid())),
+            forward.initial.as_deref().map_or(Datum::Null, text),
+            moving.and_then(|fold| fold.initial.as_deref()).map_or(Datum::Null, text),
+        ]);
+    }
+    rows.finish()
+}
+
+pub(super) fn pg_operator(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "oid oprname oprnamespace oprowner oprkind oprcanmerge oprcanhash oprleft oprright oprresult oprcom oprnegate \
+         oprcode",
+    );
+    for object in ctx.objects() {
+        let Object::Operator(o) = object else { continue };
+        // An operator that an option names may come later, or never.
+        let related = |option: &str, operands: Vec<&DataType>| {
+            let is_it = |other: &OperatorDesc| {
+                Some(other.head.name.as_str()) == o.option(option)
+                    && other.head.schema == o.head.schema
+                    && other.operands.iter().eq(operands.iter().copied())
+            };
+            oid(ctx.scope.snapshot.operators().find(|other| is_it(other)).map_or(0, |other| other.head.id.0))
+        };
+        let operands: Vec<&DataType> = o.operands.iter().collect();
+        let (right, left) = operands.split_last().expect("an operator has an operand");
+        rows.push([
+            oid(o.head.id.0),
+            text(&*o.head.name),
+            oid(o.head.schema.0),
+            ctx.role(&o.head.owner),
+            text(if left.is_empty() { "l" } else { "b" }),
+            flag(o.option("merges").is_some()),
+            flag(o.option("hashes").is_some()),
+            oid(left.first().map_or(0, |ty| ty.oid())),
+            oid(right.oid()),
+            oid(o.result.oid()),
+            related("commutator", operands.iter().rev().copied().collect()),
+            related("negator", operands.clone()),
+            function(Some(&o.function), &operands),
+        ]);
+    }
+    rows.finish()
+}
+
+pub(super) fn pg_event_trigger(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(table, "oid evtname evtevent evtowner evtfoid evtenabled evttags");
+    for t in ctx.scope.snapshot.event_triggers(ctx.scope.session.database()) {
+        rows.push([
+            oid(t.head.id.0),
+            text(t.head.name.as_str()),
+            text(t.event.name()),
+            ctx.role(&t.head.owner),
+            oid(t.function.0),
+            text(t.enabled.letter()),
+            if t.tags.is_empty() { Datum::Null } else { super::maker::texts(t.tags.clone()) },
+        ]);
+    }
+    rows.finish()
+}
+
+pub(super) fn pg_cast(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(table, "oid castsource casttarget castfunc castcontext castmethod");
+    for object in ctx.objects() {
+        let Object::Cast(c) = object else { continue };
+        rows.push([
+            oid(c.head.id.0),
+            oid(c.from.oid()),
+            oid(c.to.oid()),
+            function(c.function.as_ref(), &[&c.from]),
+            text(c.letter()),
+            text(if c.function.is_some() { "f" } else { "i" }),
+        ]);
+    }
+    rows.finish()
+}
+
+/// The row types of tables and views in `pg_type`, each with the array over it.
+pub(super) fn row_types(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "oid typname typnamespace typowner typlen typtype typcategory typisdefined typdelim typrelid typelem typarray \
+         typinput typoutput typreceive typsend typanalyze typsubscript typalign typstorage typtypmod",
+    );
+    let tables = ctx.tables().map(|(t, _)| (t.id.0, &t.name, t.schema, &t.owner));
+    let views = ctx.objects().filter(|o| matches!(o, Object::View(_))).map(Object::head);
+    let all = tables.chain(views.map(|head| (head.id.0, &head.name, head.schema, &head.owner)));
+    for (id, name, SchemaId(schema), owner) in all {
+        let array = id | row_type::ARRAY;
+        let own = (id, name.clone(), ["c", "C"], [id, 0, array], super::user_types::OF_ROWS);
+        let over = (array, format!("_{name}"), ["b", "A"], [0, id, 0], super::user_types::OF_ARRAYS);
+        for (id, name, [kind, category], [relation, element, array], functions) in [own, over] {
+            let [input, output, receive, send, analyze, subscript] = functions.map(oid);
+            rows.push([
+                oid(id),
+                text(name),
+                oid(schema),
+                ctx.role(owner),
+                int(-1),
+                text(kind),
+                text(category),
+                flag(true),
+                text(","),
+                oid(relation),
+                oid(element),
+                oid(array),
+                input,
+                output,
+                receive,
+                send,
+                analyze,
+                subscript,
+                text("d"),
+                text("x"),
+                int(-1),
+            ]);
+        }
+    }
+    rows.finish()
+}
