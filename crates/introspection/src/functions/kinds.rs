@@ -1,0 +1,74 @@
+//! The properties of catalog functions that decide who evaluates them, and when.
+
+use meridian_datum::DataType;
+
+use super::CatalogFunction;
+use crate::AdvisoryCall;
+
+impl CatalogFunction {
+    /// The type of the result.
+    pub fn result_type(self) -> DataType {
+        self.result().data_type()
+    }
+
+    /// Whether every call may give another value or has an effect.
+    pub fn is_volatile(self) -> bool {
+        matches!(self, CatalogFunction::SetConfig) || self.is_awaited()
+    }
+
+    /// Whether its answer takes time, since it lies in the store or at other sessions, or is a step of a sequence: the executor
+    /// asks for it before it evaluates the expression.
+    pub fn is_awaited(self) -> bool {
+        use CatalogFunction as F;
+        self.is_about_sequences()
+            || matches!(self, F::BlockingPids | F::IsBlockedBy | F::CancelBackend | F::TerminateBackend)
+            || matches!(self, F::Sleep | F::SleepFor | F::SleepUntil | F::ExportSnapshot)
+            || matches!(self, F::Notify | F::NotificationQueueUsage | F::TriggerDepth)
+            || matches!(self, F::ReceiptOutcome | F::RewrittenTable | F::RewriteReason)
+            || self.is_about_slots()
+            || self.is_about_counts()
+            || self.is_about_large_objects()
+            || AdvisoryCall::of(self).is_some()
+    }
+
+    /// Whether it is a function on replication slots, or asks for a place in the changes that they keep.
+    pub fn is_about_slots(self) -> bool {
+        use CatalogFunction as F;
+        matches!(self, F::CreateSlot | F::DropSlot | F::AdvanceSlot | F::CurrentLsn | F::EmitMessage)
+            || matches!(self, F::StandbyLsn | F::StandbyTime | F::AdvanceOrigin)
+    }
+
+    /// Whether it changes a large object.
+    pub fn writes_large_objects(self) -> bool {
+        use CatalogFunction as F;
+        matches!(
+            self,
+            F::LoCreateAny
+                | F::LoCreate
+                | F::LoFromBytea
+                | F::LoPut
+                | F::LoUnlink
+                | F::LoWrite
+                | F::LoTruncate
+        )
+    }
+
+    /// Whether it is a function on large objects.
+    pub fn is_about_large_objects(self) -> bool {
+        use CatalogFunction as F;
+        self.writes_large_objects()
+            || matches!(self, F::LoGet | F::LoOpen | F::LoClose | F::LoRead | F::LoSeek)
+            || matches!(self, F::LoSeek64 | F::LoTell | F::LoTell64 | F::LoDescription)
+    }
+
+    /// Whether it is a function on sequences.
+    pub fn is_about_sequences(self) -> bool {
+        use CatalogFunction as F;
+        matches!(self, F::NextValue | F::CurrentValue | F::LastValue | F::SetValue | F::SequenceLastValue)
+    }
+
+    /// Whether NULL among the arguments makes the result NULL.
+    pub(super) fn is_strict(self) -> bool {
+        !matches!(self, CatalogFunction::SetConfig | CatalogFunction::FormatType)
+    }
+}
