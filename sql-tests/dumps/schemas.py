@@ -7,9 +7,12 @@
     {a|b}         one of the alternatives
     {name}, {text}, {digit}, {constant}, {scalar}, {role}, {owner}     drawn anew each time
 
+A statement that begins with `@18 ` is drawn only beside that version of PostgreSQL; also `@15 `.
+
 Names are random, so pg_dump's alphabetical order is no help where a dependency is missing.
 """
 
+import os
 import random
 import re
 from collections.abc import Callable
@@ -54,7 +57,9 @@ COLUMNS = ["id", "n", "s"]
 
 def templates() -> list[str]:
     lines = Path(__file__).with_name("statements.sql").read_text(encoding="utf-8").splitlines()
-    return re.sub(r"\n +", " ", "\n".join(line for line in lines if line and not line.startswith("--"))).split("\n")
+    text = re.sub(r"\n +", " ", "\n".join(line for line in lines if line and not line.startswith("--")))
+    own = f"@{os.environ.get('POSTGRES_VERSION', '15')} "
+    return [line.removeprefix(own) for line in text.split("\n") if line.startswith(own) or not line.startswith("@")]
 
 
 def literal(text: str) -> str:

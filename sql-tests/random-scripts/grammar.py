@@ -4,6 +4,7 @@
     name =              a rule that takes all of them, in order
         3 * text        in such a rule: three expansions of the text
             text        a line that is indented twice continues the line above
+        @18 text        a line that exists only beside this version of PostgreSQL; also @15
 
     <name>              an expansion of a rule; the name may itself contain a reference
     <name:1>            the same expansion wherever it stands with this digit in a line; with 0, up to <forget>
@@ -13,6 +14,7 @@
 """
 
 import itertools
+import os
 import random
 import re
 from pathlib import Path
@@ -20,6 +22,8 @@ from typing import NamedTuple
 
 CHOICE = re.compile(r"\{\{((?:(?!\{\{).)*?)\}\}")
 REFERENCE = re.compile(r"<([a-z_0-9]+)(?::(\d))?>")
+VERSION = int(os.environ.get("POSTGRES_VERSION", "15"))
+OF_VERSION = re.compile(r"@(15|18) (.*)", re.DOTALL)
 REPEAT = re.compile(r"(\d+) \* (.*)")
 
 
@@ -43,7 +47,12 @@ def read_rules(*names: str) -> dict[str, Rule]:
             else:
                 lines = []
                 rules[text.rstrip(" :=")] = Rule(text.endswith("="), lines)
-    return rules
+    return {name: Rule(rule.takes_all, of_this_version(rule.lines)) for name, rule in rules.items()}
+
+
+def of_this_version(lines: list[str]) -> list[str]:
+    marks = [(OF_VERSION.fullmatch(line), line) for line in lines]
+    return [mark[2] if mark else line for mark, line in marks if not mark or int(mark[1]) == VERSION]
 
 
 class Expander:

@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 from client import DATABASE, FAIL, SUCCESS, Answer, Server, Session
 from compare import run_without_effect
-from grammar import script
+from grammar import VERSION, script
 from surroundings import OWN, QUERY, SURROUNDINGS, Side, Statement, Surrounding
 
 HERE = Path(__file__).resolve().parent
@@ -48,6 +48,8 @@ class Step(NamedTuple):
 def scripts(seed: int) -> dict[str, list[str]]:
     found = {grammar + ".grammar": script(grammar, seed) for grammar in GRAMMARS}
     for path in sorted(CORPUS.glob("*.slt")):
+        if VERSION < 18 and path.name.endswith(".pg18.slt"):
+            continue
         found[path.name] = [record[1].strip().rstrip(";") for record in RECORD.finditer(path.read_text())]
     return {name: [sql for sql in all_sql if not LEFT_OUT.search(sql)] for name, all_sql in found.items()}
 

@@ -14,6 +14,7 @@ use crate::{Cluster, SltClient};
 /// The first record that fails.
 pub async fn run_file_cached(cluster: &Cluster, node: usize, path: &Path) -> Result<usize, String> {
     let url = format!("{} options='-c result_cache=on'", cluster.url(node));
+    let url = crate::client::in_version_of(path, &url);
     let counted = |name: &str| cluster.metric(node, &format!("meridian_result_cache_{name}_total")).unwrap();
     let mut runner = Runner::new(|| SltClient::connect(&url));
     let hits = counted("hits");

@@ -129,7 +129,7 @@ const FAILURES_MAX: usize = 100;
 /// an expected error lacks its SQLSTATE. Other projects' suites are taken as they are.
 pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
     let records = read_file(path)?;
-    let url = url.to_string();
+    let url = in_version_of(path, url);
     let mut runner = Runner::new(move || {
         let url = url.clone();
         async move { SltClient::connect(&url).await }
@@ -156,4 +156,15 @@ pub async fn run_file(url: &str, path: &Path) -> Result<usize, String> {
         }
     }
     if failures.is_empty() { Ok(count) } else { Err(failures.join("\n\n")) }
+}
+
+/// The connection string for a file. One that is named `NAME.pg18.slt` runs under version 18. PostgreSQL accepts the
+/// setting under this name, too.
+pub(crate) fn in_version_of(path: &Path, url: &str) -> String {
+    const OPTIONS: &str = "options='-c meridian.postgres_version=18 ";
+    match url.split_once("options='") {
+        _ if !path.to_string_lossy().ends_with(".pg18.slt") => url.to_owned(),
+        Some((before, after)) => format!("{before}{OPTIONS}{after}"),
+        None => format!("{url} {OPTIONS}'"),
+    }
 }

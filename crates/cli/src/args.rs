@@ -117,6 +117,9 @@ pub(crate) struct DemoArgs {
     /// `read-committed` as in PostgreSQL.
     #[arg(long, env = "MERIDIAN_ISOLATION", value_name = "LEVEL", value_parser = isolation_level)]
     isolation: Option<&'static str>,
+    /// The release of PostgreSQL that databases report and behave as, unless they name one: 15 in a new cluster, or 18.
+    #[arg(long, env = "MERIDIAN_POSTGRES_VERSION", value_name = "VERSION", value_parser = ["15", "18"])]
+    postgres_version: Option<String>,
     /// The nodes' regions, dealt out in turn.
     #[arg(long, env = "MERIDIAN_REGIONS", value_delimiter = ',')]
     regions: Vec<String>,
@@ -157,6 +160,9 @@ pub(crate) struct InitArgs {
     /// `read-committed` as in PostgreSQL.
     #[arg(long, env = "MERIDIAN_ISOLATION", value_name = "LEVEL", value_parser = isolation_level)]
     pub(crate) isolation: Option<&'static str>,
+    /// The release of PostgreSQL that databases report and behave as, unless they name one: 15 in a new cluster, or 18.
+    #[arg(long, env = "MERIDIAN_POSTGRES_VERSION", value_name = "VERSION", value_parser = ["15", "18"])]
+    pub(crate) postgres_version: Option<String>,
     #[command(flatten)]
     pub(crate) standby: PairingArgs,
 }
@@ -182,6 +188,7 @@ impl From<DemoArgs> for DemoOptions {
             nodes: usize::from(args.nodes),
             standby: args.standby,
             isolation: args.isolation,
+            postgres_version: args.postgres_version,
             regions: args.regions,
             latency: args.latency,
             accepts_clock: args.accept_clock,

@@ -137,7 +137,10 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Start(args) => meridian_server::start(args.try_into()?, runtimes).await,
         Command::Init(args) => match args.standby.pairing() {
             Some(pairing) => meridian_server::init_standby(&args.host.into(), pairing).await,
-            None => meridian_server::init(&args.host.into(), args.isolation).await,
+            None => {
+                meridian_server::init(&args.host.into(), args.isolation, args.postgres_version.as_deref())
+                    .await
+            }
         },
         Command::Standby(args) => {
             let (target, command) = args.command();

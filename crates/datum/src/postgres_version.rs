@@ -15,6 +15,10 @@ impl PostgresVersion {
     /// The versions, oldest first.
     pub const ALL: [PostgresVersion; 2] = [PostgresVersion::V15, PostgresVersion::V18];
 
+    /// The name under which databases and roles store the setting. PostgreSQL accepts any name with a dot, so their
+    /// dumps can be restored there.
+    pub const STORED_SETTING: &'static str = "meridian.postgres_version";
+
     /// The version that the setting names so.
     pub fn named(name: &str) -> Option<PostgresVersion> {
         Self::ALL.into_iter().find(|version| version.name() == name)

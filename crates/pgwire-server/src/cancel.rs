@@ -15,6 +15,8 @@ use meridian_session::CancelHandle;
 use meridian_types::NodeId;
 use parking_lot::Mutex;
 
+use crate::startup::Protocol;
+
 const COUNTER_BITS: u32 = 20;
 const NODES: u32 = 1 << (31 - COUNTER_BITS);
 
@@ -31,14 +33,14 @@ pub struct CancelRegistry(Mutex<Sessions>);
 struct Sessions {
     node: NodeId,
     last: u32,
-    by_pid: HashMap<i32, (i32, CancelHandle)>,
+    by_pid: HashMap<i32, (Vec<u8>, CancelHandle)>,
 }
 
 /// Removes a session from the registry when it ends.
 pub(crate) struct Registered<'a> {
     registry: &'a CancelRegistry,
     pub(crate) pid: i32,
-    pub(crate) secret: i32,
+    pub(crate) secret: Vec<u8>,
 }
 
 impl CancelRegistry {
@@ -62,17 +64,17 @@ impl CancelRegistry {
     }
 
     /// Makes `handle` reachable for a client that knows the secret.
-    pub(crate) fn register(&self, pid: i32, handle: CancelHandle) -> Registered<'_> {
-        let secret: i32 = rand::random();
-        self.0.lock().by_pid.insert(pid, (secret, handle));
+    pub(crate) fn register(&self, pid: i32, protocol: Protocol, handle: CancelHandle) -> Registered<'_> {
+        let secret = rand::random::<[u8; 32]>()[..protocol.secret_bytes()].to_vec();
+        self.0.lock().by_pid.insert(pid, (secret.clone(), handle));
         Registered { registry: self, pid, secret }
     }
 
     /// Cancels what the session runs, if the secret is right. A wrong one is ignored without an answer, as in
     /// PostgreSQL, so that secrets can't be probed.
-    pub fn cancel(&self, pid: i32, secret: i32) {
+    pub fn cancel(&self, pid: i32, secret: &[u8]) {
         if let Some((expected, handle)) = self.0.lock().by_pid.get(&pid)
-            && *expected == secret
+            && is_same(expected, secret)
         {
             handle.cancel();
         }
@@ -84,6 +86,12 @@ impl CancelRegistry {
             handle.terminate();
         }
     }
+}
+
+/// Compares in a time that does not tell how many bytes are right.
+fn is_same(expected: &[u8], given: &[u8]) -> bool {
+    expected.len() == given.len()
+        && expected.iter().zip(given).fold(0, |differ, (a, b)| differ | (a ^ b)) == 0
 }
 
 impl Drop for Registered<'_> {
@@ -109,7 +117,7 @@ mod tests {
     fn numbers_of_open_sessions_are_not_given_again() {
         let registry = CancelRegistry::default();
         let (first, second) = (registry.next_pid(), registry.next_pid());
-        let open = registry.register(first, CancelHandle::default());
+        let open = registry.register(first, Protocol::V3_0, CancelHandle::default());
         registry.0.lock().last = (1 << COUNTER_BITS) - 1;
         assert_eq!(registry.next_pid(), second, "neither 0 nor the open one");
         drop(open);
@@ -119,13 +127,19 @@ mod tests {
 
     #[test]
     fn only_the_secret_cancels() {
-        let registry = CancelRegistry::default();
-        let handle = CancelHandle::default();
-        let open = registry.register(registry.next_pid(), handle.clone());
-        registry.cancel(open.pid, open.secret.wrapping_add(1));
-        registry.cancel(open.pid + 1, open.secret);
-        assert!(!handle.is_cancelled());
-        registry.cancel(open.pid, open.secret);
-        assert!(handle.is_cancelled());
+        for (protocol, bytes) in [(Protocol::V3_0, 4), (Protocol::V3_2, 32)] {
+            let registry = CancelRegistry::default();
+            let handle = CancelHandle::default();
+            let open = registry.register(registry.next_pid(), protocol, handle.clone());
+            assert_eq!(open.secret.len(), bytes);
+            let mut wrong = open.secret.clone();
+            wrong[bytes - 1] ^= 1;
+            registry.cancel(open.pid, &wrong);
+            registry.cancel(open.pid, &open.secret[..bytes - 1]);
+            registry.cancel(open.pid + 1, &open.secret);
+            assert!(!handle.is_cancelled());
+            registry.cancel(open.pid, &open.secret);
+            assert!(handle.is_cancelled());
+        }
     }
 }

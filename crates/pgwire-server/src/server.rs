@@ -12,7 +12,7 @@ use meridian_datum::{SqlError, SqlState};
 use meridian_loops::listener::{Capacity, Listener, Pass, Slot};
 use meridian_session::{ResultSink, SessionFactory, SessionParams};
 use meridian_types::NodeId;
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, DuplexStream, ReadHalf, WriteHalf};
 use tokio::net::TcpSocket;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
@@ -29,8 +29,8 @@ use crate::input::{Input, hang_up};
 use crate::moving::MovingSocket;
 use crate::sink::WireSink;
 use crate::socket::ClientSocket;
-use crate::startup::{Encryption, Opening, negotiate};
-use crate::tls::{Keys, PgSecurity, certified_user, refusal};
+use crate::startup::{Encryption, Opening, Protocol, negotiate};
+use crate::tls::{HANDSHAKE, Keys, PgSecurity, certified_user, refusal};
 
 /// A client has this long to send its start-up packet, as in PostgreSQL (`authentication_timeout`).
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,7 +67,7 @@ pub struct PgServer {
 }
 
 /// Passes a cancel request, of this number and secret, on to the node that has the session.
-pub type CancelElsewhere = Box<dyn Fn(i32, i32) + Send + Sync>;
+pub type CancelElsewhere = Box<dyn Fn(i32, &[u8]) + Send + Sync>;
 
 /// What a client is connected by.
 pub trait SqlStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
@@ -297,7 +297,7 @@ impl Shared {
         };
         let Ok(Some((stream, opening))) = opened else { return };
         let admitted = opening.and_then(|opening| match &opening {
-            Opening::Session(params) => Ok((Some(self.admit(&params.user, pass)?), opening)),
+            Opening::Session(params, _) => Ok((Some(self.admit(&params.user, pass)?), opening)),
             _ => Ok((None, opening)),
         });
         let (_guard, opening) = match admitted {
@@ -305,21 +305,35 @@ impl Shared {
             Err(error) => (None, Err(error)),
         };
         match (opening, stream) {
-            (Ok(Opening::Session(params)), Either::Left(stream)) => {
+            (Ok(Opening::Session(params, protocol)), Either::Left(stream)) => {
                 let (reader, writer) = stream.halves();
-                self.session(Input::new(reader, input), WireSink::new(writer), peer, params, follow).await;
+                self.session(
+                    Input::new(reader, input),
+                    WireSink::new(writer),
+                    peer,
+                    (params, protocol),
+                    follow,
+                )
+                .await;
             }
-            (Ok(Opening::Session(params)), Either::Right(stream)) => {
+            (Ok(Opening::Session(params, protocol)), Either::Right(stream)) => {
                 let (reader, writer) = tokio::io::split(stream);
-                self.session(Input::new(reader, input), WireSink::new(writer), peer, params, follow).await;
+                self.session(
+                    Input::new(reader, input),
+                    WireSink::new(writer),
+                    peer,
+                    (params, protocol),
+                    follow,
+                )
+                .await;
             }
             (opening, stream) => {
                 let (mut reader, writer) = tokio::io::split(stream);
                 let mut sink = WireSink::new(writer);
                 match opening {
                     Ok(Opening::Cancel { pid, secret }) => {
-                        self.cancels.cancel(pid, secret);
-                        (self.elsewhere)(pid, secret);
+                        self.cancels.cancel(pid, &secret);
+                        (self.elsewhere)(pid, &secret);
                     }
                     Ok(_) => {}
                     Err(error) => sink.fatal(&error).await,
@@ -340,19 +354,25 @@ impl Shared {
         let mut stream = stream;
         let Some(security) = &self.security else {
             let opening = match negotiate(&mut stream, input, Encryption::Declined).await {
-                Ok(Opening::Session(params)) => {
-                    self.method(peer, false, &params).await.map(|_| Opening::Session(params))
+                Ok(Opening::Session(params, protocol)) => {
+                    self.method(peer, false, &params).await.map(|_| Opening::Session(params, protocol))
                 }
                 opening => opening,
             };
             return Some((Either::Left(stream), opening));
         };
-        match negotiate(&mut stream, input, Encryption::Demanded).await {
-            Ok(Opening::Encrypt) => {}
-            opening => return Some((Either::Left(stream), opening)),
+        let first = stream.read_u8().await.ok()?;
+        if first != HANDSHAKE {
+            input.put_u8(first);
+            match negotiate(&mut stream, input, Encryption::Demanded).await {
+                Ok(Opening::Encrypt) => {}
+                opening => return Some((Either::Left(stream), opening)),
+            }
         }
         let keys = security.keys();
-        let mut stream = match keys.accept(stream).await {
+        let accepted =
+            if first == HANDSHAKE { keys.accept_direct(stream).await } else { keys.accept(stream).await };
+        let mut stream = match accepted {
             Ok(stream) => stream,
             Err(error) => {
                 match refusal(&error) {
@@ -363,9 +383,9 @@ impl Shared {
             }
         };
         let opening = match negotiate(&mut stream, input, Encryption::On).await {
-            Ok(Opening::Session(params)) => {
+            Ok(Opening::Session(params, protocol)) => {
                 match self.authenticate(&keys, &mut stream, input, peer, &params).await {
-                    Ok(Some(())) => Ok(Opening::Session(params)),
+                    Ok(Some(())) => Ok(Opening::Session(params, protocol)),
                     Ok(None) => return None,
                     Err(error) => {
                         info!(%peer, user = params.user, error = &*error.message, "client was not let in");
@@ -430,7 +450,7 @@ impl Shared {
         mut input: Input<R>,
         mut sink: WireSink<W>,
         peer: SocketAddr,
-        mut params: SessionParams,
+        (mut params, protocol): (SessionParams, Protocol),
         follow: OnNetworkChange,
     ) where
         R: AsyncRead + Unpin,
@@ -446,8 +466,8 @@ impl Shared {
                 return input.hang_up(&mut sink.into_writer()).await;
             }
         };
-        let registered = self.cancels.register(pid, session.cancel_handle());
-        greet(&mut sink, &session, registered.pid, registered.secret);
+        let registered = self.cancels.register(pid, protocol, session.cancel_handle());
+        greet(&mut sink, &session, registered.pid, &registered.secret);
         let mut ending = Ending::Torn;
         if sink.flush().await.is_ok() {
             let shutdown = self.shutdown.clone().cancelled_owned();
@@ -477,7 +497,7 @@ impl Shared {
 }
 
 /// AuthenticationOk, ParameterStatus, BackendKeyData, ReadyForQuery.
-fn greet<W>(sink: &mut WireSink<W>, session: &meridian_session::Session, pid: i32, secret: i32)
+fn greet<W>(sink: &mut WireSink<W>, session: &meridian_session::Session, pid: i32, secret: &[u8])
 where
     W: tokio::io::AsyncWrite + Unpin + Send,
 {
@@ -489,7 +509,7 @@ where
     let out = sink.buffer();
     let start = encode::begin(out, b'K');
     out.put_i32(pid);
-    out.put_i32(secret);
+    out.put_slice(secret);
     encode::end(out, start);
     sink.ready(session.status());
 }

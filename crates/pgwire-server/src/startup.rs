@@ -15,16 +15,34 @@ const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
 const CANCEL_REQUEST: u32 = 80_877_102;
 
+/// The longest secret of a cancel request in protocol 3.2.
+const SECRET_BYTES_MAX: usize = 256;
+
+/// A version of the protocol, as a start-up packet numbers it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Protocol(u32);
+
+impl Protocol {
+    pub(crate) const V3_0: Protocol = Protocol(3 << 16);
+    /// The newest that is spoken here. It differs from 3.0 in the length of secrets alone.
+    pub(crate) const V3_2: Protocol = Protocol(Self::V3_0.0 + 2);
+
+    /// The length of the secret in BackendKeyData.
+    pub(crate) fn secret_bytes(self) -> usize {
+        if self < Self::V3_2 { 4 } else { 32 }
+    }
+}
+
 /// What a new connection is about.
 pub(crate) enum Opening {
     /// A session.
-    Session(SessionParams),
+    Session(SessionParams, Protocol),
     /// A cancel request for another connection.
     Cancel {
         /// Which session.
         pid: i32,
         /// What its client was told.
-        secret: i32,
+        secret: Vec<u8>,
     },
     /// The client was told to shake hands now.
     Encrypt,
@@ -74,10 +92,10 @@ where
                 }
             }
             CANCEL_REQUEST => {
-                if packet.len() != 8 {
+                if !(1..=SECRET_BYTES_MAX).contains(&packet.len().saturating_sub(4)) {
                     return Ok(Opening::Gone);
                 }
-                return Ok(Opening::Cancel { pid: packet.get_i32(), secret: packet.get_i32() });
+                return Ok(Opening::Cancel { pid: packet.get_i32(), secret: packet.to_vec() });
             }
             version if version >> 16 == 3 => {
                 if encryption == Encryption::Demanded {
@@ -89,21 +107,21 @@ where
                         "Connect with sslmode=verify-full and sslrootcert, or at least sslmode=require.",
                     ));
                 }
-                let minor = version & 0xffff;
+                let protocol = Protocol(version).min(Protocol::V3_2);
                 let (params, options) = parse_parameters(&packet)?;
-                if minor > 0 || !options.is_empty() {
-                    let answer = negotiate_version(&options);
+                if protocol != Protocol(version) || !options.is_empty() {
+                    let answer = negotiate_version(protocol, &options);
                     if send(stream, &answer).await.is_err() {
                         return Ok(Opening::Gone);
                     }
                 }
-                return Ok(Opening::Session(params));
+                return Ok(Opening::Session(params, protocol));
             }
             version => {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
                     format!(
-                        "unsupported frontend protocol {}.{}: server supports 3.0 to 3.0",
+                        "unsupported frontend protocol {}.{}: server supports 3.0 to 3.2",
                         version >> 16,
                         version & 0xffff
                     ),
@@ -193,15 +211,12 @@ fn replicates(value: &str) -> Result<bool, SqlError> {
     }
 }
 
-/// The newest version of the protocol that is spoken here.
-const PROTOCOL_3_0: i32 = 3 << 16;
-
-/// NegotiateProtocolVersion: the newest version, whole and not its minor number alone, and the options that are unknown.
-fn negotiate_version(options: &[String]) -> BytesMut {
+/// NegotiateProtocolVersion: the version that is spoken, whole and not its minor number alone, and the options that are unknown.
+fn negotiate_version(protocol: Protocol, options: &[String]) -> BytesMut {
     use bytes::BufMut;
     let mut out = BytesMut::new();
     let start = crate::encode::begin(&mut out, b'v');
-    out.put_i32(PROTOCOL_3_0);
+    out.put_u32(protocol.0);
     out.put_i32(options.len() as i32);
     for option in options {
         crate::encode::cstring(&mut out, option);
@@ -228,14 +243,14 @@ mod tests {
     #[tokio::test]
     async fn a_newer_client_is_told_the_version_that_is_spoken() {
         let (mut client, mut server) = tokio::io::duplex(1000);
-        let packet = b"\0\x03\0\x02user\0ann\0_pq_.x\x001\0\0";
+        let packet = b"\0\x03\0\x09user\0ann\0_pq_.x\x001\0\0";
         client.write_all(&(packet.len() as u32 + 4).to_be_bytes()).await.unwrap();
         client.write_all(packet).await.unwrap();
         let opening = negotiate(&mut server, &mut BytesMut::new(), Encryption::Declined).await;
-        assert!(matches!(opening, Ok(Opening::Session(_))));
+        assert!(matches!(opening, Ok(Opening::Session(_, Protocol::V3_2))));
         let mut answer = [0; 20];
         client.read_exact(&mut answer).await.unwrap();
-        assert_eq!(&answer, b"v\0\0\0\x13\0\x03\0\0\0\0\0\x01_pq_.x\0");
+        assert_eq!(&answer, b"v\0\0\0\x13\0\x03\0\x02\0\0\0\x01_pq_.x\0");
     }
 
     #[test]

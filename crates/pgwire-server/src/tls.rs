@@ -49,6 +49,12 @@ pub(crate) struct Keys {
 /// which they have received already.
 const RECORD_BYTES: usize = 8 << 10;
 
+/// The protocol's name in a handshake.
+const ALPN: &[u8] = b"postgresql";
+
+/// The first byte of a handshake. No start-up packet is long enough to begin with it.
+pub(crate) const HANDSHAKE: u8 = 0x16;
+
 impl PgSecurity {
     /// From PEM: the authorities whose signatures on clients' certificates count, this node's certificate chain, its key.
     ///
@@ -86,6 +92,7 @@ impl PgSecurity {
         if let Err(error) = scram.configure_certificate(chain) {
             debug!(%error, "passwords are not bound to the channel");
         }
+        config.alpn_protocols = vec![ALPN.to_vec()];
         let mut web = config.clone();
         web.alpn_protocols = vec![b"http/1.1".to_vec()];
         let (acceptor, browsers) = (TlsAcceptor::from(Arc::new(config)), TlsAcceptor::from(Arc::new(web)));
@@ -114,6 +121,21 @@ impl Keys {
     /// Shakes hands.
     pub(crate) async fn accept<S: SqlStream>(&self, stream: S) -> std::io::Result<TlsStream<S>> {
         self.acceptor.accept(stream).await
+    }
+
+    /// Shakes hands with a client that has sent [`HANDSHAKE`] without asking first, as those of PostgreSQL 17 may. It must
+    /// name the protocol, so that a client of another one cannot be led here.
+    pub(crate) async fn accept_direct<S: SqlStream>(&self, stream: S) -> std::io::Result<TlsStream<S>> {
+        let mut replayed = Ok(0);
+        let accepting = self
+            .acceptor
+            .accept_with(stream, |connection| replayed = connection.read_tls(&mut &[HANDSHAKE][..]));
+        replayed?;
+        let stream = accepting.await?;
+        match stream.get_ref().1.alpn_protocol() {
+            Some(_) => Ok(stream),
+            None => Err(std::io::Error::other("a direct handshake has not named the protocol by ALPN")),
+        }
     }
 }
 
@@ -154,18 +176,22 @@ mod tests {
         PgSecurity::new(certificate, certificate, key).unwrap()
     }
 
+    fn trusting(trusted: &[u8]) -> ClientConfig {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_slice(trusted).unwrap()).unwrap();
+        ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth()
+    }
+
     /// Both ends of a connection with room for a kilobyte.
     async fn connected(
         security: &PgSecurity,
         trusted: &[u8],
     ) -> std::io::Result<(tokio_rustls::client::TlsStream<DuplexStream>, TlsStream<DuplexStream>)> {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(trusted).unwrap()).unwrap();
-        let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let config = trusting(trusted);
         let (client, server) = tokio::io::duplex(1 << 10);
         let connector = TlsConnector::from(Arc::new(config));
         let keys = security.keys();
@@ -203,6 +229,25 @@ mod tests {
             let security = security(pair);
             assert_eq!(security.keys().scram.supports_channel_binding(), is_bound);
             connected(&security, pair.0).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_direct_handshake_must_name_the_protocol() {
+        for (protocols, is_accepted) in
+            [(vec![ALPN.to_vec()], true), (vec![b"h2".to_vec()], false), (Vec::new(), false)]
+        {
+            let mut config = trusting(ECDSA.0);
+            config.alpn_protocols = protocols;
+            let (client, mut server) = tokio::io::duplex(1 << 16);
+            let connecting =
+                TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), client);
+            let accepting = async move {
+                assert_eq!(server.read_u8().await.unwrap(), HANDSHAKE);
+                security(ECDSA).keys().accept_direct(server).await
+            };
+            let (_connected, accepted) = tokio::join!(connecting, accepting);
+            assert_eq!(accepted.is_ok(), is_accepted);
         }
     }
 

@@ -375,7 +375,7 @@ pub trait AdminHandler: Send + Sync + 'static {
     }
 
     /// Cancels what a session of this node runs, where the secret is the session's.
-    async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError>;
+    async fn cancel(&self, pid: i32, secret: &[u8]) -> Result<(), AdminError>;
 
     /// The SQL sessions of this node.
     async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError>;
@@ -387,6 +387,11 @@ pub trait AdminHandler: Send + Sync + 'static {
 
     /// Sets the cluster's default isolation level.
     async fn set_isolation(&self, _level: &str) -> Result<(), AdminError> {
+        Err(AdminError::Failed { detail: "this node serves no SQL".into() })
+    }
+
+    /// Sets the cluster's default of `postgres_version`.
+    async fn set_postgres_version(&self, _version: &str) -> Result<(), AdminError> {
         Err(AdminError::Failed { detail: "this node serves no SQL".into() })
     }
 

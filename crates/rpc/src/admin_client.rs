@@ -158,6 +158,12 @@ impl AdminClient {
         self.ask(self.client.get().set_isolation(request)).await.map(drop)
     }
 
+    /// Sets the cluster's default of `postgres_version`.
+    pub async fn set_postgres_version(&self, version: &str) -> Result<(), AdminError> {
+        let request = proto::SetPostgresVersionRequest { version: version.to_owned() };
+        self.ask(self.client.get().set_postgres_version(request)).await.map(drop)
+    }
+
     /// Makes this node known there.
     pub async fn join(&self, request: JoinRequest) -> Result<JoinReply, AdminError> {
         let request = proto::JoinRequest::from(request);
@@ -239,8 +245,14 @@ impl AdminClient {
     }
 
     /// Asks the node to cancel what one of its sessions runs.
-    pub async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError> {
-        self.ask(self.client.get().cancel(proto::CancelRequest { pid, secret })).await.map(drop)
+    pub async fn cancel(&self, pid: i32, secret: &[u8]) -> Result<(), AdminError> {
+        let request = match <[u8; 4]>::try_from(secret) {
+            Ok(short) => {
+                proto::CancelRequest { pid, secret: i32::from_be_bytes(short), ..Default::default() }
+            }
+            Err(_) => proto::CancelRequest { pid, secret: 0, long_secret: secret.iter().copied().collect() },
+        };
+        self.ask(self.client.get().cancel(request)).await.map(drop)
     }
 
     /// The SQL sessions there.

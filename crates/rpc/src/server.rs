@@ -265,7 +265,9 @@ impl Admin for AdminService {
     }
 
     async fn cancel(&self, request: Request<proto::CancelRequest>) -> Answer<proto::CancelReply> {
-        let proto::CancelRequest { pid, secret } = request.into_inner();
+        let proto::CancelRequest { pid, secret, long_secret } = request.into_inner();
+        let short = secret.to_be_bytes();
+        let secret = if long_secret.is_empty() { &short[..] } else { &long_secret[..] };
         self.0.cancel(pid, secret).await.map_err(status_of)?;
         Ok(Response::new(proto::CancelReply {}))
     }
@@ -289,6 +291,14 @@ impl Admin for AdminService {
     ) -> Answer<proto::SetIsolationReply> {
         self.0.set_isolation(&request.into_inner().level).await.map_err(status_of)?;
         Ok(Response::new(proto::SetIsolationReply {}))
+    }
+
+    async fn set_postgres_version(
+        &self,
+        request: Request<proto::SetPostgresVersionRequest>,
+    ) -> Answer<proto::SetPostgresVersionReply> {
+        self.0.set_postgres_version(&request.into_inner().version).await.map_err(status_of)?;
+        Ok(Response::new(proto::SetPostgresVersionReply {}))
     }
 
     async fn statements(&self, _: Request<proto::StatementsRequest>) -> Answer<proto::StatementsReply> {

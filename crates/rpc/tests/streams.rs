@@ -88,7 +88,7 @@ impl AdminHandler for NoAdmin {
     async fn drain(&self) -> Result<u64, AdminError> {
         Ok(7)
     }
-    async fn cancel(&self, _pid: i32, _secret: i32) -> Result<(), AdminError> {
+    async fn cancel(&self, _pid: i32, _secret: &[u8]) -> Result<(), AdminError> {
         Ok(())
     }
     async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError> {

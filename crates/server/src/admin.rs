@@ -42,13 +42,14 @@ pub(crate) trait Running: Send + Sync {
     async fn accept_clock(&self) -> Result<(), AdminError> {
         Ok(())
     }
-    fn cancel(&self, pid: i32, secret: i32);
+    fn cancel(&self, pid: i32, secret: &[u8]);
     fn sessions(&self) -> Vec<SessionStatus>;
     fn usage(&self) -> Vec<Usage>;
     fn statements(&self) -> bytes::Bytes {
         bytes::Bytes::new()
     }
-    async fn set_isolation(&self, level: &str) -> Result<(), AdminError>;
+    /// Sets the cluster setting `NAME.default`.
+    async fn set_default(&self, name: &str, value: &str) -> Result<(), AdminError>;
     fn waits_for(&self) -> Vec<(TxnId, TxnId)>;
     async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError>;
     fn signal_session(&self, session: u64, signal: Signal) -> bool;
@@ -334,7 +335,7 @@ impl AdminHandler for Admin {
         crate::shift::order(&self.folder, total).map_err(failed)
     }
 
-    async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError> {
+    async fn cancel(&self, pid: i32, secret: &[u8]) -> Result<(), AdminError> {
         self.running()?.cancel(pid, secret);
         Ok(())
     }
@@ -348,7 +349,11 @@ impl AdminHandler for Admin {
     }
 
     async fn set_isolation(&self, level: &str) -> Result<(), AdminError> {
-        self.running()?.set_isolation(level).await
+        self.running()?.set_default("isolation", level).await
+    }
+
+    async fn set_postgres_version(&self, version: &str) -> Result<(), AdminError> {
+        self.running()?.set_default("postgres_version", version).await
     }
 
     fn statements(&self) -> bytes::Bytes {

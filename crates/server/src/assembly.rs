@@ -234,15 +234,16 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
 
 /// Passes cancel requests on to the nodes whose sessions are meant.
 fn cancel_elsewhere(peers: Arc<Peers>, me: NodeId) -> CancelElsewhere {
-    Box::new(move |pid, secret| {
+    Box::new(move |pid, secret: &[u8]| {
         for node in peers.addresses().into_iter().map(|address| address.node) {
             if node != me
                 && may_be_at(pid, node)
                 && let Some(peer) = peers.peer(node)
             {
+                let secret = secret.to_vec();
                 // Ends with the answer. As in PostgreSQL, the client does not hear of it.
                 tokio::spawn(async move {
-                    if let Err(error) = peer.cancel(pid, secret).await {
+                    if let Err(error) = peer.cancel(pid, &secret).await {
                         tracing::debug!(%node, %error, "a cancel request got lost");
                     }
                 });
@@ -356,7 +357,7 @@ impl Running for RunningMember {
         }
     }
 
-    fn cancel(&self, pid: i32, secret: i32) {
+    fn cancel(&self, pid: i32, secret: &[u8]) {
         self.cancels.cancel(pid, secret);
     }
 
@@ -368,9 +369,9 @@ impl Running for RunningMember {
         self.store.node.waits_for()
     }
 
-    async fn set_isolation(&self, level: &str) -> Result<(), AdminError> {
+    async fn set_default(&self, name: &str, value: &str) -> Result<(), AdminError> {
         let sessions = self.sessions.get().ok_or(AdminError::NotInitialised)?;
-        let statement = format!("SET CLUSTER SETTING isolation.default = '{}'", level.replace('\'', "''"));
+        let statement = format!("SET CLUSTER SETTING {name}.default = '{}'", value.replace('\'', "''"));
         sessions.ask(&statement).await.map(drop).map_err(|e| AdminError::Failed { detail: e.to_string() })
     }
 

@@ -61,7 +61,11 @@ impl Target {
 ///
 /// # Errors
 /// The node is not there, is a member already, or lacks peers.
-pub async fn init(target: &Target, isolation: Option<&str>) -> Result<(), ServerError> {
+pub async fn init(
+    target: &Target,
+    isolation: Option<&str>,
+    postgres_version: Option<&str>,
+) -> Result<(), ServerError> {
     let client = target.client(INIT_TIMEOUT)?;
     let until = Instant::now() + START_WITHIN;
     // Asked again, a node goes on where it was interrupted.
@@ -75,17 +79,23 @@ pub async fn init(target: &Target, isolation: Option<&str>) -> Result<(), Server
     };
     println!("cluster {:032x} with {} nodes", reply.cluster.get(), reply.nodes.len());
     if let Some(level) = isolation {
-        set_isolation(&client, level).await?;
+        set_default(|| client.set_isolation(level)).await?;
         println!("default isolation level: {level}");
+    }
+    if let Some(version) = postgres_version {
+        set_default(|| client.set_postgres_version(version)).await?;
+        println!("default version of PostgreSQL: {version}");
     }
     Ok(())
 }
 
-/// Sets the default level as soon as the node serves SQL, and gives the other nodes time to read it.
-async fn set_isolation(client: &AdminClient, level: &str) -> Result<(), AdminError> {
+/// Sets a default as soon as the node serves SQL, and gives the other nodes time to read it.
+async fn set_default<F: Future<Output = Result<(), AdminError>>>(
+    set: impl Fn() -> F,
+) -> Result<(), AdminError> {
     let until = Instant::now() + INIT_TIMEOUT;
     loop {
-        match client.set_isolation(level).await {
+        match set().await {
             Err(AdminError::NotInitialised) if Instant::now() < until => tokio::time::sleep(ASK_AGAIN).await,
             result => break result?,
         }

@@ -178,12 +178,16 @@ async fn run(
     for admin in admins.iter().filter(|_| options.accepts_clock) {
         meridian_rpc::admin::AdminHandler::accept_clock(&**admin).await?;
     }
-    if let Some(level) = options.isolation {
-        // Set at each node, so that all have it before the first client comes.
-        for (admin, host) in admins.into_iter().zip(&hosts) {
-            if host.member().is_some_and(|member| member.gateway.site_role().writes()) {
-                meridian_rpc::admin::AdminHandler::set_isolation(&*admin, level).await?;
-            }
+    // Defaults are set at each node, so that all have them before the first client comes.
+    for (admin, host) in admins.into_iter().zip(&hosts) {
+        if !host.member().is_some_and(|member| member.gateway.site_role().writes()) {
+            continue;
+        }
+        if let Some(level) = options.isolation {
+            meridian_rpc::admin::AdminHandler::set_isolation(&*admin, level).await?;
+        }
+        if let Some(version) = &options.postgres_version {
+            meridian_rpc::admin::AdminHandler::set_postgres_version(&*admin, version).await?;
         }
     }
     println!(

@@ -88,6 +88,8 @@ pub const TURNS_MAX: usize = meridian_node::NodeOptions::TURNS_MAX;
 pub struct DemoOptions {
     /// A new default isolation level for the cluster.
     pub isolation: Option<&'static str>,
+    /// A new default of `postgres_version` for the cluster.
+    pub postgres_version: Option<String>,
     /// How many nodes, 1 to 9.
     pub nodes: usize,
     /// Also run a standby of as many nodes, and a view service.

@@ -124,7 +124,7 @@ impl Peer {
         ask!(self, Cause::Call, |node| node.transactions(limit).await)
     }
 
-    pub(crate) async fn cancel(&self, pid: i32, secret: i32) -> Result<(), AdminError> {
+    pub(crate) async fn cancel(&self, pid: i32, secret: &[u8]) -> Result<(), AdminError> {
         ask!(self, Cause::Call, |node| node.cancel(pid, secret).await)
     }
 

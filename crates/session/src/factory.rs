@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::future::{BoxFuture, FutureExt};
 use meridian_catalog::collation::{Locale, TEMPLATE};
 use meridian_catalog::{CatalogCache, RoleDesc};
-use meridian_datum::{DataType, SqlError, SqlState};
+use meridian_datum::{DataType, PostgresVersion, SqlError, SqlState};
 use meridian_exec::{CancelHandle, MemoryLimits, TemporaryFiles, sql_error};
 use meridian_introspection::CursorPlace;
 use meridian_kv_api::{Awaited, Cluster, Kv, SHOWN_BYTES, SessionStatus, Signal, txn_name};
@@ -378,11 +378,19 @@ impl SessionFactory {
                 .settings
                 .insert(0, ("default_transaction_isolation".to_owned(), isolation_name(level).to_owned()));
         }
+        let version = self.shared.server.cluster.default_postgres_version();
+        if version != PostgresVersion::default() {
+            login.settings.insert(0, (PostgresVersion::STORED_SETTING.to_owned(), version.name().to_owned()));
+        }
         let defaults = &self.shared.server.defaults;
         let catalog = self.shared.known_catalog();
         let at_login = Setter::at_login(&catalog, &params.user, login.is_unlisted);
         let setter = Setter { geography: Some(self.shared.kv.geography()), ..at_login };
         let settings = Settings::at_login(setter, defaults, &login.settings, &params.settings)?;
+        crate::settings::check_version_is_open(
+            settings.effective().postgres_version,
+            &self.shared.server.cluster,
+        )?;
         let session = Session::new(
             self.shared.clone(),
             self.shared.next_session(),

@@ -277,7 +277,14 @@ pub(crate) fn settings_of(job: &JobSession) -> Vec<(String, String)> {
     let named =
         [("search_path", &job.search_path), ("timezone", &job.time_zone), ("datestyle", &job.date_style)];
     let named = named.into_iter().filter(|_| !job.time_zone.is_empty());
-    named.map(|(name, value)| (name.to_owned(), value.clone())).chain(job.settings.clone()).collect()
+    // A job that names no version keeps the one it began under, whatever the cluster's default has become.
+    let version =
+        ("postgres_version".to_owned(), meridian_datum::PostgresVersion::default().name().to_owned());
+    named
+        .map(|(name, value)| (name.to_owned(), value.clone()))
+        .chain([version])
+        .chain(job.settings.clone())
+        .collect()
 }
 
 impl Session {

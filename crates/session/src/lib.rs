@@ -122,7 +122,6 @@ pub use meridian_schema::ScheduleStatus;
 pub use schedules::Scheduler;
 pub use sent::{VisitHost, serve_statement};
 pub use session::Session;
-pub use settings::SERVER_VERSION;
 pub use settings::network::NetworkSettings;
 pub use statistics::{Distribution, Part, StatementStore};
 

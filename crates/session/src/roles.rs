@@ -236,9 +236,8 @@ impl Session {
         after: &[S],
         name_and_value: fn(&S) -> (&str, &str),
     ) -> Result<(), SqlError> {
-        let mut trial = self.settings.lock().clone();
         for (name, value) in after.iter().map(name_and_value) {
-            trial.set(name, Some(value), false)?;
+            self.settings.lock().check_stored(name, value, &self.shared.server.cluster)?;
         }
         let mut changed = before.iter().chain(after).filter(|s| !(before.contains(s) && after.contains(s)));
         self.as_setter(|setter| changed.try_for_each(|s| setter.check_superuser_setting(name_and_value(s).0)))

@@ -13,7 +13,7 @@ fn address(text: &str) -> Result<String, String> {
 pub(crate) struct PairingArgs {
     /// Make the new cluster a standby of the cluster with these nodes (their `--listen` addresses).
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',', value_parser = address)]
-    #[arg(requires = "name", conflicts_with = "isolation")]
+    #[arg(requires = "name", conflicts_with_all = ["isolation", "postgres_version"])]
     standby_of: Vec<String>,
     /// With `--standby-of`: the name of this site.
     #[arg(long, requires = "standby_of")]

@@ -15,7 +15,7 @@ impl Running for Created {
         Vec::new()
     }
 
-    async fn set_isolation(&self, _: &str) -> Result<(), AdminError> {
+    async fn set_default(&self, _: &str, _: &str) -> Result<(), AdminError> {
         Err(AdminError::NotInitialised)
     }
 
@@ -54,7 +54,7 @@ impl Running for Created {
 
     fn peers_changed(&self) {}
 
-    fn cancel(&self, _pid: i32, _secret: i32) {}
+    fn cancel(&self, _pid: i32, _secret: &[u8]) {}
 
     fn sessions(&self) -> Vec<SessionStatus> {
         Vec::new()

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use meridian_datum::SqlError;
+use meridian_datum::{PostgresVersion, SqlError};
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvTxn, TXN_BYTES_MAX};
 use meridian_plan::session::Isolation;
@@ -163,6 +163,14 @@ impl ClusterSettings {
         }
     }
 
+    /// The version of sessions that name none.
+    pub(crate) fn default_postgres_version(&self) -> PostgresVersion {
+        match self.parsed(table::DEFAULT_POSTGRES_VERSION) {
+            Value::Release(version) => version,
+            _ => panic!("{} is no release", table::DEFAULT_POSTGRES_VERSION),
+        }
+    }
+
     /// The threshold of the slow-statement log.
     pub(crate) fn slow_after(&self) -> Option<std::time::Duration> {
         Some(self.slow_after.load(Ordering::Relaxed))
@@ -275,6 +283,7 @@ impl ClusterSettings {
             | Value::Switch(_)
             | Value::Level(_)
             | Value::Classes(_)
+            | Value::Release(_)
             | Value::Version(_) => {
                 panic!("{name} is no duration")
             }
@@ -432,6 +441,9 @@ impl ClusterSettings {
                 return Err(SqlError::invalid_parameter("the cluster's version can't be reset"));
             };
             return self.raise(kv, target).await;
+        }
+        if let Some(Value::Release(version)) = parsed {
+            crate::settings::check_version_is_open(version, self)?;
         }
         let row = |value: &str| Change::Put(self.stored(value));
         let becomes = value.map_or(Change::Delete, row);

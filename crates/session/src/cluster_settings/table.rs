@@ -1,6 +1,6 @@
 //! The cluster settings that exist: names, defaults and valid values.
 
-use meridian_datum::{SqlError, SqlState};
+use meridian_datum::{PostgresVersion, SqlError, SqlState};
 use meridian_plan::session::Isolation;
 use meridian_types::{Duration, Version};
 
@@ -32,6 +32,8 @@ enum Range {
     Levels,
     /// Lists of classes of statements.
     Classes,
+    /// Releases of PostgreSQL.
+    Releases,
     /// A cluster version.
     Version,
 }
@@ -45,6 +47,7 @@ pub(super) enum Value {
     Switch(bool),
     Level(Isolation),
     Classes(u8),
+    Release(PostgresVersion),
     Version(Version),
 }
 
@@ -61,6 +64,7 @@ pub(super) const FOLLOW_CLIENTS: &str = "leaders.follow_clients";
 pub(super) const REST: &str = "schema_changes.rest";
 pub(super) const SMALL_TABLE_ROWS: &str = "schema_changes.small_table_rows";
 pub(super) const DEFAULT_ISOLATION: &str = "isolation.default";
+pub(super) const DEFAULT_POSTGRES_VERSION: &str = "postgres_version.default";
 pub(super) const WEAKEST: &str = "isolation.weakest";
 
 /// The cluster's version (`meridian_types::version`).
@@ -235,6 +239,12 @@ pub(super) const DEFINITIONS: &[Definition] = &[
                       auto, it is a commit, the way to the farthest replica, and 95 ms.",
     },
     Definition {
+        name: DEFAULT_POSTGRES_VERSION,
+        default: "15",
+        range: Range::Releases,
+        description: "The postgres_version of new sessions whose client, role and database name none.",
+    },
+    Definition {
         name: REST,
         default: "0s",
         range: Range::Durations(Duration::from_nanos(0), Duration::from_secs(10)),
@@ -293,6 +303,7 @@ impl Definition {
             Range::Switch => parse_bool(value).map(Value::Switch),
             Range::Levels => isolation_of(value.trim()).map(Value::Level),
             Range::Classes => parse_classes(value).map(Value::Classes),
+            Range::Releases => PostgresVersion::named(value.trim()).map(Value::Release),
             Range::Version => value.trim().parse().ok().map(|n| Value::Version(Version::new(n))),
         };
         let parsed = parsed.ok_or_else(|| {
@@ -305,6 +316,7 @@ impl Definition {
                 Range::Switch => "Use on or off.",
                 Range::Levels => "Use serializable, repeatable read or read committed.",
                 Range::Classes => "Use a list of ddl, role, write and read.",
+                Range::Releases => "Use 15 or 18.",
                 Range::Version => "Use a whole number.",
             })
         })?;

@@ -1,10 +1,10 @@
 //! The rows of `pg_settings`.
 
-use meridian_datum::{ArrayValue, DataType, Datum};
+use meridian_datum::{ArrayValue, DataType, Datum, PostgresVersion};
 
-use super::Settings;
 use super::table::{self, Access, Setting};
 use super::value::{Kind, Unit, parse_int, print_real};
+use super::{Settings, version_in};
 
 impl Setting {
     fn unit(&self) -> Unit {
@@ -35,6 +35,7 @@ impl Setting {
             Access::Superuser => ("superuser", "Superusers may set it."),
             Access::Fixed => ("user", "It takes only its default."),
             Access::Guarded => ("superuser", "It takes only its default."),
+            Access::Login => ("backend", "Databases, roles and connections may set it."),
             Access::Internal => ("internal", "A property of the server."),
             Access::Server => ("postmaster", "Sessions cannot set it."),
             Access::Reloaded => ("sighup", "Sessions cannot set it."),
@@ -58,8 +59,8 @@ impl Setting {
     }
 }
 
-fn listed() -> Vec<&'static Setting> {
-    let mut all: Vec<_> = table::all().collect();
+fn listed(version: PostgresVersion) -> Vec<&'static Setting> {
+    let mut all: Vec<_> = table::all(version).collect();
     all.sort_by_cached_key(|setting| setting.name.to_ascii_lowercase());
     all
 }
@@ -67,7 +68,10 @@ fn listed() -> Vec<&'static Setting> {
 impl Settings {
     /// All settings with their values, for `SHOW ALL`.
     pub(crate) fn all(&self) -> Vec<(String, String)> {
-        listed().into_iter().map(|s| (s.name.to_owned(), self.value(s.name).to_string())).collect()
+        listed(version_in(&self.defaults))
+            .into_iter()
+            .map(|s| (s.name.to_owned(), self.value(s.name).to_string()))
+            .collect()
     }
 
     /// The rows by column name. `mode` gives the values that belong to the open transaction.
@@ -78,7 +82,7 @@ impl Settings {
                 _ if self.local.contains_key(setting.name) || self.session.contains_key(setting.name) => {
                     "session"
                 }
-                Some(_) if setting.can_be_set() => "client",
+                Some(_) if setting.can_be_given() => "client",
                 Some(_) => "override",
                 None => "default",
             };
@@ -91,6 +95,6 @@ impl Settings {
             ]);
             row
         };
-        listed().into_iter().map(row).collect()
+        listed(version_in(&self.defaults)).into_iter().map(row).collect()
     }
 }

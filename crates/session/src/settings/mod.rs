@@ -15,6 +15,7 @@ pub(crate) mod network;
 mod options;
 mod profile;
 mod receipts;
+mod release_18;
 mod results;
 mod rights;
 mod server;
@@ -22,18 +23,20 @@ mod site;
 pub(crate) mod staleness;
 pub(crate) mod table;
 pub(crate) mod value;
+mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_datum::{SqlError, SqlState, zone_release};
+use meridian_datum::{PostgresVersion, SqlError, SqlState, zone_release};
 use meridian_exec::{Owner, RunProfile};
 
 pub(crate) use rights::Setter;
-pub use table::SERVER_VERSION;
-use table::{Access, SETTINGS, Setting};
+use table::{Access, Setting};
 use value::Unit;
 pub(crate) use value::parse_bool;
+pub(crate) use version::check_version_is_open;
+use version::{version_at_login, version_in};
 
 use network::NetworkSettings;
 use staleness::Staleness;
@@ -163,6 +166,12 @@ fn normalise(setting: &Setting, value: &str, current: &str) -> Result<String, Sq
 
 fn refuse(setting: &Setting) -> SqlError {
     let message = match setting.access {
+        Access::Login => {
+            let message = format!("parameter \"{}\" cannot be set after connection start", setting.name);
+            return SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message).with_hint(
+                "Use ALTER DATABASE, ALTER ROLE or the options of a connection, and connect again.",
+            );
+        }
         Access::Reloaded => format!("parameter \"{}\" cannot be changed now", setting.name),
         Access::Internal => format!("parameter \"{}\" cannot be changed", setting.name),
         _ => format!("parameter \"{}\" cannot be changed without restarting the server", setting.name),
@@ -181,21 +190,23 @@ impl Settings {
         startup: &[(String, String)],
     ) -> Result<Self, SqlError> {
         let mut defaults = Self::server_defaults(setter.login, server)?;
+        let startup = startup.iter().flat_map(|(name, value)| match name.eq_ignore_ascii_case("options") {
+            true => options::parse(value),
+            false => vec![(name.clone(), value.clone())],
+        });
+        let startup: Vec<(String, String)> = startup.collect();
+        // The version decides which of the others exist.
+        let version = version_at_login(stored.iter().chain(&startup));
         for (name, value) in stored {
             let allowed = setter.check_identity(name, Some(value));
-            if let Err(error) = allowed.and_then(|()| Self::start_value(&mut defaults, name, value)) {
+            if let Err(error) = allowed.and_then(|()| Self::start_value(&mut defaults, version, name, value))
+            {
                 tracing::info!(user = setter.login, %error, "a setting of a role is passed over");
             }
         }
-        for (name, value) in startup {
-            let given = match name.eq_ignore_ascii_case("options") {
-                true => options::parse(value),
-                false => vec![(name.clone(), value.clone())],
-            };
-            for (name, value) in given {
-                setter.check(&name, Some(&value))?;
-                Self::start_value(&mut defaults, &name, &value)?;
-            }
+        for (name, value) in &startup {
+            setter.check(name, Some(value))?;
+            Self::start_value(&mut defaults, version, name, value)?;
         }
         Ok(Self::with_defaults(defaults, setter.is_unlisted.then(|| setter.login.into())))
     }
@@ -231,9 +242,14 @@ impl Settings {
         settings
     }
 
-    fn start_value(defaults: &mut Layer, name: &str, value: &str) -> Result<(), SqlError> {
-        match table::find(name) {
-            Some(s) if !s.can_be_set() => Err(refuse(s)),
+    fn start_value(
+        defaults: &mut Layer,
+        version: PostgresVersion,
+        name: &str,
+        value: &str,
+    ) -> Result<(), SqlError> {
+        match table::find_in(name, version) {
+            Some(s) if !s.can_be_given() => Err(refuse(s)),
             Some(s) => {
                 let current = defaults.get(s.name).map_or(s.default, |v| &**v);
                 let normal = normalise(s, value, current)?;
@@ -270,7 +286,7 @@ impl Settings {
 
     /// The value that `SHOW` prints, and the name in its canonical spelling.
     pub(crate) fn show(&self, name: &str) -> Result<(String, Arc<str>), SqlError> {
-        if let Some(s) = table::find(name) {
+        if let Some(s) = self.find(name) {
             let value = self.lookup(s.name).cloned().unwrap_or_else(|| s.default.into());
             return Ok((s.name.to_owned(), value));
         }
@@ -281,6 +297,11 @@ impl Settings {
         }
     }
 
+    /// The setting of this name in the session's version.
+    fn find(&self, name: &str) -> Option<&'static Setting> {
+        table::find_in(name, version_in(&self.defaults))
+    }
+
     /// The value of a setting of the table.
     fn value(&self, name: &'static str) -> Arc<str> {
         self.show(name).expect("a setting of the table").1
@@ -289,7 +310,7 @@ impl Settings {
     /// `SET [LOCAL] name = value`; `None` is `TO DEFAULT`, which is RESET. A name that comes from a client passes
     /// [`Setter::check`] first.
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), SqlError> {
-        let (key, normal) = match table::find(name) {
+        let (key, normal) = match self.find(name) {
             Some(s) if !s.can_be_set() => return Err(refuse(s)),
             Some(s) => {
                 let normal = match value {
@@ -316,7 +337,7 @@ impl Settings {
             (key == "search_path", table::find(&key).is_some() || key.starts_with("plpgsql."));
         let is_receipt = key == receipts::AFTER_RECEIPT;
         let default = || -> Arc<str> {
-            let initial = table::find(&key).map_or("", |s| s.default);
+            let initial = table::find_in(&key, version_in(&self.defaults)).map_or("", |s| s.default);
             self.defaults.get(&key).cloned().unwrap_or_else(|| initial.into())
         };
         if is_local {
@@ -376,6 +397,9 @@ impl Settings {
 
     /// Shows the locale of the session's database.
     pub(crate) fn note_locale(&mut self, collate: &str, ctype: &str) {
+        if self.find("lc_collate").is_none() {
+            return;
+        }
         let both = [("lc_collate", collate), ("lc_ctype", ctype)];
         Arc::make_mut(&mut self.defaults).extend(both.map(|(name, value)| (name.to_owned(), value.into())));
     }
@@ -416,7 +440,7 @@ impl Settings {
 
     /// The reported settings, for start-up.
     pub(crate) fn reported(&self) -> Vec<(&'static str, Arc<str>)> {
-        SETTINGS.iter().filter(|s| s.reported).map(|s| (s.name, self.value(s.name))).collect()
+        table::reported_in(version_in(&self.defaults)).iter().map(|s| (s.name, self.value(s.name))).collect()
     }
 
     /// Reported settings that changed since this was last called.

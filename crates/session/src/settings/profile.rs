@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_datum::{
-    Abbreviations, Encoding, Formats, IntervalStyle, PostgresVersion, Thresholds, TimeZone,
-};
+use meridian_datum::{Abbreviations, Encoding, Formats, IntervalStyle, Thresholds, TimeZone};
 use meridian_exec::RunProfile;
 use meridian_plan::routine::Conflict;
 use meridian_plan::{EnabledMethods, PlanMethod};
@@ -41,7 +39,7 @@ impl Settings {
             is_restricted: false,
             session_user,
             role,
-            postgres_version: PostgresVersion::named(given("postgres_version")).unwrap_or_default(),
+            postgres_version: super::version_in(&self.defaults),
             time_zone: self.time_zone(),
             date_style: value::date_style(&self.value("DateStyle")),
             formats: self.formats(),

@@ -35,7 +35,7 @@ impl Settings {
                 given.insert(name.as_str(), &**value);
             }
         }
-        given.retain(|name, value| table::find(name).is_none_or(|setting| setting.default != *value));
+        given.retain(|name, value| self.find(name).is_none_or(|setting| setting.default != *value));
         // No value has a NUL in it.
         let text: Arc<str> =
             given.into_iter().flat_map(|(name, value)| [name, "\0", value, "\0"]).collect::<String>().into();

@@ -10,11 +10,16 @@ use super::value::Unit;
 
 const MAX: i64 = i32::MAX as i64;
 
-const fn setting(access: Access, name: &'static str, default: &'static str, kind: Kind) -> Setting {
+pub(super) const fn setting(
+    access: Access,
+    name: &'static str,
+    default: &'static str,
+    kind: Kind,
+) -> Setting {
     Setting { name, default, kind, access, reported: false }
 }
 
-const fn int(min: i64, max: i64, unit: Unit) -> Kind {
+pub(super) const fn int(min: i64, max: i64, unit: Unit) -> Kind {
     Kind::Int { min, max, unit }
 }
 
@@ -85,6 +90,7 @@ pub(super) static SETTINGS: &[Setting] = &[
     setting(Reloaded, "log_destination", "stderr", Text),
     setting(Reloaded, "log_directory", "", Text),
     setting(Guarded, "log_disconnections", "off", Bool),
+    setting(Reloaded, "log_file_mode", "0600", Text),
     setting(Reloaded, "log_filename", "", Text),
     setting(Reloaded, "log_hostname", "off", Bool),
     setting(Reloaded, "log_line_prefix", "", Text),
@@ -183,6 +189,7 @@ pub(super) static SETTINGS: &[Setting] = &[
     setting(Server, "track_commit_timestamp", "off", Bool),
     setting(Server, "unix_socket_directories", "", Text),
     setting(Server, "unix_socket_group", "", Text),
+    setting(Server, "unix_socket_permissions", "0777", Text),
     setting(Reloaded, "vacuum_defer_cleanup_age", "0", int(0, 1_000_000, Unit::None)),
     setting(Internal, "wal_block_size", "8192", int(8_192, 8_192, Unit::None)),
     setting(Server, "wal_buffers", "4MB", int(-1, 262_143, Unit::Pages)),

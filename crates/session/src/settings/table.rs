@@ -4,7 +4,10 @@
 //! PostgreSQL's planner, caches and background work are remembered and shown: drivers, poolers and dump tools send them
 //! before their first statement, and no answer depends on them.
 
+use meridian_datum::PostgresVersion;
+
 use super::available::BY_TABLE;
+use super::release_18::{ADDED, CHANGED, DROPPED};
 use super::value::{Kind, Unit};
 
 /// Who may change a setting.
@@ -18,6 +21,8 @@ pub(crate) enum Access {
     Fixed,
     /// `SET` by superusers, and to the default alone.
     Guarded,
+    /// By the database, the role or the start-up packet, and not by `SET` (55P02).
+    Login,
     /// Never (55P02): a property of the server.
     Internal,
     /// Not after the server has started (55P02).
@@ -45,6 +50,11 @@ impl Setting {
     /// Whether `SET` may name it.
     pub(crate) fn can_be_set(&self) -> bool {
         matches!(self.access, Access::User | Access::Superuser | Access::Fixed | Access::Guarded)
+    }
+
+    /// Whether a session may begin with a value of it.
+    pub(crate) fn can_be_given(&self) -> bool {
+        self.can_be_set() || self.access == Access::Login
     }
 
     pub(crate) fn is_for_superusers(&self) -> bool {
@@ -123,10 +133,10 @@ const LOCALE: Kind = Kind::Locale { english: false };
 const ISOLATION: Kind =
     Kind::Enum(&["serializable", "repeatable read", "read committed", "read uncommitted"]);
 
-/// The version that clients are told: the wire protocol, catalog and dialect are PostgreSQL 15's.
-pub const SERVER_VERSION: &str = "15.0";
+/// The setting that chooses among the releases of PostgreSQL.
+pub(crate) const POSTGRES_VERSION: &str = "postgres_version";
 
-/// All settings but [those of the server](super::server), sorted by name without regard to case.
+/// The settings of version 15 but [those of the server](super::server), sorted by name without regard to case.
 pub(crate) static SETTINGS: &[Setting] = &[
     user("after_receipt", "", Kind::Receipt),
     guarded("allow_in_place_tablespaces", "off", B),
@@ -307,7 +317,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("pg_trgm.strict_word_similarity_threshold", "0.5", SHARE),
     user("pg_trgm.word_similarity_threshold", "0.6", SHARE),
     user("plan_cache_mode", "auto", Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"])),
-    user("postgres_version", "15", Kind::Enum(&["15", "18"])),
+    Setting { access: Access::Login, ..user(POSTGRES_VERSION, "15", Kind::Enum(&["15", "18"])) },
     user("quote_all_identifiers", "off", B),
     user("random_page_cost", "4", COST),
     user("read_quorum", BY_TABLE, Kind::Quorum { is_for_writes: false }),
@@ -326,7 +336,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("seq_page_cost", "1", COST),
     user("serial_values", "sequence", Kind::Enum(&["sequence", "random"])),
     internal_reported("server_encoding", "UTF8"),
-    internal_reported("server_version", SERVER_VERSION),
+    internal_reported("server_version", PostgresVersion::V15.release()),
     reported("session_authorization", "root", T),
     guarded("session_preload_libraries", "", T),
     superuser("session_replication_role", "origin", Kind::Enum(&["origin", "replica", "local"])),
@@ -390,14 +400,52 @@ pub(crate) static SETTINGS: &[Setting] = &[
     guarded("zero_damaged_pages", "off", B),
 ];
 
-/// The settings of sessions, and then those of the server.
-pub(crate) fn all() -> impl Iterator<Item = &'static Setting> {
+/// The settings of a version.
+pub(crate) fn all(version: PostgresVersion) -> impl Iterator<Item = &'static Setting> {
+    let added: &[Setting] = if version.is_18() { ADDED } else { &[] };
+    declared_in_15().filter_map(move |setting| setting.in_version(version)).chain(added)
+}
+
+fn declared_in_15() -> impl Iterator<Item = &'static Setting> {
     SETTINGS.iter().chain(super::server::SETTINGS)
 }
 
-/// The setting of this name, without regard to case.
+impl Setting {
+    /// A setting of version 15 as `version` declares it, if it does.
+    fn in_version(&'static self, version: PostgresVersion) -> Option<&'static Setting> {
+        match version {
+            PostgresVersion::V15 => Some(self),
+            PostgresVersion::V18 if DROPPED.contains(&self.name) => None,
+            PostgresVersion::V18 => CHANGED.iter().find(|new| new.name == self.name).or(Some(self)),
+        }
+    }
+}
+
+/// The setting of this name in the oldest version that has it, without regard to case.
 pub(crate) fn find(name: &str) -> Option<&'static Setting> {
-    // Old spellings that clients still send.
-    let name = if name.eq_ignore_ascii_case("time zone") { "TimeZone" } else { name };
-    all().find(|s| s.name.eq_ignore_ascii_case(name))
+    find_in(name, PostgresVersion::V15).or_else(|| ADDED.iter().find(|s| s.name.eq_ignore_ascii_case(name)))
+}
+
+/// The setting of this name in a version, without regard to case.
+pub(crate) fn find_in(name: &str, version: PostgresVersion) -> Option<&'static Setting> {
+    let name = match name {
+        // An old spelling that clients still send.
+        _ if name.eq_ignore_ascii_case("time zone") => "TimeZone",
+        _ if name.eq_ignore_ascii_case(PostgresVersion::STORED_SETTING) => POSTGRES_VERSION,
+        name => name,
+    };
+    let is_named = |setting: &&Setting| setting.name.eq_ignore_ascii_case(name);
+    match declared_in_15().find(is_named) {
+        Some(setting) => setting.in_version(version),
+        None if version.is_18() => ADDED.iter().find(is_named),
+        None => None,
+    }
+}
+
+/// The settings that clients of a version are told of.
+pub(crate) fn reported_in(version: PostgresVersion) -> &'static [&'static Setting] {
+    static REPORTED: std::sync::LazyLock<[Vec<&'static Setting>; 2]> = std::sync::LazyLock::new(|| {
+        PostgresVersion::ALL.map(|version| all(version).filter(|setting| setting.reported).collect())
+    });
+    &REPORTED[version as usize]
 }

@@ -67,14 +67,33 @@ fn wrong_names_and_values_are_refused() {
 
 #[test]
 fn names_are_unique_and_defaults_are_values() {
-    for (i, s) in SETTINGS.iter().enumerate() {
-        let again = SETTINGS[..i].iter().find(|o| o.name.eq_ignore_ascii_case(s.name));
-        assert!(again.is_none(), "{} is listed twice", s.name);
-        if s.can_be_set() {
-            let normal = normalise(s, s.default, s.default).unwrap();
-            assert_eq!(normal, s.default, "{}", s.name);
+    for version in PostgresVersion::ALL {
+        let all: Vec<&Setting> = table::all(version).collect();
+        for (i, s) in all.iter().enumerate() {
+            let again = all[..i].iter().find(|o| o.name.eq_ignore_ascii_case(s.name));
+            assert!(again.is_none(), "{} is listed twice", s.name);
+            if s.can_be_set() {
+                let normal = normalise(s, s.default, s.default).unwrap();
+                assert_eq!(normal, s.default, "{}", s.name);
+            }
         }
     }
+}
+
+#[test]
+fn the_version_decides_which_settings_exist_and_are_reported() {
+    let options = "-c vacuum_truncate=off -c postgres_version=18";
+    let (mut old, mut new) = (settings(), logged_in("root", &[("options".into(), options.into())]));
+    assert_eq!(&*new.show("server_version_num").unwrap().1, "180000");
+    assert_eq!(&*new.show("vacuum_truncate").unwrap().1, "off");
+    assert_eq!(old.show("vacuum_truncate").unwrap_err().state.code(), "42704");
+    assert_eq!(new.show("force_parallel_mode").unwrap_err().state.code(), "42704");
+    assert_eq!(new.set("postgres_version", Some("15"), false).unwrap_err().state.code(), "55P02");
+    for settings in [&mut old, &mut new] {
+        settings.set("search_path", Some("app"), false).unwrap();
+    }
+    assert!(old.changed_reports().is_empty());
+    assert_eq!(new.changed_reports(), [("search_path", Arc::from("app"))]);
 }
 
 #[test]

@@ -64,6 +64,8 @@ pub(crate) enum Kind {
     Object(&'static str, &'static [&'static str]),
     /// A comma-separated list of identifiers.
     List,
+    /// Some of the words `set` and `inherit`, separated by commas.
+    SelfGrant,
     /// A known time zone.
     TimeZone,
     /// A list of abbreviations of time zones.
@@ -334,6 +336,15 @@ impl Kind {
                     return Err(invalid(name, value).with_detail(detail));
                 }
                 Ok(value.to_owned())
+            }
+            Kind::SelfGrant => {
+                let words = super::list::split(value).ok_or_else(|| invalid(name, value))?;
+                match words.iter().find(|word| !matches!(word.as_str(), "set" | "inherit")) {
+                    Some(word) => {
+                        Err(invalid(name, value).with_detail(format!("Unrecognized key word: \"{word}\".")))
+                    }
+                    None => Ok(value.to_owned()),
+                }
             }
             Kind::TimeZone => TimeZone::parse(value).map(|zone| zone.name()),
             Kind::Abbreviations => match Abbreviations::named(value) {

@@ -1,7 +1,7 @@
 //! What ALTER TABLE tells PostgreSQL of how to keep a table, and how many may connect to a database.
 
 use meridian_catalog::{Hint, IndexDesc, NamedPart, Part, TableDesc, index_parameters_text, must_be_owner};
-use meridian_datum::{DataType, Result, SqlError, SqlState};
+use meridian_datum::{DataType, PostgresVersion, Result, SqlError, SqlState};
 
 use super::DdlBinder;
 use super::parameters::check_column_option;
@@ -12,6 +12,11 @@ use crate::parse::HintSyntax;
 /// `CONNECTION LIMIT`, unless it is none.
 pub(super) fn connection_hint(limit: i32) -> Option<((Part, Hint), String)> {
     (limit >= 0).then(|| ((Part::Whole, Hint::Connections), limit.to_string()))
+}
+
+/// The name under which a database or a role stores a setting.
+pub(super) fn stored_setting(name: &str) -> &str {
+    if name.eq_ignore_ascii_case("postgres_version") { PostgresVersion::STORED_SETTING } else { name }
 }
 
 impl DdlBinder<'_> {
@@ -36,7 +41,7 @@ impl DdlBinder<'_> {
         }
         let database = self.own_database(name)?;
         let mut hints = database.notes.hints.clone();
-        let mut settings = meridian_catalog::settings_in(&hints);
+        let (setting, mut settings) = (setting.map(stored_setting), meridian_catalog::settings_in(&hints));
         settings.retain(|(known, _)| setting.is_some_and(|setting| setting != known));
         settings.extend(setting.zip(value).map(|(name, value)| (name.to_owned(), value.to_owned())));
         let text: String = settings.iter().map(|(name, value)| format!("{name}={value}\0")).collect();

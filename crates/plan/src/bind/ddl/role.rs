@@ -275,6 +275,7 @@ impl DdlBinder<'_> {
             self.check_changes(&role, "permission denied", "must be superuser to alter superusers")?;
         }
         let mut next = RoleDesc::clone(&role);
+        let setting = setting.map(super::hint::stored_setting);
         let is_set = |s: &RoleSetting| s.database == database && setting.is_none_or(|name| s.name == name);
         next.settings.retain(|s| !is_set(s));
         if let (Some(name), Some(value)) = (setting, value) {

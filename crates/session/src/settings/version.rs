@@ -1,0 +1,53 @@
+//! The setting `postgres_version`, which is fixed at login and decides which other settings exist.
+
+use meridian_datum::{PostgresVersion, SqlError};
+use meridian_types::Gate;
+
+use super::table::{self, POSTGRES_VERSION};
+use super::{Layer, Settings};
+use crate::cluster_settings::ClusterSettings;
+
+/// The version among a session's defaults.
+pub(super) fn version_in(defaults: &Layer) -> PostgresVersion {
+    defaults.get(POSTGRES_VERSION).and_then(|name| PostgresVersion::named(name)).unwrap_or_default()
+}
+
+fn version_given(name: &str, value: &str) -> Option<PostgresVersion> {
+    let is_version =
+        [POSTGRES_VERSION, PostgresVersion::STORED_SETTING].iter().any(|own| own.eq_ignore_ascii_case(name));
+    PostgresVersion::named(value).filter(|_| is_version)
+}
+
+/// The last version that these settings name.
+pub(super) fn version_at_login<'a>(
+    given: impl DoubleEndedIterator<Item = &'a (String, String)>,
+) -> PostgresVersion {
+    given.rev().find_map(|(name, value)| version_given(name, value)).unwrap_or_default()
+}
+
+/// Refuses version 18 while nodes of an earlier release may get the session's work.
+pub(crate) fn check_version_is_open(
+    version: PostgresVersion,
+    cluster: &ClusterSettings,
+) -> Result<(), SqlError> {
+    if version.is_18() && !cluster.has(Gate::Sql4) {
+        return Err(SqlError::unsupported("postgres_version = 18 before the cluster's upgrade is complete"));
+    }
+    Ok(())
+}
+
+impl Settings {
+    /// Checks a value that a database or a role is to store. Their sessions may have either version.
+    pub(crate) fn check_stored(
+        &self,
+        name: &str,
+        value: &str,
+        cluster: &ClusterSettings,
+    ) -> Result<(), SqlError> {
+        check_version_is_open(version_given(name, value).unwrap_or_default(), cluster)?;
+        let own = version_in(&self.defaults);
+        let has_it = |version: &PostgresVersion| table::find_in(name, *version).is_some();
+        let version = [own].into_iter().chain(PostgresVersion::ALL).find(has_it).unwrap_or(own);
+        Settings::start_value(&mut Layer::new(), version, name, value)
+    }
+}
