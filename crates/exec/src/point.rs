@@ -230,6 +230,7 @@ impl CompiledPoint {
             exprs.extend(p.checks.iter().map(|check| &check.condition).chain(p.returning.iter().flatten()));
             let write = RowWrite { table: &p.table, writer: &self.writer, assigned: Some(&self.changed) };
             write.load(ctx.stmt, exprs, &mut old).await?;
+            large::load_returned(ctx.stmt, &p.table, p.returns_old.as_deref(), &mut old).await?;
         }
         let row = Row::Values(&old);
         let resolved = ctx.resolve_row(p.assignments.iter().map(|(_, e)| e), row).await?;
@@ -244,7 +245,8 @@ impl CompiledPoint {
         }
         let mut writes = Vec::with_capacity(1 + 2 * self.writer.secondary.len());
         self.writer.update(&old, &new[0], &self.changed, &stmt.large, &mut writes)?;
-        stmt.note_rows(&p.table, &self.writer, Written::Updated(&[old], &new)).await?;
+        let old = [old];
+        stmt.note_rows(&p.table, &self.writer, Written::Updated(&old, &new)).await?;
         stmt.write(writes).await?;
         for exclusion in self.writer.exclusions.iter().filter(|e| e.is_constrained_by(&self.changed)) {
             Box::pin(exclusion.check(stmt, &p.table, &new)).await?;
@@ -252,7 +254,12 @@ impl CompiledPoint {
         stmt.session.note_written(p.table.id, 1);
         let rows = match &p.returning {
             None => None,
-            Some(exprs) => Some(Box::pin(ops::project(ctx, exprs, &table_batch(&p.table, &new))).await?),
+            Some(exprs) => {
+                let types = p.table.columns.iter().map(|c| c.ty.of_values()).collect();
+                let mut returning = dml::Returning::new(exprs, p.returns_old.as_deref(), (types, &[]), 1);
+                returning.push(Some(old[0].as_slice()), Some(new[0].as_slice()), &[]);
+                Box::pin(returning.finish(ctx)).await?
+            }
         };
         Ok((rows, 1))
     }

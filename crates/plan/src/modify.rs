@@ -5,6 +5,7 @@
 //! order, then checks in name order, then unique indexes in order of creation.
 
 use meridian_catalog::{IndexId, TableRef, TriggerTime};
+use meridian_datum::DataType;
 use meridian_kv_api::Locking;
 
 use crate::expr::Expr;
@@ -20,9 +21,12 @@ pub struct Modify {
     pub action: ModifyAction,
     /// The constraints to check on new rows.
     pub checks: Vec<Check>,
-    /// `RETURNING`. For INSERT over the new row; for UPDATE over the new row followed by the input's columns after the
-    /// old row (FROM); for DELETE over the old row followed by the same (USING). "Row" is all of the table's columns.
+    /// `RETURNING`. It is over the new row, or the old one if that is deleted. Behind it come the input's columns after
+    /// the table's (FROM, USING), and then those of `returns_old`.
     pub returning: Option<Vec<Expr>>,
+    /// Set if RETURNING asks how a row was changed. It then also sees whether there is an old row, whether there is a new
+    /// one, and the old row's values at these ordinals.
+    pub returns_old: Option<Vec<usize>>,
     /// The table whose row must exist, for an interleaved table.
     pub parent: Option<TableRef>,
     /// Tables interleaved in this one, whose rows follow a deleted or re-keyed row.
@@ -64,6 +68,16 @@ impl Modify {
             exprs.extend(assignments.iter().map(|(_, e)| e));
         }
         exprs.into_iter().any(|e| e.calls_stable() || e.has_subquery())
+    }
+
+    /// The types of the [`Self::width`] columns of a row that is written.
+    pub fn row_types(&self) -> Vec<DataType> {
+        let mut types: Vec<DataType> = self.table.columns.iter().map(|c| c.ty.of_values()).collect();
+        if let Some(routing) = &self.routing {
+            types.extend([DataType::Oid, DataType::Int8]);
+            types.extend_from_slice(&routing.carried);
+        }
+        types
     }
 
     /// How many columns a row has that is written.
@@ -121,13 +135,14 @@ pub enum ModifyAction {
 /// `WHEN [NOT] MATCHED [AND condition] THEN ...`. Its expressions are over the row of the input.
 #[derive(Clone, Debug)]
 pub struct MergeClause {
-    /// For rows that match one of the table.
-    pub matched: bool,
+    /// True for the rows of the clause's kind: matched, not matched by target, or not matched by source.
+    pub kind: Expr,
     /// Fits only where it is true.
     pub condition: Option<Expr>,
     /// What policies ask of the row that is changed or removed: 42501 where it is not true.
     pub allowed: Option<Expr>,
-    /// The write, as if it were a statement's own, but without an input; `None` for `DO NOTHING`.
+    /// The write, as if it were a statement's own, but without an input; `None` for `DO NOTHING`. If the MERGE has
+    /// RETURNING, an INSERT or UPDATE returns its whole new row.
     pub write: Option<Modify>,
 }
 
@@ -161,9 +176,9 @@ pub struct OnConflict {
 }
 
 impl OnConflict {
-    /// Whether the rows for RETURNING have one column more, which tells whether they were there.
-    pub fn tells_met(&self) -> bool {
-        matches!(self.action, ConflictAction::Update { tells_met: true, .. })
+    /// `true` if RETURNING needs the rows that DO UPDATE replaces.
+    pub fn keeps_old(&self) -> bool {
+        matches!(self.action, ConflictAction::Update { keeps_old: true, .. })
     }
 }
 
@@ -178,8 +193,8 @@ pub enum ConflictAction {
         assignments: Vec<(usize, Expr)>,
         /// Over the same; the row is left alone unless true.
         filter: Option<Expr>,
-        /// RETURNING sees one column more: 1 where the row was there, else 0.
-        tells_met: bool,
+        /// The statement has [`Modify::returns_old`].
+        keeps_old: bool,
     },
 }
 
@@ -217,8 +232,10 @@ pub struct PointUpdate {
     pub assignments: Vec<(usize, Expr)>,
     /// Constraints to check on the new row.
     pub checks: Vec<Check>,
-    /// Over the new row.
+    /// Over the new row, and the columns of `returns_old`.
     pub returning: Option<Vec<Expr>>,
+    /// See [`Modify::returns_old`].
+    pub returns_old: Option<Vec<usize>>,
 }
 
 /// `DELETE ... WHERE key = value`, of a table without interleaved children.

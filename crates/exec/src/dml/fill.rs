@@ -76,6 +76,7 @@ fn fill_from<'a>(
             action: ModifyAction::Insert { source: InsertSource::Rows(Vec::new()), on_conflict: None },
             checks: Vec::new(),
             returning: None,
+            returns_old: None,
             parent: None,
             children: Vec::new(),
             has_keys: false,

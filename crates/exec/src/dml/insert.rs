@@ -9,7 +9,9 @@ use meridian_plan::modify::{ConflictAction, InsertSource, OnConflict};
 use meridian_plan::{Operator as Op, Plan};
 use meridian_types::Key;
 
-use super::{Loader, TableRow, Target, WRITE_ROWS, duplicate_key, literal_row, partitioned, upsert};
+use super::{
+    Loader, TableRow, Target, Upserted, WRITE_ROWS, duplicate_key, literal_row, partitioned, upsert,
+};
 use crate::changes::Written;
 use crate::ops::{self, BoxOperator};
 use crate::table::{Wanted, holders};
@@ -225,8 +227,8 @@ impl<'t, 'a> Inserter<'t, 'a> {
                 e
             })?;
             self.taken += count;
-            self.affected += written.len() as u64;
-            self.target.wrote_parts(TriggerEvent::Insert, &[], &written).await?;
+            self.affected += written.new.len() as u64;
+            self.target.wrote_parts(TriggerEvent::Insert, &[], &written.new).await?;
             return self.target.returning(&written, out).await;
         }
         if let Err((at, error)) = self.target.constraints.check(self.target.ctx, &rows).await {
@@ -253,7 +255,7 @@ impl<'t, 'a> Inserter<'t, 'a> {
                     self.target.added(&rows).await?;
                 }
                 self.taken += rows.len();
-                rows
+                Upserted { new: rows, old: Vec::new() }
             }
             Some(on_conflict) => {
                 let mut rows = rows;
@@ -263,7 +265,7 @@ impl<'t, 'a> Inserter<'t, 'a> {
                 upsert::run(self.target, on_conflict, rows, &mut self.upsert).await?
             }
         };
-        self.affected += written.len() as u64;
+        self.affected += written.new.len() as u64;
         self.target.returning(&written, out).await
     }
 }

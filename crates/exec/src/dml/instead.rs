@@ -1,72 +1,78 @@
 //! Writes to views whose INSTEAD OF triggers do what there is to do.
 
 use meridian_catalog::TriggerEvent;
-use meridian_datum::{Batch, Result, SqlError};
+use meridian_datum::{Batch, Result};
+use meridian_plan::Plan;
 use meridian_plan::modify::{InsertSource, Modify, ModifyAction};
-use meridian_plan::{Expr, Plan};
 
-use super::{Constraints, TableRow, Triggers, literal_row, table_batch};
+use super::merge::{Deed, decide, deeds_of, give_back};
+use super::{Constraints, TableRow, Triggers, events_and_columns, literal_row};
 use crate::context::Ctx;
 use crate::ops::{self, project};
 
+fn triggers_of(ctx: Ctx<'_>, plan: &Modify) -> Triggers {
+    Triggers::of(ctx.stmt, &plan.table).unwrap_or_else(|| Triggers::none(&plan.table))
+}
+
 /// Hands each row to the triggers; returns how many they have not left alone.
 pub(super) async fn run(ctx: Ctx<'_>, plan: &Modify, out: &mut Vec<Batch>) -> Result<u64> {
-    let triggers = Triggers::of(ctx.stmt, &plan.table).unwrap_or_else(|| Triggers::none(&plan.table));
-    let (event, assignments): (_, &[(usize, Expr)]) = match &plan.action {
-        ModifyAction::Insert { .. } => (TriggerEvent::Insert, &[]),
-        ModifyAction::Update { assignments, .. } => (TriggerEvent::Update, assignments),
-        ModifyAction::Delete { .. } => (TriggerEvent::Delete, &[]),
-        ModifyAction::Merge { .. } => return Err(SqlError::internal("MERGE writes to no view")),
-    };
-    let changed: Vec<usize> = assignments.iter().map(|(ordinal, _)| *ordinal).collect();
-    triggers.before_statement(ctx.stmt, event, &changed).await?;
-    let written = match &plan.action {
+    let triggers = triggers_of(ctx, plan);
+    let (events, changed) = events_and_columns(plan);
+    for event in &events {
+        triggers.before_statement(ctx.stmt, *event, &changed).await?;
+    }
+    let mut written = 0;
+    match &plan.action {
         ModifyAction::Insert { source, .. } => {
-            let mut written = Vec::new();
-            for row in new_rows(ctx, source).await? {
-                ctx.stmt.checkpoint().await?;
-                let Some(row) = triggers.instead(ctx.stmt, event, None, Some(row)).await? else { continue };
-                check_options(ctx, plan, &row).await?;
-                written.push(row);
-            }
-            returning(ctx, plan, &table_batch(&plan.table, &written), out).await?;
-            written.len()
+            let done = hand_over(ctx, plan, &triggers, insertions(new_rows(ctx, source).await?)).await?;
+            written += done.len();
+            give_back(ctx, plan, &[], &done, out).await?;
         }
-        ModifyAction::Update { input, .. } | ModifyAction::Delete { input } => {
-            let width = plan.width();
-            let mut written = 0;
+        ModifyAction::Update { input, .. }
+        | ModifyAction::Delete { input }
+        | ModifyAction::Merge { input, .. } => {
             for batch in all(ctx, input).await? {
-                let exprs: Vec<Expr> = assignments.iter().map(|(_, e)| e.clone()).collect();
-                let values = project(ctx, &exprs, &batch).await?;
-                let mut returned = Batch::with_capacity(input.types.iter(), batch.len());
-                for r in 0..batch.len() {
-                    ctx.stmt.checkpoint().await?;
-                    let mut old = batch.row(r);
-                    let rest = old.split_off(width);
-                    let mut new = (event == TriggerEvent::Update).then(|| old.clone());
-                    if let Some(row) = &mut new {
-                        for (at, ordinal) in changed.iter().enumerate() {
-                            row[*ordinal] = values.column(at).get(r);
-                        }
-                    }
-                    let Some(row) = triggers.instead(ctx.stmt, event, Some(&old), new).await? else {
-                        continue;
-                    };
-                    check_options(ctx, plan, &row).await?;
-                    written += 1;
-                    // What is removed is returned as it was.
-                    let mut row = if event == TriggerEvent::Delete { old } else { row };
-                    row.extend(rest);
-                    returned.push_row(&row);
-                }
-                returning(ctx, plan, &returned, out).await?;
+                let deeds = match &plan.action {
+                    ModifyAction::Merge { clauses, .. } => decide(ctx, plan, clauses, &batch).await?,
+                    _ => deeds_of(ctx, plan, (0, plan), &batch).await?,
+                };
+                let done = hand_over(ctx, plan, &triggers, deeds).await?;
+                written += done.len();
+                give_back(ctx, plan, &input.types, &done, out).await?;
             }
-            written
         }
-        ModifyAction::Merge { .. } => 0,
-    };
-    triggers.after_statement(ctx.stmt, event, &changed).await?;
+    }
+    for event in events.into_iter().rev() {
+        triggers.after_statement(ctx.stmt, event, &changed).await?;
+    }
     Ok(written as u64)
+}
+
+fn insertions(rows: Vec<TableRow>) -> Vec<Deed> {
+    rows.into_iter().map(|row| Deed { clause: 0, old: None, new: Some(row), rest: Vec::new() }).collect()
+}
+
+/// Calls the triggers for each row. Returns the deeds that they have done, with the new rows that they gave.
+async fn hand_over(ctx: Ctx<'_>, plan: &Modify, triggers: &Triggers, deeds: Vec<Deed>) -> Result<Vec<Deed>> {
+    let mut done = Vec::with_capacity(deeds.len());
+    for mut deed in deeds {
+        ctx.stmt.checkpoint().await?;
+        let event = match (&deed.old, &deed.new) {
+            (None, _) => TriggerEvent::Insert,
+            (_, None) => TriggerEvent::Delete,
+            _ => TriggerEvent::Update,
+        };
+        let Some(row) = triggers.instead(ctx.stmt, event, deed.old.as_ref(), deed.new.take()).await? else {
+            continue;
+        };
+        // A deleted row is returned as it was.
+        if event != TriggerEvent::Delete {
+            check_options(ctx, plan, &row).await?;
+            deed.new = Some(row);
+        }
+        done.push(deed);
+    }
+    Ok(done)
 }
 
 /// Checks the row that a trigger has returned against `WITH CHECK OPTION` of the views above the trigger's.
@@ -109,11 +115,4 @@ async fn all(ctx: Ctx<'_>, input: &Plan) -> Result<Vec<Batch>> {
         batches.push(batch);
     }
     Ok(batches)
-}
-
-async fn returning(ctx: Ctx<'_>, plan: &Modify, rows: &Batch, out: &mut Vec<Batch>) -> Result<()> {
-    if let Some(exprs) = plan.returning.as_ref().filter(|_| !rows.is_empty()) {
-        out.push(project(ctx, exprs, rows).await?);
-    }
-    Ok(())
 }

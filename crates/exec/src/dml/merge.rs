@@ -6,30 +6,40 @@
 use std::collections::HashSet;
 
 use meridian_catalog::TriggerEvent;
-use meridian_datum::{Batch, Result, SqlError, SqlState};
-use meridian_plan::modify::{InsertSource, MergeClause, ModifyAction};
+use meridian_datum::{Batch, DataType, Datum, Result, SqlError, SqlState};
+use meridian_plan::modify::{InsertSource, MergeClause, Modify, ModifyAction};
 use meridian_plan::{Expr, Plan};
 use meridian_types::Key;
 
-use super::{Inserter, TableRow, Target, remove, update};
+use super::{Inserter, Returning, TableRow, Target, WRITE_ROWS, remove, update};
+use crate::context::Ctx;
 use crate::ops;
 
-/// What a clause does to one row.
-enum Deed {
-    Insert(TableRow),
-    Update { old: TableRow, new: TableRow },
-    Delete(TableRow),
+/// The change that a clause makes to one row. An insertion has no old row, and a deletion no new one.
+pub(super) struct Deed {
+    /// The index of the clause.
+    pub(super) clause: usize,
+    pub(super) old: Option<TableRow>,
+    pub(super) new: Option<TableRow>,
+    /// The input's columns behind the table's. Empty without RETURNING.
+    pub(super) rest: Vec<Datum>,
 }
 
 /// Runs a MERGE; returns how many rows were added, changed and removed.
-pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClause]) -> Result<u64> {
+pub(super) async fn run(
+    target: &Target<'_>,
+    input: &Plan,
+    clauses: &[MergeClause],
+    out: &mut Vec<Batch>,
+) -> Result<u64> {
     let ctx = target.ctx;
     let mut targets = Vec::with_capacity(clauses.len());
     for clause in clauses {
         targets.push(clause.write.as_ref().map(|write| Target::new(ctx, write)).transpose()?);
     }
+    let own = |deed: &Deed| targets[deed.clause].as_ref().expect("a clause with a deed writes");
     let mut memory = ctx.stmt.memory.reservation();
-    let mut deeds: Vec<(usize, Deed)> = Vec::new();
+    let mut deeds: Vec<Deed> = Vec::new();
     let (mut affected, mut touched) = (0, HashSet::new());
     let mut op = target.input(input)?;
     while let Some(batch) = op.next().await? {
@@ -38,171 +48,208 @@ pub(super) async fn run(target: &Target<'_>, input: &Plan, clauses: &[MergeClaus
         if deeds.len() + batch.len() > 1 {
             memory.grow(2 * batch.heap_size() + batch.len() * target.plan.width() * 48)?;
         }
-        deeds.extend(decide(target, clauses, &targets, &batch).await?);
-        if let Some((clause, deed)) = deeds.pop_if(|_| target.is_row_by_row) {
-            let own = targets[clause].as_ref().expect("a clause with a deed writes");
-            affected += one(own, deed, &mut touched).await?;
+        for mut deed in decide(ctx, target.plan, clauses, &batch).await? {
+            let own = own(&deed);
+            if let (ModifyAction::Update { assignments, .. }, Some(new)) = (&own.plan.action, &mut deed.new) {
+                own.writer.complete_change(
+                    ctx.stmt,
+                    deed.old.as_deref(),
+                    new,
+                    assignments.iter().map(|(o, _)| *o),
+                )?;
+            }
+            deeds.push(deed);
+        }
+        if let Some(mut deed) = deeds.pop_if(|_| target.is_row_by_row)
+            && one(own(&deed), &mut deed, &mut touched).await?
+        {
+            affected += 1;
+            give_back(ctx, target.plan, &input.types, &[deed], out).await?;
         }
     }
     drop(op);
     if deeds.len() > 1 {
         targets.iter().flatten().for_each(Target::expect_several_writes);
     }
+    if target.plan.returning.is_some() {
+        target.expect_several_writes();
+    }
     if target.triggers.is_some() || target.parts.as_ref().is_some_and(|parts| parts.have_triggers()) {
-        for (clause, deed) in deeds {
+        for mut deed in deeds {
             ctx.stmt.checkpoint().await?;
-            let own = targets[clause].as_ref().expect("a clause with a deed writes");
-            affected += one(own, deed, &mut touched).await?;
+            if one(own(&deed), &mut deed, &mut touched).await? {
+                affected += 1;
+                give_back(ctx, target.plan, &input.types, &[deed], out).await?;
+            }
         }
         return Ok(affected);
     }
-    let mut by_clause: Vec<Vec<Deed>> = clauses.iter().map(|_| Vec::new()).collect();
-    for (clause, deed) in deeds {
-        if let Deed::Update { old, .. } | Deed::Delete(old) = &deed
-            && !touched.insert(target.key(old)?)
-        {
+    for old in deeds.iter().filter_map(|deed| deed.old.as_ref()) {
+        if !touched.insert(target.key(old)?) || target.is_taken(old)? {
             return Err(second_time());
         }
-        by_clause[clause].push(deed);
     }
     // Rows that go make room for those that change, and both for those that come.
     for event in [TriggerEvent::Delete, TriggerEvent::Update, TriggerEvent::Insert] {
-        for (own, deeds) in targets.iter().zip(&mut by_clause) {
+        for (clause, own) in targets.iter().enumerate() {
             let Some(own) = own.as_ref().filter(|own| own.events_and_columns().0 == [event]) else {
                 continue;
             };
-            affected += all(own, std::mem::take(deeds)).await?;
+            let of_clause: Vec<&mut Deed> = deeds.iter_mut().filter(|deed| deed.clause == clause).collect();
+            affected += all(own, of_clause).await?;
         }
+    }
+    for deeds in deeds.chunks(WRITE_ROWS) {
+        ctx.stmt.checkpoint().await?;
+        give_back(ctx, target.plan, &input.types, deeds, out).await?;
     }
     Ok(affected)
 }
 
-/// What is done to the rows of a batch, in their order, each with the number of its clause.
-async fn decide(
-    target: &Target<'_>,
+/// Evaluates RETURNING for rows that were written. `input` are the types of the statement's input.
+pub(super) async fn give_back(
+    ctx: Ctx<'_>,
+    plan: &Modify,
+    input: &[DataType],
+    deeds: &[Deed],
+    out: &mut Vec<Batch>,
+) -> Result<()> {
+    let Some(mut returning) = Returning::of(plan, input, deeds.len()) else { return Ok(()) };
+    for deed in deeds {
+        // A new row of a table with descendants goes to that table itself, and lacks the columns of routed rows.
+        let padded = deed.new.as_ref().filter(|new| new.len() < plan.width()).map(|new| {
+            let mut row = new.clone();
+            row.push(Datum::Int(i64::from(plan.table.id.oid())));
+            row.resize(plan.width(), Datum::Null);
+            row
+        });
+        returning.push(deed.old.as_deref(), padded.as_deref().or(deed.new.as_deref()), &deed.rest);
+    }
+    out.extend(returning.finish(ctx).await?);
+    Ok(())
+}
+
+/// The changes that the clauses make to the rows of a batch, in the order of the rows.
+pub(super) async fn decide(
+    ctx: Ctx<'_>,
+    plan: &Modify,
     clauses: &[MergeClause],
-    targets: &[Option<Target<'_>>],
     batch: &Batch,
-) -> Result<Vec<(usize, Deed)>> {
-    // A column of the table's row that is never NULL.
-    let mark = match target.parts {
-        None => target.plan.table.key_ordinals()[0],
-        Some(_) => target.plan.table.columns.len(),
-    };
-    let is_matched = |row: u32| !batch.column(mark).get(row as usize).is_null();
-    let mut open: Vec<u32> = (0..batch.len() as u32).collect();
-    let mut found: Vec<Option<(usize, Deed)>> = (0..batch.len()).map(|_| None).collect();
+) -> Result<Vec<Deed>> {
+    let mut found: Vec<Option<Deed>> = (0..batch.len()).map(|_| None).collect();
+    let mut is_open = vec![true; batch.len()];
     for (number, clause) in clauses.iter().enumerate() {
-        let (mut fitting, mut others): (Vec<u32>, Vec<u32>) =
-            open.into_iter().partition(|row| is_matched(*row) == clause.matched);
+        let is_of_kind = truths(ctx, &clause.kind, batch).await?;
+        let mut fitting: Vec<u32> =
+            (0..batch.len()).filter(|row| is_open[*row] && is_of_kind[*row]).map(|row| row as u32).collect();
         if let Some(condition) = clause.condition.as_ref().filter(|_| !fitting.is_empty()) {
-            let holds = truths(target, condition, &batch.gather(&fitting)).await?;
-            let (yes, no): (Vec<_>, Vec<_>) = fitting.iter().zip(holds).partition(|(_, holds)| *holds);
-            others.extend(no.into_iter().map(|(row, _)| *row));
-            others.sort_unstable();
-            fitting = yes.into_iter().map(|(row, _)| *row).collect();
+            let mut holds = truths(ctx, condition, &batch.gather(&fitting)).await?.into_iter();
+            fitting.retain(|_| holds.next() == Some(true));
         }
-        open = others;
-        let Some(own) = targets[number].as_ref().filter(|_| !fitting.is_empty()) else { continue };
+        fitting.iter().for_each(|row| is_open[*row as usize] = false);
+        let Some(write) = clause.write.as_ref().filter(|_| !fitting.is_empty()) else { continue };
         let rows = batch.gather(&fitting);
         if let Some(allowed) = &clause.allowed
-            && truths(target, allowed, &rows).await?.contains(&false)
+            && truths(ctx, allowed, &rows).await?.contains(&false)
         {
-            return Err(hidden(target));
+            return Err(hidden(plan));
         }
-        for (row, deed) in fitting.into_iter().zip(events_and_columns(own, &rows).await?) {
-            found[row as usize] = Some((number, deed));
+        for (row, deed) in fitting.into_iter().zip(deeds_of(ctx, plan, (number, write), &rows).await?) {
+            found[row as usize] = Some(deed);
         }
     }
     Ok(found.into_iter().flatten().collect())
 }
 
 /// For each row whether a condition is true.
-async fn truths(target: &Target<'_>, condition: &Expr, rows: &Batch) -> Result<Vec<bool>> {
-    let values = ops::project(target.ctx, std::slice::from_ref(condition), rows).await?;
+async fn truths(ctx: Ctx<'_>, condition: &Expr, rows: &Batch) -> Result<Vec<bool>> {
+    let values = ops::project(ctx, std::slice::from_ref(condition), rows).await?;
     Ok((0..values.len()).map(|row| values.column(0).get(row).as_bool() == Some(true)).collect())
 }
 
-/// What a clause does to rows that it fits.
-async fn events_and_columns(own: &Target<'_>, rows: &Batch) -> Result<Vec<Deed>> {
-    let old = |row: usize| {
-        let mut old = rows.row(row);
-        old.truncate(own.plan.width());
-        old
-    };
-    Ok(match &own.plan.action {
-        ModifyAction::Insert { source: InsertSource::Query { row, .. }, .. } => {
-            let new = ops::project(own.ctx, row, rows).await?;
-            (0..rows.len()).map(|row| Deed::Insert(new.row(row))).collect()
-        }
-        ModifyAction::Update { assignments, .. } => {
-            let exprs: Vec<Expr> = assignments.iter().map(|(_, e)| e.clone()).collect();
-            let values = ops::project(own.ctx, &exprs, rows).await?;
-            let mut deeds = Vec::with_capacity(rows.len());
-            for row in 0..rows.len() {
-                let old = old(row);
-                let mut new = old.clone();
-                for (at, (ordinal, _)) in assignments.iter().enumerate() {
-                    new[*ordinal] = values.column(at).get(row);
-                }
-                own.writer.complete_change(
-                    own.ctx.stmt,
-                    Some(&old),
-                    &mut new,
-                    assignments.iter().map(|(o, _)| *o),
-                )?;
-                deeds.push(Deed::Update { old, new });
-            }
-            deeds
-        }
-        ModifyAction::Delete { .. } => (0..rows.len()).map(|row| Deed::Delete(old(row))).collect(),
+/// The changes that one write makes to rows of the input. `clause` is its index among the clauses of `plan`.
+pub(super) async fn deeds_of(
+    ctx: Ctx<'_>,
+    plan: &Modify,
+    (clause, write): (usize, &Modify),
+    rows: &Batch,
+) -> Result<Vec<Deed>> {
+    let exprs: Vec<Expr> = match &write.action {
+        ModifyAction::Insert { source: InsertSource::Query { row, .. }, .. } => row.clone(),
+        ModifyAction::Update { assignments, .. } => assignments.iter().map(|(_, e)| e.clone()).collect(),
+        ModifyAction::Delete { .. } => Vec::new(),
         ModifyAction::Insert { .. } | ModifyAction::Merge { .. } => {
             return Err(SqlError::internal("a clause of MERGE does one thing to a row"));
         }
-    })
+    };
+    let values = ops::project(ctx, &exprs, rows).await?;
+    let deed = |row: usize| {
+        let mut old = rows.row(row);
+        let rest = old.split_off(plan.width());
+        let (old, new) = match &write.action {
+            ModifyAction::Update { assignments, .. } => {
+                let mut new = old.clone();
+                assignments
+                    .iter()
+                    .enumerate()
+                    .for_each(|(at, (ordinal, _))| new[*ordinal] = values.get(at, row));
+                (Some(old), Some(new))
+            }
+            ModifyAction::Delete { .. } => (Some(old), None),
+            _ => (None, Some(values.row(row))),
+        };
+        Deed { clause, old, new, rest: if plan.returning.is_some() { rest } else { Vec::new() } }
+    };
+    Ok((0..rows.len()).map(deed).collect())
 }
 
-/// Does to one row what its clause says, with the triggers before it. Returns how many rows were written.
-async fn one(own: &Target<'_>, deed: Deed, touched: &mut HashSet<Key>) -> Result<u64> {
-    let key = match &deed {
-        Deed::Insert(_) => None,
-        Deed::Update { old, .. } | Deed::Delete(old) => Some(own.key(old)?),
-    };
-    if key.as_ref().is_some_and(|key| touched.contains(key)) {
+/// Writes one row, with the triggers before it. Returns `false` if a trigger skips it.
+async fn one(own: &Target<'_>, deed: &mut Deed, touched: &mut HashSet<Key>) -> Result<bool> {
+    let key = deed.old.as_ref().map(|old| own.key(old)).transpose()?;
+    if let (Some(key), Some(old)) = (&key, &deed.old)
+        && (touched.contains(key) || own.is_taken(old)?)
+    {
         return Err(second_time());
     }
-    if let Deed::Delete(old) = &deed
+    if deed.new.is_none()
         && own.has_before_triggers(TriggerEvent::Delete)
-        && own.run_before_triggers(TriggerEvent::Delete, Some(old), None, &[]).await?.is_none()
+        && own.run_before_triggers(TriggerEvent::Delete, deed.old.as_ref(), None, &[]).await?.is_none()
     {
-        return Ok(0);
+        return Ok(false);
     }
-    let affected = all(own, vec![deed]).await?;
+    let is_written = all(own, vec![deed]).await? > 0;
     // A row that a trigger has left alone may be met again.
-    touched.extend(key.filter(|_| affected > 0));
-    Ok(affected)
+    touched.extend(key.filter(|_| is_written));
+    Ok(is_written)
 }
 
-/// Does to rows what their clause says.
-async fn all(own: &Target<'_>, deeds: Vec<Deed>) -> Result<u64> {
-    let mut inserter = Inserter::new(own, None);
-    let (mut old, mut new, mut none) = (Vec::new(), Vec::new(), Vec::new());
-    for deed in deeds {
-        match deed {
-            Deed::Insert(row) => inserter.push(row, &mut none).await?,
-            Deed::Update { old: before, new: after } => {
-                old.push(before);
-                new.push(after);
-            }
-            Deed::Delete(row) => old.push(row),
+/// Writes the rows of one clause. With RETURNING, each deed then has its new row as it was stored.
+async fn all(own: &Target<'_>, mut deeds: Vec<&mut Deed>) -> Result<u64> {
+    let returns = own.plan.returning.is_some();
+    let (mut old, mut new, mut stored) = (Vec::new(), Vec::new(), Vec::new());
+    for deed in &mut deeds {
+        old.extend(if returns { deed.old.clone() } else { deed.old.take() });
+        new.extend(deed.new.take());
+    }
+    let affected = match &own.plan.action {
+        _ if deeds.is_empty() => 0,
+        ModifyAction::Update { .. } => update::change(own, old, new, &mut stored).await?,
+        ModifyAction::Delete { .. } => {
+            remove(own, &old).await?;
+            old.len() as u64
         }
-    }
-    let inserted = inserter.finish(&mut none).await?;
-    if new.is_empty() {
-        remove(own, &old).await?;
-        return Ok(inserted + old.len() as u64);
-    }
-    Ok(inserted + update::change(own, old, new).await?)
+        _ => {
+            let mut inserter = Inserter::new(own, None);
+            for row in new {
+                inserter.push(row, &mut stored).await?;
+            }
+            inserter.finish(&mut stored).await?
+        }
+    };
+    // Only triggers skip rows, and those get one row at a time.
+    let rows = stored.iter().flat_map(|batch| (0..batch.len()).map(move |row| batch.row(row)));
+    deeds.into_iter().zip(rows).for_each(|(deed, row)| deed.new = Some(row));
+    Ok(affected)
 }
 
 #[cold]
@@ -212,8 +259,8 @@ fn second_time() -> SqlError {
 }
 
 #[cold]
-fn hidden(target: &Target<'_>) -> SqlError {
-    let table = &target.plan.table.name;
+fn hidden(plan: &Modify) -> SqlError {
+    let table = &plan.table.name;
     let message =
         format!("target row violates row-level security policy (USING expression) for table \"{table}\"");
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)

@@ -20,6 +20,7 @@ mod nested_writes;
 mod partition_triggers;
 mod partitioned;
 mod regional;
+mod returning;
 mod span_pages;
 mod triggers;
 mod update;
@@ -28,7 +29,7 @@ mod upsert;
 use std::sync::Arc;
 
 use meridian_catalog::{TableDesc, TriggerEvent};
-use meridian_datum::{Batch, Column, DataType, Datum, Result};
+use meridian_datum::{Batch, Datum, Result};
 use meridian_plan::modify::{ConflictAction, Modify, ModifyAction};
 use meridian_plan::{Expr, Operator as Op, Plan};
 use meridian_types::Key;
@@ -51,6 +52,7 @@ pub(crate) use load::{Loader, Lot};
 pub(crate) use nested_writes::NestedWrites;
 use partitioned::Parts;
 pub(crate) use regional::check_regional;
+pub(crate) use returning::Returning;
 pub(crate) use span_pages::SpanPages;
 pub use triggers::Triggers;
 pub(crate) use triggers::{Fired, Trigger};
@@ -64,6 +66,14 @@ const ROWS_AT_ONCE: usize = 4 * WRITE_ROWS;
 
 /// A row: one datum per column of its table.
 pub(crate) type TableRow = Vec<Datum>;
+
+/// The rows that an INSERT has added, or changed by ON CONFLICT.
+#[derive(Default)]
+struct Upserted {
+    new: Vec<TableRow>,
+    /// The row that each has replaced. Empty unless RETURNING asks for it.
+    old: Vec<Option<TableRow>>,
+}
 
 /// Does all its writes at the first call of `next`, and then yields the rows of RETURNING.
 pub(crate) struct ModifyOp<'a> {
@@ -260,34 +270,7 @@ impl<'a> Target<'a> {
 
     /// The trigger events that the statement can cause, and the ordinals of the columns that it assigns.
     fn events_and_columns(&self) -> (Vec<TriggerEvent>, Vec<usize>) {
-        let ordinals = |assignments: &[(usize, Expr)]| assignments.iter().map(|(o, _)| *o).collect();
-        match &self.plan.action {
-            ModifyAction::Insert { on_conflict: Some(c), .. } => match &c.action {
-                ConflictAction::Update { assignments, .. } => {
-                    (vec![TriggerEvent::Insert, TriggerEvent::Update], ordinals(assignments))
-                }
-                ConflictAction::Nothing => (vec![TriggerEvent::Insert], Vec::new()),
-            },
-            ModifyAction::Insert { .. } => (vec![TriggerEvent::Insert], Vec::new()),
-            ModifyAction::Update { assignments, .. } => (vec![TriggerEvent::Update], ordinals(assignments)),
-            ModifyAction::Delete { .. } => (vec![TriggerEvent::Delete], Vec::new()),
-            ModifyAction::Merge { clauses, .. } => {
-                let (mut events, mut columns) = (Vec::new(), Vec::new());
-                for write in clauses.iter().filter_map(|clause| clause.write.as_ref()) {
-                    match &write.action {
-                        ModifyAction::Update { assignments, .. } => {
-                            events.push(TriggerEvent::Update);
-                            columns.extend(assignments.iter().map(|(o, _)| *o));
-                        }
-                        ModifyAction::Delete { .. } => events.push(TriggerEvent::Delete),
-                        _ => events.push(TriggerEvent::Insert),
-                    }
-                }
-                // Statement triggers fire in this order, whatever the order of the WHEN clauses.
-                let order = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
-                (order.into_iter().filter(|event| events.contains(event)).collect(), columns)
-            }
-        }
+        events_and_columns(self.plan)
     }
 
     /// Runs the BEFORE STATEMENT triggers or, if `has_written`, queues the AFTER STATEMENT ones.
@@ -307,43 +290,50 @@ impl<'a> Target<'a> {
         Ok(())
     }
 
-    /// Evaluates RETURNING for rows of the table.
-    pub(crate) async fn returning(&self, rows: &[TableRow], out: &mut Vec<Batch>) -> Result<()> {
-        let Some(exprs) = &self.plan.returning else { return Ok(()) };
-        if rows.is_empty() {
-            return Ok(());
+    /// Evaluates RETURNING for the rows of an INSERT.
+    async fn returning(&self, rows: &Upserted, out: &mut Vec<Batch>) -> Result<()> {
+        let Some(mut returning) = Returning::of(self.plan, &[], rows.new.len()) else { return Ok(()) };
+        for (at, new) in rows.new.iter().enumerate() {
+            returning.push(rows.old.get(at).and_then(Option::as_deref), Some(new.as_slice()), &[]);
         }
-        let batch = match &self.parts {
-            None => {
-                let mut batch = table_batch(&self.plan.table, rows);
-                if let ModifyAction::Insert { on_conflict: Some(c), .. } = &self.plan.action
-                    && c.tells_met()
-                {
-                    let met = rows.iter().map(|row| row[self.plan.table.columns.len()].clone());
-                    batch.push_column(Column::from_datums(&DataType::Oid, met));
-                }
-                batch
-            }
-            Some(parts) => {
-                let types: Vec<DataType> = self.plan.table.columns.iter().map(|c| c.ty.clone()).collect();
-                let types =
-                    types.iter().chain([&DataType::Oid, &DataType::Int8]).chain(&parts.routing.carried);
-                let mut batch = Batch::with_capacity(types, rows.len());
-                rows.iter().for_each(|row| batch.push_row(row));
-                batch
-            }
-        };
-        out.push(project(self.ctx, exprs, &batch).await?);
+        out.extend(returning.finish(self.ctx).await?);
         Ok(())
     }
 
-    /// Evaluates RETURNING for a batch, which may include columns of joined tables.
+    /// Evaluates RETURNING for a batch of deleted rows, which may include columns of joined tables.
     pub(crate) async fn returning_batch(&self, batch: &Batch, out: &mut Vec<Batch>) -> Result<()> {
         let Some(exprs) = &self.plan.returning else { return Ok(()) };
         if !batch.is_empty() {
             out.push(project(self.ctx, exprs, batch).await?);
         }
         Ok(())
+    }
+}
+
+/// See [`Target::events_and_columns`].
+fn events_and_columns(plan: &Modify) -> (Vec<TriggerEvent>, Vec<usize>) {
+    let ordinals = |assignments: &[(usize, Expr)]| assignments.iter().map(|(o, _)| *o).collect();
+    match &plan.action {
+        ModifyAction::Insert { on_conflict: Some(c), .. } => match &c.action {
+            ConflictAction::Update { assignments, .. } => {
+                (vec![TriggerEvent::Insert, TriggerEvent::Update], ordinals(assignments))
+            }
+            ConflictAction::Nothing => (vec![TriggerEvent::Insert], Vec::new()),
+        },
+        ModifyAction::Insert { .. } => (vec![TriggerEvent::Insert], Vec::new()),
+        ModifyAction::Update { assignments, .. } => (vec![TriggerEvent::Update], ordinals(assignments)),
+        ModifyAction::Delete { .. } => (vec![TriggerEvent::Delete], Vec::new()),
+        ModifyAction::Merge { clauses, .. } => {
+            let (mut events, mut columns) = (Vec::new(), Vec::new());
+            for write in clauses.iter().filter_map(|clause| clause.write.as_ref()) {
+                let (own, assigned) = events_and_columns(write);
+                events.extend(own);
+                columns.extend(assigned);
+            }
+            // Statement triggers fire in this order, whatever the order of the WHEN clauses.
+            let order = [TriggerEvent::Insert, TriggerEvent::Update, TriggerEvent::Delete];
+            (order.into_iter().filter(|event| events.contains(event)).collect(), columns)
+        }
     }
 }
 
@@ -408,7 +398,9 @@ impl<'a> ModifyOp<'a> {
                 update::run(&target, input, assignments, &mut self.out).await?
             }
             ModifyAction::Delete { input } => delete::run(&target, input, &mut self.out).await?,
-            ModifyAction::Merge { input, clauses } => Box::pin(merge::run(&target, input, clauses)).await?,
+            ModifyAction::Merge { input, clauses } => {
+                Box::pin(merge::run(&target, input, clauses, &mut self.out)).await?
+            }
         };
         if !is_insert {
             self.ctx.stmt.session.note_written(self.plan.table.id, affected);

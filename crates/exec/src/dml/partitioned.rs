@@ -17,7 +17,7 @@ use meridian_types::Key;
 
 use super::insert::{FailedRow, insert_without_events};
 use super::upsert::{self, Touched};
-use super::{Inserter, TableRow, Target, Triggers};
+use super::{Inserter, TableRow, Target, Triggers, Upserted};
 use crate::context::Ctx;
 use crate::eval::Row;
 use crate::walk::Moves;
@@ -175,7 +175,7 @@ pub(super) async fn insert(
     parts: &Parts<'_>,
     rows: Vec<TableRow>,
     touched: &mut Touched,
-) -> Result<Vec<TableRow>, Failed> {
+) -> Result<Upserted, Failed> {
     let other = |e: SqlError| (None, e);
     let at = |row: usize, e: SqlError| (Some(FailedRow { row, is_constraint: true }), e);
     target.constraints.check(target.ctx, &rows).await.map_err(|(row, e)| at(row, e))?;
@@ -213,7 +213,7 @@ pub(super) async fn insert(
             return Err((failed.map(|failed| FailedRow { row: own[failed.row], ..failed }), e));
         }
     }
-    Ok(rows)
+    Ok(Upserted { new: rows, old: Vec::new() })
 }
 
 pub(super) fn conflict_of(leaf: &Leaf) -> Option<&OnConflict> {
@@ -229,8 +229,8 @@ async fn upsert_all(
     rows: Vec<TableRow>,
     places: &[usize],
     touched: &mut Touched,
-) -> Result<Vec<TableRow>> {
-    let mut written = Vec::new();
+) -> Result<Upserted> {
+    let mut written = Upserted::default();
     let mut rows = rows.into_iter();
     for run in places.chunk_by(|a, b| a == b) {
         let leaf = run[0];
@@ -243,11 +243,14 @@ async fn upsert_all(
         let conflict = conflict_of(&parts.routing.leaves[leaf]);
         let conflict =
             conflict.ok_or_else(|| SqlError::internal("all partitions have the same conflicts"))?;
-        for own in upsert::run(target, conflict, own, touched).await? {
+        let own = upsert::run(target, conflict, own, touched).await?;
+        let raised = |own: &TableRow| {
             let mut row = TableRow::new();
-            parts.raise(leaf, &own, &mut row);
-            written.push(row);
-        }
+            parts.raise(leaf, own, &mut row);
+            row
+        };
+        written.new.extend(own.new.iter().map(raised));
+        written.old.extend(own.old.iter().map(|old| old.as_ref().map(raised)));
     }
     Ok(written)
 }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use meridian_catalog::TriggerEvent;
-use meridian_datum::{Batch, Column, DataType, Datum, Result};
+use meridian_datum::{Batch, DataType, Datum, Result};
 use meridian_kv_api::{KvWrite, Locking};
 use meridian_plan::{Expr, Plan};
 use meridian_types::Key;
@@ -11,7 +11,7 @@ use meridian_types::Key;
 use super::along::{keys_stay, looks_elsewhere, may_write_along};
 use super::insert::check_parents;
 use super::regional::check_regional;
-use super::{TableRow, Target, WRITE_ROWS, duplicate_key, partitioned};
+use super::{Returning, TableRow, Target, WRITE_ROWS, duplicate_key, partitioned};
 use crate::changes::Written;
 use crate::context::Statement;
 use crate::eval::{Row, Scope};
@@ -86,11 +86,16 @@ pub(super) async fn run(
     Ok(updated)
 }
 
-/// Updates rows whose new values are already computed, without RETURNING. Returns how many were changed.
-pub(crate) async fn change(target: &Target<'_>, old: Vec<TableRow>, new: Vec<TableRow>) -> Result<u64> {
+/// Updates rows whose new values are already computed. Returns how many were changed.
+pub(crate) async fn change(
+    target: &Target<'_>,
+    old: Vec<TableRow>,
+    new: Vec<TableRow>,
+    out: &mut Vec<Batch>,
+) -> Result<u64> {
     let (assigned, changed) = columns(target);
     let rest = vec![Vec::new(); old.len()];
-    apply_all(target, &[], Changes { old, new, rest }, (&assigned, &changed), &mut Vec::new()).await
+    apply_all(target, &[], Changes { old, new, rest }, (&assigned, &changed), out).await
 }
 
 /// The columns that the statement assigns, and those that may change.
@@ -163,17 +168,11 @@ async fn apply(
         }
         write(target, &changes.old, &changes.new, changed).await?;
     }
-    if target.plan.returning.is_some() && !changes.new.is_empty() {
-        let mut batch = Batch::with_capacity(types, changes.new.len());
-        for (new, rest) in changes.new.iter().zip(&changes.rest) {
-            batch.push_with(|columns: &mut [Column]| {
-                for (c, d) in columns.iter_mut().zip(new.iter().chain(rest)) {
-                    c.push_ref(d);
-                }
-                Ok::<(), meridian_datum::SqlError>(())
-            })?;
+    if let Some(mut returning) = Returning::of(target.plan, types, changes.new.len()) {
+        for ((old, new), rest) in changes.old.iter().zip(&changes.new).zip(&changes.rest) {
+            returning.push(Some(old.as_slice()), Some(new.as_slice()), rest);
         }
-        target.returning_batch(&batch, out).await?;
+        out.extend(returning.finish(target.ctx).await?);
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use meridian_types::Key;
 
 use super::along::keys_stay;
 use super::insert::insert_new;
-use super::{Constraints, TableRow, Target, update};
+use super::{Constraints, TableRow, Target, Upserted, update};
 use crate::eval::Row;
 use crate::large;
 use crate::table::{IndexReader, IndexWriter, Wanted, unfinished_change};
@@ -95,7 +95,7 @@ pub(super) async fn run(
     on_conflict: &OnConflict,
     rows: Vec<TableRow>,
     touched: &mut Touched,
-) -> Result<Vec<TableRow>> {
+) -> Result<Upserted> {
     let mut unwritten =
         Unwritten { keeps_changes: rows.len() > 1 && is_unobserved(target), ..Unwritten::default() };
     let written = resolve(target, on_conflict, rows, touched, &mut unwritten).await;
@@ -113,15 +113,15 @@ async fn resolve(
     rows: Vec<TableRow>,
     touched: &mut Touched,
     unwritten: &mut Unwritten,
-) -> Result<Vec<TableRow>> {
+) -> Result<Upserted> {
     check_arbiters(target, on_conflict)?;
     let found = existing(target, on_conflict, &rows).await?;
     let mut stored = StoredRows::default();
     if unwritten.keeps_changes && matches!(on_conflict.action, ConflictAction::Update { .. }) {
         stored.read_ahead(target, &found).await?;
     }
-    let tells_met = on_conflict.tells_met();
-    let mut written = Vec::new();
+    let keeps_old = on_conflict.keeps_old();
+    let mut written = Upserted::default();
     // The keys that rows of this batch have given up since `found` was read.
     let mut vacated: HashSet<Key> = HashSet::new();
     for (row, mut conflicts) in rows.into_iter().zip(found) {
@@ -151,17 +151,17 @@ async fn resolve(
                     }
                     let changed =
                         change(target, on_conflict, &old, &row, assignments, filter.as_ref()).await?;
-                    if let Some((mut new, changed)) = changed {
+                    if let Some((new, changed)) = changed {
                         if !keys_stay(target, &changed) {
                             for index in target.writer.unique_indexes() {
                                 let key = index.existing_constrained_key(&old);
                                 vacated.extend(key.map(|key| index.identity(&key)).transpose()?);
                             }
                         }
+                        written.old.extend(keeps_old.then(|| Some(old.clone())));
                         unwritten.change(target, old, new.clone(), changed).await?;
                         remember(target, &new, touched)?;
-                        new.extend(tells_met.then_some(Datum::Int(1)));
-                        written.push(new);
+                        written.new.push(new);
                     }
                 }
             }
@@ -169,9 +169,8 @@ async fn resolve(
         }
         check(target, &on_conflict.view_checks, &row).await?;
         remember(target, &row, touched)?;
-        let mut new = row.clone();
-        new.extend(tells_met.then_some(Datum::Int(0)));
-        written.push(new);
+        written.old.extend(keeps_old.then_some(None));
+        written.new.push(row.clone());
         unwritten.fresh.push(row);
     }
     Ok(written)

@@ -287,6 +287,7 @@ pub(crate) fn nested(stmt: &Statement, table: &TableRef, has_new_rows: bool) -> 
         action: ModifyAction::Insert { source: InsertSource::Rows(Vec::new()), on_conflict: None },
         checks,
         returning: None,
+        returns_old: None,
         parent: table.interleave.and_then(|i| stmt.catalog.table(i.parent).cloned()),
         children: stmt.catalog.children(table.id).cloned().collect(),
         has_keys: true,

@@ -71,7 +71,7 @@ pub(super) async fn follow(
             }
         }
     }
-    dml::change(&target, old, new).await?;
+    dml::change(&target, old, new, &mut Vec::new()).await?;
     target.call_statement_triggers(true).await?;
     if action == KeyAction::SetDefault {
         // A row whose default is the old key has not changed, so nobody has looked for its parent.

@@ -230,7 +230,11 @@ impl<'a> Search<'a> {
         let mut needed = vec![false; input.types.len()];
         let mut writes = clauses.iter().filter_map(|clause| clause.write.as_ref()).chain([modify]);
         if writes.all(|write| self.mark_write(write, &mut needed).is_some()) {
-            self.below(input, needed, clauses.iter().flat_map(|c| c.condition.iter().chain(&c.allowed)));
+            self.below(
+                input,
+                needed,
+                clauses.iter().flat_map(|c| c.condition.iter().chain(&c.allowed).chain([&c.kind])),
+            );
         }
     }
 
@@ -251,6 +255,7 @@ impl<'a> Search<'a> {
             ModifyAction::Delete { .. } => None,
         };
         mark(needed, write.returning.iter().flatten());
+        write.returns_old.iter().flatten().for_each(|at| needed[*at] = true);
         for (needed, more) in needed.iter_mut().zip(self.of_table(write, assigned.as_deref())?) {
             *needed |= more;
         }

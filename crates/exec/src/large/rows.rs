@@ -80,6 +80,21 @@ pub(crate) fn load_rows<'a>(
     })
 }
 
+/// Reads the old values of a locked row that RETURNING shows.
+pub(crate) fn load_returned<'a>(
+    stmt: &'a Statement,
+    table: &TableDesc,
+    returns_old: Option<&[usize]>,
+    row: &'a mut TableRow,
+) -> BoxFuture<'a, Result<()>> {
+    let ordinals = returns_old.unwrap_or_default().iter();
+    load_rows(
+        stmt,
+        ordinals.map(|at| (*at, table.columns[*at].ty.clone())).collect(),
+        std::slice::from_mut(row),
+    )
+}
+
 /// Reads all values of a row of these columns. The row is locked, or the transaction is read-only.
 pub fn load_row<'a>(
     stmt: &'a Statement,
@@ -128,8 +143,9 @@ pub(crate) fn load_conflicting<'a>(
 ) -> BoxFuture<'a, Result<()>> {
     let (stmt, plan) = (target.ctx.stmt, target.plan);
     // The plan of a partition does not say what the statement returns.
-    let (ConflictAction::Update { assignments, filter, .. }, None) =
-        (&on_conflict.action, &plan.table.partition)
+    let returns_old = plan.returns_old.as_ref().is_some_and(|ordinals| !ordinals.is_empty());
+    let (ConflictAction::Update { assignments, filter, .. }, None, false) =
+        (&on_conflict.action, &plan.table.partition, returns_old)
     else {
         return load_row(stmt, &plan.table.columns, row);
     };

@@ -77,6 +77,7 @@ pub(super) fn needs_of_update(stmt: &Statement, write: &Modify) -> Option<Vec<bo
         RowWrite { table: &write.table, writer, assigned: Some(&assigned) }.needs_besides_triggers();
     needed.iter_mut().zip(of_table).for_each(|(needed, more)| *needed |= more);
     mark(&mut needed, assignments.iter().map(|(_, e)| e).chain(write.returning.iter().flatten()));
+    write.returns_old.iter().flatten().for_each(|at| needed[*at] = true);
     mark(&mut needed, write.checks.iter().map(|check| &check.condition));
     Some(needed)
 }

@@ -23,14 +23,6 @@ impl Binder<'_> {
             }
             (CopySource::Query(s), false) => {
                 let scope = Scope::default();
-                let is_merge = match &**s {
-                    ast::Statement::Query(q) => matches!(&*q.body, ast::SetExpr::Merge(_)),
-                    other => matches!(other, ast::Statement::Merge(_)),
-                };
-                if is_merge {
-                    let message = "MERGE not supported in COPY";
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-                }
                 let bound = match &**s {
                     ast::Statement::Query(q) => self.query(q, &scope)?,
                     other => self.write(other, &scope)?,
@@ -174,8 +166,16 @@ impl Binder<'_> {
         let action = LogicalAction::Insert { input, row, on_conflict: None };
         let view_checks = Vec::new();
         let (returning, routing) = (None, routed.then(|| self.routing(&table, false)).transpose()?);
-        let m =
-            LogicalModify { table: table.clone(), action, new_cols, checks, view_checks, returning, routing };
+        let m = LogicalModify {
+            table: table.clone(),
+            action,
+            new_cols,
+            checks,
+            view_checks,
+            returning,
+            change: None,
+            routing,
+        };
         self.note_foreign_key_tables(&m);
         let plan = Lowerer::new(self.ctx.snapshot).query(Rel::Modify(Box::new(m)), &[])?;
         let Plan { op: Operator::Modify(insert), .. } = plan else {

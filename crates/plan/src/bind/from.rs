@@ -16,6 +16,9 @@ use crate::needs::Need;
 use crate::physical::SetFunction;
 use crate::routine::Variables;
 
+/// The name of a subquery without an alias, in messages and in stored SQL.
+pub(super) const UNNAMED_SUBQUERY: &str = "unnamed_subquery";
+
 /// A bound FROM item: its plan and the names that it makes visible.
 pub(crate) struct FromItem {
     pub(crate) rel: Rel,
@@ -103,8 +106,13 @@ impl Binder<'_> {
                 match alias {
                     None => Ok(item),
                     Some(a) => {
-                        let columns = item.scope.columns.into_iter().map(|(c, _)| c).collect();
-                        named(item.rel, columns, None, a)
+                        let columns = item.scope.columns.into_iter().map(|(c, _)| c);
+                        named(
+                            item.rel,
+                            super::row::of_join(columns, self.postgres_version().is_18()),
+                            None,
+                            a,
+                        )
                     }
                 }
             }
@@ -409,15 +417,13 @@ impl Binder<'_> {
                 origin: c.origin,
             })
             .collect();
-        match alias {
-            Some(a) => named(bound.rel, columns, None, a),
-            None => {
-                let message = "subquery in FROM must have an alias";
-                Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
-                    .with_hint("For example, FROM (SELECT ...) [AS] foo.")
-                    .at(pos(ast::Spanned::span(subquery)).saturating_sub(1)))
-            }
+        if let Some(alias) = alias {
+            return named(bound.rel, columns, None, alias);
         }
+        // No qualified name can refer to an empty alias.
+        let table =
+            ScopeTable { alias: "".into(), schema: None, columns, invisible: false, is_optional: false };
+        Ok(FromItem { rel: bound.rel, scope: FromScope::of_table(table) })
     }
 }
 

@@ -164,6 +164,9 @@ impl Binder<'_> {
         {
             return Ok(e);
         }
+        if let Some(action) = self.merge_action(&call, cx, at)? {
+            return Ok(action);
+        }
         let is_set =
             super::table_function::is_set_returning(&call.name) && !self.resolver.is_free_name(&call.name);
         let is_populated = JsonRows::named(&call.name).is_some() && cx.functions.is_some();

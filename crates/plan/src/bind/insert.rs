@@ -10,6 +10,7 @@ use super::expr::{Clause, Cx, position};
 use super::from::{table_columns, target_alias};
 use super::part::{Assigned, Place};
 use super::query::Consumer;
+use super::returning::{Changes, Returned, Returning};
 use super::scope::{FromScope, Scope, ScopeTable};
 use super::view_write::Write;
 use super::{At, Binder, BoundQuery, names_of, pos, position_of};
@@ -58,16 +59,12 @@ impl Binder<'_> {
             Some(_) => return Err(SqlError::unsupported("ON DUPLICATE KEY UPDATE")),
         };
         self.effects.accesses.target_known_as(target, &new_cols);
-        let (mut scope, _) = self.written_scope(&table, alias, &new_cols)?;
-        if let Some(update) = on_conflict.as_mut().and_then(|c| c.update.as_mut())
-            && i.returning.is_some()
-            && !routed
-        {
-            let existed = self.draft.new_col();
-            update.existed = Some(existed);
-            scope.expose_existed(existed);
-        }
-        let (returning, out) = self.returning(i.returning.as_deref(), scope, parent)?;
+        let updates = on_conflict.as_ref().is_some_and(|c| c.update.is_some());
+        let changes = if updates { Changes::Upserts } else { Changes::Inserts };
+        let others = FromScope::default();
+        let rows = Returned { changes, table: &table, alias, reached: target, cols: &new_cols, others };
+        let Returning { exprs: returning, change, columns: out } =
+            self.returning(i.returning.as_deref(), rows, parent)?;
         let reads = self.effects.accesses.reads_target(target);
         let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Insert, reads);
         checks.extend(self.behind_view(written)?);
@@ -80,10 +77,9 @@ impl Binder<'_> {
                 self.behind_view(|b| b.policy_checks(&table, cols, PolicyCommand::Update, reads))?;
         }
         let view_checks = self.view_checks(&table, &new_cols)?;
-        let updates = on_conflict.as_ref().is_some_and(|c| c.update.is_some());
         let routing = routed.then(|| self.routing(&table, updates)).transpose()?;
         let action = LogicalAction::Insert { input, row, on_conflict };
-        let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
+        let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, change, routing };
         Ok(self.modify(m, out))
     }
 
@@ -401,7 +397,6 @@ impl Binder<'_> {
             filter,
             allowed: Vec::new(),
             checks: Vec::new(),
-            existed: None,
         })
     }
 }

@@ -84,7 +84,8 @@ impl Binder<'_> {
                 let (on, mut scope) = self.using(&left.scope, &right.scope, &names, kind)?;
                 if let Some(alias) = alias {
                     // The alias of USING exposes only the merged columns, which come first in the scope.
-                    let columns = scope.columns[..names.len()].iter().map(|(c, _)| c.clone()).collect();
+                    let columns = scope.columns[..names.len()].iter().map(|(c, _)| c.clone());
+                    let columns = super::row::of_join(columns, false);
                     let table =
                         ScopeTable { alias, schema: None, columns, invisible: false, is_optional: false };
                     scope = scope.join(FromScope { tables: vec![table], columns: Vec::new() })?;

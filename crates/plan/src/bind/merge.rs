@@ -1,36 +1,81 @@
 //! MERGE.
 //!
 //! ```text
-//!   source ── LEFT JOIN target ── for each row the first WHEN clause that fits ── UPDATE, DELETE, INSERT or nothing
+//!   source ── JOIN target ── for each row the first WHEN clause that fits ── UPDATE, DELETE, INSERT or nothing
 //! ```
+//! The join keeps the unmatched rows of a side if a clause is about them.
 
-use meridian_catalog::{Object, PolicyCommand, Relation, TableRef};
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_catalog::{PolicyCommand, Relation, TableRef};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 use meridian_kv_api::Locking;
 use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind, TableFactor};
 
 use super::expr::{Clause, Cx, position};
-use super::from::{conjuncts, target_alias};
+use super::from::{conjuncts, hide, target_alias};
 use super::insert::{check_insertable, is_default};
 use super::part::Place;
+use super::returning::{Changes, Returned, Returning};
+use super::row::witness_column;
 use super::scope::{FromScope, Scope};
 use super::view_write::Write;
-use super::{Binder, BoundQuery, names_of, pos};
+use super::{At, Binder, BoundQuery, names_of, pos, position_of};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalAction, LogicalMergeClause, LogicalModify, MergeAction, Rel};
 use crate::parse::Overriding;
 use crate::parse::markers::inserts_defaults;
+use crate::parse::returning::of_merge;
 use crate::physical::JoinKind;
 
-/// What the clauses see of rows.
+/// The rows that a clause is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Matched,
+    /// `NOT MATCHED [BY TARGET]`
+    OnlySource,
+    /// `NOT MATCHED BY SOURCE`
+    OnlyTarget,
+}
+
+impl Kind {
+    fn of(clause: &ast::MergeClause) -> Kind {
+        match clause.clause_kind {
+            MergeClauseKind::Matched => Kind::Matched,
+            MergeClauseKind::NotMatched | MergeClauseKind::NotMatchedByTarget => Kind::OnlySource,
+            MergeClauseKind::NotMatchedBySource => Kind::OnlyTarget,
+        }
+    }
+}
+
+/// The target and the source, as the clauses see them.
 struct Rows<'s> {
     table: &'s TableRef,
     old_cols: Vec<ColId>,
     new_cols: Vec<ColId>,
-    /// `WHEN MATCHED`: the target and the source.
     both: Scope<'s>,
-    /// `WHEN NOT MATCHED`: the source alone.
     source: Scope<'s>,
+    target: Scope<'s>,
+    /// For each side that the join may pad, a value that is NULL only then.
+    source_witness: Option<Expr>,
+    target_witness: Option<Expr>,
+    has_returning: bool,
+}
+
+impl Rows<'_> {
+    /// The condition that a joined row is of a kind.
+    fn are(&self, kind: Kind) -> Expr {
+        let test = |witness: &Option<Expr>, exists: bool| {
+            witness
+                .clone()
+                .map_or(Expr::bool(exists), |input| Expr::IsNull { input: Box::new(input), negated: exists })
+        };
+        match kind {
+            Kind::Matched => {
+                Expr::And(vec![test(&self.source_witness, true), test(&self.target_witness, true)])
+            }
+            Kind::OnlySource => test(&self.target_witness, false),
+            Kind::OnlyTarget => test(&self.source_witness, false),
+        }
+    }
 }
 
 /// The columns that all clauses write together.
@@ -47,29 +92,64 @@ impl Binder<'_> {
         let TableFactor::Table { name, alias, args: None, .. } = &m.table else {
             return Err(SqlError::unsupported("MERGE into something other than a table"));
         };
-        let table = self.merge_target(name)?;
+        if !m.into {
+            return Err(
+                SqlError::new(SqlState::SYNTAX_ERROR, "syntax error: MERGE needs INTO").at(position_of(name))
+            );
+        }
+        let table = self.merge_target(name, m)?;
+        let has = |kind: Kind| m.clauses.iter().any(|clause| Kind::of(clause) == kind);
+        let is_view = self.ctx.snapshot.table(table.id).is_none();
+        let says_by = |clause: &ast::MergeClause| {
+            matches!(
+                clause.clause_kind,
+                MergeClauseKind::NotMatchedBySource | MergeClauseKind::NotMatchedByTarget
+            )
+        };
+        if m.output.is_some() || is_view || self.written.is_some() || m.clauses.iter().any(says_by) {
+            self.require_sql4("this form of MERGE")?;
+        }
         let routed = self.is_routed(&table, name)?;
         let alias = target_alias(name, alias.as_ref().map(|a| &a.name));
         let deletes = m.clauses.iter().any(|clause| matches!(clause.action, ast::MergeAction::Delete { .. }));
         let locking = if deletes { Locking::ROW } else { Locking::UPDATE };
-        let (target, old_cols) = self.locked_target(&table, routed, locking)?;
-        let target = self.guarded(&table, target, &old_cols)?;
+        let (target, old_cols) = self.behind_view(|b| b.locked_target(&table, routed, locking))?;
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
-        let names = self.target_scope(&table, alias, &old_cols);
-        let mut hidden = names.clone();
-        hidden.tables.iter_mut().for_each(|t| t.invisible = true);
+        let (names, shown) = self.written_scope(&table, alias.clone(), &old_cols)?;
+        let mut target =
+            self.writable_rows(&table, (target, &old_cols), PolicyCommand::Select, false, shown)?;
         let mut around = Scope::child(parent);
-        around.from = hidden.clone();
+        around.from = hide(names.clone());
         let source = self.table_factor(&m.source, &FromScope::default(), &around)?;
         refuse_same_name(&names, &source.scope)?;
-        let mut both = Scope::child(parent);
-        both.from = names.beside(source.scope.clone());
+        let (mut source, mut others) = (source.rel, source.scope);
+        let scope = |from: FromScope| Scope { from, ..Scope::child(parent) };
+        let both = scope(names.clone().beside(others.clone()));
         let on = conjuncts(self.condition(&m.on, &mut Cx::new(&both, Clause::JoinOn))?);
-        let mut of_source = Scope::child(parent);
-        of_source.from = hidden.beside(source.scope);
+        let source_witness = has(Kind::OnlyTarget).then(|| self.add_witness(&mut source));
+        let target_witness = has(Kind::OnlySource).then(|| match (is_view, routed) {
+            (true, _) => self.add_witness(&mut target),
+            // The rows of partitions have their table's oid behind their columns.
+            (false, true) => Expr::column(old_cols[table.columns.len()], DataType::Oid),
+            (false, false) => {
+                let key = table.key_ordinals()[0];
+                Expr::column(old_cols[key], table.columns[key].ty.of_values())
+            }
+        });
         let new_cols = self.row_cols(&table, routed);
-        let rows = Rows { table: &table, old_cols, new_cols, both, source: of_source };
+        self.effects.accesses.target_known_as(reached, &new_cols);
+        let rows = Rows {
+            table: &table,
+            old_cols,
+            new_cols,
+            both,
+            source: scope(hide(names.clone()).beside(others.clone())),
+            target: scope(names.beside(hide(others.clone()))),
+            source_witness,
+            target_witness,
+            has_returning: m.output.is_some(),
+        };
         let mut written = Written::default();
         let mut clauses = Vec::with_capacity(m.clauses.len());
         for clause in &m.clauses {
@@ -88,31 +168,72 @@ impl Binder<'_> {
         if clauses.iter().any(|clause| matches!(clause.action, MergeAction::Nothing)) {
             self.effects.accesses.target_is_read(reached);
         }
-        let keeps_unmatched = clauses.iter().any(|c| !c.matched);
-        let kind = if keeps_unmatched { JoinKind::Left } else { JoinKind::Inner };
-        let (left, right) = (Box::new(source.rel), Box::new(target));
-        let input = Rel::Join { kind, left, right, on, lateral: false };
-        let Rows { old_cols, new_cols, .. } = rows;
+        let kind = match (has(Kind::OnlySource), has(Kind::OnlyTarget)) {
+            (false, false) => JoinKind::Inner,
+            (true, false) => JoinKind::Left,
+            (false, true) => JoinKind::Right,
+            (true, true) => JoinKind::Full,
+        };
+        let input = Rel::Join { kind, left: Box::new(source), right: Box::new(target), on, lateral: false };
+        let Rows { old_cols, new_cols, source_witness, .. } = rows;
+        if let Some(witness) = source_witness {
+            for table in &mut others.tables {
+                table.is_optional = true;
+                table.columns.push(witness_column(witness.clone()));
+            }
+        }
+        let rows =
+            Returned { changes: Changes::Merges, table: &table, alias, reached, cols: &new_cols, others };
+        let Returning { exprs: returning, change, columns } = self.returning(of_merge(m), rows, parent)?;
         let checks = self.checks(&table, &new_cols, routed)?;
+        let view_checks = self.view_checks(&table, &new_cols)?;
         let routing = routed.then(|| self.routing(&table, false)).transpose()?;
         let action = LogicalAction::Merge { input, old_cols, clauses };
-        let (view_checks, returning) = (Vec::new(), None);
-        let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
-        Ok(self.modify(m, Vec::new()))
+        let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, change, routing };
+        Ok(self.modify(m, columns))
     }
 
-    /// Views are not merged into, whatever they show.
-    fn merge_target(&mut self, name: &ast::ObjectName) -> Result<TableRef> {
+    /// Adds a column to a side of the join that is NULL only where the join pads that side.
+    fn add_witness(&mut self, side: &mut Rel) -> Expr {
+        let col = self.draft.new_col();
+        *side = std::mem::replace(side, Rel::single_row()).extended(vec![(col, Expr::bool(true))]);
+        Expr::column(col, DataType::Bool)
+    }
+
+    /// The table behind the name, or the view whose triggers do the writes. All actions must lead to the same.
+    fn merge_target(&mut self, name: &ast::ObjectName, m: &ast::Merge) -> Result<TableRef> {
         let parts = names_of(name)?;
-        let kind = match self.resolver.find_relation(&parts)? {
-            Some(Relation::Object(Object::View(_))) => "views",
-            Some(Relation::Table(table)) if table.materialized.is_some() => "materialized views",
-            _ => return self.target(name, Write::Update),
-        };
         let relation = parts.last().map_or("", String::as_str);
-        let message = format!("cannot execute MERGE on relation \"{relation}\"");
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .with_detail(format!("This operation is not supported for {kind}.")))
+        if matches!(self.resolver.find_relation(&parts)?, Some(Relation::Table(table)) if table.materialized.is_some())
+        {
+            let message = format!("cannot execute MERGE on relation \"{relation}\"");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_detail("This operation is not supported for materialized views."));
+        }
+        let mut found: Option<TableRef> = None;
+        for clause in &m.clauses {
+            let write = match clause.action {
+                ast::MergeAction::Insert(_) => Write::Insert,
+                ast::MergeAction::Update(_) => Write::Update,
+                ast::MergeAction::Delete { .. } => Write::Delete,
+                ast::MergeAction::DoNothing { .. } => continue,
+            };
+            let table = self.target(name, write).map_err(|e| match e.state {
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => e.with_hint(write.hint_for_merge()),
+                _ => e,
+            })?;
+            if found.is_some_and(|other| other.id != table.id) {
+                let message = format!("cannot merge into view \"{relation}\"");
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_detail("MERGE is not supported for views with INSTEAD OF triggers for some actions but not all.")
+                    .with_hint(
+                        "To enable merging into the view, either provide a full set of INSTEAD OF triggers or drop the \
+                         existing INSTEAD OF triggers.",
+                    ));
+            }
+            found = Some(table);
+        }
+        found.map_or_else(|| self.target(name, Write::Update), Ok)
     }
 
     fn merge_clause(
@@ -121,8 +242,12 @@ impl Binder<'_> {
         rows: &Rows<'_>,
         written: &mut Written,
     ) -> Result<LogicalMergeClause> {
-        let matched = clause.clause_kind == MergeClauseKind::Matched;
-        let scope = if matched { &rows.both } else { &rows.source };
+        let kind = Kind::of(clause);
+        let scope = match kind {
+            Kind::Matched => &rows.both,
+            Kind::OnlySource => &rows.source,
+            Kind::OnlyTarget => &rows.target,
+        };
         let condition = clause.predicate.as_ref();
         let condition =
             condition.map(|e| self.condition(e, &mut Cx::new(scope, Clause::MergeWhen))).transpose()?;
@@ -131,7 +256,8 @@ impl Binder<'_> {
             ast::MergeAction::DoNothing { .. } => MergeAction::Nothing,
             ast::MergeAction::Delete { .. } => {
                 written.deletes = true;
-                allowed = self.merged_rows(rows.table, &rows.old_cols, PolicyCommand::Delete)?;
+                allowed =
+                    self.behind_view(|b| b.merged_rows(rows.table, &rows.old_cols, PolicyCommand::Delete))?;
                 MergeAction::Delete
             }
             ast::MergeAction::Update(update) => {
@@ -140,16 +266,21 @@ impl Binder<'_> {
                 };
                 let assignments = self.assignments(rows.table, list, scope, &rows.old_cols)?;
                 written.updated.get_or_insert_default().extend(assignments.iter().map(|(o, _)| *o));
-                allowed = self.merged_rows(rows.table, &rows.old_cols, PolicyCommand::Update)?;
-                checks = self.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Update, true)?;
+                allowed =
+                    self.behind_view(|b| b.merged_rows(rows.table, &rows.old_cols, PolicyCommand::Update))?;
+                checks = self.behind_view(|b| {
+                    b.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Update, true)
+                })?;
                 MergeAction::Update(assignments)
             }
             ast::MergeAction::Insert(insert) => {
-                checks = self.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Insert, false)?;
+                checks = self.behind_view(|b| {
+                    b.policy_checks(rows.table, &rows.new_cols, PolicyCommand::Insert, rows.has_returning)
+                })?;
                 MergeAction::Insert(self.merge_insert(insert, rows, written)?)
             }
         };
-        Ok(LogicalMergeClause { matched, condition, allowed, action, checks })
+        Ok(LogicalMergeClause { kind: rows.are(kind), condition, allowed, action, checks })
     }
 
     /// `INSERT (columns) VALUES (...)`: one value for each column of the table.
@@ -207,14 +338,14 @@ impl Binder<'_> {
 
 /// Behind a clause without condition no other of its kind is ever looked at.
 fn refuse_unreachable(m: &ast::Merge) -> Result<()> {
-    let mut ended: Vec<MergeClauseKind> = Vec::new();
+    let mut ended: Vec<Kind> = Vec::new();
     for clause in &m.clauses {
-        if ended.contains(&clause.clause_kind) {
+        if ended.contains(&Kind::of(clause)) {
             let message = "unreachable WHEN clause specified after unconditional WHEN clause";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
         if clause.predicate.is_none() {
-            ended.push(clause.clause_kind);
+            ended.push(Kind::of(clause));
         }
     }
     Ok(())

@@ -12,7 +12,7 @@
 //! | [`func`], [`agg`], [`ordered_set`], [`window`] | function calls |
 //! | [`types`], [`user_type`], [`domain`], [`composite`] | types and coercion |
 //! | [`from`], [`select`], [`column_name`], [`query`], [`recursive`], [`order`] | queries |
-//! | [`insert`], [`arbiter`], [`update`], [`merge`], [`target`], [`part`] | writes |
+//! | [`insert`], [`arbiter`], [`update`], [`merge`], [`target`], [`part`], [`returning`] | writes |
 //! | [`partition`] | reads and writes of partitioned tables |
 //! | [`view_query`], [`view_write`] | reads and writes through views |
 //! | [`definition`], [`stored`], [`successor`] | stored expressions of tables and indexes |
@@ -87,6 +87,7 @@ mod range_type;
 mod rebuild;
 mod recursive;
 mod resolver;
+mod returning;
 mod routine;
 mod row;
 mod sample;

@@ -284,6 +284,7 @@ impl Binder<'_> {
             action: ModifyAction::Insert { source: InsertSource::Rows(Vec::new()), on_conflict: None },
             checks,
             returning: None,
+            returns_old: None,
             parent: table.interleave.and_then(|i| snapshot.table(i.parent).cloned()),
             children: snapshot.children(table.id).cloned().collect(),
             has_keys: !concerned.is_empty() || !snapshot.triggers(table).is_empty(),

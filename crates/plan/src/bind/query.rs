@@ -369,9 +369,7 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, message).at(pos(cte.alias.name.span)));
             }
             if matches!(&*cte.query.body, SetExpr::Merge(_)) {
-                let message = "MERGE not supported in WITH query";
-                let e = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
-                return Err(e.at(pos(cte.alias.name.span)));
+                self.require_sql4("MERGE in WITH")?;
             }
             let own = if with.recursive { count_relations(&cte.query).get(&name).copied() } else { None };
             let bound = match own {

@@ -75,6 +75,33 @@ const ROW_TYPE: &str = "\0row type";
 /// The hidden column that is NULL only where an outer join has found no row.
 const WITNESS: &str = "\0witness";
 
+/// The hidden column of a join whose whole row is a row of NULLs where an outer join has found none.
+const NEVER_NULL: &str = "\0never null";
+
+/// The columns of a join under an alias. It has neither the system columns nor the row types of its tables.
+///
+/// `can_be_null` is `true` if its whole row is NULL where an outer join finds none. That is so since PostgreSQL 16,
+/// except for the alias of USING.
+pub(super) fn of_join(columns: impl Iterator<Item = ScopeColumn>, can_be_null: bool) -> Vec<ScopeColumn> {
+    let mut columns: Vec<_> =
+        columns.filter(|c| !c.hidden || !matches!(&*c.name, "tableoid" | ROW_TYPE)).collect();
+    columns.retain(|c| &*c.name != NEVER_NULL);
+    if !can_be_null {
+        columns.push(ScopeColumn {
+            name: NEVER_NULL.into(),
+            expr: Expr::bool(true),
+            hidden: true,
+            origin: (0, 0),
+        });
+    }
+    columns
+}
+
+/// The hidden column whose value is NULL if a row is missing.
+pub(super) fn witness_column(expr: Expr) -> ScopeColumn {
+    ScopeColumn { name: WITNESS.into(), expr, hidden: true, origin: (0, 0) }
+}
+
 /// The value that tells a table's missing row from a row of NULLs.
 fn witness_of(table: &ScopeTable) -> Option<&Expr> {
     let hidden = table.columns.iter().rev().filter(|c| c.hidden && matches!(&*c.name, "tableoid" | WITNESS));
@@ -114,7 +141,7 @@ impl Binder<'_> {
             .or_else(|| table.columns.iter().find(|c| &*c.name == ROW_TYPE).map(|c| c.expr.ty()))
             .filter(|ty| ty.fields().len() == items.len())
             .unwrap_or_else(|| anonymous(visible().map(|c| self.field_of(&c.name, &c.expr)).collect()));
-        if !table.is_optional {
+        if !table.is_optional || table.columns.iter().any(|c| &*c.name == NEVER_NULL) {
             return packed(items, ty);
         }
         // A routine's variable has no witness. It is optional only while all its fields are NULL.
@@ -130,8 +157,7 @@ impl Binder<'_> {
         }
         let col = self.draft.new_col();
         for table in side.scope.tables.iter_mut().filter(|table| witness_of(table).is_none()) {
-            let expr = Expr::column(col, DataType::Bool);
-            table.columns.push(ScopeColumn { name: WITNESS.into(), expr, hidden: true, origin: (0, 0) });
+            table.columns.push(witness_column(Expr::column(col, DataType::Bool)));
         }
         FromItem { rel: side.rel.extended(vec![(col, Expr::bool(true))]), ..side }
     }

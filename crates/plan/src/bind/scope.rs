@@ -83,7 +83,7 @@ impl<'p> Scope<'p> {
     }
 
     /// Finds a variable of the enclosing routine. Variables are the parameters in the outermost scope.
-    fn variable(&self, name: &str) -> Option<&Expr> {
+    pub(super) fn variable(&self, name: &str) -> Option<&Expr> {
         let Some(parent) = self.parent else {
             let mut columns = self.from.columns.iter().map(|(column, _)| column);
             return columns
@@ -191,7 +191,11 @@ impl Binder<'_> {
             self.col_refs.push(ColRef {
                 col: index,
                 position,
-                table: table.alias.clone(),
+                table: if table.alias.is_empty() {
+                    super::from::UNNAMED_SUBQUERY.into()
+                } else {
+                    table.alias.clone()
+                },
                 name,
                 in_aggregate,
             });

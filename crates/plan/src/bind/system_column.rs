@@ -14,7 +14,6 @@ use meridian_datum::{DataType, Datum, Result, lookup_function};
 use super::Binder;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use crate::expr::Expr;
-use crate::logical::ColId;
 
 const CTID: &str = "meridian_ctid";
 const ROW_CTID: &str = "meridian_row_ctid";
@@ -35,9 +34,14 @@ pub(super) fn is_system_column(name: &str) -> bool {
 }
 
 impl FromScope {
-    /// Says in which column the rows of ON CONFLICT tell whether they were there.
-    pub(super) fn expose_existed(&mut self, met: ColId) {
-        let expr = Expr::column(met, DataType::Oid);
+    /// Gives the target of ON CONFLICT an `xmax` that is 1 if the row `existed`.
+    pub(super) fn expose_existed(&mut self, existed: Expr) {
+        let number = |n: i64| Expr::Const(Datum::Int(n), DataType::Oid);
+        let expr = Expr::Case {
+            branches: vec![(existed, number(1))],
+            otherwise: Box::new(number(0)),
+            ty: DataType::Oid,
+        };
         let column = ScopeColumn { name: XMAX.into(), expr, hidden: true, origin: (0, 0) };
         self.tables[0].columns.push(column.clone());
         self.columns.push((column, 0));

@@ -1,4 +1,4 @@
-//! The parts common to all writes: the target table, defaults, checks and RETURNING.
+//! The parts common to all writes: the target table, defaults and checks.
 
 use meridian_catalog::{ColumnDesc, Object, ROW_REGION, Relation, TableRef};
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
@@ -146,33 +146,6 @@ impl Binder<'_> {
         out.sort_by(|a, b| a.0.cmp(&b.0));
         out.extend(self.partition_checks(table, cols)?);
         Ok(out)
-    }
-
-    /// RETURNING over the target's new row and other tables.
-    pub(super) fn returning(
-        &mut self,
-        list: Option<&[ast::SelectItem]>,
-        from: FromScope,
-        parent: &Scope<'_>,
-    ) -> Result<(Option<Vec<(ColId, Expr)>>, Vec<OutCol>)> {
-        let Some(list) = list else { return Ok((None, Vec::new())) };
-        if let (Some(findings), Some(first)) = (&mut self.findings, list.first()) {
-            findings.note_from(first, &from);
-        }
-        let mut scope = Scope::child(parent);
-        scope.from = from;
-        let mut exprs = Vec::with_capacity(list.len());
-        let mut columns = Vec::with_capacity(list.len());
-        for (named, origin) in self.returning_list(list, &scope)? {
-            let col = self.draft.new_col();
-            if let Expr::Column { index, .. } = named.expr {
-                self.copy_collations(&[index], &[col]);
-            }
-            columns.push(OutCol::typed(named.name, col, named.expr.ty(), origin));
-            exprs.push((col, named.expr));
-        }
-        self.note_projection(&mut exprs)?;
-        Ok((Some(exprs), columns))
     }
 
     /// Wraps a write as a query and records its dependencies.

@@ -11,6 +11,7 @@ use super::from::{conjuncts, target_alias};
 use super::func::is_row_constructor;
 use super::insert::is_default;
 use super::part::{Assigned, Place};
+use super::returning::{Changes, Returned, Returning};
 use super::scope::{FromScope, Scope};
 use super::view_query::behind_barrier;
 use super::view_write::Write;
@@ -47,8 +48,10 @@ impl Binder<'_> {
         let new_cols = self.row_cols(&table, routed);
         self.effects.accesses.target_known_as(reached, &new_cols);
         let mut checks = self.checks(&table, &new_cols, routed)?;
-        let visible = self.written_scope(&table, alias, &new_cols)?.0.join(others)?;
-        let (returning, out) = self.returning(u.returning.as_deref(), visible, parent)?;
+        let rows =
+            Returned { changes: Changes::Updates, table: &table, alias, reached, cols: &new_cols, others };
+        let Returning { exprs: returning, change, columns: out } =
+            self.returning(u.returning.as_deref(), rows, parent)?;
         let reads = self.effects.accesses.reads_target(reached);
         let written = |b: &mut Self| b.policy_checks(&table, &new_cols, PolicyCommand::Update, reads);
         checks.extend(self.behind_view(written)?);
@@ -57,7 +60,7 @@ impl Binder<'_> {
         let view_checks = self.view_checks(&table, &new_cols)?;
         let routing = routed.then(|| self.routing(&table, false)).transpose()?;
         let action = LogicalAction::Update { input: rel, old_cols, assignments };
-        let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
+        let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, change, routing };
         Ok(self.modify(m, out))
     }
 
@@ -78,15 +81,17 @@ impl Binder<'_> {
         let reached = self.reach_target(&table);
         self.effects.accesses.target_known_as(reached, &old_cols);
         self.effects.accesses.target_deletes(reached);
-        let (target, shown) = self.written_scope(&table, alias, &old_cols)?;
+        let (target, shown) = self.written_scope(&table, alias.clone(), &old_cols)?;
         let using = d.using.as_deref().unwrap_or(&[]);
         let (joined, others) = self.other_tables(using, parent)?;
         let mut scope = Scope::child(parent);
-        scope.from = target.join(others)?;
+        scope.from = target.join(others.clone())?;
         let selected = self.selection(d.selection.as_ref(), &table, &old_cols, &scope)?;
         self.bind_postponed(&mut rel, postponed, &selected)?;
-        let visible = std::mem::take(&mut scope.from);
-        let (returning, out) = self.returning(d.returning.as_deref(), visible, parent)?;
+        let rows =
+            Returned { changes: Changes::Deletes, table: &table, alias, reached, cols: &old_cols, others };
+        let Returning { exprs: returning, change, columns: out } =
+            self.returning(d.returning.as_deref(), rows, parent)?;
         let reads = self.effects.accesses.reads_target(reached);
         let rel = self.writable_rows(&table, (rel, &old_cols), PolicyCommand::Delete, reads, shown)?;
         let rel = cross(rel, joined).filter(selected);
@@ -94,7 +99,7 @@ impl Binder<'_> {
         let action = LogicalAction::Delete { input: rel, old_cols };
         let (checks, view_checks) = (Vec::new(), Vec::new());
         let routing = routed.then(|| self.routing(&table, false)).transpose()?;
-        let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, routing };
+        let m = LogicalModify { table, action, new_cols, checks, view_checks, returning, change, routing };
         Ok(self.modify(m, out))
     }
 
@@ -151,7 +156,7 @@ impl Binder<'_> {
 
     /// Filters the target's rows by its policies and by the conditions of the views written through. If the write
     /// `reads` a column, the SELECT policies apply too.
-    fn writable_rows(
+    pub(super) fn writable_rows(
         &mut self,
         table: &TableRef,
         (rel, cols): (Rel, &[ColId]),

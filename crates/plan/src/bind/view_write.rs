@@ -1,4 +1,4 @@
-//! INSERT, UPDATE and DELETE through a view.
+//! INSERT, UPDATE, DELETE and MERGE through a view.
 //!
 //! A view that shows the rows of one table one by one can be written: the statement becomes one on the table, in which the
 //! view's columns are what they are over the table's row, and its condition selects rows. The rules are PostgreSQL's.
@@ -35,6 +35,21 @@ pub(super) enum Write {
 }
 
 impl Write {
+    /// The words for it in the message, in the hint, and in a trigger's definition.
+    fn words(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Write::Insert => ("insert into", "inserting into", "INSERT"),
+            Write::Update => ("update", "updating", "UPDATE"),
+            Write::Delete => ("delete from", "deleting from", "DELETE"),
+        }
+    }
+
+    /// The hint for a view that this action of a MERGE cannot write.
+    pub(super) fn hint_for_merge(self) -> String {
+        let (_, doing, event) = self.words();
+        format!("To enable {doing} the view using MERGE, provide an INSTEAD OF {event} trigger.")
+    }
+
     /// `true` if the view has an INSTEAD OF trigger for this write.
     fn is_replaced_in(self, view: &ViewDesc) -> bool {
         let event = match self {
@@ -180,11 +195,7 @@ impl Binder<'_> {
     }
 
     fn refused(&mut self, view: &ViewDesc, write: Write) -> SqlError {
-        let (verb, doing, event) = match write {
-            Write::Insert => ("insert into", "inserting into", "INSERT"),
-            Write::Update => ("update", "updating", "UPDATE"),
-            Write::Delete => ("delete from", "deleting from", "DELETE"),
-        };
+        let (verb, doing, event) = write.words();
         let why = self.within(&view.query, |_, query| Ok(why_not_written(query)));
         let error = SqlError::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,

@@ -154,8 +154,21 @@ pub(crate) struct LogicalModify {
     pub(crate) view_checks: Vec<(String, Expr)>,
     /// Output columns.
     pub(crate) returning: Option<Vec<(ColId, Expr)>>,
+    /// Further columns that `returning` may read, for a write that can update rows.
+    pub(crate) change: Option<ChangeCols>,
     /// Routes rows to partitions, if the table is partitioned.
     pub(crate) routing: Option<Box<Routing>>,
+}
+
+/// The column ids by which RETURNING learns how a row was changed.
+#[derive(Clone, Debug)]
+pub(crate) struct ChangeCols {
+    /// A boolean that is false for an inserted row.
+    pub(crate) has_old: ColId,
+    /// A boolean that is false for a deleted row.
+    pub(crate) has_new: ColId,
+    /// The row before the write. All are NULL for an inserted row.
+    pub(crate) old_cols: Vec<ColId>,
 }
 
 #[derive(Clone, Debug)]
@@ -187,8 +200,8 @@ pub(crate) enum LogicalAction {
 /// A `WHEN` clause, over the input.
 #[derive(Clone, Debug)]
 pub(crate) struct LogicalMergeClause {
-    /// `WHEN MATCHED`
-    pub(crate) matched: bool,
+    /// True for the rows of the clause's kind: matched, not matched by target, or not matched by source.
+    pub(crate) kind: Expr,
     /// The condition after AND.
     pub(crate) condition: Option<Expr>,
     /// The policies' USING condition on the row that is updated or deleted.
@@ -216,7 +229,7 @@ impl LogicalMergeClause {
         };
         let checks = self.checks.iter().map(|(_, e)| e);
         let values = row.iter().chain(assignments.iter().map(|(_, e)| e));
-        self.condition.iter().chain(&self.allowed).chain(values).chain(checks)
+        std::iter::once(&self.kind).chain(&self.condition).chain(&self.allowed).chain(values).chain(checks)
     }
 
     fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
@@ -227,7 +240,11 @@ impl LogicalMergeClause {
         };
         let checks = self.checks.iter_mut().map(|(_, e)| e);
         let values = row.iter_mut().chain(assignments.iter_mut().map(|(_, e)| e));
-        self.condition.iter_mut().chain(&mut self.allowed).chain(values).chain(checks)
+        std::iter::once(&mut self.kind)
+            .chain(&mut self.condition)
+            .chain(&mut self.allowed)
+            .chain(values)
+            .chain(checks)
     }
 }
 
@@ -248,8 +265,6 @@ pub(crate) struct LogicalConflictUpdate {
     pub(crate) allowed: Vec<Expr>,
     /// The policies' checks on the changed row, which also has the ids of `old_cols`.
     pub(crate) checks: Vec<(String, Expr)>,
-    /// A column that tells RETURNING whether the row already existed.
-    pub(crate) existed: Option<ColId>,
 }
 
 /// A subquery expression that has not been lowered yet.

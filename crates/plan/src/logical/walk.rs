@@ -299,11 +299,14 @@ impl Rel {
         made.extend(self.cols());
         if let Rel::Modify(m) = self {
             made.extend(m.new_cols.iter().copied());
+            if let Some(change) = &m.change {
+                made.extend(change.old_cols.iter().copied().chain([change.has_old, change.has_new]));
+            }
             if let LogicalAction::Insert {
                 on_conflict: Some(LogicalConflict { update: Some(u), .. }), ..
             } = &m.action
             {
-                made.extend(u.old_cols.iter().chain(&u.excluded_cols).chain(&u.existed).copied());
+                made.extend(u.old_cols.iter().chain(&u.excluded_cols).copied());
             }
         }
         self.for_each_input(&mut |r| r.gather(used, made));
@@ -464,6 +467,11 @@ impl Rel {
             }
             Rel::Modify(m) => {
                 many(&mut m.new_cols, map);
+                if let Some(change) = &mut m.change {
+                    one(&mut change.has_old, map);
+                    one(&mut change.has_new, map);
+                    many(&mut change.old_cols, map);
+                }
                 m.returning.iter_mut().flatten().for_each(|(c, _)| one(c, map));
                 match &mut m.action {
                     LogicalAction::Update { old_cols, .. }
@@ -475,7 +483,6 @@ impl Rel {
                         if let Some(u) = on_conflict.as_mut().and_then(|c| c.update.as_mut()) {
                             many(&mut u.old_cols, map);
                             many(&mut u.excluded_cols, map);
-                            u.existed.iter_mut().for_each(|c| one(c, map));
                         }
                     }
                 }

@@ -30,7 +30,6 @@ impl Lowerer<'_> {
                 if let InsertSource::Query { input, .. } = &source {
                     rows = input.rows;
                 }
-                visible.extend(on_conflict.iter().filter_map(|c| c.update.as_ref()?.existed));
                 let on_conflict =
                     on_conflict.as_ref().map(|c| self.conflict(c, m, &m.new_cols)).transpose()?;
                 ModifyAction::Insert { source, on_conflict }
@@ -60,9 +59,10 @@ impl Lowerer<'_> {
             LogicalAction::Merge { input, old_cols, clauses } => {
                 let mut used = ColSet::new();
                 clauses.iter().flat_map(LogicalMergeClause::exprs).for_each(|e| e.collect_cols(&mut used));
-                let mut extra = Vec::new();
+                let mut extra = self.extra_cols(m, input, old_cols);
                 add_used(input, old_cols, &used, &mut extra);
                 let input = self.write_input(input, old_cols, &extra)?;
+                visible.extend(&extra);
                 rows = input.rows;
                 let cols: Vec<ColId> = old_cols.iter().chain(&extra).copied().collect();
                 let clauses = clauses.iter().map(|c| self.merge_clause(m, c, &cols, &checks));
@@ -70,13 +70,18 @@ impl Lowerer<'_> {
             }
         };
         let routing = self.routing(m)?;
+        let returns_old = returns_old(m);
+        if let (Some(change), Some(ordinals)) = (&m.change, &returns_old) {
+            visible.extend([change.has_old, change.has_new]);
+            visible.extend(ordinals.iter().map(|at| change.old_cols[*at]));
+        }
         let returning = match &m.returning {
             Some(r) => Some(r.iter().map(|(_, e)| self.expr(e, &visible)).collect::<Result<Vec<_>>>()?),
             None => None,
         };
         let types = returning.iter().flatten().map(Expr::ty).collect();
         let cols = m.returning.iter().flatten().map(|(c, _)| *c).collect();
-        let node = self.write(m, action, checks, returning, routing);
+        let node = Modify { returning, returns_old, ..self.write(m, action, checks, routing) };
         Ok(Lowered { plan: plan(Operator::Modify(Box::new(node)), types, rows), cols, ordered: false })
     }
 
@@ -85,14 +90,14 @@ impl Lowerer<'_> {
         m: &LogicalModify,
         action: ModifyAction,
         checks: Vec<Check>,
-        returning: Option<Vec<Expr>>,
         routing: Option<Box<Routing>>,
     ) -> Modify {
         Modify {
             table: m.table.clone(),
             action,
             checks,
-            returning,
+            returning: None,
+            returns_old: None,
             parent: self.parent_of(&m.table),
             children: self.snapshot.children(m.table.id).cloned().collect(),
             has_keys: !self.snapshot.triggers(&m.table).is_empty()
@@ -135,8 +140,12 @@ impl Lowerer<'_> {
         {
             own.extend(family.leaves[0].write.checks.iter().cloned());
         }
-        let write = action.map(|action| self.write(m, action, own, None, routing));
-        Ok(MergeClause { matched: clause.matched, condition, allowed, write })
+        let mut write = action.map(|action| self.write(m, action, own, routing));
+        if let Some(write) = write.as_mut().filter(|_| m.returning.is_some()) {
+            let column = |(at, ty)| Expr::column(at, ty);
+            write.returning = Some(write.row_types().into_iter().enumerate().map(column).collect());
+        }
+        Ok(MergeClause { kind: self.expr(&clause.kind, cols)?, condition, allowed, write })
     }
 
     /// Completes the routing with the ON CONFLICT action of each partition.
@@ -173,7 +182,6 @@ impl Lowerer<'_> {
             filter: u.filter.clone(),
             allowed: u.allowed.clone(),
             checks: u.checks.clone(),
-            existed: None,
         });
         let table = &leaf.write.table;
         let arbiters = c
@@ -240,7 +248,7 @@ impl Lowerer<'_> {
                 let filter = u.filter.as_ref().map(|f| self.expr(f, &cols)).transpose()?;
                 allowed = self.exprs(&u.allowed, &u.old_cols)?;
                 update_checks = self.checks(&u.checks, &u.old_cols, false)?;
-                ConflictAction::Update { assignments, filter, tells_met: u.existed.is_some() }
+                ConflictAction::Update { assignments, filter, keeps_old: returns_old(m).is_some() }
             }
         };
         Ok(OnConflict { arbiters: c.arbiters.clone(), action, view_checks, allowed, update_checks })
@@ -261,6 +269,16 @@ impl Lowerer<'_> {
         let lowered = self.rel(input, Demand::columns(ColSet::from_cols(cols.iter().copied())))?;
         arrange(lowered, &cols)
     }
+}
+
+/// See [`Modify::returns_old`].
+fn returns_old(m: &LogicalModify) -> Option<Vec<usize>> {
+    let (change, mut used) = (m.change.as_ref()?, ColSet::new());
+    m.returning.iter().flatten().for_each(|(_, e)| e.collect_cols(&mut used));
+    let ordinals: Vec<usize> =
+        (0..change.old_cols.len()).filter(|at| used.contains(change.old_cols[*at])).collect();
+    (!ordinals.is_empty() || used.contains(change.has_old) || used.contains(change.has_new))
+        .then_some(ordinals)
 }
 
 fn add_used(input: &Rel, old_cols: &[ColId], used: &ColSet, extra: &mut Vec<ColId>) {

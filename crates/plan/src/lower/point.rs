@@ -82,6 +82,7 @@ fn modify(m: Modify, types: Arc<[meridian_datum::DataType]>, rows: f64) -> State
                 assignments,
                 checks: m.checks,
                 returning: m.returning,
+                returns_old: m.returns_old,
             }))
         }
         ModifyAction::Delete { input } => {

@@ -79,7 +79,8 @@ fn table(c: &mut Cursor<'_>) -> Result<CopySource> {
 
 fn query(c: &mut Cursor<'_>) -> Result<CopySource> {
     let mut p = parser(c.group()?);
-    let statement = p.parse_statement().map_err(|e| error::syntax(e, c.source, &p))?;
+    let mut statement = p.parse_statement().map_err(|e| error::syntax(e, c.source, &p))?;
+    super::returning::separate(&mut statement);
     if p.peek_token().token != Token::EOF {
         return Err(error::near(&p.peek_token(), c.source));
     }

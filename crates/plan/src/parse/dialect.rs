@@ -196,6 +196,12 @@ impl Dialect for Postgres {
                 let is_query = is_keyword(second, Keyword::SELECT) || is_keyword(second, Keyword::WITH);
                 (!is_query).then(|| super::pretty::group(parser))
             }
+            Token::Word(w)
+                if w.keyword == Keyword::WITH
+                    && is_keyword(parser.get_current_token(), Keyword::RETURNING) =>
+            {
+                Some(super::returning::read(parser))
+            }
             Token::Word(w) if w.value == ROLLUP => Some(grouping_parts(parser).map(Expr::Rollup)),
             Token::Word(w) if w.value == CUBE => Some(grouping_parts(parser).map(Expr::Cube)),
             Token::Word(w) if w.keyword == Keyword::COLLATION && is_keyword(second, Keyword::FOR) => {

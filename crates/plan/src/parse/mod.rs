@@ -52,6 +52,7 @@ mod range_types;
 mod rebuild;
 mod references;
 mod regions;
+pub(crate) mod returning;
 mod rewrite;
 mod roles;
 mod routines;
@@ -440,7 +441,8 @@ fn read_syntax(
         return Err(c.error());
     }
     let mut parser = parser(tokens);
-    let statement = parser.parse_statement().map_err(|e| error::syntax(e, source, &parser))?;
+    let mut statement = parser.parse_statement().map_err(|e| error::syntax(e, source, &parser))?;
+    returning::separate(&mut statement);
     let rest = parser.peek_token();
     if rest.token == Token::EOF { Ok(Syntax::Ast(statement)) } else { Err(error::near(&rest, source)) }
 }

@@ -61,6 +61,9 @@ impl<'q> Writer<'_, 'q> {
         if let Some((name, args)) = self.user_call(&call.written, &call.args, &call.names, call.variadic)? {
             return Ok(Node::Call { name, args, variadic: call.variadic });
         }
+        if call.written == crate::bind::returning::MERGE_ACTION_FUNCTION {
+            return Ok(Node::KeyWord("MERGE_ACTION()".to_owned()));
+        }
         if let Some(range) = self.b.constructed_range(&call.name)
             && let Some((function, _)) = meridian_datum::plain::range_constructor(&range, types.len())
         {

@@ -32,6 +32,8 @@ pub(in crate::bind) struct Findings {
     relations: HashMap<usize, Relation>,
     items: HashMap<usize, FromScope>,
     froms: HashMap<usize, FromScope>,
+    /// The names of the old and the new row, by the first item of RETURNING.
+    versions: HashMap<usize, [Option<String>; 2]>,
     types: HashMap<usize, Vec<DataType>>,
     /// The type of the value from which a field or an element is taken.
     containers: HashMap<usize, DataType>,
@@ -96,6 +98,14 @@ impl Findings {
     /// The names that a SELECT sees, or the first item of RETURNING.
     pub(in crate::bind) fn note_from<T>(&mut self, select: &T, scope: &FromScope) {
         self.froms.insert(address(select), scope.clone());
+    }
+
+    pub(in crate::bind) fn note_versions(&mut self, first: &ast::SelectItem, names: [Option<String>; 2]) {
+        self.versions.insert(address(first), names);
+    }
+
+    pub(super) fn versions(&self, first: &ast::SelectItem) -> [Option<String>; 2] {
+        self.versions.get(&address(first)).cloned().unwrap_or_default()
     }
 
     /// The types that the columns of VALUES, or of an operand of a set operation, get.

@@ -60,6 +60,8 @@ struct Output<'q> {
 enum Source<'q> {
     Expr(&'q ast::Expr),
     Star(&'q ScopeColumn),
+    /// A column of `alias.*` for the target of a write, or for its old or new row.
+    OfTarget(&'q str, &'q ScopeColumn),
     /// A field of `(value).*`, by its position.
     Field(&'q ast::Expr, usize),
 }

@@ -13,7 +13,7 @@ use sqlparser::ast::{self, TableFactor};
 use super::Writer;
 use super::columns::Layout;
 use super::node::{By, Node};
-use crate::bind::from::alias_of;
+use crate::bind::from::{UNNAMED_SUBQUERY, alias_of};
 use crate::bind::scope::{ScopeColumn, ScopeTable};
 use crate::bind::system_column::is_system_column;
 use crate::bind::{name_of, names_of};
@@ -189,6 +189,7 @@ impl<'q> Writer<'_, 'q> {
         // A stored table's own name is not the scope's where that is a mark.
         let wanted = match (alias, &id) {
             (None, Some((_, name))) => name.clone(),
+            _ if table.alias.is_empty() => UNNAMED_SUBQUERY.to_owned(),
             _ => table.alias.to_string(),
         };
         let unique = unique_name(&wanted, &mut level.taken);
@@ -242,6 +243,12 @@ impl<'q> Writer<'_, 'q> {
     pub(super) fn name_of_item(&self, alias: &str) -> Option<String> {
         let item = self.levels.last()?.items.iter().find(|item| *item.alias == *alias)?;
         item.qualifier.strip_suffix('.').map(str::to_owned)
+    }
+
+    /// `true` if the alias means the target of a write, or its old or new row.
+    pub(super) fn names_target(&self, alias: &str) -> bool {
+        let mut items = self.levels.iter().rev().flat_map(|level| &level.items);
+        items.find(|item| *item.alias == *alias).is_some_and(|item| item.is_target)
     }
 
     /// The columns that `t.*` stands for.

@@ -69,7 +69,14 @@ impl<'q> Writer<'_, 'q> {
                     let table = scope.tables.iter().find(|t| *t.alias == *alias);
                     let table =
                         table.ok_or_else(|| SqlError::unsupported("* of an outer query in a view"))?;
-                    outputs.extend(table.columns.iter().filter(|c| !c.hidden).map(star));
+                    let columns = table.columns.iter().filter(|c| !c.hidden);
+                    if self.names_target(&alias) {
+                        outputs.extend(
+                            columns.map(|c| Output { source: Source::OfTarget(&table.alias, c), ..star(c) }),
+                        );
+                    } else {
+                        outputs.extend(columns.map(star));
+                    }
                 }
                 _ => return Err(SqlError::unsupported("this form of a select list in a view")),
             }
@@ -79,6 +86,9 @@ impl<'q> Writer<'_, 'q> {
 
     pub(super) fn output_node(&mut self, output: &Output<'q>) -> Result<Node<'q>> {
         match (output.source, &output.ty) {
+            (Source::OfTarget(alias, column), _) => self
+                .column_by_name(&[alias, &*column.name].map(|part| ast::Ident::with_quote('"', part)))
+                .ok_or_else(|| SqlError::internal("the target has the columns of its star")),
             (Source::Star(column), _) => self.star_column(column),
             (Source::Expr(e), Some(ty)) if self.ty(e) == DataType::Unknown => self.coerced(e, ty),
             (Source::Field(e, at), _) => self.field_at(e, at),

@@ -10,8 +10,10 @@ use super::{Names, Writer};
 use crate::bind::expr::strip_nested;
 use crate::bind::insert::is_default;
 use crate::bind::part::assigned_part;
+use crate::bind::returning::VERSIONS;
 use crate::bind::{name_of, names_of, pos, position_of};
 use crate::parse::markers::{current_of, inserts_defaults};
+use crate::parse::returning::{of_merge, split};
 use crate::parse::{ExtraClauses, Overriding};
 
 /// The relation that a statement writes to.
@@ -32,20 +34,38 @@ impl<'q> Writer<'_, 'q> {
     pub(super) fn write(&mut self, statement: &'q Statement, names: Names) -> Result<()> {
         let (depth, indent) = (self.levels.len(), self.indent);
         self.indent += STEP;
-        let returning = match statement {
-            Statement::Insert(insert) => self.insert(insert).map(|()| &insert.returning)?,
-            Statement::Update(update) => self.update(update).map(|()| &update.returning)?,
-            Statement::Delete(delete) => self.delete(delete).map(|()| &delete.returning)?,
-            Statement::Merge(merge) => self.merge(merge).map(|()| &None)?,
+        let (target, returning) = match statement {
+            Statement::Insert(insert) => (self.insert(insert)?, insert.returning.as_deref()),
+            Statement::Update(update) => (self.update(update)?, update.returning.as_deref()),
+            Statement::Delete(delete) => (self.delete(delete)?, delete.returning.as_deref()),
+            Statement::Merge(merge) => (self.merge(merge)?, of_merge(merge)),
             _ => return Err(unsupported()),
         };
-        if let Some(list @ [first, ..]) = returning.as_deref() {
+        if let Some((_, list @ [first, ..])) = returning.map(split) {
             self.key_word(" RETURNING", -STEP, STEP, 1);
+            self.enter_versions(&target, first, depth)?;
             let outputs = self.outputs_of(list, self.findings.from(first), &[])?;
             self.output_list(&outputs, names, &[])?;
         }
         self.levels.truncate(depth);
         self.indent = indent;
+        Ok(())
+    }
+
+    /// Makes the old and the new row visible, and prints their aliases. They go below the statement's own tables at
+    /// `depth`, so that only qualified names find them.
+    fn enter_versions(&mut self, target: &Target, first: &ast::SelectItem, depth: usize) -> Result<()> {
+        let mut aliases = Vec::new();
+        for (name, default) in self.findings.versions(first).into_iter().zip(VERSIONS) {
+            let Some(name) = name else { continue };
+            let (level, shown) = self.level_of_target(target.id, &name, true)?;
+            self.levels.insert(depth, level);
+            let alias = shown.filter(|shown| shown != default);
+            aliases.extend(alias.map(|alias| format!("{} AS {alias}", default.to_uppercase())));
+        }
+        if !aliases.is_empty() {
+            self.texts(&[" WITH (", &aliases.join(", "), ")"]);
+        }
         Ok(())
     }
 
@@ -220,7 +240,7 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
-    fn insert(&mut self, insert: &'q ast::Insert) -> Result<()> {
+    fn insert(&mut self, insert: &'q ast::Insert) -> Result<Target> {
         let ast::TableObject::TableName(name) = &insert.table else { return Err(unsupported()) };
         self.text(" INSERT INTO ");
         let target = self.target(name, insert.table_alias.as_ref().map(|alias| &alias.alias), " AS ")?;
@@ -251,8 +271,8 @@ impl<'q> Writer<'_, 'q> {
             }
         }
         match &insert.on {
-            None => Ok(()),
-            Some(ast::OnInsert::OnConflict(conflict)) => self.on_conflict(&target, conflict),
+            None => Ok(target),
+            Some(ast::OnInsert::OnConflict(conflict)) => self.on_conflict(&target, conflict).map(|()| target),
             Some(_) => Err(unsupported()),
         }
     }
@@ -333,7 +353,7 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
-    fn update(&mut self, update: &'q ast::Update) -> Result<()> {
+    fn update(&mut self, update: &'q ast::Update) -> Result<Target> {
         use ast::UpdateTableFromKind::{AfterSet, BeforeSet};
         let from = match &update.from {
             None => &[][..],
@@ -344,20 +364,20 @@ impl<'q> Writer<'_, 'q> {
         self.enter_items(from)?;
         self.assignments(&target, &update.assignments)?;
         self.items(" FROM ", from)?;
-        self.selection(update.selection.as_ref())
+        self.selection(update.selection.as_ref()).map(|()| target)
     }
 
-    fn delete(&mut self, delete: &'q ast::Delete) -> Result<()> {
+    fn delete(&mut self, delete: &'q ast::Delete) -> Result<Target> {
         let (ast::FromTable::WithFromKeyword(tables) | ast::FromTable::WithoutKeyword(tables)) = &delete.from;
         let using = delete.using.as_deref().unwrap_or_default();
         self.text(" DELETE FROM ");
-        self.target_item(&tables.first().ok_or_else(unsupported)?.relation)?;
+        let target = self.target_item(&tables.first().ok_or_else(unsupported)?.relation)?;
         self.enter_items(using)?;
         self.items(" USING ", using)?;
-        self.selection(delete.selection.as_ref())
+        self.selection(delete.selection.as_ref()).map(|()| target)
     }
 
-    fn merge(&mut self, merge: &'q ast::Merge) -> Result<()> {
+    fn merge(&mut self, merge: &'q ast::Merge) -> Result<Target> {
         self.text(" MERGE INTO ");
         let target = self.target_item(&merge.table)?;
         let mut level = self.level(&[])?;
@@ -369,14 +389,21 @@ impl<'q> Writer<'_, 'q> {
         self.key_word(" USING ", -STEP, STEP, 2);
         self.factor(&merge.source)?;
         self.condition(" ON ", 2, Some(&merge.on))?;
+        let by_source =
+            merge.clauses.iter().any(|c| c.clause_kind == ast::MergeClauseKind::NotMatchedBySource);
         for clause in &merge.clauses {
-            let is_matched = clause.clause_kind == ast::MergeClauseKind::Matched;
-            self.key_word(if is_matched { " WHEN MATCHED" } else { " WHEN NOT MATCHED" }, -STEP, STEP, 2);
+            let words = match clause.clause_kind {
+                ast::MergeClauseKind::Matched => " WHEN MATCHED",
+                ast::MergeClauseKind::NotMatchedBySource => " WHEN NOT MATCHED BY SOURCE",
+                _ if by_source => " WHEN NOT MATCHED BY TARGET",
+                _ => " WHEN NOT MATCHED",
+            };
+            self.key_word(words, -STEP, STEP, 2);
             self.condition(" AND ", 3, clause.predicate.as_ref())?;
             self.key_word(" THEN ", -STEP, STEP, 3);
             self.merge_action(&target, &clause.action)?;
         }
-        Ok(())
+        Ok(target)
     }
 
     fn merge_action(&mut self, target: &Target, action: &'q ast::MergeAction) -> Result<()> {

@@ -6,43 +6,38 @@
 use meridian_datum::Result;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::Overriding;
 use super::markers::DEFAULTS;
+use super::{Overriding, is_at};
 use crate::parse::cursor::is_word;
 use crate::parse::error;
 
-/// Checks and rewrites the statement if it is a MERGE.
+/// Checks and rewrites each MERGE: the statement itself, and those in its WITH list or in COPY.
 pub(super) fn take(
     tokens: &mut Vec<TokenWithSpan>,
     source: &str,
     overriding: &mut Vec<(u32, Overriding)>,
 ) -> Result<()> {
-    let begins = |t: &TokenWithSpan| ["MERGE", "WITH"].iter().any(|w| is_word(&t.token, w));
-    if !tokens.first().is_some_and(begins) {
+    if !["MERGE", "WITH", "COPY"].iter().any(|word| is_at(tokens, 0, word)) {
         return Ok(());
     }
-    let Some(merge) = find(tokens, 0, &|t, at| is_word(&t[at].token, "MERGE") && is_statement(t, at)) else {
-        return Ok(());
-    };
-    let mut m = Merge { tokens, source, overriding };
-    m.expect(merge + 1, &["INTO"])?;
-    let Some(using) = find(m.tokens, merge, &|t, at| is_word(&t[at].token, "USING")) else { return Ok(()) };
-    m.target(merge + 2, using)?;
-    let Some(first) = find(m.tokens, using, &is_clause) else {
-        // A WHEN clause is missing. If ON is missing too, sqlparser reports that earlier error.
-        return if find(m.tokens, using, &|t, at| is_word(&t[at].token, "ON")).is_some() {
-            Err(error::end_of_input(source))
-        } else {
-            Ok(())
-        };
-    };
-    let first = first + m.wrap_joins(using + 1, first);
-    m.clauses(first)
+    for at in (0..tokens.len()).rev() {
+        if !is_statement(tokens, at) {
+            continue;
+        }
+        let end = find(tokens, at, &|t, at| t[at].token == Token::RParen).unwrap_or(tokens.len());
+        let mut after = tokens.split_off(end);
+        Merge { tokens: &mut *tokens, after: after.first(), source, overriding: &mut *overriding }
+            .statement(at)?;
+        tokens.append(&mut after);
+    }
+    Ok(())
 }
 
-/// `true` if the word MERGE at `at` begins the statement or follows its WITH list.
+/// `true` if a MERGE begins at `at`: first, in parentheses, or after a WITH list.
 fn is_statement(tokens: &[TokenWithSpan], at: usize) -> bool {
-    at == 0 || tokens[at - 1].token == Token::RParen
+    is_at(tokens, at, "MERGE")
+        && (at == 0
+            || matches!(tokens[at - 1].token, Token::LParen | Token::RParen) && is_at(tokens, at + 1, "INTO"))
 }
 
 /// `true` at `WHEN [NOT] MATCHED`.
@@ -74,18 +69,36 @@ fn find(
 }
 
 struct Merge<'t> {
+    /// They end with the MERGE.
     tokens: &'t mut Vec<TokenWithSpan>,
+    /// The parenthesis behind a MERGE within another statement.
+    after: Option<&'t TokenWithSpan>,
     source: &'t str,
     overriding: &'t mut Vec<(u32, Overriding)>,
 }
 
 impl Merge<'_> {
+    fn statement(&mut self, merge: usize) -> Result<()> {
+        self.expect(merge + 1, &["INTO"])?;
+        let Some(using) = find(self.tokens, merge, &|t, at| is_word(&t[at].token, "USING")) else {
+            return Ok(());
+        };
+        self.target(merge + 2, using)?;
+        let Some(first) = find(self.tokens, using, &is_clause) else {
+            // A WHEN clause is missing. If ON is missing too, sqlparser reports that earlier error.
+            let has_on = find(self.tokens, using, &|t, at| is_word(&t[at].token, "ON")).is_some();
+            return if has_on { self.syntax_error(self.tokens.len()) } else { Ok(()) };
+        };
+        let first = first + self.wrap_joins(using + 1, first);
+        self.clauses(first)
+    }
+
     fn is(&self, at: usize, word: &str) -> bool {
         self.tokens.get(at).is_some_and(|t| is_word(&t.token, word))
     }
 
     fn syntax_error<T>(&self, at: usize) -> Result<T> {
-        Err(match self.tokens.get(at) {
+        Err(match self.tokens.get(at).or(self.after) {
             Some(token) => error::near(token, self.source),
             None => error::end_of_input(self.source),
         })
@@ -123,21 +136,26 @@ impl Merge<'_> {
 
     fn clauses(&mut self, first: usize) -> Result<()> {
         let mut at = first;
-        while at < self.tokens.len() {
+        while at < self.tokens.len() && !self.is(at, "RETURNING") {
             if !is_clause(self.tokens, at) {
                 return self.syntax_error(at);
             }
-            let matched = !self.is(at + 1, "NOT");
-            at += if matched { 2 } else { 3 };
+            let mut has_target = !self.is(at + 1, "NOT");
+            at += if has_target { 2 } else { 3 };
+            if !has_target && self.is(at, "BY") {
+                self.expect(at + 1, &["SOURCE", "TARGET"])?;
+                has_target = self.is(at + 1, "SOURCE");
+                at += 2;
+            }
             self.expect(at, &["AND", "THEN"])?;
             let then = find(self.tokens, at, &|t, at| is_word(&t[at].token, "THEN"));
             let Some(then) = then else { return self.syntax_error(self.tokens.len()) };
             let action = then + 1;
-            self.expect(action, if matched { &["UPDATE", "DELETE", "DO"] } else { &["INSERT", "DO"] })?;
+            self.expect(action, if has_target { &["UPDATE", "DELETE", "DO"] } else { &["INSERT", "DO"] })?;
             at = if self.is(action, "INSERT") {
                 self.insert(action)?
             } else if self.is(action, "UPDATE") {
-                // Other dialects allow WHERE, DELETE and RETURNING here. The next round rejects them.
+                // Other dialects allow WHERE and DELETE here. The next round rejects them.
                 let ends = |t: &[TokenWithSpan], at: usize| {
                     ["WHEN", "WHERE", "DELETE", "RETURNING"].iter().any(|w| is_word(&t[at].token, w))
                 };
