@@ -22,6 +22,7 @@ pub mod advisory;
 mod attnum;
 pub mod autonomy;
 mod available;
+mod beyond_15;
 mod cache;
 mod carry;
 pub mod collation;
@@ -163,6 +164,6 @@ pub use ttl::Ttl;
 pub use types::{readable, stored_constant};
 pub use virtual_table::Readers;
 pub use virtual_table::{
-    ClusterTable, SessionTable, VirtualColumn, VirtualKey, VirtualSource, VirtualTable, virtual_table,
-    virtual_tables,
+    ClusterTable, SessionTable, ShownColumn, VirtualColumn, VirtualKey, VirtualSource, VirtualTable,
+    virtual_table, virtual_tables,
 };

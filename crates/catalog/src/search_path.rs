@@ -2,15 +2,43 @@
 
 use std::sync::Arc;
 
+use meridian_datum::PostgresVersion;
+
 use crate::descriptor::SchemaDesc;
 use crate::ids::SchemaId;
 use crate::snapshot::{CatalogSnapshot, Relation, VIRTUAL_SCHEMAS};
 use crate::virtual_table::virtual_table;
 
+impl Relation {
+    /// `false` for a system table that sessions of this version lack.
+    pub fn exists_in(&self, version: PostgresVersion) -> bool {
+        !matches!(self, Relation::Virtual(table) if !table.exists_in(version))
+    }
+}
+
+fn of_all_versions(schema: &str, name: &str) -> Option<Relation> {
+    virtual_table(schema, name).filter(|table| table.exists_in(PostgresVersion::V15)).map(Relation::Virtual)
+}
+
 impl CatalogSnapshot {
     /// A relation by name. `schema` is the name's qualifier; without one, the session's temporary objects are searched
     /// first, then `pg_catalog` and the search path, as in PostgreSQL. A path that names either of the two gives it that place.
+    ///
+    /// The system tables that PostgreSQL 15 lacks are found last, so that they take no name from a user's relation. Callers
+    /// that know the session's version ask [`Relation::exists_in`].
     pub fn resolve(
+        &self,
+        database: &str,
+        search_path: &[String],
+        user: &str,
+        schema: Option<&str>,
+        name: &str,
+    ) -> Option<Relation> {
+        let newer = || virtual_table(schema.unwrap_or("pg_catalog"), name).map(Relation::Virtual);
+        self.resolve_in_path(database, search_path, user, schema, name).or_else(newer)
+    }
+
+    fn resolve_in_path(
         &self,
         database: &str,
         search_path: &[String],
@@ -28,8 +56,8 @@ impl CatalogSnapshot {
                     return Some(found);
                 }
                 let explicit = search_path.iter().any(|s| s == "pg_catalog");
-                if !explicit && let Some(v) = virtual_table("pg_catalog", name) {
-                    return Some(Relation::Virtual(v));
+                if !explicit && let Some(found) = of_all_versions("pg_catalog", name) {
+                    return Some(found);
                 }
                 search_path.iter().find_map(|s| match s.as_str() {
                     "pg_temp" => temporary(),
@@ -41,8 +69,8 @@ impl CatalogSnapshot {
     }
 
     fn resolve_in(&self, database: &str, schema: &str, name: &str) -> Option<Relation> {
-        if let Some(v) = virtual_table(schema, name) {
-            return Some(Relation::Virtual(v));
+        if let Some(found) = of_all_versions(schema, name) {
+            return Some(found);
         }
         let database = self.database(database)?.id;
         self.relation_in(self.schema(database, schema)?.id, name)

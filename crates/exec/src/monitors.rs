@@ -81,6 +81,11 @@ impl Sums {
             "vacuum_count" => upkeep(Upkeep::Vacuum),
             "analyze_count" => upkeep(Upkeep::Analyze),
             "autoanalyze_count" => upkeep(Upkeep::AutoAnalyze),
+            "last_seq_scan" => return self.last(id, Upkeep::Scan),
+            "last_idx_scan" => {
+                let indexes = stmt.catalog.table(TableId(id))?.all_indexes();
+                return indexes.filter_map(|index| self.last(index.oid, Upkeep::Scan)).max();
+            }
             "last_vacuum" => return self.last(id, Upkeep::Vacuum),
             "last_analyze" => return self.last(id, Upkeep::Analyze),
             "last_autoanalyze" => return self.last(id, Upkeep::AutoAnalyze),
@@ -91,6 +96,7 @@ impl Sums {
     /// A column of `pg_stat_all_indexes`.
     fn of_index(&self, stmt: &Statement, id: u32, column: &str) -> Option<Datum> {
         let what = match column {
+            "last_idx_scan" => return self.last(id, Upkeep::Scan),
             "idx_scan" => Use::Scans,
             "idx_tup_read" | "idx_tup_fetch" => Use::Read,
             _ => return None,
@@ -176,7 +182,7 @@ pub(crate) async fn fill(stmt: &Statement, view: &VirtualTable, rows: &mut Rows)
             }
         }
         "database_conflicts" => rows.iter_mut().for_each(|row| *row = zeros(view, row[..2].to_vec())),
-        "archiver" | "bgwriter" | "wal" | "recovery_prefetch" => {
+        "archiver" | "bgwriter" | "checkpointer" | "wal" | "recovery_prefetch" => {
             let (sums, mut row) = (Sums::of(stmt).await?, zeros(view, Vec::new()));
             set(view, &mut row, |column| (column == "stats_reset").then(|| sums.reset_at(stmt, view.oid)));
             rows.push(row);
@@ -210,6 +216,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         F::ResetStatementCounts => view("statements"),
         F::ResetSharedCounts => match args[0].as_str().unwrap_or_default() {
             name @ ("archiver" | "bgwriter" | "recovery_prefetch" | "wal") => view(name),
+            name @ ("checkpointer" | "io" | "slru") if stmt.eval.postgres_version().is_18() => view(name),
             other => {
                 return Err(SqlError::invalid_parameter(format!("unrecognized reset target: \"{other}\"")));
             }

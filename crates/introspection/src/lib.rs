@@ -8,6 +8,7 @@
 //! descriptors know nothing of this crate.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod dumps;
 #[cfg(test)]
 #[allow(dead_code, reason = "the tests of `meridian-catalog` use the rest")]
 #[path = "../../catalog/src/fixture.rs"]
@@ -20,6 +21,7 @@ mod procs;
 #[cfg(test)]
 mod test_session;
 
+pub use dumps::{check_dump_of_catalog, check_dump_of_tables};
 pub use functions::{
     AdvisoryAction, AdvisoryCall, CatalogFunction, CursorPlace, Pretty, SEQUENCE_PARAMETERS, SessionInfo,
     evaluate, lookup_catalog_function, parse_reg, reg_input, reg_output, reg_text, shows_regions,

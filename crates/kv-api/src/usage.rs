@@ -64,4 +64,6 @@ pub enum Upkeep {
     AutoAnalyze,
     /// The counts were reset.
     Reset,
+    /// A node noticed that the table or the index was scanned. It is only timed.
+    Scan,
 }

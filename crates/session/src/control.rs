@@ -470,6 +470,7 @@ impl Session {
         };
         let planned = Arc::new(crate::execute::write_placeholder());
         let statement = self.statement(&planned, Vec::new())?;
+        meridian_introspection::check_dump_of_tables(tables, &*self.view)?;
         for table in tables {
             meridian_exec::lock_table(&statement, table, locking).await?;
         }

@@ -246,6 +246,8 @@ pub(crate) struct PreparedInfo {
     /// In microseconds of the PostgreSQL epoch.
     pub(crate) created: i64,
     pub(crate) types: Vec<DataType>,
+    /// The oids of the types of its result, if it returns rows.
+    pub(crate) results: Option<Vec<u32>>,
     /// Made by PREPARE rather than by the protocol.
     pub(crate) from_sql: bool,
 }

@@ -66,12 +66,19 @@ impl PreparedStatements {
     pub(crate) fn recount(&mut self) -> Vec<PreparedInfo> {
         let named = self.by_name.iter().filter(|(name, _)| !name.is_empty());
         self.bytes = named.clone().map(|(_, p)| p.text.len() * PLAN_BYTES_PER_TEXT_BYTE).sum();
-        let rows = named.map(|(name, p)| PreparedInfo {
-            name: name.clone(),
-            statement: p.text.clone(),
-            created: p.created,
-            types: p.plan.lock().planned.param_types.clone(),
-            from_sql: p.from_sql,
+        let rows = named.map(|(name, p)| {
+            let plan = p.plan.lock();
+            PreparedInfo {
+                name: name.clone(),
+                statement: p.text.clone(),
+                created: p.created,
+                types: plan.planned.param_types.clone(),
+                results: plan
+                    .rows
+                    .as_ref()
+                    .map(|rows| rows.fields.iter().map(|f| f.data_type.oid()).collect()),
+                from_sql: p.from_sql,
+            }
         });
         rows.collect()
     }

@@ -20,6 +20,8 @@ struct Entry {
     database: Option<DatabaseId>,
     /// The revision of a table's statistics, and the counts at the time when this node first saw it.
     analyzed: (u64, [u64; 5]),
+    /// The number of scans when it last changed, and the time at which this was noticed. Scans thus read no clock.
+    scanned: (u64, u64),
 }
 
 impl Entry {
@@ -62,6 +64,16 @@ impl Counts {
                 && catalog.database_by_id(DatabaseId(id)).is_none()
         });
         self.follow_statistics(catalog);
+    }
+
+    /// Dates the scans that have happened since the last call.
+    pub(crate) fn date_scans(&self, now: i64) {
+        for entry in self.0.write().values_mut() {
+            let scans = entry.read()[Use::Scans as usize];
+            if entry.scanned.0 != scans {
+                entry.scanned = (scans, now.max(0) as u64);
+            }
+        }
     }
 
     /// Notices the tables that any node has analyzed.
@@ -167,7 +179,9 @@ impl Shared {
 
     /// All counts of this node.
     pub(crate) fn counted(&self) -> Vec<Usage> {
-        self.usage.follow_statistics(&self.catalog.latest());
+        let catalog = self.catalog.latest();
+        self.usage.follow_statistics(&catalog);
+        self.usage.date_scans(self.clock.now());
         let mut sums = BTreeMap::new();
         // The list stays locked, or a session that ends meanwhile would count twice.
         let sessions = self.sessions.lock();
@@ -179,6 +193,15 @@ impl Shared {
             let counts = entry.read();
             merge(&mut sums, Usage { table, index, counts });
             entry.share(index).into_iter().for_each(|share| merge(&mut sums, share));
+            let scanned = catalog.table(TableId(table)).and_then(|table| match index {
+                Usage::WHOLE => Some(table.id.0),
+                _ => table.all_indexes().find(|own| own.id.0 == index).map(|own| own.oid),
+            });
+            if let Some(table) = scanned {
+                let counts =
+                    std::array::from_fn(|at| if at == Upkeep::Scan as usize { entry.scanned.1 } else { 0 });
+                merge(&mut sums, Usage { table, index: Usage::LAST_UPKEEP, counts });
+            }
             if index == Usage::WHOLE {
                 let counts = std::array::from_fn(|at| counts[at] - entry.analyzed.1[at]);
                 merge(&mut sums, Usage { table, index: Usage::SINCE_ANALYZE, counts });

@@ -383,7 +383,12 @@ impl SessionView for View {
                     table,
                     prepared.into_iter().map(|p| {
                         let types = p.types.iter().map(|ty| Datum::Int(i64::from(ty.oid()))).collect();
+                        let results = p.results.as_ref().map_or(Datum::Null, |oids| {
+                            let oids = oids.iter().map(|oid| Datum::Int(i64::from(*oid))).collect();
+                            Datum::Array(ArrayValue::new(DataType::RegType, oids).into())
+                        });
                         vec![
+                            ("result_types", results),
                             ("name", text(&p.name)),
                             ("statement", text(&p.statement)),
                             ("prepare_time", Datum::TimestampTz(p.created)),

@@ -104,6 +104,7 @@ impl SessionFactory {
             }
             let snapshot = self.shared.catalog.latest();
             self.shared.usage.keep_those_of(&snapshot);
+            self.shared.usage.date_scans(self.shared.clock.now());
             self.shared.written.forget_dropped(|table| snapshot.table(table).is_some());
             self.shared.sequences.forget_idle();
             self.shared.row_ids.keep_those_of(&snapshot);

@@ -15,6 +15,7 @@
 //! | `\0(` `\0)` | parentheses of the plain form |
 //! | `\0[` `\0]` | parentheses of the pretty form |
 //! | `\0~` `\0=` `\0;` | between the first two a column, between the last two its alias, which shows where it differs |
+//! | `\0^` | before the name of a system table: it has the columns of PostgreSQL 18, and not those of 15 |
 //! | `\0~` at the end | the references include the primary keys that GROUP BY relies on |
 //! | `\0=` at the start | the references include the columns that are read of functions' results |
 
@@ -93,7 +94,7 @@ pub fn pieces(text: &str) -> Vec<Piece<'_>> {
     while let Some(found) = rest[seen..].find('\0') {
         let at = seen + found;
         let kind = rest.as_bytes().get(at + 1).copied().expect("a mark has a kind");
-        if !b" :&#()[]~=;".contains(&kind) {
+        if !b" :&#()[]~=;^".contains(&kind) {
             // A type or a label of one, which all stored expressions have alike.
             seen = at + 1;
             continue;
@@ -140,6 +141,10 @@ fn closing(text: &str, quote: char) -> usize {
 impl Sql {
     /// Stands for a table's primary key among the references, whichever index holds it.
     pub const PRIMARY_KEY: Part = Part::Index(IndexId::PRIMARY);
+
+    /// Stands before the name of a system table that has the columns of PostgreSQL 18. The parser reads it as the first
+    /// part of that name.
+    pub const OF_18: &'static str = "\0^";
 
     /// Notes the tables whose primary keys let the query name columns that it does not group by.
     pub fn state_keys(&mut self, tables: impl IntoIterator<Item = TableId>) {
@@ -230,6 +235,7 @@ impl Sql {
         {
             text = text.replace(control, shown);
         }
+        text = text.replace(Sql::OF_18, "\"\0^\".");
         for (number, (id, _)) in self.refs.iter().enumerate() {
             text = text.replace(&format!("'\0 {number}'"), &format!("'{id}'"));
         }

@@ -6,13 +6,15 @@
 //! session.
 
 mod keys;
+mod shape;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use meridian_datum::DataType;
+use meridian_datum::{DataType, Datum, PostgresVersion};
 
 pub use self::keys::Key as VirtualKey;
+pub use self::shape::ShownColumn;
 
 /// A column of a virtual table.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,6 +25,8 @@ pub struct VirtualColumn {
     pub ty: DataType,
     /// How its values lead to descriptors.
     pub key: Option<VirtualKey>,
+    /// Its value in rows whose maker gives it none, where the declaration has one.
+    pub default: Option<Datum>,
 }
 
 /// Where a virtual table's rows come from.
@@ -101,6 +105,8 @@ pub enum ClusterTable {
     PgLocks,
     /// `pg_catalog.pg_stat_activity`
     Activity,
+    /// `pg_catalog.pg_wait_events`
+    WaitEvents,
     /// `pg_catalog.pg_sequences`
     Sequences,
     /// `pg_catalog.pg_stat_statements`
@@ -141,8 +147,12 @@ pub struct VirtualTable {
     pub name: &'static str,
     /// Whether it is listed as a view (`relkind` v) rather than a table: as PostgreSQL has it.
     pub is_view: bool,
-    /// Its columns.
+    /// The columns of its rows. Sessions see those of their version: see [`VirtualTable::shape`].
     pub columns: Vec<VirtualColumn>,
+    /// By version.
+    shapes: [Vec<ShownColumn>; 2],
+    /// The first version that has it.
+    since: PostgresVersion,
     /// Where its rows come from.
     pub source: VirtualSource,
     /// Who may read it.
@@ -181,10 +191,11 @@ impl Readers {
     }
 }
 
-const DECLARATIONS: &[(&str, &str)] = &[
-    ("pg_catalog", include_str!("pg_catalog.txt")),
-    ("information_schema", include_str!("information_schema.txt")),
-    ("meridian", include_str!("meridian.txt")),
+const DECLARATIONS: &[(&str, PostgresVersion, &str)] = &[
+    ("pg_catalog", PostgresVersion::V15, include_str!("pg_catalog.txt")),
+    ("pg_catalog", PostgresVersion::V18, include_str!("pg_catalog_18.txt")),
+    ("information_schema", PostgresVersion::V15, include_str!("information_schema.txt")),
+    ("meridian", PostgresVersion::V15, include_str!("meridian.txt")),
 ];
 
 type Tables = BTreeMap<(&'static str, &'static str), Arc<VirtualTable>>;
@@ -192,23 +203,23 @@ type Tables = BTreeMap<(&'static str, &'static str), Arc<VirtualTable>>;
 fn tables() -> &'static Tables {
     static TABLES: OnceLock<Tables> = OnceLock::new();
     TABLES.get_or_init(|| {
-        let all = DECLARATIONS.iter().flat_map(|(schema, text)| parse(schema, text));
-        all.map(|t| ((t.schema, t.name), Arc::new(t))).collect()
+        let all = DECLARATIONS.iter().flat_map(|(schema, since, text)| parse(schema, *since, text));
+        all.map(|t| ((t.schema, t.name), Arc::new(t.with_shapes()))).collect()
     })
 }
 
-/// The virtual table with this name.
+/// The virtual table with this name, in any version.
 pub fn virtual_table(schema: &str, name: &str) -> Option<Arc<VirtualTable>> {
     tables().get(&(schema, name)).cloned()
 }
 
-/// All virtual tables, by schema and name.
+/// The virtual tables of all versions, by schema and name.
 pub fn virtual_tables() -> impl Iterator<Item = &'static Arc<VirtualTable>> {
     tables().values()
 }
 
 /// Reads a declaration file: a line `oid relkind name readers`, then indented lines of `column type` separated by commas.
-fn parse(schema: &'static str, text: &'static str) -> Vec<VirtualTable> {
+fn parse(schema: &'static str, since: PostgresVersion, text: &'static str) -> Vec<VirtualTable> {
     let mut out: Vec<VirtualTable> = Vec::new();
     let mut columns = String::new();
     let finish = |out: &mut Vec<VirtualTable>, columns: &mut String| {
@@ -234,6 +245,8 @@ fn parse(schema: &'static str, text: &'static str) -> Vec<VirtualTable> {
             name,
             is_view,
             columns: Vec::new(),
+            shapes: Default::default(),
+            since,
             source: source(schema, name),
             readers: Readers::declared(schema, words.next()),
         });
@@ -251,6 +264,7 @@ fn parse_columns(schema: &str, table: &str, text: &str) -> Vec<VirtualColumn> {
                 name: String::leak(name.to_owned()),
                 ty: parse_type(ty),
                 key: keys::key(schema, table, name),
+                default: None,
             }
         })
         .collect()
@@ -270,6 +284,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
     match (schema, name) {
         ("pg_catalog", "pg_settings") => Session(SessionTable::Settings),
         ("pg_catalog", "pg_stat_activity") => Cluster(C::Activity),
+        ("pg_catalog", "pg_wait_events") => Cluster(C::WaitEvents),
         ("pg_catalog", "pg_cursors") => Session(SessionTable::Cursors),
         ("pg_catalog", "pg_prepared_statements") => Session(SessionTable::PreparedStatements),
         ("pg_catalog", "pg_timezone_names") => Cluster(C::TimeZones),

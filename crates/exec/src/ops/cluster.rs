@@ -24,12 +24,14 @@ pub(crate) async fn virtual_rows(stmt: &Statement, table: &VirtualTable) -> Resu
     };
     crate::monitors::fill(stmt, table, &mut rows).await?;
     rows.extend(crate::large_object::rows(stmt, table).await?);
-    // A source may know fewer columns than the table has; what it does not know is NULL.
-    let width = table.columns.len();
+    // A source may know fewer columns than the table has; what it does not know has its default, or is NULL.
     Ok(rows
         .into_iter()
         .map(|mut row| {
-            row.resize(width, Datum::Null);
+            row.truncate(table.columns.len());
+            row.extend(
+                table.columns[row.len()..].iter().map(|column| column.default.clone().unwrap_or_default()),
+            );
             row
         })
         .collect())
@@ -236,6 +238,7 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::Sequences => super::sequences::rows(stmt).await?,
         ClusterTable::StatStatements => super::sessions::statement_rows(stmt),
         ClusterTable::PreparedXacts => crate::two_phase::rows(stmt).await?,
+        ClusterTable::WaitEvents => super::sessions::wait_event_rows(),
         ClusterTable::ReplicationSlots => super::slots::rows(stmt).await?,
         ClusterTable::SlotReaders => super::slots::reader_rows(stmt).await?,
         ClusterTable::Subscriptions => super::subscriptions::rows(stmt).await?,

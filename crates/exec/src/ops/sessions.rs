@@ -226,6 +226,20 @@ fn event(awaits: Awaited) -> Option<(&'static str, &'static str)> {
     }
 }
 
+/// The rows of `pg_wait_events`: the events that `pg_stat_activity` can show.
+pub(super) fn wait_event_rows() -> Rows {
+    let events = [
+        ["Client", "ClientRead", "The session waits for its client's next message"],
+        ["Client", "ClientWrite", "The session waits until its client has taken more of an answer"],
+        ["IPC", "SyncRep", "The session waits for its commit"],
+        ["Lock", "advisory", "The session waits for an advisory lock"],
+        ["Lock", "relation", "The session waits for the lock of a range of rows"],
+        ["Lock", "tuple", "The session waits for the lock of a row"],
+        ["Lock", "virtualxid", "The session waits for the end of other transactions"],
+    ];
+    events.into_iter().map(|event| event.map(text).into()).collect()
+}
+
 /// The rows of `pg_stat_statements`. Statements are counted for all roles and databases together: they are shown under the database
 /// and the role of the session, so that joins with `pg_database` and `pg_roles` find them.
 pub(super) fn statement_rows(stmt: &Statement) -> Rows {

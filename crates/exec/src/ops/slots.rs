@@ -151,6 +151,10 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Rows> {
             text(if is_lost { "lost" } else { "reserved" }),
             Datum::Null,
             Datum::Bool(false),
+            Datum::Null,
+            Datum::Null,
+            Datum::Bool(false),
+            if is_lost { text("wal_removed") } else { Datum::Null },
         ]);
     }
     Ok(rows)

@@ -202,6 +202,7 @@ impl<'a> VirtualScanOp<'a> {
     async fn candidates(&self) -> Result<(Arc<Rows>, Vec<usize>)> {
         let (stmt, table) = (self.ctx.stmt, self.table);
         stmt.eval.note(meridian_datum::Input::VirtualTable);
+        meridian_introspection::check_dump_of_catalog(table, &stmt.catalog, &*stmt.session)?;
         let every = |rows: Rows| {
             let positions = (0..rows.len()).collect();
             Ok((Arc::new(rows), positions))

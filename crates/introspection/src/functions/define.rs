@@ -302,7 +302,7 @@ fn serial_sequence(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     }
     let exists = match &relation {
         Relation::Table(t) => t.column_by_name(column).is_some(),
-        Relation::Virtual(v) => v.columns.iter().any(|c| c.name == column),
+        Relation::Virtual(v) => v.shape(scope.session.postgres_version()).iter().any(|c| c.name == column),
         Relation::Object(Object::View(v)) => v.columns.iter().any(|c| c.name == column),
         Relation::Object(_) | Relation::Index(..) => false,
     };

@@ -4,7 +4,7 @@ use meridian_catalog::{
     CatalogSnapshot, Object, ObjectId, Relation, RoutineDesc, SchemaId, extension_of, extension_of_type,
     objects, quote_ident, row_type,
 };
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, PostgresVersion, Result, SqlError, SqlState};
 
 use super::session::effective_path;
 use super::{CatalogFunction, Scope, SessionInfo, signed, visible};
@@ -18,6 +18,7 @@ pub(super) struct Names<'a> {
     database: &'a str,
     search_path: &'a [String],
     user: &'a str,
+    version: PostgresVersion,
 }
 
 /// The oid that a text means as a value of an oid-like type: a number, `-`, or a name.
@@ -32,7 +33,8 @@ pub fn parse_reg(
     text: &str,
     to: &DataType,
 ) -> Result<u32> {
-    let names = Names { snapshot, database, search_path, user };
+    // A constant in a stored definition must be found under either version.
+    let names = Names { snapshot, database, search_path, user, version: PostgresVersion::V18 };
     names.parse(text, to)?.ok_or_else(|| names.missing(text, to))
 }
 
@@ -205,6 +207,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         database: scope.session.database(),
         search_path: &path,
         user: &user,
+        version: scope.session.postgres_version(),
     };
     let text = || args[0].as_str().unwrap_or_default();
     let input = |ty: &DataType| {
@@ -362,7 +365,7 @@ impl Names<'_> {
             }
         };
         let found = self.snapshot.resolve(self.database, self.search_path, self.user, schema, name);
-        Ok(match found {
+        Ok(match found.filter(|found| found.exists_in(self.version)) {
             Some(Relation::Table(t)) => Some(t.id.oid()),
             Some(Relation::Virtual(v)) => Some(v.oid),
             Some(Relation::Index(t, id)) => Some(t.index(id).map_or(0, |i| i.oid)),

@@ -82,7 +82,7 @@ pub trait SessionInfo {
 pub fn shows_regions(session: &dyn SessionInfo) -> bool {
     match session.setting(SHOW_REGIONS).filter(|value| !value.is_empty()) {
         Some(value) => ["on", "true", "yes", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes)),
-        None => session.setting("application_name").is_some_and(|name| name == "pg_dump"),
+        None => crate::dumps::is_dump(session),
     }
 }
 
@@ -133,7 +133,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     };
     let host = |a: Option<SocketAddr>| read(a.map(|a| a.ip().to_string()));
     Ok(match function {
-        F::Version => Datum::from(version()),
+        F::Version => Datum::from(version(scope.session.postgres_version())),
         F::CurrentDatabase => Datum::from(session.database()),
         F::GatewayRegion => {
             let own = session.setting("gateway_region").unwrap_or_default();
@@ -217,8 +217,8 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
 }
 
 /// What `version()` answers. Clients parse the number behind the first word.
-fn version() -> String {
-    format!("PostgreSQL 15.0 (Meridian {})", env!("CARGO_PKG_VERSION"))
+fn version(version: meridian_datum::PostgresVersion) -> String {
+    format!("PostgreSQL {} (Meridian {})", version.release(), env!("CARGO_PKG_VERSION"))
 }
 
 fn cursor_key(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {

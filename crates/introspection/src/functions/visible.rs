@@ -86,13 +86,19 @@ pub(super) fn column_number(class: u32, column: &Datum, scope: Scope<'_>) -> Res
     let Some(object) = objects::relation(scope.snapshot, class) else { return Ok(None) };
     let named = |name: &str| match &object {
         RelationRef::Table(t) => t.column_by_name(name).map(|(_, c)| c.id.0),
-        RelationRef::Virtual(v) => v.columns.iter().position(|c| c.name == name).map(|at| at as u32 + 1),
+        RelationRef::Virtual(v) => v
+            .shape(scope.session.postgres_version())
+            .iter()
+            .position(|c| c.name == name)
+            .map(|at| at as u32 + 1),
         RelationRef::Object(o) => o.column(name).map(|id| id.0),
         RelationRef::Index(..) => None,
     };
     let has = |number: u32| match &object {
         RelationRef::Table(t) => t.columns.iter().any(|c| c.id.0 == number),
-        RelationRef::Virtual(v) => number > 0 && number as usize <= v.columns.len(),
+        RelationRef::Virtual(v) => {
+            number > 0 && number as usize <= v.shape(scope.session.postgres_version()).len()
+        }
         RelationRef::Object(Object::View(v)) => number > 0 && number as usize <= v.columns.len(),
         RelationRef::Object(_) | RelationRef::Index(..) => false,
     };

@@ -43,6 +43,7 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
         "pg_class" => &[(Hint::Identity, "relreplident")],
         "pg_attribute" => &[
             (Hint::Statistics, "attstattarget"),
+            (Hint::Statistics, "attstattarget_18"),
             (Hint::Storage, "attstorage"),
             (Hint::Compression, "attcompression"),
         ],
@@ -79,6 +80,8 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
             });
             if let Some(value) = value {
                 row[*column] = match hint {
+                    // The default target is -1 in PostgreSQL 15, and NULL since 17.
+                    Hint::Statistics if value == "-1" => continue,
                     Hint::Statistics => Datum::Int(value.parse().unwrap_or(-1)),
                     _ => text(&**value),
                 };

@@ -107,7 +107,8 @@ impl<'a> Context<'a> {
 
     /// The system tables that may have wanted rows.
     pub(crate) fn virtual_tables(self) -> impl Iterator<Item = &'static Arc<VirtualTable>> {
-        virtual_tables().filter(move |table| self.concerns(table.oid, table.name))
+        let version = self.scope.session.postgres_version();
+        virtual_tables().filter(move |table| table.exists_in(version) && self.concerns(table.oid, table.name))
     }
 
     /// The wanted ones among rows that never change.

@@ -28,7 +28,11 @@ impl Maker {
     pub(crate) fn new(table: &VirtualTable, columns: &str) -> Maker {
         let default = |ty: &DataType| if table.is_view { Datum::Null } else { zero(ty) };
         Maker {
-            defaults: table.columns.iter().map(|c| default(&c.ty)).collect(),
+            defaults: table
+                .columns
+                .iter()
+                .map(|c| c.default.clone().unwrap_or_else(|| default(&c.ty)))
+                .collect(),
             at: columns.split_whitespace().map(|name| position(table, name)).collect(),
             rows: Vec::new(),
         }

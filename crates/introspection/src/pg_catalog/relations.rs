@@ -158,7 +158,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             flag(false),
             text("p"),
             text(if v.is_view { "v" } else { "r" }),
-            int(v.columns.len()),
+            int(v.shape(ctx.scope.session.postgres_version()).len()),
             int(0),
             flag(false),
             flag(true),
@@ -346,7 +346,7 @@ fn dropped_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 fn virtual_attributes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, ATTRIBUTE);
     for v in ctx.virtual_tables() {
-        for (at, c) in v.columns.iter().enumerate() {
+        for (at, c) in v.shape(ctx.scope.session.postgres_version()).iter().enumerate() {
             let number = at as i64 + 1;
             let attribute = Attribute {
                 name: c.name,

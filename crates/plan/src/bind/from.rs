@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Mark, Object, Relation, SequenceDesc, TableRef, VirtualTable};
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_catalog::{Mark, Object, Relation, SequenceDesc, ShownColumn, TableRef, VirtualTable};
+use meridian_datum::{CastContext, DataType, Datum, PostgresVersion, Result, SqlError, SqlState};
 use meridian_introspection::SEQUENCE_COLUMNS;
 use meridian_kv_api::Locking;
 use sqlparser::ast::{self, TableFactor, TableWithJoins};
@@ -162,7 +162,7 @@ impl Binder<'_> {
                 let schema = self.ctx.snapshot.schema_name(&t).to_owned();
                 self.table_item(&t, rel, Some(schema.into()), alias)
             }
-            Relation::Virtual(v) => self.virtual_item(&v, alias),
+            Relation::Virtual(v) => self.virtual_item(&v, self.system_shape(&parts), alias),
             Relation::Index(..) => {
                 let what = parts.last().map_or("", String::as_str);
                 let message = format!("cannot open relation \"{what}\"");
@@ -298,17 +298,44 @@ impl Binder<'_> {
         }
     }
 
-    fn virtual_item(&mut self, v: &Arc<VirtualTable>, alias: Option<&ast::TableAlias>) -> Result<FromItem> {
+    /// The version whose columns the system table of this name has. The body of a routine is stored SQL, too.
+    pub(super) fn system_shape(&self, name: &[String]) -> PostgresVersion {
+        match self.resolver.shape_named(name) {
+            (_, unmarked) if unmarked.len() == name.len() && self.source.contains('\0') => {
+                PostgresVersion::V15
+            }
+            (version, _) => version,
+        }
+    }
+
+    fn virtual_item(
+        &mut self,
+        v: &Arc<VirtualTable>,
+        version: PostgresVersion,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<FromItem> {
         self.note_virtual_read(v);
         let cols = self.draft.new_cols(v.columns.len());
+        let value = |shown: &ShownColumn| {
+            let from = v.columns[shown.column].ty.clone();
+            let input = Expr::column(cols[shown.column], from.clone());
+            if from == shown.ty {
+                return input;
+            }
+            Expr::Cast {
+                input: Box::new(input),
+                from,
+                to: shown.ty.clone(),
+                context: CastContext::Assignment,
+            }
+        };
         let mut columns: Vec<ScopeColumn> = v
-            .columns
+            .shape(version)
             .iter()
-            .zip(&cols)
             .enumerate()
-            .map(|(i, (c, id))| ScopeColumn {
+            .map(|(i, c)| ScopeColumn {
                 name: c.name.into(),
-                expr: Expr::column(*id, c.ty.clone()),
+                expr: value(c),
                 hidden: false,
                 origin: (v.oid, i as i16 + 1),
             })

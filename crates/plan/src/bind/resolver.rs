@@ -9,7 +9,7 @@ use std::sync::Arc;
 use meridian_catalog::{
     Authority, ColumnList, DatabaseDesc, Mark, Object, ObjectId, Part, Relation, Side, Sql, TableId, TableRef,
 };
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::undefined_table;
@@ -52,6 +52,7 @@ impl<'a> Resolver<'a> {
         {
             return Ok(self.marked_relation(number));
         }
+        let (version, name) = self.shape_named(name);
         let (schema, table) = match name {
             [t] => (None, t),
             [s, t] => (Some(s.as_str()), t),
@@ -69,7 +70,20 @@ impl<'a> Resolver<'a> {
             }
         };
         schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
-        Ok(self.ctx.snapshot.resolve(self.ctx.database, self.ctx.search_path, self.ctx.user, schema, table))
+        let PlanContext { snapshot, database, search_path, user, .. } = *self.ctx;
+        Ok(snapshot
+            .resolve(database, search_path, user, schema, table)
+            .filter(|found| found.exists_in(version)))
+    }
+
+    /// The version whose system table a name means, and the name without its mark. Stored SQL keeps the columns that it
+    /// was bound with, whatever the session's version.
+    pub(super) fn shape_named<'n>(&self, name: &'n [String]) -> (PostgresVersion, &'n [String]) {
+        match name {
+            [mark, name @ ..] if mark == Sql::OF_18 => (PostgresVersion::V18, name),
+            _ if self.stored.is_some() => (PostgresVersion::V15, name),
+            _ => (self.ctx.postgres_version(), name),
+        }
     }
 
     /// The object or column that a mark's number stands for.

@@ -56,7 +56,9 @@ async fn closed_tables_and_functions_are_closed_on_every_route() {
     run(&mut root, "create table t (id int primary key)").await;
     run(&mut eve, "create table own as select 1 as id").await;
     let mut closed = Vec::new();
-    for table in virtual_tables().filter(|table| table.readers != Readers::All) {
+    for table in
+        virtual_tables().filter(|table| table.readers != Readers::All && table.exists_in(Default::default()))
+    {
         closed.push(format!("{}.{}", table.schema, table.name));
         closed.extend((table.schema == "meridian").then(|| format!("meridian.{}()", table.name)));
     }

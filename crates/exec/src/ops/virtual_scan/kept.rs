@@ -35,6 +35,7 @@ struct View {
     users: [String; 2],
     search_path: Vec<String>,
     shows_regions: bool,
+    version: meridian_datum::PostgresVersion,
 }
 
 /// All rows of a table that is made from the catalog.
@@ -50,6 +51,7 @@ pub(super) async fn whole(stmt: &Statement, table: &VirtualTable) -> Result<Arc<
         users: [session.user().into_owned(), session.session_user().into_owned()],
         search_path: session.search_path(),
         shows_regions: meridian_introspection::shows_regions(&**session),
+        version: session.postgres_version(),
     };
     if let Some(rows) = find(&catalog, &view) {
         return Ok(rows);

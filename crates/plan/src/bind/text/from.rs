@@ -149,6 +149,13 @@ impl<'q> Writer<'_, 'q> {
                 let (text, own) = match &relation {
                     Some(Relation::Table(t)) => (self.mark(t.id.into(), Part::Whole), None),
                     Some(Relation::Object(o)) => (self.mark(o.id(), Part::Whole), None),
+                    Some(Relation::Virtual(v)) if v.differs_by_version() => {
+                        let is_of_18 = self.b.system_shape(&names_of(name)?).is_18();
+                        let schema =
+                            if v.schema == "pg_catalog" { String::new() } else { format!("{}.", v.schema) };
+                        let mark = if is_of_18 { meridian_catalog::Sql::OF_18 } else { "" };
+                        (format!("{mark}{schema}{}", v.name), Some(v.name.to_owned()))
+                    }
                     _ => (fixed_name(name)?, names_of(name)?.pop()),
                 };
                 let is_only = relation.is_some() && self.b.is_only(crate::bind::position_of(name));

@@ -1,0 +1,72 @@
+//! Keeps a dump under version 15 from changing the meaning of what PostgreSQL 15 lacks.
+//!
+//! `pg_dump` builds some definitions from columns of the catalog, and asks a server of version 15 only for those that 15
+//! has. It would thus write a virtual column as a default. Such a dump fails instead, when it locks the table or reads the
+//! catalog that lists the object. Tables that the dump leaves out are not locked, and so are no obstacle.
+
+use meridian_catalog::{CatalogSnapshot, Object, TableRef, VirtualTable};
+use meridian_datum::{Result, SqlError};
+
+use crate::SessionInfo;
+
+/// `true` in a session of `pg_dump` or `pg_dumpall`. Under another name they are known by the settings that `pg_dump`
+/// makes before it reads anything, and by the query with which `pg_dumpall` reads memberships.
+pub(crate) fn is_dump(session: &dyn SessionInfo) -> bool {
+    let has = |name: &str, values: &[&str]| {
+        session.setting(name).is_some_and(|value| values.contains(&value.as_str()))
+    };
+    let reads_members = || session.current_query().is_some_and(|text| text.contains("ug.rolname AS grantor"));
+    has("application_name", &["pg_dump", "pg_dumpall"])
+        || has("search_path", &[""]) && (has("synchronize_seqscans", &["off"]) || reads_members())
+}
+
+/// Refuses the first of the objects that `lost` finds, each given as its description and its feature.
+fn refuse(session: &dyn SessionInfo, lost: impl FnOnce() -> Option<(String, &'static str)>) -> Result<()> {
+    if session.postgres_version().is_18() || !is_dump(session) {
+        return Ok(());
+    }
+    let Some((object, feature)) = lost() else { return Ok(()) };
+    Err(SqlError::unsupported(format!("a dump of {object} under postgres_version 15"))
+        .with_detail(format!("It has {feature}, which the dump would lose."))
+        .with_hint("Use the programs of PostgreSQL 18, with PGOPTIONS='-c postgres_version=18'."))
+}
+
+/// Checks the tables of a LOCK statement.
+///
+/// # Errors
+/// 0A000 if the session makes a dump that would change the meaning of one of them.
+pub fn check_dump_of_tables(tables: &[TableRef], session: &dyn SessionInfo) -> Result<()> {
+    refuse(session, || {
+        tables.iter().find_map(|table| Some((format!("table \"{}\"", table.name), table.beyond_15()?)))
+    })
+}
+
+/// Checks a scan of a system table. The tables named here are those that dumps read once, and other clients seldom.
+///
+/// # Errors
+/// 0A000 if the session makes a dump that would change the meaning of an object.
+pub fn check_dump_of_catalog(
+    table: &VirtualTable,
+    snapshot: &CatalogSnapshot,
+    session: &dyn SessionInfo,
+) -> Result<()> {
+    let of_objects = |wants_publications: bool| {
+        let here = snapshot.database(session.database())?.id;
+        let mut objects = snapshot.objects().filter(|object| {
+            snapshot.database_of(object) == Some(here)
+                && matches!(object, Object::Publication(_)) == wants_publications
+        });
+        objects.find_map(|object| {
+            Some((format!("{} \"{}\"", object.kind(), object.head().name), object.beyond_15()?))
+        })
+    };
+    match table.name {
+        "pg_default_acl" => refuse(session, || of_objects(false)),
+        "pg_publication" => refuse(session, || of_objects(true)),
+        "pg_database" => refuse(session, || {
+            let database = snapshot.database(session.database())?;
+            Some((format!("database \"{}\"", database.name), database.beyond_15()?))
+        }),
+        _ => Ok(()),
+    }
+}
