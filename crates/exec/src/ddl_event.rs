@@ -23,6 +23,13 @@ pub struct Firing {
     pub rewrite: Option<(TableId, i64)>,
 }
 
+impl Firing {
+    /// An event without reports.
+    pub fn new(event: DdlEvent, tag: &'static str, depth: u32) -> Firing {
+        Firing { event, tag, depth, commands: Vec::new(), dropped: Vec::new(), rewrite: None }
+    }
+}
+
 pub(crate) fn rows(stmt: &Statement, report: Report) -> Result<Vec<Vec<Datum>>> {
     match (report, stmt.deferred.firing()) {
         (Report::Commands, Some(firing)) => Ok(firing.commands.clone()),

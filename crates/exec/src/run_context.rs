@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use meridian_catalog::{Authority, CatalogSnapshot};
 use meridian_datum::{Clock, DateStyle, EvalContext, Formats, Observed, PostgresVersion, TimeZone};
-use meridian_plan::routine::Conflict;
+use meridian_plan::routine::{BodyRules, Conflict};
 use meridian_plan::{EnabledMethods, NO_VARIABLES, PlanContext, Steering};
 
 /// The login of the node's own work. No role has this name, so that work has no privileges until it acts as an owner.
@@ -98,6 +98,8 @@ pub struct RunProfile {
     pub row_security: bool,
     /// `check_function_bodies`
     pub checks_bodies: bool,
+    /// How the bodies of routines are read.
+    pub body_rules: BodyRules,
     /// `serial_values` is `random`.
     pub random_serials: bool,
     /// The `enable_*` settings.
@@ -127,6 +129,7 @@ impl Default for RunProfile {
             search_path: Arc::new([]),
             row_security: true,
             checks_bodies: true,
+            body_rules: BodyRules::default(),
             random_serials: false,
             plan_methods: EnabledMethods::default(),
             has_custom_plans: true,
@@ -166,6 +169,7 @@ impl RunProfile {
             search_path,
             row_security,
             checks_bodies,
+            body_rules,
             random_serials,
             plan_methods,
             has_custom_plans,
@@ -180,6 +184,7 @@ impl RunProfile {
             && self.search_path == *search_path
             && self.row_security == *row_security
             && self.checks_bodies == *checks_bodies
+            && self.body_rules == *body_rules
             && self.random_serials == *random_serials
             && self.plan_methods == *plan_methods
             && self.has_custom_plans == *has_custom_plans
@@ -286,6 +291,7 @@ impl RunContext {
             variables: &NO_VARIABLES,
             random_serials: profile.random_serials,
             checks_bodies: profile.checks_bodies,
+            body_rules: profile.body_rules,
             steering: Steering { enabled: profile.plan_methods, values: &[] },
         })
     }

@@ -25,6 +25,7 @@ mod auth;
 mod bodies;
 mod cancel;
 mod connection;
+mod early;
 pub mod encode;
 mod errors;
 mod frames;

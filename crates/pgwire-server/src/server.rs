@@ -467,6 +467,17 @@ impl Shared {
             }
         };
         let registered = self.cancels.register(pid, protocol, session.cancel_handle());
+        accept(&mut sink);
+        let supervisor = session.supervisor();
+        let login = {
+            let triggers = std::pin::pin!(meridian_session::fire_login_triggers(&mut session, &mut sink));
+            supervisor.request(triggers).await
+        };
+        if let Err(error) = login {
+            session.terminate().await;
+            sink.fatal(&error).await;
+            return input.hang_up(&mut sink.into_writer()).await;
+        }
         greet(&mut sink, &session, registered.pid, &registered.secret);
         let mut ending = Ending::Torn;
         if sink.flush().await.is_ok() {
@@ -496,15 +507,19 @@ impl Shared {
     }
 }
 
-/// AuthenticationOk, ParameterStatus, BackendKeyData, ReadyForQuery.
-fn greet<W>(sink: &mut WireSink<W>, session: &meridian_session::Session, pid: i32, secret: &[u8])
-where
-    W: tokio::io::AsyncWrite + Unpin + Send,
-{
+/// AuthenticationOk
+fn accept<W: AsyncWrite + Unpin + Send>(sink: &mut WireSink<W>) {
     let out = sink.buffer();
     let start = encode::begin(out, b'R');
     out.put_i32(0);
     encode::end(out, start);
+}
+
+/// ParameterStatus, BackendKeyData, ReadyForQuery.
+fn greet<W>(sink: &mut WireSink<W>, session: &meridian_session::Session, pid: i32, secret: &[u8])
+where
+    W: tokio::io::AsyncWrite + Unpin + Send,
+{
     session.parameter_status(|name, value| sink.parameter_status(name, value));
     let out = sink.buffer();
     let start = encode::begin(out, b'K');

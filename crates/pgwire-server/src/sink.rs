@@ -10,6 +10,7 @@ use meridian_session::{
 };
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
+use crate::early::EarlyNotices;
 use crate::encode;
 use crate::errors::{write_error, write_notice};
 
@@ -38,11 +39,19 @@ pub(crate) struct WireSink<W> {
     pub(crate) is_held: bool,
     /// The encoding that the client was last told of.
     page: Option<&'static CodePage>,
+    early: EarlyNotices,
 }
 
 impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
     pub(crate) fn new(writer: W) -> Self {
-        WireSink { writer, buffer: BytesMut::with_capacity(4096), flushed: 0, is_held: false, page: None }
+        WireSink {
+            writer,
+            buffer: BytesMut::with_capacity(4096),
+            flushed: 0,
+            is_held: false,
+            page: None,
+            early: EarlyNotices::default(),
+        }
     }
 
     /// The buffer, for messages that no session produces.
@@ -55,6 +64,8 @@ impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
     }
 
     pub(crate) fn ready(&mut self, status: TransactionStatus) {
+        self.flushed += self.early.remove_from(&mut self.buffer) as u64;
+        self.early.forget();
         self.buffer.put_slice(&[b'Z', 0, 0, 0, 5, status.byte()]);
     }
 
@@ -128,6 +139,17 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
         let _gone = send(&mut self.writer, recoded.as_ref().unwrap_or(&message)).await;
     }
 
+    async fn send_notices_ahead(&mut self, pending: &[(Severity, SqlError)]) {
+        if self.is_held {
+            return;
+        }
+        let mut later = BytesMut::new();
+        pending.iter().for_each(|(severity, notice)| write_notice(&mut later, severity.name(), notice));
+        let new = self.early.take_new([&self.buffer[..], &later[..]]);
+        let recoded = self.page.map(|page| crate::recode::outgoing(page, &new));
+        let _gone = send(&mut self.writer, recoded.as_ref().unwrap_or(&new)).await;
+    }
+
     fn parameter_status(&mut self, name: &str, value: &str) {
         if name == "client_encoding" {
             self.page = Encoding::named(value).and_then(Encoding::page);
@@ -184,6 +206,7 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
         if self.buffer.is_empty() || self.is_held {
             return Ok(());
         }
+        self.flushed += self.early.remove_from(&mut self.buffer) as u64;
         let recoded = self.page.map(|page| crate::recode::outgoing(page, &self.buffer));
         send(&mut self.writer, recoded.as_ref().unwrap_or(&self.buffer)).await.map_err(|_| SinkClosed)?;
         self.flushed += self.buffer.len() as u64;
@@ -205,4 +228,44 @@ fn copy_response(out: &mut BytesMut, tag: u8, header: CopyHeader) {
         out.put_u16(u16::from(format));
     }
     encode::end(out, start);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn notices(texts: &[&'static str]) -> Vec<(Severity, SqlError)> {
+        let notice = |text: &&'static str| SqlError::new(meridian_datum::SqlState::WARNING, *text);
+        texts.iter().map(|text| (Severity::Notice, notice(text))).collect()
+    }
+
+    fn counts(sink: &WireSink<Vec<u8>>) -> [usize; 2] {
+        ["first", "second"].map(|text| String::from_utf8_lossy(&sink.writer).matches(text).count())
+    }
+
+    #[tokio::test]
+    async fn a_retry_repeats_no_notice_that_was_sent_ahead() {
+        let mut sink = WireSink::new(Vec::new());
+        let (start, all) = (sink.position(), notices(&["first", "first", "second"]));
+        sink.notice(all[0].0, &all[0].1);
+        sink.send_notices_ahead(&all[1..2]).await;
+        assert_eq!(counts(&sink), [2, 0]);
+
+        assert!(sink.rewind(start), "the answer can still be withdrawn");
+        sink.send_notices_ahead(&all).await;
+        assert_eq!(counts(&sink), [2, 1]);
+        all.iter().for_each(|(severity, notice)| sink.notice(*severity, notice));
+        sink.flush().await.unwrap();
+        assert_eq!(counts(&sink), [2, 1]);
+    }
+
+    #[tokio::test]
+    async fn the_next_request_may_raise_a_notice_of_an_abandoned_attempt() {
+        let (mut sink, all) = (WireSink::new(Vec::new()), notices(&["first"]));
+        sink.send_notices_ahead(&all).await;
+        sink.ready(TransactionStatus::Idle);
+        sink.notice(all[0].0, &all[0].1);
+        sink.flush().await.unwrap();
+        assert_eq!(counts(&sink), [2, 0]);
+    }
 }

@@ -104,6 +104,8 @@ pub struct PlanContext<'a> {
     pub random_serials: bool,
     /// `check_function_bodies`
     pub checks_bodies: bool,
+    /// How the bodies of routines are read.
+    pub body_rules: routine::BodyRules,
     /// The inputs that influence the choice among equivalent plans.
     pub steering: Steering<'a>,
 }
@@ -133,6 +135,7 @@ impl<'a> PlanContext<'a> {
             variables: &NO_VARIABLES,
             random_serials: false,
             checks_bodies: false,
+            body_rules: Default::default(),
             steering: Default::default(),
         }
     }

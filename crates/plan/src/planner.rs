@@ -147,6 +147,8 @@ pub struct PlannedValue {
     pub expr: Expr,
     /// Its domain, if it has one.
     pub domain: Option<DataType>,
+    /// For a `ROW(...)`, a type that has its fields.
+    pub row: Option<DataType>,
     /// What the role that runs it has to be allowed.
     pub needs: Needs,
     /// What the plan depends on.
@@ -182,11 +184,12 @@ pub fn plan_value(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Option<
         if !binder.draft.ctes.is_empty() || expr.has_subquery() {
             return Ok(None);
         }
+        let row = binder.fields_of_row(&expr)?;
         expr = Lowerer::new(ctx.snapshot).expr_alone(&binder.with_own_collations(expr)?)?;
         let domain = binder.domain_of(e);
         parameters_to_columns(&mut expr);
         let mut effects = binder.finish().effects;
-        Ok(Some(PlannedValue { expr, domain, needs: effects.take_needs().into(), uses: effects.uses }))
+        Ok(Some(PlannedValue { expr, domain, row, needs: effects.take_needs().into(), uses: effects.uses }))
     })
     .ok()
     .flatten()
@@ -287,7 +290,7 @@ fn query_statement(
         binder.describe_records(&mut bound)?;
     }
     failing_constants::check(ctx.eval, &bound.rel)?;
-    let wire_types = WireTypes::of_result(&bound);
+    let wire_types = WireTypes::of_result(&bound, ctx.snapshot);
     let mut guide = Guide::new(ctx.steering, parsed.hints.as_deref(), ctx.eval, binder.draft.next_col);
     if parsed.is_batched {
         guide.walked = binder.walked_tables(&bound)?;

@@ -167,6 +167,8 @@ pub enum SessionStatement {
         tables: Vec<TableRef>,
         /// Of which columns, for the tables of which not all are asked for.
         columns: Vec<(TableId, Vec<ColumnId>)>,
+        /// The indexes that a REINDEX reports to event triggers.
+        indexes: Vec<(TableId, meridian_catalog::IndexId)>,
     },
     /// `BACKUP`, `RESTORE` and their kin
     Backup(Box<BackupStatement>),

@@ -1,8 +1,9 @@
 //! Types that clients are told in more detail than expressions have them.
 
+use meridian_catalog::{CatalogSnapshot, ColumnId, TableId};
 use meridian_datum::DataType;
 
-use crate::bind::{BoundQuery, row_of_columns};
+use crate::bind::{BoundQuery, OutCol, row_of_columns};
 use crate::expr::Expr;
 use crate::logical::{ColId, Rel, UnplannedKind};
 
@@ -12,14 +13,22 @@ pub struct WireTypes {
     /// Parameters that are cast to a domain. Drivers choose a codec by the domain's oid.
     pub(crate) params: Vec<(usize, DataType)>,
     /// Columns of type `record` or `record[]`, with their fields. The binary format names the type of each field, and
-    /// a value does not tell `integer` from `bigint`, or `json` from `text`.
+    /// a value does not tell `integer` from `bigint`, or `json` from `text`. Also times with their precision.
     columns: Vec<(usize, DataType)>,
 }
 
 impl WireTypes {
-    pub(crate) fn of_result(query: &BoundQuery) -> Self {
-        let records = query.columns.iter().enumerate().filter(|(_, c)| lacks_fields(&c.ty));
-        let columns = records.filter_map(|(at, c)| Some((at, column_type(&query.rel, c.col)?))).collect();
+    pub(crate) fn of_result(query: &BoundQuery, catalog: &CatalogSnapshot) -> Self {
+        let detailed = |c: &OutCol| match c.ty.element().as_ref().unwrap_or(&c.ty) {
+            DataType::Record => column_type(&query.rel, c.col),
+            DataType::Time | DataType::Timestamp | DataType::TimestampTz | DataType::Interval => {
+                let declared = stored_type(catalog, c.origin).or_else(|| cast_type(&query.rel, c.col))?;
+                (declared.of_values() == c.ty && !declared.is_domain()).then_some(declared)
+            }
+            _ => None,
+        };
+        let columns =
+            query.columns.iter().enumerate().filter_map(|(at, c)| Some((at, detailed(c)?))).collect();
         WireTypes { params: Vec::new(), columns }
     }
 
@@ -39,6 +48,30 @@ impl WireTypes {
 
 fn listed(types: &[(usize, DataType)], at: usize) -> Option<&DataType> {
     types.iter().find(|(position, _)| *position == at).map(|(_, ty)| ty)
+}
+
+/// The type of a table's column, with its modifier.
+fn stored_type(catalog: &CatalogSnapshot, (table, column): (u32, i16)) -> Option<DataType> {
+    let id = ColumnId(u32::try_from(column).ok()?);
+    catalog.table(TableId(table))?.columns.iter().find(|c| c.id == id).map(|c| c.ty.base())
+}
+
+/// The type of the cast that gives a column its values, with its modifier.
+fn cast_type(rel: &Rel, col: ColId) -> Option<DataType> {
+    meridian_datum::tick(1);
+    match rel {
+        Rel::Project { input, exprs } => match &exprs.iter().find(|(c, _)| *c == col)?.1 {
+            Expr::Cast { to, .. } | Expr::Const(_, to) => Some(to.base()),
+            Expr::Column { index, .. } => cast_type(input, *index),
+            _ => None,
+        },
+        Rel::SetOp(_) | Rel::Recursive(_) => None,
+        _ => {
+            let mut found = None;
+            rel.for_each_input(&mut |input| found = found.take().or_else(|| cast_type(input, col)));
+            found
+        }
+    }
 }
 
 fn lacks_fields(ty: &DataType) -> bool {

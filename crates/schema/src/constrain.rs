@@ -286,6 +286,7 @@ impl<'a> Conditions<'a> {
             variables: &meridian_plan::NO_VARIABLES,
             random_serials: false,
             checks_bodies: false,
+            body_rules: Default::default(),
             steering: Default::default(),
         };
         let refused = table.columns.iter().enumerate().filter(|(_, c)| c.refuses_null);

@@ -240,7 +240,7 @@ pub enum Flow {
 #[error("the client closed the connection")]
 pub struct SinkClosed;
 
-/// Receives results. All methods except `flush` and `progress` work on a buffer of protocol messages and do not wait.
+/// Receives results. All methods that are not `async` work on a buffer of protocol messages and do not wait.
 #[async_trait]
 pub trait ResultSink: Send {
     /// RowDescription. Called in simple queries only; in the extended protocol the client asks with Describe.
@@ -279,6 +279,10 @@ pub trait ResultSink: Send {
         self.notice(Severity::Notice, notice);
         let _gone = self.flush().await;
     }
+
+    /// Sends the buffered notices at once, and then `pending`, which the session will pass to [`ResultSink::notice`]
+    /// later. They stay a part of the buffer, but the client gets none of them twice, not even from a retry.
+    async fn send_notices_ahead(&mut self, _pending: &[(Severity, SqlError)]) {}
 
     /// ParameterStatus.
     fn parameter_status(&mut self, name: &str, value: &str);

@@ -152,7 +152,7 @@ impl Session {
             SessionStatement::LockTable { tables, exclusive, nowait } => {
                 self.lock_tables(tables, *exclusive, *nowait).await?
             }
-            SessionStatement::Maintenance { command, vacuum, analyze, tables, columns } => {
+            SessionStatement::Maintenance { command, vacuum, analyze, tables, columns, indexes } => {
                 if *vacuum {
                     self.shared.note_upkeep_of(&self.database, tables, meridian_kv_api::Upkeep::Vacuum);
                 }
@@ -162,6 +162,10 @@ impl Session {
                 if matches!(*command, "REINDEX" | "CLUSTER") && !tables.is_empty() {
                     Box::pin(crate::ddl::guard_tables(self, tables.iter().map(|table| table.id).collect()))
                         .await?;
+                }
+                if *command == "REINDEX" {
+                    Box::pin(crate::event_triggers::around_reindex(self, indexes, sink)).await?;
+                    self.send_warnings(sink);
                 }
                 command
             }

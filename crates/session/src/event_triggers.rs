@@ -1,17 +1,18 @@
-//! Calls event triggers around a schema change.
+//! Calls event triggers around a schema change, and at a login.
 //!
 //! A trigger may refuse a change that has been made, so the change and its triggers are one transaction. Changes that
 //! have to run online (CREATE INDEX CONCURRENTLY, jobs) commit between the triggers before them and those after them.
 
 use std::sync::Arc;
 
-use meridian_catalog::{DdlEvent, Object};
+use futures::future::BoxFuture;
+use meridian_catalog::{DdlEvent, EventTriggerDesc, IndexId, Object, TableId};
 use meridian_datum::{SqlError, SqlState};
 use meridian_exec::routine::grown;
-use meridian_exec::{Firing, SessionView};
+use meridian_exec::{Firing, SessionView, is_retry};
 use meridian_plan::StatementPlan;
 use meridian_plan::ddl::Ddl;
-use meridian_plan::ddl::events::Made;
+use meridian_plan::ddl::events::{Made, reindexed};
 use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::routine::Routine;
 
@@ -23,6 +24,83 @@ use crate::txn::Txn;
 
 /// How deep triggers may lie in each other, each with a schema change of its own.
 const DEPTH_MAX: u32 = 32;
+
+/// Attempts at the transaction of the login triggers. A retry keeps its age, so it wins soon.
+const LOGIN_ATTEMPTS_MAX: u32 = 100;
+
+/// `true` if a command with this tag calls the trigger in this session.
+fn fires(session: &Session, trigger: &EventTriggerDesc, tag: &str) -> bool {
+    let effective = session.settings.lock().effective().clone();
+    // REINDEX calls triggers since PostgreSQL 17. Under 15 it calls only those that name it.
+    let is_known = tag != "REINDEX" || effective.postgres_version.is_18() || !trigger.tags.is_empty();
+    effective.fires_event_triggers && is_known && trigger.fires(tag, session.view.is_replica())
+}
+
+/// Calls the login triggers of a client's new session, in a transaction of their own.
+///
+/// # Errors
+/// Those of a trigger. The caller must end the session then.
+pub fn fire_login_triggers<'a>(
+    session: &'a mut Session,
+    sink: &'a mut dyn ResultSink,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        let catalog = session.snapshot();
+        let is_called = catalog
+            .event_triggers(&session.database)
+            .any(|t| t.event == DdlEvent::Login && fires(session, t, "LOGIN"));
+        if !is_called {
+            return Ok(());
+        }
+        // Notices may overtake the buffer, but must follow AuthenticationOk.
+        sink.flush().await.map_err(|e| SqlError::new(SqlState::CONNECTION_FAILURE, e.to_string()))?;
+        let (start, mut age, mut retries) = (sink.position(), None, 0);
+        let done = loop {
+            session.begin_statement("".into());
+            session.begin(false);
+            if retries > 0 {
+                session.open_txn().continue_routine(age, retries);
+            }
+            let attempt = async {
+                session.lease().await?;
+                session.fire(Firing::new(DdlEvent::Login, "LOGIN", 0), &mut *sink).await?;
+                Box::pin(session.commit()).await
+            };
+            let done = meridian_exec::contained(attempt).await;
+            session.send_warnings(sink);
+            age = session.attempt_id().or(age);
+            session.roll_back().await;
+            match done {
+                Err(e) if is_retry(&e) && retries < LOGIN_ATTEMPTS_MAX && sink.rewind(start) => retries += 1,
+                done => break done,
+            }
+        };
+        // The greeting reports all settings, with those that a trigger has set.
+        session.settings.lock().changed_reports();
+        session.note_idle();
+        done
+    })
+}
+
+/// Runs a REINDEX of these indexes between its triggers. Nothing is rebuilt, so they are all that it does.
+pub(crate) async fn around_reindex(
+    session: &mut Session,
+    indexes: &[(TableId, IndexId)],
+    sink: &mut dyn ResultSink,
+) -> Result<(), SqlError> {
+    let catalog = session.snapshot();
+    let is_called = catalog
+        .event_triggers(&session.database)
+        .any(|t| matches!(t.event, DdlEvent::Start | DdlEvent::End) && fires(session, t, "REINDEX"));
+    if !is_called {
+        return Ok(());
+    }
+    session.lease().await?;
+    let depth = session.next_event_depth()?;
+    session.fire(Firing::new(DdlEvent::Start, "REINDEX", depth), sink).await?;
+    let commands = reindexed(&session.snapshot(), indexes);
+    session.fire(Firing { commands, ..Firing::new(DdlEvent::End, "REINDEX", depth) }, sink).await
+}
 
 impl Session {
     /// Runs a schema change with its event triggers.
@@ -61,11 +139,10 @@ impl Session {
             DdlEvent::Start | DdlEvent::End => true,
             DdlEvent::Rewrite => !ddl.rewritten().is_empty(),
             DdlEvent::Drop => tag.starts_with("DROP") || tag.starts_with("ALTER"),
+            DdlEvent::Login => false,
         };
         let catalog = self.snapshot();
-        catalog
-            .event_triggers(&self.database)
-            .any(|t| t.fires(tag, self.view.is_replica()) && may_occur(t.event))
+        catalog.event_triggers(&self.database).any(|t| may_occur(t.event) && fires(self, t, tag))
             && ddl.calls_event_triggers(tag, &catalog)
     }
 
@@ -80,13 +157,8 @@ impl Session {
             || (plan.stands_alone() && !matches!(change_of(plan)?, Ddl::DropIndex { .. }));
         let is_online = is_online && !self.open_txn().has_run;
         self.open_txn().has_more = !is_online;
-        let depth = self.open_txn().deferred.firing().map_or(0, |outer| outer.depth + 1);
-        if depth > DEPTH_MAX {
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-                .with_hint(format!("Event triggers may call each other {DEPTH_MAX} deep.")));
-        }
-        let firing =
-            |event| Firing { event, tag, depth, commands: Vec::new(), dropped: Vec::new(), rewrite: None };
+        let depth = self.next_event_depth()?;
+        let firing = |event| Firing::new(event, tag, depth);
         // Schema changes of the triggers have parameters of their own.
         let params = std::mem::take(&mut self.open_txn().calls.params);
         self.fire(firing(DdlEvent::Start), sink).await?;
@@ -120,6 +192,15 @@ impl Session {
         Ok(())
     }
 
+    fn next_event_depth(&mut self) -> Result<u32, SqlError> {
+        let depth = self.open_txn().deferred.firing().map_or(0, |outer| outer.depth + 1);
+        if depth > DEPTH_MAX {
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+                .with_hint(format!("Event triggers may call each other {DEPTH_MAX} deep.")));
+        }
+        Ok(depth)
+    }
+
     /// Continues the statement in a new transaction. From here on it is not retried.
     async fn commit_and_go_on(&mut self) -> Result<(), SqlError> {
         Box::pin(self.commit()).await?;
@@ -132,7 +213,7 @@ impl Session {
     async fn fire(&mut self, firing: Firing, sink: &mut dyn ResultSink) -> Result<(), SqlError> {
         let catalog = self.snapshot();
         let mut triggers: Vec<_> = catalog.event_triggers(&self.database).collect();
-        triggers.retain(|t| t.event == firing.event && t.fires(firing.tag, self.view.is_replica()));
+        triggers.retain(|t| t.event == firing.event && fires(self, t, firing.tag));
         triggers.sort_by(|a, b| a.head.name.cmp(&b.head.name));
         let (deferred, firing) = (self.open_txn().deferred.clone(), Arc::new(firing));
         let outer = deferred.firing();

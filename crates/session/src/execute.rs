@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_datum::{Datum, SqlError};
+use meridian_datum::{Datum, SqlError, SqlState};
 use meridian_exec::copy::{CopyIn, CopyOut};
 use meridian_exec::{Environment, Execution, MemoryAccount, Statement};
 use meridian_kv_api::Reads;
@@ -93,9 +93,7 @@ fn needs_kv(planned: &PlannedStatement) -> bool {
 /// Flushes the sink if it is full.
 pub(crate) async fn drain(sink: &mut dyn ResultSink) -> Result<(), SqlError> {
     if sink.is_full() {
-        sink.flush()
-            .await
-            .map_err(|e| SqlError::new(meridian_datum::SqlState::CONNECTION_FAILURE, e.to_string()))?;
+        sink.flush().await.map_err(|e| SqlError::new(SqlState::CONNECTION_FAILURE, e.to_string()))?;
     }
     Ok(())
 }
@@ -276,7 +274,7 @@ impl Session {
             _ => {
                 let point =
                     plan.point.as_ref().expect("the codecs of a point statement are made with its plan");
-                let (batch, affected) = self.serve(pin!(point.run(&statement))).await?;
+                let (batch, affected) = self.serve_to(pin!(point.run(&statement)), Some(&mut *sink)).await?;
                 self.check_read()?;
                 if describes && let Some(rows) = &rows {
                     sink.describe(rows);
@@ -304,8 +302,8 @@ impl Session {
     /// Sends the notices and warnings of planning.
     pub(crate) fn send_notices(&self, planned: &PlannedStatement, sink: &mut dyn ResultSink) {
         for notice in &planned.notices {
-            let severity =
-                if notice.state.code().starts_with("01") { Severity::Warning } else { Severity::Notice };
+            let warns = notice.state.code().starts_with("01") || notice.state == SqlState::DUPLICATE_ALIAS;
+            let severity = if warns { Severity::Warning } else { Severity::Notice };
             self.notice(sink, severity, &SqlError::new(notice.state, notice.message.clone()));
         }
     }
@@ -438,7 +436,7 @@ impl Session {
         let mut described = !describes;
         loop {
             let batch = match (&mut execution, point.take()) {
-                (Some(execution), _) => self.serve(pin!(execution.next())).await?,
+                (Some(execution), _) => self.serve_to(pin!(execution.next()), Some(&mut *sink)).await?,
                 (None, Some(point)) => {
                     let mut run = Box::pin(point.run(&statement));
                     self.serve(run.as_mut()).await?.0

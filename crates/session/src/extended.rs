@@ -472,7 +472,8 @@ impl Session {
         let mut left = if max_rows == 0 { usize::MAX } else { max_rows as usize };
         let mut sent = 0u64;
         loop {
-            let batch = self.serve(std::pin::pin!(running.next(true, left as u64))).await?;
+            let batch =
+                self.serve_to(std::pin::pin!(running.next(true, left as u64)), Some(&mut *sink)).await?;
             if sent == 0 {
                 self.check_read()?;
             }

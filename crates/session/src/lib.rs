@@ -63,6 +63,7 @@ mod large_objects;
 mod late_locks;
 mod learner;
 mod measure;
+mod notices;
 mod notify;
 mod pipeline;
 mod planted;
@@ -112,6 +113,7 @@ pub use api::{
 pub use audit::AUDIT;
 pub use available::{CopiesStatus, describe_uncommitted, describe_write};
 pub use cluster_settings::{ClusterSettings, VERSION, VERSION_TARGET};
+pub use event_triggers::fire_login_triggers;
 pub use factory::{ServerSettings, SessionFactory, SessionInfo};
 pub use meridian_catalog::notify::Notification;
 pub use meridian_datum::collation::check_sort_keys;

@@ -33,6 +33,8 @@ struct TopLevel<'s> {
     statement: Statement,
     /// The routine has SET clauses or is SECURITY DEFINER, so it may not end transactions.
     is_atomic: bool,
+    /// The routine has ended a transaction, and has read nothing in the next one.
+    has_just_begun: bool,
 }
 
 impl Session {
@@ -62,7 +64,9 @@ impl Session {
         let has_more = std::mem::replace(&mut t.has_more, true);
         leave_early();
         let done = match self.routine_statement() {
-            Ok(statement) => run(&mut TopLevel { session: self, sink, statement, is_atomic }).await,
+            Ok(statement) => {
+                run(&mut TopLevel { session: self, sink, statement, is_atomic, has_just_begun: false }).await
+            }
             Err(e) => Err(e),
         };
         if let Some(t) = &mut self.transaction {
@@ -116,6 +120,18 @@ impl TopLevel<'_> {
         wanted: Wanted,
     ) -> Result<Outcome, SqlError> {
         let (session, planned) = (&mut *self.session, &query.planned);
+        let command =
+            if let StatementPlan::Session(command) = &planned.plan { Some(&**command) } else { None };
+        self.has_just_begun &=
+            matches!(command, Some(SessionStatement::Set { .. } | SessionStatement::SetTransaction(_)));
+        if self.has_just_begun
+            && matches!(command, Some(SessionStatement::SetTransaction(_)))
+            && let Some(t) = &mut session.transaction
+        {
+            // The store's transaction has been begun for the routine's expressions alone. The next one has the new modes.
+            Box::pin(t.roll_back_kv()).await;
+            t.has_run = false;
+        }
         match &planned.plan {
             StatementPlan::Query(_)
             | StatementPlan::PointSelect(_)
@@ -134,7 +150,7 @@ impl TopLevel<'_> {
                     let statement =
                         Arc::new(session.statement(planned, params.clone())?.drawing_from(&self.statement));
                     let running = pin!(run_statement(statement, query, wanted));
-                    match session.serve(running).await {
+                    match session.serve_to(running, Some(&mut *self.sink)).await {
                         Err(e) if session.restart_statement(&e, drawn) => {}
                         done => return done,
                     }
@@ -146,7 +162,11 @@ impl TopLevel<'_> {
             StatementPlan::Explain(_) | StatementPlan::Session(_) | StatementPlan::Ddl(_) => {}
         }
         session.send_warnings(self.sink);
-        let outcome = Box::pin(session.run_for_routine(planned, params, Some(&mut *self.sink))).await?;
+        // In PostgreSQL, a procedure that EXECUTE calls can't end transactions. Earlier releases let it, and their programs
+        // run under 15.
+        let is_atomic = query.is_dynamic && self.statement.eval.postgres_version().is_18();
+        let outcome =
+            Box::pin(session.run_for_routine(planned, params, is_atomic, Some(&mut *self.sink))).await?;
         let next = self.session.routine_statement()?;
         self.statement = next.drawing_from(&self.statement);
         Ok(outcome)
@@ -164,8 +184,9 @@ impl Host for TopLevel<'_> {
     }
 
     async fn compute(&mut self, expr: &Expr, variables: Row<'_>) -> Result<Datum, SqlError> {
+        self.has_just_begun = false;
         let ctx = self.statement.ctx();
-        self.session.serve(pin!(ctx.value(expr, variables))).await
+        self.session.serve_to(pin!(ctx.value(expr, variables)), Some(&mut *self.sink)).await
     }
 
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome, SqlError> {
@@ -175,6 +196,7 @@ impl Host for TopLevel<'_> {
     }
 
     async fn mark(&mut self) -> Result<(), SqlError> {
+        self.has_just_begun = false;
         self.session.mark(MARK);
         Ok(())
     }
@@ -226,6 +248,7 @@ impl Host for TopLevel<'_> {
         session.lease().await?;
         let next = session.routine_statement()?;
         self.statement = next.drawing_from(&self.statement).begun_at(now);
+        self.has_just_begun = true;
         Ok(())
     }
 
@@ -234,10 +257,14 @@ impl Host for TopLevel<'_> {
             // Messages of the functions that it has called come first.
             self.session.send_warnings(self.sink);
             self.session.notice(self.sink, severity, &message);
+            self.session.locks.alarm.set();
         }
     }
 
     async fn drain(&mut self) -> Result<(), SqlError> {
+        if self.session.locks.alarm.is_due() {
+            crate::notices::send_ahead(self.session, self.sink).await;
+        }
         if self.sink.is_full() {
             self.session.stop_late_locks().await?;
         }
@@ -321,6 +348,12 @@ impl ResultSink for Answer<'_> {
         // Within a query it would arrive after the work, as a part of the answer.
         if let Some(inner) = &mut self.inner {
             inner.progress(notice).await;
+        }
+    }
+
+    async fn send_notices_ahead(&mut self, pending: &[(Severity, SqlError)]) {
+        if let Some(inner) = &mut self.inner {
+            inner.send_notices_ahead(pending).await;
         }
     }
 

@@ -576,12 +576,7 @@ impl Session {
 
     /// Sends a notice, unless `client_min_messages` suppresses it.
     pub(crate) fn notice(&self, sink: &mut dyn ResultSink, severity: Severity, notice: &SqlError) {
-        let effective = self.settings.lock().effective().clone();
-        let wanted = match severity {
-            Severity::Warning => effective.sends_warnings,
-            Severity::Notice => effective.sends_notices,
-            Severity::Info => true,
-        };
+        let wanted = self.settings.lock().effective().sends(severity);
         if wanted {
             sink.notice(severity, notice);
         }

@@ -9,7 +9,7 @@ use crate::references::Reference;
 use crate::store::CodecError;
 use crate::trigger::Enabled;
 
-/// The moment of a schema change at which a trigger is called.
+/// The moment at which a trigger is called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DdlEvent {
     /// Before the change.
@@ -20,6 +20,8 @@ pub enum DdlEvent {
     Drop,
     /// After the change.
     End,
+    /// When a client has connected.
+    Login,
 }
 
 impl DdlEvent {
@@ -30,12 +32,13 @@ impl DdlEvent {
             DdlEvent::Rewrite => "table_rewrite",
             DdlEvent::Drop => "sql_drop",
             DdlEvent::End => "ddl_command_end",
+            DdlEvent::Login => "login",
         }
     }
 
     /// The event of a name.
     pub fn named(name: &str) -> Option<DdlEvent> {
-        [DdlEvent::Start, DdlEvent::Rewrite, DdlEvent::Drop, DdlEvent::End]
+        [DdlEvent::Start, DdlEvent::Rewrite, DdlEvent::Drop, DdlEvent::End, DdlEvent::Login]
             .into_iter()
             .find(|e| e.name() == name)
     }

@@ -35,6 +35,8 @@ pub(crate) struct Trigger {
     pub(crate) desc: TriggerDesc,
     pub(crate) routine: Arc<Routine>,
     pub(crate) variables: TriggerVariables,
+    /// The role that writes. Since PostgreSQL 18 an AFTER trigger runs as that role, and not as the one that is current then.
+    role: Option<Arc<str>>,
 }
 
 impl Trigger {
@@ -83,6 +85,7 @@ impl Triggers {
             return None;
         }
         let is_replica = stmt.session.is_replica();
+        let role: Option<Arc<str>> = stmt.eval.postgres_version().is_18().then(|| stmt.session.user().into());
         let enabled = all.iter().filter(|t| t.enabled.holds_for(is_replica) && is_wanted(t));
         let all = enabled.filter_map(|desc| {
             let function = match stmt.catalog.object(desc.function) {
@@ -90,7 +93,12 @@ impl Triggers {
                 _ => Arc::new(trigger_function(desc)?),
             };
             let routine = Arc::new(Routine::of_trigger(function));
-            Some(Arc::new(Trigger { desc: desc.clone(), routine, variables: TriggerVariables::default() }))
+            Some(Arc::new(Trigger {
+                desc: desc.clone(),
+                routine,
+                variables: TriggerVariables::default(),
+                role: role.clone(),
+            }))
         });
         let all: Vec<_> = all.collect();
         (!all.is_empty()).then(|| Triggers { all, ..Triggers::none(table) })
@@ -362,6 +370,12 @@ impl Fired {
         let (old, new) = (self.old.as_ref(), self.new.as_ref());
         let (table, trigger, written) = (&self.table, &self.trigger, shown.map(Arc::as_ref));
         let call = TriggerCall { table, trigger, event: self.event, old, new, written };
-        Box::pin(fire(stmt, &call)).await.map(drop)
+        match trigger.role.as_deref().filter(|role| **role != *stmt.session.user()) {
+            Some(role) => {
+                let writer = Box::new(stmt.as_role(role));
+                Box::pin(fire(&writer, &call)).await.map(drop)
+            }
+            None => Box::pin(fire(stmt, &call)).await.map(drop),
+        }
     }
 }

@@ -267,6 +267,7 @@ pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>)
         variables: &meridian_plan::NO_VARIABLES,
         random_serials: false,
         checks_bodies: false,
+        body_rules: Default::default(),
         steering: Default::default(),
     })
 }

@@ -1,26 +1,34 @@
 //! Assignments: how values and rows get into variables and their parts.
 
-use std::sync::Arc;
-
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Field, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::{Sql, Target};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{StatementPlan, VariableType};
 
+use super::plans::{Form, Usage};
 use super::sql::Rows;
 use super::steps::Run;
-use super::variables::{Place, RowValue};
+use super::variables::{Fields, Place, RowValue};
 
 impl Run<'_, '_> {
     /// Gives a row to the variables of INTO: to one record, or field by field.
     pub(super) async fn put_row(&mut self, targets: &[Target], mut row: RowValue) -> Result<()> {
         if let [one] = targets {
-            let (place, _) = self.frame.place_and_fields(one)?;
+            let (place, deeper) = self.frame.place_and_fields(one)?;
             if self.frame.is_row(place) {
                 if let VariableType::Row(fields) = &self.frame.slot(place.slot).ty {
                     self.check_width(fields.len(), &row)?;
                 }
                 return self.put_whole(place.slot, row).await;
+            }
+            let is_whole = place.field.is_none() && deeper.is_empty() && one.subscripts.is_empty();
+            let is_row = |ty: &DataType| ty.base().is_composite() || *ty == DataType::Record;
+            if is_whole
+                && let Some(ty @ DataType::User(_)) = self.frame.type_at(place)
+                && is_row(&ty)
+                && !matches!(&*row.fields, [(_, only)] if is_row(only))
+            {
+                return Box::pin(self.put_composite(place, &ty, row)).await;
             }
         }
         self.check_width(targets.len(), &row)?;
@@ -37,15 +45,42 @@ impl Run<'_, '_> {
         let StatementPlan::Session(statement) = &rows.query.1.plan else { return Ok(false) };
         let SessionStatement::Call { targets, .. } = &**statement else { return Ok(false) };
         for ((path, (name, ty)), value) in targets.iter().zip(&*rows.fields).zip(rows.rows.concat()) {
-            let path = path.clone().ok_or_else(|| {
-                let message = format!(
-                    "procedure parameter \"{name}\" is an output parameter but corresponding argument is not writable"
-                );
-                SqlError::new(SqlState::SYNTAX_ERROR, message)
-            })?;
+            let path = path.clone().ok_or_else(|| not_writable(name))?;
             self.give(&Target { path, subscripts: Vec::new() }, Assigned::Value(value, ty.clone())).await?;
         }
         Ok(true)
+    }
+
+    /// Refuses a CALL, before it runs, if an output parameter has no variable.
+    pub(super) fn check_outputs(&mut self, call: &Sql) -> Result<()> {
+        let planned = self.planned(call, Usage::Statement)?;
+        if let Form::Statement(query) = &planned.form
+            && let StatementPlan::Session(statement) = &query.planned.plan
+            && let SessionStatement::Call { targets, .. } = &**statement
+            && let Some((_, (name, _))) = targets.iter().zip(&*query.fields).find(|(path, _)| path.is_none())
+        {
+            return Err(not_writable(name));
+        }
+        Ok(())
+    }
+
+    /// Gives a row, field by field, to a variable that holds it as one value: an output parameter, or one of a domain.
+    async fn put_composite(&mut self, place: Place, ty: &DataType, row: RowValue) -> Result<()> {
+        let base = ty.base();
+        self.check_width(base.fields().len(), &row)?;
+        let values = self.converted_row(row, &Fields::of(base.fields())).await?;
+        self.put(place, Assigned::Value(Datum::Record(values.into()), base)).await
+    }
+
+    /// The values of a row in the types of `fields`. Missing ones are NULL, and further ones are left out.
+    async fn converted_row(&mut self, mut row: RowValue, fields: &Fields) -> Result<Vec<Datum>> {
+        let mut values = Vec::with_capacity(fields.len());
+        for (at, (_, ty)) in fields.iter().enumerate() {
+            let value = row.values.get_mut(at).map(std::mem::take).unwrap_or_default();
+            let from = row.fields.get(at).map_or(DataType::Text, |(_, ty)| ty.clone());
+            values.push(self.convert(value, &from, ty).await?);
+        }
+        Ok(values)
     }
 
     fn check_width(&mut self, targets: usize, row: &RowValue) -> Result<()> {
@@ -54,17 +89,13 @@ impl Run<'_, '_> {
         if targets == row.values.len() { Ok(()) } else { self.extra_check("strict_multi_assignment", error) }
     }
 
-    async fn put_whole(&mut self, slot: usize, mut row: RowValue) -> Result<()> {
+    async fn put_whole(&mut self, slot: usize, row: RowValue) -> Result<()> {
+        self.frame.slot(slot).check_assignment(false)?;
         let VariableType::Row(fields) = self.frame.slot(slot).ty.clone() else {
             self.frame.set_row(slot, row);
             return Ok(());
         };
-        let mut values = Vec::with_capacity(fields.len());
-        for (at, (_, ty)) in fields.iter().enumerate() {
-            let value = row.values.get_mut(at).map(std::mem::take).unwrap_or_default();
-            let from = row.fields.get(at).map_or(DataType::Text, |(_, ty)| ty.clone());
-            values.push(self.convert(value, &from, ty).await?);
-        }
+        let values = self.converted_row(row, &fields).await?;
         self.frame.set_row(slot, RowValue { fields, values });
         Ok(())
     }
@@ -81,6 +112,12 @@ impl Run<'_, '_> {
             });
         }
         let (value, ty) = self.value(sql).await?;
+        if let (Datum::Record(values), DataType::Record) = (&value, &ty)
+            && let Form::Value(planned) = &self.planned(sql, Usage::Expression)?.form
+            && let Some(fields) = &planned.row
+        {
+            return Ok(Assigned::Row(RowValue { fields: fields.clone(), values: values.to_vec() }));
+        }
         Ok(Assigned::Value(value, ty))
     }
 
@@ -99,6 +136,8 @@ impl Run<'_, '_> {
             let value = self.convert(value, &from, &to).await?;
             return self.frame.set(place, value);
         }
+        let is_null = matches!(value, Assigned::NullRow(_) | Assigned::Value(Datum::Null, _));
+        self.frame.slot(place.slot).check_assignment(is_null)?;
         let row = match value {
             Assigned::Row(row) => row,
             Assigned::NullRow(row) if self.frame.slot(place.slot).ty == VariableType::Record => {
@@ -111,14 +150,19 @@ impl Run<'_, '_> {
                 return Ok(());
             }
             Assigned::Value(Datum::Record(values), ty) => {
-                let known = values.type_within(&ty).fields();
-                let field = |(at, value): (usize, &Datum)| match known.get(at) {
-                    Some(f) => (Arc::from(f.name.as_str()), f.ty.clone()),
-                    None => (Arc::from(format!("f{}", at + 1)), meridian_datum::natural_type(value)),
+                RowValue { fields: Fields::of_value(&values, &ty), values: values.to_vec() }
+            }
+            Assigned::Value(Datum::Text(text), from)
+                if self.frame.slot(place.slot).ty != VariableType::Record =>
+            {
+                let fields = self.frame.row_at(place.slot).map(|row| row.fields.clone()).unwrap_or_default();
+                let ty = DataType::record_of(
+                    fields.iter().map(|(name, ty)| Field::new(&**name, ty.base())).collect(),
+                );
+                let Datum::Record(values) = self.cast(Datum::Text(text), &from, &ty)? else {
+                    return Err(SqlError::internal("the text of a row is a row"));
                 };
-                let fields: super::variables::Fields = values.iter().enumerate().map(field).collect();
-                let fields = fields.with_collations(known.iter().map(|f| f.collation));
-                RowValue { fields, values: values.to_vec() }
+                RowValue { fields: Fields::of(ty.fields()), values: values.to_vec() }
             }
             Assigned::Value(..) => {
                 let message = "cannot assign non-composite value to a record variable";
@@ -127,6 +171,13 @@ impl Run<'_, '_> {
         };
         self.put_whole(place.slot, row).await
     }
+}
+
+fn not_writable(parameter: &str) -> SqlError {
+    let message = format!(
+        "procedure parameter \"{parameter}\" is an output parameter but corresponding argument is not writable"
+    );
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
 /// What is assigned.

@@ -4,9 +4,11 @@ use std::sync::{Arc, Weak};
 
 use meridian_catalog::{CatalogSnapshot, Language, RoutineDesc};
 use meridian_datum::{Result, SqlError};
-use meridian_plan::routine::parse_body;
 use meridian_plan::routine::syntax::{Block, Kept, Sql};
+use meridian_plan::routine::{BodyRules, parse_body};
 use parking_lot::Mutex;
+
+use crate::context::Statement;
 
 /// A body, whose texts hold their plans.
 pub(super) struct Body {
@@ -16,6 +18,10 @@ pub(super) struct Body {
     pub(super) names_trigger: bool,
     /// It names the hidden region column, so NEW and OLD have that field.
     pub(super) names_region: bool,
+    /// It may name a system column of NEW or OLD.
+    pub(super) names_system_column: bool,
+    /// Its meaning may depend on `standard_conforming_strings`.
+    has_backslash: bool,
     /// The catalog of the first plans. These are never evicted, so the body is replaced when the catalog is gone.
     catalog: Weak<CatalogSnapshot>,
 }
@@ -26,22 +32,28 @@ pub(super) enum Code {
 }
 
 impl Body {
-    pub(super) fn of(desc: &RoutineDesc, catalog: &Arc<CatalogSnapshot>) -> Result<Arc<Body>> {
-        let kept =
-            desc.memo.get_or_make(|| Body::parse(desc, catalog).map(|body| Arc::new(Mutex::new(body))))?;
-        let mut body = kept.lock().clone();
-        if body.catalog.strong_count() == 0 {
-            body = Body::parse(desc, catalog)?;
-            kept.lock().clone_from(&body);
+    pub(super) fn of(desc: &RoutineDesc, stmt: &Statement) -> Result<Arc<Body>> {
+        // One for standard strings, and one for `standard_conforming_strings = off`.
+        let make = || Ok::<_, SqlError>(Arc::new([Mutex::new(None::<Arc<Body>>), Mutex::new(None)]));
+        let both = desc.memo.get_or_make(make)?;
+        let standard = both[0].lock().clone().filter(|body| body.catalog.strong_count() > 0);
+        if let Some(body) = standard.filter(|body| !body.has_backslash) {
+            return Ok(body);
         }
+        let rules = stmt.session.profile().body_rules;
+        let kept = &both[usize::from(rules.may_change(&desc.body))];
+        let known = kept.lock().clone().filter(|body| body.catalog.strong_count() > 0);
+        let body = known.map_or_else(|| Body::parse(desc, rules, &stmt.catalog), Ok)?;
+        *kept.lock() = Some(body.clone());
         Ok(body)
     }
 
-    fn parse(desc: &RoutineDesc, catalog: &Arc<CatalogSnapshot>) -> Result<Arc<Body>> {
+    fn parse(desc: &RoutineDesc, rules: BodyRules, catalog: &Arc<CatalogSnapshot>) -> Result<Arc<Body>> {
+        let source = rules.code(desc)?;
         let code = match desc.language {
-            Language::PlPgSql => Code::Block(parse_body(&desc.body)?),
+            Language::PlPgSql => Code::Block(parse_body(&source)?),
             Language::Sql => {
-                let statements = meridian_plan::parse(&desc.code()).map_err(SqlError::without_position)?;
+                let statements = meridian_plan::parse(&source).map_err(SqlError::without_position)?;
                 Code::Sql(
                     statements
                         .iter()
@@ -59,6 +71,8 @@ impl Body {
             casts: Kept::default(),
             names_trigger,
             names_region,
+            names_system_column: text.contains(".ctid") || text.contains(".tableoid"),
+            has_backslash: text.contains('\\'),
             catalog: Arc::downgrade(catalog),
         }))
     }

@@ -149,7 +149,12 @@ impl<'h, 'b> Run<'h, 'b> {
         let place = self.frame.place(cursor)?;
         let name = match self.held_name(place) {
             Some(name) => name,
-            None if self.frame.slot(place.slot).cursor.is_some() => cursor.path.join("."),
+            // Since PostgreSQL 16 a bound cursor has a unique name too, so that routines can't clash.
+            None if self.frame.slot(place.slot).cursor.is_some()
+                && !self.profile.postgres_version.is_18() =>
+            {
+                cursor.path.join(".")
+            }
             None => self.cursors(|cursors| {
                 cursors.unnamed += 1;
                 format!("<unnamed portal {}>", cursors.unnamed)

@@ -142,10 +142,14 @@ impl<'h, 'b> Run<'h, 'b> {
                 match item.as_str() {
                     "row_count" => Datum::Int(self.row_count as i64),
                     "pg_context" => self.context(line, "GET DIAGNOSTICS").into(),
-                    _ => return Err(SqlError::unsupported("GET DIAGNOSTICS ... PG_ROUTINE_OID")),
+                    _ => Datum::Int(self.routine.map_or(0, |routine| routine.desc.head.id.0.into())),
                 }
             };
-            let ty = if item == "row_count" { DataType::Int8 } else { DataType::Text };
+            let ty = match item.as_str() {
+                "row_count" => DataType::Int8,
+                "pg_routine_oid" => DataType::Oid,
+                _ => DataType::Text,
+            };
             self.give(target, Assigned::Value(value, ty)).await?;
         }
         Ok(())

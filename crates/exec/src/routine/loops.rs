@@ -71,8 +71,12 @@ impl<'h, 'b> Run<'h, 'b> {
                         "cannot open a query that gives no rows",
                     ));
                 }
+                let writes = usize::from(rows.are_of_write());
                 let feed = Feed::new(rows.rows, self.rest.take());
-                self.rows(label, targets, (rows.fields, feed), None, steps).await
+                self.writing_loops += writes;
+                let done = self.rows(label, targets, (rows.fields, feed), None, steps).await;
+                self.writing_loops -= writes;
+                done
             }
             Over::Cursor { variable, cursor, arguments } => {
                 let mut rows = Box::pin(self.bound_rows(cursor, arguments)).await?;

@@ -129,7 +129,7 @@ pub trait Host: Send {
     /// Tells the client something.
     fn tell(&mut self, level: Level, message: SqlError);
 
-    /// Sends what was told, if that is much and the host can.
+    /// Sends what was told, if that is much or has waited for long, and the host can.
     async fn drain(&mut self) -> Result<()> {
         Ok(())
     }
@@ -201,7 +201,7 @@ pub async fn call(host: &mut dyn Host, routine: &Arc<Routine>, args: Vec<Datum>)
     check_depth(host.statement().depth)?;
     // A recursion can run for ever although no single call takes many steps.
     meridian_datum::tick(256);
-    let body = Body::of(&routine.desc, &host.statement().catalog)?;
+    let body = Body::of(&routine.desc, host.statement())?;
     let mut run = Run::new(host, Some(&**routine), &body.casts);
     run.parameters(args);
     match &body.code {

@@ -8,7 +8,7 @@ use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Input, Result, SqlError, SqlState};
 use meridian_plan::needs::Needs;
 use meridian_plan::routine::Variables;
-use meridian_plan::routine::syntax::{Found, Kept, Sql, TypeName};
+use meridian_plan::routine::syntax::{Found, Kept, Sql, Target, TypeName};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{
     Expr, NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, StatementPlan, Steering,
@@ -81,6 +81,8 @@ pub(super) struct Value {
     pub(super) expr: Expr,
     pub(super) ty: DataType,
     pub(super) domain: Option<DataType>,
+    /// The fields of a `ROW(...)`.
+    pub(super) row: Option<Fields>,
     pub(super) calls: Calls,
     /// It has nothing but integers, booleans and their operators.
     pub(super) is_integral: bool,
@@ -102,7 +104,14 @@ impl Value {
             true if expr.is_volatile() => Calls::Volatile,
             true => Calls::Stable,
         };
-        Value { ty: expr.ty(), domain: None, is_integral: super::integers::is_integral(&expr), expr, calls }
+        Value {
+            ty: expr.ty(),
+            domain: None,
+            row: None,
+            is_integral: super::integers::is_integral(&expr),
+            expr,
+            calls,
+        }
     }
 }
 
@@ -112,6 +121,8 @@ pub struct Query {
     pub text: Arc<str>,
     /// Its plan.
     pub planned: Arc<PlannedStatement>,
+    /// EXECUTE has computed its text.
+    pub is_dynamic: bool,
     pub(super) fields: Fields,
     /// Holds its [`Point`] and its [`Custom`] plans.
     kept: Kept,
@@ -141,6 +152,7 @@ impl Query {
             text: text.clone(),
             fields: fields_of(&planned),
             planned: Arc::new(planned),
+            is_dynamic: false,
             kept: Kept::default(),
             read,
             has_read_clock: false,
@@ -353,7 +365,8 @@ impl<'b> Run<'_, 'b> {
         if usage != Usage::Statement
             && let (Some((planned, has_read_clock)), read) = self.with_context(variables, types, &[], value)
         {
-            let value = Value { domain: planned.domain, ..Value::new(planned.expr) };
+            let row = planned.row.as_ref().map(Fields::of_type);
+            let value = Value { domain: planned.domain, row, ..Value::new(planned.expr) };
             // The functions that a statement calls read that statement's snapshot.
             if usage == Usage::Expression || value.calls == Calls::Nothing {
                 self.authorize(&planned.needs)?;
@@ -444,14 +457,14 @@ impl<'b> Run<'_, 'b> {
 
     /// A type that is declared.
     pub(super) fn declared(&mut self, name: &TypeName, kept: &Kept) -> Result<(VariableType, Option<u32>)> {
+        if let TypeName::ArrayOf(element) = name {
+            let (element, collation) = self.declared(element, kept)?;
+            return Ok((element.array()?, collation));
+        }
         // The type of another variable.
         if let TypeName::TypeOf(path) = name
-            && let [first, ..] = path.as_slice()
-            && self.frame.find(first).is_some()
+            && let Ok(place) = self.frame.place(&Target { path: path.clone(), subscripts: Vec::new() })
         {
-            let target =
-                meridian_plan::routine::syntax::Target { path: path.clone(), subscripts: Vec::new() };
-            let place = self.frame.place(&target)?;
             let ty = match place.field {
                 None => self.frame.slot(place.slot).ty.clone(),
                 Some(_) => VariableType::Value(self.frame.type_at(place).unwrap_or(DataType::Text)),

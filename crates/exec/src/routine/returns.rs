@@ -6,13 +6,14 @@ use meridian_catalog::collation::DEFAULT;
 use meridian_catalog::{CatalogSnapshot, Returns};
 use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::Sql;
+use meridian_plan::routine::unassigned;
 
 use super::assign::Assigned;
 use super::is_void;
 use super::plans::{Calls, Form, Usage};
-use super::sql::{Conversion, Rows};
+use super::sql::{Conversion, Rows, is_name};
 use super::steps::{Flow, Run};
-use super::variables::{Fields, Place};
+use super::variables::{Fields, Held, Place};
 
 impl Run<'_, '_> {
     /// The row of the parameters that go out, as they are now.
@@ -38,7 +39,14 @@ impl Run<'_, '_> {
     }
 
     pub(super) async fn return_next(&mut self, value: Option<&Sql>) -> Result<()> {
-        let row = self.row_to_return(value).await?;
+        let variable = value.and_then(|sql| self.frame.find(&sql.text)).map(|slot| self.frame.slot(slot));
+        let width = self.routine.map_or(0, |routine| routine.columns.len());
+        let row = match variable {
+            Some(slot) if matches!(slot.held, Held::Row(None)) => return Err(unassigned(&slot.name)),
+            // Unlike RETURN, it gives a row of NULLs for a variable that has not been assigned.
+            Some(slot) if slot.is_absent && width > 0 => vec![Datum::Null; width],
+            _ => self.row_to_return(value).await?,
+        };
         self.hold(std::slice::from_ref(&row))?;
         self.rows.push(row);
         Ok(())
@@ -98,7 +106,7 @@ impl Run<'_, '_> {
             return Ok(vec![self.convert(value, &from, &routine.result).await?]);
         }
         let wanted = routine.output_types();
-        let (values, types): (Vec<Datum>, Vec<DataType>) = match assigned {
+        let (values, fields) = match assigned {
             Assigned::NullRow(_) | Assigned::Value(Datum::Null, _) => return Ok(Vec::new()),
             Assigned::Row(row) if routine.columns.is_empty() => {
                 return Ok(vec![described(&self.host.statement().catalog, row.values, &row.fields)]);
@@ -106,15 +114,8 @@ impl Run<'_, '_> {
             Assigned::Value(row @ Datum::Record(_), ty) if routine.columns.is_empty() => {
                 return Ok(vec![with_type(&self.host.statement().catalog, row, &ty)]);
             }
-            Assigned::Row(row) => (row.values, row.fields.iter().map(|(_, ty)| ty.clone()).collect()),
-            Assigned::Value(Datum::Record(values), ty) => {
-                let known = values.type_within(&ty).fields();
-                let types = values.iter().enumerate();
-                let types = types.map(|(at, v)| {
-                    known.get(at).map_or_else(|| meridian_datum::natural_type(v), |f| f.ty.clone())
-                });
-                (values.to_vec(), types.collect())
-            }
+            Assigned::Row(row) => (row.values, row.fields),
+            Assigned::Value(Datum::Record(values), ty) => (values.to_vec(), Fields::of_value(&values, &ty)),
             Assigned::Value(..) => {
                 let message = "cannot return non-composite value from function returning composite type";
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
@@ -131,17 +132,24 @@ impl Run<'_, '_> {
                 wanted.len()
             )));
         }
+        // PostgreSQL converts no field here. Earlier releases did, and programs of theirs run under 15.
+        if self.profile.postgres_version.is_18() && !fields.are_guessed() {
+            check_types(&fields, &wanted, "returned record type does not match expected record type")?;
+        }
         let mut row = Vec::with_capacity(wanted.len());
-        for ((value, from), to) in values.into_iter().zip(&types).zip(&wanted) {
+        for ((value, (_, from)), to) in values.into_iter().zip(fields.iter()).zip(&wanted) {
             row.push(self.convert(value, from, to).await?);
         }
         Ok(row)
     }
 
-    pub(super) fn return_rows(&mut self, rows: Rows) -> Result<()> {
+    pub(super) async fn return_rows(&mut self, mut rows: Rows) -> Result<()> {
         let Some(routine) = self.routine.filter(|r| r.desc.returns_set) else {
             return Err(cannot_return("cannot use RETURN QUERY in a non-SETOF function"));
         };
+        if !rows.has_rows {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "query does not return tuples"));
+        }
         let wanted = routine.output_types();
         if rows.fields.len() != wanted.len() {
             let message = "structure of query does not match function result type";
@@ -151,20 +159,35 @@ impl Run<'_, '_> {
                 wanted.len()
             )));
         }
-        for (at, ((name, from), to)) in rows.fields.iter().zip(&wanted).enumerate() {
-            if !from.same_type(to) && *from != DataType::Unknown {
-                let message = "structure of query does not match function result type";
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!(
-                    "Returned type {from} does not match expected type {to} in column {}{}.",
-                    at + 1,
-                    if name.is_empty() { String::new() } else { format!(" (position {})", at + 1) }
-                )));
+        check_types(&rows.fields, &wanted, "structure of query does not match function result type")?;
+        for (at, ((_, from), to)) in rows.fields.iter().zip(&wanted).enumerate() {
+            if is_named_by(from, to) {
+                for row in &mut rows.rows {
+                    row[at] = self.convert(std::mem::take(&mut row[at]), from, to).await?;
+                }
             }
         }
         self.hold(&rows.rows)?;
         self.rows.extend(rows.rows);
         Ok(())
     }
+}
+
+/// `true` for the text that a query gives in the place of a `regclass` or its like.
+fn is_named_by(from: &DataType, to: &DataType) -> bool {
+    *from == DataType::Text && is_name(&to.base())
+}
+
+/// Refuses fields whose types are not those of a function's result.
+fn check_types(fields: &Fields, wanted: &[DataType], message: &'static str) -> Result<()> {
+    for (((_, from), to), position) in fields.iter().zip(wanted).zip(1..) {
+        if !from.same_type(to) && *from != DataType::Unknown && !is_named_by(from, to) {
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!(
+                "Returned type {from} does not match expected type {to} in column {position}."
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// A row that leaves a function as `record`, with the names and types that `ty` gives its fields.

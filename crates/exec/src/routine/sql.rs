@@ -8,9 +8,9 @@ use meridian_datum::{
     CastContext, DataType, Datum, Result, SqlError, SqlState, can_cast, cast, natural_type, parse_text,
     to_text,
 };
-use meridian_plan::PlannedStatement;
 use meridian_plan::routine::syntax::{Source, Sql};
 use meridian_plan::routine::{KEY_COLUMN, Routine, Variable, VariableRow, Variables};
+use meridian_plan::{CommandTag, PlannedStatement};
 
 use super::plans::{Calls, Form, Planned, Query, Usage, Value, in_statement};
 use super::steps::Run;
@@ -31,6 +31,14 @@ pub(super) struct Rows {
 }
 
 impl Rows {
+    /// `true` if they come from RETURNING.
+    pub(super) fn are_of_write(&self) -> bool {
+        matches!(
+            self.query.1.tag,
+            CommandTag::Insert | CommandTag::Update | CommandTag::Delete | CommandTag::Merge
+        )
+    }
+
     /// Each row as one value, for a function that returns `record` and declares no columns.
     pub(super) fn into_records(self, catalog: &meridian_catalog::CatalogSnapshot) -> Vec<Vec<Datum>> {
         let record = |mut row: Vec<Datum>| match &*self.fields {
@@ -122,13 +130,15 @@ impl<'h, 'b> Run<'h, 'b> {
             let message = "query string argument of EXECUTE is null";
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
-        let command: Arc<str> = self.text_of(&command, &ty).into();
+        self.refresh();
+        let command: Arc<str> = self.profile.body_rules.conforming(&self.text_of(&command, &ty))?.into();
         let (mut types, mut values) = (Vec::new(), Vec::new());
         for sql in using {
             let (value, ty) = self.value(sql).await?;
             types.push(ty);
             values.push(value);
         }
+        self.using = values.iter().cloned().zip(types.iter().cloned()).collect();
         let variables = self.transition_tables(&mut types, &mut values);
         if let Some(known) = self.known_command(&text.kept, &command, &variables, &types) {
             return self.run(&known.query, values, wanted).await;
@@ -142,7 +152,8 @@ impl<'h, 'b> Run<'h, 'b> {
         let mut last = None;
         // Each is planned after those before it have run, because they may create what it names.
         for statement in statements {
-            let query = self.plan_query(&command, statement, &variables, &types)?;
+            let mut query = self.plan_query(&command, statement, &variables, &types)?;
+            query.is_dynamic = true;
             if is_alone {
                 let known = self.keep_command(&text.kept, query, variables, types);
                 return self.run(&known.query, values, wanted).await;
@@ -174,7 +185,7 @@ impl<'h, 'b> Run<'h, 'b> {
             is_bare: false,
             collation: None,
         });
-        seen.0.push(VariableRow { name: "".into(), values: using.collect(), is_absent: false });
+        seen.0.push(VariableRow { name: "".into(), values: using.collect(), is_absent: false, record: None });
         let mut held = self.frame.values(&all).into_iter();
         for row in &all.variables.0 {
             let own: Vec<Datum> = held.by_ref().take(row.values.len()).collect();
@@ -271,21 +282,31 @@ impl<'h, 'b> Run<'h, 'b> {
                 .setting("plpgsql.print_strict_params")
                 .is_some_and(|value| matches!(&*value, "on" | "true"))
         };
-        let (Source::Text(sql), true) = (source, self.prints_parameters.unwrap_or_else(is_set)) else {
+        if !self.prints_parameters.unwrap_or_else(is_set) {
             return error;
+        }
+        let shown = |name: &str, value: &Datum, ty: &DataType| match value {
+            Datum::Null => format!("{name} = NULL"),
+            value => format!("{name} = '{}'", self.text_of(value, ty).replace('\'', "''")),
         };
-        let text = sql.text.to_ascii_lowercase();
-        let words = text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty());
-        let named: std::collections::BTreeMap<_, _> =
-            words.filter_map(|word| Some((self.frame.find(word)?, word))).collect();
-        let shown = |(slot, name)| {
-            let place = Place { slot, field: None };
-            Some(match (self.frame.value_at(place), self.frame.type_at(place)?) {
-                (Datum::Null, _) => format!("{name} = NULL"),
-                (value, ty) => format!("{name} = '{}'", self.text_of(&value, &ty).replace('\'', "''")),
-            })
+        let all: Vec<String> = match source {
+            Source::Computed { .. } => {
+                let numbered = self.using.iter().zip(1..);
+                numbered.map(|((value, ty), number)| shown(&format!("${number}"), value, ty)).collect()
+            }
+            Source::Text(sql) => {
+                let text = sql.text.to_ascii_lowercase();
+                let words =
+                    text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty());
+                let named: std::collections::BTreeMap<_, _> =
+                    words.filter_map(|word| Some((self.frame.find(word)?, word))).collect();
+                let variable = |(slot, name): (usize, &str)| {
+                    let place = Place { slot, field: None };
+                    Some(shown(name, &self.frame.value_at(place), &self.frame.type_at(place)?))
+                };
+                named.into_iter().filter_map(variable).collect()
+            }
         };
-        let all: Vec<String> = named.into_iter().filter_map(shown).collect();
         if all.is_empty() { error } else { error.with_detail(format!("parameters: {}", all.join(", "))) }
     }
 

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use meridian_catalog::{Mode, Returns};
-use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_catalog::{Language, Mode, Returns};
+use meridian_datum::{DataType, Datum, Field, RecordValue, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
-use meridian_plan::planned::CommandTag;
 use meridian_plan::routine::cursor_row;
 use meridian_plan::routine::syntax::{Action, Block, Declared, Into, Kept, Level, Source, Sql, Step, Target};
 use meridian_plan::routine::{Routine, condition_matches};
@@ -17,7 +16,7 @@ use super::feed::{Feed, Rest};
 use super::meter::Meter;
 use super::plans::{Form, Usage, present_profile};
 use super::sql::Rows;
-use super::variables::{Frame, Place, RowValue, Slot};
+use super::variables::{Fields, Frame, Place, RowValue, Slot};
 use super::{Host, Wanted, is_void, shown};
 use crate::memory::Reservation;
 use crate::run_context::{PlanInputs, RunProfile};
@@ -58,6 +57,10 @@ pub struct Run<'h, 'b> {
     pub(super) keeps_keys: bool,
     /// See [`Block::prints_parameters`].
     pub(super) prints_parameters: Option<bool>,
+    /// The values of the last EXECUTE, for `print_strict_params`.
+    pub(super) using: Vec<(Datum, DataType)>,
+    /// The number of loops around this place whose query writes.
+    pub(super) writing_loops: usize,
 }
 
 /// Where the next step is.
@@ -91,6 +94,8 @@ impl<'h, 'b> Run<'h, 'b> {
             steps: 0,
             keeps_keys: false,
             prints_parameters: None,
+            using: Vec::new(),
+            writing_loops: 0,
         }
     }
 
@@ -108,14 +113,21 @@ impl<'h, 'b> Run<'h, 'b> {
         let mut rows = Vec::new();
         for p in routine.desc.inputs() {
             let value = values.next().unwrap_or_default();
-            if p.ty.is_composite() && !p.ty.is_array() {
-                rows.push((p.name.as_str(), &p.ty, value.clone()));
+            let ty = match &value {
+                Datum::Record(row)
+                    if p.ty == DataType::Record && routine.desc.language == Language::PlPgSql =>
+                {
+                    type_of(row)
+                }
+                _ => p.ty.clone(),
+            };
+            if ty.is_composite() {
+                rows.push((p.name.as_str(), Fields::of_type(&ty), value.clone()));
             }
-            self.frame.declare(Slot::value(&p.name, p.ty.clone(), value));
+            self.frame.declare(Slot::value(&p.name, ty, value));
         }
         // Their fields can be named, too.
-        for (name, ty, value) in rows {
-            let fields = meridian_plan::routine::Fields::of(ty.fields());
+        for (name, fields, value) in rows {
             self.frame.declare(Slot::new(name, VariableType::Row(fields.clone())));
             let slot = self.frame.find(name).expect("just declared");
             if let Datum::Record(values) = value {
@@ -156,6 +168,9 @@ impl<'h, 'b> Run<'h, 'b> {
         if is_void(routine) {
             // As in PostgreSQL, the result is NULL unless the last statement gives a `void` itself.
             let own = last.filter(|last| matches!(&*last.fields, [(_, DataType::Void)]));
+            if routine.desc.returns_set {
+                return Ok(own.map(|last| last.rows).unwrap_or_default());
+            }
             return Ok(vec![
                 own.and_then(|last| last.rows.into_iter().next()).unwrap_or_else(|| vec![Datum::Null]),
             ]);
@@ -419,6 +434,7 @@ impl<'h, 'b> Run<'h, 'b> {
             }
             if self.count_step() {
                 self.host.statement().checkpoint().await?;
+                self.host.drain().await?;
             }
             let done = match &step.action {
                 Action::Null => continue,
@@ -503,7 +519,7 @@ impl<'h, 'b> Run<'h, 'b> {
                 let rows = self.source(source, Wanted::All).await?;
                 self.row_count = rows.rows.len() as u64;
                 self.set_found(!rows.rows.is_empty())?;
-                self.return_rows(rows)?;
+                self.return_rows(rows).await?;
             }
             Action::Raise(raise) => {
                 self.raise(raise).await?;
@@ -531,6 +547,11 @@ impl<'h, 'b> Run<'h, 'b> {
             }
             Action::Close(cursor) => self.close(cursor).await?,
             Action::End { commits, chain } => {
+                if self.writing_loops > 0 {
+                    let message =
+                        "cannot perform transaction commands inside a cursor loop that is not read-only";
+                    return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+                }
                 self.read_ahead().await?;
                 self.host.end(*commits, *chain).await?;
                 self.is_stale = true;
@@ -550,6 +571,11 @@ impl<'h, 'b> Run<'h, 'b> {
             }
             _ => Wanted::All,
         };
+        if let (Source::Text(sql), None) = (source, into)
+            && sql.text.get(..4).is_some_and(|word| word.eq_ignore_ascii_case("call"))
+        {
+            self.check_outputs(sql)?;
+        }
         let rows = self.source(source, wanted).await?;
         self.row_count = rows.affected.max(rows.rows.len() as u64);
         let Some(into) = into else {
@@ -572,7 +598,7 @@ impl<'h, 'b> Run<'h, 'b> {
             let message = "INTO used with a command that cannot return data";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let writes = matches!(rows.query.1.tag, CommandTag::Insert | CommandTag::Update | CommandTag::Delete);
+        let writes = rows.are_of_write();
         let too_many = || {
             SqlError::new(SqlState::TOO_MANY_ROWS, "query returned more than one row")
                 .with_hint("Make sure the query returns a single row, or use LIMIT 1.")
@@ -598,6 +624,16 @@ impl<'h, 'b> Run<'h, 'b> {
         let first = if rows.is_empty() { vec![Datum::Null; fields.len()] } else { rows.swap_remove(0) };
         self.put_row(&into.targets, RowValue { fields, values: first }).await
     }
+}
+
+/// The type of the argument for a parameter of type `record`.
+fn type_of(row: &RecordValue) -> DataType {
+    let known = row.type_within(&DataType::Record);
+    if known.is_composite() {
+        return known.clone();
+    }
+    let fields = Fields::of_value(row, &DataType::Record);
+    DataType::record_of(fields.iter().map(|(name, ty)| Field::new(&**name, ty.clone())).collect())
 }
 
 fn name_of(action: &Action) -> &'static str {

@@ -3,9 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use meridian_catalog::{TableRef, TriggerEvent};
-use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
+use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState, lookup_function};
 use meridian_plan::routine::syntax::{Block, Sql};
-use meridian_plan::routine::{Variables, given_table};
+use meridian_plan::routine::{Variables, given_table, system_row};
 use meridian_plan::{PlanContext, VariableType};
 
 use super::assign::Assigned;
@@ -39,12 +39,12 @@ pub(crate) struct TriggerVariables {
 /// Calls the function: the row that it returns, as the table has it, or `None` for NULL.
 pub(crate) async fn fire(stmt: &Statement, call: &TriggerCall<'_>) -> Result<Option<Vec<Datum>>> {
     let routine = &call.trigger.routine;
-    let body = Body::of(&routine.desc, &stmt.catalog)?;
+    super::check_depth(stmt.depth)?;
+    let mut host = Within::new(stmt, &routine.desc)?.of_trigger();
+    let body = Body::of(&routine.desc, stmt)?;
     let Code::Block(block) = &body.code else {
         return Err(SqlError::internal("the function of a trigger is written in PL/pgSQL"));
     };
-    super::check_depth(stmt.depth)?;
-    let mut host = Within::new(stmt, &routine.desc)?.of_trigger();
     if super::only_reads(&routine.desc)
         && let Some(own) = stmt.visibility.for_call(host.statement(), true)
     {
@@ -84,6 +84,24 @@ fn row_type(stmt: &Statement, table: &TableRef, region: Option<usize>) -> Fields
     fields.with_collations(
         collations.iter().map(|oid| (*oid > meridian_catalog::collation::DEFAULT).then_some(*oid)),
     )
+}
+
+/// `tableoid` and `ctid` of NEW or OLD. The `ctid` is NULL while the row has no key, and for a view.
+fn system_columns(stmt: &Statement, table: &TableRef, row: Option<&Vec<Datum>>) -> Result<RowValue> {
+    let ordinals =
+        if stmt.catalog.table(table.id).is_some() { table.key_ordinals() } else { Default::default() };
+    let key: Vec<Datum> =
+        row.iter().flat_map(|row| ordinals.iter().map(move |at| row[*at].clone())).collect();
+    let ctid = if key.is_empty() || key.iter().any(Datum::is_null) {
+        Datum::Null
+    } else {
+        let types: Vec<DataType> = ordinals.iter().map(|at| table.columns[*at].ty.of_values()).collect();
+        let function = if table.has_row_id() { "meridian_row_ctid" } else { "meridian_ctid" };
+        lookup_function(function, &types)?.call(&stmt.eval, &key)?
+    };
+    let tid = DataType::from_name("tid").expect("a built-in type");
+    let fields = Fields::from_iter([(Arc::from("tableoid"), DataType::Oid), (Arc::from("ctid"), tid)]);
+    Ok(RowValue { fields, values: vec![row.map_or(Datum::Null, |_| Datum::Int(table.id.0.into())), ctid] })
 }
 
 fn special_variables(stmt: &Statement, call: &TriggerCall<'_>) -> Vec<(&'static str, DataType, Datum)> {
@@ -130,6 +148,10 @@ impl<'b> Run<'_, 'b> {
                 is_absent: row.is_none(),
                 ..Slot::new(name, VariableType::Record)
             });
+            if body.names_system_column {
+                let held = Held::Row(Some(system_columns(self.host.statement(), table, row)?));
+                self.frame.declare(Slot { held, ..Slot::new(system_row(name), VariableType::Record) });
+            }
         }
         let op = match call.event {
             TriggerEvent::Insert => "INSERT",

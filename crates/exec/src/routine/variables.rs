@@ -7,7 +7,7 @@ use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::VariableType;
 pub(super) use meridian_plan::routine::Fields;
 use meridian_plan::routine::syntax::{Declaration, Target};
-use meridian_plan::routine::{Variable, VariableRow, Variables, labelled_row};
+use meridian_plan::routine::{RecordVariable, Variable, VariableRow, Variables, labelled_row, unassigned};
 
 use crate::eval::Columns;
 
@@ -171,6 +171,21 @@ impl<'b> Slot<'b> {
             cursor: None,
             collation: None,
         }
+    }
+
+    /// Refuses a new value for a constant, and NULL for a variable that is NOT NULL.
+    #[inline]
+    pub(super) fn check_assignment(&self, is_null: bool) -> Result<()> {
+        if self.is_constant {
+            let message = format!("variable \"{}\" is declared CONSTANT", self.name);
+            return Err(SqlError::new(SqlState::ERROR_IN_ASSIGNMENT, message));
+        }
+        if self.not_null && is_null {
+            let message =
+                format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", self.name);
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+        }
+        Ok(())
     }
 
     fn data_type(&self) -> DataType {
@@ -378,15 +393,7 @@ impl<'b> Frame<'b> {
     /// Gives a place a value of its type.
     pub(super) fn set(&mut self, place: Place, value: Datum) -> Result<()> {
         let slot = &mut self.slots[place.slot];
-        if slot.is_constant {
-            let message = format!("variable \"{}\" is declared CONSTANT", slot.name);
-            return Err(SqlError::new(SqlState::ERROR_IN_ASSIGNMENT, message));
-        }
-        if slot.not_null && value.is_null() {
-            let message =
-                format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", slot.name);
-            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-        }
+        slot.check_assignment(place.field.is_none() && value.is_null())?;
         match (&mut slot.held, place.field) {
             (Held::Value(held), _) => *held = value,
             (Held::Row(Some(row)), Some(field)) => row.values[field] = value,
@@ -433,12 +440,11 @@ impl<'b> Frame<'b> {
     /// Makes a variable what it was declared to be, or its first value.
     pub(super) fn settle(&mut self, is_constant: bool, not_null: bool) -> Result<()> {
         let slot = self.slots.last_mut().expect("a variable was declared");
-        (slot.is_constant, slot.not_null) = (is_constant, not_null);
-        if not_null && matches!(slot.held, Held::Value(Datum::Null)) {
-            let message =
-                format!("null value cannot be assigned to variable \"{}\" declared NOT NULL", slot.name);
-            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-        }
+        slot.not_null = not_null;
+        slot.check_assignment(
+            slot.is_absent || matches!(slot.held, Held::Value(Datum::Null) | Held::Row(None)),
+        )?;
+        slot.is_constant = is_constant;
         Ok(())
     }
 
@@ -493,14 +499,19 @@ impl<'b> Frame<'b> {
                             collation,
                         })
                     }
-                    Held::Row(Some(row)) if is_bare || !level.label.is_empty() => {
+                    // The key of a cursor's row exists only once the cursor is open.
+                    Held::Row(None) if slot.name.starts_with('\0') => {}
+                    Held::Row(row) if is_bare || !level.label.is_empty() => {
+                        let fields = row.as_ref().map(|row| row.fields.clone()).unwrap_or_default();
+                        let ty =
+                            if row.is_some() { fields.row_type().cloned() } else { Some(DataType::Record) };
                         let field = |(at, (name, ty)): (usize, &(Arc<str>, DataType))| Variable {
                             name: name.clone(),
                             ty: ty.clone(),
                             is_bare: false,
-                            collation: row.fields.collation(at),
+                            collation: fields.collation(at),
                         };
-                        let values = row.fields.iter().enumerate().map(field).collect();
+                        let values = fields.iter().enumerate().map(field).collect();
                         records.push((
                             self.behind_alias(at),
                             VariableRow {
@@ -511,13 +522,14 @@ impl<'b> Frame<'b> {
                                 },
                                 values,
                                 is_absent: held.is_absent,
+                                record: Some(RecordVariable { block: level.label.into(), ty }),
                             },
                         ));
                     }
                     Held::Row(_) | Held::Alias(_) => {}
                 }
             }
-            rows.push(VariableRow { name: level.label.into(), values, is_absent: false });
+            rows.push(VariableRow { name: level.label.into(), values, is_absent: false, record: None });
         }
         // Nearer ones come first.
         for (slot, record) in records.into_iter().rev() {
@@ -551,12 +563,4 @@ impl Columns for Frame<'_> {
 
 fn unknown_variable(target: &Target) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, format!("\"{}\" is not a known variable", target.path.join(".")))
-}
-
-pub(super) fn unassigned(name: &str) -> SqlError {
-    SqlError::new(
-        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-        format!("record \"{name}\" is not assigned yet"),
-    )
-    .with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
 }

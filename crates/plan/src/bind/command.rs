@@ -50,7 +50,14 @@ impl Binder<'_> {
                 // No table at all means every one.
                 let has_work = own.is_empty() == tables.is_empty();
                 let (vacuum, analyze) = (has_work && *command == "VACUUM", has_work && *analyze);
-                SessionStatement::Maintenance { command, vacuum, analyze, tables: own, columns }
+                SessionStatement::Maintenance {
+                    command,
+                    vacuum,
+                    analyze,
+                    tables: own,
+                    columns,
+                    indexes: Vec::new(),
+                }
             }
             Command::Rebuild { what, .. } => self.rebuild(what)?,
             Command::Lock { tables, exclusive, nowait, enough } => {
@@ -110,7 +117,11 @@ impl Binder<'_> {
             Command::Routine(statement) => match &**statement {
                 RoutineSyntax::Call(call) => self.call_procedure(call)?,
                 RoutineSyntax::Do { body } => {
-                    SessionStatement::Do { block: Arc::new(crate::routine::parse_body(body)?) }
+                    let rules = self.ctx.body_rules;
+                    let block = crate::routine::parse_body(&rules.conforming(body)?)?;
+                    // As in PostgreSQL, only CREATE reports shadowed variables.
+                    crate::routine::check_body(&block, None, Default::default())?;
+                    SessionStatement::Do { block: Arc::new(block) }
                 }
                 _ => unreachable!("the planner has dispatched schema changes"),
             },

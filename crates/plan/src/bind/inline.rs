@@ -45,6 +45,7 @@ pub(super) fn variables_of(desc: &RoutineDesc, collation: Option<u32>) -> Variab
             name: desc.head.name.as_str().into(),
             values: values.collect(),
             is_absent: false,
+            record: None,
         }],
         crate::routine::Conflict::Column,
     )
@@ -128,6 +129,9 @@ impl Binder<'_> {
     fn body_of(&mut self, routine: &Routine) -> Option<Expr> {
         let Routine { desc, result, .. } = routine;
         let snapshot = self.ctx.snapshot;
+        if self.ctx.body_rules.may_change(&desc.body) {
+            return None;
+        }
         let text = query_of(desc)?;
         let parse = || crate::parse::parse(&text);
         let mut statements = snapshot.derived.get_or_make((desc.head.id.0, 0), parse).ok()?;

@@ -26,7 +26,7 @@ impl Binder<'_> {
         if !self.may_inline_rows(routine) || !args.iter().all(is_copyable) {
             return None;
         }
-        let statements = crate::parse::parse(&routine.desc.code()).ok()?;
+        let statements = crate::parse::parse(&self.ctx.body_rules.code(&routine.desc).ok()?).ok()?;
         let [statement] = statements.as_slice() else { return None };
         let query = statement.query().filter(|_| !statement.is_deep && !statement.has_as_of())?;
         let variables = variables_of(&routine.desc, routine.collation);

@@ -106,6 +106,7 @@ mod text;
 mod types;
 mod update;
 mod user_type;
+mod variable_type;
 mod view_query;
 mod view_write;
 mod window;
@@ -135,14 +136,15 @@ pub(crate) use ddl::{BoundDdl, DdlBinder};
 pub(crate) use expr::{conjunction, disjunction};
 pub(crate) use moment::check_past_queries;
 pub(crate) use policy::is_leakproof;
-pub(crate) use query::{BoundQuery, Consumer};
+pub(crate) use query::{BoundQuery, Consumer, OutCol};
+pub use routine::trigger_rows;
 pub(crate) use routine::variables_scope;
-pub use routine::{VariableType, plan_type, plan_type_collation, trigger_rows};
 pub(crate) use row::{is_expanded, of_columns as row_of_columns};
 pub(crate) use scope::Scope;
 pub(crate) use stored::proven_checks;
 pub use stored::{generated_columns, index_expressions, index_predicate, published_rows};
 pub use successor::{SuccessorExprs, plan_successor};
+pub use variable_type::{VariableType, plan_type, plan_type_collation};
 
 /// Binds one query, write or session command, or one expression of a schema change.
 pub(crate) struct Binder<'a> {

@@ -127,6 +127,6 @@ fn places(desc: &RoutineDesc, given: &[(Option<String>, DataType)], is_variadic:
 
 /// Any row is a `record`, and a `record` may be a row of any type.
 fn is_row_for(given: &DataType, wanted: &DataType) -> bool {
-    given.is_composite()
-        && (*wanted == DataType::Record || super::row::is_record(given) && wanted.is_composite())
+    given.is_composite() && *wanted == DataType::Record
+        || super::row::is_record(given) && !given.is_array() && wanted.base().is_composite()
 }

@@ -3,7 +3,7 @@
 //! Entries of indexes are written with their rows, and old ones are removed in the background; rows lie in the order of the primary
 //! key. So there is nothing to rebuild: names and rights are looked at, and an order that rows can't have is refused.
 
-use meridian_catalog::{Hint, Part, Relation, TableRef, must_be_owner};
+use meridian_catalog::{Hint, IndexId, Part, Relation, TableId, TableRef, must_be_owner};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::resolver::undefined_schema;
@@ -72,7 +72,51 @@ impl Binder<'_> {
             analyze: false,
             tables,
             columns: Vec::new(),
+            indexes: self.reindexed(what)?,
         })
+    }
+
+    /// The indexes that a REINDEX is about. Those of partitions stand for a partitioned one.
+    fn reindexed(&self, what: &Rebuilt) -> Result<Vec<(TableId, IndexId)>> {
+        let snapshot = self.ctx.snapshot;
+        let database = snapshot.database(self.ctx.database).map(|d| d.id);
+        let (schema, relation) = match what {
+            Rebuilt::Index(name) | Rebuilt::Table(name) => (None, self.resolver.find_relation(&name.parts)?),
+            Rebuilt::Schema(name) => (name.parts.last(), None),
+            Rebuilt::Database(Some(_)) => (None, None),
+            _ => return Ok(Vec::new()),
+        };
+        let (mut tables, only): (Vec<&TableRef>, _) = match &relation {
+            Some(Relation::Table(table)) => (vec![table], None),
+            Some(Relation::Index(table, index)) => (vec![table], Some((table, *index))),
+            Some(_) => return Ok(Vec::new()),
+            None => {
+                let is_meant = |t: &&TableRef| {
+                    let own = snapshot.schema_by_id(t.schema);
+                    own.is_some_and(|own| {
+                        Some(own.database) == database && schema.is_none_or(|name| own.name == *name)
+                    })
+                };
+                (snapshot.tables().filter(is_meant).collect(), None)
+            }
+        };
+        let mut indexes = Vec::new();
+        let mut at = 0;
+        while let Some(table) = tables.get(at).copied() {
+            at += 1;
+            if table.partitioning.is_some() {
+                tables.extend(snapshot.partitions(table.id).into_iter().filter(|_| relation.is_some()));
+                continue;
+            }
+            match only {
+                Some((root, index)) if root.id == table.id => indexes.push((table.id, index)),
+                Some((root, index)) => {
+                    indexes.extend(snapshot.index_below(root, index, table).map(|own| (table.id, own)))
+                }
+                None => indexes.extend(table.all_indexes().map(|index| (table.id, index.id))),
+            }
+        }
+        Ok(indexes)
     }
 
     fn rebuilt_table(&mut self, name: &TableName) -> Result<TableRef> {

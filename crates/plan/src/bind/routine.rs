@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Callee, Mode, Object, ObjectId, Parameter, Privileges, Relation, Returns, RoutineDesc, RoutineVolatility,
-    SchemaId, TableRef,
+    Callee, Mode, Object, Parameter, Privileges, Returns, RoutineDesc, RoutineVolatility, SchemaId, TableRef,
 };
 use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, lookup_aggregate, lookup_function};
 use sqlparser::ast;
@@ -15,13 +14,11 @@ use super::overload::{Fit, fit, prefer_for_literals};
 use super::polymorphic::is_polymorphic;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder, Resolver};
-use crate::PlanContext;
 use crate::expr::Expr;
 use crate::needs::Need;
 use crate::parse::dotted;
 use crate::physical::SetFunction;
-use crate::routine::syntax::TypeName;
-use crate::routine::{Fields, Routine, Variable, VariableRow, Variables};
+use crate::routine::{Routine, Variable, VariableRow, Variables};
 use crate::session::SessionStatement;
 
 /// The names of a routine's variables, as if they were columns around the statement.
@@ -39,6 +36,7 @@ pub(crate) fn variables_scope(variables: &Variables) -> FromScope {
             }
             columns.push(column);
         }
+        columns.extend(row.record.as_ref().and_then(|record| super::row::variable_type(record.ty.as_ref()?)));
         scope.tables.push(ScopeTable {
             alias: row.name.clone(),
             schema: None,
@@ -71,6 +69,24 @@ impl Binder<'_> {
     pub(crate) fn value(&mut self, e: &ast::Expr, variables: &Variables) -> Result<Expr> {
         let scope = Scope { from: variables_scope(variables), ..Scope::default() };
         self.typed_expr(e, &mut Cx::new(&scope, Clause::Select))
+    }
+
+    /// The fields of a `ROW(...)`, with their types.
+    pub(crate) fn fields_of_row(&self, value: &Expr) -> Result<Option<DataType>> {
+        let settled = |field: meridian_datum::Field| match field.ty {
+            DataType::Unknown => meridian_datum::Field { ty: DataType::Text, ..field },
+            _ => field,
+        };
+        Ok(self
+            .record_fields(value)?
+            .map(|fields| super::row::anonymous(fields.into_iter().map(settled).collect())))
+    }
+
+    /// An argument for a parameter of type `record`. It carries its type, because the body names its fields.
+    fn with_row_type(&mut self, value: Expr, at: u32) -> Result<Expr> {
+        let ty = self.fields_of_row(&value)?.unwrap_or_else(|| value.ty());
+        let value = self.coerce(value, &DataType::Record, CastContext::Implicit, at)?;
+        Ok(if ty.is_composite() && !self.verbatim { super::row::described(value, ty) } else { value })
     }
 
     /// Whether a user's function of this name yields rows.
@@ -197,12 +213,17 @@ impl Binder<'_> {
                 (Some(value), _) => value,
                 (None, Some(text)) => {
                     let ast = crate::parse::parse_expression(text)?;
-                    self.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default))?
+                    let default = self.expr(&ast, &mut Cx::new(&Scope::default(), Clause::Default))?;
+                    let to = wanted(parameter, &parameter.ty, &default).of_values();
+                    self.coerce(default, &to, CastContext::Assignment, at)?
                 }
                 (None, None) => Expr::null(parameter.ty.clone()),
             };
             let to = wanted(parameter, &parameter.ty, &value);
-            let value = self.coerce(value, &to, CastContext::Implicit, at)?;
+            let value = match to {
+                DataType::Record => self.with_row_type(value, at)?,
+                _ => self.coerce(value, &to, CastContext::Implicit, at)?,
+            };
             let value = self.with_own_collations(value)?;
             args.push(self.collated_as(value, &parameter.ty)?);
         }
@@ -495,106 +516,6 @@ impl Resolver<'_> {
         }
         Ok(fits.pop().map(|fit| fit.desc))
     }
-
-    /// The columns of a table's or a view's rows.
-    fn row_of(&self, id: ObjectId) -> Result<Fields> {
-        let row = self
-            .ctx
-            .snapshot
-            .user_type(id.0)
-            .ok_or_else(|| SqlError::internal("a relation has a row type"))?;
-        Ok(Fields::of(row.fields()))
-    }
-
-    /// The table or view that a type's name means.
-    pub(super) fn relation_type(&self, ast: &ast::DataType) -> Result<Option<ObjectId>> {
-        let ast::DataType::Custom(name, modifiers) = ast else { return Ok(None) };
-        if !modifiers.is_empty() {
-            return Ok(None);
-        }
-        let parts = super::names_of(name)?;
-        let (schema, name) = match parts.as_slice() {
-            [name] => (None, name),
-            [.., schema, name] => (Some(schema.as_str()), name),
-            [] => return Ok(None),
-        };
-        schema.map_or(Ok(()), |schema| self.check_schema(schema))?;
-        let PlanContext { snapshot, database, search_path, user, .. } = *self.ctx;
-        Ok(match snapshot.resolve(database, search_path, user, schema, name) {
-            Some(Relation::Table(table)) => Some(table.id.into()),
-            Some(Relation::Object(object @ Object::View(_))) => Some(object.id()),
-            _ => None,
-        })
-    }
-}
-
-/// What a variable is.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum VariableType {
-    /// A value.
-    Value(DataType),
-    /// A row with these fields.
-    Row(Fields),
-    /// A row of which nothing is known yet.
-    Record,
-    /// The name of a cursor.
-    Cursor,
-}
-
-/// Finds out what a declared type is. Variables of the routine are not asked: the caller knows them.
-///
-/// # Errors
-/// 42704 for a type that does not exist, 42P01 and 42703 for a table and a column.
-pub fn plan_type(ctx: &PlanContext<'_>, name: &TypeName) -> Result<VariableType> {
-    let resolver = Resolver::new(ctx);
-    match name {
-        TypeName::Record => Ok(VariableType::Record),
-        TypeName::Cursor => Ok(VariableType::Cursor),
-        TypeName::Named(text) => {
-            let ast = crate::parse::parse_type(text)?;
-            match resolver.data_type(&ast) {
-                Ok(ty) if ty.is_composite() && !ty.is_array() => {
-                    Ok(VariableType::Row(Fields::of(ty.fields())))
-                }
-                Ok(ty) => Ok(VariableType::Value(ty)),
-                Err(e) => match resolver.relation_type(&ast)? {
-                    Some(id) => Ok(VariableType::Row(resolver.row_of(id)?)),
-                    None => Err(e),
-                },
-            }
-        }
-        TypeName::TypeOf(path) | TypeName::RowOf(path) => {
-            let (column, table) = match (name, path.split_last()) {
-                (TypeName::TypeOf(_), Some((column, table))) if !table.is_empty() => (Some(column), table),
-                (TypeName::RowOf(_), Some(_)) => (None, path.as_slice()),
-                _ => {
-                    let message = format!("relation \"{}\" does not exist", path.join("."));
-                    return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
-                }
-            };
-            let parts = table.iter().map(|p| ast::ObjectNamePart::Identifier(ast::Ident::with_quote('"', p)));
-            let ast = ast::DataType::Custom(ast::ObjectName(parts.collect()), Vec::new());
-            let id = resolver.relation_type(&ast)?;
-            let id = id.ok_or_else(|| super::undefined_table(table))?;
-            let row = resolver.row_of(id)?;
-            let Some(column) = column else { return Ok(VariableType::Row(row)) };
-            let found = row.iter().find(|(name, _)| **name == **column);
-            let (_, ty) = found.ok_or_else(|| {
-                let message =
-                    format!("column \"{column}\" of relation \"{}\" does not exist", table.join("."));
-                SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-            })?;
-            Ok(VariableType::Value(ty.clone()))
-        }
-    }
-}
-
-/// The collation that `table.column%TYPE` gives a variable. `None` for other declarations.
-pub fn plan_type_collation(ctx: &PlanContext<'_>, name: &TypeName) -> Option<u32> {
-    let TypeName::TypeOf(path) = name else { return None };
-    let (column, table) = path.split_last()?;
-    let VariableType::Row(row) = plan_type(ctx, &TypeName::RowOf(table.to_vec())).ok()? else { return None };
-    row.collation(row.iter().position(|(own, _)| **own == **column)?)
 }
 
 /// Aggregates have no body that a call could run.
@@ -618,6 +539,7 @@ pub fn trigger_rows(table: &TableRef) -> Variables {
         name: name.into(),
         values: table.columns.iter().map(column).collect(),
         is_absent: false,
+        record: None,
     };
     Variables(vec![row("new"), row("old")], crate::routine::Conflict::Column)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_datum::{
-    CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, Ty, Volatility,
+    CastContext, DataType, Datum, Field, FunctionDef, RecordValue, ResolvedFunction, Result, Ty, Volatility,
 };
 use sqlparser::ast;
 
@@ -115,6 +115,26 @@ pub(super) fn type_column(ty: &DataType) -> Option<ScopeColumn> {
     (ty.is_composite() && !is_record(ty)).then(column)
 }
 
+/// The same for a routine's record. Plain `record` marks one that is not assigned yet.
+pub(super) fn variable_type(ty: &DataType) -> Option<ScopeColumn> {
+    let column =
+        ScopeColumn { name: ROW_TYPE.into(), expr: Expr::null(ty.clone()), hidden: true, origin: (0, 0) };
+    (*ty == DataType::Record || !is_record(ty)).then_some(column)
+}
+
+/// `true` for a routine's record that is not assigned yet.
+pub(super) fn is_unassigned(table: &ScopeTable) -> bool {
+    matches!(table.columns.as_slice(), [only] if &*only.name == ROW_TYPE && only.expr.ty() == DataType::Record)
+}
+
+/// A `record` whose value knows the names and types of its fields.
+pub(super) fn described(row: Expr, ty: DataType) -> Expr {
+    let arg_types = vec![DataType::Record, DataType::Record];
+    let function = Arc::new(ResolvedFunction { def: &WITH_TYPE, arg_types, result_type: DataType::Record });
+    let pattern = Datum::Record(RecordValue::of_type(Vec::new(), ty));
+    Expr::Call { function, args: vec![row, Expr::Const(pattern, DataType::Record)] }
+}
+
 /// The `t` of `(t)` and of `(t.*)`, and whether there is a star.
 pub(super) fn named_row(e: &ast::Expr) -> Option<(&ast::Ident, bool)> {
     match super::expr::strip_nested(e) {
@@ -130,6 +150,9 @@ pub(super) fn named_row(e: &ast::Expr) -> Option<(&ast::Ident, bool)> {
 impl Binder<'_> {
     /// A table's row as one value, which is compared as a whole: two NULLs are the same in it.
     pub(super) fn row_value(&mut self, table: &ScopeTable) -> Expr {
+        if is_unassigned(table) {
+            return Expr::null(DataType::Record);
+        }
         let visible = || table.columns.iter().filter(|c| !c.hidden);
         let items: Vec<Expr> = visible().map(|c| c.expr.clone()).collect();
         visible().for_each(|column| self.effects.accesses.note_read(column));
@@ -186,6 +209,22 @@ static HAS_ONLY_NULLS: FunctionDef = FunctionDef {
 static HAS_NO_NULL: FunctionDef = FunctionDef {
     name: "record_is_not_null",
     eval: |_, args| Ok(Datum::Bool(!fields_of(&args[0]).iter().any(Datum::is_null))),
+    ..HAS_ONLY_NULLS
+};
+
+/// The values of its first argument with the type of its second.
+static WITH_TYPE: FunctionDef = FunctionDef {
+    name: "record_with_type",
+    args: &[Ty::Record, Ty::Record],
+    result: Ty::Record,
+    strict: true,
+    eval: |_, args| match args {
+        [Datum::Record(row), Datum::Record(pattern)] => {
+            let ty = pattern.type_within(&DataType::Record).clone();
+            Ok(Datum::Record(RecordValue::of_type(row.to_vec(), ty)))
+        }
+        _ => Ok(Datum::Null),
+    },
     ..HAS_ONLY_NULLS
 };
 

@@ -10,7 +10,7 @@ use super::{At, Binder, ColRef};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
 use crate::parse::markers::is_whole_row;
-use crate::routine::{Conflict, labelled_row};
+use crate::routine::{Conflict, labelled_row, system_row, unassigned};
 
 /// A table in FROM, as qualified names see it.
 #[derive(Clone, Debug)]
@@ -284,6 +284,12 @@ impl Binder<'_> {
             found = Some(c);
         }
         let Some(c) = found else {
+            if super::row::is_unassigned(t) {
+                return Err(unassigned(table).at(position));
+            }
+            if let Some(variable) = self.other_variable(scope, t, name) {
+                return Ok(variable);
+            }
             if let Some(column) = self.system_column(t, name)? {
                 column.collect_cols(&mut self.effects.accesses.read);
                 return Ok(column);
@@ -303,6 +309,26 @@ impl Binder<'_> {
         };
         self.note_ref(c, t, position);
         Ok(c.expr.clone())
+    }
+
+    /// `label.record` as a whole row, and the system columns of a trigger's NEW and OLD.
+    fn other_variable(&mut self, scope: &Scope<'_>, qualifier: &ScopeTable, name: &str) -> Option<Expr> {
+        let (rows, label) = (&self.ctx.variables.0, &*qualifier.alias);
+        // Variables lie in the outermost scope.
+        let outermost = std::iter::successors(Some(scope), |scope| scope.parent).last()?;
+        let tables = &outermost.from.tables;
+        tables.iter().find(|table| std::ptr::eq(*table, qualifier))?;
+        let (hidden, system) = (labelled_row(label, name), system_row(label));
+        for (row, table) in rows.iter().zip(tables) {
+            let is_in_block = row.record.as_ref().is_some_and(|record| *record.block == *label);
+            if is_in_block && (*row.name == *name || *row.name == *hidden) {
+                return Some(self.row_value(table));
+            }
+            if *row.name == *system {
+                return table.columns.iter().find(|c| *c.name == *name).map(|c| c.expr.clone());
+            }
+        }
+        None
     }
 }
 

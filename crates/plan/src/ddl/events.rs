@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_catalog::{
-    Bond, CatalogSnapshot, DatabaseId, Object, ObjectId, Part, Relation, SchemaId, TableId, TableRef,
+    Bond, CatalogSnapshot, DatabaseId, IndexId, Object, ObjectId, Part, Relation, SchemaId, TableId, TableRef,
 };
 use meridian_datum::{ArrayValue, DataType, Datum};
 use meridian_introspection::{Identified, identified};
@@ -21,10 +21,10 @@ const KINDS: &str = "ACCESS METHOD,AGGREGATE,CAST,COLLATION,CONSTRAINT,CONVERSIO
     TEXT SEARCH CONFIGURATION,TEXT SEARCH DICTIONARY,TEXT SEARCH PARSER,TEXT SEARCH TEMPLATE,TRANSFORM,TRIGGER,TYPE,\
     USER MAPPING,VIEW";
 const COMMANDS: &str = "ALTER DEFAULT PRIVILEGES,ALTER LARGE OBJECT,COMMENT,CREATE TABLE AS,DROP OWNED,GRANT,\
-    IMPORT FOREIGN SCHEMA,REFRESH MATERIALIZED VIEW,REVOKE,SECURITY LABEL,SELECT INTO";
+    IMPORT FOREIGN SCHEMA,REFRESH MATERIALIZED VIEW,REINDEX,REVOKE,SECURITY LABEL,SELECT INTO";
 const SILENT_KINDS: &str = "DATABASE,EVENT TRIGGER,ROLE,SYSTEM,TABLESPACE";
 const SILENT_COMMANDS: &str = "ANALYZE,CALL,CLUSTER,COPY,DELETE,DO,GRANT ROLE,INSERT,LOCK TABLE,MERGE,REASSIGN OWNED,\
-    REINDEX,REVOKE ROLE,SELECT,SET,TRUNCATE TABLE,UPDATE,VACUUM";
+    REVOKE ROLE,SELECT,SET,TRUNCATE TABLE,UPDATE,VACUUM";
 
 /// Whether commands with this tag call event triggers; `None` if it is no tag.
 pub(crate) fn calls_triggers(tag: &str) -> Option<bool> {
@@ -328,6 +328,16 @@ impl Made<'_> {
         all.retain(|found| found.kind != "event trigger");
         all
     }
+}
+
+/// The rows of `pg_event_trigger_ddl_commands()` for a REINDEX of these indexes.
+pub fn reindexed(catalog: &CatalogSnapshot, indexes: &[(TableId, IndexId)]) -> Vec<Vec<Datum>> {
+    let row = |(table, index): &(TableId, IndexId)| {
+        let source = Some((ObjectId::from(*table), Part::Index(*index)));
+        let all = identified(catalog, (*table).into());
+        all.iter().find(|found| found.source == source).map(|found| command("REINDEX", found))
+    };
+    indexes.iter().filter_map(row).collect()
 }
 
 fn address(found: &Identified) -> Vec<Datum> {

@@ -1,7 +1,7 @@
 //! Properties of a statement that the session needs before planning, derived from its syntax alone.
 
 use super::ddl::{DdlStatement, DropKind, TableBody};
-use super::{Command, ParsedStatement, PartitionAction, Rebuilt, Syntax};
+use super::{Command, ParsedStatement, PartitionAction, Rebuilt, RoutineSyntax, Syntax};
 use crate::session::{Discard, SessionStatement};
 
 impl ParsedStatement {
@@ -41,9 +41,30 @@ impl ParsedStatement {
             Syntax::Ddl(DdlStatement::CreateTable(table)) => !matches!(table.body, TableBody::Query { .. }),
             Syntax::Ddl(_) => true,
             Syntax::Ast(_) | Syntax::Explain { .. } => false,
+            Syntax::Command(Command::Routine(statement)) => {
+                !matches!(**statement, RoutineSyntax::Call(_) | RoutineSyntax::Do { .. })
+            }
             Syntax::Command(command) => matches!(
                 command,
                 Command::AlterTable { .. }
+                    | Command::AlterMaterialized(_)
+                    | Command::AlterSequence { .. }
+                    | Command::AlterView(_)
+                    | Command::AttachIndex { .. }
+                    | Command::CreateSequence { .. }
+                    | Command::CreateView(_)
+                    | Command::DatabaseSetting { .. }
+                    | Command::Defined(_)
+                    | Command::Domain(_)
+                    | Command::Hint(_)
+                    | Command::IndexParameters { .. }
+                    | Command::LargeObjects(..)
+                    | Command::Partition { .. }
+                    | Command::Rebuild { .. }
+                    | Command::Refresh(_)
+                    | Command::SetConstraints { .. }
+                    | Command::Trigger(..)
+                    | Command::Type(_)
                     | Command::Comment { .. }
                     | Command::Grant(_)
                     | Command::Owner(..)

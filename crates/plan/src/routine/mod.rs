@@ -12,12 +12,56 @@ pub mod syntax;
 pub(crate) use check::check_body;
 pub use fields::Fields;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use meridian_catalog::{Mode, Returns, RoutineDesc};
-use meridian_datum::{DataType, Result, SqlState};
+use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 pub use crate::parse::plpgsql::{body as parse_body, condition_matches};
+
+/// The settings under which the text of a body is read and checked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BodyRules {
+    /// `standard_conforming_strings` is off, so a backslash in a plain string begins an escape.
+    pub has_escapes: bool,
+    /// The level at which `plpgsql.extra_warnings` or `plpgsql.extra_errors` reports `shadowed_variables`.
+    pub shadowing: Option<syntax::Level>,
+}
+
+impl BodyRules {
+    /// `true` if this text means something else than with standard strings.
+    pub fn may_change(self, text: &str) -> bool {
+        self.has_escapes && text.contains('\\')
+    }
+
+    /// A text in the standard syntax of strings.
+    ///
+    /// # Errors
+    /// Lexical errors.
+    pub fn conforming(self, text: &str) -> Result<Cow<'_, str>> {
+        if !self.may_change(text) {
+            return Ok(Cow::Borrowed(text));
+        }
+        let (text, _) = crate::parse::with_escape_strings(text).map_err(SqlError::without_position)?;
+        Ok(Cow::Owned(text))
+    }
+
+    /// The text that a call runs, in the standard syntax of strings. A body without quotes is stored in that syntax.
+    ///
+    /// # Errors
+    /// Lexical errors.
+    pub fn code(self, desc: &RoutineDesc) -> Result<Cow<'_, str>> {
+        if desc.atomic.is_some() { Ok(desc.code()) } else { self.conforming(&desc.body) }
+    }
+
+    /// The rules for a routine's own body, whose SET clauses come before those of the session.
+    pub(crate) fn within(self, desc: &RoutineDesc) -> BodyRules {
+        let own = desc.settings.iter().rfind(|(name, _)| name == "standard_conforming_strings");
+        let is_off = |value: &str| ["off", "false", "no", "0"].contains(&value.to_ascii_lowercase().as_str());
+        BodyRules { has_escapes: own.map_or(self.has_escapes, |(_, value)| is_off(value)), ..self }
+    }
+}
 
 /// The variables that SQL of a routine may name. They are the parameters of its statements, in this order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -56,6 +100,31 @@ pub struct VariableRow {
     pub values: Vec<Variable>,
     /// A record that is NULL as a whole while all its fields are: `OLD` of an INSERT, `NEW` of a DELETE.
     pub is_absent: bool,
+    /// `Some` if the variables are the fields of a record.
+    pub record: Option<RecordVariable>,
+}
+
+/// A variable that holds a row.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RecordVariable {
+    /// The label of the block that declares it.
+    pub block: Arc<str>,
+    /// The type of its row, if that has a name. Plain `record` stands for a record that is not assigned yet.
+    pub ty: Option<DataType>,
+}
+
+/// 55000 for a field of a record that has no row yet.
+pub fn unassigned(record: &str) -> SqlError {
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("record \"{record}\" is not assigned yet"),
+    )
+    .with_detail("The tuple structure of a not-yet-assigned record is indeterminate.")
+}
+
+/// The row of variables that has the system columns of a trigger's NEW or OLD.
+pub fn system_row(record: &str) -> String {
+    format!("\0\0\0{record}")
 }
 
 /// A variable.

@@ -88,6 +88,8 @@ pub enum TypeName {
     TypeOf(Vec<String>),
     /// `t%ROWTYPE`
     RowOf(Vec<String>),
+    /// `t.c%TYPE[]`, `t%ROWTYPE[]`
+    ArrayOf(Box<TypeName>),
 }
 
 /// WHEN ... THEN of an exception clause.

@@ -345,6 +345,7 @@ impl Fixture {
             variables: &crate::NO_VARIABLES,
             random_serials: false,
             checks_bodies: false,
+            body_rules: Default::default(),
             steering: Default::default(),
         }
     }

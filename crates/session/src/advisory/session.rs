@@ -105,6 +105,7 @@ pub(crate) struct SessionLocks {
     /// There are warnings.
     has_warnings: AtomicBool,
     warnings_memory: Holding,
+    pub(crate) alarm: crate::notices::NoticeAlarm,
 }
 
 /// What is asked of a lock.
@@ -179,6 +180,7 @@ impl SessionLocks {
             has_end,
             has_warnings,
             warnings_memory,
+            alarm: Default::default(),
         })
     }
 
@@ -413,6 +415,12 @@ impl SessionLocks {
             (false, false) => state.warnings.push((severity, message)),
         }
         self.has_warnings.store(true, Ordering::SeqCst);
+        self.alarm.set();
+    }
+
+    /// A copy of the messages that wait.
+    pub(crate) fn warnings(&self) -> Vec<(Severity, SqlError)> {
+        self.state.lock().warnings.clone()
     }
 
     /// What the client is to be warned of since it was asked last.
@@ -430,6 +438,7 @@ impl SessionLocks {
 
     /// A new request of the client begins.
     pub(crate) fn begin_statement(&self) {
+        self.alarm.clear();
         let mut state = self.state.lock();
         state.warnings.clear();
         if !state.changes.0.is_empty() || !state.finished.0.is_empty() {

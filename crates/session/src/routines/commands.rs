@@ -64,25 +64,40 @@ struct SchemaMark {
 
 impl Session {
     /// Awaits work of the executor, and meanwhile runs the commands of the functions that it calls.
-    pub(crate) async fn serve<F: Future>(&mut self, mut work: Pin<&mut F>) -> F::Output {
+    pub(crate) async fn serve<F: Future>(&mut self, work: Pin<&mut F>) -> F::Output {
+        self.serve_to(work, None).await
+    }
+
+    /// Like [`Session::serve`], and sends the notices of those functions to `sink` if the work takes long.
+    pub(crate) async fn serve_to<F: Future>(
+        &mut self,
+        mut work: Pin<&mut F>,
+        mut sink: Option<&mut dyn ResultSink>,
+    ) -> F::Output {
         let Some(t) = &mut self.transaction else { return work.await };
         // A fetch or a COPY goes on with a statement that has begun earlier.
         t.carry.is_running = t.carry.is_on;
         let deferred = t.deferred.clone();
         let _served = deferred.commands().set_served(true);
+        let (has_client, mut timer) = (sink.is_some(), None);
         loop {
+            let alarm = &self.locks.alarm;
             let next = std::future::poll_fn(|cx| match work.as_mut().poll(cx) {
                 Poll::Ready(done) => Poll::Ready(ControlFlow::Break(done)),
                 Poll::Pending => match deferred.commands().take(cx) {
-                    Some(request) => Poll::Ready(ControlFlow::Continue(request)),
-                    None => Poll::Pending,
+                    None if !(has_client && alarm.poll_due(&mut timer, cx)) => Poll::Pending,
+                    request => Poll::Ready(ControlFlow::Continue(request)),
                 },
             });
             let request = match next.await {
                 ControlFlow::Break(done) => return done,
                 ControlFlow::Continue(request) => request,
             };
-            self.answer_request(request, &deferred).await;
+            if let Some(request) = request {
+                self.answer_request(request, &deferred).await;
+            } else if let Some(sink) = &mut sink {
+                Box::pin(crate::notices::send_ahead(self, &mut **sink)).await;
+            }
         }
     }
 
@@ -148,7 +163,7 @@ impl Session {
         let outer = calls.command.replace(command.clone());
         let (owner, last_tag) = (command.session.owner(), self.last_tag);
         let caller = owner.map(|owner| self.settings.lock().set_owner(Some(owner.clone())));
-        let done = self.run_for_routine(&command.planned, command.params.clone(), None).await;
+        let done = self.run_for_routine(&command.planned, command.params.clone(), false, None).await;
         if let Some(caller) = caller {
             self.settings.lock().set_owner(caller);
             self.note_superuser();
@@ -160,11 +175,12 @@ impl Session {
         done
     }
 
-    /// Runs a utility statement of a routine in the open transaction.
+    /// Runs a utility statement of a routine in the open transaction. With `is_atomic`, not even a DO or a CALL may end that.
     pub(super) async fn run_for_routine(
         &mut self,
         planned: &PlannedStatement,
         params: Vec<Datum>,
+        is_atomic: bool,
         sink: Option<&mut dyn ResultSink>,
     ) -> Result<Outcome, SqlError> {
         let mut outcome = Outcome::default();
@@ -183,7 +199,7 @@ impl Session {
         let mut answer = Answer { inner: sink, locks: Some(self.locks.clone()), outcome, tag: None };
         let calls = &mut self.transaction.as_mut().expect("a routine runs in a transaction").calls;
         let outer = (calls.is_in_utility, std::mem::take(&mut calls.params));
-        calls.is_in_utility |= !is_routine(planned);
+        calls.is_in_utility |= is_atomic || !is_routine(planned);
         let done =
             meridian_exec::contained(self.run_in_routine(&plan, params, plan.rows.clone(), &mut answer))
                 .await;

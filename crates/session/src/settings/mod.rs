@@ -78,6 +78,8 @@ pub(crate) struct Effective {
     pub(crate) profile: Arc<RunProfile>,
     /// `session_replication_role` is `replica`.
     pub(crate) is_replica: bool,
+    /// `event_triggers`
+    pub(crate) fires_event_triggers: bool,
     /// `statement_timeout`; `None` when 0.
     pub(crate) statement_timeout: Option<std::time::Duration>,
     /// `wal_sender_timeout`; `None` when 0.
@@ -476,6 +478,7 @@ impl Settings {
         self.effective = Arc::new(Effective {
             profile: Arc::new(self.profile()),
             is_replica: &*self.value("session_replication_role") == "replica",
+            fires_event_triggers: &*self.value("event_triggers") == "on",
             transaction_timeout: timeout("transaction_timeout"),
             statement_timeout: timeout("statement_timeout"),
             sender_timeout: timeout("wal_sender_timeout"),
@@ -530,6 +533,7 @@ impl Effective {
         Effective {
             profile: Arc::default(),
             is_replica: false,
+            fires_event_triggers: true,
             transaction_timeout: None,
             statement_timeout: None,
             sender_timeout: None,

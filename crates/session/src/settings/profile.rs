@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use meridian_datum::{Abbreviations, Encoding, Formats, IntervalStyle, Thresholds, TimeZone};
 use meridian_exec::RunProfile;
-use meridian_plan::routine::Conflict;
+use meridian_plan::routine::syntax::Level;
+use meridian_plan::routine::{BodyRules, Conflict};
 use meridian_plan::{EnabledMethods, PlanMethod};
 use meridian_text::Config;
 
@@ -34,6 +35,15 @@ impl Settings {
         let role = Some(self.value("role")).filter(|role| &**role != "none");
         let role = role.unwrap_or_else(|| session_user.clone());
         let disabled = PlanMethod::SETTINGS.iter().filter(|(_, name)| &*self.value(name) == "off");
+        let checks_shadowing = |setting: &str| {
+            let mut checks = given(setting).split(',').map(str::trim);
+            checks
+                .any(|check| ["all", "shadowed_variables"].iter().any(|own| check.eq_ignore_ascii_case(own)))
+        };
+        let shadowing =
+            [("plpgsql.extra_errors", Level::Exception), ("plpgsql.extra_warnings", Level::Warning)]
+                .into_iter()
+                .find_map(|(setting, level)| checks_shadowing(setting).then_some(level));
         let profile = RunProfile {
             is_unlisted: self.unlisted.as_ref() == Some(&role),
             is_restricted: false,
@@ -46,6 +56,7 @@ impl Settings {
             search_path: list::split(&self.value("search_path")).unwrap_or_default().into(),
             row_security: is_on("row_security"),
             checks_bodies: is_on("check_function_bodies"),
+            body_rules: BodyRules { has_escapes: !is_on("standard_conforming_strings"), shadowing },
             random_serials: &*self.value("serial_values") == "random",
             plan_methods: EnabledMethods::all_except(disabled.map(|(method, _)| *method)),
             has_custom_plans: Choice::named(&self.value("plan_cache_mode")) != Choice::Generic,

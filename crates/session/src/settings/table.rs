@@ -232,6 +232,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("enable_window_filter", "on", B),
     user("enforce_home_region", "off", B),
     user("escape_string_warning", "on", B),
+    superuser("event_triggers", "on", B),
     fixed("exit_on_error", "off", B),
     user("extra_float_digits", "1", Kind::Int { min: -15, max: 3, unit: Unit::None }),
     user("force_parallel_mode", "off", Kind::Enum(&["off", "on", "regress"])),

@@ -102,6 +102,12 @@ impl ResultSink for Digesting<'_> {
         }
     }
 
+    async fn send_notices_ahead(&mut self, pending: &[(Severity, SqlError)]) {
+        if !self.discards {
+            self.inner.send_notices_ahead(pending).await;
+        }
+    }
+
     fn parameter_status(&mut self, name: &str, value: &str) {
         self.inner.parameter_status(name, value);
     }

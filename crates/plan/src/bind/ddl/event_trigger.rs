@@ -99,6 +99,10 @@ fn tags(event: DdlEvent, filters: &[(String, Vec<String>)]) -> Result<Vec<String
     if filters.len() > 1 {
         return Err(syntax("filter variable \"tag\" specified more than once".to_owned()));
     }
+    if event == DdlEvent::Login && !filters.is_empty() {
+        let message = "tag filtering is not supported for login event triggers";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
     let checked = |written: &String| {
         let tag = written.to_ascii_uppercase();
         let rewrites = matches!(&*tag, "ALTER TABLE" | "ALTER TYPE" | "ALTER MATERIALIZED VIEW");

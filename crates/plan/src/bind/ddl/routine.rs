@@ -65,6 +65,18 @@ impl DdlBinder<'_> {
         self.resolver.data_type(ty)
     }
 
+    /// Tells the client that `%TYPE` in a signature is resolved once, and does not follow its column.
+    fn note_type_reference(&mut self, written: &ast::DataType, ty: &DataType) {
+        if let ast::DataType::Custom(name, modifiers) = written
+            && modifiers.first().is_some_and(|modifier| modifier == crate::parse::TYPE_OF)
+        {
+            let name = names_of(name).unwrap_or_default().join(".");
+            self.effects
+                .notices
+                .push(format!("type reference {name}%TYPE converted to {}", ty.without_modifier()));
+        }
+    }
+
     pub(super) fn routine_statement(&mut self, s: &RoutineSyntax) -> Result<Option<BoundDdl>> {
         Ok(Some(match s {
             RoutineSyntax::Create(new) => {
@@ -265,10 +277,13 @@ impl DdlBinder<'_> {
         if desc.returns == Returns::EventTrigger && !desc.parameters.is_empty() {
             return Err(invalid("event trigger functions cannot have declared arguments"));
         }
-        if language == Language::PlPgSql {
-            let block = crate::routine::parse_body(&desc.body)?;
-            crate::routine::check_body(&block, &desc)?;
-        } else if desc.returns == Returns::Trigger {
+        let rules = self.ctx.body_rules.within(&desc);
+        if language == Language::PlPgSql && self.ctx.checks_bodies {
+            let block = crate::routine::parse_body(&rules.conforming(&desc.body)?)?;
+            for warning in crate::routine::check_body(&block, Some(&desc), rules)? {
+                self.effects.tell(SqlState::DUPLICATE_ALIAS, warning);
+            }
+        } else if language == Language::Sql && desc.returns == Returns::Trigger {
             return Err(invalid("SQL functions cannot return type trigger"));
         }
         if new.is_atomic {
@@ -277,7 +292,8 @@ impl DdlBinder<'_> {
             desc.body = self.qualified_body(&desc.body, &named)?;
             desc.atomic = Some(bound.map_or(Atomic::Text(named), Atomic::Bound));
         } else if language == Language::Sql && self.ctx.checks_bodies {
-            self.check_sql_body(&desc)?;
+            let body = rules.conforming(&desc.body)?.into_owned();
+            self.check_sql_body(&RoutineDesc { body, ..desc.clone() })?;
         }
         self.put_routine(desc, new.or_replace)
     }
@@ -329,6 +345,7 @@ impl DdlBinder<'_> {
         let mut needs_default = false;
         for p in written {
             let ty = self.routine_type(&p.ty)?;
+            self.note_type_reference(&p.ty, &ty);
             let kind = ty.polymorphic();
             if p.mode == Mode::Variadic && !ty.is_array() && !kind.is_some_and(Polymorphic::is_array) {
                 return Err(invalid("VARIADIC parameter must be an array"));
@@ -399,7 +416,11 @@ impl DdlBinder<'_> {
             ResultType::Type(ty) if is_named(ty, "event_trigger") => {
                 return Ok((Returns::EventTrigger, false));
             }
-            ResultType::Type(ast) => self.routine_type(ast)?.without_modifier(),
+            ResultType::Type(ast) => {
+                let ty = self.routine_type(ast)?.without_modifier();
+                self.note_type_reference(ast, &ty);
+                ty
+            }
         };
         if let Some(id) =
             self.ctx.snapshot.relation_of_type(&ty).filter(|_| of_outputs.is_none() && !ty.is_array())

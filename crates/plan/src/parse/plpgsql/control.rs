@@ -9,6 +9,10 @@ use crate::parse::cursor::is_word;
 use crate::parse::slice;
 use crate::routine::syntax::{Action, Kept, Over, Source, Sql, Step};
 
+/// Words that begin statements which can give rows.
+const QUERY_WORDS: [&str; 10] =
+    ["SELECT", "VALUES", "TABLE", "WITH", "EXPLAIN", "INSERT", "UPDATE", "DELETE", "MERGE", "SHOW"];
+
 impl Parser<'_> {
     /// Reads a control structure, if one follows.
     pub(super) fn control(&mut self) -> Result<Option<Action>> {
@@ -123,6 +127,9 @@ impl Parser<'_> {
     /// What stands between FOR and LOOP.
     fn over(&mut self) -> Result<Over> {
         let targets = self.targets()?;
+        if targets.iter().any(|target| !target.subscripts.is_empty()) {
+            return Err(syntax("syntax error at or near \"[\""));
+        }
         self.expect_word("IN")?;
         let one = |what: &str| match targets.as_slice() {
             [one] if one.path.len() == 1 && one.subscripts.is_empty() => Ok(one.path[0].clone()),
@@ -169,7 +176,7 @@ impl Parser<'_> {
         // A name, with or without arguments, is a cursor's.
         let is_name = |t: &Token| {
             matches!(t, Token::Word(w) if w.quote_style.is_some()
-                || !["SELECT", "VALUES", "TABLE", "WITH", "EXPLAIN"].iter().any(|q| w.value.eq_ignore_ascii_case(q)))
+                || !QUERY_WORDS.iter().any(|q| w.value.eq_ignore_ascii_case(q)))
         };
         if is_name(&tokens[0].token) && (tokens.len() == 1 || tokens[1].token == Token::LParen) {
             let variable = one("cursor FOR loop")?;

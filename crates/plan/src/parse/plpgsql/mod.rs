@@ -21,41 +21,13 @@ const DEPTH_MAX: usize = 200;
 
 /// Reads a body.
 pub fn body(source: &str) -> Result<Block> {
-    let (text, conflict, prints_parameters) = options(source)?;
-    let tokens = lexer::tokens(&text).map_err(SqlError::without_position)?;
-    let mut p = Parser { c: Cursor::new(&tokens, &text), depth: 0, cases: 0 };
+    let tokens = lexer::tokens(source).map_err(SqlError::without_position)?;
+    let mut p = Parser { c: Cursor::new(&tokens, source), depth: 0, cases: 0 };
+    let (conflict, prints_parameters) = p.options()?;
     let block = p.block()?;
     let _ = p.c.token(&Token::SemiColon);
     p.end()?;
     Ok(Block { conflict, prints_parameters, ..block })
-}
-
-/// Takes out the `#` lines at the beginning; blanks stand in their place, so that lines keep their numbers.
-fn options(source: &str) -> Result<(String, Option<Conflict>, Option<bool>)> {
-    let (mut text, mut conflict, mut prints) = (source.to_owned(), None, None);
-    let mut from = 0;
-    loop {
-        let start = from + (text[from..].len() - text[from..].trim_start().len());
-        if text[start..].starts_with("--") {
-            from = text[start..].find('\n').map_or(text.len(), |len| start + len);
-            continue;
-        }
-        if !text[start..].starts_with('#') {
-            return Ok((text, conflict, prints));
-        }
-        let end = text[start..].find('\n').map_or(text.len(), |len| start + len);
-        let line = text[start..end].split("--").next().unwrap_or_default().trim().to_ascii_lowercase();
-        let words: Vec<&str> = line.split_whitespace().collect();
-        match words.as_slice() {
-            ["#variable_conflict", word] if Conflict::named(word).is_some() => {
-                conflict = Conflict::named(word)
-            }
-            ["#print_strict_params", word @ ("on" | "off")] => prints = Some(*word == "on"),
-            _ => return Err(SqlError::unsupported(format!("{line} in PL/pgSQL"))),
-        }
-        text.replace_range(start..end, &" ".repeat(end - start));
-        from = end;
-    }
 }
 
 struct Parser<'a> {
@@ -69,6 +41,27 @@ impl<'a> Parser<'a> {
     /// Positions of a body mean nothing in the statement around it.
     fn error(&self) -> SqlError {
         self.c.error().without_position()
+    }
+
+    /// The options that precede the outermost block: `#variable_conflict` and `#print_strict_params`.
+    fn options(&mut self) -> Result<(Option<Conflict>, Option<bool>)> {
+        let (mut conflict, mut prints) = (None, None);
+        while self.c.token(&Token::Sharp) {
+            if self.c.word("VARIABLE_CONFLICT") {
+                let error = self.error();
+                conflict = Some(Conflict::named(&self.ident()?).ok_or(error)?);
+            } else if self.c.word("PRINT_STRICT_PARAMS") {
+                prints = Some(match self.ident()?.as_str() {
+                    "on" => true,
+                    "off" => false,
+                    other => return Err(syntax(format!("unrecognized print_strict_params option {other}"))),
+                });
+            } else if !self.c.words(&["OPTION", "DUMP"]) {
+                // `#option dump` writes to PostgreSQL's own terminal, so no client can observe it.
+                return Err(self.error());
+            }
+        }
+        Ok((conflict, prints))
     }
 
     fn end(&self) -> Result<()> {
@@ -324,22 +317,42 @@ impl<'a> Parser<'a> {
     /// A type up to what `ends` it, which is left.
     fn type_name(&mut self, ends: impl Fn(&Token) -> bool) -> Result<TypeName> {
         let (tokens, sql) = self.text_until(ends)?;
-        if let [.., percent, word] = tokens
-            && percent.token == Token::Mod
-        {
-            let mut own = Cursor::new(&tokens[..tokens.len() - 2], self.c.source);
-            let path = own.dotted().map_err(SqlError::without_position)?;
-            return match () {
-                () if is_word(&word.token, "TYPE") => Ok(TypeName::TypeOf(path)),
-                () if is_word(&word.token, "ROWTYPE") => Ok(TypeName::RowOf(path)),
-                () => Err(self.error()),
+        if let Some(percent) = tokens.iter().position(|t| t.token == Token::Mod) {
+            let mut own = Parser { c: Cursor::new(tokens, self.c.source), depth: self.depth, cases: 0 };
+            let path = match own.c.peek() {
+                Some(Token::Placeholder(place)) if percent == 1 => {
+                    own.c.at += 1;
+                    vec![place.clone()]
+                }
+                _ => own.dotted()?,
             };
+            own.expect(&Token::Mod)?;
+            let name = if own.c.word("TYPE") {
+                TypeName::TypeOf(path)
+            } else {
+                own.expect_word("ROWTYPE")?;
+                TypeName::RowOf(path)
+            };
+            let is_array = own.array_bounds()?;
+            own.end()?;
+            return Ok(if is_array { TypeName::ArrayOf(Box::new(name)) } else { name });
         }
         Ok(match sql.text.to_ascii_lowercase().as_str() {
             "record" => TypeName::Record,
             "refcursor" => TypeName::Cursor,
             _ => TypeName::Named(sql.text.to_string()),
         })
+    }
+
+    /// Reads `ARRAY`, `[]` or `[3][4]`, and returns `true` if there is any. As in SQL, bounds are no part of a type.
+    fn array_bounds(&mut self) -> Result<bool> {
+        let mut is_array = self.c.word("ARRAY");
+        while self.c.token(&Token::LBracket) {
+            self.c.at += usize::from(matches!(self.c.peek(), Some(Token::Number(..))));
+            self.expect(&Token::RBracket)?;
+            is_array = true;
+        }
+        Ok(is_array)
     }
 
     /// `v`, `r.f`, `a[1]`

@@ -12,8 +12,10 @@ use crate::routine::syntax::{
 /// Words that begin statements of SQL.
 const SQL_WORDS: &[&str] = &[
     "ALTER",
+    "ANALYSE",
     "ANALYZE",
     "CALL",
+    "CHECKPOINT",
     "CLUSTER",
     "COMMENT",
     "COPY",
@@ -30,10 +32,13 @@ const SQL_WORDS: &[&str] = &[
     "LOCK",
     "MERGE",
     "NOTIFY",
+    "PREPARE",
+    "REASSIGN",
     "REFRESH",
     "REINDEX",
     "RESET",
     "REVOKE",
+    "SECURITY",
     "SELECT",
     "SET",
     "SHOW",
@@ -125,8 +130,16 @@ impl Parser<'_> {
         {
             return Err(self.error());
         }
-        let (tokens, _) = self.text_until(|t| *t == Token::SemiColon)?;
-        self.c.at += 1;
+        let rest = &self.c.tokens[self.c.at..];
+        let tokens = if self.peek_word("CREATE") {
+            // The semicolons of a body in `BEGIN ATOMIC` do not end the statement.
+            let tokens = &rest[..crate::parse::routines::statement_length(rest)];
+            self.c.at += tokens.len();
+            tokens
+        } else {
+            self.text_until(|t| *t == Token::SemiColon)?.0
+        };
+        self.expect(&Token::SemiColon)?;
         let (sql, into) = self.without_into(tokens, line)?;
         Ok(Action::Sql { source: Source::Text(sql), is_perform: false, into })
     }
