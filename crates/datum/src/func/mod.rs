@@ -41,6 +41,7 @@ mod pattern;
 mod picture;
 mod populate;
 mod recode;
+mod record_image;
 mod regexp;
 mod registry;
 mod resolve;
@@ -123,6 +124,7 @@ const OPERATOR_TABLES: &[&[FunctionDef]] = &[
     array::OPERATORS,
     bytes::OPERATORS,
     compare::OPERATORS,
+    record_image::OPERATORS,
     datetime::OPERATORS,
     float::OPERATORS,
     integer::OPERATORS,

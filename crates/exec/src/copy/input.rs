@@ -14,17 +14,21 @@ use meridian_plan::{Expr, StatementPlan};
 
 use super::advice::Suspect;
 use super::binary::Tuples;
+use super::careful::Converter;
 use super::origin::{Origins, at_field, at_line, at_record};
 use super::record::{Fields, Records};
 use crate::context::Statement;
-use crate::dml::{FailedRow, Inserter, Loader, Lot, Target, WRITE_ROWS};
+use crate::dml::{self, FailedRow, Inserter, Loader, Lot, Target, WRITE_ROWS};
 use crate::ops;
 use crate::table::TableWriter;
 
 /// A COPY that receives rows.
 pub struct CopyIn {
     statement: Arc<Statement>,
-    writer: Arc<TableWriter>,
+    /// `None` for a view, whose triggers take the rows.
+    writer: Option<Arc<TableWriter>>,
+    /// Set if the COPY has `DEFAULT` or skips rows.
+    converter: Option<Converter>,
     /// The rows of the binary format; those of the others are records.
     tuples: Option<Tuples>,
     records: Records,
@@ -61,11 +65,11 @@ fn copy_of(statement: &Statement) -> &Copy {
     }
 }
 
-struct Parts<'a> {
-    format: &'a CopyFormat,
-    columns: &'a [usize],
-    insert: &'a Modify,
-    row: &'a [Expr],
+pub(super) struct Parts<'a> {
+    pub(super) format: &'a CopyFormat,
+    pub(super) columns: &'a [usize],
+    pub(super) insert: &'a Modify,
+    pub(super) row: &'a [Expr],
     filter: Option<&'a Expr>,
 }
 
@@ -81,7 +85,7 @@ fn parts(statement: &Statement) -> Parts<'_> {
 }
 
 #[cold]
-fn bad_format(message: String) -> SqlError {
+pub(super) fn bad_format(message: String) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
@@ -94,14 +98,19 @@ impl CopyIn {
         let p = parts(&statement);
         let table = &p.insert.table;
         let types: Vec<DataType> = p.columns.iter().map(|&c| table.columns[c].ty.base()).collect();
-        let writer = Arc::new(TableWriter::new(&statement.catalog, table)?);
+        let writer = (!p.insert.is_instead())
+            .then(|| TableWriter::new(&statement.catalog, table))
+            .transpose()?
+            .map(Arc::new);
+        let converter = (p.format.default.is_some() || p.format.skipping.is_some()).then(Converter::default);
         let records = Records::new(p.format);
         let needs_header = p.format.header != CopyHeader::Absent;
-        let batch = Batch::with_capacity(&types, WRITE_ROWS);
+        let batch = empty_batch(&types, p.format);
         let tuples = (p.format.kind == CopyKind::Binary).then(|| Tuples::new(types.len()));
         Ok(CopyIn {
             statement,
             writer,
+            converter,
             tuples,
             records,
             fields: Fields::default(),
@@ -170,6 +179,9 @@ impl CopyIn {
             }
             self.call_statement_triggers(true).await?;
             self.statement.settle().await?;
+            if let Some(converter) = &self.converter {
+                converter.report(&self.statement, parts(&self.statement).format.skipping);
+            }
             Ok(self.rows + self.loader.written())
         })
     }
@@ -233,8 +245,11 @@ impl CopyIn {
             };
             self.batch_bytes += range.len();
             let is_header = std::mem::replace(&mut self.needs_header, false);
-            let taken =
-                if is_header { self.take_header(range.clone()) } else { self.take_record(range.clone()) };
+            let taken = match (is_header, self.converter.is_some() && !self.types.is_empty()) {
+                (true, _) => self.take_header(range.clone()),
+                (false, true) => Box::pin(self.convert_record(range.clone())).await,
+                (false, false) => self.take_record(range.clone()),
+            };
             if let Err(e) = taken {
                 return Err(self.explain(e, self.records.line(), self.records.bytes(range)));
             }
@@ -284,6 +299,21 @@ impl CopyIn {
         Ok(())
     }
 
+    /// Like [`Self::take_record`], through the converter.
+    async fn convert_record(&mut self, range: std::ops::Range<usize>) -> Result<()> {
+        let (p, line, record) = (parts(&self.statement), self.records.line(), self.records.bytes(range));
+        self.fields.split(record, p.format)?;
+        if self.fields.len() > self.types.len() {
+            return Err(bad_format("extra data after last expected column".to_owned()));
+        }
+        let converter = self.converter.as_mut().expect("the caller has looked");
+        if let Some(row) = converter.row(&self.statement, &p, &self.fields, line).await? {
+            self.origins.push(line, record);
+            self.batch.push_row(&row);
+        }
+        Ok(())
+    }
+
     fn take_record(&mut self, range: std::ops::Range<usize>) -> Result<()> {
         let p = parts(&self.statement);
         let record = self.records.bytes(range);
@@ -320,12 +350,15 @@ impl CopyIn {
         if p.insert.table.notes.triggers.is_empty() {
             return Ok(());
         }
-        let target = Target::with_writer(self.statement.ctx(), p.insert, self.writer.clone())?;
-        if !self.has_begun {
-            target.call_statement_triggers(false).await?;
-        }
-        if has_written {
-            target.call_statement_triggers(true).await?;
+        let (ctx, has_begun) = (self.statement.ctx(), self.has_begun);
+        let target =
+            self.writer.clone().map(|writer| Target::with_writer(ctx, p.insert, writer)).transpose()?;
+        for (is_after, is_due) in [(false, !has_begun), (true, has_written)] {
+            match &target {
+                _ if !is_due => {}
+                Some(target) => target.call_statement_triggers(is_after).await?,
+                None => Box::pin(dml::call_view_triggers(ctx, p.insert, is_after)).await?,
+            }
         }
         self.has_begun = true;
         Ok(())
@@ -339,23 +372,28 @@ impl CopyIn {
             self.call_statement_triggers(false).await?;
         }
         self.batch_bytes = 0;
-        let batch = std::mem::replace(&mut self.batch, Batch::with_capacity(&self.types, WRITE_ROWS));
         let (statement, mut origins) = (self.statement.clone(), std::mem::take(&mut self.origins));
         let (p, ctx) = (parts(&statement), statement.ctx());
-        let target = Target::with_writer(ctx, p.insert, self.writer.clone())?;
+        let batch = std::mem::replace(&mut self.batch, empty_batch(&self.types, p.format));
+        let target =
+            self.writer.clone().map(|writer| Target::with_writer(ctx, p.insert, writer)).transpose()?;
         let mut rows = ops::project(ctx, p.row, &batch).await?;
         if let Some(filter) = p.filter {
             let wanted = ctx.scope().filter(filter, &rows)?;
             (rows, origins) = (rows.gather(&wanted), origins.gather(&wanted));
         }
+        let Some(target) = target else {
+            self.rows += Box::pin(dml::insert_into_view(ctx, p.insert, &rows)).await?;
+            return Ok(());
+        };
         let lot = self.loader.push(&target, rows, origins).await?;
         self.insert(&target, lot).await
     }
 
     /// Has all rows written that the loader holds.
     async fn end_load(&mut self) -> Result<()> {
-        let statement = self.statement.clone();
-        let target = Target::with_writer(statement.ctx(), parts(&statement).insert, self.writer.clone())?;
+        let (statement, Some(writer)) = (self.statement.clone(), self.writer.clone()) else { return Ok(()) };
+        let target = Target::with_writer(statement.ctx(), parts(&statement).insert, writer)?;
         let lot = self.loader.finish(&target).await?;
         self.insert(&target, lot).await
     }
@@ -386,6 +424,12 @@ impl CopyIn {
         }
         e.with_context(|| at_line(&parts(&self.statement).insert.table.name, line))
     }
+}
+
+/// A batch for received rows with fields of these types.
+fn empty_batch(types: &[DataType], format: &CopyFormat) -> Batch {
+    let flags = vec![DataType::Bool; format.has_default.len()];
+    Batch::with_capacity(types.iter().chain(&flags), WRITE_ROWS)
 }
 
 /// Parses a field onto a column, without a datum between where the type allows it.

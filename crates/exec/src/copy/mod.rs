@@ -5,6 +5,7 @@
 
 mod advice;
 mod binary;
+mod careful;
 mod input;
 mod origin;
 mod output;

@@ -54,7 +54,7 @@ pub(super) fn at_field(table: &str, line: u64, column: &str, value: Option<&str>
     }
 }
 
-fn shown(text: &[u8]) -> String {
+pub(super) fn shown(text: &[u8]) -> String {
     if text.len() <= SHOWN_BYTES_MAX {
         return String::from_utf8_lossy(text).into_owned();
     }

@@ -20,6 +20,8 @@ pub(super) struct Records {
     /// `\.` was seen: what follows is ignored.
     is_ended: bool,
     is_csv: bool,
+    /// See [`CopyFormat::has_strict_end`].
+    has_strict_end: bool,
     quote: u8,
     /// CSV: where it is another byte than the quote.
     escape: Option<u8>,
@@ -29,6 +31,8 @@ pub(super) struct Records {
 
 /// Room for the largest value in hexadecimal digits, and for the rest of its row.
 const RECORD_BYTES_MAX: usize = 2 * meridian_datum::large::LARGE_BYTES_MAX + (64 << 20);
+
+const NOT_ALONE: &str = "end-of-copy marker is not alone on its line";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LineEnd {
@@ -64,6 +68,7 @@ impl Records {
             line: 0,
             is_ended: false,
             is_csv: format.kind == CopyKind::Csv,
+            has_strict_end: format.has_strict_end,
             quote: format.quote,
             escape: (format.escape != format.quote).then_some(format.escape),
         }
@@ -124,8 +129,11 @@ impl Records {
                 Ok(Step::End(1))
             }
             // In CSV only a line that begins with the mark ends the stream.
-            b'\\' if !self.is_csv || at == self.start => match next {
+            b'\\' if !self.is_csv || at == self.start && !self.has_strict_end => match next {
                 None if !at_end => Ok(Step::Unknown),
+                Some(b'.') if self.has_strict_end && at > self.start => {
+                    Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, NOT_ALONE))
+                }
                 Some(b'.') => self.end_mark(at + 2, at_end),
                 _ if self.is_csv => Ok(Step::Data(1)),
                 // What is escaped does not end the line.
@@ -173,7 +181,7 @@ impl Records {
             Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message))
         };
         let style = "end-of-copy marker does not match previous newline style";
-        let corrupt = "end-of-copy marker corrupt";
+        let corrupt = if self.has_strict_end { NOT_ALONE } else { "end-of-copy marker corrupt" };
         if self.line_end == Some(LineEnd::CrLf) {
             match self.buffer.get(at) {
                 Some(b'\r') => at += 1,
@@ -224,6 +232,8 @@ impl Records {
 pub(super) struct Fields {
     text: Vec<u8>,
     ends: Vec<(usize, bool)>,
+    /// The indexes of the fields that are the marker of `DEFAULT`.
+    defaults: Vec<usize>,
 }
 
 impl Fields {
@@ -266,6 +276,11 @@ impl Fields {
         })
     }
 
+    /// `true` if the field asks for its column's default.
+    pub(super) fn is_default(&self, index: usize) -> bool {
+        self.defaults.contains(&index)
+    }
+
     fn end(&mut self, is_null: bool) {
         self.ends.push((self.text.len(), is_null));
     }
@@ -274,6 +289,7 @@ impl Fields {
     pub(super) fn split(&mut self, record: &[u8], format: &CopyFormat) -> Result<()> {
         self.text.clear();
         self.ends.clear();
+        self.defaults.clear();
         match format.kind {
             CopyKind::Csv => self.split_csv(record, format),
             _ => {
@@ -290,6 +306,9 @@ impl Fields {
             if raw == null {
                 self.end(true);
                 continue;
+            }
+            if format.default.as_ref().is_some_and(|default| raw == default.as_bytes()) {
+                self.defaults.push(self.ends.len());
             }
             if raw.contains(&b'\\') {
                 self.unescape(raw);
@@ -374,6 +393,11 @@ impl Fields {
             }
             if inside {
                 return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, "unterminated CSV quoted field"));
+            }
+            if !quoted
+                && format.default.as_ref().is_some_and(|default| self.text[start..] == *default.as_bytes())
+            {
+                self.defaults.push(self.ends.len());
             }
             self.end(!quoted && self.text[start..] == *format.null.as_bytes());
             if at >= record.len() {

@@ -17,10 +17,7 @@ fn triggers_of(ctx: Ctx<'_>, plan: &Modify) -> Triggers {
 /// Hands each row to the triggers; returns how many they have not left alone.
 pub(super) async fn run(ctx: Ctx<'_>, plan: &Modify, out: &mut Vec<Batch>) -> Result<u64> {
     let triggers = triggers_of(ctx, plan);
-    let (events, changed) = events_and_columns(plan);
-    for event in &events {
-        triggers.before_statement(ctx.stmt, *event, &changed).await?;
-    }
+    call_view_triggers(ctx, plan, false).await?;
     let mut written = 0;
     match &plan.action {
         ModifyAction::Insert { source, .. } => {
@@ -42,10 +39,30 @@ pub(super) async fn run(ctx: Ctx<'_>, plan: &Modify, out: &mut Vec<Batch>) -> Re
             }
         }
     }
-    for event in events.into_iter().rev() {
-        triggers.after_statement(ctx.stmt, event, &changed).await?;
-    }
+    call_view_triggers(ctx, plan, true).await?;
     Ok(written as u64)
+}
+
+/// Runs the view's BEFORE STATEMENT triggers or, if `has_written`, queues its AFTER STATEMENT ones.
+pub(crate) async fn call_view_triggers(ctx: Ctx<'_>, plan: &Modify, has_written: bool) -> Result<()> {
+    let (triggers, (mut events, changed)) = (triggers_of(ctx, plan), events_and_columns(plan));
+    if has_written {
+        events.reverse();
+    }
+    for event in events {
+        if has_written {
+            triggers.after_statement(ctx.stmt, event, &changed).await?;
+        } else {
+            triggers.before_statement(ctx.stmt, event, &changed).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Hands rows of a COPY to the triggers; returns how many they have not left alone.
+pub(crate) async fn insert_into_view(ctx: Ctx<'_>, plan: &Modify, rows: &Batch) -> Result<u64> {
+    let deeds = insertions((0..rows.len()).map(|row| rows.row(row)).collect());
+    Ok(hand_over(ctx, plan, &triggers_of(ctx, plan), deeds).await?.len() as u64)
 }
 
 fn insertions(rows: Vec<TableRow>) -> Vec<Deed> {

@@ -47,6 +47,7 @@ pub(crate) use constraints::{Constraints, duplicate_key};
 pub(crate) use delete::remove;
 pub use fill::{fill_table, refill_table};
 pub(crate) use insert::{FailedRow, Inserter, insert_new};
+pub(crate) use instead::{call_view_triggers, insert_into_view};
 pub(crate) use interplay::Interplay;
 pub(crate) use load::{Loader, Lot};
 pub(crate) use nested_writes::NestedWrites;

@@ -119,6 +119,37 @@ fn unnest(arrays: &[Datum]) -> Rows {
     Rows::Elements(arrays.to_vec(), 0..arrays.iter().map(|a| elements(a).len()).max().unwrap_or(0))
 }
 
+/// Refuses a record that does not match a column definition list. `ty` has its fields, if these are known.
+fn check_fields(values: &[Datum], ty: &DataType, columns: &[DataType]) -> Result<()> {
+    let mismatch = |detail: String| {
+        let message = "function return row and query-specified return row do not match";
+        Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail))
+    };
+    if values.len() != columns.len() {
+        let (found, wanted) = (values.len(), columns.len());
+        return mismatch(format!("Returned row contains {found} attributes, but query expects {wanted}."));
+    }
+    for (at, (value, wanted)) in values.iter().zip(columns).enumerate() {
+        let found =
+            ty.fields().get(at).map_or_else(|| meridian_datum::natural_type(value), |f| f.ty.of_values());
+        let fits = match (value, wanted) {
+            (Datum::Null, _) | (Datum::Int(_), DataType::Int8) | (Datum::Text(_), DataType::Varchar(_)) => {
+                true
+            }
+            (Datum::Int(n), DataType::Int4) => i32::try_from(*n).is_ok(),
+            (Datum::Int(n), DataType::Int2) => i16::try_from(*n).is_ok(),
+            _ => found.same_type(wanted),
+        };
+        if !fits {
+            return mismatch(format!(
+                "Returned type {found} at ordinal position {}, but query expects {wanted}.",
+                at + 1
+            ));
+        }
+    }
+    Ok(())
+}
+
 fn subscripts(array: &Datum, dimension: Option<i64>) -> Vec<Vec<Datum>> {
     let (Some(array), Some(dimension)) = (array.as_array(), dimension) else { return Vec::new() };
     let Some(d) = usize::try_from(dimension - 1).ok().and_then(|i| array.dimensions().get(i)) else {
@@ -195,11 +226,16 @@ impl<'a> TableFunctionOp<'a> {
                     Datum::Record(_) => std::slice::from_ref(rows),
                     rows => rows.as_array().map_or(&[][..], |rows| rows.elements()),
                 });
+                let is_untyped = matches!(types, [_, DataType::Bool]);
                 let values = |row: &Datum| match row {
-                    Datum::Record(values) => values.to_vec(),
-                    _ => vec![Datum::Null; columns.len()],
+                    Datum::Record(values) if is_untyped => {
+                        check_fields(values, values.type_within(&DataType::Record), columns)
+                            .map(|()| values.to_vec())
+                    }
+                    Datum::Record(values) => Ok(values.to_vec()),
+                    _ => Ok(vec![Datum::Null; columns.len()]),
                 };
-                rows.map(values).collect()
+                rows.map(values).collect::<Result<_>>()?
             }
             SetFunction::AccessItems => {
                 let roles = self.ctx.stmt.catalog.roles();

@@ -63,6 +63,10 @@ impl Binder<'_> {
             Command::Lock { tables, exclusive, nowait, enough } => {
                 let mut all = Vec::new();
                 for name in tables {
+                    if let Some(tables) = self.tables_to_lock(name, *enough)? {
+                        all.extend(tables);
+                        continue;
+                    }
                     let table = self.command_table(name)?;
                     self.may_lock(&table, *enough)?;
                     all.push(table.clone());

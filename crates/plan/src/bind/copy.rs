@@ -1,22 +1,24 @@
 //! COPY.
 
-use meridian_catalog::TableRef;
-use meridian_datum::{CastContext, Result, SqlError, SqlState};
+use meridian_catalog::{Object, Relation, TableRef};
+use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState};
 use meridian_introspection::CatalogFunction;
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
+use super::view_write::Write;
 use super::{At, Binder, BoundQuery, Scope};
 use crate::ddl::{Copy, CopyDirection, CopyFormat};
 use crate::expr::Expr;
 use crate::logical::{LogicalAction, LogicalModify, Rel};
 use crate::lower::Lowerer;
 use crate::modify::ModifyAction;
-use crate::parse::{CopySource, CopySyntax, ForcedColumns};
+use crate::parse::{CopySource, CopySyntax, ForcedColumns, TableName};
 use crate::physical::{Operator, Plan};
 
 impl Binder<'_> {
     pub(super) fn copy(&mut self, c: &CopySyntax) -> Result<Copy> {
+        let mut format = c.options.format(c.from, self.postgres_version().is_18())?;
         let direction = match (&c.source, c.from) {
             (CopySource::Query(_), true) => {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, "COPY FROM needs a table, not a query"));
@@ -34,7 +36,13 @@ impl Binder<'_> {
                 self.copy_to(bound)?
             }
             (CopySource::Table { name, columns }, false) => {
-                let table = self.command_table(name)?;
+                let table = self.copied_table(name, false)?;
+                if table.materialized.as_ref().is_some_and(|m| !m.is_populated) {
+                    let message =
+                        format!("cannot copy from unpopulated materialized view \"{}\"", table.name);
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                        .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
+                }
                 if table.partitioning.is_some() {
                     let message = format!("cannot copy from partitioned table \"{}\"", table.name);
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
@@ -62,7 +70,7 @@ impl Binder<'_> {
                 }
             }
             (CopySource::Table { name, columns }, true) => {
-                let table = self.command_table(name)?;
+                let table = self.copied_table(name, true)?;
                 if table.materialized.is_some() {
                     let message = format!("cannot copy to materialized view \"{}\"", table.name);
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
@@ -71,7 +79,7 @@ impl Binder<'_> {
                 self.refuse_policies(&table, "COPY FROM")?;
                 let target = self.reach_target(&table);
                 self.effects.accesses.target_inserts(target, ordinals.iter().copied());
-                self.copy_from(table, ordinals, c.filter.as_ref())?
+                self.copy_from(table, ordinals, c.filter.as_ref(), &mut format)?
             }
         };
         let names: Vec<&str> = match &direction {
@@ -85,9 +93,30 @@ impl Binder<'_> {
             force_quote: forced("FORCE_QUOTE", o.force_quote.as_ref(), &names)?,
             force_not_null: forced("FORCE_NOT_NULL", o.force_not_null.as_ref(), &names)?,
             force_null: forced("FORCE_NULL", o.force_null.as_ref(), &names)?,
-            ..o.format.clone()
+            ..format
         };
         Ok(Copy { direction, format })
+    }
+
+    /// The table that COPY names, or the view whose INSTEAD OF INSERT triggers take the rows.
+    fn copied_table(&mut self, name: &TableName, from: bool) -> Result<TableRef> {
+        let (kind, own) = match self.resolver.find_relation(&name.parts)? {
+            Some(Relation::Object(Object::View(view))) if from && Write::Insert.is_replaced_in(&view) => {
+                return self.written_view(&view, Write::Insert);
+            }
+            Some(Relation::Object(Object::View(view))) => ("view", view.head.name.clone()),
+            Some(Relation::Object(Object::Sequence(sequence))) => ("sequence", sequence.head.name.clone()),
+            _ => return self.command_table(name),
+        };
+        let message = format!("cannot copy {} {kind} \"{own}\"", if from { "to" } else { "from" });
+        let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
+        Err(match (kind, from) {
+            ("view", true) => {
+                error.with_hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger.")
+            }
+            ("view", false) => error.with_hint("Try the COPY (SELECT ...) TO variant."),
+            _ => error,
+        })
     }
 
     pub(super) fn copy_columns(&self, table: &TableRef, names: &[(String, u32)]) -> Result<Vec<usize>> {
@@ -131,8 +160,10 @@ impl Binder<'_> {
         table: TableRef,
         columns: Vec<usize>,
         filter: Option<&ast::Expr>,
+        format: &mut CopyFormat,
     ) -> Result<CopyDirection> {
         let cols = self.draft.new_cols(columns.len());
+        let asks_default = self.draft.new_cols(if format.default.is_some() { columns.len() } else { 0 });
         let mut row = Vec::with_capacity(table.columns.len());
         for (o, desc) in table.columns.iter().enumerate() {
             row.push(match columns.iter().position(|c| *c == o) {
@@ -147,6 +178,19 @@ impl Binder<'_> {
                 None => super::home_key::at_home(&table, desc, self.default_of(desc)?),
             });
         }
+        for (o, asks) in columns.iter().zip(&asks_default) {
+            let desc = &table.columns[*o];
+            let has_default = desc.default.is_some() || self.resolver.domain_default(&desc.ty).is_some();
+            format.has_default.push(has_default);
+            let (ty, otherwise) = (row[*o].ty(), Box::new(row[*o].clone()));
+            // Each flag is read, so that lowering keeps the layout of the received rows.
+            let default = match has_default {
+                true => super::home_key::at_home(&table, desc, self.default_of(desc)?),
+                false => Expr::null(ty.clone()),
+            };
+            row[*o] =
+                Expr::Case { branches: vec![(Expr::column(*asks, DataType::Bool), default)], otherwise, ty };
+        }
         let routed = table.partitioning.is_some();
         let new_cols = self.row_cols(&table, routed);
         let checks = self.checks(&table, &new_cols, routed)?;
@@ -159,8 +203,8 @@ impl Binder<'_> {
             }
         };
         // The input stands for the rows that the client sends: no rows, but types.
-        let exprs =
-            cols.iter().zip(&columns).map(|(c, o)| (*c, Expr::null(table.columns[*o].ty.base()))).collect();
+        let values = cols.iter().zip(&columns).map(|(c, o)| (*c, Expr::null(table.columns[*o].ty.base())));
+        let exprs = values.chain(asks_default.iter().map(|c| (*c, Expr::null(DataType::Bool)))).collect();
         let input =
             Rel::Project { input: Box::new(Rel::Values { cols: Vec::new(), rows: Vec::new() }), exprs };
         let action = LogicalAction::Insert { input, row, on_conflict: None };

@@ -271,21 +271,20 @@ impl Binder<'_> {
         // What stands before WITHIN GROUP has one value for a group.
         let direct = || aggs.iter().flat_map(|(_, call)| call.direct_arguments());
         direct().for_each(|e| e.collect_cols(&mut used));
-        if g.sets.is_none() {
-            let mut tables = self.partitioned.clone();
-            tables.retain(|(_, cols)| cols.iter().any(|col| g.own.contains(*col)));
-            joined_tables(&rel, &mut tables);
-            for (table, cols) in tables {
-                let more = dependent_keys(&table, &cols, &keys, &used);
-                if let Some(findings) = &mut self.findings {
-                    let above = items.iter().map(|i| &i.named.expr).chain(sort.iter().map(|s| s.key.expr()));
-                    if above.chain(&having).any(|e| more.iter().any(|(col, _)| is_ungrouped(*col, e, &keys)))
-                    {
-                        findings.keys.insert(table.id);
-                    }
+        let mut sets = g.sets;
+        let mut tables = self.partitioned.clone();
+        tables.retain(|(_, cols)| cols.iter().any(|col| g.own.contains(*col)));
+        joined_tables(&rel, &mut tables);
+        for (table, cols) in tables {
+            let more = dependent_keys(&table, &cols, (&keys[..], sets.as_deref().unwrap_or_default()), &used);
+            if let Some(findings) = &mut self.findings {
+                let above = items.iter().map(|i| &i.named.expr).chain(sort.iter().map(|s| s.key.expr()));
+                if above.chain(&having).any(|e| more.iter().any(|(col, _)| is_ungrouped(*col, e, &keys))) {
+                    findings.keys.insert(table.id);
                 }
-                keys.extend(more);
             }
+            sets.iter_mut().flatten().for_each(|set| set.extend(keys.len()..keys.len() + more.len()));
+            keys.extend(more);
         }
         let mut allowed = ColSet::from_cols(keys.iter().map(|(c, _)| *c));
         allowed.extend(aggs.iter().map(|(c, _)| *c));
@@ -312,7 +311,7 @@ impl Binder<'_> {
         for e in direct() {
             self.grouped(e.clone(), &keys, &allowed, &g.own, g.since)?;
         }
-        let rel = self.collated_groups(LogicalAggregate { input: rel, keys, sets: g.sets, aggs })?;
+        let rel = self.collated_groups(LogicalAggregate { input: rel, keys, sets, aggs })?;
         Ok(match having {
             Some(h) => rel.filter(conjuncts(h)),
             None => rel,
@@ -359,16 +358,22 @@ fn joined_tables(rel: &Rel, out: &mut Vec<(TableRef, Vec<ColId>)>) {
     }
 }
 
-/// A table whose whole primary key is grouped by determines its other columns: those that are used become keys too.
+/// A table whose whole primary key is in every grouping set determines its other columns. Those that are used become
+/// keys too.
 fn dependent_keys(
     table: &TableRef,
     cols: &[ColId],
-    keys: &[(ColId, Expr)],
+    (keys, sets): (&[(ColId, Expr)], &[Vec<usize>]),
     used: &ColSet,
 ) -> Vec<(ColId, Expr)> {
     let is_grouped = |col: ColId| keys.iter().any(|(key, _)| *key == col);
+    let is_in_all_sets = |col: ColId| {
+        keys.iter()
+            .position(|(key, _)| *key == col)
+            .is_some_and(|at| sets.iter().all(|set| set.contains(&at)))
+    };
     let key = table.key_index().map(|key| table.index_ordinals(key));
-    if !key.is_some_and(|key| key.iter().all(|ordinal| is_grouped(cols[*ordinal]))) {
+    if !key.is_some_and(|key| key.iter().all(|ordinal| is_in_all_sets(cols[*ordinal]))) {
         return Vec::new();
     }
     let others =

@@ -317,10 +317,6 @@ impl Binder<'_> {
                 let ty = column.data_type.as_ref().map(|ty| self.resolver.data_type(ty)).transpose()?;
                 routine.columns.extend(ty.map(|ty| (Arc::from(super::name_of(&column.name)), ty)));
             }
-            if routine.columns.is_empty() {
-                let message = "a column definition list is required for functions returning \"record\"";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-            }
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), a.clone()));
         let args = self.routine_arguments(&routine, given.collect(), false, at)?;

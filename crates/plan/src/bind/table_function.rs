@@ -142,11 +142,11 @@ impl Binder<'_> {
         if name == "pg_get_keywords" && args.is_empty() && !ordinality {
             return self.key_words(alias);
         }
-        let (plain, collations) = without_collations(alias);
+        let (plain, mut collations) = without_collations(alias);
         let alias = plain.as_ref().or(alias);
         let earlier = self.findings.as_ref().map_or(0, |findings| findings.pending_results());
         let (function, args, mut outputs) = match name {
-            _ if is_rows_from(name) => self.side_by_side(args, &mut cx)?,
+            _ if is_rows_from(name) => self.side_by_side(args, alias, &mut collations, &mut cx)?,
             _ => self.function_columns(written, (args, names), alias, &mut cx, at)?,
         };
         let bare = alias.map(|a| ast::TableAlias {
@@ -158,8 +158,7 @@ impl Binder<'_> {
             ..a.clone()
         });
         // The types of a column definition list have been read.
-        let is_record = matches!(&function, SetFunction::Routine(r) if r.desc.returns.is_untyped_record());
-        let alias = if is_record || JsonRows::named(name).is_some() { bare.as_ref() } else { alias };
+        let alias = bare.as_ref();
         if ordinality {
             outputs.push(("ordinality".into(), DataType::Int8));
         }
@@ -297,7 +296,7 @@ impl Binder<'_> {
     }
 
     /// The same in FROM, where the fields of composite values are columns.
-    fn function_columns(
+    pub(super) fn function_columns(
         &mut self,
         name: &str,
         (args, names): (&[&ast::Expr], &[Option<String>]),
@@ -308,6 +307,12 @@ impl Binder<'_> {
         let bound = args.iter().map(|a| Ok((self.expr(a, cx)?, position(a)))).collect::<Result<_>>()?;
         let (mut function, mut args, mut outputs) =
             self.function_rows(name, bound, (args, names), alias, at)?;
+        if let Some(rows) = self.defined_rows(name, (&function, &args[..], &outputs[..]), alias, at)? {
+            if let Some(findings) = &mut self.findings {
+                findings.note_result(None, rows.2.len());
+            }
+            return Ok(rows);
+        }
         if let SetFunction::Routine(routine) = &function
             && self.resolver.stored.is_some()
             && alias.is_some_and(|alias| names_whole_domain(alias, &routine.result))
@@ -350,32 +355,6 @@ impl Binder<'_> {
         };
         let columns: Vec<_> = fields.iter().map(|f| (Arc::from(f.name.as_str()), f.ty.of_values())).collect();
         Ok((SetFunction::Given(columns.iter().map(|(_, ty)| ty.clone()).collect()), rows, columns))
-    }
-
-    /// `ROWS FROM (f(), g())`: the functions step together, and one that has ended gives NULLs.
-    fn side_by_side(&mut self, calls: &[&ast::Expr], cx: &mut Cx<'_, '_>) -> Result<Rows> {
-        let (mut each, mut all_args, mut all_outputs) = (Vec::new(), Vec::new(), Vec::new());
-        for call in calls {
-            let ast::Expr::Function(call) = call else {
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "ROWS FROM takes calls of functions")
-                    .at(position(call)));
-            };
-            let call = super::func::call_syntax(call)?;
-            let (function, args, outputs) =
-                self.function_columns(&call.name, (&call.args, &call.names), None, cx, call.position)?;
-            if matches!(function, SetFunction::Scalar(_)) {
-                return Err(
-                    SqlError::unsupported("a function that yields no rows in ROWS FROM").at(call.position)
-                );
-            }
-            if let SetFunction::Routine(routine) = &function {
-                self.note_unseen_reads(routine);
-            }
-            each.push((function, args.len()));
-            all_args.extend(args);
-            all_outputs.extend(outputs);
-        }
-        Ok((SetFunction::Lockstep(each), all_args, all_outputs))
     }
 
     /// `pg_get_keywords()`, by which drivers learn what to quote.

@@ -16,7 +16,7 @@ use meridian_datum::{CastContext, DataType, Result, SqlError, SqlState, is_aggre
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
-use super::from::{conjuncts, marked, named, table_columns};
+use super::from::{conjuncts, marked, named};
 use super::permission::ThroughView;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::table_function::is_set_returning;
@@ -51,7 +51,7 @@ impl Write {
     }
 
     /// `true` if the view has an INSTEAD OF trigger for this write.
-    fn is_replaced_in(self, view: &ViewDesc) -> bool {
+    pub(super) fn is_replaced_in(self, view: &ViewDesc) -> bool {
         let event = match self {
             Write::Insert => TriggerEvent::Insert,
             Write::Update => TriggerEvent::Update,
@@ -271,8 +271,8 @@ impl Binder<'_> {
     /// The columns of the first layer, and the conditions of all, over a row of the table below them.
     fn view_row(&mut self, layers: &[Layer], table: &TableRef, cols: &[ColId]) -> Result<ViewRow> {
         let Some((Layer { view, .. }, below)) = layers.split_first() else {
-            self.note_collations(table, cols);
-            return Ok(ViewRow { columns: table_columns(table, cols), conditions: Vec::new() });
+            let columns = self.target_scope(table, None, cols).tables.remove(0).columns;
+            return Ok(ViewRow { columns, conditions: Vec::new() });
         };
         let ViewRow { columns, mut conditions } = self.view_row(below, table, cols)?;
         let bind = |b: &mut Binder<'_>, query: &ast::Query| {

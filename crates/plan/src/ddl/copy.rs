@@ -62,6 +62,36 @@ pub struct CopyFormat {
     pub force_not_null: Vec<bool>,
     /// `FORCE_NULL`: for each column whether a quoted text can be NULL.
     pub force_null: Vec<bool>,
+    /// `DEFAULT`: the text of a field that stands for its column's default. The received rows then have one more
+    /// boolean for each column, which is true for such a field.
+    pub default: Option<String>,
+    /// With `DEFAULT`: for each column whether it has a default.
+    pub has_default: Vec<bool>,
+    /// `ON_ERROR ignore`: rows with a value that its type refuses are skipped.
+    pub skipping: Option<CopySkipping>,
+    /// The rule of PostgreSQL 18 for `\.`: it is data in CSV, and must be alone on its line in text.
+    pub has_strict_end: bool,
+}
+
+/// The options that go with `ON_ERROR ignore`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CopySkipping {
+    /// `REJECT_LIMIT`: the COPY fails if more rows are skipped.
+    pub limit: Option<u64>,
+    /// `LOG_VERBOSITY`
+    pub verbosity: CopyVerbosity,
+}
+
+/// The notices about skipped rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum CopyVerbosity {
+    /// None.
+    Silent,
+    /// One with their number.
+    #[default]
+    Count,
+    /// One more for each row.
+    Verbose,
 }
 
 impl CopyFormat {
@@ -84,6 +114,10 @@ impl CopyFormat {
             force_quote: Vec::new(),
             force_not_null: Vec::new(),
             force_null: Vec::new(),
+            default: None,
+            has_default: Vec::new(),
+            skipping: None,
+            has_strict_end: false,
         }
     }
 }

@@ -11,7 +11,7 @@ mod relabel;
 mod table;
 
 pub use alter::{AlterAction, RenamedText, needs_transaction, only_unique, writers_wait};
-pub use copy::{Copy, CopyDirection, CopyFormat, CopyHeader, CopyKind};
+pub use copy::{Copy, CopyDirection, CopyFormat, CopyHeader, CopyKind, CopySkipping, CopyVerbosity};
 pub use relabel::relabelled;
 pub(crate) use relabel::{behave_alike, keeps_values};
 pub use table::{

@@ -47,7 +47,7 @@ pub(super) fn read(c: &mut Cursor<'_>) -> Result<CopySyntax> {
     if !(c.word("STDIN") || c.word("STDOUT")) {
         return Err(c.error());
     }
-    let options = options(c, from)?;
+    let options = options(c)?;
     let mut filter = None;
     if from && c.word("WHERE") {
         let mut p = parser(c.tokens[c.at..].to_vec());

@@ -4,16 +4,7 @@ use meridian_datum::{Encoding, Result, SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
 use super::cursor::Cursor;
-use crate::ddl::{CopyFormat, CopyHeader, CopyKind};
-
-/// Options as written. Which columns the names mean is settled when the table is known.
-#[derive(Debug)]
-pub(crate) struct CopyOptions {
-    pub(crate) format: CopyFormat,
-    pub(crate) force_quote: Option<ForcedColumns>,
-    pub(crate) force_not_null: Option<ForcedColumns>,
-    pub(crate) force_null: Option<ForcedColumns>,
-}
+use crate::ddl::{CopyFormat, CopyHeader, CopyKind, CopySkipping, CopyVerbosity};
 
 /// The columns that an option is about.
 #[derive(Debug)]
@@ -23,9 +14,9 @@ pub(crate) enum ForcedColumns {
     Named(Vec<(String, u32)>),
 }
 
-/// Options as they are gathered; what depends on the format is settled at the end.
-#[derive(Default)]
-struct Gathered {
+/// Options as written. [`CopyOptions::format`] checks them together, and the binder resolves the columns' names.
+#[derive(Debug, Default)]
+pub(crate) struct CopyOptions {
     kind: Option<CopyKind>,
     delimiter: Option<String>,
     null: Option<String>,
@@ -34,14 +25,19 @@ struct Gathered {
     escape: Option<String>,
     encoding: Option<Encoding>,
     freeze: Option<bool>,
-    force_quote: Option<ForcedColumns>,
-    force_not_null: Option<ForcedColumns>,
-    force_null: Option<ForcedColumns>,
+    default: Option<String>,
+    /// `ON_ERROR ignore`, as opposed to `stop`.
+    skips: Option<bool>,
+    reject_limit: Option<u64>,
+    verbosity: Option<CopyVerbosity>,
+    pub(crate) force_quote: Option<ForcedColumns>,
+    pub(crate) force_not_null: Option<ForcedColumns>,
+    pub(crate) force_null: Option<ForcedColumns>,
 }
 
-/// Reads the options behind STDIN or STDOUT. `from`: the client sends the rows.
-pub(super) fn read(c: &mut Cursor<'_>, from: bool) -> Result<CopyOptions> {
-    let mut o = Gathered::default();
+/// Reads the options behind STDIN or STDOUT.
+pub(super) fn read(c: &mut Cursor<'_>) -> Result<CopyOptions> {
+    let mut o = CopyOptions::default();
     let _ = c.word("WITH");
     if c.token(&Token::LParen) {
         loop {
@@ -54,7 +50,7 @@ pub(super) fn read(c: &mut Cursor<'_>, from: bool) -> Result<CopyOptions> {
     } else {
         legacy(c, &mut o)?;
     }
-    finish(o, from)
+    Ok(o)
 }
 
 /// An option may be given once.
@@ -66,10 +62,18 @@ fn set<T>(option: &mut Option<T>, value: T, position: u32) -> Result<()> {
     Ok(())
 }
 
-fn parenthesised(c: &mut Cursor<'_>, o: &mut Gathered) -> Result<()> {
+fn parenthesised(c: &mut Cursor<'_>, o: &mut CopyOptions) -> Result<()> {
     let at = c.position();
-    let name = c.ident()?;
+    let name = if c.word("DEFAULT") { "default".to_owned() } else { c.ident()? };
     match name.as_str() {
+        "default" => set(&mut o.default, text(c)?, at),
+        "on_error" => set(&mut o.skips, choice(c, "ON_ERROR", &[("stop", false), ("ignore", true)])?, at),
+        "log_verbosity" => {
+            use CopyVerbosity::{Count, Silent, Verbose};
+            let levels = [("silent", Silent), ("default", Count), ("verbose", Verbose)];
+            set(&mut o.verbosity, choice(c, "LOG_VERBOSITY", &levels)?, at)
+        }
+        "reject_limit" => set(&mut o.reject_limit, reject_limit(c)?, at),
         "format" => {
             let position = c.position();
             let kind = match text(c)?.to_ascii_lowercase().as_str() {
@@ -91,9 +95,9 @@ fn parenthesised(c: &mut Cursor<'_>, o: &mut Gathered) -> Result<()> {
         // Every loaded row is visible at its transaction's commit, as without FREEZE; it is only a promise of speed.
         "freeze" => set(&mut o.freeze, flag(c)?, at),
         "encoding" => set(&mut o.encoding, encoding(&text(c)?)?, at),
-        "force_quote" => set(&mut o.force_quote, columns(c, true)?, at),
-        "force_not_null" => set(&mut o.force_not_null, columns(c, false)?, at),
-        "force_null" => set(&mut o.force_null, columns(c, false)?, at),
+        "force_quote" => set(&mut o.force_quote, columns(c)?, at),
+        "force_not_null" => set(&mut o.force_not_null, columns(c)?, at),
+        "force_null" => set(&mut o.force_null, columns(c)?, at),
         other => {
             let message = format!("option \"{other}\" not recognized");
             Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(at))
@@ -102,7 +106,7 @@ fn parenthesised(c: &mut Cursor<'_>, o: &mut Gathered) -> Result<()> {
 }
 
 /// The options of PostgreSQL before 9.0, which many tools still write.
-fn legacy(c: &mut Cursor<'_>, o: &mut Gathered) -> Result<()> {
+fn legacy(c: &mut Cursor<'_>, o: &mut CopyOptions) -> Result<()> {
     loop {
         let at = c.position();
         let text_of = |c: &mut Cursor<'_>| {
@@ -128,11 +132,11 @@ fn legacy(c: &mut Cursor<'_>, o: &mut Gathered) -> Result<()> {
         } else if c.word("ENCODING") {
             set(&mut o.encoding, encoding(&text(c)?)?, at)?;
         } else if c.words(&["FORCE", "QUOTE"]) {
-            set(&mut o.force_quote, columns(c, true)?, at)?;
+            set(&mut o.force_quote, columns(c)?, at)?;
         } else if c.words(&["FORCE", "NOT", "NULL"]) {
-            set(&mut o.force_not_null, columns(c, false)?, at)?;
+            set(&mut o.force_not_null, columns(c)?, at)?;
         } else if c.words(&["FORCE", "NULL"]) {
-            set(&mut o.force_null, columns(c, false)?, at)?;
+            set(&mut o.force_null, columns(c)?, at)?;
         } else {
             return Ok(());
         }
@@ -149,9 +153,36 @@ fn text(c: &mut Cursor<'_>) -> Result<String> {
     Ok(s)
 }
 
+/// The value of an option that takes one of several words.
+fn choice<T: Copy>(c: &mut Cursor<'_>, option: &str, values: &[(&str, T)]) -> Result<T> {
+    let (position, given) = (c.position(), text(c)?);
+    let found = values.iter().find(|(word, _)| word.eq_ignore_ascii_case(&given));
+    found.map(|(_, value)| *value).ok_or_else(|| {
+        SqlError::invalid_parameter(format!("COPY {option} \"{given}\" not recognized"))
+            .with_position(position)
+    })
+}
+
+fn reject_limit(c: &mut Cursor<'_>) -> Result<u64> {
+    let sign = if c.token(&Token::Minus) { "-" } else { "" };
+    let Some(digits) = word_of(c) else {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "reject_limit requires a numeric value"));
+    };
+    match format!("{sign}{digits}").parse::<i64>() {
+        Ok(limit @ 1..) => Ok(limit.unsigned_abs()),
+        Ok(limit) => {
+            Err(SqlError::invalid_parameter(format!("REJECT_LIMIT ({limit}) must be greater than zero")))
+        }
+        Err(_) => {
+            let message = format!("invalid input syntax for type bigint: \"{digits}\"");
+            Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message))
+        }
+    }
+}
+
 /// `*`, `(a, b)` or, in the older syntax, `a, b`.
-fn columns(c: &mut Cursor<'_>, may_be_all: bool) -> Result<ForcedColumns> {
-    if may_be_all && c.token(&Token::Mul) {
+fn columns(c: &mut Cursor<'_>) -> Result<ForcedColumns> {
+    if c.token(&Token::Mul) {
         return Ok(ForcedColumns::All);
     }
     let in_parentheses = c.token(&Token::LParen);
@@ -212,62 +243,145 @@ fn encoding(name: &str) -> Result<Encoding> {
     }
 }
 
-fn finish(o: Gathered, from: bool) -> Result<CopyOptions> {
-    let kind = o.kind.unwrap_or(CopyKind::Text);
-    let header = o.header.unwrap_or_default();
-    if header == CopyHeader::Match && !from {
-        return Err(SqlError::unsupported("COPY HEADER match with COPY TO"));
+impl CopyOptions {
+    /// Checks the options against each other. `from`: the client sends the rows. PostgreSQL 18 has other words and codes
+    /// for several of the errors.
+    pub(crate) fn format(&self, from: bool, is_18: bool) -> Result<CopyFormat> {
+        let kind = self.kind.unwrap_or(CopyKind::Text);
+        let header = self.header.unwrap_or_default();
+        self.check_binary(is_18)?;
+        if header == CopyHeader::Match && !from {
+            return Err(refused("cannot use \"match\" with HEADER in COPY TO".to_owned()));
+        }
+        let csv = kind == CopyKind::Csv;
+        let null = self.null.clone().unwrap_or_else(|| if csv { String::new() } else { "\\N".to_owned() });
+        let delimiter = byte("delimiter", self.delimiter.as_deref(), if csv { b',' } else { b'\t' })?;
+        check_separators(delimiter, &null, csv)?;
+        if !csv && (self.quote.is_some() || self.escape.is_some()) {
+            return Err(needs_csv(if self.quote.is_some() { "quote" } else { "escape" }, is_18));
+        }
+        let quote = byte("quote", self.quote.as_deref(), b'"')?;
+        if csv && delimiter == quote {
+            return Err(SqlError::invalid_parameter("COPY delimiter and quote must be different"));
+        }
+        let escape = byte("escape", self.escape.as_deref(), quote)?;
+        self.check_direction(from, is_18)?;
+        if let Some(character) = separator_in(&null, delimiter, csv.then_some(quote), is_18) {
+            let message = format!("{character} must not appear in the NULL specification");
+            return Err(if is_18 { SqlError::invalid_parameter(message) } else { refused(message) });
+        }
+        if let Some(default) = &self.default {
+            if default.contains(['\n', '\r']) {
+                let message = "COPY default representation cannot use newline or carriage return";
+                return Err(SqlError::invalid_parameter(message));
+            }
+            if let Some(character) = separator_in(default, delimiter, csv.then_some(quote), true) {
+                return Err(refused(format!("{character} must not appear in the DEFAULT specification")));
+            }
+            if *default == null {
+                return Err(refused(
+                    "NULL specification and DEFAULT specification cannot be the same".to_owned(),
+                ));
+            }
+        }
+        let verbosity = self.verbosity.unwrap_or_default();
+        let skipping =
+            (self.skips == Some(true)).then_some(CopySkipping { limit: self.reject_limit, verbosity });
+        if self.reject_limit.is_some() && skipping.is_none() {
+            return Err(SqlError::invalid_parameter(
+                "COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE",
+            ));
+        }
+        Ok(CopyFormat {
+            delimiter,
+            null,
+            header,
+            quote,
+            escape,
+            encoding: self.encoding,
+            default: self.default.clone(),
+            skipping,
+            has_strict_end: is_18,
+            ..CopyFormat::of(kind)
+        })
     }
-    if kind == CopyKind::Binary {
+
+    /// Refuses the options that the binary format has no use for.
+    fn check_binary(&self, is_18: bool) -> Result<()> {
+        if self.kind != Some(CopyKind::Binary) {
+            return Ok(());
+        }
         let given = [
-            ("DELIMITER", o.delimiter.is_some()),
-            ("NULL", o.null.is_some()),
-            ("HEADER", header != CopyHeader::Absent),
+            ("DELIMITER", self.delimiter.is_some()),
+            ("NULL", self.null.is_some()),
+            ("DEFAULT", self.default.is_some()),
+            ("HEADER", self.header.is_some_and(|header| header != CopyHeader::Absent)),
         ];
-        if let Some((what, _)) = given.iter().find(|(_, given)| *given) {
-            let message = format!("cannot specify {what} in BINARY mode");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        if let Some((what, _)) = given.into_iter().find(|(_, given)| *given) {
+            let state = if what == "HEADER" && is_18 {
+                SqlState::FEATURE_NOT_SUPPORTED
+            } else {
+                SqlState::SYNTAX_ERROR
+            };
+            return Err(SqlError::new(state, format!("cannot specify {what} in BINARY mode")));
+        }
+        if self.skips == Some(true) {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "only ON_ERROR STOP is allowed in BINARY mode",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Refuses the options that belong to the other direction, and the FORCE options outside of CSV.
+    fn check_direction(&self, from: bool, is_18: bool) -> Result<()> {
+        let (own, other) = if from { ("FROM", "TO") } else { ("TO", "FROM") };
+        let misplaced = |what: &str| format!("COPY {what} cannot be used with COPY {own}");
+        let forced = [
+            ("force quote", self.force_quote.is_some(), !from),
+            ("force not null", self.force_not_null.is_some(), from),
+            ("force null", self.force_null.is_some(), from),
+        ];
+        for (what, _, fits) in forced.into_iter().filter(|(_, given, _)| *given) {
+            match (self.kind == Some(CopyKind::Csv), fits, is_18) {
+                (true, true, _) => {}
+                (false, ..) => return Err(needs_csv(what, is_18)),
+                (_, _, false) => {
+                    return Err(refused(format!("COPY {what} only available using COPY {other}")));
+                }
+                _ if from => return Err(refused(misplaced(&option_name(what)))),
+                _ => return Err(SqlError::invalid_parameter(misplaced(&option_name(what)))),
+            }
+        }
+        match (self.skips, self.freeze, &self.default) {
+            _ if from => Ok(()),
+            (Some(_), ..) => Err(SqlError::invalid_parameter(misplaced("ON_ERROR"))),
+            (_, Some(true), _) if is_18 => Err(SqlError::invalid_parameter(misplaced("FREEZE"))),
+            (_, _, Some(_)) => Err(refused(misplaced("DEFAULT"))),
+            _ => Ok(()),
         }
     }
-    let csv = kind == CopyKind::Csv;
-    let null = o.null.unwrap_or_else(|| if csv { String::new() } else { "\\N".to_owned() });
-    let delimiter = byte("delimiter", o.delimiter.as_deref(), if csv { b',' } else { b'\t' })?;
-    check_separators(delimiter, &null, csv)?;
-    if !csv && (o.quote.is_some() || o.escape.is_some()) {
-        let what = if o.quote.is_some() { "quote" } else { "escape" };
-        return Err(refused(format!("COPY {what} available only in CSV mode")));
-    }
-    let quote = byte("quote", o.quote.as_deref(), b'"')?;
-    if csv && delimiter == quote {
-        return Err(SqlError::invalid_parameter("COPY delimiter and quote must be different"));
-    }
-    let escape = byte("escape", o.escape.as_deref(), quote)?;
-    let forced = [
-        ("quote", o.force_quote.is_some(), !from, "TO"),
-        ("not null", o.force_not_null.is_some(), from, "FROM"),
-        ("null", o.force_null.is_some(), from, "FROM"),
-    ];
-    for (what, _, fits, direction) in forced.into_iter().filter(|(_, given, ..)| *given) {
-        if !csv {
-            return Err(refused(format!("COPY force {what} available only in CSV mode")));
-        }
-        if !fits {
-            return Err(refused(format!("COPY force {what} only available using COPY {direction}")));
-        }
-    }
-    if null.as_bytes().contains(&delimiter) {
-        return Err(refused("COPY delimiter must not appear in the NULL specification".to_owned()));
-    }
-    if csv && null.as_bytes().contains(&quote) {
-        return Err(refused("CSV quote character must not appear in the NULL specification".to_owned()));
-    }
-    let encoding = o.encoding;
-    Ok(CopyOptions {
-        format: CopyFormat { kind, delimiter, null, header, quote, escape, encoding, ..CopyFormat::of(kind) },
-        force_quote: o.force_quote,
-        force_not_null: o.force_not_null,
-        force_null: o.force_null,
+}
+
+/// `FORCE_NULL` for `force null`.
+fn option_name(words: &str) -> String {
+    words.to_uppercase().replace(' ', "_")
+}
+
+fn needs_csv(what: &str, is_18: bool) -> SqlError {
+    refused(match is_18 {
+        true => format!("COPY {} requires CSV mode", option_name(what)),
+        false => format!("COPY {what} available only in CSV mode"),
     })
+}
+
+/// The name of the delimiter or of the quote, if the text contains one of them.
+fn separator_in(text: &str, delimiter: u8, quote: Option<u8>, is_18: bool) -> Option<&'static str> {
+    if text.as_bytes().contains(&delimiter) {
+        return Some(if is_18 { "COPY delimiter character" } else { "COPY delimiter" });
+    }
+    quote.filter(|quote| text.as_bytes().contains(quote)).map(|_| "CSV quote character")
 }
 
 fn refused(message: String) -> SqlError {

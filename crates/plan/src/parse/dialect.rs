@@ -119,6 +119,7 @@ impl Dialect for Postgres {
                     Token::Word(w) if is_matching(w.keyword) => LIKE,
                     _ => NONE,
                 },
+                Keyword::AS if super::definitions::begins([next, second, third]) => IS,
                 Keyword::OVERLAPS => LIKE,
                 keyword if is_matching(keyword) => LIKE,
                 Keyword::IS | Keyword::NOTNULL => IS,
@@ -281,6 +282,9 @@ impl Dialect for Postgres {
                 op: sqlparser::ast::BinaryOperator::Custom("@".into()),
                 right: Box::new(right),
             }));
+        }
+        if is_keyword(a, Keyword::AS) && super::definitions::begins([a, b, c]) {
+            return Some(super::definitions::read(parser, left));
         }
         if is_keyword(a, Keyword::COLLATE) {
             parser.advance_token();

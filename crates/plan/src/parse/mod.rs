@@ -22,6 +22,7 @@ mod cursor;
 mod cursors;
 pub(crate) mod ddl;
 mod defined;
+pub(crate) mod definitions;
 mod dialect;
 mod domains;
 pub(crate) mod dotted;
@@ -112,7 +113,7 @@ pub(crate) use sequences::{IdentityChange, SequenceChange, SequenceOption, Seque
 pub(crate) use subject::Subject;
 pub(crate) use triggers::{CreateTrigger, TriggerAction, TriggerSyntax};
 pub(crate) use types::{Beside, FieldChange, TypeChange, TypeSyntax};
-pub(crate) use views::{AlterView, CreateMaterialized, CreateView, Refresh, ViewAction};
+pub(crate) use views::{AlterView, CreateMaterialized, CreateView, Refresh, ViewAction, check_option_named};
 
 static DIALECT: dialect::Postgres = dialect::Postgres { is_lenient: false, locates_groups: false };
 static STORED: dialect::Postgres = dialect::Postgres { is_lenient: true, locates_groups: false };

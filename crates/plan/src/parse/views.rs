@@ -122,15 +122,9 @@ pub(super) fn create(
     c.expect_word("AS")?;
     let (end, mut check_option) = check_option(c);
     for (_, value) in options.extract_if(.., |(name, _)| name == "check_option") {
-        check_option = Some(match value.as_str() {
-            "local" => CheckOption::Local,
-            "cascaded" => CheckOption::Cascaded,
-            other => {
-                let message = format!("invalid value for enum option \"check_option\": {other}");
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-                    .with_detail("Valid values are \"local\" and \"cascaded\"."));
-            }
-        });
+        if check_option.replace(check_option_named(&value)?).is_some() {
+            return Err(SqlError::invalid_parameter("parameter \"check_option\" specified more than once"));
+        }
     }
     if c.at >= end {
         return Err(c.error());
@@ -236,6 +230,19 @@ fn parameters(c: &mut Cursor<'_>) -> Result<Vec<(String, String)>> {
     }
     c.expect(&Token::RParen)?;
     Ok(parameters)
+}
+
+/// The value of the option `check_option`.
+pub(crate) fn check_option_named(value: &str) -> Result<CheckOption> {
+    match value.to_ascii_lowercase().as_str() {
+        "local" => Ok(CheckOption::Local),
+        "cascaded" => Ok(CheckOption::Cascaded),
+        _ => {
+            let message = format!("invalid value for enum option \"check_option\": {value}");
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_detail("Valid values are \"local\" and \"cascaded\"."))
+        }
+    }
 }
 
 /// The index at which the query ends, and the `WITH CHECK OPTION` after it.

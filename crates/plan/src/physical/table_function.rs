@@ -54,7 +54,8 @@ pub enum SetFunction {
     DdlReport(crate::ddl::events::Report),
     /// What a query of a sequence yields.
     Counter(ObjectId),
-    /// The rows of an array, which have columns of these types.
+    /// The rows of an array, which have columns of these types. With `true` as a second argument they are untyped
+    /// records, and each is checked against the types.
     Given(Arc<[DataType]>),
     /// `aclexplode(list)`: a row for each privilege of an access list.
     AccessItems,

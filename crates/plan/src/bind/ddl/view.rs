@@ -44,8 +44,7 @@ impl DdlBinder<'_> {
             columns.iter_mut().for_each(|c| c.source = None);
         }
         if v.check_option.is_some() && base.is_none() {
-            let message = "WITH CHECK OPTION is supported only on automatically updatable views";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            return Err(not_updatable());
         }
         let mut head = match &known {
             Some(view) => view.head.clone(),
@@ -174,6 +173,14 @@ impl DdlBinder<'_> {
             }
             ViewAction::SetOptions(options) => {
                 for (name, value) in options {
+                    if name == "check_option" {
+                        next.check_option =
+                            value.as_deref().map(crate::parse::check_option_named).transpose()?;
+                        if next.check_option.is_some() && next.base.is_none() {
+                            return Err(not_updatable());
+                        }
+                        continue;
+                    }
                     check_option(name, value.as_deref())?;
                     next.options.retain(|(known, _)| known != name);
                     next.options.extend(value.clone().map(|value| (name.clone(), value)));
@@ -201,6 +208,11 @@ impl DdlBinder<'_> {
         // NULL overrides the default of the table below.
         Ok(text.unwrap_or_else(|| "NULL".to_owned()))
     }
+}
+
+fn not_updatable() -> SqlError {
+    let message = "WITH CHECK OPTION is supported only on automatically updatable views";
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
 fn no_view(name: &str) -> SqlError {

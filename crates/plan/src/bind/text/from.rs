@@ -197,18 +197,7 @@ impl<'q> Writer<'_, 'q> {
         if let Some(name) = shown.filter(|_| has_alias) {
             self.texts(&[" ", &quote_ident(&name)]);
             if let Some(alias) = alias.filter(|a| a.columns.iter().any(|c| c.data_type.is_some())) {
-                let mut columns = Vec::new();
-                for (name, ty) in alias.columns.iter().filter_map(|c| Some((&c.name, c.data_type.as_ref()?)))
-                {
-                    let (name, collation) = defined_column(name);
-                    let ty = self.type_name(&self.b.resolver.data_type(ty)?);
-                    columns.push(format!(
-                        "{} {ty}{}",
-                        quote_ident(&name_of(&name)),
-                        self.collate_clause(&collation)?
-                    ));
-                }
-                self.texts(&["(", &columns.join(", "), ")"]);
+                self.definitions(alias)?;
             } else if has_columns {
                 let names = self.column_names(factor);
                 self.text(&names);
@@ -221,6 +210,22 @@ impl<'q> Writer<'_, 'q> {
             TableFactor::Table { sample: Some(sample), .. } => self.sample(sample),
             _ => Ok(()),
         }
+    }
+
+    /// A column definition list, in its parentheses.
+    fn definitions(&mut self, alias: &ast::TableAlias) -> Result<()> {
+        let mut columns = Vec::new();
+        for (name, ty) in alias.columns.iter().filter_map(|c| Some((&c.name, c.data_type.as_ref()?))) {
+            let (name, collation) = defined_column(name);
+            let ty = self.type_name(&self.b.resolver.data_type(ty)?);
+            columns.push(format!(
+                "{} {ty}{}",
+                quote_ident(&name_of(&name)),
+                self.collate_clause(&collation)?
+            ));
+        }
+        self.texts(&["(", &columns.join(", "), ")"]);
+        Ok(())
     }
 
     /// The COLLATE clause of a column definition, if it has one.
@@ -273,9 +278,17 @@ impl<'q> Writer<'_, 'q> {
         let (written, function) =
             (crate::parse::dotted::join(&parts), parts.last().cloned().unwrap_or_default());
         if is_rows_from(&function) {
-            let calls = args.iter().map(|call| self.expr(call)).collect::<Result<Vec<_>>>()?;
             self.text("ROWS FROM(");
-            self.list(&calls)?;
+            for (i, item) in args.iter().copied().enumerate() {
+                let (call, list) = crate::parse::definitions::split(item);
+                let call = self.expr(call)?;
+                self.text(if i > 0 { ", " } else { "" });
+                self.node(&call, true)?;
+                if let Some(list) = list {
+                    self.text(" AS ");
+                    self.definitions(&list)?;
+                }
+            }
             self.text(")");
         } else {
             let (name, args) = match self.user_call(&written, &args, &names, false)? {
