@@ -102,6 +102,8 @@ pub struct EvalContext {
     secrets: AtomicU64,
     /// The session's next row id; `None` where there is no session.
     pub row_ids: Option<Arc<AtomicU64>>,
+    /// The session's state of volatile functions; `None` where there is no session.
+    pub draws: Option<Arc<crate::Draws>>,
     /// The running statement's limits; `None` where there is no statement.
     pub budget: Option<Arc<dyn Budget>>,
     /// `None` where there is no statement. Objects then have numbers for names.
@@ -173,7 +175,14 @@ fn quarter(s: &mut [u32; 16], [a, b, c, d]: [usize; 4]) {
 }
 
 /// The step of a source of which there is one at a time.
-const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+pub(crate) const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The output function of SplitMix64.
+pub(crate) fn mixed(mut z: u64) -> u64 {
+    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    z ^ (z >> 31)
+}
 
 impl EvalContext {
     /// An environment for a statement that began at `now` in a transaction that began at `now`.
@@ -195,6 +204,7 @@ impl EvalContext {
             step: STEP,
             key: SecretKey::of_seed(seed, 0),
             row_ids: None,
+            draws: None,
             budget: None,
             names: None,
             observer: None,
@@ -244,6 +254,7 @@ impl EvalContext {
             step: self.step,
             key,
             row_ids: self.row_ids.clone(),
+            draws: self.draws.clone(),
             budget: self.budget.clone(),
             names: self.names.clone(),
             observer: self.observer.clone(),
@@ -288,10 +299,13 @@ impl EvalContext {
     }
 
     fn draw_random(&self) -> u64 {
-        let mut z = self.random.fetch_add(self.step, Ordering::Relaxed).wrapping_add(self.step);
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        mixed(self.random.fetch_add(self.step, Ordering::Relaxed).wrapping_add(self.step))
+    }
+
+    /// The zone that an abbreviation in lower case means. Since PostgreSQL 18, those of the session's zone come first.
+    pub(crate) fn abbreviation(&self, word: &str) -> Option<TimeZone> {
+        let own = self.postgres_version().is_18().then(|| self.time_zone.own_abbreviation(word));
+        own.flatten().or_else(|| self.formats.abbreviations.find(word))
     }
 
     /// A [wide](crate::row_id) key for a new row in a table without a primary key. A session counts up from a random number:

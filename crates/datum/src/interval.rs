@@ -16,6 +16,9 @@ pub const DAYS_PER_MONTH: i64 = 30;
 
 /// A span of time. Compared, as in PostgreSQL, with months of 30 days and days of 24 hours, so that `1 mon` equals
 /// `30 days` although they are stored and printed differently.
+///
+/// The least and the greatest value of all three parts are the infinities, as in PostgreSQL 17. So they need no form of
+/// their own in rows, keys and messages, and compare as they should.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Interval {
     /// Months; years are twelve of them.
@@ -27,6 +30,24 @@ pub struct Interval {
 }
 
 impl Interval {
+    /// `infinity`
+    pub const INFINITY: Interval = Interval::new(i32::MAX, i32::MAX, i64::MAX);
+    /// `-infinity`
+    pub const NEGATIVE_INFINITY: Interval = Interval::new(i32::MIN, i32::MIN, i64::MIN);
+
+    /// The infinity of a sign.
+    pub const fn infinity(is_positive: bool) -> Self {
+        if is_positive { Self::INFINITY } else { Self::NEGATIVE_INFINITY }
+    }
+
+    /// `false` for the two infinities.
+    pub const fn is_finite(&self) -> bool {
+        !matches!(
+            (self.months, self.days, self.us),
+            (i32::MAX, i32::MAX, i64::MAX) | (i32::MIN, i32::MIN, i64::MIN)
+        )
+    }
+
     /// An interval of its three parts.
     pub const fn new(months: i32, days: i32, us: i64) -> Self {
         Interval { months, days, us }

@@ -113,7 +113,7 @@ impl Session {
     ) -> Result<(), SqlError> {
         let mut call = call.clone();
         call.refresh(self)?;
-        self.volatile.pinned = Some(seed);
+        self.volatile.repeat(seed);
         let result = self.run_once(&call.plan, call.params, call.rows, call.describes, sink).await;
         self.volatile.pinned = None;
         result.map(drop)
@@ -190,7 +190,7 @@ impl Driver for Rerun<'_> {
             }
             Action::Fetch { portal: name, max_rows, opens } => {
                 let mut portal = session.portal_to_fetch(name, opens.as_ref())?;
-                session.volatile.pinned = Some(step.seed);
+                session.volatile.repeat(step.seed);
                 let fetched = session.fetch(name, &mut portal, *max_rows, sink).await;
                 session.volatile.pinned = None;
                 session.put_back(name, portal, &fetched);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use meridian_datum::{Clock, EvalContext, SecretKey};
+use meridian_datum::{Clock, DrawState, Draws, EvalContext, SecretKey};
 use meridian_exec::{RunClock, RunContext};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -18,6 +18,8 @@ pub(crate) struct Seed {
     pub(crate) random: u64,
     /// Seeds `gen_random_uuid()`.
     pub(crate) key: SecretKey,
+    /// The state behind `setseed` and `uuidv7()`.
+    pub(crate) draws: DrawState,
 }
 
 /// A session's sources of random numbers, row ids and clock readings.
@@ -28,6 +30,7 @@ pub(crate) struct VolatileSources {
     pub(crate) pinned: Option<Seed>,
     /// The next key for a row of a table without a primary key.
     row_ids: Arc<AtomicU64>,
+    draws: Arc<Draws>,
     /// For `clock_timestamp()`.
     clock: Clock,
 }
@@ -36,12 +39,18 @@ impl VolatileSources {
     pub(crate) fn new(seed: [u8; 32], clock: Clock) -> Self {
         let mut rng = StdRng::from_seed(seed);
         let row_ids = Arc::new(rng.random::<u64>().into());
-        VolatileSources { rng: Mutex::new(rng), pinned: None, row_ids, clock }
+        VolatileSources { rng: Mutex::new(rng), pinned: None, row_ids, draws: Arc::default(), clock }
     }
 
     pub(crate) fn new_seed(&self, now: i64) -> Seed {
         let mut rng = self.rng.lock();
-        Seed { now, random: rng.random(), key: SecretKey(rng.random()) }
+        Seed { now, random: rng.random(), key: SecretKey(rng.random()), draws: self.draws.begin() }
+    }
+
+    /// Pins the seed of a statement that has run before.
+    pub(crate) fn repeat(&mut self, seed: Seed) {
+        self.draws.repeat(seed.draws);
+        self.pinned = Some(seed);
     }
 
     /// The pinned seed, or else a new one.
@@ -64,6 +73,7 @@ impl VolatileSources {
         let seed = self.seed(context.clock.statement);
         let mut eval = context.eval(seed.random).with_key(seed.key);
         eval.row_ids = Some(self.row_ids.clone());
+        eval.draws = Some(self.draws.clone());
         eval
     }
 }

@@ -30,6 +30,8 @@ pub(super) enum Kind {
     AvgVector,
     Min,
     Max,
+    /// The first value that is not NULL.
+    AnyValue,
     BoolAnd,
     BoolOr,
     BitAnd,
@@ -122,6 +124,7 @@ const NAMES: &[&str] = &[
     "avg",
     "min",
     "max",
+    "any_value",
     "bool_and",
     "bool_or",
     "every",
@@ -200,15 +203,7 @@ fn unary(name: &str, arg: &DataType) -> Option<(Kind, DataType, DataType)> {
         ("min" | "max", _) => {
             let kind = if name == "min" { Kind::Min } else { Kind::Max };
             let taken = match arg {
-                D::Bool
-                | D::Bytea
-                | D::Uuid
-                | D::Json
-                | D::Jsonb
-                | D::JsonPath
-                | D::Record
-                | D::Void
-                | D::InternalChar => {
+                D::Bool | D::Uuid | D::Json | D::Jsonb | D::JsonPath | D::Void | D::InternalChar => {
                     return None;
                 }
                 D::Unknown | D::Varchar(_) | D::Name => D::Text,
@@ -217,6 +212,8 @@ fn unary(name: &str, arg: &DataType) -> Option<(Kind, DataType, DataType)> {
             };
             (kind, taken.clone(), taken)
         }
+        ("any_value", D::Unknown) => (Kind::AnyValue, D::Text, D::Text),
+        ("any_value", _) => (Kind::AnyValue, plain.clone(), plain),
         ("bool_and" | "every", D::Bool | D::Unknown) => (Kind::BoolAnd, D::Bool, D::Bool),
         ("bool_or", D::Bool | D::Unknown) => (Kind::BoolOr, D::Bool, D::Bool),
         ("bit_and", D::Int2 | D::Int4 | D::Int8) => (Kind::BitAnd, plain.clone(), plain),

@@ -37,7 +37,13 @@ impl AggregateFn {
             Kind::SumInterval | Kind::AvgInterval => vec![D::Int8, D::Interval],
             Kind::SumVector | Kind::AvgVector => vec![D::Int8, D::array(D::Float8)],
             Kind::Pairs(_) => vec![D::Float8; 6],
-            Kind::Min | Kind::Max | Kind::Fold(_) | Kind::BitAnd | Kind::BitOr | Kind::BitXor => {
+            Kind::Min
+            | Kind::Max
+            | Kind::AnyValue
+            | Kind::Fold(_)
+            | Kind::BitAnd
+            | Kind::BitOr
+            | Kind::BitXor => {
                 vec![self.arg_types[0].clone()]
             }
             Kind::BoolAnd | Kind::BoolOr => vec![D::Bool],

@@ -251,6 +251,7 @@ impl AggregateFn {
                 let operator = lookup_operator(symbol, Some(&self.result_type), &self.result_type);
                 State::Folded(Datum::Null, operator.expect("the aggregate's type has its operator").def.eval)
             }
+            Kind::AnyValue => State::Folded(Datum::Null, |_, a| Ok(a[0].clone())),
             Kind::Min => State::Min(Datum::Null),
             Kind::Max => State::Max(Datum::Null),
             Kind::BoolAnd => State::And(None),

@@ -48,6 +48,10 @@ pub(super) fn convert(
         (Datum::Int(v), D::Float8) => Datum::Float8(v as f64),
         (Datum::Int(v), D::Numeric(_)) => Datum::Numeric(v.into()),
         (Datum::Int(v), D::Bool) => Datum::Bool(v != 0),
+        (Datum::Int(v), D::Bytea) if from.is_integer() => {
+            Datum::bytea(&v.to_be_bytes()[8 - from.len() as usize..])
+        }
+        (Datum::Bytea(v), t) if t.is_integer() => int_of_bytes(&v, t)?,
         (Datum::Int(v), D::InternalChar) => internal_char(v)?,
         (Datum::Bool(v), D::Int4) => Datum::Int(i64::from(v)),
         (Datum::Bool(v), t) if t.is_string() && *t != D::Name => string(if v { "true" } else { "false" }, t),
@@ -72,6 +76,10 @@ pub(super) fn convert(
         (Datum::Timestamp(v), D::Time) => time_of(v),
         (Datum::TimestampTz(v), D::Time) => time_of(ctx.time_zone.to_local(v)),
         (Datum::Time(v), D::Interval) => Datum::Interval(Interval::new(0, 0, v)),
+        (Datum::Interval(v), D::Time) if !v.is_finite() => {
+            let message = "cannot convert infinite interval to time";
+            return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
+        }
         (Datum::Interval(v), D::Time) => Datum::Time(v.us.rem_euclid(US_PER_DAY)),
         (Datum::Jsonb(v), D::Json) => Datum::from(v.to_string()),
         (Datum::Jsonb(v), t) if !t.is_string() => from_jsonb(ctx, &v, t)?,
@@ -140,6 +148,17 @@ fn string(text: &str, to: &DataType) -> Datum {
         DataType::Name => Datum::Text(text[..text.floor_char_boundary(63)].into()),
         _ => Datum::Text(text.into()),
     }
+}
+
+/// Bytes as a big-endian integer in two's complement. Fewer bytes than the type has are its low ones.
+fn int_of_bytes(bytes: &[u8], to: &DataType) -> Result<Datum> {
+    let width = to.len() as usize;
+    if bytes.len() > width {
+        return Err(SqlError::out_of_range(to.info().sql_name));
+    }
+    let unused = 64 - 8 * width;
+    let value = bytes.iter().fold(0u64, |value, byte| value << 8 | u64::from(*byte));
+    Ok(Datum::Int(((value << unused) as i64) >> unused))
 }
 
 fn int_in(v: i64, type_name: &str, min: i64, max: i64) -> Result<i64> {
@@ -285,8 +304,12 @@ pub(super) fn fit(value: Datum, to: &DataType, context: CastContext) -> Result<D
         (Datum::Time(v), DataType::Rounded(_, digits)) => Datum::Time(rounded(v, *digits)),
         (Datum::Timestamp(v), DataType::Rounded(_, digits)) => Datum::Timestamp(rounded(v, *digits)),
         (Datum::TimestampTz(v), DataType::Rounded(_, digits)) => Datum::TimestampTz(rounded(v, *digits)),
-        (Datum::Interval(v), DataType::Rounded(t, digits)) => {
+        (Datum::Interval(v), DataType::Rounded(t, digits)) if v.is_finite() => {
             let v = if let TimeType::IntervalOf(fields) = t { fields.cut(v) } else { v };
+            let half = 10u64.pow(6u32.saturating_sub(u32::from(*digits))) / 2;
+            if v.us.unsigned_abs() + half > i64::MAX.unsigned_abs() + u64::from(v.us < 0) {
+                return Err(SqlError::datetime_out_of_range("interval"));
+            }
             Datum::Interval(Interval::new(v.months, v.days, rounded(v.us, *digits)))
         }
         (Datum::Plain(v), DataType::Plain(t)) => t.fit(&v, context)?,

@@ -65,6 +65,7 @@ fn listed(from: &DataType, to: &DataType) -> Option<CastContext> {
         (f, D::Int8) if f.is_oid_like() => Assignment,
         (f, D::Int4) if f.is_oid_like() => Assignment,
         (D::Int4, D::Bool) | (D::Bool, D::Int4) => Explicit,
+        (D::Int2 | D::Int4 | D::Int8, D::Bytea) | (D::Bytea, D::Int2 | D::Int4 | D::Int8) => Explicit,
         (D::Json, D::Jsonb) | (D::Jsonb, D::Json) => Assignment,
         (D::Jsonb, D::Bool) => Explicit,
         (D::Jsonb, t) if t.is_number() => Explicit,

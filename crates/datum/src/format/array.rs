@@ -131,7 +131,7 @@ pub(super) fn parse_array(ctx: &EvalContext, text: &str, element_type: &DataType
         return Err(malformed(text, "Junk after closing right brace."));
     }
     let Parser { lens, elements, .. } = parser;
-    if elements.is_empty() {
+    if elements.is_empty() && (lowers.is_empty() || !ctx.postgres_version().is_18()) {
         return Ok(ArrayValue::new(element_type.clone(), Vec::new()));
     }
     let lens: Vec<i32> = lens.into_iter().map(|l| l.expect("closed levels have lengths")).collect();
@@ -159,12 +159,42 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
+    /// PostgreSQL 17 has another parser, which words some errors anew and takes `{{},{}}`.
+    fn is_18(&self) -> bool {
+        self.ctx.postgres_version().is_18()
+    }
+
+    fn check_bounds(&self, lower: &str, upper: &str) -> Result<()> {
+        let limit = |message: String| Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        match (lower.parse::<i128>(), upper.parse::<i128>()) {
+            (Ok(_), Err(_)) if upper.is_empty() => {
+                Err(malformed(self.text, "Missing array dimension value."))
+            }
+            (Ok(lower), Ok(upper)) if i32::try_from(lower).is_err() || i32::try_from(upper).is_err() => {
+                limit("array bound is out of integer range".to_owned())
+            }
+            (Ok(_), Ok(upper)) if upper == i128::from(i32::MAX) => {
+                limit(format!("array upper bound is too large: {upper}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn misquoted(&self) -> SqlError {
+        let detail =
+            if self.is_18() { "Incorrectly quoted array element." } else { "Unexpected array element." };
+        malformed(self.text, detail)
+    }
+
     fn explicit_dimensions(&mut self) -> Result<Vec<Dimension>> {
         let mut dimensions = Vec::new();
         while let Some(after) = self.rest.strip_prefix('[') {
             let bad = || malformed(self.text, "\"[\" must introduce explicitly-specified array dimensions.");
             let (inside, after) = after.split_once(']').ok_or_else(bad)?;
             let (lower, upper) = inside.split_once(':').unwrap_or(("1", inside));
+            if self.is_18() {
+                self.check_bounds(lower, upper)?;
+            }
             let (Ok(lower), Ok(upper)) = (lower.trim().parse::<i32>(), upper.trim().parse::<i32>()) else {
                 return Err(bad());
             };
@@ -196,7 +226,7 @@ impl Parser<'_> {
         self.rest = self.rest[1..].trim_start_matches(is_blank);
         let mut count = 0;
         if let Some(after) = self.rest.strip_prefix('}') {
-            if depth > 0 {
+            if depth > 0 && !self.is_18() {
                 return Err(malformed(self.text, "Unexpected \"}\" character."));
             }
             self.rest = after;
@@ -224,6 +254,8 @@ impl Parser<'_> {
                     self.rest = &self.rest[1..];
                     return self.close(depth, count);
                 }
+                Some('{') if self.is_18() => return Err(malformed(self.text, "Unexpected \"{\" character.")),
+                Some(_) if self.lens.len() == depth + 1 => return Err(self.misquoted()),
                 Some(_) => return Err(malformed(self.text, "Unexpected array element.")),
                 None => return Err(malformed(self.text, "Unexpected end of input.")),
             }
@@ -268,7 +300,7 @@ impl Parser<'_> {
             match chars.next() {
                 Some((i, '}')) => break i,
                 Some((i, sign)) if sign == self.element_type.delimiter() => break i,
-                Some((_, '"')) => return Err(malformed(self.text, "Unexpected array element.")),
+                Some((_, '"')) => return Err(self.misquoted()),
                 Some((i, '{')) => {
                     let _ = i;
                     return Err(malformed(self.text, "Unexpected \"{\" character."));

@@ -8,6 +8,7 @@ use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
 use crate::format::array::parse_array;
+use crate::format::digits::{integer_digits, plain_number};
 use crate::format::record::parse_record;
 use crate::format::{check_json, parse_date, parse_interval, parse_time, parse_timestamp, parse_timestamptz};
 use crate::jsonb::Jsonb;
@@ -38,16 +39,21 @@ pub fn parse_text(ctx: &EvalContext, text: &str, data_type: &DataType) -> Result
                 Ok(single)
             })?)
         }
-        DataType::Numeric(_) => Datum::Numeric(text.parse::<Decimal>()?),
+        DataType::Numeric(_) => Datum::Numeric(parse_numeric(text)?),
         DataType::Bytea => Datum::Bytea(parse_bytea(text)?.into()),
         DataType::Date => Datum::Date(parse_date(ctx, text)?),
         DataType::Time => Datum::Time(parse_time(ctx, text)?),
         DataType::Timestamp => Datum::Timestamp(parse_timestamp(ctx, text)?),
         DataType::TimestampTz => Datum::TimestampTz(parse_timestamptz(ctx, text)?),
-        DataType::Interval => Datum::Interval(parse_interval(text, ctx.formats.interval_style, None)?),
-        DataType::Rounded(crate::TimeType::IntervalOf(fields), _) => {
-            Datum::Interval(parse_interval(text, ctx.formats.interval_style, Some(*fields))?)
+        DataType::Interval => {
+            Datum::Interval(parse_interval(text, ctx.formats.interval_style, None, ctx.postgres_version())?)
         }
+        DataType::Rounded(crate::TimeType::IntervalOf(fields), _) => Datum::Interval(parse_interval(
+            text,
+            ctx.formats.interval_style,
+            Some(*fields),
+            ctx.postgres_version(),
+        )?),
         DataType::Rounded(t, _) => parse_text(ctx, text, &t.exact())?,
         DataType::Uuid => Datum::Uuid(parse_uuid(text)?),
         DataType::Json => {
@@ -124,13 +130,22 @@ fn truncate_name(text: &str) -> &str {
 fn parse_int(text: &str, type_name: &str, min: i64, max: i64) -> Result<i64> {
     let trimmed = text.trim_matches(blank);
     let digits = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
-    if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(SqlError::invalid_text(type_name, text));
-    }
-    match trimmed.parse::<i64>() {
-        Ok(v) if (min..=max).contains(&v) => Ok(v),
-        _ => Err(SqlError::literal_out_of_range(text, type_name)),
-    }
+    let value = if !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) {
+        trimmed.parse::<i64>().ok()
+    } else {
+        let (digits, radix) =
+            integer_digits(digits).ok_or_else(|| SqlError::invalid_text(type_name, text))?;
+        let sign = if trimmed.starts_with('-') { "-" } else { "" };
+        i64::from_str_radix(&[sign, digits.as_str()].concat(), radix).ok()
+    };
+    value.filter(|v| (min..=max).contains(v)).ok_or_else(|| SqlError::literal_out_of_range(text, type_name))
+}
+
+fn parse_numeric(text: &str) -> Result<Decimal> {
+    text.parse::<Decimal>().or_else(|error| match plain_number(text.trim_matches(blank))? {
+        Some(plain) => plain.parse::<Decimal>().map_err(|e| if e.state == error.state { error } else { e }),
+        None => Err(error),
+    })
 }
 
 fn parse_oid(text: &str, type_name: &str) -> Result<i64> {

@@ -7,6 +7,7 @@ use crate::format::datetime_in::is_keyword;
 use crate::format::fields::{Clock, Fault, Field, Kind, cut, fraction, integer, small_integer};
 use crate::formats::IntervalStyle;
 use crate::interval::{DAYS_PER_MONTH, Interval, US_PER_DAY, US_PER_HOUR, US_PER_MINUTE, US_PER_SECOND};
+use crate::postgres_version::PostgresVersion;
 use crate::state::SqlState;
 use crate::types::{IntervalField, IntervalFields};
 
@@ -15,8 +16,15 @@ pub(crate) fn parse_interval(
     text: &str,
     style: IntervalStyle,
     range: Option<IntervalFields>,
+    version: PostgresVersion,
 ) -> Result<Interval> {
-    let outcome = match cut(text, is_keyword).and_then(|fields| Sum::of_fields(&fields, style, range)) {
+    let fields = cut(text, is_keyword);
+    if let Ok([only]) = fields.as_deref()
+        && matches!(only.text.as_str(), "infinity" | "+infinity" | "-infinity")
+    {
+        return Ok(Interval::infinity(!only.text.starts_with('-')));
+    }
+    let outcome = match fields.and_then(|fields| Sum::of_fields(&fields, style, range, version)) {
         Err(Fault::Syntax) => Sum::of_iso(text),
         read => read,
     };
@@ -184,7 +192,11 @@ impl Sum {
         fields: &[Field],
         style: IntervalStyle,
         range: Option<IntervalFields>,
+        version: PostgresVersion,
     ) -> Result<Sum, Fault> {
+        if version.is_18() && has_stray_word(fields) {
+            return Err(Fault::Syntax);
+        }
         let mut sum = Sum::default();
         let is_signed = |f: &Field| f.text.starts_with(['-', '+']);
         // The standard's `-1 2:00` is a day and two hours ago, unless another sign tells that it is PostgreSQL's form.
@@ -280,6 +292,16 @@ impl Sum {
         }
         Ok(unit.fills(n.fraction != 0.0))
     }
+}
+
+/// `true` for a unit without a number, and for an `ago` that is not last. PostgreSQL 17 refuses both.
+fn has_stray_word(fields: &[Field]) -> bool {
+    let is_word = |field: &Field| matches!(field.kind, Kind::Word | Kind::SignedWord);
+    fields.iter().enumerate().any(|(at, field)| match field.text.as_str() {
+        "ago" => at + 1 < fields.len(),
+        "at" | "on" => false,
+        _ => is_word(field) && (at == 0 || is_word(&fields[at - 1])),
+    })
 }
 
 /// A time of day of any number of hours, in microseconds.

@@ -32,6 +32,9 @@ impl Parts {
 }
 
 pub(super) fn write_interval<B: BufMut>(interval: &Interval, style: IntervalStyle, out: &mut B) {
+    if !interval.is_finite() {
+        return out.put_slice(if interval.us > 0 { b"infinity".as_slice() } else { b"-infinity" });
+    }
     match style {
         IntervalStyle::Postgres => write_postgres(interval, out),
         IntervalStyle::PostgresVerbose => write_verbose(&Parts::of(interval), out),

@@ -9,6 +9,7 @@ mod array;
 mod binary;
 mod datetime_in;
 mod datetime_out;
+mod digits;
 mod fields;
 
 mod input;
@@ -23,6 +24,7 @@ pub use array::natural_type;
 pub use binary::{client_text, parse_binary, write_binary};
 pub(crate) use datetime_in::{parse_date, parse_time, parse_timestamp, parse_timestamptz, parse_timetz};
 pub(crate) use datetime_out::write_timetz;
+pub use digits::{plain_number, prefixed_radix};
 pub use input::parse_text;
 pub(crate) use input::{char_from_byte, char_to_byte, decode_escape, decode_hex, parse_label};
 pub(crate) use interval_in::parse_interval;

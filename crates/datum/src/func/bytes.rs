@@ -18,6 +18,15 @@ fn place(at: i64, len: usize) -> Result<usize> {
     })
 }
 
+/// The CRC-32 of ISO 3309, which zlib and Ethernet use.
+fn crc32(bytes: &[u8]) -> u32 {
+    static TABLE: std::sync::LazyLock<[u32; 256]> = std::sync::LazyLock::new(|| {
+        std::array::from_fn(|byte| (0..8).fold(byte as u32, |crc, _| (crc >> 1) ^ ((crc & 1) * 0xedb8_8320)))
+    });
+    let table = &*TABLE;
+    !bytes.iter().fold(u32::MAX, |crc, byte| (crc >> 8) ^ table[usize::from(crc as u8 ^ byte)])
+}
+
 fn get_bit(a: &[Datum]) -> Result<Datum> {
     let value = bytes(&a[0]);
     let at = place(int(&a[1]), value.len() * 8)?;
@@ -103,6 +112,9 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
 ];
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("crc32", &[Bytea], Int8, |_, a| Ok(Datum::Int(crc32(bytes(&a[0])).into()))),
+    def("crc32c", &[Bytea], Int8, |_, a| Ok(Datum::Int(crc32c::crc32c(bytes(&a[0])).into()))),
+    def("reverse", &[Bytea], Bytea, |_, a| Ok(Datum::Bytea(bytes(&a[0]).iter().rev().copied().collect()))),
     def("bit_count", &[Bytea], Int8, |_, a| {
         Ok(Datum::Int(bytes(&a[0]).iter().map(|byte| i64::from(byte.count_ones())).sum()))
     }),

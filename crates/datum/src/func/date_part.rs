@@ -230,15 +230,26 @@ pub(crate) fn of_timetz(name: &str, time: i64, offset: i32) -> Result<Datum> {
     })))
 }
 
-fn of_interval(name: &str, s: Span) -> Result<Option<Decimal>> {
+fn of_interval(ctx: &EvalContext, name: &str, s: Span) -> Result<Option<Decimal>> {
     let field = Field::parse(name, "interval")?;
+    if !s.is_finite() {
+        // A finite interval tells whether the type has this field. Its hours and days grow without bound.
+        of_interval(ctx, name, Span::default())?;
+        return of_infinite(
+            if matches!(field, Field::Hour | Field::Day) { Field::Epoch } else { field },
+            s.us > 0,
+        );
+    }
     if let Some(v) = time_field(field, s.us) {
         return Ok(Some(v));
     }
     let (years, months) = (i64::from(s.months / 12), i64::from(s.months % 12));
     Ok(Some(match field {
         Field::Day => whole(i64::from(s.days)),
+        Field::Week => whole(i64::from(s.days / 7)),
         Field::Month => whole(months),
+        // PostgreSQL 18 gives a negative interval the negative of its opposite's quarter.
+        Field::Quarter if s.months < 0 && ctx.postgres_version().is_18() => whole(months / 3 - 1),
         Field::Quarter => whole(months / 3 + 1),
         Field::Year => whole(years),
         Field::Decade => whole(years / 10),
@@ -254,9 +265,9 @@ fn of_interval(name: &str, s: Span) -> Result<Option<Decimal>> {
 }
 
 /// The epoch of an interval is added up in doubles here, rounding errors included, as `date_part` always did.
-fn double_of_interval(name: &str, s: Span) -> Result<Datum> {
-    if Field::parse(name, "interval")? != Field::Epoch {
-        return double(of_interval(name, s));
+fn double_of_interval(ctx: &EvalContext, name: &str, s: Span) -> Result<Datum> {
+    if Field::parse(name, "interval")? != Field::Epoch || !s.is_finite() {
+        return double(of_interval(ctx, name, s));
     }
     const DAY: f64 = 86_400.0;
     let mut seconds = s.us as f64 / 1e6;
@@ -341,6 +352,9 @@ fn truncated_instant(name: &str, us: i64, zone: &TimeZone) -> Result<i64> {
 }
 
 fn truncated_interval(name: &str, s: Span) -> Result<Span> {
+    if !s.is_finite() {
+        return truncated_interval(name, Span::default()).map(|_| s);
+    }
     let field = unit(name, "interval")?;
     let months = |unit: i32| Span::new(s.months / unit * unit, 0, 0);
     let time = |unit: i64| Span::new(s.months, s.days, s.us / unit * unit);
@@ -364,6 +378,14 @@ fn truncated_interval(name: &str, s: Span) -> Result<Span> {
     })
 }
 
+/// Since PostgreSQL 18, `date_trunc` checks the unit of an infinite timestamp too.
+fn check_unit(ctx: &EvalContext, a: &[Datum], type_name: &str) -> Result<()> {
+    if is_infinite(stamp(&a[1])) && ctx.postgres_version().is_18() {
+        truncated(text(&a[0]), 0, type_name)?;
+    }
+    Ok(())
+}
+
 fn zone(ctx: &EvalContext) -> Option<&TimeZone> {
     Some(&ctx.time_zone)
 }
@@ -378,7 +400,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     .stable(),
     def("extract", &[Text, Date], Numeric, |_, a| numeric(of_date(text(&a[0]), date(&a[1])))),
     def("extract", &[Text, Time], Numeric, |_, a| numeric(of_time(text(&a[0]), time(&a[1])))),
-    def("extract", &[Text, Interval], Numeric, |_, a| numeric(of_interval(text(&a[0]), interval(&a[1])))),
+    def("extract", &[Text, Interval], Numeric, |ctx, a| {
+        numeric(of_interval(ctx, text(&a[0]), interval(&a[1])))
+    }),
     def("date_part", &[Text, Timestamp], Float8, |_, a| {
         double(of_timestamp(text(&a[0]), stamp(&a[1]), None))
     }),
@@ -392,19 +416,23 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         double(of_timestamp(text(&a[0]), us, None))
     }),
     def("date_part", &[Text, Time], Float8, |_, a| double(of_time(text(&a[0]), time(&a[1])))),
-    def("date_part", &[Text, Interval], Float8, |_, a| double_of_interval(text(&a[0]), interval(&a[1]))),
-    def("date_trunc", &[Text, Timestamp], Timestamp, |_, a| {
+    def("date_part", &[Text, Interval], Float8, |ctx, a| {
+        double_of_interval(ctx, text(&a[0]), interval(&a[1]))
+    }),
+    def("date_trunc", &[Text, Timestamp], Timestamp, |ctx, a| {
+        check_unit(ctx, a, TIMESTAMP)?;
         truncated(text(&a[0]), stamp(&a[1]), TIMESTAMP).map(Datum::Timestamp)
     }),
     def("date_trunc", &[Text, TimestampTz], TimestampTz, |ctx, a| {
+        check_unit(ctx, a, INSTANT)?;
         truncated_instant(text(&a[0]), stamp(&a[1]), &ctx.time_zone).map(Datum::TimestampTz)
     })
     .stable(),
     def("date_trunc", &[Text, TimestampTz, Text], TimestampTz, |ctx, a| {
         let zone = zone_named(ctx, text(&a[2]))?;
+        check_unit(ctx, a, INSTANT)?;
         truncated_instant(text(&a[0]), stamp(&a[1]), &zone).map(Datum::TimestampTz)
-    })
-    .stable(),
+    }),
     def("date_trunc", &[Text, Interval], Interval, |_, a| {
         truncated_interval(text(&a[0]), interval(&a[1])).map(Datum::Interval)
     }),

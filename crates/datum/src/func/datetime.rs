@@ -24,20 +24,36 @@ fn interval_overflow() -> SqlError {
 
 fn span(months: Option<i32>, days: Option<i32>, us: Option<i64>) -> Result<Span> {
     match (months, days, us) {
-        (Some(m), Some(d), Some(u)) => Ok(Span::new(m, d, u)),
+        (Some(m), Some(d), Some(u)) if Span::new(m, d, u).is_finite() => Ok(Span::new(m, d, u)),
         _ => Err(interval_overflow()),
     }
 }
 
 pub(crate) fn add_spans(a: Span, b: Span) -> Result<Span> {
-    span(a.months.checked_add(b.months), a.days.checked_add(b.days), a.us.checked_add(b.us))
+    match (a.is_finite(), b.is_finite()) {
+        (true, true) => {
+            span(a.months.checked_add(b.months), a.days.checked_add(b.days), a.us.checked_add(b.us))
+        }
+        (false, false) if a != b => Err(interval_overflow()),
+        (false, _) => Ok(a),
+        (true, false) => Ok(b),
+    }
 }
 
 fn sub_spans(a: Span, b: Span) -> Result<Span> {
+    if !b.is_finite() {
+        return add_spans(a, negated(b)?);
+    }
+    if !a.is_finite() {
+        return Ok(a);
+    }
     span(a.months.checked_sub(b.months), a.days.checked_sub(b.days), a.us.checked_sub(b.us))
 }
 
-fn negated(a: Span) -> Result<Span> {
+pub(super) fn negated(a: Span) -> Result<Span> {
+    if !a.is_finite() {
+        return Ok(Span::infinity(a.us < 0));
+    }
     span(a.months.checked_neg(), a.days.checked_neg(), a.us.checked_neg())
 }
 
@@ -70,18 +86,34 @@ fn scaled(a: Span, apply: impl Fn(f64) -> f64) -> Result<Span> {
     if !fits(total_days) {
         return Err(interval_overflow());
     }
-    Ok(Span::new(whole_months as i32, total_days as i32, us as i64))
+    span(Some(whole_months as i32), Some(total_days as i32), Some(us as i64))
 }
 
 pub(crate) fn scaled_by(a: Span, by: f64) -> Result<Span> {
-    scaled(a, |v| v * by)
+    if a.is_finite() && !by.is_infinite() {
+        return scaled(a, |v| v * by);
+    }
+    let sign = a.span().signum() as f64 * by;
+    if sign == 0.0 || sign.is_nan() { Err(interval_overflow()) } else { Ok(Span::infinity(sign > 0.0)) }
+}
+
+fn product(ctx: &EvalContext, a: Span, by: f64) -> Result<Datum> {
+    // An infinite factor is an error before PostgreSQL 17.
+    if by.is_infinite() && a.is_finite() && !ctx.postgres_version().is_18() {
+        return Err(interval_overflow());
+    }
+    scaled_by(a, by).map(Datum::Interval)
 }
 
 pub(crate) fn divided(a: Span, by: f64) -> Result<Span> {
     if by == 0.0 {
         return Err(SqlError::division_by_zero());
     }
-    scaled(a, |v| v / by)
+    match a.is_finite() {
+        true => scaled(a, |v| v / by),
+        false if by.is_finite() => scaled_by(a, by),
+        false => Err(interval_overflow()),
+    }
 }
 
 /// Moves a local timestamp by months and days, keeping its time of day; the day is cut to the month's length.
@@ -97,18 +129,29 @@ fn shift_local(us: i64, months: i32, by_days: i32) -> Result<i64> {
     check_timestamp(day.checked_mul(US_PER_DAY).and_then(|d| d.checked_add(time)))
 }
 
+/// The sum of a timestamp and an interval, of which at least one is infinite.
+fn infinite_sum(us: i64, s: Span) -> Result<i64> {
+    match s.is_finite() {
+        true => Ok(us),
+        false if is_infinite(us) && (us > 0) != (s.us > 0) => {
+            Err(SqlError::datetime_out_of_range("timestamp"))
+        }
+        false => Ok(if s.us > 0 { i64::MAX } else { i64::MIN }),
+    }
+}
+
 fn add_to_timestamp(us: i64, s: Span) -> Result<i64> {
-    if is_infinite(us) {
-        return Ok(us);
+    if is_infinite(us) || !s.is_finite() {
+        return infinite_sum(us, s);
     }
     let moved = if s.months == 0 && s.days == 0 { us } else { shift_local(us, s.months, s.days)? };
     check_timestamp(moved.checked_add(s.us))
 }
 
 /// Months and days count by the wall clock of the zone, the rest by elapsed time.
-fn add_to_instant(zone: &TimeZone, us: i64, s: Span) -> Result<i64> {
-    if is_infinite(us) {
-        return Ok(us);
+pub(super) fn add_to_instant(zone: &TimeZone, us: i64, s: Span) -> Result<i64> {
+    if is_infinite(us) || !s.is_finite() {
+        return infinite_sum(us, s);
     }
     let moved = if s.months == 0 && s.days == 0 {
         us
@@ -118,8 +161,16 @@ fn add_to_instant(zone: &TimeZone, us: i64, s: Span) -> Result<i64> {
     check_timestamp(moved.checked_add(s.us))
 }
 
-fn difference(a: i64, b: i64) -> Result<Datum> {
+/// The difference of timestamps of which at least one is infinite. It is an error before PostgreSQL 17.
+fn infinite_difference(a: i64, b: i64) -> Result<Datum> {
+    if a == b { Err(interval_overflow()) } else { Ok(Datum::Interval(Span::infinity(a > b))) }
+}
+
+fn difference(ctx: &EvalContext, a: i64, b: i64) -> Result<Datum> {
     if is_infinite(a) || is_infinite(b) {
+        if ctx.postgres_version().is_18() {
+            return infinite_difference(a, b);
+        }
         return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "cannot subtract infinite timestamps"));
     }
     let us = a.checked_sub(b).ok_or_else(interval_overflow)?;
@@ -153,8 +204,20 @@ fn date_minus_date(a: i32, b: i32) -> Result<Datum> {
     Ok(Datum::Int(i64::from(a) - i64::from(b)))
 }
 
-fn time_shifted(t: i64, by: i64) -> Datum {
-    Datum::Time((i128::from(t) + i128::from(by)).rem_euclid(i128::from(US_PER_DAY)) as i64)
+/// The microseconds by which adding or subtracting an interval moves a time of day.
+pub(crate) fn time_shift(by: Span, subtracts: bool) -> Result<i64> {
+    if !by.is_finite() {
+        let message = match subtracts {
+            true => "cannot subtract infinite interval from time",
+            false => "cannot add infinite interval to time",
+        };
+        return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
+    }
+    Ok(if subtracts { -(by.us % US_PER_DAY) } else { by.us % US_PER_DAY })
+}
+
+fn time_shifted(t: i64, by: Span, subtracts: bool) -> Result<Datum> {
+    Ok(Datum::Time((t + time_shift(by, subtracts)?).rem_euclid(US_PER_DAY)))
 }
 
 fn ts(us: i64) -> Datum {
@@ -181,11 +244,9 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("-", &[Date, Interval], Timestamp, |_, a| {
         add_to_timestamp(date_as_timestamp(date(&a[0]))?, negated(interval(&a[1]))?).map(ts)
     }),
-    def("+", &[Time, Interval], Time, |_, a| Ok(time_shifted(time(&a[0]), interval(&a[1]).us))),
-    def("+", &[Interval, Time], Time, |_, a| Ok(time_shifted(time(&a[1]), interval(&a[0]).us))),
-    def("-", &[Time, Interval], Time, |_, a| {
-        Ok(time_shifted(time(&a[0]), (-i128::from(interval(&a[1]).us) % i128::from(US_PER_DAY)) as i64))
-    }),
+    def("+", &[Time, Interval], Time, |_, a| time_shifted(time(&a[0]), interval(&a[1]), false)),
+    def("+", &[Interval, Time], Time, |_, a| time_shifted(time(&a[1]), interval(&a[0]), false)),
+    def("-", &[Time, Interval], Time, |_, a| time_shifted(time(&a[0]), interval(&a[1]), true)),
     def("-", &[Time, Time], Interval, |_, a| Ok(Datum::Interval(Span::new(0, 0, time(&a[0]) - time(&a[1]))))),
     def("+", &[Timestamp, Interval], Timestamp, |_, a| {
         add_to_timestamp(stamp(&a[0]), interval(&a[1])).map(ts)
@@ -196,7 +257,7 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("-", &[Timestamp, Interval], Timestamp, |_, a| {
         add_to_timestamp(stamp(&a[0]), negated(interval(&a[1]))?).map(ts)
     }),
-    def("-", &[Timestamp, Timestamp], Interval, |_, a| difference(stamp(&a[0]), stamp(&a[1]))),
+    def("-", &[Timestamp, Timestamp], Interval, |ctx, a| difference(ctx, stamp(&a[0]), stamp(&a[1]))),
     def("+", &[TimestampTz, Interval], TimestampTz, |ctx, a| {
         add_to_instant(&ctx.time_zone, stamp(&a[0]), interval(&a[1])).map(tz)
     })
@@ -209,7 +270,7 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
         add_to_instant(&ctx.time_zone, stamp(&a[0]), negated(interval(&a[1]))?).map(tz)
     })
     .stable(),
-    def("-", &[TimestampTz, TimestampTz], Interval, |_, a| difference(stamp(&a[0]), stamp(&a[1]))),
+    def("-", &[TimestampTz, TimestampTz], Interval, |ctx, a| difference(ctx, stamp(&a[0]), stamp(&a[1]))),
     def("+", &[Interval, Interval], Interval, |_, a| {
         add_spans(interval(&a[0]), interval(&a[1])).map(Datum::Interval)
     }),
@@ -217,14 +278,8 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
         sub_spans(interval(&a[0]), interval(&a[1])).map(Datum::Interval)
     }),
     def("-", &[Interval], Interval, |_, a| negated(interval(&a[0])).map(Datum::Interval)),
-    def("*", &[Interval, Float8], Interval, |_, a| {
-        let by = f8(&a[1]);
-        scaled(interval(&a[0]), |v| v * by).map(Datum::Interval)
-    }),
-    def("*", &[Float8, Interval], Interval, |_, a| {
-        let by = f8(&a[0]);
-        scaled(interval(&a[1]), |v| v * by).map(Datum::Interval)
-    }),
+    def("*", &[Interval, Float8], Interval, |ctx, a| product(ctx, interval(&a[0]), f8(&a[1]))),
+    def("*", &[Float8, Interval], Interval, |ctx, a| product(ctx, interval(&a[1]), f8(&a[0]))),
     def("/", &[Interval, Float8], Interval, |_, a| divided(interval(&a[0]), f8(&a[1])).map(Datum::Interval)),
 ];
 
@@ -241,8 +296,11 @@ fn parts(us: i64) -> Parts {
 }
 
 /// `age`: the difference field by field, borrowing days of the month that is left behind.
-fn age(a: i64, b: i64) -> Result<Datum> {
+fn age(ctx: &EvalContext, a: i64, b: i64) -> Result<Datum> {
     if is_infinite(a) || is_infinite(b) {
+        if ctx.postgres_version().is_18() {
+            return infinite_difference(a, b);
+        }
         return Err(SqlError::datetime_out_of_range("timestamp"));
     }
     let (sign, later, earlier) = if a >= b { (1, a, b) } else { (-1, b, a) };
@@ -379,11 +437,25 @@ fn zone_or_offset(ctx: &EvalContext, name: &str) -> Result<TimeZone> {
     }
 }
 
+/// Refuses an infinite interval as the offset of a zone.
+pub(crate) fn check_finite_zone(s: Span) -> Result<()> {
+    if s.is_finite() {
+        return Ok(());
+    }
+    let sign = if s.us < 0 { "-" } else { "" };
+    Err(SqlError::invalid_parameter(format!("interval time zone \"{sign}infinity\" must be finite")))
+}
+
 fn zone_of_interval(s: Span) -> Result<TimeZone> {
+    check_finite_zone(s)?;
     if s.months != 0 || s.days != 0 {
         return Err(SqlError::invalid_parameter("interval time zone must not include months or days"));
     }
     Ok(TimeZone::Fixed((s.us / US_PER_SECOND) as i32))
+}
+
+fn justified(s: Span, how: fn(Span) -> Result<Span>) -> Result<Datum> {
+    Ok(Datum::Interval(if s.is_finite() { how(s)? } else { s }))
 }
 
 fn justify_days(s: Span) -> Result<Span> {
@@ -441,6 +513,10 @@ fn date_bin(stride: Span, source: i64, origin: i64) -> Result<i64> {
     if is_infinite(origin) {
         return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "origin out of range"));
     }
+    if !stride.is_finite() {
+        let message = "timestamps cannot be binned into infinite intervals";
+        return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
+    }
     if stride.months != 0 {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -489,7 +565,7 @@ fn overlaps_with_lengths(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
         let Datum::Interval(length) = spans[end] else { continue };
         spans[end] = match &a[end - 1] {
             Datum::Null => Datum::Null,
-            Datum::Time(from) => time_shifted(*from, length.us),
+            Datum::Time(from) => time_shifted(*from, length, false)?,
             Datum::TimestampTz(from) => add_to_instant(&ctx.time_zone, *from, length).map(tz)?,
             from => add_to_timestamp(stamp(from), length).map(ts)?,
         };
@@ -529,14 +605,14 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("localtimestamp", &[], Timestamp, |ctx, _| Ok(ts(ctx.time_zone.to_local(ctx.now())))).stable(),
     def("localtime", &[], Time, |ctx, _| Ok(Datum::Time(split(ctx.time_zone.to_local(ctx.now())).1)))
         .stable(),
-    def("age", &[Timestamp, Timestamp], Interval, |_, a| age(stamp(&a[0]), stamp(&a[1]))),
+    def("age", &[Timestamp, Timestamp], Interval, |ctx, a| age(ctx, stamp(&a[0]), stamp(&a[1]))),
     def("age", &[TimestampTz, TimestampTz], Interval, |ctx, a| {
-        age(ctx.time_zone.to_local(stamp(&a[0])), ctx.time_zone.to_local(stamp(&a[1])))
+        age(ctx, ctx.time_zone.to_local(stamp(&a[0])), ctx.time_zone.to_local(stamp(&a[1])))
     })
     .stable(),
-    def("age", &[Timestamp], Interval, |ctx, a| age(today(ctx) * US_PER_DAY, stamp(&a[0]))).stable(),
+    def("age", &[Timestamp], Interval, |ctx, a| age(ctx, today(ctx) * US_PER_DAY, stamp(&a[0]))).stable(),
     def("age", &[TimestampTz], Interval, |ctx, a| {
-        age(today(ctx) * US_PER_DAY, ctx.time_zone.to_local(stamp(&a[0])))
+        age(ctx, today(ctx) * US_PER_DAY, ctx.time_zone.to_local(stamp(&a[0])))
     })
     .stable(),
     def("make_date", &[Int4, Int4, Int4], Date, make_date),
@@ -580,10 +656,10 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     }),
     def("isfinite", &[Timestamp], Bool, |_, a| Ok(Datum::Bool(!is_infinite(stamp(&a[0]))))),
     def("isfinite", &[TimestampTz], Bool, |_, a| Ok(Datum::Bool(!is_infinite(stamp(&a[0]))))),
-    def("isfinite", &[Interval], Bool, |_, _| Ok(Datum::Bool(true))),
-    def("justify_days", &[Interval], Interval, |_, a| justify_days(interval(&a[0])).map(Datum::Interval)),
-    def("justify_hours", &[Interval], Interval, |_, a| justify_hours(interval(&a[0])).map(Datum::Interval)),
-    def("justify_interval", &[Interval], Interval, |_, a| justify(interval(&a[0])).map(Datum::Interval)),
+    def("isfinite", &[Interval], Bool, |_, a| Ok(Datum::Bool(interval(&a[0]).is_finite()))),
+    def("justify_days", &[Interval], Interval, |_, a| justified(interval(&a[0]), justify_days)),
+    def("justify_hours", &[Interval], Interval, |_, a| justified(interval(&a[0]), justify_hours)),
+    def("justify_interval", &[Interval], Interval, |_, a| justified(interval(&a[0]), justify)),
     def("date_bin", &[Interval, Timestamp, Timestamp], Timestamp, |_, a| {
         date_bin(interval(&a[0]), stamp(&a[1]), stamp(&a[2])).map(ts)
     }),

@@ -113,7 +113,7 @@ fn decode(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
 }
 
 /// A random UUID of version 4 (RFC 9562), which programs use as a secret.
-fn random_uuid(ctx: &EvalContext, _: &[Datum]) -> Result<Datum> {
+pub(super) fn random_uuid(ctx: &EvalContext, _: &[Datum]) -> Result<Datum> {
     let mut bytes = ctx.secret();
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;

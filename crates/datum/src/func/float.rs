@@ -195,9 +195,16 @@ fn sign(v: f64) -> f64 {
     }
 }
 
-fn random(ctx: &EvalContext, _: &[Datum]) -> Result<Datum> {
-    // The 53 bits that a double can tell apart in [0, 1).
-    Ok(Datum::Float8((ctx.next_random() >> 11) as f64 / (1u64 << 53) as f64))
+/// `gamma` and `lgamma`, which have poles at zero and at the negative integers.
+fn gamma(x: f64, is_logarithm: bool) -> Result<Datum> {
+    let value = if is_logarithm { libm::lgamma(x) } else { libm::tgamma(x) };
+    if !x.is_nan() && (value.is_nan() || value.is_infinite() && x.is_finite()) {
+        return Err(SqlError::float_overflow());
+    }
+    if value == 0.0 && !is_logarithm {
+        return Err(SqlError::float_underflow());
+    }
+    Ok(Datum::Float8(value))
 }
 
 fn to_int(ctx: &EvalContext, a: &[Datum], to: &crate::types::DataType) -> Result<Datum> {
@@ -252,6 +259,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("atan2d", &[Float8, Float8], Float8, |_, a| {
         Ok(Datum::Float8(degrees::of_tangent(f8(&a[0]).atan2(f8(&a[1])))))
     }),
-    def("random", &[], Float8, random).volatile(),
+    def("erf", &[Float8], Float8, |_, a| Ok(Datum::Float8(libm::erf(f8(&a[0]))))),
+    def("erfc", &[Float8], Float8, |_, a| Ok(Datum::Float8(libm::erfc(f8(&a[0]))))),
+    def("gamma", &[Float8], Float8, |_, a| gamma(f8(&a[0]), false)),
+    def("lgamma", &[Float8], Float8, |_, a| gamma(f8(&a[0]), true)),
     def("int4", &[Float8], Int4, |ctx, a| to_int(ctx, a, &crate::types::DataType::Int4)),
 ];

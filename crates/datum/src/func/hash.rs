@@ -9,7 +9,7 @@ use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::char_to_byte;
 use crate::partition_hash::{has_partition_hash, seeded_bytes, seeded_hash};
-use crate::plain::signature::{CIDR, INET, LSN, MACADDR, MACADDR8, TIMETZ};
+use crate::plain::signature::{CID, CIDR, INET, LSN, MACADDR, MACADDR8, TIMETZ, XID, XID8};
 use crate::types::DataType;
 
 fn hash(value: &Datum, ty: &DataType, seed: u64) -> Result<u64> {
@@ -25,7 +25,7 @@ fn hash(value: &Datum, ty: &DataType, seed: u64) -> Result<u64> {
         })?,
         _ if *ty == DataType::InternalChar => integer(&[char_to_byte(text(value))]),
         Datum::Plain(v) if is(MACADDR) || is(MACADDR8) => seeded_bytes(&v.send(), seed),
-        Datum::Plain(v) if is(LSN) => integer(&v.send()),
+        Datum::Plain(v) if is(LSN) || is(XID) || is(XID8) || is(CID) => integer(&v.send()),
         // The time, then the zone.
         Datum::Plain(v) if is(TIMETZ) => integer(&v.send()[..8]) ^ integer(&v.send()[8..]),
         // The family, the length of the mask, and the address.
@@ -59,5 +59,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = hashes![
     "hashinet" "extended" INET, "hashmacaddr" "extended" MACADDR, "hashmacaddr8" "extended" MACADDR8,
     "hash_numeric" "_extended" Numeric, "hash_array" "_extended" AnyArray, "time_hash" "_extended" Time,
     "timetz_hash" "_extended" TIMETZ, "timestamp_hash" "_extended" Timestamp, "interval_hash" "_extended" Interval,
-    "uuid_hash" "_extended" Uuid, "pg_lsn_hash" "_extended" LSN,
+    "uuid_hash" "_extended" Uuid, "pg_lsn_hash" "_extended" LSN, "hashbool" "extended" Bool,
+    "hashbytea" "extended" Bytea, "hashdate" "extended" Date, "timestamptz_hash" "_extended" TimestampTz,
+    "hashxid" "extended" XID, "hashxid8" "extended" XID8, "hashcid" "extended" CID,
 ];

@@ -163,13 +163,19 @@ fn width_bucket(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     if low.is_infinite() || high.is_infinite() {
         return Err(invalid("lower and upper bounds must be finite"));
     }
+    let within = || {
+        // The halves of two doubles are never too far apart for a double.
+        let part = if (high - low).is_finite() { 1.0 } else { 0.5 };
+        let share = (operand * part - low * part) / (high * part - low * part);
+        ((share * count as f64) as i64).min(count - 1) + 1
+    };
     let bucket = if low < high {
         if operand < low {
             0
         } else if operand >= high {
             count + 1
         } else {
-            (((operand - low) / (high - low) * count as f64) as i64).min(count - 1) + 1
+            within()
         }
     } else if low > high {
         if operand > low {
@@ -177,7 +183,7 @@ fn width_bucket(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
         } else if operand <= high {
             count + 1
         } else {
-            (((low - operand) / (low - high) * count as f64) as i64).min(count - 1) + 1
+            within()
         }
     } else {
         return Err(invalid("lower bound cannot equal upper bound"));
@@ -196,6 +202,10 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("gcd", &[Int8, Int8], Int8, |_, a| gcd(IntWidth::Int8, a)),
     def("lcm", &[Int4, Int4], Int4, |_, a| lcm(IntWidth::Int4, a)),
     def("lcm", &[Int8, Int8], Int8, |_, a| lcm(IntWidth::Int8, a)),
+    def("to_bin", &[Int4], Text, |_, a| Ok(Datum::text(format!("{:b}", int(&a[0]) as u32)))),
+    def("to_bin", &[Int8], Text, |_, a| Ok(Datum::text(format!("{:b}", int(&a[0]))))),
+    def("to_oct", &[Int4], Text, |_, a| Ok(Datum::text(format!("{:o}", int(&a[0]) as u32)))),
+    def("to_oct", &[Int8], Text, |_, a| Ok(Datum::text(format!("{:o}", int(&a[0]))))),
     def("to_hex", &[Int4], Text, |_, a| Ok(radix_hex(u64::from(int(&a[0]) as u32)))),
     def("to_hex", &[Int8], Text, |_, a| Ok(radix_hex(int(&a[0]) as u64))),
     def("width_bucket", &[Float8, Float8, Float8, Int4], Int4, width_bucket),

@@ -30,6 +30,7 @@ mod json;
 mod json_access;
 mod json_strings;
 mod jsonb;
+mod newer;
 mod normal_form;
 mod number_picture;
 mod number_to_char;
@@ -38,8 +39,10 @@ mod order;
 mod partition;
 pub mod parts;
 mod pattern;
+mod permute;
 mod picture;
 mod populate;
+mod random;
 mod recode;
 mod record_image;
 mod regexp;
@@ -56,13 +59,16 @@ mod to_number;
 mod transition;
 mod trigrams;
 mod unaccent;
+mod uuid;
+mod zoned;
 
 pub(crate) use crate::format::natural_type as untyped;
 pub(crate) use date_part::of_timetz;
-pub(crate) use datetime::{add_spans, divided, scaled_by, zone_named};
+pub(crate) use datetime::{add_spans, check_finite_zone, divided, scaled_by, time_shift, zone_named};
 pub(crate) use float::apply as float_op;
 pub(crate) use json_access::json_texts;
 pub(crate) use json_strings::{EachString, Leaves, changed_strings, each_string, flags};
+pub use newer::is_newer_than_15;
 pub(crate) use pattern::LikePattern;
 pub use populate::json_records;
 pub(crate) use regexp::{operator_regex, regex_with};
@@ -106,6 +112,8 @@ const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     order::EXTREMES,
     partition::FUNCTIONS,
     pattern::FUNCTIONS,
+    permute::FUNCTIONS,
+    random::FUNCTIONS,
     recode::FUNCTIONS,
     regexp::FUNCTIONS,
     row_identity::FUNCTIONS,
@@ -117,6 +125,8 @@ const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     transition::FUNCTIONS,
     trigrams::FUNCTIONS,
     unaccent::FUNCTIONS,
+    uuid::FUNCTIONS,
+    zoned::FUNCTIONS,
 ];
 
 /// Every table of operators.

@@ -19,6 +19,10 @@ fn unary(a: &[Datum], f: impl Fn(&Decimal) -> Decimal) -> Result<Datum> {
     Ok(Datum::Numeric(f(num(&a[0]))))
 }
 
+fn power(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
+    binary(a, |base, exponent| base.pow(exponent, ctx.postgres_version()))
+}
+
 pub(super) const OPERATORS: &[FunctionDef] = &[
     def("+", &[Numeric, Numeric], Numeric, |_, a| binary(a, Decimal::add))
         .kernel(Kernel::Numeric(NumericOp::Add)),
@@ -28,7 +32,7 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
         .kernel(Kernel::Numeric(NumericOp::Mul)),
     def("/", &[Numeric, Numeric], Numeric, |_, a| binary(a, Decimal::div)),
     def("%", &[Numeric, Numeric], Numeric, |_, a| binary(a, Decimal::rem)),
-    def("^", &[Numeric, Numeric], Numeric, |_, a| binary(a, Decimal::pow)),
+    def("^", &[Numeric, Numeric], Numeric, power),
     def("-", &[Numeric], Numeric, |_, a| unary(a, Decimal::neg)),
     def("+", &[Numeric], Numeric, identity),
     def("@", &[Numeric], Numeric, |_, a| unary(a, Decimal::abs)),
@@ -119,8 +123,8 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("log", &[Numeric], Numeric, |_, a| num(&a[0]).log(&ten()).map(Datum::Numeric)),
     def("log10", &[Numeric], Numeric, |_, a| num(&a[0]).log(&ten()).map(Datum::Numeric)),
     def("log", &[Numeric, Numeric], Numeric, |_, a| binary(a, |base, v| v.log(base))),
-    def("power", &[Numeric, Numeric], Numeric, |_, a| binary(a, Decimal::pow)),
-    def("pow", &[Numeric, Numeric], Numeric, |_, a| binary(a, Decimal::pow)),
+    def("power", &[Numeric, Numeric], Numeric, power),
+    def("pow", &[Numeric, Numeric], Numeric, power),
     def("scale", &[Numeric], Int4, |_, a| {
         let v = num(&a[0]);
         Ok(if v.is_finite() { Datum::Int(i64::from(v.scale())) } else { Datum::Null })

@@ -28,7 +28,7 @@ pub(super) const EXTREMES: &[FunctionDef] = extremes![
     "int2" Int2, "int4" Int4, "int8" Int8, "float4" Float4, "float8" Float8, "oid" Oid, "numeric_" Numeric,
     "text_" Text, "bpchar_" Char, "date_" Date, "time_" Time, "timetz_" TIMETZ, "timestamp_" Timestamp,
     "timestamptz_" TimestampTz, "interval_" Interval, "network_" INET, "pg_lsn_" LSN, "xid8_" XID8,
-    "array_" AnyArray, "enum_" AnyEnum, "tid" TID,
+    "array_" AnyArray, "enum_" AnyEnum, "tid" TID, "bytea_" Bytea, "record_" Record,
 ];
 
 pub(super) const COMPARISONS: &[FunctionDef] = comparisons![

@@ -337,7 +337,7 @@ fn of_instant(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
 }
 
 fn of_interval(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    if text(&a[1]).is_empty() {
+    if text(&a[1]).is_empty() || !interval(&a[0]).is_finite() {
         return Ok(Datum::Null);
     }
     Shown::of_interval(interval(&a[0])).write(text(&a[1])).map(Datum::from)

@@ -12,6 +12,7 @@ use crate::func::picture::{DAYS, Field, MONTHS, Node, ROMAN, is_blank, parse};
 use crate::func::registry::Ty::{Date, Text, TimestampTz};
 use crate::func::registry::{FunctionDef, def};
 use crate::state::SqlState;
+use crate::timezone::TimeZone;
 
 /// The largest offset of a zone, in hours.
 const MAX_ZONE_HOURS: i64 = 15;
@@ -55,9 +56,13 @@ struct Read {
     zone_sign: i64,
     zone_hours: i64,
     zone_minutes: i64,
+    /// The zone of an abbreviation.
+    named_zone: Option<TimeZone>,
 }
 
 struct Reader<'a> {
+    /// Knows the abbreviations of zones; `None` where only offsets are read.
+    ctx: Option<&'a EvalContext>,
     rest: &'a str,
     /// `FX` was read.
     exact: bool,
@@ -345,13 +350,32 @@ impl Reader<'_> {
                 }
                 self.keep(2, p, |r| &mut r.zone_minutes)?;
             }
+            Field::ZoneName(_) if self.rest.starts_with(|c: char| c.is_ascii_alphabetic()) => {
+                self.abbreviation(p)?;
+            }
             Field::ZoneName(_) | Field::ZoneOffset => {
-                return Err(SqlError::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    format!("formatting field \"{}\" is only supported in to_char", p.name),
-                ));
+                self.field(Field::ZoneHours, p)?;
+                if self.rest.starts_with(':') {
+                    self.pass(':');
+                    self.field(Field::ZoneMinutes, p)?;
+                }
             }
         }
+        Ok(())
+    }
+
+    /// Reads the longest abbreviation of a zone that the rest begins with.
+    fn abbreviation(&mut self, p: Pattern<'_>) -> Result<()> {
+        const LETTERS_MAX: usize = 10;
+        let (rest, ctx) = (self.rest, self.ctx);
+        let letters = rest.bytes().take(LETTERS_MAX).take_while(u8::is_ascii_alphabetic).count();
+        let known = |length: usize| Some((length, ctx?.abbreviation(&rest[..length].to_ascii_lowercase())?));
+        let Some((length, zone)) = (1..=letters).rev().find_map(known) else {
+            return Err(mismatch(format!("invalid value \"{rest}\" for \"{}\"", p.name))
+                .with_detail("Time zone abbreviation is not recognized."));
+        };
+        rest[..length].chars().for_each(|c| self.pass(c));
+        (self.read.named_zone, self.read.zone_sign) = (Some(zone), 0);
         Ok(())
     }
 
@@ -561,8 +585,9 @@ impl Read {
 }
 
 /// Day, time of day and zone of a text.
-fn read(input: &str, template: &str) -> Result<(Read, i64, i64, Option<i64>)> {
+fn read(ctx: &EvalContext, input: &str, template: &str) -> Result<(Read, i64, i64, Option<i64>)> {
     let reader = Reader {
+        ctx: Some(ctx),
         rest: input,
         exact: false,
         is_standard: false,
@@ -587,7 +612,10 @@ pub(crate) fn read_exactly(input: &str, template: &str) -> Result<[Option<i64>; 
     let (mut has_day, mut has_time) = (false, false);
     for node in parse(template) {
         match node {
-            Node::Field { field: F::ZoneHours | F::ZoneMinutes | F::Exact, .. } => {}
+            Node::Field {
+                field: F::ZoneHours | F::ZoneMinutes | F::ZoneName(_) | F::ZoneOffset | F::Exact,
+                ..
+            } => {}
             Node::Field {
                 field: F::Hour12 | F::Hour24 | F::Minute | F::Second | F::SecondOfDay | F::Meridiem(..),
                 ..
@@ -600,8 +628,15 @@ pub(crate) fn read_exactly(input: &str, template: &str) -> Result<[Option<i64>; 
             _ => {}
         }
     }
-    let reader =
-        Reader { rest: input, exact: true, is_standard: true, skipped: 0, last: None, read: Read::default() };
+    let reader = Reader {
+        ctx: None,
+        rest: input,
+        exact: true,
+        is_standard: true,
+        skipped: 0,
+        last: None,
+        read: Read::default(),
+    };
     let read = reader.run(template)?;
     let (time, day) = (read.time(input)?, read.day(input)?);
     let unit = 10i64.pow(6 - read.precision.unwrap_or(6));
@@ -609,20 +644,20 @@ pub(crate) fn read_exactly(input: &str, template: &str) -> Result<[Option<i64>; 
     Ok([has_day.then_some(day), has_time.then_some(time), read.zone(input)?])
 }
 
-fn to_date(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+fn to_date(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let input = text(&a[0]);
-    let (_, day, ..) = read(input, text(&a[1]))?;
+    let (_, day, ..) = read(ctx, input, text(&a[1]))?;
     check_date(day).map(Datum::Date).map_err(|_| {
         SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("date out of range: \"{input}\""))
     })
 }
 
 fn to_timestamp(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
-    let (read, day, time, zone) = read(text(&a[0]), text(&a[1]))?;
+    let (read, day, time, zone) = read(ctx, text(&a[0]), text(&a[1]))?;
     let local = day.checked_mul(US_PER_DAY).and_then(|d| d.checked_add(time));
     let us = local.and_then(|l| match zone {
         Some(east) => l.checked_sub(east),
-        None => Some(ctx.time_zone.to_utc(l)),
+        None => Some(read.named_zone.as_ref().unwrap_or_else(|| &*ctx.time_zone).to_utc(l)),
     });
     let us = check_timestamp(us)?;
     // The digits of the fraction that the template names are all that is kept.

@@ -11,6 +11,7 @@ use crate::func::access::text;
 use crate::func::number_picture::{Locale, Node, Template};
 use crate::func::registry::Ty::{Numeric, Text};
 use crate::func::registry::{FunctionDef, def};
+use crate::state::SqlState;
 use crate::types::NumericMod;
 
 struct Reader<'a> {
@@ -132,19 +133,50 @@ impl Reader<'_> {
     }
 }
 
-fn to_number(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+/// `RN`: the Roman numeral behind the template's literal characters and any blanks. Only the usual spelling is one.
+fn roman(input: &str, template: &Template) -> Result<i64> {
+    const PLACES: [(i64, [&str; 9]); 4] = [
+        (1000, ["M", "MM", "MMM", "", "", "", "", "", ""]),
+        (100, ["C", "CC", "CCC", "CD", "D", "DC", "DCC", "DCCC", "CM"]),
+        (10, ["X", "XX", "XXX", "XL", "L", "LX", "LXX", "LXXX", "XC"]),
+        (1, ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX"]),
+    ];
+    let is_roman = |node: &&Node| matches!(node, Node::Roman(_));
+    if template.nodes.iter().filter(is_roman).count() > 1 {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "cannot use \"RN\" twice"));
+    }
+    let before = template.nodes.iter().take_while(|node| !is_roman(node));
+    let numeral: String = input
+        .chars()
+        .skip(before.filter(|node| !matches!(node, Node::Nothing)).count())
+        .skip_while(char::is_ascii_whitespace)
+        .map(|c| c.to_ascii_uppercase())
+        .take_while(|c| "IVXLCDM".contains(*c))
+        .collect();
+    let (mut rest, mut value) = (numeral.as_str(), 0);
+    for (unit, digits) in PLACES {
+        let found = digits.into_iter().zip(1i64..).filter(|(d, _)| !d.is_empty() && rest.starts_with(*d));
+        if let Some((letters, digit)) = found.max_by_key(|(letters, _)| letters.len()) {
+            (rest, value) = (&rest[letters.len()..], value + digit * unit);
+        }
+    }
+    if value == 0 || !rest.is_empty() {
+        return Err(SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid Roman numeral"));
+    }
+    Ok(value)
+}
+
+fn to_number(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let (input, format) = (text(&a[0]), text(&a[1]));
     if format.is_empty() {
         return Ok(Datum::Null);
     }
     let template = Template::parse(format)?;
-    for (is_used, name) in [(template.roman, "RN"), (template.scientific, "EEEE")] {
-        if is_used {
-            return Err(SqlError::new(
-                crate::state::SqlState::FEATURE_NOT_SUPPORTED,
-                format!("\"{name}\" not supported for input"),
-            ));
-        }
+    if template.scientific {
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "\"EEEE\" not supported for input"));
+    }
+    if template.roman {
+        return roman(input, &template).map(|value| Datum::Numeric(value.into()));
     }
     let mut reader = Reader {
         template: &template,
@@ -165,7 +197,7 @@ fn to_number(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     if !template.shifts {
         return Ok(Datum::Numeric(value));
     }
-    let unit = Decimal::from(10).pow(&Decimal::from(-(template.shift as i64)))?;
+    let unit = Decimal::from(10).pow(&Decimal::from(-(template.shift as i64)), ctx.postgres_version())?;
     value.mul(&unit).map(Datum::Numeric)
 }
 

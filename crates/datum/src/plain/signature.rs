@@ -4,6 +4,7 @@ use super::{bits, inet, lsn, mac, money, search, tid, time_tz, xid};
 use crate::func::Ty;
 
 pub(crate) const BITS: Ty = Ty::Plain(&bits::BIT);
+pub(crate) const CID: Ty = Ty::Plain(&xid::CID);
 pub(crate) const CIDR: Ty = Ty::Plain(&inet::CIDR);
 pub(crate) const INET: Ty = Ty::Plain(&inet::INET);
 pub(crate) const LSN: Ty = Ty::Plain(&lsn::PG_LSN);

@@ -80,7 +80,7 @@ fn timetz(us: i64, offset: i32) -> Datum {
 fn moved(value: &Datum, by: &Datum, sign: i64) -> Result<Datum> {
     let Datum::Interval(by) = by else { panic!("an interval was expected") };
     let (us, offset) = of(value);
-    Ok(timetz((us + sign * (by.us % US_PER_DAY)).rem_euclid(US_PER_DAY), offset))
+    Ok(timetz((us + crate::func::time_shift(*by, sign < 0)?).rem_euclid(US_PER_DAY), offset))
 }
 
 #[cold]
@@ -147,9 +147,11 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
 ];
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("timezone", &[Z], Z, |ctx, a| Ok(in_zone(&a[0], ctx.time_zone.offset_at(ctx.now())))).stable(),
     def("timezone", &[Ty::Text, Z], Z, named_zone).stable(),
     def("timezone", &[Ty::Interval, Z], Z, |_, a| {
         let Datum::Interval(by) = &a[0] else { panic!("an interval was expected") };
+        crate::func::check_finite_zone(*by)?;
         // PostgreSQL makes values of others that it can't read again.
         let offset = i32::try_from(by.us / US_PER_SECOND).ok().filter(|s| s.abs() < 16 * 3600);
         Ok(in_zone(&a[1], offset.ok_or_else(out_of_range)?))

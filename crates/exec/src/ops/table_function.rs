@@ -51,6 +51,8 @@ struct Series {
     next: Option<Datum>,
     stop: Datum,
     step: Datum,
+    /// The zone by whose calendar the step counts, if the call names one.
+    zone: Option<Datum>,
     descending: bool,
     add: ResolvedFunction,
 }
@@ -61,7 +63,7 @@ fn zero_step() -> SqlError {
 
 impl Series {
     fn new(ty: &DataType, args: &[Datum]) -> Result<Option<Series>> {
-        let [start, stop, step] = args else {
+        let [start, stop, step, zone @ ..] = args else {
             return Err(SqlError::internal("generate_series is planned with three arguments"));
         };
         if args.iter().any(Datum::is_null) {
@@ -75,6 +77,9 @@ impl Series {
                 return Err(SqlError::invalid_parameter(format!("{what} cannot be {name}")));
             }
         }
+        if matches!(step, Datum::Interval(step) if !step.is_finite()) {
+            return Err(SqlError::invalid_parameter("step size cannot be infinite"));
+        }
         let (step_type, zero) = match step {
             Datum::Int(_) => (ty.clone(), Datum::Int(0)),
             Datum::Numeric(_) => (ty.clone(), Datum::Numeric(meridian_datum::Decimal::from_parts(0, 0))),
@@ -87,11 +92,15 @@ impl Series {
         // 64-bit addition for every integer type: the end of the range ends the series.
         let (left, step_type) =
             if step_type.is_integer() { (DataType::Int8, DataType::Int8) } else { (ty.clone(), step_type) };
-        let add = lookup_operator("+", Some(&left), &step_type)?;
+        let add = match zone {
+            [] => lookup_operator("+", Some(&left), &step_type)?,
+            _ => meridian_datum::lookup_function("date_add", &[left, step_type, DataType::Text])?,
+        };
         Ok(Some(Series {
             next: Some(start.clone()),
             stop: stop.clone(),
             step: step.clone(),
+            zone: zone.first().cloned(),
             descending,
             add,
         }))
@@ -103,8 +112,11 @@ impl Series {
         if past {
             return Ok(None);
         }
-        self.next = match (&value, &self.step) {
-            (Datum::Int(v), Datum::Int(s)) => v.checked_add(*s).map(Datum::Int),
+        self.next = match (&value, &self.step, &self.zone) {
+            (_, step, Some(zone)) => {
+                Some(self.add.call(&ctx.stmt.eval, &[value.clone(), step.clone(), zone.clone()])?)
+            }
+            (Datum::Int(v), Datum::Int(s), None) => v.checked_add(*s).map(Datum::Int),
             _ => Some(self.add.call(&ctx.stmt.eval, &[value.clone(), self.step.clone()])?),
         };
         Ok(Some(value))

@@ -17,6 +17,7 @@ enum Or {
     /// It must be there.
     Error,
     Zero,
+    One,
     True,
     False,
     /// `'{}'`
@@ -28,6 +29,7 @@ enum Or {
 /// The functions that have named parameters.
 const PARAMETERS: &[(&str, &[&str], &[Or])] = {
     use Or::{Error as E, Zero as Z};
+    const MATCH: &[&str] = &["string", "pattern", "flags"];
     const PATH: (&[&str], &[Or]) =
         (&["target", "path", "vars", "silent"], &[E, E, Or::NoVariables, Or::False]);
     &[
@@ -44,6 +46,21 @@ const PARAMETERS: &[(&str, &[&str], &[Or])] = {
             &["year", "month", "mday", "hour", "min", "sec", "timezone"],
             &[E, E, E, E, E, E, E],
         ),
+        ("array_sort", &["array", "descending", "nulls_first"], &[E; 3]),
+        ("random", &["min", "max"], &[E; 2]),
+        ("random_normal", &["mean", "stddev"], &[Z, Or::One]),
+        ("uuidv7", &["shift"], &[E]),
+        ("pg_input_error_info", &["value", "type_name"], &[E; 2]),
+        ("regexp_count", &["string", "pattern", "start", "flags"], &[E; 4]),
+        ("regexp_instr", &["string", "pattern", "start", "N", "endoption", "flags", "subexpr"], &[E; 7]),
+        ("regexp_like", MATCH, &[E; 3]),
+        ("regexp_match", MATCH, &[E; 3]),
+        ("regexp_matches", MATCH, &[E; 3]),
+        ("regexp_replace", &["string", "pattern", "replacement", "flags"], &[E; 4]),
+        ("regexp_replace", &["string", "pattern", "replacement", "start", "N", "flags"], &[E; 6]),
+        ("regexp_split_to_array", MATCH, &[E; 3]),
+        ("regexp_split_to_table", MATCH, &[E; 3]),
+        ("regexp_substr", &["string", "pattern", "start", "N", "flags", "subexpr"], &[E; 6]),
         ("jsonb_path_exists", PATH.0, PATH.1),
         ("jsonb_path_match", PATH.0, PATH.1),
         ("jsonb_path_query", PATH.0, PATH.1),
@@ -61,13 +78,14 @@ const PARAMETERS: &[(&str, &[&str], &[Or])] = {
 
 impl Or {
     fn expr(self) -> Option<&'static ast::Expr> {
-        static EXPRS: LazyLock<[ast::Expr; 5]> = LazyLock::new(|| {
+        static EXPRS: LazyLock<[ast::Expr; 6]> = LazyLock::new(|| {
             [
                 Value::Number("0".to_owned(), false),
                 Value::Boolean(true),
                 Value::Boolean(false),
                 Value::SingleQuotedString("{}".to_owned()),
                 Value::SingleQuotedString("use_json_null".to_owned()),
+                Value::Number("1".to_owned(), false),
             ]
             .map(|value| ast::Expr::Value(value.into()))
         });
@@ -78,6 +96,7 @@ impl Or {
             Or::False => 2,
             Or::NoVariables => 3,
             Or::JsonNull => 4,
+            Or::One => 5,
         };
         Some(&EXPRS[at])
     }
@@ -97,7 +116,16 @@ pub(super) fn in_order<'f>(function: &str, args: Vec<Named<'f>>, at: u32) -> Res
         return Ok(args.into_iter().map(|(_, e)| e).collect());
     }
     let syntax = |message: String, at| Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-    let known = PARAMETERS.iter().find(|(name, ..)| *name == function);
+    // Of several overloads, the first that has a place for each argument.
+    let overloads = || PARAMETERS.iter().filter(|(name, ..)| *name == function);
+    let has_places = |parameters: &[&str]| {
+        args.len() <= parameters.len()
+            && args
+                .iter()
+                .filter_map(|(name, _)| name.as_ref())
+                .all(|(name, _)| parameters.contains(&name.as_str()))
+    };
+    let known = overloads().find(|(_, parameters, _)| has_places(parameters)).or_else(|| overloads().next());
     let parameters = known.map_or(&[][..], |(_, parameters, _)| parameters);
     let mut out: Vec<Option<&'f ast::Expr>> = Vec::with_capacity(parameters.len());
     let mut is_named = false;

@@ -16,7 +16,9 @@ use crate::routine::Routine;
 impl Binder<'_> {
     /// Whether a call of this name is one of an aggregate.
     pub(super) fn names_aggregate(&self, name: &str) -> bool {
-        is_aggregate(name.trim_start_matches("pg_catalog."))
+        let is_taken =
+            || self.resolver.gives_way(name, &[]) && !self.resolver.routines_named(name).is_empty();
+        is_aggregate(name.trim_start_matches("pg_catalog.")) && !is_taken()
             || self.resolver.routines_named(name).iter().any(|r| r.aggregate.is_some())
     }
 

@@ -77,7 +77,10 @@ impl Binder<'_> {
 
     /// A call. Outside of an extension's schema, the names of its functions are free for those of users.
     pub(super) fn call_of<'f>(&self, f: &'f ast::Function) -> Result<CallSyntax<'f>> {
-        let (mut call, parts) = (call_syntax(f)?, function_names(&f.name)?);
+        let parts = function_names(&f.name)?;
+        // A user's function of the same name has its own names of parameters.
+        let is_users = || !self.resolver.routines_named(&crate::parse::dotted::join(&parts)).is_empty();
+        let mut call = call_with_names(f, &is_users)?;
         let [schema, name] = parts.as_slice() else { return Ok(call) };
         if schema != "pg_catalog" && extension_with(name).is_some() && self.of_extension(&parts).is_none() {
             call.name = crate::parse::dotted::join(&parts);
@@ -257,6 +260,7 @@ impl Binder<'_> {
             return self.enum_function(name, args, at);
         }
         let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
+        self.check_newer_function(name, &types).at(at)?;
         if let Some((function, arg_types)) = lookup_catalog_function(name, &types) {
             let fits = |(from, to): (&DataType, &DataType)| {
                 [from, to].contains(&&DataType::Unknown) || can_cast(from, to, CastContext::Assignment)
@@ -474,6 +478,10 @@ fn rounded_now(name: &str) -> Option<TimeType> {
 
 /// The parts of a call that have a meaning; others are refused.
 pub(super) fn call_syntax(f: &ast::Function) -> Result<CallSyntax<'_>> {
+    call_with_names(f, &|| false)
+}
+
+fn call_with_names<'f>(f: &'f ast::Function, is_users: &dyn Fn() -> bool) -> Result<CallSyntax<'f>> {
     let at = position_of(&f.name);
     let parts = function_names(&f.name)?;
     let name = match parts.as_slice() {
@@ -526,7 +534,7 @@ pub(super) fn call_syntax(f: &ast::Function) -> Result<CallSyntax<'_>> {
                 _ => return Err(SqlError::unsupported("this form of argument").at(at)),
             }
         }
-        if has_parameters(&call.name) || args.iter().all(|(name, _)| name.is_none()) {
+        if args.iter().all(|(name, _)| name.is_none()) || has_parameters(&call.name) && !is_users() {
             call.args = in_order(&call.name, args, at)?;
         } else {
             // Which place they have, the user's function tells.

@@ -40,10 +40,6 @@ impl Binder<'_> {
             let ty = if i32::try_from(v).is_ok() { DataType::Int4 } else { DataType::Int8 };
             return Ok(Expr::Const(Datum::Int(v), ty));
         }
-        if n.contains('_') {
-            let message = format!("trailing junk after numeric literal at or near \"{n}\"");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-        }
         let value = parse_text(self.ctx.eval, n, &DataType::Numeric(None)).at(at)?;
         Ok(Expr::Const(value, DataType::Numeric(None)))
     }

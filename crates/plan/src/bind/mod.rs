@@ -67,6 +67,7 @@ mod locking;
 mod merge;
 mod moment;
 mod nesting;
+pub(crate) mod newer;
 mod operator;
 mod ops;
 mod order;

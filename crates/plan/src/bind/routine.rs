@@ -392,7 +392,10 @@ impl Resolver<'_> {
                 };
                 earlier.iter().any(|s| is_it(s))
             };
-            found.retain(|routine| !super::builtin::has_signature_of(routine) || is_earlier(routine));
+            let is_older = |routine: &RoutineDesc| {
+                self.gives_way(name, &routine.inputs().map(|p| p.ty.clone()).collect::<Vec<_>>())
+            };
+            found.retain(|r| !super::builtin::has_signature_of(r) || is_earlier(r) || is_older(r));
         }
         found
     }
@@ -490,8 +493,9 @@ impl Resolver<'_> {
         fits.retain(|f| Some(f.domains) == best);
         // What is built in comes first, unless it fits worse.
         let types: Vec<DataType> = given.iter().map(|(_, ty)| ty.clone()).collect();
-        if lookup_function(name, &types).is_ok() && !self.is_free_name(name)
-            || lookup_aggregate(name, &types).is_ok()
+        if (lookup_function(name, &types).is_ok() && !self.is_free_name(name)
+            || lookup_aggregate(name, &types).is_ok())
+            && !self.gives_way(name, &types)
         {
             // One that takes any types gives way to a user's with the same name, whose types are declared.
             let takes_any = lookup_function(name, &types)

@@ -10,6 +10,7 @@ use meridian_datum::{
 use meridian_introspection::CatalogFunction;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 
+use super::arguments::{has_parameters, in_order};
 use super::collation::without_collations;
 use super::expr::{Clause, Cx, position};
 use super::from::{FromItem, named};
@@ -113,12 +114,17 @@ impl Binder<'_> {
                     name: ast::Expr::Identifier(name),
                     arg: FunctionArgExpr::Expr(e),
                     ..
-                } if !self.resolver.routines_named(&function).is_empty() => {
+                } if has_parameters(&function) || !self.resolver.routines_named(&function).is_empty() => {
                     names.push(Some(name_of(name)));
                     exprs.push(e);
                 }
                 _ => return Err(SqlError::unsupported("this form of argument").at(at)),
             }
+        }
+        if has_parameters(&function) && self.resolver.routines_named(&function).is_empty() {
+            let named = names.drain(..).zip(exprs).map(|(name, e)| (name.map(|name| (name, at)), e));
+            exprs = in_order(&function, named.collect(), at)?;
+            names.resize(exprs.len(), None);
         }
         self.function_item(&function, (&exprs, &names), ordinality, alias, left, parent, at)
     }
@@ -412,7 +418,7 @@ impl Binder<'_> {
         }
         match name {
             "generate_series" => {
-                if !(2..=3).contains(&args.len()) {
+                if !(2..=4).contains(&args.len()) {
                     return Err(undefined(&args));
                 }
                 let (function, args, ty) = self.generate_series(args, at)?;
@@ -591,26 +597,31 @@ impl Binder<'_> {
             let message = format!("function generate_series({}) does not exist", names.join(", "));
             SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at)
         };
-        let (ty, step_ty) = if types == [DataType::Unknown, DataType::Unknown, DataType::Interval] {
-            (DataType::TimestampTz, DataType::Interval)
-        } else if types[..2].iter().any(temporal) {
-            let zoned = types[..2].iter().any(|t| matches!(t, DataType::TimestampTz | DataType::Date));
-            if types.len() != 3 {
-                return Err(missing());
-            }
-            (if zoned { DataType::TimestampTz } else { DataType::Timestamp }, DataType::Interval)
-        } else if types.iter().any(|t| matches!(t, DataType::Numeric(_))) {
-            (DataType::Numeric(None), DataType::Numeric(None))
-        } else if types.contains(&DataType::Int8) {
-            (DataType::Int8, DataType::Int8)
-        } else if types.iter().all(|t| matches!(t, DataType::Int4 | DataType::Int2 | DataType::Unknown)) {
-            (DataType::Int4, DataType::Int4)
-        } else {
+        self.check_newer_function("generate_series", &types).at(at)?;
+        if types.len() == 4 && !types[..2].iter().all(|t| temporal(t) || *t == DataType::Unknown) {
             return Err(missing());
-        };
+        }
+        let (ty, step_ty) =
+            if types.len() == 4 || types == [DataType::Unknown, DataType::Unknown, DataType::Interval] {
+                (DataType::TimestampTz, DataType::Interval)
+            } else if types[..2].iter().any(temporal) {
+                let zoned = types[..2].iter().any(|t| matches!(t, DataType::TimestampTz | DataType::Date));
+                if types.len() != 3 {
+                    return Err(missing());
+                }
+                (if zoned { DataType::TimestampTz } else { DataType::Timestamp }, DataType::Interval)
+            } else if types.iter().any(|t| matches!(t, DataType::Numeric(_))) {
+                (DataType::Numeric(None), DataType::Numeric(None))
+            } else if types.contains(&DataType::Int8) {
+                (DataType::Int8, DataType::Int8)
+            } else if types.iter().all(|t| matches!(t, DataType::Int4 | DataType::Int2 | DataType::Unknown)) {
+                (DataType::Int4, DataType::Int4)
+            } else {
+                return Err(missing());
+            };
         let mut out = Vec::with_capacity(3);
         for (i, (a, p)) in args.into_iter().enumerate() {
-            let to = if i == 2 { &step_ty } else { &ty };
+            let to = [&ty, &ty, &step_ty, &DataType::Text][i];
             out.push(self.coerce(a, to, CastContext::Implicit, p)?);
         }
         if out.len() == 2 {

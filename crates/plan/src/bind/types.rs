@@ -72,6 +72,7 @@ impl Binder<'_> {
         // A row that was put together here has had each of its fields checked.
         let is_checked =
             expr.ty() == *to && context != CastContext::Assignment || matches!(expr, Expr::Row(_));
+        self.check_newer_cast(&expr, to).at(position)?;
         let value = self.plain_cast(expr, to, context, position)?;
         if is_checked { Ok(value) } else { self.check_fields(value, to) }
     }

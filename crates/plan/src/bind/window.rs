@@ -135,6 +135,8 @@ fn is_infinite(distance: &Expr) -> bool {
     distance.any(&mut |e| match e {
         Expr::Const(Datum::Float4(value), _) => value.is_infinite(),
         Expr::Const(Datum::Float8(value), _) => value.is_infinite(),
+        Expr::Const(Datum::Interval(value), _) => !value.is_finite(),
+        Expr::Const(Datum::Text(text), _) => text.to_ascii_lowercase().contains("infinity"),
         Expr::Const(Datum::Numeric(value), _) => value.parts().is_none() && !value.is_nan(),
         _ => false,
     })
@@ -503,8 +505,9 @@ impl Binder<'_> {
             if is_endless {
                 // Infinity minus infinity is NaN. As in PostgreSQL, such an edge leaves no number out.
                 let infinity = |b: &mut Self, is_positive: bool| {
-                    let value = Datum::Float8(if is_positive { f64::INFINITY } else { f64::NEG_INFINITY });
-                    b.coerce(Expr::Const(value, DataType::Float8), &compared, CastContext::Explicit, 0)
+                    let text = if is_positive { "infinity" } else { "-infinity" };
+                    meridian_datum::parse_text(b.ctx.eval, text, &compared)
+                        .map(|value| Expr::Const(value, compared.clone()))
                 };
                 let (opposite, outermost) =
                     (infinity(self, symbol == "-")?, infinity(self, is_start == *descending)?);

@@ -106,9 +106,7 @@ pub(crate) fn as_of_value(text: &str, eval: &meridian_datum::EvalContext) -> Res
     if let Some(span) = trimmed.strip_prefix('-')
         && let Ok(Datum::Interval(i)) = parse_text(eval, span, &DataType::Interval)
     {
-        let days = i64::from(i.months) * 30 + i64::from(i.days);
-        let micros = days * 86_400_000_000 + i.us;
-        let nanos = u64::try_from(micros).map_err(|_| invalid())?.saturating_mul(1_000);
+        let nanos = u64::try_from(i.span()).map_err(|_| invalid())?.saturating_mul(1_000);
         return Ok(AsOf::Ago(nanos));
     }
     // PostgreSQL's timestamps end at microseconds; the store's do not, so further digits are read here.

@@ -112,7 +112,10 @@ impl Dialect for Postgres {
         Some(Ok(match &next.token {
             Token::Word(w) if w.quote_style.is_none() => match w.keyword {
                 Keyword::COLLATE => return BASE.get_next_precedence(parser).or(Some(Ok(NONE))),
-                Keyword::AT if is_keyword(second, Keyword::TIME) && is_keyword(third, Keyword::ZONE) => {
+                Keyword::AT
+                    if is_keyword(second, Keyword::LOCAL)
+                        || is_keyword(second, Keyword::TIME) && is_keyword(third, Keyword::ZONE) =>
+                {
                     self.prec_value(Precedence::AtTz)
                 }
                 Keyword::NOT => match &second.token {
@@ -290,6 +293,11 @@ impl Dialect for Postgres {
             parser.advance_token();
             let expr = Box::new(left.clone());
             return Some(parser.parse_object_name(false).map(|collation| Expr::Collate { expr, collation }));
+        }
+        if is_keyword(a, Keyword::AT) && is_keyword(b, Keyword::LOCAL) {
+            parser.advance_token();
+            parser.advance_token();
+            return Some(Ok(super::at_local::call(left.clone())));
         }
         if is_word(&a.token, "ISNULL") {
             parser.advance_token();

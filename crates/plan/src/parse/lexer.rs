@@ -5,6 +5,7 @@
 //! sqlparser's, so that its parser reads them, and carry positions that errors can show: characters from 1 in the field
 //! `column`, the end exclusive. White space and comments are left out.
 
+use meridian_datum::format::{plain_number, prefixed_radix};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
@@ -87,6 +88,8 @@ pub(super) struct Lexer<'a> {
 
 /// Names of kinds of indexes, by which sqlparser knows them.
 const ACCESS_METHODS: [&str; 6] = ["btree", "hash", "gin", "gist", "spgist", "brin"];
+
+const JUNK: &str = "trailing junk after numeric literal";
 
 fn begins_name(b: u8) -> bool {
     b.is_ascii_alphabetic() || b == b'_' || b >= 0x80
@@ -314,22 +317,60 @@ impl Lexer<'_> {
         }
     }
 
+    /// Skips digits with single underscores between them.
+    fn skip_grouped_digits(&mut self, radix: u32) {
+        let is_digit = |b: u8| char::from(b).is_digit(radix);
+        while is_digit(self.peek(0)) {
+            self.at += if self.peek(1) == b'_' && is_digit(self.peek(2)) { 2 } else { 1 };
+        }
+    }
+
+    /// The token has decimal digits alone, whatever the spelling.
     fn number(&mut self) -> Result<Token> {
         let start = self.at;
-        self.skip_digits();
+        let radix = prefixed_radix(&self.bytes[start..]);
+        if let Some(radix) = radix {
+            self.at += 2 + usize::from(self.peek(2) == b'_');
+            if !char::from(self.peek(0)).is_digit(radix) && !continues_name(self.peek(0)) {
+                let name = match radix {
+                    16 => "hexadecimal",
+                    8 => "octal",
+                    _ => "binary",
+                };
+                return Err(self.error(&format!("invalid {name} integer"), start));
+            }
+            self.skip_grouped_digits(radix);
+            // A digit of a greater radix is junk too.
+            if self.peek(0).is_ascii_digit() {
+                return Err(self.error_up_to(JUNK, start, self.at + 1));
+            }
+        } else {
+            self.skip_decimal();
+        }
+        self.refuse_junk(JUNK, start)?;
+        let written = &self.sql[start..self.at];
+        if radix.is_none() && !written.contains('_') {
+            return Ok(Token::Number(written.to_owned(), false));
+        }
+        match plain_number(written)? {
+            Some(plain) => Ok(Token::Number(plain, false)),
+            None => Err(self.error(JUNK, start)),
+        }
+    }
+
+    fn skip_decimal(&mut self) {
+        self.skip_grouped_digits(10);
         if self.peek(0) == b'.' && self.peek(1) != b'.' {
             self.at += 1;
-            self.skip_digits();
+            self.skip_grouped_digits(10);
         }
         if matches!(self.peek(0), b'e' | b'E') {
             let sign = usize::from(matches!(self.peek(1), b'+' | b'-'));
             if self.peek(1 + sign).is_ascii_digit() {
                 self.at += 1 + sign;
-                self.skip_digits();
+                self.skip_grouped_digits(10);
             }
         }
-        self.refuse_junk("trailing junk after numeric literal", start)?;
-        Ok(Token::Number(self.sql[start..self.at].to_owned(), false))
     }
 
     /// A name can't follow a number directly.
@@ -464,6 +505,7 @@ mod tests {
     fn names_and_numbers() {
         assert_eq!(read("École \"a\"\"b\" $1"), "École@1 \"a\"b\"@7 $1@14");
         assert_eq!(read("1.5e3 .5 1. a.b"), "1.5e3@1 .5@7 1.@10 a@13 .@14 b@15");
+        assert_eq!(read("1_000 0x1F 0o_17 0b101 1_0.0_1"), "1000@1 31@7 15@12 5@18 10.01@24");
         assert_eq!(read("é 12ab"), "42601 3: trailing junk after numeric literal at or near \"12a\"");
         assert_eq!(read("\"\""), "42601 1: zero-length delimited identifier at or near \"\"\"\"");
     }

@@ -12,6 +12,7 @@
 
 mod as_execute;
 mod as_of;
+mod at_local;
 mod available;
 mod backups;
 mod commands;

@@ -257,7 +257,7 @@ mod tests {
     fn step(bytes: usize) -> Step {
         let params = vec![Datum::from("x".repeat(bytes).as_str())];
         let call = Call { plan: Arc::new(CachedPlan::empty()), params, rows: None, describes: true };
-        let seed = Seed { now: 0, random: 0, key: SecretKey([0; 8]) };
+        let seed = Seed { now: 0, random: 0, key: SecretKey([0; 8]), draws: Default::default() };
         Step { action: Action::Run(call), seed, drawn: Vec::new(), answer: 0, ending: Ending::Done }
     }
 

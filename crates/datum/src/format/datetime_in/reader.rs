@@ -363,7 +363,12 @@ impl<'a> Reader<'a> {
     }
 
     fn word(&mut self, text: &str, next: Option<Kind>, prefix: &mut Option<Prefix>) -> Result<Seen, Fault> {
-        if let Some(zone) = self.ctx.formats.abbreviations.find(text) {
+        // A key word must not make the value depend on the session's zone.
+        let zone = match word(text) {
+            Some(_) => self.ctx.formats.abbreviations.find(text),
+            None => self.ctx.abbreviation(text),
+        };
+        if let Some(zone) = zone {
             self.zone = Some(zone);
             return Ok(ZONE);
         }
@@ -403,6 +408,9 @@ impl<'a> Reader<'a> {
                 *prefix = Some(Prefix::Time);
                 0
             }
+            Word::Prefix(_) if prefix.is_some() && self.ctx.postgres_version().is_18() => {
+                return Err(Fault::Syntax);
+            }
             Word::Prefix(other) => {
                 *prefix = Some(other);
                 0
@@ -428,7 +436,8 @@ impl<'a> Reader<'a> {
             }
             Word::Special(special) => {
                 self.special = Some(special);
-                SPECIAL
+                // Since PostgreSQL 16, such a word stands alone.
+                if self.ctx.postgres_version().is_18() { SPECIAL | DATE | TIME | ZONE } else { SPECIAL }
             }
             Word::Weekday => WEEKDAY,
             Word::Month(month) => {

@@ -68,7 +68,7 @@ pub(super) fn word(text: &str) -> Option<Word> {
         "pm" => Word::Afternoon(true),
         "ad" => Word::BeforeChrist(false),
         "bc" => Word::BeforeChrist(true),
-        "infinity" => Word::Special(Special::Infinity),
+        "infinity" | "+infinity" => Word::Special(Special::Infinity),
         "-infinity" => Word::Special(Special::NegativeInfinity),
         "epoch" => Word::Special(Special::Epoch),
         "now" => Word::Now,

@@ -1,0 +1,23 @@
+//! The built-in functions and aggregates that PostgreSQL 15 lacks.
+//!
+//! Programs of 15 often define such a function themselves, and nodes of the release before cannot call it.
+
+use crate::types::DataType;
+
+/// Names that 15 does not have at all.
+const NAMES: &str = "\
+    any_value any_value_transfn array_reverse array_sample array_shuffle array_sort bytea_larger bytea_smaller casefold \
+    crc32 crc32c date_add date_subtract erf erfc gamma hashbool hashboolextended hashbytea hashbyteaextended hashcid \
+    hashcidextended hashdate hashdateextended hashxid hashxid8 hashxid8extended hashxidextended icu_unicode_version \
+    lgamma pg_basetype pg_column_toast_chunk_id pg_input_error_info pg_input_is_valid random_normal record_larger \
+    record_smaller timestamptz_hash timestamptz_hash_extended to_bin to_oct to_regtypemod unicode_assigned \
+    unicode_version uuid_extract_timestamp uuid_extract_version uuidv4 uuidv7";
+
+/// `true` if a call with these arguments can only mean a function that came with PostgreSQL 16 or later.
+pub fn is_newer_than_15(name: &str, args: &[DataType]) -> bool {
+    match (name, args) {
+        ("random", [_, _]) | ("timezone", [_]) | ("generate_series", [_, _, _, _]) => true,
+        ("reverse" | "min" | "max", [DataType::Bytea]) | ("min" | "max", [DataType::Record]) => true,
+        _ => NAMES.split(' ').any(|newer| newer == name),
+    }
+}

@@ -1,0 +1,56 @@
+//! Functions and values that PostgreSQL 15 and the release before lack.
+
+use meridian_datum::func::is_newer_than_15;
+use meridian_datum::{DataType, Datum, Result, SqlError};
+use meridian_types::Gate;
+
+use super::{Binder, Resolver};
+use crate::expr::Expr;
+
+impl Resolver<'_> {
+    /// `true` if a user's function comes before the built-in one, because the session's version has no such function.
+    /// Stored SQL names users' functions by id, so a plain name there means the built-in one.
+    pub(super) fn gives_way(&self, name: &str, args: &[DataType]) -> bool {
+        self.stored.is_none() && is_newer_than_15(name, args) && !self.ctx.postgres_version().is_18()
+    }
+}
+
+impl Binder<'_> {
+    /// `true` if older nodes may get an expression, in a definition or in a part of the plan.
+    fn has_older_nodes(&self) -> bool {
+        !self.ctx.snapshot.has(Gate::Sql4) && self.resolver.stored.is_none() && !self.ctx.database.is_empty()
+    }
+
+    /// Refuses a function that older nodes lack.
+    pub(super) fn check_newer_function(&self, name: &str, args: &[DataType]) -> Result<()> {
+        match self.has_older_nodes() && is_newer_than_15(name, args) {
+            true => Err(during_upgrade(&format!("function {name}"))),
+            false => Ok(()),
+        }
+    }
+
+    /// Refuses a cast that older nodes lack, and a literal that they would misread.
+    pub(super) fn check_newer_cast(&self, value: &Expr, to: &DataType) -> Result<()> {
+        if !self.has_older_nodes() {
+            return Ok(());
+        }
+        let from = value.ty();
+        if from.is_integer() && *to == DataType::Bytea || from == DataType::Bytea && to.is_integer() {
+            return Err(during_upgrade("a cast between an integer and bytea"));
+        }
+        match value {
+            Expr::Const(Datum::Text(text), _)
+                if to.same_type(&DataType::Interval) && text.to_ascii_lowercase().contains("infinity") =>
+            {
+                Err(during_upgrade("an infinite interval"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// 0A000 for a feature that waits for [`Gate::Sql4`].
+pub fn during_upgrade(what: &str) -> SqlError {
+    let hint = format!("Upgrade all nodes, then run SET CLUSTER SETTING version = {}.", Gate::Sql4.version());
+    SqlError::unsupported(format!("{what} during an upgrade")).with_hint(hint)
+}
