@@ -5,6 +5,8 @@
 
 use crate::{DatabaseDesc, Object, TableDesc};
 
+const NEWER_LOCALE: &str = "ICU rules or the locale provider builtin";
+
 /// The first feature that is there.
 fn first<const N: usize>(features: [(bool, &'static str); N]) -> Option<&'static str> {
     features.into_iter().find_map(|(is_there, feature)| is_there.then_some(feature))
@@ -24,6 +26,7 @@ impl Object {
     pub fn beyond_15(&self) -> Option<&'static str> {
         first([
             // One line for each feature.
+            (matches!(self, Object::Collation(own) if own.locale.is_beyond_15()), NEWER_LOCALE),
         ])
     }
 }
@@ -33,6 +36,7 @@ impl DatabaseDesc {
     pub fn beyond_15(&self) -> Option<&'static str> {
         first([
             // One line for each feature.
+            (self.locale().is_beyond_15(), NEWER_LOCALE),
         ])
     }
 }

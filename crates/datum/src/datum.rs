@@ -131,6 +131,16 @@ impl Datum {
         }
     }
 
+    /// `true` if the value is an infinite interval, or has one among its elements or fields.
+    pub fn has_infinite_interval(&self) -> bool {
+        match self {
+            Datum::Interval(interval) => !interval.is_finite(),
+            Datum::Array(array) => array.elements().iter().any(Datum::has_infinite_interval),
+            Datum::Record(fields) => fields.iter().any(Datum::has_infinite_interval),
+            _ => false,
+        }
+    }
+
     /// Bytes on the heap that the value holds beyond its own size; for memory limits.
     pub fn heap_size(&self) -> usize {
         match self {

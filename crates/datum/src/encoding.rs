@@ -1,8 +1,11 @@
-//! Character encodings. The database keeps UTF-8; clients and files may have one with a byte for each character.
+//! Character encodings. The database keeps UTF-8; clients and files may have another one.
+
+mod euc;
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
+use self::euc::Euc;
 use crate::error::{Result, SqlError};
 use crate::state::SqlState;
 use crate::types::DataType;
@@ -14,7 +17,7 @@ pub enum Encoding {
     Utf8,
     /// Bytes that nothing is known of.
     SqlAscii,
-    /// One byte for each character.
+    /// One that is converted.
     Page(&'static CodePage),
     /// One that PostgreSQL converts and this database does not.
     Other,
@@ -41,15 +44,24 @@ impl Encoding {
     }
 }
 
-/// An encoding that has ASCII below 0x80, and one character for each other byte.
-#[derive(PartialEq, Eq)]
+/// An encoding in which the bytes below 0x80 are ASCII's characters, and part of no other.
 pub struct CodePage {
     /// PostgreSQL's name for it.
     pub name: &'static str,
     aliases: &'static str,
     /// From 0x80 on; `None` where a byte means nothing.
     upper: [Option<char>; 128],
+    /// Takes the place of `upper` where characters have several bytes.
+    euc: Option<&'static Euc>,
 }
+
+impl PartialEq for CodePage {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for CodePage {}
 
 impl std::fmt::Debug for CodePage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -99,9 +111,12 @@ static PAGES: LazyLock<Vec<CodePage>> = LazyLock::new(|| {
                 .next()
                 .filter(|c| !c.is_control()),
         };
-        CodePage { name, aliases, upper: std::array::from_fn(|at| character(0x80 + at as u8)) }
+        CodePage { name, aliases, upper: std::array::from_fn(|at| character(0x80 + at as u8)), euc: None }
     };
-    pages.map(page).into()
+    let wide = [("EUC_JP", "eucjp", &euc::JAPANESE), ("EUC_KR", "euckr", &euc::KOREAN)];
+    let wide =
+        wide.map(|(name, aliases, euc)| CodePage { name, aliases, upper: [None; 128], euc: Some(euc) });
+    pages.map(page).into_iter().chain(wide).collect()
 });
 
 /// The fields of a row say their own types, so a client's bytes would else decide how deep the stack gets.
@@ -125,6 +140,9 @@ impl CodePage {
         if bytes.is_ascii() {
             return Ok(bytes.into());
         }
+        if let Some(euc) = self.euc {
+            return Ok(euc.decode(bytes, self.name)?.into_bytes().into());
+        }
         let character = |byte: &u8| match byte.checked_sub(0x80) {
             None => Ok(char::from(*byte)),
             Some(at) => self.upper[usize::from(at)].ok_or_else(|| no_equivalent(&[*byte], self.name, "UTF8")),
@@ -132,12 +150,22 @@ impl CodePage {
         Ok(bytes.iter().map(character).collect::<Result<String>>()?.into_bytes().into())
     }
 
-    fn byte_of(&self, c: char) -> Option<u8> {
-        if c.is_ascii() {
-            Some(c as u8)
-        } else {
-            self.upper.iter().position(|known| *known == Some(c)).map(|at| 0x80 + at as u8)
+    /// The number of bytes that end with a whole character. The others wait for the next part of a stream.
+    pub fn whole_characters(&self, bytes: &[u8]) -> usize {
+        self.euc.map_or(bytes.len(), |euc| euc.whole_characters(bytes))
+    }
+
+    /// Appends the bytes of a character. `false` if it has none.
+    fn push(&self, c: char, out: &mut Vec<u8>) -> bool {
+        let before = out.len();
+        match self.euc {
+            _ if c.is_ascii() => out.push(c as u8),
+            Some(euc) => out.extend_from_slice(euc.bytes_of(c)),
+            None => {
+                out.extend(self.upper.iter().position(|known| *known == Some(c)).map(|at| 0x80 + at as u8))
+            }
         }
+        out.len() > before
     }
 
     /// UTF-8 as bytes of this encoding.
@@ -148,15 +176,24 @@ impl CodePage {
         if text.is_ascii() {
             return Ok(text.into());
         }
-        let byte = |c: char| {
-            self.byte_of(c).ok_or_else(|| no_equivalent(c.to_string().as_bytes(), "UTF8", self.name))
-        };
-        String::from_utf8_lossy(text).chars().map(byte).collect::<Result<Vec<u8>>>().map(Cow::Owned)
+        let mut out = Vec::with_capacity(text.len());
+        for c in String::from_utf8_lossy(text).chars() {
+            if !self.push(c, &mut out) {
+                return Err(no_equivalent(c.to_string().as_bytes(), "UTF8", self.name));
+            }
+        }
+        Ok(Cow::Owned(out))
     }
 
     /// The same with `?` for such a character, where an error would hide another.
     pub fn encode_lossily(&self, text: &[u8]) -> Vec<u8> {
-        String::from_utf8_lossy(text).chars().map(|c| self.byte_of(c).unwrap_or(b'?')).collect()
+        let mut out = Vec::with_capacity(text.len());
+        for c in String::from_utf8_lossy(text).chars() {
+            if !self.push(c, &mut out) {
+                out.push(b'?');
+            }
+        }
+        out
     }
 
     /// The binary form of a value, with its texts in this encoding, or [out of it](Self::decode).
@@ -219,7 +256,7 @@ impl CodePage {
 
 #[rustfmt::skip]
 const OTHERS: &[&str] = &[
-    "big5", "euccn", "eucjis2004", "eucjp", "euckr", "euctw", "gb18030", "gbk", "johab", "koi8u", "mskanji", "muleinternal",
+    "big5", "euccn", "eucjis2004", "euctw", "gb18030", "gbk", "johab", "koi8u", "mskanji", "muleinternal",
     "shiftjis", "shiftjis2004", "sjis", "uhc", "win932", "win936", "win949", "win950", "windows932", "windows936",
     "windows949", "windows950",
 ];

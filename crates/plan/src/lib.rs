@@ -57,6 +57,8 @@ use routine::Variables;
 
 pub use accesses::{Accesses, IndexRead};
 pub use bind::available::{PlannedPolicies, plan_merge, plan_policies};
+pub use bind::input::{named_type, plan_input_check};
+pub use bind::newer::during_upgrade;
 pub use bind::{
     SuccessorExprs, generated_columns, index_expressions, index_predicate, plan_successor, published_rows,
 };

@@ -1,6 +1,6 @@
 //! The definition of a collation, or of a database's default.
 
-use meridian_datum::collation::{ASCII, Collator, VERSION};
+use meridian_datum::collation::{ASCII, Collator, FULL_UNICODE, VERSION};
 use meridian_datum::{Result, SqlError};
 use prost::Message;
 
@@ -27,7 +27,17 @@ pub struct Locale {
     /// The tag whose rules apply in place of `icu`. Locales of earlier releases have none, and so keep their order.
     #[prost(string, optional, tag = "115")]
     pub canonical: Option<String>,
+    /// ICU's rules that change the order of `icu`.
+    #[prost(string, optional, tag = "350")]
+    pub icu_rules: Option<String>,
+    /// The locale of the provider `builtin`. Its order is that of the bytes.
+    #[prost(string, optional, tag = "351")]
+    pub builtin: Option<String>,
 }
+
+/// Begin the parts of a hint that have no fixed place.
+const RULES: char = '\u{1}';
+const BUILTIN: char = '\u{2}';
 
 /// The collator of one of libc's locales, as `de_DE.UTF-8`.
 fn of_libc(name: &str) -> Result<Option<Collator>> {
@@ -48,6 +58,29 @@ impl Locale {
         Locale { collate: "C".to_owned(), ctype: "C.UTF-8".to_owned(), ..Locale::default() }
     }
 
+    /// A locale of the provider `builtin`.
+    ///
+    /// # Errors
+    /// 42809 for a name that the provider lacks.
+    pub fn of_builtin(name: &str) -> Result<Locale> {
+        let (name, ctype) = match name {
+            "C" => ("C", "C"),
+            "C.UTF-8" | "C.UTF8" => ("C.UTF-8", "C.utf8"),
+            FULL_UNICODE => (FULL_UNICODE, "C.utf8"),
+            _ => {
+                let message = format!("invalid locale name \"{name}\" for builtin provider");
+                return Err(SqlError::new(meridian_datum::SqlState::WRONG_OBJECT_TYPE, message));
+            }
+        };
+        let (collate, ctype) = ("C".to_owned(), ctype.to_owned());
+        Ok(Locale { collate, ctype, builtin: Some(name.to_owned()), ..Locale::default() })
+    }
+
+    /// `true` if it has a part that PostgreSQL 15 and the release before lack.
+    pub fn is_beyond_15(&self) -> bool {
+        self.icu_rules.is_some() || self.builtin.is_some()
+    }
+
     /// The locale's rules as a collation.
     pub fn rules(&self) -> Result<Collation> {
         if let Some(icu) = &self.icu {
@@ -55,7 +88,13 @@ impl Locale {
                 Some(tag) => Collator::of_tag(tag, !self.is_nondeterministic)?,
                 None => Collator::new(icu, !self.is_nondeterministic)?,
             };
-            return Ok(Collation { collator: Some(collator), cases: Some(collator.name()), is_icu: true });
+            let cases = Some(collator.name());
+            let collator =
+                self.icu_rules.as_deref().map_or(Ok(collator), |rules| collator.with_rules(rules))?;
+            return Ok(Collation { collator: Some(collator), cases, is_icu: true });
+        }
+        if self.builtin.as_deref() == Some(FULL_UNICODE) {
+            return Ok(Collation { collator: None, cases: Some(FULL_UNICODE), is_icu: true });
         }
         let collator = of_libc(&self.collate)?;
         Ok(Collation {
@@ -80,17 +119,27 @@ impl Locale {
 
     /// The provider's letter in the system catalog.
     pub fn provider(&self) -> &'static str {
-        if self.icu.is_some() { "i" } else { "c" }
+        match (&self.icu, &self.builtin) {
+            (Some(_), _) => "i",
+            (None, Some(_)) => "b",
+            (None, None) => "c",
+        }
     }
 
     pub(super) fn to_hint(&self) -> String {
         let mut parts = vec![&*self.collate, &*self.ctype, self.version.as_deref().unwrap_or_default()];
         parts.extend(self.icu.iter().chain(&self.canonical).map(String::as_str));
-        parts.join("\0")
+        let marked = [(RULES, &self.icu_rules), (BUILTIN, &self.builtin)];
+        let marked =
+            marked.into_iter().filter_map(|(mark, part)| Some(format!("\0{mark}{}", part.as_ref()?)));
+        parts.join("\0") + &marked.collect::<String>()
     }
 
     pub(super) fn from_hint(text: &str) -> Locale {
-        let mut parts = text.split('\0').map(str::to_owned);
+        let marked =
+            |mark: char| text.split('\0').find_map(|part| part.strip_prefix(mark)).map(str::to_owned);
+        let mut parts =
+            text.split('\0').filter(|part| !part.starts_with([RULES, BUILTIN])).map(str::to_owned);
         Locale {
             collate: parts.next().unwrap_or_default(),
             ctype: parts.next().unwrap_or_default(),
@@ -98,6 +147,8 @@ impl Locale {
             icu: parts.next(),
             canonical: parts.next(),
             is_nondeterministic: false,
+            icu_rules: marked(RULES),
+            builtin: marked(BUILTIN),
         }
     }
 }

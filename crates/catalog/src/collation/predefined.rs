@@ -3,12 +3,15 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use meridian_datum::collation::VERSION;
+use meridian_datum::collation::{FULL_UNICODE, VERSION};
 
 use super::{C, DEFAULT, Locale};
 
 /// CLDR's locales, and the usual ones of libc. Indexes store oids, which follow from the order: add only at the end.
 const LOCALES: &str = include_str!("locales.txt");
+
+/// The oid of `pg_unicode_fast`, which the release before lacks.
+pub const UNICODE_FAST: u32 = 6411;
 
 /// The oid of the first collation that has no fixed one in PostgreSQL.
 const FIRST_OID: u32 = 12_340;
@@ -48,7 +51,11 @@ pub static ALL: LazyLock<Vec<Predefined>> = LazyLock::new(|| {
             all.push((format!("{name}-x-icu"), icu(name)));
         }
     }
-    let oids = [DEFAULT, C, C + 1].into_iter().chain(FIRST_OID..);
+    all.insert(
+        3,
+        ("pg_unicode_fast".to_owned(), Locale { builtin: Some(FULL_UNICODE.to_owned()), ..libc("C.utf8") }),
+    );
+    let oids = [DEFAULT, C, C + 1, UNICODE_FAST].into_iter().chain(FIRST_OID..);
     oids.zip(all).map(|(oid, (name, locale))| Predefined { oid, name, locale }).collect()
 });
 

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use icu_casemap::CaseMapper;
+use icu_casemap::options::{LeadingAdjustment, TitlecaseOptions};
 
 use super::{Collator, VERSION, text_of};
 use crate::func::Ty::{Any, Bool, Oid, Text};
@@ -12,6 +13,9 @@ use crate::{DataType, Datum, Result};
 
 /// Stands in the place of a collator's name where only the letters of ASCII have cases.
 pub const ASCII: &str = "C";
+
+/// Stands in the place of a collator's name for Unicode's full mappings, without a language.
+pub const FULL_UNICODE: &str = "PG_UNICODE_FAST";
 
 /// `(text, collator)`: [`Collator::key`].
 pub static KEY: FunctionDef = def("sort_key", &[Any, Text], Any, |_, a| Ok(collator(&a[1])?.key(&a[0])));
@@ -40,8 +44,21 @@ pub static UPPER: FunctionDef =
     def("upper", &[Text, Text], Text, |_, a| Ok(cased(text(a), language(a)?, true).into()));
 
 /// `(text, collator)`: `initcap` in the collator's language.
-pub static INITCAP: FunctionDef =
-    def("initcap", &[Text, Text], Text, |_, a| Ok(capitalized(text(a), language(a)?).into()));
+pub static INITCAP: FunctionDef = def("initcap", &[Text, Text], Text, |_, a| {
+    Ok(if a[1].as_str() == Some(FULL_UNICODE) { titled(text(a)) } else { capitalized(text(a), language(a)?) }
+        .into())
+});
+
+/// `(text, collator)`: `casefold` in the collator's language.
+pub static CASEFOLD: FunctionDef = def("casefold", &[Text, Text], Text, |_, a| {
+    Ok(Datum::from(match language(a)? {
+        None => text(a).to_ascii_lowercase(),
+        Some(of) if matches!(of.0.language.language.as_str(), "tr" | "az") => {
+            CaseMapper::new().fold_turkic_string(text(a)).into_owned()
+        }
+        Some(_) => CaseMapper::new().fold_string(text(a)).into_owned(),
+    }))
+});
 
 /// `(pattern)`: the regular expression, or the array of them, in which only ASCII has cases and classes.
 pub static ASCII_PATTERN: FunctionDef = def("ascii_pattern", &[Any], Any, |_, a| {
@@ -77,7 +94,24 @@ pub(super) fn collator(name: &Datum) -> Result<Collator> {
 }
 
 fn language(args: &[Datum]) -> Result<Option<Collator>> {
-    (args[1].as_str() != Some(ASCII)).then(|| collator(&args[1])).transpose()
+    match args[1].as_str() {
+        Some(ASCII) => Ok(None),
+        Some(FULL_UNICODE) => Collator::stored("und", VERSION).map(Some),
+        _ => collator(&args[1]).map(Some),
+    }
+}
+
+/// Each run of letters and digits in title case.
+fn titled(text: &str) -> String {
+    let mut options = TitlecaseOptions::default();
+    options.leading_adjustment = Some(LeadingAdjustment::None);
+    let (mapper, root) = (CaseMapper::new(), icu_locale_core::LanguageIdentifier::UNKNOWN);
+    let mut out = String::with_capacity(text.len());
+    for word in text.split_inclusive(|c: char| !c.is_alphanumeric()) {
+        meridian_budget::tick(word.len());
+        out.push_str(&mapper.titlecase_segment_with_only_case_data_to_string(word, &root, options));
+    }
+    out
 }
 
 fn cased(text: &str, language: Option<Collator>, is_upper: bool) -> String {

@@ -6,10 +6,13 @@
 mod functions;
 mod parts;
 mod samples;
+mod search;
 mod tag;
+mod tailoring;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -18,11 +21,14 @@ use icu_collator::CollatorBorrowed;
 use icu_locale_core::LanguageIdentifier;
 
 pub use self::functions::{
-    ASCII, ASCII_PATTERN, ICU_PATTERN, INITCAP, KEY, LABEL, LOWER, LOWER_EACH, TEXT, UPPER,
+    ASCII, ASCII_PATTERN, CASEFOLD, FULL_UNICODE, ICU_PATTERN, INITCAP, KEY, LABEL, LOWER, LOWER_EACH, TEXT,
+    UPPER,
 };
 pub use self::parts::{PARTS_KEY, PARTS_VALUE, is_document_without_texts, key_of_parts};
 pub use self::samples::check_sort_keys;
-pub use self::tag::canonical;
+pub use self::search::collated_search;
+pub use self::tag::{canonical, standard_form};
+use self::tailoring::Tailoring;
 use crate::compare::trim_blanks;
 use crate::plain::collated;
 pub use crate::plain::collated::{is_key, key_type};
@@ -33,6 +39,9 @@ pub const VERSION: &str = "49.0.2.4";
 
 /// Ends the [`Collator::name`] of a nondeterministic collator.
 const NONDETERMINISTIC: &str = " nondeterministic";
+
+/// Ends the rules that begin the [`Collator::name`] of a tailored collator. No tag has this character.
+const END_OF_RULES: char = '\u{1}';
 
 /// The order of one locale. Two collators are equal if they make the same keys.
 #[derive(Clone, Copy)]
@@ -45,6 +54,7 @@ struct Rules {
     is_for_search: bool,
     language: LanguageIdentifier,
     icu: CollatorBorrowed<'static>,
+    tailoring: Option<Tailoring>,
 }
 
 impl Collator {
@@ -60,6 +70,18 @@ impl Collator {
         Collator::stored(&[tag, suffix].concat(), VERSION)
     }
 
+    /// The same locale with ICU's rules of order, such as `&a < g`.
+    pub fn with_rules(self, rules: &str) -> Result<Collator> {
+        // Under these settings, the text that stands for a tailored letter would not sort as one letter.
+        if ["-ka-shifted", "-kn-true", "-kf-upper"].iter().any(|setting| self.name().contains(*setting)) {
+            return Err(SqlError::unsupported(format!(
+                "RULES with the settings of locale \"{}\"",
+                self.name()
+            )));
+        }
+        Collator::stored(&format!("{rules}{END_OF_RULES}{}", self.name()), VERSION)
+    }
+
     /// The collator that had this name and version.
     pub fn stored(name: &str, version: &str) -> Result<Collator> {
         // A collator only points into static tables, so each is kept for the life of the process.
@@ -71,7 +93,9 @@ impl Collator {
                 return Ok(*found);
             }
         }
-        let tag = name.trim_end_matches(NONDETERMINISTIC);
+        let (rules, tag) =
+            name.rsplit_once(END_OF_RULES).map_or((None, name), |(rules, tag)| (Some(rules), tag));
+        let tag = tag.trim_end_matches(NONDETERMINISTIC);
         let (language, icu) = tag::open(tag.trim_end_matches(tag::SEARCH))?;
         let rules = Rules {
             name: name.to_owned(),
@@ -80,6 +104,7 @@ impl Collator {
             is_for_search: tag.ends_with(tag::SEARCH),
             language,
             icu,
+            tailoring: rules.map(Tailoring::parse).transpose()?,
         };
         let new = Collator(Box::leak(Box::new(rules)));
         let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
@@ -122,13 +147,24 @@ impl Collator {
         collated::value(self.key_bytes(compared, self.0.is_deterministic), text)
     }
 
-    fn key_bytes(self, text: &str, breaks_ties: bool) -> Vec<u8> {
+    /// The text that the locale's order applies to.
+    fn prepared(self, text: &str) -> Cow<'_, str> {
         if self.0.is_for_search {
             check_searchable(text);
         }
+        self.0.tailoring.as_ref().map_or(Cow::Borrowed(text), |rules| Cow::Owned(rules.apply(text)))
+    }
+
+    /// `true` if the locale finds no difference.
+    fn are_equal(self, a: &str, b: &str) -> bool {
+        meridian_budget::tick(32 + a.len());
+        self.0.icu.compare(&self.prepared(a), &self.prepared(b)).is_eq()
+    }
+
+    fn key_bytes(self, text: &str, breaks_ties: bool) -> Vec<u8> {
         meridian_budget::reserve(8 * text.len());
         let mut key: Vec<u8> = Vec::with_capacity(4 * text.len() + 12);
-        let Ok(()) = self.0.icu.write_sort_key_to(text, &mut key);
+        let Ok(()) = self.0.icu.write_sort_key_to(&self.prepared(text), &mut key);
         if breaks_ties {
             // A sort key has no zero byte, so the text only breaks ties.
             key.push(0);

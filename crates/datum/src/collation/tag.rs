@@ -105,6 +105,11 @@ pub(super) fn normalized(locale: &str) -> Result<String> {
     Ok(joined(&language, settings))
 }
 
+/// A locale as the language tag that PostgreSQL 16 and later keep in its place.
+pub fn standard_form(locale: &str) -> Result<String> {
+    Ok(normalized(locale)?.replace("-true", ""))
+}
+
 fn joined(language: &LanguageIdentifier, settings: Settings) -> String {
     let mut tag = language.to_string();
     for (at, (key, value)) in settings.into_iter().enumerate() {

@@ -1,6 +1,6 @@
 //! Functions that tell about values of any type: `num_nulls`, `pg_column_size`.
 
-use super::registry::Ty::{Any, Int4};
+use super::registry::Ty::{Any, AnyElement, Int4, Oid};
 use super::registry::{FunctionDef, def};
 use crate::datum::Datum;
 use crate::large::StandIn;
@@ -35,7 +35,10 @@ fn stored_size(values: &[Datum]) -> usize {
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("any_value_transfn", &[AnyElement, AnyElement], AnyElement, |_, a| Ok(a[0].clone())),
     def("num_nulls", &[Any], Int4, |_, a| Ok(Datum::Int(nulls(a)))).variadic().on_null(),
     def("num_nonnulls", &[Any], Int4, |_, a| Ok(Datum::Int(a.len() as i64 - nulls(a)))).variadic().on_null(),
+    // No value lies in a TOAST table: the pieces of a large one are part of its own table.
+    def("pg_column_toast_chunk_id", &[Any], Oid, |_, _| Ok(Datum::Null)).stable(),
     def("pg_column_size", &[Any], Int4, |_, a| Ok(Datum::Int(size(&a[0]) as i64))).stable(),
 ];

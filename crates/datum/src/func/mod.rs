@@ -59,6 +59,7 @@ mod to_number;
 mod transition;
 mod trigrams;
 mod unaccent;
+mod unicode;
 mod uuid;
 mod zoned;
 
@@ -125,6 +126,7 @@ const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     transition::FUNCTIONS,
     trigrams::FUNCTIONS,
     unaccent::FUNCTIONS,
+    unicode::FUNCTIONS,
     uuid::FUNCTIONS,
     zoned::FUNCTIONS,
 ];

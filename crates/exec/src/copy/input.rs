@@ -41,6 +41,8 @@ pub struct CopyIn {
     /// The triggers of the statement have been called.
     has_begun: bool,
     needs_header: bool,
+    /// The first bytes of a character whose others come with the next piece.
+    undecoded: Vec<u8>,
     /// The line that HEADER has skipped, for hints.
     header: Vec<u8>,
     /// The lines of the batch's rows.
@@ -120,6 +122,7 @@ impl CopyIn {
             rows: 0,
             has_begun: false,
             needs_header,
+            undecoded: Vec::new(),
             header: Vec::new(),
             origins: Origins::default(),
             loader: Loader::default(),
@@ -165,7 +168,12 @@ impl CopyIn {
                     .with_hint("The data is in UTF-16. Save the file as UTF-8."));
             }
             None => self.records.feed(data),
-            Some(page) => self.records.feed(&page.decode(data)?),
+            Some(page) => {
+                self.undecoded.extend_from_slice(data);
+                let whole = page.whole_characters(&self.undecoded);
+                self.records.feed(&page.decode(&self.undecoded[..whole])?);
+                self.undecoded.drain(..whole);
+            }
         }
         self.take_records(false).await
     }
@@ -187,6 +195,10 @@ impl CopyIn {
     }
 
     async fn take_last(&mut self) -> Result<()> {
+        if let Some(page) = parts(&self.statement).format.page(&self.statement.eval.formats) {
+            // This fails if the stream ends within a character.
+            page.decode(&self.undecoded)?;
+        }
         match &self.tuples {
             Some(tuples) => tuples.finish()?,
             None => self.take_records(true).await?,

@@ -254,6 +254,9 @@ async fn call(stmt: &Statement, function: CatalogFunction, args: &[Datum]) -> Re
         }
         F::RewrittenTable => return Ok(Datum::Int(crate::ddl_event::rewrite(stmt, "oid")?.0.0.into())),
         F::RewriteReason => return Ok(Datum::Int(crate::ddl_event::rewrite(stmt, "reason")?.1)),
+        F::InputIsValid | F::InputErrorInfo | F::ToRegtypemod => {
+            return Box::pin(super::type_input::call(stmt, function, args)).await;
+        }
         F::TriggerDepth => return Ok(Datum::Int(stmt.trigger_depth.into())),
         F::NotificationQueueUsage => return stmt.session.queue_usage().await.map(Datum::Float8),
         F::ReceiptOutcome => {

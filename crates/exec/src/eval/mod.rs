@@ -13,6 +13,7 @@ mod membership;
 mod program;
 mod scalar;
 mod subquery;
+mod type_input;
 mod vector;
 
 use std::sync::LazyLock;

@@ -58,6 +58,8 @@ pub struct IndexWriter {
     is_primary: bool,
     /// `false` while older nodes may read the rows, so that large values must stay in them.
     makes_pieces: bool,
+    /// `true` while older nodes may read the rows, which would take an infinite interval for a finite one.
+    refuses_infinity: bool,
     /// The value's columns, sorted by id. A unique entry whose key omits the suffix uses `value_with_suffix` instead.
     value: Vec<ValuePart>,
     value_with_suffix: Vec<ValuePart>,
@@ -122,6 +124,7 @@ impl IndexWriter {
             nulls_equal: index.nulls_equal,
             is_primary,
             makes_pieces: catalog.has(Gate::Catalog3),
+            refuses_infinity: !catalog.has(Gate::Sql4),
             value,
             value_with_suffix,
             stored: Stored::of(catalog, table, index)?,
@@ -249,6 +252,9 @@ impl IndexWriter {
     /// # Errors
     /// An expression raises an error, so the row cannot be written.
     pub(crate) fn full<'r>(&self, row: &'r [Datum]) -> Result<Cow<'r, [Datum]>> {
+        if self.refuses_infinity && row.iter().any(Datum::has_infinite_interval) {
+            return Err(meridian_plan::during_upgrade("storing an infinite interval"));
+        }
         self.stored.full(row).map_err(|e| self.refusal(e))
     }
 

@@ -25,6 +25,7 @@ impl CatalogFunction {
             || matches!(self, F::Sleep | F::SleepFor | F::SleepUntil | F::ExportSnapshot)
             || matches!(self, F::Notify | F::NotificationQueueUsage | F::TriggerDepth)
             || matches!(self, F::ReceiptOutcome | F::RewrittenTable | F::RewriteReason)
+            || matches!(self, F::InputIsValid | F::InputErrorInfo | F::ToRegtypemod)
             || self.is_about_slots()
             || self.is_about_counts()
             || self.is_about_large_objects()

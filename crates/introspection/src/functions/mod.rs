@@ -114,6 +114,9 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::NotificationQueueUsage
         | F::ReceiptOutcome
         | F::TriggerDepth
+        | F::InputIsValid
+        | F::InputErrorInfo
+        | F::ToRegtypemod
         | F::RewrittenTable
         | F::RewriteReason
         | F::Sleep
@@ -249,6 +252,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::PartitionLeaves
         | F::PartitionLevels => partition::evaluate(function, args, scope),
         F::GetViewdef | F::GetRuledef => view::evaluate(function, args, scope),
+        F::BaseType => Ok(reg::base_type(&args[0], scope)),
         F::SequenceParameters => describe::sequence_parameters(&args[0], scope),
         F::IdentifyObject | F::ObjectAsAddress => {
             crate::pg_catalog::identity::evaluate(function, args, scope.snapshot)

@@ -118,6 +118,18 @@ pub(super) fn type_text_in(oid: u32, scope: Scope<'_>) -> Option<String> {
     Some(if ty.is_array() { format!("{name}[]") } else { name })
 }
 
+/// `pg_basetype`: the type beneath all domains, or NULL for an oid of no type.
+pub(super) fn base_type(of: &Datum, scope: Scope<'_>) -> Datum {
+    let oid = of.as_int().unwrap_or_default() as u32;
+    let mut ty = scope.snapshot.user_type(oid);
+    while let Some(DataType::User(domain)) = &ty
+        && let Some(base) = domain.base().cloned()
+    {
+        ty = Some(base);
+    }
+    ty.map(|ty| ty.oid()).or_else(|| type_text_in(oid, scope).map(|_| oid)).map(i64::from).into()
+}
+
 /// The name of a built-in type. Those of extensions have a schema.
 pub(super) fn builtin_type_text(ty: &DataType, scope: Scope<'_>) -> String {
     let extension = extension_of_type(ty);

@@ -395,6 +395,14 @@ catalog_functions! {
     ToRegclass -> RegClass: "to_regclass"(Text);
     /// A type by name, or NULL.
     ToRegtype -> RegType: "to_regtype"(Text);
+    /// `to_regtypemod(name)`
+    ToRegtypemod -> Int4: "to_regtypemod"(Text);
+    /// `pg_basetype(type)`
+    BaseType -> RegType: "pg_basetype"(RegType);
+    /// `pg_input_is_valid(text, type)`
+    InputIsValid -> Bool: "pg_input_is_valid"(Text, Text);
+    /// `pg_input_error_info(text, type)`
+    InputErrorInfo -> Record: "pg_input_error_info"(Text, Text);
     /// A function by name, or NULL.
     ToRegproc -> RegProc: "to_regproc"(Text);
     /// A schema by name, or NULL.

@@ -23,6 +23,7 @@ pub(super) enum A {
     OidVector,
     Int4Array,
     Class,
+    RegType,
     /// An object by name or by oid, whichever the caller has.
     Object,
 }
@@ -46,6 +47,7 @@ impl A {
             A::Lsn => lsn_type(),
             A::OidVector => DataType::OidVector,
             A::Int4Array => R::Int4Array.data_type(),
+            A::RegType => DataType::RegType,
             A::Class => DataType::RegClass,
             A::Object if actual.is_string() => DataType::Text,
             A::Object => DataType::Oid,

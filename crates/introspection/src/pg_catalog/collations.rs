@@ -30,10 +30,11 @@ fn rows_of<'a>(table: &VirtualTable, entries: impl Iterator<Item = Entry<'a>>) -
     let mut rows = Maker::new(
         table,
         "oid collname collnamespace collowner collprovider collisdeterministic collencoding collcollate collctype \
-         colliculocale collversion",
+         colliculocale collversion collicurules",
     );
     for (id, name, schema, owner, locale) in entries {
-        let named = |name: &str| if name.is_empty() { Datum::Null } else { text(name) };
+        let named =
+            |name: &str| if name.is_empty() || locale.builtin.is_some() { Datum::Null } else { text(name) };
         rows.push([
             oid(id),
             text(name),
@@ -44,8 +45,9 @@ fn rows_of<'a>(table: &VirtualTable, entries: impl Iterator<Item = Entry<'a>>) -
             if id <= C + 1 || locale.icu.is_some() { int(-1) } else { super::types::encoding() },
             named(&locale.collate),
             named(&locale.ctype),
-            locale.icu.as_deref().into(),
+            locale.icu.as_deref().or(locale.builtin.as_deref()).into(),
             locale.version.as_deref().into(),
+            locale.icu_rules.as_deref().into(),
         ]);
     }
     rows.finish()

@@ -16,7 +16,7 @@ pub(super) fn pg_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
         "oid datname datdba encoding datlocprovider datallowconn datconnlimit dattablespace datcollate datctype \
-         daticulocale datcollversion datistemplate",
+         daticulocale daticurules datcollversion datistemplate",
     );
     for d in ctx.scope.snapshot.databases() {
         let locale = d.locale();
@@ -31,7 +31,8 @@ pub(super) fn pg_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             oid(DEFAULT_TABLESPACE),
             text(locale.collate),
             text(locale.ctype),
-            locale.icu.into(),
+            locale.icu.or(locale.builtin).into(),
+            locale.icu_rules.into(),
             locale.version.into(),
             flag(d.is_template()),
         ]);

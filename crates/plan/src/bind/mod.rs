@@ -57,6 +57,7 @@ mod hstore;
 mod inheritance;
 mod inline;
 mod inline_rows;
+pub(crate) mod input;
 mod insert;
 mod interval;
 mod join;

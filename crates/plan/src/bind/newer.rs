@@ -8,6 +8,11 @@ use super::{Binder, Resolver};
 use crate::expr::Expr;
 
 impl Resolver<'_> {
+    /// `true` if older nodes may get an expression, in a definition or in a part of the plan.
+    pub(in crate::bind) fn has_older_nodes(&self) -> bool {
+        !self.ctx.snapshot.has(Gate::Sql4) && self.stored.is_none() && !self.ctx.database.is_empty()
+    }
+
     /// `true` if a user's function comes before the built-in one, because the session's version has no such function.
     /// Stored SQL names users' functions by id, so a plain name there means the built-in one.
     pub(super) fn gives_way(&self, name: &str, args: &[DataType]) -> bool {
@@ -16,14 +21,14 @@ impl Resolver<'_> {
 }
 
 impl Binder<'_> {
-    /// `true` if older nodes may get an expression, in a definition or in a part of the plan.
-    fn has_older_nodes(&self) -> bool {
-        !self.ctx.snapshot.has(Gate::Sql4) && self.resolver.stored.is_none() && !self.ctx.database.is_empty()
+    /// Refuses a feature that older nodes lack.
+    pub(in crate::bind) fn check_upgraded(&self, what: &str) -> Result<()> {
+        if self.resolver.has_older_nodes() { Err(during_upgrade(what)) } else { Ok(()) }
     }
 
     /// Refuses a function that older nodes lack.
     pub(super) fn check_newer_function(&self, name: &str, args: &[DataType]) -> Result<()> {
-        match self.has_older_nodes() && is_newer_than_15(name, args) {
+        match self.resolver.has_older_nodes() && is_newer_than_15(name, args) {
             true => Err(during_upgrade(&format!("function {name}"))),
             false => Ok(()),
         }
@@ -31,7 +36,7 @@ impl Binder<'_> {
 
     /// Refuses a cast that older nodes lack, and a literal that they would misread.
     pub(super) fn check_newer_cast(&self, value: &Expr, to: &DataType) -> Result<()> {
-        if !self.has_older_nodes() {
+        if !self.resolver.has_older_nodes() {
             return Ok(());
         }
         let from = value.ty();

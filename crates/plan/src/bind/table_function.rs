@@ -549,6 +549,12 @@ impl Binder<'_> {
                     outputs,
                 ))
             }
+            "pg_input_error_info" => {
+                let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
+                let outputs =
+                    ["message", "detail", "hint", "sql_error_code"].map(|n| (Arc::from(n), DataType::Text));
+                Ok((SetFunction::Given(vec![DataType::Text; 4].into()), vec![call], outputs.to_vec()))
+            }
             "pg_sequence_parameters" => {
                 let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
                 let outputs =

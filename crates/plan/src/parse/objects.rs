@@ -126,6 +126,7 @@ const BOUND_OPTIONS: [&str; 9] = [
     "lc_ctype",
     "locale_provider",
     "icu_locale",
+    "icu_rules",
     "builtin_locale",
     "collation_version",
 ];
@@ -219,7 +220,7 @@ fn database_option(option: &str, value: Option<&str>) -> Result<()> {
             _ => false,
         }
     };
-    let known = ["encoding", "owner", "tablespace", "strategy", "allow_connections", "icu_rules", "oid"];
+    let known = ["encoding", "owner", "tablespace", "strategy", "allow_connections", "oid"];
     if !known.contains(&option) {
         let message = format!("option \"{option}\" not recognized");
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));

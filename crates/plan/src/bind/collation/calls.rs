@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use meridian_catalog::collation::{DEFAULT, is_collatable};
-use meridian_datum::collation::{INITCAP, LOWER, UPPER, has_keys, is_document_without_texts};
+use meridian_datum::collation::{
+    CASEFOLD, INITCAP, LOWER, UPPER, collated_search, has_keys, is_document_without_texts,
+};
 use meridian_datum::{
     AggregateFn, DataType, Datum, ResolvedFunction, Result, SqlError, SqlState, lookup_aggregate,
     lookup_function, lookup_operator, lookup_ordered_set,
@@ -37,7 +39,11 @@ fn need_of(name: &str) -> Option<Need> {
 
 /// The number of a call's first arguments that it compares, or puts in their place.
 fn compared_arguments(name: &str) -> usize {
-    if name == "array_replace" { 3 } else { 2 }
+    match name {
+        "array_replace" => 3,
+        "array_sort" => 1,
+        _ => 2,
+    }
 }
 
 /// The kind of search that a function makes, if it matches parts of texts.
@@ -112,9 +118,12 @@ impl Binder<'_> {
         if self.verbatim || !(may_collate || (has_cases(name) && has_name())) {
             return Ok(self.folded(function, args));
         }
-        if let [first, second, ..] = args.as_slice()
-            && let Some(keying) = self.keying_of_call(name, [first, second])?
-        {
+        let keying = match args.as_slice() {
+            [array, ..] if name == "array_sort" => self.keying(&self.shape(array)?, Need::Order)?,
+            [first, second, ..] => self.keying_of_call(name, [first, second])?,
+            _ => None,
+        };
+        if let Some(keying) = keying {
             let derived = self.common_collation(&args)?;
             let call = self.over_key_arguments(&function, args, &keying)?;
             return self.labelled(call, derived);
@@ -135,17 +144,35 @@ impl Binder<'_> {
             ("lower", [_]) => self.cased(&LOWER, function, args, derived)?,
             ("upper", [_]) => self.cased(&UPPER, function, args, derived)?,
             ("initcap", [_]) => self.cased(&INITCAP, function, args, derived)?,
+            ("casefold", [_]) => self.cased(&CASEFOLD, function, args, derived)?,
             ("=", [_, _]) if self.draft.collations.in_filter => self.equality(function, args)?,
             ("~~*" | "!~~*", [_, _]) => self.ilike(function, args, derived)?,
             // Without a delimiter, nothing is searched for.
             ("string_to_array", [_, Expr::Const(Datum::Null, _)]) => self.folded(function, args),
-            _ => {
-                self.check_search(name, derived)?;
-                self.collate_pattern(name, &mut args, derived);
-                self.folded(function, args)
-            }
+            _ => self.search(function, args, derived)?,
         };
         self.labelled(call, derived)
+    }
+
+    /// A call that may match parts of texts.
+    fn search(
+        &mut self,
+        mut function: ResolvedFunction,
+        mut args: Vec<Expr>,
+        derived: Derived,
+    ) -> Result<Expr> {
+        let name = function.def.name;
+        if let Some(def) = collated_search(name).filter(|_| function.def.extension.is_empty())
+            && let Some(collator) = self.collator(derived, Need::Equality)?
+        {
+            self.check_upgraded("a search under a nondeterministic collation")?;
+            args.push(Expr::Const(Datum::text(collator.name()), DataType::Text));
+            function.arg_types.push(DataType::Text);
+            return Ok(self.folded(ResolvedFunction { def, ..function }, args));
+        }
+        self.check_search(name, derived)?;
+        self.collate_pattern(name, &mut args, derived);
+        Ok(self.folded(function, args))
     }
 
     /// How a function or an operator makes keys of its operands, if it compares them and a collation changes that.
@@ -176,7 +203,7 @@ impl Binder<'_> {
             false => lookup_operator(name, types.first(), &types[1])?,
         };
         let call = self.folded(of_keys, args);
-        let gives_keys = matches!(name, "array_remove" | "array_replace");
+        let gives_keys = matches!(name, "array_remove" | "array_replace" | "array_sort");
         Ok(if gives_keys { collated::text(call, function.result_type.clone()) } else { call })
     }
 

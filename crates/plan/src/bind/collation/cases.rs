@@ -46,7 +46,7 @@ fn is_regular(name: &str) -> bool {
 
 /// `true` for a function or an operator that depends on cases or classes.
 pub(super) fn has_cases(name: &str) -> bool {
-    matches!(name, "lower" | "upper" | "initcap" | "~~*" | "!~~*") || is_regular(name)
+    matches!(name, "lower" | "upper" | "initcap" | "casefold" | "~~*" | "!~~*") || is_regular(name)
 }
 
 /// `true` for constant patterns that match alike under all collations. They stay constants, so that indexes serve them.

@@ -143,6 +143,9 @@ impl Resolver<'_> {
             let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", name.join("."));
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         };
+        if oid == meridian_catalog::collation::predefined::UNICODE_FAST && self.has_older_nodes() {
+            return Err(super::newer::during_upgrade("the collation pg_unicode_fast"));
+        }
         if ctx.snapshot.object(ObjectId(oid)).is_some() {
             self.note_type_use(ObjectId(oid));
         }

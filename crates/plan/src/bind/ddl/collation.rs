@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meridian_catalog::collation::{CollationDesc, DEFAULT, Locale};
 use meridian_catalog::{Object, ObjectId, Relation, TableRef};
+use meridian_datum::collation::FULL_UNICODE;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_types::Gate;
 
@@ -50,7 +51,7 @@ impl DdlBinder<'_> {
         }
     }
 
-    fn defined_locale(&self, options: &[Setting]) -> Result<Locale> {
+    fn defined_locale(&mut self, options: &[Setting]) -> Result<Locale> {
         let conflict = || SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options");
         for (at, option) in options.iter().enumerate() {
             match option.name.as_str() {
@@ -61,8 +62,8 @@ impl DdlBinder<'_> {
                         conflict().with_detail("FROM cannot be specified together with any other options.")
                     );
                 }
-                "locale" | "lc_collate" | "lc_ctype" | "provider" | "deterministic" | "version" => {}
-                "rules" => return Err(SqlError::unsupported("RULES of a collation")),
+                "locale" | "lc_collate" | "lc_ctype" | "provider" | "deterministic" | "version" | "rules" => {
+                }
                 name => {
                     let message = format!("collation attribute \"{name}\" not recognized");
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -94,18 +95,41 @@ impl DdlBinder<'_> {
         match value("provider").map(|name| name.to_ascii_lowercase()).as_deref() {
             Some("icu") => {
                 let name = needed("locale")?;
-                (locale.canonical, locale.icu) = (self.canonical_locale(&name)?, Some(name));
+                (locale.canonical, locale.icu) =
+                    (self.canonical_locale(&name)?, Some(self.kept_locale(name)?));
+            }
+            // Under 15, the provider's other locales are those of libc, which pg_dump 15 can write.
+            Some("builtin")
+                if self.postgres_version().is_18() || value("locale").as_deref() == Some(FULL_UNICODE) =>
+            {
+                locale = Locale { version: locale.version, ..Locale::of_builtin(&needed("locale")?)? };
             }
             None | Some("libc" | "builtin") => {
                 (locale.collate, locale.ctype) = (needed("lc_collate")?, needed("lc_ctype")?)
             }
             Some(other) => return Err(invalid(format!("unrecognized collation provider: {other}"))),
         }
+        locale.icu_rules = options.iter().find(|o| o.name == "rules").map(Setting::text);
+        if locale.icu_rules.is_some() && locale.icu.is_none() {
+            return Err(invalid("ICU rules cannot be specified unless locale provider is ICU"));
+        }
         if is_nondeterministic && locale.icu.is_none() {
             let message = "nondeterministic collations not supported with this provider";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         Ok(locale)
+    }
+
+    /// The spelling of an ICU locale in the catalog. Since PostgreSQL 16 that is its language tag.
+    fn kept_locale(&mut self, name: String) -> Result<String> {
+        if !self.postgres_version().is_18() {
+            return Ok(name);
+        }
+        let tag = meridian_datum::collation::standard_form(&name)?;
+        if tag != name {
+            self.effects.notices.push(format!("using standard form \"{tag}\" for ICU locale \"{name}\""));
+        }
+        Ok(tag)
     }
 
     /// [`Locale::canonical`] of a new locale of the provider ICU.

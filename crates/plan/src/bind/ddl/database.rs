@@ -36,7 +36,8 @@ impl DdlBinder<'_> {
         hints.extend(template_hint(name, option("is_template").as_deref())?);
         let template = self.template(option("template").as_deref().unwrap_or(TEMPLATE))?;
         let inherited = template.map_or_else(Locale::of_cluster, DatabaseDesc::locale);
-        let locale = new_locale(inherited, &option, &|name| self.canonical_locale(name))?;
+        let locale =
+            new_locale(inherited, &option, &|name| self.canonical_locale(name), self.postgres_version())?;
         let (template, regions) = (template.filter(|d| self.has_contents(d)), new_regions(regions)?);
         if let Some(template) = template {
             if template.collation() != locale.as_default()? {
@@ -158,10 +159,15 @@ fn new_locale(
     mut locale: Locale,
     option: &dyn Fn(&str) -> Option<String>,
     canonical: &dyn Fn(&str) -> Result<Option<String>>,
+    version: meridian_datum::PostgresVersion,
 ) -> Result<Locale> {
     let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     let part = |name: &str| option(name).or_else(|| option("locale"));
     let (inherited, inherited_tag) = (locale.icu.take(), locale.canonical.take());
+    let inherited_rules = locale.icu_rules.take();
+    if option("locale_provider").is_some() {
+        locale.builtin = None;
+    }
     locale.collate = part("lc_collate").unwrap_or(locale.collate);
     locale.ctype = part("lc_ctype").unwrap_or(locale.ctype);
     match option("locale_provider")
@@ -173,14 +179,25 @@ fn new_locale(
             let missing = || SqlError::invalid_parameter("ICU locale must be specified");
             locale.canonical = part("icu_locale").map_or(Ok(inherited_tag), |name| canonical(&name))?;
             locale.icu = Some(part("icu_locale").or(inherited).ok_or_else(missing)?);
+            locale.icu_rules = option("icu_rules").or(inherited_rules);
+        }
+        _ if option("icu_rules").is_some() => {
+            return invalid("ICU rules cannot be specified unless locale provider is ICU".to_owned());
         }
         _ if option("icu_locale").is_some() => {
             return invalid("ICU locale cannot be specified unless locale provider is ICU".to_owned());
         }
         // Every locale of PostgreSQL 17's own provider has the order of bytes.
         Some("builtin") => {
+            let name = part("builtin_locale");
             locale = Locale::of_cluster();
-            locale.ctype = part("builtin_locale").filter(|name| name == "C").unwrap_or(locale.ctype);
+            locale.ctype = name.clone().filter(|name| name == "C").unwrap_or(locale.ctype);
+            // Under 15, the provider's other locales are those of libc, which pg_dump 15 can write.
+            if let Some(name) =
+                name.filter(|name| version.is_18() || name == meridian_datum::collation::FULL_UNICODE)
+            {
+                locale.builtin = Locale::of_builtin(&name)?.builtin;
+            }
         }
         None | Some("libc") => {
             locale.rules().map_err(|e| SqlError::new(SqlState::WRONG_OBJECT_TYPE, e.message.to_string()))?;
