@@ -10,7 +10,7 @@ use super::registry::{FunctionDef, def};
 use crate::datum::Datum;
 
 /// The release of Unicode in the data of the ICU crates, which the manifest pins.
-const VERSION: &str = "17.0";
+const VERSION: &str = "18.0";
 
 fn is_assigned(c: char) -> bool {
     CodePointMapData::<GeneralCategory>::new().get(c) != GeneralCategory::Unassigned

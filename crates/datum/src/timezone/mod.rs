@@ -93,7 +93,11 @@ impl TimeZone {
     /// The meaning of an abbreviation that this zone has had at some time, such as `LMT`.
     pub(crate) fn own_abbreviation(&self, word: &str) -> Option<TimeZone> {
         let TimeZone::Named(zone) = self else { return None };
-        zone.offset_of(word, 0).map(|_| TimeZone::Abbreviated(zone.clone(), word.to_ascii_uppercase().into()))
+        let (first, last) = (zone.offset_of(word, unix(i64::MIN))?, zone.offset_of(word, unix(0))?);
+        Some(match first == last {
+            true => TimeZone::Fixed(first),
+            false => TimeZone::Abbreviated(zone.clone(), word.to_ascii_uppercase().into()),
+        })
     }
 
     /// Whether daylight saving time holds at the present, which is `now`.

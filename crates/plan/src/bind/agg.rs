@@ -104,6 +104,7 @@ impl Binder<'_> {
             return Ok((Aggregation::Defined(folding), args));
         }
         let types: Vec<DataType> = args.iter().map(|(a, _)| a.ty()).collect();
+        self.check_newer_function(&call.name, &types).at(call.position)?;
         let function = lookup_aggregate(&call.name, &types).at(call.position)?;
         let mut cast = Vec::with_capacity(args.len());
         for ((a, p), t) in args.into_iter().zip(&function.arg_types) {
