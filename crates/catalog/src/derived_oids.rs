@@ -28,3 +28,8 @@ pub fn interleave_oid(table: &TableDesc) -> u32 {
 pub fn interleave_name(table: &TableDesc) -> String {
     format!("{}_parent_fkey", table.name)
 }
+
+/// The oids of the four triggers by which PostgreSQL would enforce a foreign key.
+pub fn key_trigger_oids(key: u32) -> [u32; 4] {
+    [0, 1, 2, 3].map(|number: u8| derived_oid("key trigger", &[&key.to_be_bytes(), &[number]]))
+}

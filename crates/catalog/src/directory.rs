@@ -47,8 +47,10 @@ pub(crate) fn of_table(table: &TableDesc) -> Vec<u32> {
     }
     entries.extend(table.checks.iter().flat_map(|check| [check.oid, of_name(&check.name)]));
     entries.extend(table.foreign_keys.iter().flat_map(|key| [key.oid, of_name(&key.name)]));
+    let keys = table.foreign_keys.iter().map(|key| key.oid).chain(table.interleave.map(|_| interleave_oid(table)));
+    entries.extend(keys.flat_map(crate::key_trigger_oids));
     entries.extend(identity_sequences(table).flat_map(|sequence| [sequence.oid, of_name(&sequence.name)]));
-    entries.extend(table.notes.triggers.iter().map(|trigger| trigger.oid));
+    entries.extend(table.notes.triggers.iter().flat_map(|trigger| [trigger.oid, of_name(&trigger.name)]));
     entries.extend(table.notes.security.policies.iter().map(|policy| policy.oid));
     let with_default = table.columns.iter().filter(|column| column.default.is_some());
     entries.extend(with_default.map(|column| default_oid(table.id.into(), column.id)));

@@ -34,7 +34,7 @@ fn view() -> ViewDesc {
     let query = Sql {
         text: "SELECT \"\0 1\" FROM \"\0 0\"".into(),
         refs: vec![(CUSTOMERS.into(), Part::Whole), (CUSTOMERS.into(), Part::Column(ColumnId(2)))],
-        memo: Default::default(),
+        ..Sql::default()
     };
     ViewDesc {
         head: head(17_001, "emails"),

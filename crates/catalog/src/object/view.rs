@@ -25,6 +25,9 @@ pub struct Sql {
     pub text: String,
     /// What the markers stand for.
     pub refs: Vec<(ObjectId, Part)>,
+    /// For each column of a view's query, the relation and the column that it shows unchanged, or zeros. Empty for other
+    /// texts, and for views that were made before [`Gate::Sql4`](meridian_types::Gate::Sql4) opened.
+    pub origins: Vec<(ObjectId, ColumnId)>,
     /// What the planner makes of it.
     pub memo: Memo,
 }
@@ -191,6 +194,16 @@ pub(crate) struct SqlRecord {
     text: String,
     #[prost(message, repeated, tag = "2")]
     refs: Vec<RefRecord>,
+    #[prost(message, repeated, tag = "315")]
+    origins: Vec<OriginRecord>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct OriginRecord {
+    #[prost(uint32, tag = "1")]
+    relation: u32,
+    #[prost(uint32, tag = "2")]
+    column: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -207,7 +220,8 @@ impl SqlRecord {
             .refs
             .iter()
             .map(|(object, part)| RefRecord { object: object.0, part: Some(PartRecord::of(*part)) });
-        SqlRecord { text: sql.text.clone(), refs: refs.collect() }
+        let origins = sql.origins.iter().map(|(id, column)| OriginRecord { relation: id.0, column: column.0 });
+        SqlRecord { text: sql.text.clone(), refs: refs.collect(), origins: origins.collect() }
     }
 
     pub(crate) fn sql(self) -> Result<Sql, CodecError> {
@@ -215,7 +229,9 @@ impl SqlRecord {
             let part = r.part.ok_or(CodecError::Missing("the part of a reference"))?;
             Ok((ObjectId(r.object), part.part()?))
         });
-        Ok(Sql { refs: refs.collect::<Result<_, CodecError>>()?, text: self.text, memo: Memo::default() })
+        let origins = self.origins.iter().map(|o| (ObjectId(o.relation), ColumnId(o.column))).collect();
+        let refs = refs.collect::<Result<_, CodecError>>()?;
+        Ok(Sql { text: self.text, refs, origins, memo: Memo::default() })
     }
 }
 

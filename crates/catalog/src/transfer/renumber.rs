@@ -114,9 +114,12 @@ impl Renumber<'_> {
     }
 
     fn sql(&self, sql: Sql) -> Sql {
-        let Sql { text, refs, memo } = sql;
+        let Sql { text, refs, mut origins, memo } = sql;
+        for (relation, _) in origins.iter_mut().filter(|(id, _)| id.0 >= crate::ids::FIRST_USER_OID) {
+            *relation = self.of_object(*relation);
+        }
         let refs = refs.into_iter().map(|(object, part)| (self.of_object(object), self.part(part)));
-        Sql { text: self.text(text), refs: refs.collect(), memo }
+        Sql { text: self.text(text), refs: refs.collect(), origins, memo }
     }
 
     fn part(&self, part: Part) -> Part {

@@ -23,6 +23,13 @@ fn version(_: &EvalContext, row: &[Datum]) -> Result<Datum> {
     Ok(if is_there { Datum::Int(i64::from((digest(row) as u32).max(1))) } else { Datum::Null })
 }
 
+/// `meridian_computed_ctid(columns...)`: a `ctid` of six bytes for a row of a system catalog, which has no key.
+fn computed_ctid(_: &EvalContext, row: &[Datum]) -> Result<Datum> {
+    let is_there = row.first().is_some_and(|first| !first.is_null());
+    let number = if is_there { Datum::Int((digest(row) >> 83) as i64 + 1) } else { Datum::Null };
+    Ok(tid::of_key(&[number], digest))
+}
+
 /// `meridian_row_id(key, ...)`: the `ctid` of release 0.2, whose nodes name this function in their fragments.
 fn id(_: &EvalContext, key: &[Datum]) -> Result<Datum> {
     let (high, low) = match key {
@@ -38,6 +45,7 @@ fn id(_: &EvalContext, key: &[Datum]) -> Result<Datum> {
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("meridian_ctid", &[Any], TID, |_, key| Ok(tid::of_key(key, digest))).variadic().on_null(),
+    def("meridian_computed_ctid", &[Any], TID, computed_ctid).variadic().on_null(),
     def("meridian_row_id", &[Any], Text, id).variadic().on_null(),
     def("meridian_row_version", &[Any], Oid, version).variadic().on_null(),
 ];

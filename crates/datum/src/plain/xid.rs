@@ -179,11 +179,9 @@ pub(super) const CASTS: &[Cast] = &[
 comparisons!(&[X, X], &[X8, X8], &[C, C]);
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    // Monitors ask how near the catalog's horizons, which are all 0, are to a wraparound. There is none.
-    def("mxid_age", &[X], Ty::Int4, |_, a| match number(&a[0]) {
-        0 => Ok(Datum::Int(0)),
-        _ => Err(SqlError::unsupported("the age of a transaction")),
-    }),
+    // Nothing wraps around, and numbers do not tell which transaction is older. A tool that asks the catalogs for the
+    // rows that are at most as old as its last visit therefore gets all.
+    def("mxid_age", &[X], Ty::Int4, |_, _| Ok(Datum::Int(0))),
     def("pg_snapshot_xmin", &[S], X8, |_, a| Ok(wide(parts(&a[0])[0]))),
     def("pg_snapshot_xmax", &[S], X8, |_, a| Ok(wide(parts(&a[0])[1]))),
     def("pg_visible_in_snapshot", &[X8, S], Ty::Bool, IS_VISIBLE),

@@ -394,11 +394,12 @@ impl Binder<'_> {
             .columns
             .iter()
             .zip(&cols)
-            .map(|((n, ty), id)| ScopeColumn {
+            .enumerate()
+            .map(|(at, ((n, ty), id))| ScopeColumn {
                 name: n.clone(),
                 expr: Expr::column(*id, ty.clone()),
                 hidden: false,
-                origin: (0, 0),
+                origin: entry.origins.get(at).copied().unwrap_or_default(),
             })
             .collect();
         match alias {

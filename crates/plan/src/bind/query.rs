@@ -378,8 +378,9 @@ impl Binder<'_> {
             };
             let columns = cte_columns(&name, &bound, cte)?;
             let uses = uses.get(&name).copied().unwrap_or(0) - own.unwrap_or(0);
+            let origins = bound.columns.iter().map(|c| c.origin).collect();
             let source = self.cte_source(bound, cte, uses);
-            scope.ctes.insert(name, CteEntry { columns, source });
+            scope.ctes.insert(name, CteEntry { columns, origins, source });
         }
         Ok(())
     }

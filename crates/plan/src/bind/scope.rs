@@ -51,6 +51,8 @@ pub(crate) struct FromScope {
 #[derive(Clone, Debug)]
 pub(crate) struct CteEntry {
     pub(crate) columns: Vec<(Arc<str>, DataType)>,
+    /// The [`ScopeColumn::origin`] of each column. Empty for a work table.
+    pub(crate) origins: Vec<(u32, i16)>,
     pub(crate) source: CteSource,
 }
 

@@ -5,11 +5,14 @@
 //! | `ctid` | names a row: `DELETE ... WHERE ctid IN (SELECT ctid ... LIMIT 1000)` | made of the primary key or the row id |
 //! | `xmin` | tells whether a row has changed: `UPDATE ... WHERE id = 1 AND xmin = $1` | made of the row's values |
 //! | `xmax` | tells what `INSERT ... ON CONFLICT ... RETURNING xmax = 0` has inserted | not 0 for a row that was there |
+//!
+//! `cmin` and `cmax` are 0. The rows of system catalogs and sequences are computed, and their `ctid` and `xmin` are made of
+//! all their values.
 
 use std::sync::Arc;
 
-use meridian_catalog::TableId;
-use meridian_datum::{DataType, Datum, Result, lookup_function};
+use meridian_catalog::{ObjectId, TableId, virtual_tables};
+use meridian_datum::{CastContext, DataType, Datum, EvalContext, Result, lookup_function, parse_text};
 
 use super::Binder;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
@@ -30,7 +33,37 @@ pub(crate) fn inverse_of_ctid(function: &str) -> Option<&'static str> {
 
 /// Whether stored rows have a column of this name without a definition.
 pub(super) fn is_system_column(name: &str) -> bool {
-    matches!(name, "tableoid" | "ctid" | "xmin" | XMAX)
+    matches!(name, "tableoid" | "ctid" | "xmin" | XMAX | "cmin" | "cmax")
+}
+
+fn built_in(name: &str) -> DataType {
+    DataType::from_name(name).expect("a built-in type")
+}
+
+fn call(function: &str, args: Vec<Expr>) -> Result<Expr> {
+    let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
+    Ok(Expr::Call { function: Arc::new(lookup_function(function, &types)?), args })
+}
+
+/// 0 of a type, or NULL on the missing side of an outer join, where `never_null` is NULL.
+fn zero(never_null: &Expr, ty: DataType) -> Result<Expr> {
+    let is_there = Expr::IsNull { input: Box::new(never_null.clone()), negated: true };
+    let zero = Expr::Const(parse_text(&EvalContext::default(), "0", &ty)?, ty.clone());
+    Ok(Expr::Case { branches: vec![(is_there, zero)], otherwise: Box::new(Expr::null(ty.clone())), ty })
+}
+
+/// A system column of a catalog table or a sequence. Their first column is never NULL.
+fn of_computed_row(table: &ScopeTable, name: &str) -> Result<Expr> {
+    let values: Vec<Expr> = table.columns.iter().filter(|c| !c.hidden).map(|c| c.expr.clone()).collect();
+    match name {
+        "ctid" => call("meridian_computed_ctid", values),
+        "xmin" => {
+            let input = Box::new(call("meridian_row_version", values)?);
+            Ok(Expr::Cast { input, from: DataType::Oid, to: built_in("xid"), context: CastContext::Explicit })
+        }
+        XMAX => zero(&values[0], built_in("xid")),
+        _ => zero(&values[0], built_in("cid")),
+    }
 }
 
 impl FromScope {
@@ -89,7 +122,11 @@ impl Binder<'_> {
             return Ok(None);
         }
         let oid = table.columns.first().map_or(0, |c| c.origin.0);
-        let Some(desc) = self.ctx.snapshot.table(TableId(oid)) else { return Ok(None) };
+        let Some(desc) = self.ctx.snapshot.table(TableId(oid)) else {
+            let is_computed = self.ctx.snapshot.sequence(ObjectId(oid)).is_some()
+                || virtual_tables().any(|table| table.oid == oid && !table.is_view);
+            return is_computed.then(|| of_computed_row(table, name)).transpose();
+        };
         if desc.partitioning.is_some() && desc.has_row_id() {
             return Ok(None);
         }
@@ -114,18 +151,10 @@ impl Binder<'_> {
                 args.extend(values.map(|(c, _)| c.expr.clone()));
                 "meridian_row_version"
             }
-            // There is no row behind the missing side of an outer join.
-            _ => {
-                let is_there = Expr::IsNull { input: Box::new(first.clone()), negated: true };
-                return Ok(Some(Expr::Case {
-                    branches: vec![(is_there, Expr::Const(Datum::Int(0), DataType::Oid))],
-                    otherwise: Box::new(Expr::null(DataType::Oid)),
-                    ty: DataType::Oid,
-                }));
-            }
+            XMAX => return zero(first, DataType::Oid).map(Some),
+            _ => return zero(first, built_in("cid")).map(Some),
         };
-        let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
-        Ok(Some(Expr::Call { function: Arc::new(lookup_function(function, &types)?), args }))
+        call(function, args).map(Some)
     }
 
     /// The same by its name alone, of the nearest query with such a table.

@@ -7,7 +7,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
 use crate::bind::At;
-use crate::bind::resolver::undefined_schema;
+use crate::bind::resolver::{is_system_schema, undefined_schema};
 use crate::ddl::{Ddl, GrantList, Granted};
 use crate::parse::{GrantSyntax, GrantTarget, PrivilegeSyntax, RoleName, Subject};
 
@@ -23,7 +23,7 @@ fn invalid(message: String) -> SqlError {
 }
 
 /// A privilege that is about whole objects of a kind, or the error that PostgreSQL has for it.
-fn known(p: &PrivilegeSyntax, all: Privileges, kind: &str) -> Result<Privileges> {
+pub(super) fn known(p: &PrivilegeSyntax, all: Privileges, kind: &str) -> Result<Privileges> {
     let Some(name) = &p.name else { return Ok(all) };
     // Dumps of PostgreSQL 17 list it among the others, which must not get lost.
     if name == "maintain" && all == Securable::Table.all() {
@@ -70,6 +70,9 @@ impl DdlBinder<'_> {
             GrantTarget::Objects(kind, names) => {
                 let mut objects = Vec::new();
                 for of in names {
+                    if self.grant_on_system(g, kind, of, &to)? {
+                        continue;
+                    }
                     match self.secured(kind, of) {
                         Ok(object) => objects.push(object),
                         Err(_) if self.is_built_in(of)? => self.grant_built_in(g, of, &to)?,
@@ -81,6 +84,10 @@ impl DdlBinder<'_> {
             GrantTarget::InSchemas(kind, schemas) => {
                 let mut objects = Vec::new();
                 for schema in schemas {
+                    if is_system_schema(schema) {
+                        self.grant_in_system_schema(g, kind, schema, &to)?;
+                        continue;
+                    }
                     objects.extend(self.all_in(kind, self.schema_named(schema)?));
                 }
                 self.grant_on(g, &objects, &to, &who)?
@@ -294,7 +301,8 @@ impl DdlBinder<'_> {
             roles.push(who.role);
         }
         let mut places: Vec<ObjectId> = Vec::new();
-        for schema in schemas {
+        // Nothing is ever created in a system schema.
+        for schema in schemas.iter().filter(|schema| !is_system_schema(schema)) {
             places.push(self.schema_named(schema)?.into());
         }
         if schemas.is_empty() {

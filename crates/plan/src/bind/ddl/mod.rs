@@ -64,6 +64,7 @@ mod statement;
 mod statistics;
 mod stored;
 mod subject;
+mod system_grant;
 mod super_region;
 mod table;
 mod trigger;

@@ -95,7 +95,13 @@ impl DdlBinder<'_> {
             let message = format!("column \"{name}\" has pseudo-type {}", c.ty);
             return invalid(SqlState::INVALID_TABLE_DEFINITION, message);
         }
-        let sql = self.with_binder(|b| b.view_text(query, &findings, &names))?;
+        let mut sql = self.with_binder(|b| b.view_text(query, &findings, &names))?;
+        if self.ctx.snapshot.has(meridian_types::Gate::Sql4) {
+            let origin = |c: &crate::bind::query::OutCol| {
+                (ObjectId(c.origin.0), c.source().unwrap_or(meridian_catalog::ColumnId(0)))
+            };
+            sql.origins = bound.columns.iter().map(origin).collect();
+        }
         // The text has to read back as the same query before anything depends on it.
         let again =
             self.with_binder(|b| b.defining().stored_query(&sql)).map_err(SqlError::without_position)?;
