@@ -47,7 +47,8 @@ pub(crate) fn of_table(table: &TableDesc) -> Vec<u32> {
     }
     entries.extend(table.checks.iter().flat_map(|check| [check.oid, of_name(&check.name)]));
     entries.extend(table.foreign_keys.iter().flat_map(|key| [key.oid, of_name(&key.name)]));
-    let keys = table.foreign_keys.iter().map(|key| key.oid).chain(table.interleave.map(|_| interleave_oid(table)));
+    let keys =
+        table.foreign_keys.iter().map(|key| key.oid).chain(table.interleave.map(|_| interleave_oid(table)));
     entries.extend(keys.flat_map(crate::key_trigger_oids));
     entries.extend(identity_sequences(table).flat_map(|sequence| [sequence.oid, of_name(&sequence.name)]));
     entries.extend(table.notes.triggers.iter().flat_map(|trigger| [trigger.oid, of_name(&trigger.name)]));

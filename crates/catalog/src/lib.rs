@@ -86,7 +86,9 @@ pub use available::{
 };
 pub use cache::{CatalogCache, CatalogGuard, CommitPermit, Licence, Refresh, Reinstate, SchemaLease};
 pub use cron::{Cron, PG_CRON};
-pub use derived_oids::{default_oid, interleave_name, interleave_oid, key_trigger_oids, primary_key_oid, rule_oid};
+pub use derived_oids::{
+    default_oid, interleave_name, interleave_oid, key_trigger_oids, primary_key_oid, rule_oid,
+};
 pub use descriptor::{
     CheckDesc, ColumnDesc, DatabaseDesc, Direction, Excluded, ExpressionDesc, Identity, IndexColumn,
     IndexDesc, IndexState, Interleave, SchemaDesc, TableDesc, TableRef,

@@ -220,7 +220,8 @@ impl SqlRecord {
             .refs
             .iter()
             .map(|(object, part)| RefRecord { object: object.0, part: Some(PartRecord::of(*part)) });
-        let origins = sql.origins.iter().map(|(id, column)| OriginRecord { relation: id.0, column: column.0 });
+        let origins =
+            sql.origins.iter().map(|(id, column)| OriginRecord { relation: id.0, column: column.0 });
         SqlRecord { text: sql.text.clone(), refs: refs.collect(), origins: origins.collect() }
     }
 

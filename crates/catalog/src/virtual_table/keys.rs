@@ -19,11 +19,16 @@ const PARTIAL_REFERENCED: Key = Key { includes_users: true, is_partial: true };
 pub(super) fn key(schema: &str, table: &str, column: &str) -> Option<Key> {
     if schema == "information_schema" {
         return match (table, column) {
-            ("constraint_column_usage" | "constraint_table_usage", "table_name")
+            // These name the routine that the row's own object calls.
+            ("routine_routine_usage", "routine_name")
+            | ("view_routine_usage" | "check_constraint_routine_usage", "specific_name") => None,
+            ("routine_column_usage" | "routine_table_usage", "table_name")
+            | ("routine_sequence_usage", "sequence_name")
+            | ("constraint_column_usage" | "constraint_table_usage", "table_name")
             | ("view_column_usage" | "view_table_usage", "table_name")
             | (_, "unique_constraint_name") => Some(REFERENCED),
             (_, "table_name" | "constraint_name" | "view_name" | "sequence_name" | "routine_name")
-            | (_, "event_object_table" | "object_name")
+            | (_, "event_object_table" | "object_name" | "specific_name")
             | ("domains", "domain_name") => Some(OWN),
             _ => None,
         };
@@ -45,7 +50,7 @@ pub(super) fn key(schema: &str, table: &str, column: &str) -> Option<Key> {
         | ("pg_range", "rngtypid")
         | ("pg_sequence", "seqrelid")
         | ("pg_description", "objoid")
-        | ("pg_trigger", "tgrelid")
+        | ("pg_statistic", "starelid")
         | ("pg_policy", "oid" | "polrelid")
         | ("pg_rewrite", "oid" | "ev_class")
         | ("pg_inherits", "inhrelid")
@@ -57,7 +62,7 @@ pub(super) fn key(schema: &str, table: &str, column: &str) -> Option<Key> {
         ("pg_constraint", "conrelid" | "contypid") | ("pg_type", "typrelid") | ("pg_depend", "objid") => {
             Some(PARTIAL)
         }
-        ("pg_inherits", "inhparent") => Some(REFERENCED),
+        ("pg_inherits", "inhparent") | ("pg_trigger", "tgrelid") => Some(REFERENCED),
         ("pg_constraint", "confrelid" | "conindid") | ("pg_depend", "refobjid") => Some(PARTIAL_REFERENCED),
         _ => None,
     }

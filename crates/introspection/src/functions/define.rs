@@ -42,6 +42,9 @@ pub(super) fn evaluate(
         }
         F::GetConstraintdef => {
             let pretty = asked(1);
+            if let Some(text) = crate::pg_catalog::key_triggers::constraint_definition(scope, oid()) {
+                return Ok(Datum::from(text));
+            }
             if let Some(check) = domain_check(scope.snapshot, oid()) {
                 return Ok(Datum::from(check_def(&check.expr, check.validated, pretty)));
             }

@@ -206,7 +206,15 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         };
         // A partition's copy of its parent's trigger is in no descriptor.
         let copies = || scope.snapshot.tables().filter(|t| t.partition.is_some()).find_map(find);
-        return scope.snapshot.tables_with(oid).find_map(find).or_else(views).or_else(copies).into();
+        let of_keys = || crate::pg_catalog::key_triggers::definition(scope, oid);
+        return scope
+            .snapshot
+            .tables_with(oid)
+            .find_map(find)
+            .or_else(views)
+            .or_else(of_keys)
+            .or_else(copies)
+            .into();
     }
     let Some(r) = routine(scope, oid) else {
         let known = procs::by_oid(oid);

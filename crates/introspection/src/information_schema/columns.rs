@@ -93,12 +93,15 @@ pub(super) fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 sequence: None,
             };
             push_column(&mut rows, ctx, &column);
+            if crate::pg_catalog::system_tables::is_not_null(v, c) {
+                rows.fill(table, "is_nullable", [yes_no(false)]);
+            }
         }
     }
     rows.finish()
 }
 
-fn refuses_null(ctx: Context<'_>, ty: &DataType) -> bool {
+pub(super) fn refuses_null(ctx: Context<'_>, ty: &DataType) -> bool {
     let DataType::User(ty) = ty else { return false };
     let object = ctx.scope.snapshot.object(ObjectId(ty.oid));
     matches!(object, Some(Object::Type(desc)) if desc.domain().is_some_and(|domain| domain.not_null))

@@ -1,18 +1,21 @@
-//! The rows of `information_schema`, as PostgreSQL 15 has them. Built-in functions and types are left out.
+//! The rows of `information_schema`, as PostgreSQL 15 has them.
 
+mod built_in;
 mod columns;
+mod conformance;
 mod constraints;
 pub(crate) mod privileges;
 mod routines;
 mod shape;
 mod triggers;
 mod types;
+mod usage;
 
 use meridian_catalog::{Authority, Head, ObjectId, Part, VIRTUAL_SCHEMAS, VirtualTable, virtual_tables};
 use meridian_datum::Datum;
 pub(crate) use routines::specific_name;
 
-use crate::pg_catalog::maker::{Maker, text, yes_no};
+use crate::pg_catalog::maker::{Maker, position, text, yes_no};
 use crate::pg_catalog::{Context, Rows, sequences, views};
 
 /// The rows of one table.
@@ -23,7 +26,7 @@ pub(crate) fn rows(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "schemata" => schemata(ctx, table),
         "sequences" => sequences::standard_view(ctx, table),
         "table_constraints" => constraints::table_constraints(ctx, table),
-        "check_constraints" => constraints::check_constraints(ctx, table),
+        "check_constraints" => distinct(constraints::check_constraints(ctx, table)),
         "key_column_usage" => constraints::key_column_usage(ctx, table),
         "constraint_column_usage" => constraints::constraint_column_usage(ctx, table),
         "constraint_table_usage" => constraints::constraint_table_usage(ctx, table),
@@ -49,12 +52,23 @@ pub(crate) fn rows(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "attributes" => types::attributes(ctx, table),
         "element_types" => types::elements(ctx, table),
         "udt_privileges" | "role_udt_grants" => privileges::of_composites(ctx, table),
-        "routines" => routines::routines(ctx, table),
-        "parameters" => routines::parameters(ctx, table),
+        "routines" => joined(routines::routines(ctx, table), built_in::routines(ctx, table)),
+        "parameters" => joined(routines::parameters(ctx, table), built_in::parameters(ctx, table)),
         "routine_privileges" | "role_routine_grants" => privileges::of_routines(ctx, table),
         "triggers" => triggers::triggers(ctx, table),
         "triggered_update_columns" => triggers::update_columns(ctx, table),
-        // docs/sql.md names those of them that PostgreSQL would have rows in.
+        "check_constraint_routine_usage" => usage::routines_of_checks(ctx),
+        "view_routine_usage" => usage::routines_of_views(ctx),
+        "routine_routine_usage" => usage::routines_of_routines(ctx),
+        "routine_table_usage" | "routine_column_usage" | "routine_sequence_usage" => {
+            usage::relations_of_routines(ctx, table)
+        }
+        "column_column_usage" => usage::columns_of_columns(ctx),
+        "data_type_privileges" => data_types(ctx),
+        "sql_features" | "sql_implementation_info" | "sql_parts" | "sql_sizing" => {
+            conformance::rows(ctx, table)
+        }
+        // The others are about foreign data and transforms.
         _ => Vec::new(),
     };
     privileges::visible(ctx, table, rows)
@@ -64,6 +78,44 @@ fn one<const N: usize>(table: &VirtualTable, columns: &str, values: [Datum; N]) 
     let mut rows = Maker::new(table, columns);
     rows.push(values);
     rows.finish()
+}
+
+fn joined(mut rows: Rows, more: Rows) -> Rows {
+    rows.extend(more);
+    rows
+}
+
+/// Each row once, in the order of its first occurrence.
+fn distinct(mut rows: Rows) -> Rows {
+    let mut seen = std::collections::HashSet::new();
+    rows.retain(|row| seen.insert(row.clone()));
+    rows
+}
+
+/// `data_type_privileges`: the descriptors of types in the other views.
+fn data_types(ctx: Context<'_>) -> Rows {
+    let mut all = Vec::new();
+    for (view, prefix, kind) in [
+        ("attributes", "udt", "USER-DEFINED TYPE"),
+        ("columns", "table", "TABLE"),
+        ("domains", "domain", "DOMAIN"),
+        ("parameters", "specific", "ROUTINE"),
+        ("routines", "specific", "ROUTINE"),
+    ] {
+        let view = meridian_catalog::virtual_table("information_schema", view).expect("the view is declared");
+        let [schema, name] = ["schema", "name"].map(|part| position(&view, &format!("{prefix}_{part}")));
+        let descriptor = position(&view, "dtd_identifier");
+        for row in rows(ctx, &view) {
+            all.push(vec![
+                catalog(ctx),
+                row[schema].clone(),
+                row[name].clone(),
+                text(kind),
+                row[descriptor].clone(),
+            ]);
+        }
+    }
+    all
 }
 
 fn catalog(ctx: Context<'_>) -> Datum {
@@ -107,6 +159,10 @@ fn tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             yes_no(true),
             yes_no(t.notes.lineage.of_type.is_some()),
         ]);
+        if let Some(ty) = t.notes.lineage.of_type.and_then(|id| ctx.scope.snapshot.object(id)) {
+            let columns = "user_defined_type_catalog user_defined_type_schema user_defined_type_name";
+            rows.fill(table, columns, [catalog(ctx), schema_of(ctx, ty.head()), text(&*ty.head().name)]);
+        }
     }
     for (v, schema) in views::views(ctx) {
         let (schema, name) = (text(&*schema.name), text(&*v.head.name));

@@ -1,14 +1,14 @@
 //! What `information_schema` tells of privileges and roles.
 
 use meridian_catalog::{
-    Authority, ColumnId, Grant, Object, ObjectId, Part, Privileges, RoleId, Roles, SchemaId, Securable,
-    VirtualTable,
+    AccessList, Authority, ColumnId, Grant, Object, ObjectId, Part, Privileges, ROOT, RoleId, Roles,
+    SchemaId, Securable, VirtualTable, virtual_tables,
 };
 use meridian_datum::Datum;
 
 use crate::pg_catalog::maker::{Maker, text, yes_no};
 use crate::pg_catalog::relations::columns;
-use crate::pg_catalog::{Context, Rows};
+use crate::pg_catalog::{Context, Rows, system_tables};
 
 fn role_text(roles: &Roles, id: RoleId, names: &[(RoleId, String)]) -> Datum {
     if id == RoleId::PUBLIC {
@@ -70,6 +70,18 @@ impl<'a> Viewer<'a> {
         text(self.ctx.scope.session.database())
     }
 
+    /// The privileges on a relation. Those on system tables are fixed.
+    fn list(&self, id: ObjectId) -> AccessList {
+        let of_system =
+            || Some(system_tables::access_list(self.ctx, virtual_tables().find(|v| v.oid == id.0)?));
+        self.ctx.scope.snapshot.access_list(id, Part::Whole).or_else(of_system).unwrap_or_default()
+    }
+
+    /// The privileges on a type, a function or a collation that has no list of its own.
+    fn by_default(&self, kind: Securable, owner: &str) -> Vec<Shown> {
+        self.shown(owner, &kind.default_list(self.ctx.scope.snapshot.roles().id_of(owner)).0)
+    }
+
     /// Tables and views with their schemas: id, schema, name, owner.
     fn tables(&self) -> Vec<(ObjectId, String, String, String)> {
         let tables =
@@ -81,7 +93,10 @@ impl<'a> Viewer<'a> {
             let head = o.head();
             Some((head.id, self.schema(head.schema)?, head.name.clone(), head.owner.clone()))
         });
-        tables.chain(views).collect()
+        let system = self.ctx.virtual_tables();
+        let system =
+            system.map(|v| (ObjectId(v.oid), v.schema.to_owned(), v.name.to_owned(), ROOT.to_owned()));
+        tables.chain(views).chain(system).collect()
     }
 
     fn schema(&self, id: SchemaId) -> Option<String> {
@@ -96,7 +111,11 @@ impl<'a> Viewer<'a> {
                 let numbered = v.columns.iter().zip(1..);
                 numbered.map(|(c, number)| (ColumnId(number), c.name.clone())).collect()
             }
-            _ => Vec::new(),
+            _ => {
+                let version = self.ctx.scope.session.postgres_version();
+                let shown = virtual_tables().filter(|v| v.oid == id.0).flat_map(|v| v.shape(version));
+                shown.zip(1..).map(|(c, number)| (ColumnId(number), c.name.to_owned())).collect()
+            }
         }
     }
 }
@@ -109,7 +128,7 @@ pub(crate) fn tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     );
     let viewer = Viewer::new(ctx, table);
     for (id, schema, name, owner) in viewer.tables() {
-        let list = ctx.scope.snapshot.access_list(id, Part::Whole).unwrap_or_default();
+        let list = viewer.list(id);
         for s in viewer.shown(&owner, &list.0) {
             let hierarchy = yes_no(s.privilege == Privileges::SELECT);
             let (kind, at) =
@@ -128,7 +147,7 @@ pub(crate) fn of_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     );
     let viewer = Viewer::new(ctx, table);
     for (id, schema, name, owner) in viewer.tables() {
-        let whole = ctx.scope.snapshot.access_list(id, Part::Whole).unwrap_or_default();
+        let whole = viewer.list(id);
         for (column, column_name) in viewer.columns(id) {
             let own = ctx.scope.snapshot.access_list(id, Part::Column(column)).unwrap_or_default();
             let mut entries = whole.0.clone();
@@ -161,7 +180,10 @@ pub(crate) fn usage(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let viewer = Viewer::new(ctx, table);
     for object in ctx.objects() {
         let (head, kind) = match object {
-            Object::Sequence(sequence) => (&sequence.head, "SEQUENCE"),
+            // PostgreSQL leaves out a sequence on which nothing was ever granted.
+            Object::Sequence(sequence) if !sequence.head.notes.grants.is_empty() => {
+                (&sequence.head, "SEQUENCE")
+            }
             Object::Type(desc) if desc.domain().is_some() => (&desc.head, "DOMAIN"),
             _ => continue,
         };
@@ -172,6 +194,23 @@ pub(crate) fn usage(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             let at = (viewer.catalog(), text(&*schema), text(&*head.name), text(kind));
             let kind = text(s.privilege.to_string());
             rows.push([s.grantor, s.grantee, at.0, at.1, at.2, at.3, kind, s.is_grantable]);
+        }
+    }
+    // Every role may use every collation.
+    for (id, owner) in crate::pg_catalog::collations::with_owners(ctx) {
+        let Some((schema, name)) = ctx.scope.snapshot.collation_name(id) else { continue };
+        if !viewer.own || viewer.who.is(owner) {
+            let (grantor, grantee, kind) = (text(owner), text("PUBLIC"), text("COLLATION"));
+            rows.push([
+                grantor,
+                grantee,
+                viewer.catalog(),
+                text(schema),
+                text(name),
+                kind,
+                text("USAGE"),
+                yes_no(false),
+            ]);
         }
     }
     rows.finish()
@@ -203,10 +242,27 @@ pub(crate) fn of_routines(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             ]);
         }
     }
+    let of_built_ins = viewer.by_default(Securable::Function, ROOT);
+    for f in super::built_in::functions(ctx) {
+        for s in &of_built_ins {
+            rows.push([
+                s.grantor.clone(),
+                s.grantee.clone(),
+                viewer.catalog(),
+                f.schema.clone(),
+                text(&*f.specific_name),
+                viewer.catalog(),
+                f.schema.clone(),
+                f.name.clone(),
+                text(s.privilege.to_string()),
+                s.is_grantable.clone(),
+            ]);
+        }
+    }
     rows.finish()
 }
 
-/// `udt_privileges`, `role_udt_grants`, without the row types of tables, which have no privileges here.
+/// `udt_privileges`, `role_udt_grants`: composite types, and the row types of relations.
 pub(crate) fn of_composites(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows =
         Maker::new(table, "grantor grantee udt_catalog udt_schema udt_name privilege_type is_grantable");
@@ -216,6 +272,15 @@ pub(crate) fn of_composites(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let list = ctx.scope.snapshot.access_list(head.id, Part::Whole).unwrap_or_default();
         for s in viewer.shown(&head.owner, &list.0) {
             let at = (viewer.catalog(), text(&*schema), text(&*head.name));
+            rows.push([s.grantor, s.grantee, at.0, at.1, at.2, text("TYPE USAGE"), s.is_grantable]);
+        }
+    }
+    let materialized = ctx.tables().filter(|(t, _)| t.materialized.is_some());
+    let materialized =
+        materialized.map(|(t, schema)| (t.id.into(), schema.name.clone(), t.name.clone(), t.owner.clone()));
+    for (_, schema, name, owner) in viewer.tables().into_iter().chain(materialized) {
+        for s in viewer.by_default(Securable::Type, &owner) {
+            let at = (viewer.catalog(), text(&*schema), text(&*name));
             rows.push([s.grantor, s.grantee, at.0, at.1, at.2, text("TYPE USAGE"), s.is_grantable]);
         }
     }

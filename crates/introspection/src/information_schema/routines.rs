@@ -21,13 +21,13 @@ pub(super) fn all_routines(ctx: Context<'_>) -> impl Iterator<Item = &RoutineDes
     })
 }
 
+/// The columns of `routines` that every routine has values in.
+pub(super) const ROUTINE_COLUMNS: &str = "specific_catalog specific_schema specific_name routine_catalog routine_schema \
+    routine_name routine_type routine_body routine_definition external_language parameter_style is_deterministic \
+    sql_data_access schema_level_routine max_dynamic_result_sets security_type as_locator is_udt_dependent";
+
 pub(super) fn routines(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(
-        table,
-        "specific_catalog specific_schema specific_name routine_catalog routine_schema routine_name routine_type \
-         routine_body routine_definition external_language parameter_style is_deterministic sql_data_access \
-         schema_level_routine max_dynamic_result_sets security_type as_locator is_udt_dependent",
-    );
+    let mut rows = Maker::new(table, ROUTINE_COLUMNS);
     let who = viewer(ctx);
     for r in all_routines(ctx) {
         let (kind, language, body) = match r.aggregate {

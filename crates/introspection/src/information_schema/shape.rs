@@ -27,6 +27,9 @@ pub(super) fn shape(ty: &DataType) -> Shape {
     let (length, octets) = match ty {
         DataType::Varchar(Some(n)) | DataType::Char(Some(n)) => (int(*n), int(n * OCTETS_PER_CHARACTER)),
         DataType::Text | DataType::Varchar(None) | DataType::Char(None) => (null(), int(TEXT_OCTETS)),
+        DataType::Plain(_) if matches!(ty.info().name, "bit" | "varbit") && ty.type_modifier() > 0 => {
+            (int(ty.type_modifier()), null())
+        }
         _ => (null(), null()),
     };
     let (precision, radix, scale) = match ty {
@@ -43,6 +46,9 @@ pub(super) fn shape(ty: &DataType) -> Shape {
         DataType::Date => int(0),
         DataType::Rounded(_, digits) => int((*digits).min(6)),
         DataType::Time | DataType::Timestamp | DataType::TimestampTz | DataType::Interval => int(6),
+        DataType::Plain(_) if ty.info().name == "timetz" => {
+            int(u32::try_from(ty.type_modifier()).unwrap_or(6))
+        }
         _ => null(),
     };
     let name = if matches!(ty, DataType::Array(_)) {
@@ -88,4 +94,16 @@ pub(super) fn measure_type(rows: &mut Maker, table: &VirtualTable, ty: &DataType
                    numeric_scale datetime_precision interval_type";
     let s = shape(ty);
     rows.fill(table, columns, [s.length, s.octets, s.precision, s.radix, s.scale, s.fraction, s.fields]);
+}
+
+/// Names a collation in the last row, unless it is the default or none.
+pub(super) fn name_collation(rows: &mut Maker, ctx: Context<'_>, table: &VirtualTable, collation: u32) {
+    let found = ctx.scope.snapshot.collation_name(collation);
+    if let Some((schema, name)) = found.filter(|_| collation != meridian_catalog::collation::DEFAULT) {
+        rows.fill(
+            table,
+            "collation_catalog collation_schema collation_name",
+            [catalog(ctx), text(schema), text(name)],
+        );
+    }
 }

@@ -1,10 +1,10 @@
 //! Domains, composite types, and the elements of arrays.
 
-use meridian_catalog::{DomainDesc, Head, Object, Returns, VirtualTable};
+use meridian_catalog::{ColumnId, DomainDesc, Head, Object, Returns, VirtualTable};
 use meridian_datum::{DataType, Datum};
 
 use super::routines::{all_routines, specific_name};
-use super::shape::{measure_type, name_type};
+use super::shape::{measure_type, name_collation, name_type};
 use super::{catalog, concerns, schema_of, viewer};
 use crate::functions::shown_text;
 use crate::pg_catalog::maker::{Maker, int, text, yes_no};
@@ -28,6 +28,14 @@ pub(super) fn domains(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         rows.push([catalog(ctx), schema_of(ctx, head), text(&*head.name), default, text("1")]);
         name_type(&mut rows, ctx, table, "udt", &domain.base);
         measure_type(&mut rows, table, &domain.base);
+        let snapshot = ctx.scope.snapshot;
+        let collation = snapshot.user_type(head.id.0).map_or(0, |ty| snapshot.type_collation(&ty));
+        name_collation(&mut rows, ctx, table, collation);
+    }
+    for (name, base, default) in super::built_in::domains() {
+        rows.push([catalog(ctx), text("information_schema"), text(name), default.into(), text("1")]);
+        name_type(&mut rows, ctx, table, "udt", &base);
+        measure_type(&mut rows, table, &base);
     }
     rows.finish()
 }
@@ -79,12 +87,15 @@ pub(super) fn attributes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 text(&*desc.head.name),
                 text(&*field.name),
                 int(number),
-                yes_no(true),
+                yes_no(!super::columns::refuses_null(ctx, &field.ty)),
                 text(number.to_string()),
                 yes_no(false),
             ]);
             name_type(&mut rows, ctx, table, "attribute_udt", &field.ty);
-            measure_type(&mut rows, table, &field.ty);
+            measure_type(&mut rows, table, &field.ty.base());
+            let collation =
+                ctx.scope.snapshot.column_collation(&desc.head.notes, ColumnId(number), &field.ty);
+            name_collation(&mut rows, ctx, table, collation);
         }
     }
     rows.finish()
@@ -120,6 +131,19 @@ pub(super) fn elements(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     }
     for (head, domain) in all_domains(ctx) {
         add(schema_of(ctx, head), &head.name, "DOMAIN", 1, &domain.base);
+    }
+    for system in ctx.virtual_tables() {
+        for (column, number) in system.shape(ctx.scope.session.postgres_version()).iter().zip(1..) {
+            add(text(system.schema), system.name, "TABLE", number, &column.ty);
+        }
+    }
+    for function in super::built_in::functions(ctx) {
+        let types = [function.result].into_iter().chain(function.parameters.iter().map(|p| p.ty));
+        for (ty, number) in
+            types.zip(0..).filter_map(|(oid, number)| Some((DataType::from_oid(oid, -1)?, number)))
+        {
+            add(function.schema.clone(), &function.specific_name, "ROUTINE", number, &ty);
+        }
     }
     for routine in all_routines(ctx) {
         let name = specific_name(&routine.head);

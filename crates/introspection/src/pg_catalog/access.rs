@@ -97,7 +97,10 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
                 row[collation] = oid(own);
             }
         }
-        let own = notes.and_then(|notes| notes.grants.get(&part));
+        // A row type has the oid of its relation, but not its privileges.
+        let is_row_type = table.name == "pg_type"
+            && !matches!(snapshot.object(object), Some(meridian_catalog::Object::Type(_)));
+        let own = notes.filter(|_| !is_row_type).and_then(|notes| notes.grants.get(&part));
         if let Some(own) = own {
             row[list] = items(ctx, own);
         } else if table.name == "pg_namespace" && is_open(ctx, object) {
@@ -131,6 +134,10 @@ pub(super) fn pg_init_privs(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             let column = if let Part::Column(column) = part { column.0 } else { 0 };
             rows.push([oid(id.0), oid(class), int(column), text("e"), items(ctx, &initial)]);
         }
+    }
+    for system in ctx.virtual_tables() {
+        let list = items(ctx, &super::system_tables::access_list(ctx, system));
+        rows.push([oid(system.oid), oid(super::CLASS_OID), int(0), text("i"), list]);
     }
     for (_, id) in VIRTUAL_SCHEMAS {
         rows.push([oid(*id), oid(NAMESPACE), int(0), text("i"), items(ctx, &of_virtual_schema())]);

@@ -64,3 +64,10 @@ pub(crate) fn standard_view(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     }
     rows.finish()
 }
+
+/// The oid and the owner of each collation.
+pub(crate) fn with_owners(ctx: Context<'_>) -> impl Iterator<Item = (u32, &str)> {
+    let own = ctx.objects().filter(|object| matches!(object, Object::Collation(_)));
+    let own = own.map(|object| (object.id().0, object.head().owner.as_str()));
+    own.chain(predefined::ALL.iter().map(|c| (c.oid, meridian_catalog::ROOT)))
+}

@@ -148,7 +148,7 @@ fn equality(left: &DataType, right: &DataType) -> i64 {
     operator_of("=", left, right)
 }
 
-fn operator_of(name: &str, left: &DataType, right: &DataType) -> i64 {
+pub(super) fn operator_of(name: &str, left: &DataType, right: &DataType) -> i64 {
     let (left, right) = (left.without_modifier().oid(), right.without_modifier().oid());
     let is_listed = procs::has_operator(name, [left, right]);
     let right = if is_listed { right } else { left };
@@ -171,6 +171,9 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
          confdelsetcols conbin conexclop",
     );
     let numbers = |of: &meridian_catalog::TableDesc, ids: &[ColumnId]| {
+        if ids.is_empty() {
+            return Datum::Null;
+        }
         ints(DataType::Int2, ids.iter().map(|c| i64::from(of.attnum(*c))))
     };
     for (t, schema) in ctx.tables() {
@@ -245,23 +248,29 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-/// The columns that an expression's text mentions, in order of their number.
-fn mentioned(expr: &str, table: &TableRef) -> Vec<ColumnId> {
-    let mut words: Vec<String> = Vec::new();
+/// The columns that an expression's text mentions, in the order of their first mention.
+pub(super) fn mentioned(expr: &str, table: &TableRef) -> Vec<ColumnId> {
+    let (mut found, mut previous) = (Vec::new(), ' ');
     let mut chars = expr.chars().peekable();
     while let Some(c) = chars.next() {
+        let mut word = String::new();
         match c {
             '\'' => while chars.next().is_some_and(|c| c != '\'') {},
-            '"' => words.push(chars.by_ref().take_while(|c| *c != '"').collect()),
+            '"' => word.extend(chars.by_ref().take_while(|c| *c != '"')),
             c if c.is_alphabetic() || c == '_' => {
-                let mut word: String = c.to_lowercase().collect();
+                word.extend(c.to_lowercase());
                 while let Some(c) = chars.next_if(|c| c.is_alphanumeric() || *c == '_' || *c == '$') {
                     word.extend(c.to_lowercase());
                 }
-                words.push(word);
             }
             _ => {}
         }
+        // A type or a function may have the name of a column.
+        let is_column = !word.is_empty() && previous != ':' && chars.peek() != Some(&'(');
+        let column = table.columns.iter().find(|column| is_column && !column.hidden && column.name == word);
+        let new = column.map(|column| column.id).filter(|id| !found.contains(id));
+        found.extend(new);
+        previous = c;
     }
-    table.columns.iter().filter(|c| words.contains(&c.name)).map(|c| c.id).collect()
+    found
 }

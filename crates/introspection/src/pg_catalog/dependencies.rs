@@ -1,56 +1,43 @@
 //! `pg_depend`: which object needs which, as clients ask to find the sequence of a column, or to dump objects in their order.
 
 use meridian_catalog::extensions::{OWN, types_of};
-use meridian_catalog::objects::identity_sequences;
 use meridian_catalog::{
-    Bond, CatalogSnapshot, ColumnId, EXTENSIONS, Notes, Object, ObjectId, Part, Reference, RoleId, SchemaId,
-    Space, Sql, TableId, VIRTUAL_SCHEMAS, VirtualTable, default_oid, rule_oid, virtual_tables,
+    CatalogSnapshot, EXTENSIONS, Notes, Object, ObjectId, Part, RoleId, SchemaId, Securable, Space, Sql,
+    TableId, VIRTUAL_SCHEMAS, VirtualTable, default_oid, rule_oid, virtual_tables,
 };
-use meridian_datum::{DataType, Datum};
+use meridian_datum::DataType;
 
-use super::constraints::Kind;
 use super::databases::{extension_oid, extensions};
-use super::maker::{Maker, int, oid, text};
-use super::relations::{columns, listed, shown_default};
+use super::maker::{Maker, int, letter, oid, text};
+use super::relations::columns;
 use super::user_types::domain_check;
-use super::views::views;
 use super::{CLASS_OID, Context, NAMESPACE, ROLE, Rows, constraints};
 use crate::functions::as_view;
 use crate::procs;
 
 /// `pg_attrdef`
-const DEFAULT: u32 = 2604;
+pub(crate) const DEFAULT: u32 = 2604;
 /// `pg_constraint`
-const CONSTRAINT: u32 = 2606;
+pub(crate) const CONSTRAINT: u32 = 2606;
 /// `pg_type`
 pub(super) const TYPE: u32 = 1247;
 /// `pg_policy`
-const POLICY: u32 = 3256;
+pub(crate) const POLICY: u32 = 3256;
 /// `pg_rewrite`
-pub(super) const REWRITE: u32 = 2618;
+pub(crate) const REWRITE: u32 = 2618;
 /// `pg_trigger`
-const TRIGGER: u32 = 2620;
+pub(crate) const TRIGGER: u32 = 2620;
 /// `pg_publication_rel`
 const PUBLISHED_TABLE: u32 = 6106;
 /// `pg_publication_namespace`
 const PUBLISHED_SCHEMA: u32 = 6237;
+/// `pg_default_acl`
+const DEFAULT_LIST: u32 = 826;
 /// `pg_extension`
 pub(crate) const EXTENSION: u32 = 3079;
 
 /// The catalog that lists an object, its oid there, and a column's number.
-type Address = (u32, u32, u32);
-
-/// What needs something: a view does by its rule.
-fn user(snapshot: &CatalogSnapshot, from: (ObjectId, Part)) -> Option<Address> {
-    let is_view = match snapshot.table(TableId(from.0.0)) {
-        Some(table) => table.materialized.is_some(),
-        None => snapshot.object(from.0).is_some_and(|o| as_view(o).is_some()),
-    };
-    if is_view && from.1 == Part::Whole {
-        return Some((REWRITE, rule_oid(from.0), 0));
-    }
-    address(snapshot, from)
-}
+pub(crate) type Address = (u32, u32, u32);
 
 pub(crate) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) -> Option<Address> {
     let table = || snapshot.table(TableId(id.0));
@@ -141,132 +128,19 @@ pub(crate) fn part(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<St
     })
 }
 
-/// The primary keys that a view of an earlier release may rely on: all whose columns stand behind a GROUP BY. A key too
-/// many only makes a dump define the view later.
-fn unstated_keys(snapshot: &CatalogSnapshot, query: &Sql) -> Vec<u32> {
-    let Some((_, rest)) = query.text.split_once("GROUP BY").filter(|_| !query.states_keys()) else {
-        return Vec::new();
-    };
-    let is_grouped = |column| {
-        query
-            .refs
-            .iter()
-            .position(|r| *r == column)
-            .is_some_and(|number| rest.contains(&format!("\"\0 {number}\"")))
-    };
-    let key_of = |(id, _): &(ObjectId, Part)| {
-        let key = snapshot.table(TableId(id.0))?.key_index()?;
-        key.constraint_oid.filter(|_| key.columns.iter().all(|c| is_grouped((*id, Part::Column(c.column)))))
-    };
-    query.refs.iter().filter(|(_, part)| *part == Part::Whole).filter_map(key_of).collect()
-}
-
-fn letter(bond: Bond) -> Datum {
-    text(match bond {
-        Bond::Normal => "n",
-        Bond::Auto => "a",
-        Bond::Internal => "i",
-    })
-}
-
 pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let snapshot = ctx.scope.snapshot;
     let mut rows = Maker::new(table, "classid objid objsubid refclassid refobjid refobjsubid deptype");
-    let mut push = |from: Address, to: Address, bond: Bond| {
-        rows.push([oid(from.0), oid(from.1), int(from.2), oid(to.0), oid(to.1), int(to.2), letter(bond)]);
-    };
-    let mut references = Vec::new();
-    for (t, _) in ctx.tables() {
-        references.extend(t.references());
-        for c in columns(t).filter(|c| shown_default(c).is_some()) {
-            push(
-                (DEFAULT, default_oid(t.id.into(), c.id), 0),
-                (CLASS_OID, t.id.0, t.attnum(c.id)),
-                Bond::Auto,
-            );
-        }
-        for (trigger, parent) in snapshot.listed_triggers(t).into_iter().filter(|(_, parent)| *parent != 0) {
-            push((TRIGGER, trigger.oid, 0), (TRIGGER, parent, 0), Bond::Auto);
-        }
-        for s in identity_sequences(t) {
-            push((CLASS_OID, s.oid, 0), (CLASS_OID, t.id.0, t.attnum(s.column.id)), Bond::Internal);
-        }
-        if let Some(view) = &t.materialized {
-            // pg_dump orders the refreshes only of those views that have a row of their own here.
-            push((CLASS_OID, t.id.0, 0), (NAMESPACE, t.schema.0, 0), Bond::Normal);
-            push((REWRITE, rule_oid(t.id.into()), 0), (CLASS_OID, t.id.0, 0), Bond::Internal);
-            for key in unstated_keys(snapshot, &view.query) {
-                push((REWRITE, rule_oid(t.id.into()), 0), (CONSTRAINT, key, 0), Bond::Normal);
-            }
-        }
-        for i in listed(t).filter(|i| i.constraint_oid.is_none() && !t.is_key(i)) {
-            let columns = i.columns.iter().map(|c| c.column).chain(i.storing.iter().copied());
-            for column in columns.filter(|id| i.expressions.iter().all(|e| e.id != *id)) {
-                push((CLASS_OID, i.oid, 0), (CLASS_OID, t.id.0, t.attnum(column)), Bond::Auto);
-            }
-            if !i.expressions.is_empty() || i.predicate.is_some() {
-                push((CLASS_OID, i.oid, 0), (CLASS_OID, t.id.0, 0), Bond::Auto);
-            }
-        }
-        for c in constraints::of(snapshot, t) {
-            let own = (CONSTRAINT, c.oid, 0);
-            for column in c.kind.columns(t) {
-                push(own, (CLASS_OID, t.id.0, t.attnum(column)), Bond::Auto);
-            }
-            match &c.kind {
-                Kind::Primary(i) | Kind::Unique(i) | Kind::Exclusion(i, _) => {
-                    push((CLASS_OID, i.oid, 0), own, Bond::Internal);
-                }
-                Kind::Check(_) => {}
-                Kind::Foreign { parent, key } => {
-                    for column in &key.referenced {
-                        push(own, (CLASS_OID, parent.id.0, parent.attnum(*column)), Bond::Normal);
-                    }
-                    if let Some(index) = parent.unique_on(&key.referenced) {
-                        push(own, (CLASS_OID, index.oid, 0), Bond::Normal);
-                    }
-                }
-            }
-        }
+    let mut all = super::depend::of_all(ctx);
+    for schema in ctx.schemas() {
+        let lists = schema.notes.defaults.keys().map(|key| default_list(schema.id.0, key));
+        all.extend(lists.map(|list| (list, (NAMESPACE, schema.id.0, 0), 'a')));
     }
-    for (view, _) in views(ctx) {
-        push((REWRITE, rule_oid(view.head.id), 0), (CLASS_OID, view.head.id.0, 0), Bond::Internal);
-        for key in unstated_keys(snapshot, &view.query) {
-            push((REWRITE, rule_oid(view.head.id), 0), (CONSTRAINT, key, 0), Bond::Normal);
-        }
-        for (_, number) in view.columns.iter().zip(1..).filter(|(c, _)| c.default.is_some()) {
-            let default = default_oid(view.head.id, ColumnId(number));
-            push((DEFAULT, default, 0), (CLASS_OID, view.head.id.0, number), Bond::Auto);
-        }
+    for (extension, id, schema) in extensions(ctx) {
+        all.extend(types_of(extension).map(|ty| ((TYPE, ty.info().array_oid, 0), (TYPE, ty.oid(), 0), 'i')));
+        all.extend(extension.oid.is_none().then_some(((EXTENSION, id, 0), (NAMESPACE, schema, 0), 'n')));
     }
-    for object in ctx.objects() {
-        references.extend(object.references());
-        if let Object::Type(ty) = object {
-            for check in ty.domain().into_iter().flat_map(|domain| &domain.checks) {
-                push((CONSTRAINT, ty.check_oid(&check.name), 0), (TYPE, ty.head.id.0, 0), Bond::Auto);
-            }
-        }
-        if let Object::Publication(publication) = object {
-            for member in publication.members() {
-                let member = (publication.head.id, Part::Member(member));
-                references.push(Reference {
-                    from: member,
-                    to: (publication.head.id, Part::Whole),
-                    bond: Bond::Auto,
-                });
-            }
-        }
-    }
-    // Of foreign keys their columns are named above.
-    let is_key = |r: &Reference| {
-        snapshot
-            .table(TableId(r.from.0.0))
-            .is_some_and(|t| t.foreign_keys.iter().any(|k| r.from.1 == Part::Constraint(k.oid)))
-    };
-    for r in references.into_iter().filter(|r| !is_key(r)) {
-        if let (Some(from), Some(to)) = (user(snapshot, r.from), address(snapshot, r.to)) {
-            push(from, to, r.bond);
-        }
+    for (from, to, kind) in all {
+        rows.push([oid(from.0), oid(from.1), int(from.2), oid(to.0), oid(to.1), int(to.2), letter(kind)]);
     }
     // Dumps leave out what belongs to an extension that is always there.
     let mut belongs_to = |extension: u32, class: u32, id: u32| {
@@ -287,19 +161,13 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         belongs(NAMESPACE, *id);
     }
     virtual_tables().filter(|v| v.schema == "meridian").for_each(|v| belongs(CLASS_OID, v.oid));
-    // Dumps make the index of a partitioned table before those of its partitions by these.
-    for (t, _) in ctx.tables().filter(|(t, _)| t.partition.is_some()) {
-        for index in listed(t) {
-            let Some((_, whole)) = snapshot.index_of_parent(t, index.id) else { continue };
-            let constraints =
-                index.constraint_oid.zip(whole.constraint_oid).map(|(own, whole)| (CONSTRAINT, own, whole));
-            for (class, own, whole) in [(CLASS_OID, index.oid, whole.oid)].into_iter().chain(constraints) {
-                rows.push([oid(class), oid(own), int(0), oid(class), oid(whole), int(0), text("P")]);
-                rows.push([oid(class), oid(own), int(0), oid(CLASS_OID), oid(t.id.0), int(0), text("S")]);
-            }
-        }
-    }
     rows.finish()
+}
+
+/// A row of `pg_default_acl`, by its schema or 0.
+fn default_list(schema: u32, (role, kind): &(RoleId, Securable)) -> Address {
+    let id = super::roles::default_list_oid([schema, role.0, *kind as u32]);
+    (DEFAULT_LIST, id.as_int().unwrap_or_default() as u32, 0)
 }
 
 /// `pg_shdepend`: the roles that own objects, that may do something with them, or that policies are about. There are no rows for
@@ -360,6 +228,14 @@ pub(super) fn pg_shdepend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Space::Statistics => super::statistics::EXTENDED,
         };
         object(here, (class, o.id().0), &o.head().owner, &o.head().notes);
+    }
+    let of_database = snapshot.database(ctx.scope.session.database()).map(|d| (0, &d.notes));
+    for (schema, notes) in of_database.into_iter().chain(ctx.schemas().map(|s| (s.id.0, &s.notes))) {
+        for (key, list) in &notes.defaults {
+            let own = default_list(schema, key);
+            push(here, own, key.0, "o");
+            list.0.iter().filter(|grant| grant.to != key.0).for_each(|grant| push(here, own, grant.to, "a"));
+        }
     }
     rows.finish()
 }

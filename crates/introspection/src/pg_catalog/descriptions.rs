@@ -71,6 +71,15 @@ fn of_schema<'a>(name: &str, notes: &'a Notes) -> Option<&'a str> {
     }
 }
 
+/// The comment on a system schema, which its database keeps.
+fn of_system_schema(scope: Scope<'_>, id: u32) -> Option<&str> {
+    let notes = &scope.snapshot.database(scope.session.database())?.notes;
+    match notes.comments.get(&Part::Member(ObjectId(id))) {
+        None => (id == super::PG_CATALOG).then_some("system catalog schema"),
+        Some(_) => comment(notes, Part::Member(ObjectId(id))),
+    }
+}
+
 pub(super) fn pg_description(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "classoid objoid objsubid description");
     let mut push = |(class, object, column): (u32, u32, u32), comment: &str| {
@@ -80,6 +89,9 @@ pub(super) fn pg_description(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         if let Some(comment) = of_schema(&schema.name, &schema.notes) {
             push((NAMESPACE, schema.id.0, 0), comment);
         }
+    }
+    for (_, id) in meridian_catalog::VIRTUAL_SCHEMAS {
+        of_system_schema(ctx.scope, *id).into_iter().for_each(|comment| push((NAMESPACE, *id, 0), comment));
     }
     for (extension, id, _) in databases::extensions(ctx) {
         push((EXTENSION, id, 0), extension.comment);
@@ -185,6 +197,12 @@ pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
                     .or_else(|| Some(&snapshot.objects_with(id).find(is_composite)?.head().notes))?;
                 comment(notes, Part::Column(snapshot.numbered(id, column)))
             })
+        }
+        CatalogFunction::ObjectDescription
+            if meridian_catalog::VIRTUAL_SCHEMAS.iter().any(|(_, schema)| *schema == id)
+                && (args.len() == 1 || named() == Some(NAMESPACE)) =>
+        {
+            of_system_schema(scope, id)
         }
         CatalogFunction::ObjectDescription if args.len() == 1 => {
             [CLASS_OID, TYPE, NAMESPACE, CONSTRAINT, POLICY]

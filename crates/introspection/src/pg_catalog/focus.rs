@@ -3,12 +3,15 @@
 //! The makers of rows are the same as for the whole table. Their [`Context`] shows them only the descriptors that the
 //! values lead to. So a maker must ask the snapshot, and not the context, for facts about other objects than a row's own.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use meridian_catalog::directory::of_name;
-use meridian_catalog::{CatalogSnapshot, Object, ObjectId, TableId, TableRef, VirtualTable, virtual_tables};
+use meridian_catalog::{
+    CatalogSnapshot, Object, ObjectId, Part, TableId, TableRef, VirtualTable, virtual_tables,
+};
 use meridian_datum::Datum;
+use parking_lot::Mutex;
 
 use super::{Context, Rows, maker, rows_in};
 use crate::functions::{Scope, SessionInfo};
@@ -36,7 +39,43 @@ fn entries_of(name: &str) -> impl Iterator<Item = u32> {
     let element_type = name.strip_prefix('_').map(of_name);
     // `information_schema` names NOT NULL constraints `schema_table_column_not_null`, with oids.
     let table = name.strip_suffix("_not_null").and_then(|oids| oids.split('_').nth(1)?.parse().ok());
-    [Some(of_name(name)), element_type, table].into_iter().flatten()
+    [Some(of_name(name)), element_type, table, routine_of(name)].into_iter().flatten()
+}
+
+/// The oid in the name by which `information_schema` tells routines apart.
+fn routine_of(specific_name: &str) -> Option<u32> {
+    specific_name.rsplit_once('_')?.1.parse().ok()
+}
+
+/// The descriptors that refer to some others. With `is_transitive` also those that may have a type or a collation from them
+/// without naming it, such as a view of a view.
+fn users_of(snapshot: &CatalogSnapshot, ids: &[u32], is_transitive: bool) -> BTreeSet<u32> {
+    let (mut open, mut passed, mut found) = (ids.to_vec(), BTreeSet::new(), BTreeSet::new());
+    while let Some(id) = open.pop() {
+        for (user, part) in snapshot.users(ObjectId(id)).iter().map(|reference| reference.from) {
+            found.insert(user.0);
+            if is_transitive && matches!(part, Part::Whole | Part::Column(_)) && passed.insert(user) {
+                open.push(user.0);
+            }
+        }
+    }
+    found
+}
+
+/// The positions of rows by their values in one column.
+type Positions = HashMap<Datum, Vec<usize>>;
+
+/// The index of a column of rows that never change.
+fn positions(what: &'static str, rows: &Rows, column: usize) -> Arc<Positions> {
+    static KNOWN: Mutex<BTreeMap<(&'static str, usize), Arc<Positions>>> = Mutex::new(BTreeMap::new());
+    let make = || {
+        let mut positions = Positions::new();
+        rows.iter()
+            .enumerate()
+            .for_each(|(at, row)| positions.entry(row[column].clone()).or_default().push(at));
+        Arc::new(positions)
+    };
+    KNOWN.lock().entry((what, column)).or_insert_with(make).clone()
 }
 
 /// The rows that have one of `values` in `column`, in the order of [`virtual_rows`](crate::virtual_rows). `None` where
@@ -69,12 +108,11 @@ pub fn virtual_rows_with(
             return None;
         }
         if key.includes_users {
-            let users = holders.iter().flat_map(|id| snapshot.users(ObjectId(*id)));
-            focus.descriptors.extend(users.map(|reference| reference.from.0.0));
+            focus.descriptors.extend(users_of(snapshot, &holders, table.name == "pg_depend"));
         }
         focus.descriptors.extend(holders);
     }
-    Some(rows_in(table, Scope { snapshot, session }, Some(&focus)))
+    Some(rows_in(Context { focus: Some(&focus), ..Context::new(Scope { snapshot, session }) }, table))
 }
 
 impl<'a> Context<'a> {
@@ -108,12 +146,39 @@ impl<'a> Context<'a> {
     /// The system tables that may have wanted rows.
     pub(crate) fn virtual_tables(self) -> impl Iterator<Item = &'static Arc<VirtualTable>> {
         let version = self.scope.session.postgres_version();
-        virtual_tables().filter(move |table| table.exists_in(version) && self.concerns(table.oid, table.name))
+        let all = virtual_tables().take_while(move |_| self.has_built_ins);
+        all.filter(move |table| table.exists_in(version) && self.concerns(table.oid, table.name))
     }
 
     /// The wanted ones among rows that never change.
     pub(super) fn constant(self, what: &'static str, make: impl FnOnce() -> Rows) -> Rows {
+        if !self.has_built_ins {
+            return Vec::new();
+        }
         let rows = maker::constant(what, make);
-        rows.iter().filter(|row| self.focus.is_none_or(|focus| focus.wants(row))).cloned().collect()
+        let Some(focus) = self.focus else { return rows.to_vec() };
+        let index = positions(what, &rows, focus.column);
+        let names = focus.names.iter().map(|name| Datum::from(*name));
+        let values = focus.oids.iter().map(|oid| Datum::Int(*oid)).chain(names);
+        let mut found: Vec<usize> = values.filter_map(|value| index.get(&value)).flatten().copied().collect();
+        found.sort_unstable();
+        found.into_iter().map(|at| rows[at].clone()).collect()
+    }
+
+    /// The rows of `pg_proc` that wanted rows of `information_schema` may come from.
+    pub(crate) fn functions(self, pg_proc: &VirtualTable) -> Rows {
+        let Some(focus) = self.focus else { return rows_in(self, pg_proc) };
+        let with = |column: &str, values: Vec<Datum>| {
+            let wanted = (maker::position(pg_proc, column), values.as_slice());
+            virtual_rows_with(pg_proc, wanted, self.scope.snapshot, self.scope.session).unwrap_or_default()
+        };
+        let mut rows = with("proname", focus.names.iter().map(|name| Datum::from(*name)).collect());
+        rows.extend(with(
+            "oid",
+            focus.names.iter().filter_map(|name| routine_of(name)).map(maker::oid).collect(),
+        ));
+        rows.sort_by_key(|row| row[0].as_int());
+        rows.dedup_by_key(|row| row[0].as_int());
+        rows
     }
 }

@@ -5,7 +5,7 @@
 //! fixed length, which are never NULL there, and NULL for the others; in views it is NULL.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use meridian_catalog::VirtualTable;
 use meridian_datum::{ArrayValue, DataType, Datum};
@@ -68,7 +68,7 @@ impl Maker {
     }
 }
 
-fn position(table: &VirtualTable, name: &str) -> usize {
+pub(crate) fn position(table: &VirtualTable, name: &str) -> usize {
     let found = table.columns.iter().position(|c| c.name == name);
     found.unwrap_or_else(|| panic!("{} has no column {name}", table.name))
 }
@@ -109,12 +109,21 @@ pub(crate) fn text(v: impl Into<Arc<str>>) -> Datum {
     Datum::Text(v.into())
 }
 
+/// An ASCII letter as a `"char"`, where zero is the empty one. Most rows have several, so they are allocated once.
+pub(crate) fn letter(letter: char) -> Datum {
+    static LETTERS: LazyLock<Vec<Datum>> = LazyLock::new(|| {
+        (0..128u8).map(|byte| text(char::from(byte).to_string().replace('\0', ""))).collect()
+    });
+    LETTERS[letter as usize].clone()
+}
+
 pub(crate) fn flag(v: bool) -> Datum {
     Datum::Bool(v)
 }
 
 pub(crate) fn yes_no(v: bool) -> Datum {
-    Datum::from(if v { "YES" } else { "NO" })
+    static WORDS: LazyLock<[Datum; 2]> = LazyLock::new(|| [text("NO"), text("YES")]);
+    WORDS[usize::from(v)].clone()
 }
 
 pub(crate) fn ints(element: DataType, values: impl IntoIterator<Item = i64>) -> Datum {

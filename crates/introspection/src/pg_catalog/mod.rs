@@ -9,11 +9,13 @@ pub(crate) mod collations;
 pub(crate) mod constraints;
 mod databases;
 mod defined;
+pub(crate) mod depend;
 pub(crate) mod dependencies;
 pub(crate) mod descriptions;
 mod focus;
 pub(crate) mod identity;
 mod inheritance;
+pub(crate) mod key_triggers;
 pub(crate) mod maker;
 mod partitions;
 mod policies;
@@ -21,8 +23,10 @@ mod publications;
 pub(crate) mod relations;
 mod roles;
 mod routines;
+mod rules;
 pub(crate) mod sequences;
 mod statistics;
+pub(crate) mod system_tables;
 #[cfg(test)]
 mod tests;
 mod text_search;
@@ -70,9 +74,17 @@ pub(crate) struct Context<'a> {
     database: Option<DatabaseId>,
     /// Narrows the tables and objects to those that the wanted rows come from.
     focus: Option<&'a Focus<'a>>,
+    /// `false` if no wanted row is about an object of a system schema.
+    has_built_ins: bool,
 }
 
 impl<'a> Context<'a> {
+    /// A context that shows everything in the session's database.
+    fn new(scope: Scope<'a>) -> Self {
+        let database = scope.snapshot.database(scope.session.database()).map(|d| d.id);
+        Context { scope, database, focus: None, has_built_ins: true }
+    }
+
     /// The schemas of the session's database, without the virtual ones.
     pub(crate) fn schemas(self) -> impl Iterator<Item = &'a Arc<SchemaDesc>> {
         self.scope.snapshot.schemas().filter(move |s| Some(s.database) == self.database)
@@ -130,18 +142,24 @@ pub fn virtual_rows(
     }
     let plain = snapshot.without_scaffolds();
     let snapshot = plain.as_deref().unwrap_or(snapshot);
-    Ok(rows_in(table, Scope { snapshot, session }, None))
+    Ok(rows_in(Context::new(Scope { snapshot, session }), table))
 }
 
-fn rows_in(table: &VirtualTable, scope: Scope<'_>, focus: Option<&Focus<'_>>) -> Rows {
-    let database = scope.snapshot.database(scope.session.database()).map(|d| d.id);
-    let ctx = Context { scope, database, focus };
+/// The rows of such a table that are about users' schemas, and perhaps some others. Many tables have thousands of rows
+/// about built-in objects, which are not made.
+pub fn users_rows(table: &VirtualTable, snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> Rows {
+    let plain = snapshot.without_scaffolds();
+    let snapshot = plain.as_deref().unwrap_or(snapshot);
+    rows_in(Context { has_built_ins: false, ..Context::new(Scope { snapshot, session }) }, table)
+}
+
+fn rows_in(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = if table.schema == "information_schema" {
         information_schema::rows(ctx, table)
     } else {
         rows_of(ctx, table)
     };
-    rows.retain(|row| focus.is_none_or(|focus| focus.wants(row)));
+    rows.retain(|row| ctx.focus.is_none_or(|focus| focus.wants(row)));
     for value in rows.iter_mut().flatten() {
         if let Datum::Text(text) = value
             && meridian_catalog::types::has_marks(text)
@@ -171,7 +189,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_statistic_ext" => statistics::pg_statistic_ext(ctx, table),
         "pg_tables" => relations::pg_tables(ctx, table),
         "pg_matviews" => views::pg_matviews(ctx, table),
-        "pg_rewrite" => views::pg_rewrite(ctx, table),
+        "pg_rewrite" => rules::pg_rewrite(ctx, table),
         "pg_views" => views::pg_views(ctx, table),
         "pg_stat_all_tables" | "pg_statio_all_tables" | "pg_stat_xact_all_tables" => {
             relations::pg_stat_tables(ctx, table, true, true)
@@ -190,6 +208,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_constraint" => {
             let mut rows = constraints::pg_constraint(ctx, table);
             rows.extend(user_types::domain_constraints(ctx, table));
+            rows.extend(key_triggers::pg_constraint(ctx, table));
             rows
         }
         "pg_type" => {
@@ -216,7 +235,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             rows.extend(routines::of_users(ctx, table));
             rows
         }
-        "pg_trigger" => routines::pg_trigger(ctx, table),
+        "pg_trigger" => [routines::pg_trigger(ctx, table), key_triggers::pg_trigger(ctx, table)].concat(),
         "pg_range" => [routines::pg_range(table), user_types::ranges(ctx, table)].concat(),
         "pg_operator" => {
             let mut rows = ctx.constant("pg_operator", || routines::pg_operator(table, None));
@@ -263,7 +282,12 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     };
     let rows = partitions::with_partitions(ctx, table, rows);
     let rows = inheritance::with_lineage(ctx.scope.snapshot, table, rows);
-    access::with_lists(ctx, table, rows)
+    let mut rows = access::with_lists(ctx, table, rows);
+    // System columns are the same in every table, whatever it inherits or grants.
+    if table.name == "pg_attribute" {
+        rows.extend(system_tables::system_columns(ctx, table));
+    }
+    rows
 }
 
 /// Fills `reltype` of users' tables and views, whose row types have their oids.

@@ -119,7 +119,7 @@ fn classes(ctx: Context<'_>) -> Changes {
             let tree = snapshot.partition_tree(t.id).into_iter().filter(|t| t.partitioning.is_none());
             let rows: Option<f64> = tree.map(|t| Some(snapshot.statistics(t.id)?.rows)).sum();
             // The sum of no floats is -0.
-            let rows = rows.map(f64::abs);
+            let rows = rows.map(f64::abs).filter(|_| !snapshot.partitions(t.id).is_empty());
             own.extend([
                 ("relkind", text("p")),
                 ("reltuples", Datum::Float4(rows.map_or(-1.0, |rows| rows as f32))),
@@ -139,7 +139,9 @@ fn classes(ctx: Context<'_>) -> Changes {
             let mut own =
                 vec![("relispartition", Datum::Bool(snapshot.index_of_parent(t, index.id).is_some()))];
             if t.partitioning.is_some() {
-                own.extend([("relkind", text("I")), ("relfilenode", oid(0))]);
+                let is_below = |p: &&TableRef| snapshot.index_of_partition(t, index.id, p).is_some();
+                let has_parts = Datum::Bool(snapshot.partitions(t.id).iter().any(is_below));
+                own.extend([("relkind", text("I")), ("relfilenode", oid(0)), ("relhassubclass", has_parts)]);
             }
             changes.insert(i64::from(index.oid), own);
         }
@@ -159,7 +161,7 @@ fn indexes(ctx: Context<'_>) -> Changes {
 }
 
 /// The constraint of its parent that a partition's belongs to, and whether it is one of the parent's own at all.
-fn parent_of(ctx: Context<'_>, table: &TableRef, c: &Constraint<'_>) -> Option<u32> {
+pub(super) fn parent_of(ctx: Context<'_>, table: &TableRef, c: &Constraint<'_>) -> Option<u32> {
     let snapshot = ctx.scope.snapshot;
     let parent = snapshot.partitioned_parent(table)?;
     match &c.kind {

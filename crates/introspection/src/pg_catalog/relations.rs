@@ -2,15 +2,15 @@
 
 use meridian_catalog::objects::is_listed;
 use meridian_catalog::{
-    Bond, CatalogSnapshot, ColumnDesc, ColumnId, Direction, Hint, Identity, IndexColumn, IndexDesc,
-    IndexState, Part, Reference, TableDesc, TableId, TableRef, VirtualTable, default_oid,
+    AccessMethod, Bond, CatalogSnapshot, ColumnDesc, ColumnId, Direction, Hint, Identity, IndexColumn,
+    IndexDesc, IndexState, Part, Reference, TableDesc, TableId, TableRef, VirtualTable, default_oid,
 };
 use meridian_datum::{DataType, Datum, EvalContext, to_text};
 
-use super::maker::{Maker, flag, int, oid, text, texts, vector};
+use super::maker::{Maker, flag, int, letter, oid, text, texts, vector};
 use super::types::{collation_of, opclass_of, token_type};
 use super::user_types::composites;
-use super::{Context, Rows, role_oid};
+use super::{Context, Rows, role_oid, system_tables};
 use crate::functions::index_def;
 
 /// The access method of tables.
@@ -65,10 +65,15 @@ fn options(parameters: &[(String, String)]) -> Datum {
 /// Whether a table refers to others, or is referred to. PostgreSQL has triggers then, and `psql` asks for keys only where there
 /// are some.
 fn has_foreign_keys(snapshot: &CatalogSnapshot, table: &TableDesc) -> bool {
-    let is_table = |r: &Reference| snapshot.table(TableId(r.from.0.0)).is_some();
+    let is_key = |r: &Reference| {
+        let is_interleaved = |child: &TableRef| child.interleave.is_some_and(|i| i.parent == table.id);
+        snapshot
+            .table(TableId(r.from.0.0))
+            .is_some_and(|child| is_interleaved(child) || matches!(r.from.1, Part::Constraint(_)))
+    };
     !table.foreign_keys.is_empty()
         || table.interleave.is_some()
-        || snapshot.users(table.id.into()).iter().any(is_table)
+        || snapshot.users(table.id.into()).iter().any(is_key)
 }
 
 pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
@@ -99,6 +104,9 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             text("d"),
             options(&t.storage_parameters),
         ]);
+        if t.materialized.is_some() {
+            rows.fill(table, "relhasrules", [flag(true)]);
+        }
         for i in listed(t) {
             rows.push([
                 oid(i.oid),
@@ -165,6 +173,8 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             text("n"),
             Datum::Null,
         ]);
+        let list = texts(system_tables::access_list(ctx, v).texts(ctx.scope.snapshot.roles()));
+        rows.fill(table, "relisshared relacl", [flag(system_tables::is_shared(v)), list]);
     }
     let mut rows = rows.finish();
     rows.extend(super::views::classes(ctx, table));
@@ -183,8 +193,17 @@ pub(super) struct Attribute<'a> {
     pub(super) generated: bool,
 }
 
+impl<'a> Attribute<'a> {
+    /// A column without a constraint or a default.
+    pub(super) fn plain(name: &'a str, ty: &'a DataType, number: i64) -> Self {
+        let (not_null, has_default, generated) = (false, false, false);
+        Attribute { name, ty, number, not_null, has_default, missing: None, identity: None, generated }
+    }
+}
+
 /// `attbyval`, `attalign` and `attstorage`
 fn storage_of(ty: &DataType) -> (bool, char, char) {
+    let ty = ty.base();
     let info = ty.info();
     match ty {
         DataType::Array(_) => (false, if info.align == 'd' { 'd' } else { 'i' }, 'x'),
@@ -206,16 +225,16 @@ pub(super) fn push_attribute(rows: &mut Maker, relation: u32, a: &Attribute<'_>)
         int(-1),
         int(a.ty.type_modifier()),
         flag(by_value),
-        text(align.to_string()),
-        text(storage.to_string()),
+        letter(align),
+        letter(storage),
         flag(a.not_null),
         flag(a.has_default),
         flag(a.missing.is_some()),
         a.missing.map_or(Datum::Null, |value| missing_value(value, a.ty)),
-        text(match a.identity {
-            None => "",
-            Some(Identity::Always) => "a",
-            Some(Identity::ByDefault) => "d",
+        letter(match a.identity {
+            None => '\0',
+            Some(Identity::Always) => 'a',
+            Some(Identity::ByDefault) => 'd',
         }),
         text(if a.generated { "s" } else { "" }),
         flag(true),
@@ -228,7 +247,7 @@ fn missing_value(value: &Datum, ty: &DataType) -> Datum {
     texts([to_text(&EvalContext::default(), value, ty)])
 }
 
-const ATTRIBUTE: &str = "attrelid attname atttypid attstattarget attlen attnum attndims attcacheoff atttypmod \
+pub(super) const ATTRIBUTE: &str = "attrelid attname atttypid attstattarget attlen attnum attndims attcacheoff atttypmod \
     attbyval attalign attstorage attnotnull atthasdef atthasmissing attmissingval attidentity attgenerated attislocal attcollation";
 
 pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
@@ -261,17 +280,20 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                         (c.name.as_str(), &c.ty)
                     }
                 };
-                let attribute = Attribute {
-                    name,
-                    ty: tokens.get(at).unwrap_or(ty),
-                    number,
-                    not_null: false,
-                    has_default: false,
-                    missing: None,
-                    identity: None,
-                    generated: false,
+                // A hash index lists the hash of its key.
+                let ty = if i.method == AccessMethod::Hash {
+                    &DataType::Int4
+                } else {
+                    tokens.get(at).unwrap_or(ty)
                 };
-                push_attribute(&mut rows, i.oid, &attribute);
+                push_attribute(&mut rows, i.oid, &Attribute::plain(name, ty, number));
+                let collation = i.columns.get(at).map_or(0, |c| index_collation(ctx.scope.snapshot, t, c));
+                rows.fill(table, "attcollation", [oid(collation)]);
+                if let Some(storage) =
+                    t.notes.hints.get(&(Part::Column(id), Hint::Storage)).filter(|_| ty.len() < 0)
+                {
+                    rows.fill(table, "attstorage", [text(&**storage)]);
+                }
             }
         }
     }
@@ -315,8 +337,7 @@ fn last_attnum(ctx: Context<'_>, table: &TableDesc) -> u32 {
 
 /// The columns that tables had: numbers go on behind them, and dumps count on having a row for each.
 fn dropped_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let names =
-        "attrelid attname attnum attlen attcacheoff atttypmod attbyval attalign attstorage attisdropped";
+    let names = "attrelid attname attnum attlen attcacheoff atttypmod attbyval attalign attstorage attisdropped attislocal";
     let mut rows = Maker::new(table, names);
     for (t, _) in ctx.tables() {
         let mut numbers: Vec<u32> = attributes(ctx, t).iter().map(|c| t.attnum(c.id)).collect();
@@ -337,6 +358,7 @@ fn dropped_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 text(align.to_string()),
                 text(storage.to_string()),
                 flag(true),
+                flag(true),
             ]);
         }
     }
@@ -348,16 +370,8 @@ fn virtual_attributes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for v in ctx.virtual_tables() {
         for (at, c) in v.shape(ctx.scope.session.postgres_version()).iter().enumerate() {
             let number = at as i64 + 1;
-            let attribute = Attribute {
-                name: c.name,
-                ty: &c.ty,
-                number,
-                not_null: false,
-                has_default: false,
-                missing: None,
-                identity: None,
-                generated: false,
-            };
+            let not_null = system_tables::is_not_null(v, c);
+            let attribute = Attribute { not_null, ..Attribute::plain(c.name, &c.ty, number) };
             push_attribute(&mut rows, v.oid, &attribute);
         }
     }
@@ -394,6 +408,13 @@ fn index_option(column: &IndexColumn) -> i64 {
     i64::from(column.direction == Direction::Descending) + 2 * i64::from(column.nulls_first())
 }
 
+/// The collation of a part of an index's key; 0 if it has none.
+pub(super) fn index_collation(snapshot: &CatalogSnapshot, table: &TableDesc, part: &IndexColumn) -> u32 {
+    let of_column =
+        || snapshot.column_collation(&table.notes, part.column, table.part_type(table.ordinal(part.column)));
+    part.collation.map_or_else(of_column, |own| own.oid)
+}
+
 fn index_row(ctx: Context<'_>, rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
     let ty = |c: ColumnId| t.part_type(t.ordinal(c));
     // An expression has no number.
@@ -402,8 +423,7 @@ fn index_row(ctx: Context<'_>, rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
     let has = |hint| flag(t.notes.hints.contains_key(&(Part::Index(i.id), hint)));
     let expressions: Vec<&str> = i.expressions.iter().map(|e| e.text.as_str()).collect();
     let key = || i.columns.iter().map(|c| c.column);
-    let of_column = |id| ctx.scope.snapshot.column_collation(&t.notes, id, ty(id));
-    let collation = |c: &IndexColumn| c.collation.map_or_else(|| of_column(c.column), |own| own.oid);
+    let collation = |c: &IndexColumn| index_collation(ctx.scope.snapshot, t, c);
     rows.push([
         oid(i.oid),
         oid(t.id.oid()),

@@ -51,7 +51,7 @@ pub(super) fn pg_proc(
 
 /// `sql` and `plpgsql` in `pg_language`.
 const SQL: u32 = 14;
-const PL_PG_SQL: u32 = 13_594;
+pub(super) const PL_PG_SQL: u32 = 13_594;
 /// `trigger`
 const TRIGGER: u32 = 2279;
 
@@ -77,7 +77,12 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Returns::Trigger => TRIGGER,
         };
         let each = |of: &dyn Fn(&Parameter) -> Datum| r.parameters.iter().map(of).collect::<Vec<_>>();
-        let cost = r.planning.cost.as_deref().and_then(|c| c.parse().ok()).unwrap_or(100.0);
+        let cost = r
+            .planning
+            .cost
+            .as_deref()
+            .and_then(|c| c.parse().ok())
+            .unwrap_or(if r.aggregate.is_some() { 1.0 } else { 100.0 });
         let count = r.planning.rows.as_deref().and_then(|n| n.parse().ok());
         rows.push([
             oid(r.head.id.0),

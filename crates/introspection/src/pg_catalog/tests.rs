@@ -94,6 +94,12 @@ fn attributes() {
             "\"balance\" 3 1700 786438 false true \"\" 0 0",
             "\"Tags\" 5 1009 -1 false false \"\" 1 100",
             "\"........pg.dropped.4........\" 4 0 -1 false false \"\" 0 0",
+            "\"ctid\" -1 27 -1 true false \"\" 0 0",
+            "\"xmin\" -2 28 -1 true false \"\" 0 0",
+            "\"cmin\" -3 29 -1 true false \"\" 0 0",
+            "\"xmax\" -4 28 -1 true false \"\" 0 0",
+            "\"cmax\" -5 29 -1 true false \"\" 0 0",
+            "\"tableoid\" -6 26 -1 true false \"\" 0 0",
         ]
     );
     assert_eq!(

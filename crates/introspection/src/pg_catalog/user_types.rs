@@ -105,8 +105,13 @@ pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             domain: None,
         };
         let relation = desc.relation().unwrap_or(0);
+        let base = desc.domain().map(|domain| &domain.base);
         push(&mut rows, own, relation);
+        if base.is_some_and(DataType::is_array) {
+            rows.fill(table, "typndims typanalyze", [int(1), oid(OF_ARRAYS[4])]);
+        }
         push(&mut rows, array, 0);
+        rows.fill(table, "typcollation", [oid(base.map_or(0, types::collation_of))]);
     }
     let mut all = ctx.constant("pg_type", || types::pg_type(table));
     for (extension, _, schema) in databases::extensions(ctx) {
@@ -193,7 +198,7 @@ fn domain_row<'a>(desc: &'a TypeDesc, domain: &'a DomainDesc) -> Row<'a> {
     let info = domain.base.info();
     let is_array = domain.base.is_array();
     let [input, receive] = OF_DOMAINS;
-    let [output, send] = match &domain.base {
+    let [output, send] = match &domain.base.base() {
         DataType::Array(_) => [OF_ARRAYS[1], OF_ARRAYS[3]],
         ty if ty.is_composite() => [OF_ROWS[1], OF_ROWS[3]],
         DataType::User(_) => [OF_ENUMS[1], OF_ENUMS[3]],

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{
     CatalogSnapshot, CheckOption, Part, SchemaDesc, TableId, TriggerEvent, TriggerTime, ViewDesc,
-    VirtualTable, objects, rule_oid,
+    VirtualTable, objects,
 };
 use meridian_datum::Datum;
 
@@ -126,20 +126,6 @@ pub(super) fn pg_matviews(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             flag(view.is_populated),
             text(materialized_def(t, view, ctx.scope, false)),
         ]);
-    }
-    rows.finish()
-}
-
-/// A view is a table with a rule in PostgreSQL, and clients look for the rule.
-pub(super) fn pg_rewrite(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "oid rulename ev_class ev_type ev_enabled is_instead");
-    for (v, _) in views(ctx) {
-        let rule = oid(rule_oid(v.head.id));
-        rows.push([rule, text("_RETURN"), oid(v.head.id.0), text("1"), text("O"), flag(true)]);
-    }
-    for (t, _) in ctx.tables().filter(|(t, _)| t.materialized.is_some()) {
-        let rule = oid(rule_oid(t.id.into()));
-        rows.push([rule, text("_RETURN"), oid(t.id.0), text("1"), text("O"), flag(true)]);
     }
     rows.finish()
 }

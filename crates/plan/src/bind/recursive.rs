@@ -57,7 +57,9 @@ impl Binder<'_> {
         let index = self.draft.new_work_table();
         self.note_base(index, &base.columns);
         let source = CteSource::Work { index, depth: self.nesting.subquery_depth() };
-        scope.ctes.insert(name.to_owned(), CteEntry { columns: columns.clone(), origins: Vec::new(), source });
+        scope
+            .ctes
+            .insert(name.to_owned(), CteEntry { columns: columns.clone(), origins: Vec::new(), source });
         let mut step = self.set_expr(right, &scope, Consumer::SetOperation)?;
         check_places(&step.rel, index, name).map_err(|e| e.or_position(at))?;
         let step_at = set_expr_position(right);

@@ -196,8 +196,11 @@ pub(super) fn is_system_schema(name: &str) -> bool {
 /// The error for a schema that has no descriptor. A system schema exists, but no statement can change it.
 pub(super) fn undefined_schema(name: &str) -> SqlError {
     if is_system_schema(name) {
-        return SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied for schema {name}"))
-            .with_detail("System catalog modifications are currently disallowed.");
+        return SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied for schema {name}"),
+        )
+        .with_detail("System catalog modifications are currently disallowed.");
     }
     SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
 }

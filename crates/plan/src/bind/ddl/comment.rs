@@ -1,6 +1,6 @@
 //! COMMENT ON.
 
-use meridian_catalog::EXTENSIONS;
+use meridian_catalog::{EXTENSIONS, ObjectId, Part, VIRTUAL_SCHEMAS, must_be_owner};
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
@@ -17,6 +17,17 @@ impl DdlBinder<'_> {
         }
         if on.kind == "EXTENSION" {
             return self.comment_on_extension(on, text);
+        }
+        if let Some((name, id)) =
+            VIRTUAL_SCHEMAS.iter().find(|(name, _)| on.kind == "SCHEMA" && *name == on.name.last())
+        {
+            if !self.resolver.authority().is_superuser() {
+                return Err(must_be_owner("schema", name));
+            }
+            // A system schema has no descriptor, so its database keeps the comment. An empty one removes the default.
+            let object = self.resolver.database_named(self.ctx.database, on.name.position)?.id.into();
+            let text = Some(text.unwrap_or_default().to_owned());
+            return Ok(Ddl::Comment { object, part: Part::Member(ObjectId(*id)), text });
         }
         match self.subject(on, "COMMENT ON") {
             Ok((object, part)) => {

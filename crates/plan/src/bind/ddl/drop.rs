@@ -176,7 +176,8 @@ impl DdlBinder<'_> {
             let found = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, name));
             let Some(schema) = found else {
                 if crate::bind::resolver::is_system_schema(name) {
-                    let message = format!("cannot drop schema {name} because it is required by the database system");
+                    let message =
+                        format!("cannot drop schema {name} because it is required by the database system");
                     return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
                 }
                 let missing = undefined_schema(name);

@@ -28,7 +28,9 @@ impl DdlBinder<'_> {
         if kind != "TABLE" {
             return Ok(false);
         }
-        let Some(Relation::Virtual(table)) = self.resolver.find_relation(&of.name.parts)? else { return Ok(false) };
+        let Some(Relation::Virtual(table)) = self.resolver.find_relation(&of.name.parts)? else {
+            return Ok(false);
+        };
         let of_public = if table.readers == Readers::All { Privileges::SELECT } else { Privileges::NONE };
         self.skip_grant(g, to, (Securable::Table, name), of_public)?;
         Ok(true)
@@ -44,7 +46,9 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         match kind {
             "TABLE" => self.skip_grant(g, to, (Securable::Table, schema), Privileges::SELECT),
-            "FUNCTION" | "ROUTINE" => self.skip_grant(g, to, (Securable::Function, schema), Privileges::EXECUTE),
+            "FUNCTION" | "ROUTINE" => {
+                self.skip_grant(g, to, (Securable::Function, schema), Privileges::EXECUTE)
+            }
             // There are no sequences and no procedures.
             _ => Ok(()),
         }
