@@ -200,7 +200,7 @@ pub async fn init_standby(target: &Target, pairing: Pairing) -> Result<(), Serve
                 print(&reply.lines);
                 return Ok(());
             }
-            (Ok(_), None) => match crate::init(target, None).await {
+            (Ok(_), None) => match crate::init(target, None, None).await {
                 Ok(()) | Err(ServerError::Admin(AdminError::AlreadyInitialised)) => {
                     created = Some(Instant::now())
                 }
