@@ -82,19 +82,6 @@ impl AccessMethod {
             _ => None,
         }
     }
-
-    /// The function that PostgreSQL lists for it.
-    pub fn handler(self) -> u32 {
-        match self {
-            AccessMethod::Btree => 330,
-            AccessMethod::Gin => 333,
-            AccessMethod::Gist => 332,
-            AccessMethod::SpGist => 334,
-            AccessMethod::Hash => 331,
-            AccessMethod::Brin => 335,
-            AccessMethod::Hnsw | AccessMethod::Ivfflat | AccessMethod::Bloom => 0,
-        }
-    }
 }
 
 /// The oid of the operator class by which an index finds what is near by a distance.

@@ -1,6 +1,7 @@
 //! SQL values and types in PostgreSQL 15's semantics.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod absent;
 pub mod agg;
 pub mod array;
 pub mod calendar;

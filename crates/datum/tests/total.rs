@@ -121,6 +121,7 @@ const SPECIAL: &[&str] = &[
     "(0,0),(3,4)",
     "((0,0),(4,0),(1e300,3))",
     "<(1,1),2>",
+    "ann=r*w/root",
 ];
 
 fn special(rng: &mut SeededRng, data_type: &DataType) -> Datum {

@@ -71,6 +71,8 @@ fn listed(from: &DataType, to: &DataType) -> Option<CastContext> {
         (D::Jsonb, t) if t.is_number() => Explicit,
         (D::Int4, D::InternalChar) | (D::InternalChar, D::Int4) => Explicit,
         (D::Text | D::Varchar(_), D::RegClass) => Implicit,
+        // The access lists of the catalogs are arrays of texts.
+        (D::Array(a), D::Array(b)) if **a == D::Text && b.info().name == "aclitem" => Implicit,
         (D::Text | D::Varchar(_) | D::Char(_), D::Text | D::Varchar(_) | D::Char(_) | D::Name) => Implicit,
         (D::Name, D::Text) | (D::InternalChar, D::Text) => Implicit,
         (D::Name, D::Varchar(_) | D::Char(_)) => Assignment,

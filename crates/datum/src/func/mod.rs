@@ -7,7 +7,6 @@
 //! Functions know nothing of catalogs and sessions: `current_user`, `pg_get_indexdef` and their kin belong to whoever
 //! has those.
 
-mod absent;
 mod access;
 mod array;
 mod bytes;
@@ -99,6 +98,7 @@ const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     format::FUNCTIONS,
     fuzzy::FUNCTIONS,
     hash::FUNCTIONS,
+    hash::OF_STRUCTURES,
     identifier::FUNCTIONS,
     inspect::FUNCTIONS,
     integer::FUNCTIONS,

@@ -13,11 +13,19 @@ const NAMES: &str = "\
     record_smaller timestamptz_hash timestamptz_hash_extended to_bin to_oct to_regtypemod unicode_assigned \
     unicode_version uuid_extract_timestamp uuid_extract_version uuidv4 uuidv7";
 
+/// Names that 15 has, and release 0.3 had not.
+const ADDED: &str = "\
+    anyarray_send anycompatiblearray_send box_send circle_send cstring_send hash_aclitem hash_aclitem_extended \
+    hash_multirange hash_multirange_extended hash_range hash_range_extended hash_record hash_record_extended hashenum \
+    hashenumextended hashoidvector hashoidvectorextended hashtid hashtidextended int2vectorsend jsonb_hash \
+    jsonb_hash_extended line_send lseg_send multirange_send oidvectorsend path_send pg_snapshot_send point_send \
+    poly_send range_send record_send satisfies_hash_partition txid_snapshot_send";
+
 /// `true` if a call with these arguments can only mean a function that came with PostgreSQL 16 or later.
 pub fn is_newer_than_15(name: &str, args: &[DataType]) -> bool {
     match (name, args) {
         ("random", [_, _]) | ("timezone", [_]) | ("generate_series", [_, _, _, _]) => true,
         ("reverse" | "min" | "max", [DataType::Bytea]) | ("min" | "max", [DataType::Record]) => true,
-        _ => NAMES.split(' ').any(|newer| newer == name),
+        _ => NAMES.split(' ').chain(ADDED.split(' ')).any(|newer| newer == name),
     }
 }

@@ -3,9 +3,10 @@
 use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
-use crate::func::registry::Ty::{Any, Bool, Int4};
+use crate::format::natural_type;
+use crate::func::registry::Ty::{Any, Bool, Int4, Oid};
 use crate::func::registry::{FunctionDef, def};
-use crate::partition_hash::partition_hash;
+use crate::partition_hash::{has_partition_hash, partition_hash};
 
 /// `meridian_hash_partition(modulus, remainder, key, ...)`
 fn is_in(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
@@ -21,5 +22,21 @@ fn is_in(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     Ok(Datum::Bool(partition_hash(key) % modulus == remainder))
 }
 
-pub(super) const FUNCTIONS: &[FunctionDef] =
-    &[def("meridian_hash_partition", &[Int4, Int4, Any], Bool, is_in).variadic().on_null()];
+/// `satisfies_hash_partition(table, modulus, remainder, key, ...)`. A value has one hash in all tables.
+fn satisfies(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
+    if args[..3].iter().any(Datum::is_null) {
+        return Ok(Datum::Bool(false));
+    }
+    if let Some(ty) = args[3..].iter().map(natural_type).find(|ty| !has_partition_hash(ty)) {
+        return Err(SqlError::unsupported(format!("a hash of type {ty}")));
+    }
+    if args[1] > Datum::Int(0) && !(Datum::Int(0) <= args[2] && args[2] < args[1]) {
+        return Err(SqlError::invalid_parameter("remainder for hash partition must be less than modulus"));
+    }
+    is_in(ctx, &args[1..])
+}
+
+pub(super) const FUNCTIONS: &[FunctionDef] = &[
+    def("meridian_hash_partition", &[Int4, Int4, Any], Bool, is_in).variadic().on_null(),
+    def("satisfies_hash_partition", &[Oid, Int4, Int4, Any], Bool, satisfies).variadic().on_null(),
+];

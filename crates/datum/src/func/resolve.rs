@@ -6,7 +6,6 @@ use std::sync::OnceLock;
 
 use crate::cast::{CastContext, can_cast};
 use crate::error::{Result, SqlError};
-use crate::func::absent::is_absent;
 use crate::func::registry::{FunctionDef, ResolvedFunction, Ty};
 use crate::func::{FUNCTION_TABLES, OPERATOR_TABLES};
 use crate::plain;
@@ -74,7 +73,6 @@ pub fn lookup_function(name: &str, args: &[DataType]) -> Result<ResolvedFunction
     }
     match select(&all, args) {
         Selection::One(def) => resolve_comparable(def, args),
-        Selection::None if is_absent(name, args.len()) => Err(SqlError::unsupported(format!("function {name}"))),
         Selection::None => Err(SqlError::new(
             SqlState::UNDEFINED_FUNCTION,
             format!("function {name}({}) does not exist", list(args)),

@@ -5,8 +5,10 @@ use super::registry::{FunctionDef, def};
 use crate::datum::Datum;
 use crate::format::{natural_type, write_binary};
 use crate::plain::check_binary_tids;
+use crate::plain::geometry::{BOX, CIRCLE, LINE, LSEG, PATH, POINT, POLYGON};
 use crate::plain::signature::{
-    BITS, CIDR, INET, LSN, MACADDR, MACADDR8, MONEY, TID, TIMETZ, TSQUERY, TSVECTOR, VARBITS, XID, XID8,
+    BITS, CIDR, CSTRING, INET, LSN, MACADDR, MACADDR8, MONEY, PG_SNAPSHOT, TID, TIMETZ, TSQUERY, TSVECTOR,
+    TXID_SNAPSHOT, VARBITS, XID, XID8,
 };
 
 fn sent(value: &Datum, ty: Ty) -> Datum {
@@ -30,4 +32,9 @@ pub(super) const FUNCTIONS: &[FunctionDef] = senders![
     "varbit_send" VARBITS, "cash_send" MONEY, "inet_send" INET, "cidr_send" CIDR, "macaddr_send" MACADDR,
     "macaddr8_send" MACADDR8, "pg_lsn_send" LSN, "tsvectorsend" TSVECTOR, "tsquerysend" TSQUERY, "xidsend" XID,
     "xid8send" XID8, "array_send" AnyArray, "enum_send" AnyEnum, "tidsend" TID,
+    "record_send" Record, "int2vectorsend" Int2Vector, "oidvectorsend" OidVector, "cstring_send" CSTRING,
+    "anyarray_send" AnyArray, "anycompatiblearray_send" AnyArray, "range_send" AnyNonArray,
+    "multirange_send" AnyNonArray, "point_send" Plain(&POINT), "lseg_send" Plain(&LSEG), "path_send" Plain(&PATH),
+    "box_send" Plain(&BOX), "poly_send" Plain(&POLYGON), "line_send" Plain(&LINE), "circle_send" Plain(&CIRCLE),
+    "txid_snapshot_send" TXID_SNAPSHOT, "pg_snapshot_send" PG_SNAPSHOT,
 ];

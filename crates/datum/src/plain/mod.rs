@@ -3,9 +3,11 @@
 //! Values of such a type are byte strings whose order is that of the type. So comparing, sorting, hashing, storing and keys need
 //! nothing of it (some end with what only their text shows, [`split_hidden`]): what a type brings is its row of `pg_type`, how values are read and written, and its functions.
 
+mod access_item;
 mod bits;
 pub(crate) mod citext;
 pub(crate) mod collated;
+mod cstring;
 pub(crate) mod formula;
 pub(crate) mod geometry;
 mod hstore;
@@ -32,6 +34,7 @@ mod xid;
 pub(crate) use geometry::bounds as shape_bounds;
 pub(crate) use hstore::{entries as hstore_entries, hstore_json};
 pub(crate) use range::bounds as range_bounds;
+pub(crate) use range::flagged_bounds;
 pub(crate) use range::signatures_with as range_signatures;
 pub(crate) use range::{FUNCTIONS as RANGE_FUNCTIONS, OPERATORS as RANGE_OPERATORS, common, united};
 pub use range::{
@@ -107,6 +110,8 @@ pub struct Plain {
 /// All of them.
 const ALL: &[&[&PlainType]] = &[
     &[
+        &access_item::ACLITEM,
+        &cstring::CSTRING,
         &inet::CIDR,
         &mac::MACADDR8,
         &money::MONEY,
@@ -147,6 +152,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static PlainType> {
 
 /// Casts from other types, and to others, beyond those through text.
 const CASTS: &[&[Cast]] = &[
+    access_item::CASTS,
     bits::CASTS,
     citext::CASTS,
     geometry::CASTS,
@@ -190,6 +196,7 @@ pub(crate) const FUNCTIONS: &[&[FunctionDef]] = &[
 
 /// Their operators.
 pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
+    access_item::OPERATORS,
     bits::OPERATORS,
     citext::OPERATORS,
     geometry::POINT_OPERATORS,

@@ -8,13 +8,13 @@ use meridian_datum::{DataType, Datum, PostgresVersion, Result, SqlError, SqlStat
 
 use super::session::effective_path;
 use super::{CatalogFunction, Scope, SessionInfo, signed, visible};
-use crate::pg_catalog::{pseudo_type, role_name, schema_name, schema_oid};
-use crate::procs;
+use crate::built_in::{self, procs};
+use crate::pg_catalog::{role_name, schema_name, schema_oid};
 
 /// What a name is looked up in.
 #[derive(Clone, Copy)]
 pub(super) struct Names<'a> {
-    snapshot: &'a CatalogSnapshot,
+    pub(super) snapshot: &'a CatalogSnapshot,
     database: &'a str,
     search_path: &'a [String],
     user: &'a str,
@@ -88,7 +88,7 @@ pub fn reg_text(oid: u32, ty: &DataType, snapshot: &CatalogSnapshot, session: &d
         DataType::RegType => type_text_in(oid, scope),
         DataType::RegProc => match super::routine::routine(scope, oid) {
             Some(routine) => Some(routine_text(routine, scope)),
-            None => procs::by_oid(oid).map(|p| quote_ident(p.name)),
+            None => procs::by_oid(oid, session.postgres_version()).map(procs::Proc::written_name),
         },
         DataType::RegNamespace => schema_name(snapshot, oid).map(|n| quote_ident(&n)),
         DataType::RegRole => role_name(scope, oid).map(|n| quote_ident(&n)),
@@ -179,7 +179,9 @@ pub(super) fn routine_text(routine: &RoutineDesc, scope: Scope<'_>) -> String {
     let name = quote_ident(&routine.head.name);
     let schema = scope.snapshot.schema_by_id(routine.head.schema).map_or("public", |s| s.name.as_str());
     let is_alike = |p: &procs::Proc| p.args.iter().copied().eq(routine.inputs().map(|input| input.ty.oid()));
-    let is_built_in = procs::by_name(&routine.head.name).any(|p| p.extension().is_none() && is_alike(p));
+    let is_built_in = procs::by_name(&routine.head.name).any(|p| {
+        p.extension.is_none() && p.exists_in(scope.session.postgres_version()) && is_alike(p) && p.is_listed()
+    });
     if !is_built_in && visible::is_visible_routine(routine, scope) {
         name
     } else {
@@ -287,12 +289,12 @@ impl Names<'_> {
             DataType::RegClass => self.class(text),
             DataType::RegType => match parse_type(text)? {
                 Some(ty) if self.has_type(&ty, None) => Ok(Some(ty.oid())),
-                _ => match self.user_type(text)?.or_else(|| pseudo_type(text)) {
+                _ => match self.user_type(text)?.or_else(|| listed_type(text)) {
                     Some(oid) => Ok(Some(oid)),
                     None => self.type_in_schema(text),
                 },
             },
-            DataType::RegProc => match self.functions(text)?.as_slice() {
+            DataType::RegProc => match self.functions(text, false)?.as_slice() {
                 [_, _, ..] => {
                     let message = format!("more than one function named \"{text}\"");
                     Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message))
@@ -322,29 +324,38 @@ impl Names<'_> {
         }
     }
 
-    /// The functions of a name in the order of the search path, with the types of their arguments.
-    pub(super) fn functions(&self, text: &str) -> Result<Vec<(u32, Vec<u32>)>> {
+    /// The functions of a name in the order of the search path, with the types of their arguments. Those that
+    /// PostgreSQL 15 lacks come last, and unless `has_later` only if there are no others: its programs use such names.
+    pub(super) fn functions(&self, text: &str, has_later: bool) -> Result<Vec<(u32, Vec<u32>)>> {
         let mut parts = split_name(text)?;
         let name = parts.pop().unwrap_or_default();
         let qualified = parts.pop();
         let is_found = |p: &&procs::Proc| match meridian_catalog::EXTENSIONS
             .iter()
-            .find(|e| Some(e.object) == p.extension())
+            .find(|e| Some(e.object) == p.extension)
         {
             Some(extension) => self.has_extension(extension, qualified.as_deref()),
-            None => matches!(qualified.as_deref(), None | Some("pg_catalog")),
+            None => qualified.as_deref().unwrap_or("pg_catalog") == p.schema(),
         };
-        let mut found: Vec<_> =
-            procs::by_name(&name).filter(is_found).map(|p| (p.oid, p.args.clone())).collect();
-        if let Some(database) = self.snapshot.database(self.database) {
-            let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
-            let schemas: Vec<&str> = qualified.as_deref().map_or_else(|| path.collect(), |s| vec![s]);
-            for schema in schemas.iter().filter_map(|s| self.snapshot.schema(database.id, s)) {
-                let routines = self.snapshot.routines_in(schema.id, &name);
-                found.extend(routines.map(|r| (r.head.id.0, r.inputs().map(|p| p.ty.oid()).collect())));
-            }
+        let built_in = procs::by_name(&name).filter(is_found).filter(|p| p.is_listed());
+        let (old, later): (Vec<_>, Vec<_>) = built_in.partition(|p| p.exists_in(PostgresVersion::V15));
+        let mut found: Vec<_> = old.iter().map(|p| (p.oid, p.args.clone())).collect();
+        for schema in self.schemas(qualified.as_deref()) {
+            let routines = self.snapshot.routines_in(schema, &name);
+            found.extend(routines.map(|r| (r.head.id.0, r.inputs().map(|p| p.ty.oid()).collect())));
+        }
+        if self.version.is_18() && (has_later || found.is_empty()) {
+            found.extend(later.iter().map(|p| (p.oid, p.args.clone())));
         }
         Ok(found)
+    }
+
+    /// The schema that is named, or else those of the search path.
+    pub(super) fn schemas(&self, named: Option<&str>) -> Vec<SchemaId> {
+        let Some(database) = self.snapshot.database(self.database) else { return Vec::new() };
+        let path = self.search_path.iter().map(|s| if s == "$user" { self.user } else { s.as_str() });
+        let names: Vec<&str> = named.map_or_else(|| path.collect(), |name| vec![name]);
+        names.into_iter().filter_map(|name| self.snapshot.schema(database.id, name)).map(|s| s.id).collect()
     }
 
     /// The error for a name that was not found. It is about the schema where that is missing too.
@@ -395,7 +406,11 @@ impl Names<'_> {
         extension_of_type(ty).is_none_or(|extension| self.has_extension(extension, schema))
     }
 
-    fn has_extension(&self, extension: &meridian_catalog::Extension, schema: Option<&str>) -> bool {
+    pub(super) fn has_extension(
+        &self,
+        extension: &meridian_catalog::Extension,
+        schema: Option<&str>,
+    ) -> bool {
         let made = self.snapshot.extension_schema(self.database, extension);
         let Some(own) = made.and_then(|id| self.snapshot.schema_by_id(id)) else { return false };
         schema.map_or_else(|| self.search_path.contains(&own.name), |schema| own.name == schema)
@@ -514,6 +529,17 @@ pub(crate) fn split_name(text: &str) -> Result<Vec<String>> {
             Some(_) => return Err(invalid()),
         }
     }
+}
+
+/// A type that `pg_type` lists and that has no values of its own, or the array over one: `anyelement`, `trigger`.
+fn listed_type(text: &str) -> Option<u32> {
+    let base = text.strip_suffix("[]").unwrap_or(text);
+    let oid = match split_name(base).ok()?.as_slice() {
+        [name] => built_in::types::oid_named("pg_catalog", name),
+        [schema, name] => built_in::types::oid_named(schema, name),
+        _ => None,
+    };
+    if base == text { oid } else { built_in::types::array_over(oid?) }
 }
 
 /// The built-in type of a name with modifiers and brackets: `numeric(10,2)[]`, `pg_catalog.int4`.

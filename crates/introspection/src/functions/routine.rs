@@ -7,8 +7,7 @@ use meridian_datum::{DataType, Datum};
 
 use super::reg::{class_text, type_text_in};
 use super::{CatalogFunction, Pretty, Scope};
-use crate::pg_catalog::type_text;
-use crate::procs;
+use crate::built_in::procs;
 
 /// The user's routine with this oid.
 pub(crate) fn routine(scope: Scope<'_>, oid: u32) -> Option<&RoutineDesc> {
@@ -217,10 +216,16 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             .into();
     }
     let Some(r) = routine(scope, oid) else {
-        let known = procs::by_oid(oid);
+        let known = procs::by_oid(oid, scope.session.postgres_version());
         return match function {
-            F::GetFunctionResult => known.map(|p| type_text(p.result)).into(),
-            F::GetFunctionArguments | F::GetFunctionIdentity => known.map(procs::Proc::arguments).into(),
+            F::GetFunctionResult => known.map(procs::Proc::result_text).into(),
+            F::GetFunctionArguments => known.map(|p| p.arguments(true)).into(),
+            F::GetFunctionIdentity => known.map(|p| p.arguments(false)).into(),
+            F::GetFunctionDef => known.map(procs::Proc::definition).into(),
+            F::GetArgumentDefault => {
+                let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());
+                known.zip(at).and_then(|(p, at)| p.parameters().get(at)?.default).into()
+            }
             _ => Datum::Null,
         };
     };

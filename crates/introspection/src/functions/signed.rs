@@ -1,27 +1,12 @@
 //! Names with the types of their arguments, and names of operators: `regprocedure`, `regoperator`, `regoper`.
 
-use meridian_catalog::objects::derived_oid;
-use meridian_catalog::quote_ident;
+use meridian_catalog::{EXTENSIONS, Object, ObjectId, OperatorDesc, quote_ident};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::Scope;
-use super::reg::{Names, routine_text, split_name, type_text_in, undefined};
+use super::reg::{Names, routine_text, search_schemas, split_name, type_text_in, undefined};
 use super::routine::routine;
-use crate::procs;
-use crate::procs::Operator;
-
-/// The left and the right type of an operator. A prefix operator has 0 on the left.
-fn operands(operator: &Operator) -> [u32; 2] {
-    match operator.args[..] {
-        [left, right] => [left, right],
-        _ => [0, operator.args[0]],
-    }
-}
-
-fn operator_oid(operator: &Operator) -> u32 {
-    let [left, right] = operands(operator).map(u32::to_be_bytes);
-    derived_oid("operator", &[operator.name.as_bytes(), &left, &right])
-}
+use crate::built_in::{operators, procs};
 
 fn with_types(name: &str, types: &[u32], scope: Scope<'_>) -> String {
     let text = |oid: &u32| match oid {
@@ -34,7 +19,8 @@ fn with_types(name: &str, types: &[u32], scope: Scope<'_>) -> String {
 /// `abs(numeric)`
 pub(super) fn procedure_text(oid: u32, scope: Scope<'_>) -> Option<String> {
     let Some(routine) = routine(scope, oid) else {
-        return procs::by_oid(oid).map(|p| with_types(&quote_ident(p.name), &p.args, scope));
+        return procs::by_oid(oid, scope.session.postgres_version())
+            .map(|p| with_types(&p.written_name(), &p.args, scope));
     };
     let types: Vec<u32> = routine.inputs().map(|p| p.ty.oid()).collect();
     Some(with_types(&routine_text(routine, scope), &types, scope))
@@ -42,12 +28,27 @@ pub(super) fn procedure_text(oid: u32, scope: Scope<'_>) -> Option<String> {
 
 /// `+(integer,integer)`, or for a `regoper` the symbol. That has its schema where it does not tell the operator.
 pub(super) fn operator_text(oid: u32, ty: &DataType, scope: Scope<'_>) -> Option<String> {
-    let operator = procs::operators().find(|o| operator_oid(o) == oid)?;
-    Some(match ty {
-        DataType::RegOperator => with_types(operator.name, &operands(&operator), scope),
-        _ if procs::operators().filter(|o| o.name == operator.name).count() == 1 => operator.name.to_owned(),
-        _ => format!("pg_catalog.{}", operator.name),
-    })
+    let (name, operands, schema) = match scope.snapshot.object(ObjectId(oid)) {
+        Some(Object::Operator(own)) => {
+            let schema = scope.snapshot.schema_by_id(own.head.schema)?;
+            (own.head.name.as_str(), operands(own), schema.name.as_str())
+        }
+        _ => operators::by_oid(oid).map(|o| (o.name, o.operands, "pg_catalog"))?,
+    };
+    let namesakes = operators::all().iter().filter(|o| o.name == name && o.extension.is_none()).count()
+        + scope.snapshot.operators().filter(|o| o.head.name == name).count();
+    let is_found = search_schemas(scope).iter().any(|own| own == schema)
+        && (namesakes <= 1 || *ty == DataType::RegOperator);
+    let name = if is_found { name.to_owned() } else { format!("{}.{name}", quote_ident(schema)) };
+    Some(if *ty == DataType::RegOperator { with_types(&name, &operands, scope) } else { name })
+}
+
+/// The left and the right type of a user's operator. A prefix operator has 0 on the left.
+fn operands(operator: &OperatorDesc) -> [u32; 2] {
+    match operator.operands.as_slice() {
+        [left, right] => [left.oid(), right.oid()],
+        only => [0, only[0].oid()],
+    }
 }
 
 /// The places of a character outside of quotation marks, parentheses and brackets.
@@ -97,7 +98,7 @@ impl Names<'_> {
     /// The function of a text such as `app.f(int, text)`.
     pub(super) fn procedure(&self, text: &str) -> Result<Option<u32>> {
         let types = self.argument_types(text, false)?;
-        let found = self.functions(name_in(text))?.into_iter().find(|(_, own)| *own == types);
+        let found = self.functions(name_in(text), true)?.into_iter().find(|(_, own)| *own == types);
         Ok(found.map(|(oid, _)| oid))
     }
 
@@ -117,18 +118,25 @@ impl Names<'_> {
         }
         let mut parts = split_name(name_in(text))?;
         let symbol = parts.pop().unwrap_or_default();
-        if parts.last().is_some_and(|schema| schema != "pg_catalog") {
-            return Ok(None);
-        }
+        let qualified = parts.pop();
         let fits =
-            |o: &Operator| o.name == symbol && types.as_ref().is_none_or(|types| *types == operands(o));
-        let mut found = procs::operators().filter(fits);
+            |name: &str, own: [u32; 2]| name == symbol && types.as_ref().is_none_or(|types| *types == own);
+        let is_here = |extension: Option<u32>| match EXTENSIONS.iter().find(|e| Some(e.object) == extension) {
+            Some(extension) => self.has_extension(extension, qualified.as_deref()),
+            None => matches!(qualified.as_deref(), None | Some("pg_catalog")),
+        };
+        let built_in = operators::all().iter().filter(|o| fits(o.name, o.operands) && is_here(o.extension));
+        let schemas = self.schemas(qualified.as_deref());
+        let of_users = self.snapshot.operators().filter(|o| fits(&o.head.name, operands(o)));
+        let of_users = of_users.filter(|o| schemas.contains(&o.head.schema)).map(|o| o.head.id.0);
+        // One with the types of an earlier one is hidden by it.
+        let mut found = built_in.map(|o| o.oid).chain(of_users).take(if types.is_some() { 1 } else { 2 });
         match (found.next(), found.next()) {
             (Some(_), Some(_)) => Err(SqlError::new(
                 SqlState::AMBIGUOUS_FUNCTION,
                 format!("more than one operator named {text}"),
             )),
-            (only, _) => Ok(only.as_ref().map(operator_oid)),
+            (only, _) => Ok(only),
         }
     }
 }

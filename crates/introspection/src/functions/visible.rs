@@ -6,8 +6,8 @@ use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
 use super::reg::{parse_reg, search_schemas};
 use super::{CatalogFunction, Scope};
+use crate::built_in::procs;
 use crate::pg_catalog::type_name;
-use crate::procs;
 
 /// Whether an unqualified name finds the relation: its schema is on the path, and none before has the name.
 pub(super) fn is_visible(object: &RelationRef<'_>, scope: Scope<'_>) -> bool {
@@ -144,7 +144,9 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         }
         F::FunctionIsVisible => match super::routine::routine(scope, oid(&args[0])) {
             Some(routine) => Datum::Bool(is_visible_routine(routine, scope)),
-            None => exists(procs::by_oid(oid(&args[0])).is_some()),
+            None => procs::by_oid(oid(&args[0]), scope.session.postgres_version())
+                .map(|p| search_schemas(scope).iter().any(|schema| schema == p.schema()))
+                .into(),
         },
         other => panic!("{other:?} is not about visibility"),
     })

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use meridian_catalog::objects::{derived_oid, is_listed};
+use meridian_catalog::objects::is_listed;
 use meridian_catalog::{
     CatalogSnapshot, CheckDesc, ColumnId, Excluded, ForeignKeyDesc, IndexDesc, Interleave, KeyAction,
     Matching, TableRef, Timing, VirtualTable, interleave_name, interleave_oid, primary_key_oid,
@@ -11,7 +11,7 @@ use meridian_datum::{DataType, Datum};
 
 use super::maker::{Maker, flag, ints, oid, text};
 use super::{Context, Rows};
-use crate::procs;
+use crate::built_in::operators;
 
 /// One constraint of a table.
 #[derive(Clone, Debug)]
@@ -149,11 +149,12 @@ fn equality(left: &DataType, right: &DataType) -> i64 {
 }
 
 pub(super) fn operator_of(name: &str, left: &DataType, right: &DataType) -> i64 {
-    let (left, right) = (left.without_modifier().oid(), right.without_modifier().oid());
-    let is_listed = procs::has_operator(name, [left, right]);
-    let right = if is_listed { right } else { left };
-    let key = [name.as_bytes(), &left.to_be_bytes(), &right.to_be_bytes()];
-    i64::from(derived_oid("operator", &key))
+    // Arrays, enums, rows and ranges have operators over the polymorphic type of their class.
+    let class = super::types::opclass_of(meridian_catalog::AccessMethod::Btree, left);
+    let general = crate::built_in::listing::CLASSES.line(class).map_or(0, |line| line.number("opcintype"));
+    let (left, right) = (left.base().oid(), right.base().oid());
+    let mut tried = [[left, right], [left, left], [general, general]].into_iter();
+    tried.find_map(|operands| operators::oid_of(name, operands)).map_or(0, i64::from)
 }
 
 /// The constraint with this oid and its table.

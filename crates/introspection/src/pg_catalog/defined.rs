@@ -5,7 +5,7 @@ use meridian_datum::{DataType, Datum};
 
 use super::maker::{Maker, flag, int, oid, text};
 use super::{Context, Rows};
-use crate::procs;
+use crate::built_in::procs;
 
 /// `pg_operator` in `pg_class`.
 pub(super) const OPERATOR: u32 = 2617;
@@ -20,7 +20,7 @@ fn function(callee: Option<&Callee>, args: &[&DataType]) -> Datum {
         None => 0,
         Some(Callee::Routine(id)) => id.0,
         Some(Callee::BuiltIn(name)) => {
-            let named = || procs::all().iter().filter(|p| p.name == name);
+            let named = || procs::by_name(name);
             let exact = named().find(|p| p.args.iter().copied().eq(args.iter().map(|ty| ty.oid())));
             exact.or_else(|| named().next()).map_or(0, |p| p.oid)
         }

@@ -12,8 +12,8 @@ use super::maker::{Maker, int, letter, oid, text};
 use super::relations::columns;
 use super::user_types::domain_check;
 use super::{CLASS_OID, Context, NAMESPACE, ROLE, Rows, constraints};
+use crate::built_in::procs;
 use crate::functions::as_view;
-use crate::procs;
 
 /// `pg_attrdef`
 pub(crate) const DEFAULT: u32 = 2604;

@@ -44,6 +44,11 @@ impl Maker {
     /// When there are not as many values as columns were named.
     pub(crate) fn push<const N: usize>(&mut self, values: [Datum; N]) {
         assert_eq!(N, self.at.len(), "a row has a value per named column");
+        self.push_all(values);
+    }
+
+    /// Adds a row whose number of values is not known when the code is compiled.
+    pub(crate) fn push_all(&mut self, values: impl IntoIterator<Item = Datum>) {
         let mut row = self.defaults.clone();
         for (at, value) in self.at.iter().zip(values) {
             row[*at] = value;

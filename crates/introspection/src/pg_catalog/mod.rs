@@ -16,6 +16,7 @@ mod focus;
 pub(crate) mod identity;
 mod inheritance;
 pub(crate) mod key_triggers;
+mod listed;
 pub(crate) mod maker;
 mod partitions;
 mod policies;
@@ -49,9 +50,9 @@ pub use self::focus::virtual_rows_with;
 pub use self::relations::SEQUENCE_COLUMNS;
 pub use self::sequences::sequence_rows;
 pub use self::types::operator_class;
-pub(crate) use self::types::pseudo_type;
+use crate::built_in::procs;
 use crate::functions::{Scope, SessionInfo, stored_text};
-use crate::{information_schema, procs};
+use crate::information_schema;
 
 /// `pg_class` in `pg_class`.
 pub(crate) const CLASS_OID: u32 = 1259;
@@ -214,17 +215,18 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_type" => {
             user_types::pg_type(ctx, table).into_iter().chain(defined::row_types(ctx, table)).collect()
         }
-        "pg_aggregate" => defined::pg_aggregate(ctx, table),
+        "pg_aggregate" => [listed::rows(ctx, table), defined::pg_aggregate(ctx, table)].concat(),
         "pg_enum" => user_types::pg_enum(ctx, table),
-        "pg_cast" => {
-            [ctx.constant("pg_cast", || types::pg_cast(table)), defined::pg_cast(ctx, table)].concat()
-        }
+        "pg_cast" => [listed::rows(ctx, table), defined::pg_cast(ctx, table)].concat(),
         "pg_collation" => collations::pg_collation(ctx, table),
         "pg_opclass" => types::pg_opclass(ctx, table),
-        "pg_opfamily" => types::pg_opfamily(table),
+        "pg_opfamily" => types::pg_opfamily(ctx, table),
+        "pg_amop" | "pg_amproc" | "pg_conversion" | "pg_language" => listed::rows(ctx, table),
         "pg_proc" => {
-            let mut rows =
-                ctx.constant("pg_proc", || routines::pg_proc(table, procs::of_extension(None), PG_CATALOG));
+            let mut rows = listed::rows(ctx, table);
+            rows.extend(
+                ctx.constant("pg_proc", || routines::pg_proc(table, procs::of_extension(None), PG_CATALOG)),
+            );
             for (extension, _, schema) in databases::extensions(ctx) {
                 let own = procs::of_extension(Some(extension.object)).filter(|p| ctx.concerns(p.oid, p.name));
                 // Release 0.2 listed the functions of these extensions in `pg_catalog`, and programs may look there.
@@ -236,11 +238,11 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             rows
         }
         "pg_trigger" => [routines::pg_trigger(ctx, table), key_triggers::pg_trigger(ctx, table)].concat(),
-        "pg_range" => [routines::pg_range(table), user_types::ranges(ctx, table)].concat(),
+        "pg_range" => [listed::rows(ctx, table), user_types::ranges(ctx, table)].concat(),
         "pg_operator" => {
-            let mut rows = ctx.constant("pg_operator", || routines::pg_operator(table, None));
+            let mut rows = listed::rows(ctx, table);
             for (extension, _, schema) in databases::extensions(ctx) {
-                rows.extend(routines::pg_operator(table, Some((extension.object, schema))));
+                rows.extend(routines::pg_operator(table, extension.object, schema));
             }
             rows.extend(defined::pg_operator(ctx, table));
             rows
@@ -249,7 +251,6 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_available_extensions" => databases::pg_available_extensions(ctx, table),
         "pg_event_trigger" => defined::pg_event_trigger(ctx, table),
         "pg_available_extension_versions" => databases::pg_available_extension_versions(ctx, table),
-        "pg_language" => routines::pg_language(table),
         "pg_am" => routines::pg_am(ctx, table),
         "pg_database" => databases::pg_database(ctx, table),
         "pg_description" => descriptions::pg_description(ctx, table),
@@ -360,7 +361,7 @@ pub(crate) fn type_name(oid: u32) -> Option<String> {
     if let Some(t) = DataType::from_oid(oid, -1) {
         return Some(t.to_string());
     }
-    types::pseudo_type_name(oid)
+    crate::built_in::types::name_of(oid)
 }
 
 /// The SQL name of a type that exists.

@@ -1,22 +1,18 @@
 //! Functions, operators, languages and access methods.
 
-use meridian_catalog::objects::derived_oid;
 use meridian_catalog::{
     AccessMethod, Language, Mode, Object, Parameter, Returns, RoutineVolatility, Timing, VirtualTable,
 };
 use meridian_datum::{ArrayValue, DataType, Datum};
 
 use super::maker::{Maker, flag, int, oid, text, vector};
-use super::relations::HEAP;
-use super::{Context, PG_CATALOG, ROOT_OID, Rows, databases};
-use crate::procs;
+use super::{Context, ROOT_OID, Rows, databases};
+use crate::built_in::{operators, procs};
 
 /// `internal` in `pg_language`.
 const INTERNAL: u32 = 12;
-/// `heap_tableam_handler` and `bthandler`.
-const HEAP_HANDLER: u32 = 3;
 
-/// Built-in functions that lie in a schema.
+/// Functions of an extension, or Meridian's own, in a schema.
 pub(super) fn pg_proc(
     table: &VirtualTable,
     functions: impl Iterator<Item = &'static procs::Proc>,
@@ -36,7 +32,7 @@ pub(super) fn pg_proc(
             oid(INTERNAL),
             Datum::Float4(1.0),
             oid(p.variadic),
-            text(p.kind),
+            text("f"),
             flag(p.strict),
             text(p.volatility),
             text("s"),
@@ -175,35 +171,14 @@ pub(super) fn pg_trigger(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-/// The types of ranges.
-pub(super) fn pg_range(table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "rngtypid rngsubtype rngmultitypid");
-    for ty in DataType::all_scalars() {
-        if let Some(many) = meridian_datum::plain::multirange_of(ty).filter(|many| many != ty) {
-            let of = meridian_datum::plain::element_of(ty).map_or(0, |element| element.oid());
-            rows.push([oid(ty.oid()), oid(of), oid(many.oid())]);
-        }
-    }
-    rows.finish()
-}
-
-/// Operators that are always there, or those of an extension: its number and schema.
-pub(super) fn pg_operator(table: &VirtualTable, extension: Option<(u32, u32)>) -> Rows {
-    let (wanted, schema) = extension.map_or((None, PG_CATALOG), |(number, schema)| (Some(number), schema));
+/// The operators of the extension with this number. They name no function, which keeps them out of dumps.
+pub(super) fn pg_operator(table: &VirtualTable, extension: u32, schema: u32) -> Rows {
     let mut rows =
         Maker::new(table, "oid oprname oprnamespace oprowner oprkind oprleft oprright oprresult oprcanhash");
-    for o in procs::operators() {
-        if procs::extension_of_types(o.args.iter().copied().chain([o.result])) != wanted {
-            continue;
-        }
-        let (left, right) = match o.args.as_slice() {
-            [right] => (0, *right),
-            [left, right] => (*left, *right),
-            _ => continue,
-        };
-        let key = [o.name.as_bytes(), &left.to_be_bytes(), &right.to_be_bytes()];
+    for o in operators::all().iter().filter(|o| o.extension == Some(extension)) {
+        let [left, right] = o.operands;
         rows.push([
-            oid(derived_oid("operator", &key)),
+            oid(o.oid),
             text(o.name),
             oid(schema),
             oid(ROOT_OID),
@@ -217,23 +192,13 @@ pub(super) fn pg_operator(table: &VirtualTable, extension: Option<(u32, u32)>) -
     rows.finish()
 }
 
-pub(super) fn pg_language(table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "oid lanname lanowner lanispl lanpltrusted");
-    for (id, name) in [(INTERNAL, "internal"), (SQL, "sql"), (PL_PG_SQL, "plpgsql")] {
-        let is_procedural = id == PL_PG_SQL;
-        rows.push([oid(id), text(name), oid(ROOT_OID), flag(is_procedural), flag(id != INTERNAL)]);
-    }
-    rows.finish()
-}
-
 pub(super) fn pg_am(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "oid amname amhandler amtype");
-    rows.push([oid(HEAP), text("heap"), oid(HEAP_HANDLER), text("t")]);
+    let mut rows = Maker::new(table, "oid amname amtype");
     let has_vectors = databases::extensions(ctx).any(|(extension, ..)| extension.name == "vector");
     let of_vectors = [AccessMethod::Hnsw, AccessMethod::Ivfflat].into_iter().filter(|_| has_vectors);
     let bloom = databases::extensions(ctx).any(|(e, ..)| e.name == "bloom").then_some(AccessMethod::Bloom);
-    for method in AccessMethod::ALL.into_iter().chain(of_vectors).chain(bloom) {
-        rows.push([oid(method.oid()), text(method.name()), oid(method.handler()), text("i")]);
+    for method in of_vectors.chain(bloom) {
+        rows.push([oid(method.oid()), text(method.name()), text("i")]);
     }
-    rows.finish()
+    [super::listed::rows(ctx, table), rows.finish()].concat()
 }

@@ -171,7 +171,10 @@ fn types_are_postgres_15s() {
 
 #[test]
 fn functions_and_databases() {
-    let procs = |name: &str| crate::procs::by_name(name).map(|p| (p.kind, p.arguments())).collect::<Vec<_>>();
+    let procs = |name: &str| {
+        let shown = |p: &crate::built_in::procs::Proc| (p.line.unwrap().text("prokind"), p.arguments(true));
+        crate::built_in::procs::by_name(name).map(shown).collect::<Vec<_>>()
+    };
     assert_eq!(procs("array_in"), [("f", "cstring, oid, integer".to_owned())]);
     assert!(procs("count").iter().all(|(kind, _)| *kind == "a"));
     assert!(!procs("lower").is_empty());

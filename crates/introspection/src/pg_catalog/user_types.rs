@@ -113,7 +113,7 @@ pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         push(&mut rows, array, 0);
         rows.fill(table, "typcollation", [oid(base.map_or(0, types::collation_of))]);
     }
-    let mut all = ctx.constant("pg_type", || types::pg_type(table));
+    let mut all = super::listed::rows(ctx, table);
     for (extension, _, schema) in databases::extensions(ctx) {
         all.extend(types::of_extension(table, extension, schema));
     }

@@ -92,6 +92,7 @@ pub(super) fn has_signature_of(routine: &meridian_catalog::RoutineDesc) -> bool 
         || meridian_introspection::lookup_catalog_function(name, &types)
             .is_some_and(|(_, args)| are_these(&args))
         || meridian_datum::func::all_set_functions().any(|def| def.name == name && are_declared(def.args))
+        || meridian_introspection::is_defined_with(name, &types)
         || (name == "generate_series"
             && types.len() >= 2
             && types.iter().all(|ty| ty.is_number() && *ty == types[0]))

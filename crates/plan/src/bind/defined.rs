@@ -39,12 +39,12 @@ impl Binder<'_> {
         };
         let mut named = operator_functions(name);
         let Some(function) =
-            named.find(|f| f.operands.len() == args.len() && args.iter().zip(&f.operands).all(takes))
+            named.find(|f| f.operands.len() == args.len() && args.iter().zip(f.operands).all(takes))
         else {
             return Ok(None);
         };
         let mut operands = Vec::with_capacity(args.len());
-        for (arg, oid) in args.iter().cloned().zip(&function.operands) {
+        for (arg, oid) in args.iter().cloned().zip(function.operands) {
             operands.push(match fixed_type(*oid) {
                 Some(ty) => self.coerce(arg, &ty, CastContext::Implicit, at)?,
                 None => arg,

@@ -223,6 +223,10 @@ impl Writer<'_> {
                     self.text("]");
                 }
             }
+            // A built-in function has no descriptor that a mark could name.
+            Expr::Routine { routine, .. } if routine.desc.head.id.0 < meridian_catalog::FIRST_USER_OID => {
+                return None;
+            }
             Expr::Routine { routine, args } => {
                 self.out.extend([&function_name(&Callee::Routine(routine.desc.head.id).name()), "("]);
                 for (at, (arg, parameter)) in args.iter().zip(routine.desc.inputs()).enumerate() {

@@ -353,7 +353,7 @@ impl Binder<'_> {
                     self.declare_result(&to);
                     return self.collated_as(value, &to);
                 }
-                Err(e.at(at))
+                self.call_defined_in_sql(name, &args, at)?.ok_or_else(|| e.at(at))
             }
         }
     }

@@ -41,6 +41,7 @@ mod current_of;
 mod ddl;
 mod declared;
 mod defined;
+mod defined_in_sql;
 mod definition;
 mod deparse;
 mod domain;

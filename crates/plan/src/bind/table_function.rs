@@ -55,6 +55,7 @@ pub(super) fn is_set_returning(name: &str) -> bool {
             | "meridian.remove_replica"
     ) || is_set_function(name)
         || Report::named(name).is_some()
+        || meridian_introspection::is_defined_set(name)
 }
 
 /// `true` for the alias in a view of release 0.3, where a domain over a composite type was one column in FROM.
@@ -581,6 +582,9 @@ impl Binder<'_> {
                 Some(short) => self.cluster_function(short, args, at),
                 None => {
                     let exprs: Vec<Expr> = args.into_iter().map(|(a, _)| a).collect();
+                    if let Some(rows) = self.rows_defined_in_sql(name, &exprs, at)? {
+                        return Ok(rows);
+                    }
                     let call = self.call_named(name, exprs, at)?;
                     let call = self.settle(call)?;
                     let ty = call.ty();

@@ -404,6 +404,8 @@ impl Resolver<'_> {
         let missing = || {
             let message = format!("type \"{}\" does not exist", parts.join("."));
             let absent = meridian_datum::plain::refuse_absent_of_pgvector("type", last).err();
+            let absent =
+                absent.or_else(|| meridian_introspection::refuse_absent_type(last).err().filter(|_| builtin));
             absent
                 .unwrap_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message))
                 .at(super::position_of(name))
@@ -412,6 +414,14 @@ impl Resolver<'_> {
             let [.., schema, last] = parts.as_slice() else { return None };
             DataType::from_name(last).filter(|ty| ty.extension().is_some() && self.has_type(ty, Some(schema)))
         };
+        let listed = || {
+            let schema = if builtin { "pg_catalog" } else { parts[0].as_str() };
+            meridian_introspection::listed_type_named(schema, last)
+        };
+        if builtin && matches!(last.trim_start_matches('_'), "aclitem" | "cstring") && self.has_older_nodes()
+        {
+            return Err(super::newer::during_upgrade(&format!("type {last}")));
+        }
         let ty = match last {
             // Only the key word means `bit(1)`.
             "bit" if builtin && modifiers.is_empty() => {
@@ -423,11 +433,11 @@ impl Resolver<'_> {
             }
             _ if !builtin => match of_extension() {
                 Some(ty) => ty,
-                None => return self.user_type_or_array(&parts)?.ok_or_else(missing),
+                None => return self.user_type_or_array(&parts)?.or_else(listed).ok_or_else(missing),
             },
             _ => match DataType::from_name(last).filter(|ty| self.has_type(ty, None)) {
                 Some(ty) => ty,
-                None => self.user_type_or_array(&parts)?.ok_or_else(missing)?,
+                None => self.user_type_or_array(&parts)?.or_else(listed).ok_or_else(missing)?,
             },
         };
         let number = |i: usize| -> Result<i64> {

@@ -401,6 +401,20 @@ pub(crate) fn bounds(range: &Datum) -> Option<(Option<Datum>, Option<Datum>)> {
     Some((value(hull.lower), value(hull.upper)))
 }
 
+/// The spans of a range or a multirange, each with PostgreSQL's flags and its two bounds.
+pub(crate) fn flagged_bounds(range: &Datum) -> Vec<(u8, [Option<Datum>; 2])> {
+    // The flags of an upper bound are twice those of a lower one.
+    let bound = |cut: Cut, is_upper: bool| match cut {
+        Cut::Beside { value, is_after } => (if is_after == is_upper { 2u8 } else { 0 }, Some(value)),
+        Cut::Start | Cut::End => (8, None),
+    };
+    let flagged = |span: Span| {
+        let (lower, upper) = (bound(span.lower, false), bound(span.upper, true));
+        (lower.0 | upper.0 << 1, [lower.1, upper.1])
+    };
+    spans(range).1.into_iter().map(flagged).collect()
+}
+
 /// The ranges of a multirange, for `unnest`.
 pub fn ranges_of(multirange: &Datum) -> Vec<Datum> {
     let (element, spans) = spans(multirange);

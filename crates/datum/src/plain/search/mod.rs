@@ -126,6 +126,12 @@ pub(super) const CASTS: &[Cast] = &[
     Cast { from: DICTIONARY, to: Ty::Oid, context: Implicit, eval: |_, v, _| Ok(number(v)) },
     Cast { from: Ty::Int4, to: DICTIONARY, context: Implicit, eval: |_, v, _| Ok(named(&REGDICTIONARY, v)) },
     Cast { from: DICTIONARY, to: Ty::Int4, context: Assignment, eval: |_, v, _| Ok(number(v)) },
+    Cast { from: Ty::Int2, to: CONFIG, context: Implicit, eval: |_, v, _| Ok(named(&REGCONFIG, v)) },
+    Cast { from: Ty::Int8, to: CONFIG, context: Implicit, eval: |_, v, _| Ok(named(&REGCONFIG, v)) },
+    Cast { from: CONFIG, to: Ty::Int8, context: Assignment, eval: |_, v, _| Ok(number(v)) },
+    Cast { from: Ty::Int2, to: DICTIONARY, context: Implicit, eval: |_, v, _| Ok(named(&REGDICTIONARY, v)) },
+    Cast { from: Ty::Int8, to: DICTIONARY, context: Implicit, eval: |_, v, _| Ok(named(&REGDICTIONARY, v)) },
+    Cast { from: DICTIONARY, to: Ty::Int8, context: Assignment, eval: |_, v, _| Ok(number(v)) },
 ];
 
 fn named(ty: &'static PlainType, oid: &Datum) -> Datum {

@@ -236,7 +236,7 @@ impl DdlBinder<'_> {
 
     /// Refuses a type that a column or field cannot store.
     pub(super) fn check_storable(&self, name: &str, ty: &DataType) -> Result<()> {
-        if matches!(ty, DataType::Unknown | DataType::Void) || is_record(ty) {
+        if matches!(ty, DataType::Unknown | DataType::Void) || is_record(ty) || ty.info().name == "cstring" {
             let message = format!("column \"{name}\" has pseudo-type {ty}");
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
