@@ -66,7 +66,7 @@ impl A {
             A::Bytea => *actual == DataType::Bytea,
             A::Lsn => *actual == lsn_type(),
             A::Text | A::Name => actual.is_string(),
-            A::Oid | A::Class => actual.is_oid_like(),
+            A::Oid | A::Class | A::RegType => actual.is_oid_like(),
             A::Object | A::OidVector | A::Int4Array => true,
         }
     }

@@ -80,10 +80,9 @@ pub(super) fn all_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for v in ctx.virtual_tables() {
         for (at, c) in v.shape(ctx.scope.session.postgres_version()).iter().enumerate() {
             let number = at as i64 + 1;
-            let (schema, table) = (v.schema, v.name);
             let column = Column {
-                schema,
-                table,
+                schema: v.schema,
+                table: v.name,
                 name: c.name,
                 number,
                 ty: &c.ty,
