@@ -19,7 +19,7 @@ fn sent(value: &Datum, ty: Ty) -> Datum {
 
 macro_rules! senders {
     ($($name:literal $ty:expr),+ $(,)?) => {
-        &[$(def($name, &[$ty], Bytea, |_, a| check_binary_tids(&a[0]).map(|()| sent(&a[0], $ty))),)+]
+        &[$(def($name, const { &[$ty] }, Bytea, |_, a| check_binary_tids(&a[0]).map(|()| sent(&a[0], $ty))),)+]
     };
 }
 
