@@ -127,6 +127,7 @@ fn planning(c: &mut Criterion) {
         user: "root",
         session_user: &meridian_datum::Observed::new("root"),
         row_security: true,
+        self_grant: Default::default(),
         search_path: &path,
         param_types: &[],
         eval: &eval,

@@ -3,7 +3,7 @@
 //! A feature that stands in a printed definition, which the dump copies, is not among them. Each answer completes the
 //! sentence "It has ...".
 
-use crate::{DatabaseDesc, Object, TableDesc};
+use crate::{AccessList, DatabaseDesc, Notes, Object, RoleDesc, Roles, Securable, TableDesc};
 
 const NEWER_LOCALE: &str = "ICU rules or the locale provider builtin";
 
@@ -38,5 +38,39 @@ impl DatabaseDesc {
             // One line for each feature.
             (self.locale().is_beyond_15(), NEWER_LOCALE),
         ])
+    }
+}
+
+impl Notes {
+    /// A privilege or a default privilege that a dump under version 15 would lose.
+    pub fn beyond_15(&self) -> Option<&'static str> {
+        let mut lists = self.grants.values().chain(self.defaults.values());
+        first([
+            (lists.any(AccessList::grants_maintain), "a grant of MAINTAIN"),
+            (
+                self.defaults.keys().any(|(_, kind)| *kind == Securable::LargeObject),
+                "default privileges on large objects",
+            ),
+        ])
+    }
+}
+
+impl RoleDesc {
+    /// A feature of its memberships that a dump under version 15 would lose.
+    pub fn beyond_15(&self, roles: &Roles) -> Option<&'static str> {
+        let mut memberships = self.memberships.iter();
+        memberships.find_map(|m| {
+            first([
+                (!m.may_set, "a membership WITH SET FALSE"),
+                (
+                    m.is_inherited_by(self.attributes) != self.attributes.inherit,
+                    "a membership with its own INHERIT",
+                ),
+                (
+                    roles.get(m.of).is_some_and(|of| of.since().is_18()),
+                    "a membership in a role that PostgreSQL 15 lacks",
+                ),
+            ])
+        })
     }
 }

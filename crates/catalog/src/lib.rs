@@ -137,7 +137,8 @@ pub use region::{Locality, ROW_REGION, Regions, Survival};
 pub use replica_identity::ReplicaIdentity;
 pub use residence::KeyHomes;
 pub use role::{
-    Attributes, DATABASE_OWNER, Membership, PUBLIC_OWNER, ROOT, RoleDesc, RoleId, RoleSetting, Roles,
+    Attributes, DATABASE_OWNER, GrantOptions, Membership, PUBLIC_OWNER, ROOT, RoleDesc, RoleGrant,
+    RoleGrants, RoleId, RoleSetting, Roles,
 };
 pub use row_region::{RegionalSpan, RowRegion, in_buckets};
 pub use scaffold::Scaffold;

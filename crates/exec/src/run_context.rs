@@ -96,6 +96,8 @@ pub struct RunProfile {
     pub search_path: Arc<[String]>,
     /// `row_security`
     pub row_security: bool,
+    /// `createrole_self_grant`
+    pub self_grant: meridian_plan::role::SelfGrant,
     /// `check_function_bodies`
     pub checks_bodies: bool,
     /// How the bodies of routines are read.
@@ -128,6 +130,7 @@ impl Default for RunProfile {
             formats: Formats::default(),
             search_path: Arc::new([]),
             row_security: true,
+            self_grant: Default::default(),
             checks_bodies: true,
             body_rules: BodyRules::default(),
             random_serials: false,
@@ -168,6 +171,7 @@ impl RunProfile {
             formats,
             search_path,
             row_security,
+            self_grant,
             checks_bodies,
             body_rules,
             random_serials,
@@ -183,6 +187,7 @@ impl RunProfile {
             && self.postgres_version == *postgres_version
             && self.search_path == *search_path
             && self.row_security == *row_security
+            && self.self_grant == *self_grant
             && self.checks_bodies == *checks_bodies
             && self.body_rules == *body_rules
             && self.random_serials == *random_serials
@@ -285,6 +290,7 @@ impl RunContext {
             user: &profile.role,
             session_user: &Observed::new(&*profile.session_user),
             row_security: profile.row_security,
+            self_grant: profile.self_grant,
             search_path: &profile.open_path(catalog, database),
             param_types: &[],
             eval: &self.eval(0),

@@ -4,7 +4,7 @@
 //! has. It would thus write a virtual column as a default. Such a dump fails instead, when it locks the table or reads the
 //! catalog that lists the object. Tables that the dump leaves out are not locked, and so are no obstacle.
 
-use meridian_catalog::{CatalogSnapshot, Object, TableRef, VirtualTable};
+use meridian_catalog::{CatalogSnapshot, Object, ObjectId, TableRef, VirtualTable};
 use meridian_datum::{Result, SqlError};
 
 use crate::SessionInfo;
@@ -37,7 +37,12 @@ fn refuse(session: &dyn SessionInfo, lost: impl FnOnce() -> Option<(String, &'st
 /// 0A000 if the session makes a dump that would change the meaning of one of them.
 pub fn check_dump_of_tables(tables: &[TableRef], session: &dyn SessionInfo) -> Result<()> {
     refuse(session, || {
-        tables.iter().find_map(|table| Some((format!("table \"{}\"", table.name), table.beyond_15()?)))
+        tables.iter().find_map(|table| {
+            Some((
+                format!("table \"{}\"", table.name),
+                table.beyond_15().or_else(|| table.notes.beyond_15())?,
+            ))
+        })
     })
 }
 
@@ -61,7 +66,13 @@ pub fn check_dump_of_catalog(
         })
     };
     match table.name {
-        "pg_default_acl" => refuse(session, || of_objects(false)),
+        "pg_default_acl" => {
+            refuse(session, || of_objects(false).or_else(|| in_privileges(snapshot, session)))
+        }
+        "pg_auth_members" => refuse(session, || {
+            let roles = snapshot.roles();
+            roles.iter().find_map(|role| Some((format!("role \"{}\"", role.name), role.beyond_15(roles)?)))
+        }),
         "pg_publication" => refuse(session, || of_objects(true)),
         "pg_database" => refuse(session, || {
             let database = snapshot.database(session.database())?;
@@ -69,4 +80,22 @@ pub fn check_dump_of_catalog(
         }),
         _ => Ok(()),
     }
+}
+
+/// The first object of the session's database whose privileges a dump would change. Views are dumped without a lock.
+fn in_privileges(snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> Option<(String, &'static str)> {
+    let here = snapshot.database(session.database())?.id;
+    let is_here = |schema| snapshot.schema_by_id(schema).is_some_and(|schema| schema.database == here);
+    let schemas =
+        snapshot.schemas().filter(|schema| schema.database == here).map(|schema| ObjectId::from(schema.id));
+    let stored = snapshot.tables().filter(|table| table.materialized.is_some() && is_here(table.schema));
+    let views = snapshot.objects().filter(|object| is_here(object.head().schema)).map(Object::id);
+    let mut all = std::iter::once(ObjectId::from(here))
+        .chain(schemas)
+        .chain(stored.map(|table| table.id.into()))
+        .chain(views);
+    all.find_map(|id| {
+        let (feature, (kind, name, _)) = (snapshot.notes(id)?.beyond_15()?, snapshot.owned(id)?);
+        Some((format!("{kind} \"{name}\""), feature))
+    })
 }

@@ -94,6 +94,8 @@ pub struct PlanContext<'a> {
     pub session_user: &'a Observed<&'a str>,
     /// `row_security`. If `false`, a query that a policy would filter fails instead.
     pub row_security: bool,
+    /// `createrole_self_grant`
+    pub self_grant: role::SelfGrant,
     /// The schemas that unqualified names are looked for in, in order.
     pub search_path: &'a [String],
     /// Parameter types that the client declared; [`DataType::Unknown`] or absent ones are inferred.
@@ -131,6 +133,7 @@ impl<'a> PlanContext<'a> {
             user: "",
             session_user: &NO_LOGIN,
             row_security: true,
+            self_grant: role::SelfGrant::default(),
             search_path: &[],
             param_types: &[],
             eval,

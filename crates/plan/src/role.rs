@@ -59,3 +59,12 @@ pub enum RoleChange {
         name: String,
     },
 }
+
+/// `createrole_self_grant`: the options with which a role that is no superuser grants itself the roles that it makes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SelfGrant {
+    /// `inherit`
+    pub inherits: bool,
+    /// `set`
+    pub may_set: bool,
+}

@@ -280,6 +280,7 @@ impl<'a> Conditions<'a> {
             user: &services.job_session.user,
             session_user: &meridian_datum::Observed::new(&*services.job_session.user),
             row_security: true,
+            self_grant: Default::default(),
             search_path: &services.session.search_path(),
             param_types: &[],
             eval: &statement.eval,

@@ -80,13 +80,14 @@ impl DdlServices {
             }
             Ddl::Grant(granted) => roles::grant(catalog, granted)?,
             Ddl::ChangeOwner { objects, owner, .. } => roles::change_owner(catalog, objects, owner)?,
-            Ddl::DropOwned { dropped, roles, .. } => {
+            Ddl::DropOwned { dropped, roles, members, .. } => {
                 let mut changes = self.drop_all(dropped, catalog).await?;
                 let tables = dropped.tables.iter().map(|t| t.id.into());
                 let schemas = dropped.schemas.iter().map(|id| ObjectId::from(*id));
                 let gone = tables.chain(schemas).chain(dropped.objects.iter().map(|o| o.id()));
                 let database = &self.job_session.database;
                 changes.extend(roles::forget_roles(catalog, database, roles, &gone.collect()));
+                changes.extend(self.role_changes(members, catalog).await?);
                 changes
             }
             Ddl::Secure { table, security } => {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use meridian_catalog::{
-    AccessList, CatalogChange, CatalogSnapshot, HasDependents, Notes, ObjectId, Part, RoleDesc, RoleId,
-    Securable,
+    AccessList, CatalogChange, CatalogSnapshot, HasDependents, Notes, ObjectId, Part, Privileges, RoleDesc,
+    RoleId, Securable,
 };
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 use meridian_exec::outdated_plan;
 use meridian_plan::ddl::{GrantList, Granted};
 use meridian_plan::role::RoleChange;
@@ -20,10 +20,18 @@ fn verifier_of(password: &Password) -> Option<String> {
     if text.is_empty() {
         return None;
     }
-    if text.starts_with("SCRAM-SHA-256$") {
+    if is_verifier(text) {
         return Some(text.to_owned());
     }
     Some(postgres_protocol::password::scram_sha_256(text.as_bytes()))
+}
+
+/// `true` for `SCRAM-SHA-256$iterations:salt$StoredKey:ServerKey`, whose keys are 32 bytes in base 64.
+fn is_verifier(text: &str) -> bool {
+    let is_key = |key: &str| key.len() == 44 && key.ends_with('=') && !key.ends_with("==");
+    let parts: Vec<&str> = text.split(['$', ':']).collect();
+    matches!(parts[..], ["SCRAM-SHA-256", iterations, _, stored, server]
+        if iterations.parse::<u32>().is_ok() && is_key(stored) && is_key(server))
 }
 
 impl DdlServices {
@@ -131,6 +139,17 @@ pub(crate) fn grant(catalog: &CatalogSnapshot, granted: &[Granted]) -> Result<Ve
     Ok(changes)
 }
 
+/// Changes a stored list. A statement of version 15 that does not concern MAINTAIN leaves it unstated.
+fn change(list: &mut AccessList, g: &Granted, owner: RoleId) -> std::result::Result<(), HasDependents> {
+    if !g.version.is_18() && !g.change.privileges.has(Privileges::MAINTAIN) {
+        return list.change(&g.change, owner);
+    }
+    let mut stated = list.shown(owner, PostgresVersion::V18);
+    stated.change(&g.change, owner)?;
+    *list = stated.stored(owner);
+    Ok(())
+}
+
 fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()> {
     let dependents = |_: HasDependents| {
         SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, "dependent privileges exist")
@@ -142,7 +161,7 @@ fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()
             let owner = catalog.roles().id_of(owner);
             let default = || catalog.access_list(g.object, part).unwrap_or_default();
             let mut list = notes.grants.get(&part).cloned().unwrap_or_else(default);
-            list.change(&g.change, owner).map_err(dependents)?;
+            change(&mut list, g, owner).map_err(dependents)?;
             // A column without grants is like one that never had any.
             match part {
                 Part::Column(_) if list.0.is_empty() => drop(notes.grants.remove(&part)),
@@ -153,7 +172,7 @@ fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()
             let is_database = catalog.securable(g.object) == Some(Securable::Database);
             let default = if is_database { kind.default_list(role) } else { AccessList::default() };
             let mut list = notes.defaults.remove(&(role, kind)).unwrap_or_else(|| default.clone());
-            list.change(&g.change, role).map_err(dependents)?;
+            change(&mut list, g, role).map_err(dependents)?;
             if list != default {
                 notes.defaults.insert((role, kind), list);
             }

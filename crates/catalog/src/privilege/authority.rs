@@ -7,7 +7,7 @@ use super::{AccessList, Privileges, Securable};
 use crate::ids::{ColumnId, DatabaseId, ObjectId, SchemaId, TableId};
 use crate::notes::{Notes, Part};
 use crate::object::Object;
-use crate::role::{Attributes, DATABASE_OWNER, READ_ALL_DATA, RoleId, Roles, WRITE_ALL_DATA};
+use crate::role::{Attributes, DATABASE_OWNER, MAINTAIN, READ_ALL_DATA, RoleId, Roles, WRITE_ALL_DATA};
 use crate::snapshot::CatalogSnapshot;
 
 /// A role with all that it inherits. It is worked out once for a version of the catalog, and asked by each statement.
@@ -138,6 +138,33 @@ impl Authority {
         self.is_superuser() || roles.flat_map(|role| &role.memberships).any(|m| m.of == to && m.admin)
     }
 
+    /// Whether it may become a role by SET ROLE.
+    pub fn may_become(&self, snapshot: &CatalogSnapshot, role: RoleId) -> bool {
+        let owns_database = role == DATABASE_OWNER && self.roles.contains(&role);
+        self.is_superuser() || owns_database || snapshot.roles().may_become(self.role, role)
+    }
+
+    /// Refuses a role to which it may not give objects. That takes SET ROLE, and in PostgreSQL 15 the role's rights.
+    ///
+    /// # Errors
+    /// 42501.
+    pub fn check_gives_to(
+        &self,
+        snapshot: &CatalogSnapshot,
+        owner: &str,
+        version: meridian_datum::PostgresVersion,
+    ) -> meridian_datum::Result<()> {
+        let role = snapshot.roles().id_of(owner);
+        let message = if !version.is_18() && !self.is_member(role) {
+            format!("must be member of role \"{owner}\"")
+        } else if !self.may_become(snapshot, role) {
+            format!("must be able to SET ROLE \"{owner}\"")
+        } else {
+            return Ok(());
+        };
+        Err(meridian_datum::SqlError::new(meridian_datum::SqlState::INSUFFICIENT_PRIVILEGE, message))
+    }
+
     /// Whether it has the rights of an owner.
     pub fn is(&self, owner: &str) -> bool {
         self.is_superuser() || self.names.contains(owner)
@@ -167,7 +194,14 @@ impl Authority {
         if self.is_superuser() {
             return kind.all();
         }
-        let granted = secured.list(part, snapshot.roles()).allows(&self.roles);
+        let list = secured.list(part, snapshot.roles());
+        let mut granted = list.allows(&self.roles);
+        if self.names.contains(secured.owner) {
+            let owner = snapshot.roles().id_of(secured.owner);
+            if list.0.iter().any(|entry| entry.implies_maintain(owner)) {
+                granted = granted.and(Privileges::MAINTAIN);
+            }
+        }
         granted.and(self.predefined(kind)).common(kind.all())
     }
 
@@ -180,7 +214,7 @@ impl Authority {
             Securable::Table => {
                 let read = if reads { P::SELECT } else { P::NONE };
                 let written = if writes { P::INSERT.and(P::UPDATE).and(P::DELETE) } else { P::NONE };
-                read.and(written)
+                read.and(written).and(if self.roles.contains(&MAINTAIN) { P::MAINTAIN } else { P::NONE })
             }
             Securable::Sequence if reads => P::SELECT,
             Securable::Schema if reads || writes => P::USAGE,

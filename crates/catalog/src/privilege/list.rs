@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use meridian_datum::PostgresVersion;
+
 use super::{NAMES, Privileges, Securable};
 use crate::role::{RoleId, Roles};
 
@@ -49,7 +51,8 @@ impl Securable {
     /// The list of an object that has none of its own.
     pub fn default_list(self, owner: RoleId) -> AccessList {
         let entry = |to, privileges| Grant { to, by: owner, privileges, options: Privileges::NONE };
-        let of_owner = if self == Securable::Column { Privileges::NONE } else { self.all() };
+        let of_owner =
+            if self == Securable::Column { Privileges::NONE } else { self.all_in(PostgresVersion::V15) };
         let entries = [entry(RoleId::PUBLIC, self.of_public()), entry(owner, of_owner)];
         AccessList(entries.into_iter().filter(|e| !e.privileges.is_empty()).collect())
     }

@@ -6,11 +6,14 @@
 
 mod authority;
 mod list;
+mod maintain;
 mod present;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
+
+use meridian_datum::PostgresVersion;
 
 pub use authority::Authority;
 pub use list::{AccessList, Grant, GrantChange, HasDependents, explode};
@@ -34,6 +37,7 @@ const NAMES: &[(&str, char)] = &[
     ("CREATE", 'C'),
     ("TEMPORARY", 'T'),
     ("CONNECT", 'c'),
+    ("MAINTAIN", 'm'),
 ];
 
 impl Privileges {
@@ -63,6 +67,8 @@ impl Privileges {
     pub const TEMPORARY: Privileges = Privileges(1 << 10);
     /// `CONNECT`
     pub const CONNECT: Privileges = Privileges(1 << 11);
+    /// `MAINTAIN`
+    pub const MAINTAIN: Privileges = Privileges(1 << 12);
 
     /// One privilege by its name, in any case.
     pub fn named(name: &str) -> Option<Privileges> {
@@ -144,14 +150,16 @@ impl Securable {
     pub(crate) fn from_record(number: u32) -> Option<Securable> {
         use Securable as S;
         let all = [S::Table, S::Column, S::Sequence, S::Database, S::Schema, S::Type, S::Function];
-        all.into_iter().chain([S::Language, S::Tablespace]).find(|kind| *kind as u32 == number)
+        all.into_iter()
+            .chain([S::Language, S::Tablespace, S::LargeObject])
+            .find(|kind| *kind as u32 == number)
     }
 
     /// All privileges that there are on it.
     pub const fn all(self) -> Privileges {
         use Privileges as P;
         match self {
-            Securable::Table => P(0x7f),
+            Securable::Table => P(0x7f).and(P::MAINTAIN),
             Securable::Column => P::INSERT.and(P::SELECT).and(P::UPDATE).and(P::REFERENCES),
             Securable::Sequence => P::SELECT.and(P::UPDATE).and(P::USAGE),
             Securable::Database => P::CREATE.and(P::TEMPORARY).and(P::CONNECT),
@@ -162,6 +170,11 @@ impl Securable {
             Securable::LargeObject => P::SELECT.and(P::UPDATE),
             Securable::Publication => P::NONE,
         }
+    }
+
+    /// The privileges that `GRANT ALL` gives on it. MAINTAIN is among them since PostgreSQL 17.
+    pub const fn all_in(self, version: PostgresVersion) -> Privileges {
+        if version.is_18() { self.all() } else { self.all().without(Privileges::MAINTAIN) }
     }
 
     /// What everybody may do with it unless somebody says otherwise.

@@ -56,6 +56,10 @@ struct MembershipRecord {
     admin: bool,
     #[prost(uint32, tag = "3")]
     by: u32,
+    #[prost(bool, optional, tag = "300")]
+    inherits: Option<bool>,
+    #[prost(bool, tag = "301")]
+    cannot_set: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -72,7 +76,13 @@ struct SettingRecord {
 pub(super) fn encode(role: &RoleDesc, changed: u64) -> Bytes {
     let Attributes { superuser, inherit, create_role, create_db, login, replication, bypass_rls } =
         role.attributes;
-    let membership = |m: &Membership| MembershipRecord { of: m.of.0, admin: m.admin, by: m.by.0 };
+    let membership = |m: &Membership| MembershipRecord {
+        of: m.of.0,
+        admin: m.admin,
+        by: m.by.0,
+        inherits: m.inherits,
+        cannot_set: !m.may_set,
+    };
     let setting = |s: &RoleSetting| SettingRecord {
         database: s.database.map_or(0, |d| d.0),
         name: s.name.clone(),
@@ -125,7 +135,13 @@ fn record(name: &str, r: RoleRecord) -> (RoleDesc, u64) {
         replication: r.replication,
         bypass_rls: r.bypass_rls,
     };
-    let membership = |m: MembershipRecord| Membership { of: RoleId(m.of), admin: m.admin, by: RoleId(m.by) };
+    let membership = |m: MembershipRecord| Membership {
+        of: RoleId(m.of),
+        admin: m.admin,
+        by: RoleId(m.by),
+        inherits: m.inherits,
+        may_set: !m.cannot_set,
+    };
     let setting = |s: SettingRecord| RoleSetting {
         database: (s.database != 0).then_some(DatabaseId(s.database)),
         name: s.name,

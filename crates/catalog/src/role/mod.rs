@@ -4,6 +4,7 @@
 //! catalog, so that a snapshot has the roles of its version, and rights do not change while a statement runs.
 
 mod codec;
+mod grants;
 mod predefined;
 #[cfg(test)]
 mod tests;
@@ -11,8 +12,11 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+pub use grants::{GrantOptions, RoleGrant, RoleGrants};
 pub use predefined::{DATABASE_OWNER, PUBLIC_OWNER};
-pub(crate) use predefined::{READ_ALL_DATA, WRITE_ALL_DATA};
+pub(crate) use predefined::{MAINTAIN, READ_ALL_DATA, WRITE_ALL_DATA};
+
+use meridian_datum::PostgresVersion;
 
 use crate::ids::{DatabaseId, ObjectId};
 use crate::objects::derived_oid;
@@ -79,7 +83,7 @@ impl Attributes {
     };
 }
 
-/// A role's place in another one.
+/// A role's place in another one. It may have several there, by different grantors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Membership {
     /// The role that it is a member of.
@@ -88,6 +92,22 @@ pub struct Membership {
     pub admin: bool,
     /// The role that has made it one.
     pub by: RoleId,
+    /// `WITH INHERIT`: it has the role's rights without SET ROLE. `None` follows its own attribute, as in PostgreSQL 15.
+    pub inherits: Option<bool>,
+    /// `WITH SET`: it may become the role.
+    pub may_set: bool,
+}
+
+impl Membership {
+    /// A membership without options.
+    pub const fn new(of: RoleId, by: RoleId) -> Membership {
+        Membership { of, admin: false, by, inherits: None, may_set: true }
+    }
+
+    /// Whether a member with these attributes has the role's rights without SET ROLE.
+    pub fn is_inherited_by(self, member: Attributes) -> bool {
+        self.inherits.unwrap_or(member.inherit)
+    }
 }
 
 /// A setting that sessions of a role begin with.
@@ -161,21 +181,51 @@ impl RoleDesc {
         codec::encode(self, changed)
     }
 
-    /// Whether something is taken from it by becoming `next`: an attribute or a membership.
+    /// Whether something is taken from it by becoming `next`: an attribute, a membership or one of its options.
     pub fn may_more_than(&self, next: &RoleDesc) -> bool {
         let list = |a: Attributes| {
             [a.superuser, a.inherit, a.create_role, a.create_db, a.login, a.replication, a.bypass_rls]
         };
         let loses =
             list(self.attributes).into_iter().zip(list(next.attributes)).any(|(had, has)| had && !has);
-        let keeps = |m: &Membership| next.memberships.iter().any(|other| other.of == m.of);
-        loses || !self.memberships.iter().all(keeps)
+        loses || !self.ties().is_subset(&next.ties())
+    }
+
+    /// The roles that it is a member of, inherits from, and may become.
+    fn ties(&self) -> BTreeSet<(RoleId, Tie)> {
+        let of = |m: &Membership| {
+            let ties = [Tie::Member, Tie::Inherits, Tie::Sets].into_iter().filter(|tie| tie.holds(m, self));
+            ties.map(|tie| (m.of, tie)).collect::<Vec<_>>()
+        };
+        self.memberships.iter().flat_map(of).collect()
+    }
+
+    /// The first version of PostgreSQL that has the role, if it is predefined.
+    pub fn since(&self) -> PostgresVersion {
+        predefined::since(self.id)
     }
 
     /// Whether a plan that was made for one of them, and what it was allowed, holds for the other.
     fn means_the_same(&self, other: &RoleDesc) -> bool {
-        let rights = |role: &RoleDesc| -> Vec<RoleId> { role.memberships.iter().map(|m| m.of).collect() };
-        self.attributes == other.attributes && self.name == other.name && rights(self) == rights(other)
+        self.attributes == other.attributes && self.name == other.name && self.ties() == other.ties()
+    }
+}
+
+/// What a membership may give its member.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Tie {
+    Member,
+    Inherits,
+    Sets,
+}
+
+impl Tie {
+    fn holds(self, membership: &Membership, member: &RoleDesc) -> bool {
+        match self {
+            Tie::Member => true,
+            Tie::Inherits => membership.is_inherited_by(member.attributes),
+            Tie::Sets => membership.may_set,
+        }
     }
 }
 
@@ -220,15 +270,31 @@ impl Roles {
     /// The role itself and all that it is a member of, directly or not. `inherited`: only those whose rights it has without
     /// SET ROLE.
     pub fn closure(&self, of: RoleId, inherited: bool) -> BTreeSet<RoleId> {
-        let mut found = BTreeSet::from([of]);
-        let mut next = vec![of];
+        self.reached(of, if inherited { Tie::Inherits } else { Tie::Member })
+    }
+
+    /// Whether a role may become another one by its memberships.
+    pub fn may_become(&self, member: RoleId, role: RoleId) -> bool {
+        self.reached(member, Tie::Sets).contains(&role)
+    }
+
+    fn reached(&self, from: RoleId, tie: Tie) -> BTreeSet<RoleId> {
+        let mut found = BTreeSet::from([from]);
+        let mut next = vec![from];
         while let Some(id) = next.pop() {
-            let Some(role) = self.get(id).filter(|role| !inherited || role.attributes.inherit) else {
-                continue;
-            };
-            next.extend(role.memberships.iter().map(|m| m.of).filter(|of| found.insert(*of)));
+            let Some(role) = self.get(id) else { continue };
+            let held = role.memberships.iter().filter(|m| tie.holds(m, role));
+            next.extend(held.map(|m| m.of).filter(|of| found.insert(*of)));
         }
         found
+    }
+
+    /// The role that holds the ADMIN option on `role` for a member: itself, or else one in its [`Self::closure`].
+    pub fn admin_for(&self, member: RoleId, role: RoleId, inherited: bool) -> Option<RoleId> {
+        let holds = |id: &RoleId| {
+            self.get(*id).is_some_and(|holder| holder.memberships.iter().any(|m| m.of == role && m.admin))
+        };
+        std::iter::once(member).chain(self.closure(member, inherited)).find(holds)
     }
 
     /// Whether what a role was allowed in one catalog, it is allowed in the other.

@@ -1,11 +1,15 @@
 //! The roles that PostgreSQL has from the start. They have no rows, and nobody can log in as one.
 
+use meridian_datum::PostgresVersion;
+
 use super::{Attributes, Membership, RoleDesc, RoleId};
 
 /// `pg_read_all_data`: reads every table, view and sequence.
 pub(crate) const READ_ALL_DATA: RoleId = RoleId(6181);
 /// `pg_write_all_data`: writes every table.
 pub(crate) const WRITE_ALL_DATA: RoleId = RoleId(6182);
+/// `pg_maintain`: has MAINTAIN on every table.
+pub(crate) const MAINTAIN: RoleId = RoleId(6337);
 const READ_ALL_SETTINGS: RoleId = RoleId(3374);
 /// `pg_database_owner`: its member is the owner of the database at hand.
 pub const DATABASE_OWNER: RoleId = RoleId(6171);
@@ -32,12 +36,24 @@ const NAMES: &[(RoleId, &str)] = &[
     (WRITE_ALL_DATA, "pg_write_all_data"),
 ];
 
+/// Those of PostgreSQL 16 to 18. The last two give nothing: no connections are reserved for it, and nothing vacuums.
+const NEWER: &[(RoleId, &str)] = &[
+    (MAINTAIN, "pg_maintain"),
+    (RoleId(6304), "pg_create_subscription"),
+    (RoleId(4550), "pg_use_reserved_connections"),
+    (RoleId(6392), "pg_signal_autovacuum_worker"),
+];
+
+pub(super) fn since(role: RoleId) -> PostgresVersion {
+    if NEWER.iter().any(|(id, _)| *id == role) { PostgresVersion::V18 } else { PostgresVersion::V15 }
+}
+
 pub(super) fn all() -> impl Iterator<Item = RoleDesc> {
-    NAMES.iter().map(|(id, name)| {
+    NAMES.iter().chain(NEWER).map(|(id, name)| {
         let mut role = RoleDesc::new(*id, name, Attributes::PLAIN);
         if *id == MONITOR {
             let of = [READ_ALL_SETTINGS, READ_ALL_STATS, STAT_SCAN_TABLES];
-            role.memberships = of.map(|of| Membership { of, admin: false, by: RoleId::ROOT }).to_vec();
+            role.memberships = of.map(|of| Membership::new(of, RoleId::ROOT)).to_vec();
         }
         role
     })

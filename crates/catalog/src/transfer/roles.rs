@@ -42,7 +42,8 @@ pub(super) fn with_addition(roles: &Roles, addition: &RoleDesc) -> Option<RoleDe
     role.comment = comment.or(role.comment);
     for membership in memberships {
         let is_circle = roles.closure(membership.of, false).contains(&id);
-        if !is_circle && role.memberships.iter().all(|own| own.of != membership.of) {
+        if !is_circle && role.memberships.iter().all(|own| (own.of, own.by) != (membership.of, membership.by))
+        {
             role.memberships.push(membership);
         }
     }

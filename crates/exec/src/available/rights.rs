@@ -64,7 +64,7 @@ impl Right {
                 return denied(format!("role \"{name}\" is not permitted to log in"));
             }
             _ if role.attributes.superuser => return Ok(()),
-            (None, Some(of)) if !catalog.roles().closure(id, false).contains(&RoleId(of)) => {
+            (None, Some(of)) if !catalog.roles().may_become(id, RoleId(of)) => {
                 return denied(format!("role \"{name}\" is no longer a member of the role that it had set"));
             }
             (None, _) => return Ok(()),

@@ -13,7 +13,7 @@ pub use rights::{alter, check_unused, drop_owned, reassign};
 pub(crate) use tables::{may_have, rows};
 
 use bytes::Bytes;
-use meridian_catalog::Privileges;
+use meridian_catalog::{Privileges, Securable};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::large_object::{Section, Space, parse};
 use meridian_kv_api::{KvTxn, KvWrite, Locking, ScanRequest};
@@ -156,7 +156,11 @@ impl<'a> Objects<'a> {
                 wanted
             };
             if self.get(Section::Heads, oid, 0, Locking::EXCLUSIVE).await?.is_none() {
-                let head = Head { owner: self.stmt.authority().role, grants: None, size: 0 };
+                let (owner, database) =
+                    (self.stmt.authority().role, self.stmt.catalog.database(self.stmt.session.database()));
+                let grants =
+                    database.and_then(|d| d.notes.defaults.get(&(owner, Securable::LargeObject))).cloned();
+                let head = Head { owner, grants, size: 0 };
                 return self.put_head(oid, &head).await.map(|()| oid);
             }
             if wanted != 0 {

@@ -19,14 +19,8 @@ pub async fn alter(stmt: &Statement, oid: u32, change: &LargeObjectChange) -> Re
     match change {
         LargeObjectChange::Owner(owner) => {
             let mut head = objects.owned(oid).await?;
-            let id = stmt.catalog.roles().id_of(owner);
-            if !stmt.authority().is_member(id) {
-                return Err(SqlError::new(
-                    SqlState::INSUFFICIENT_PRIVILEGE,
-                    format!("must be member of role \"{owner}\""),
-                ));
-            }
-            head.give_to(id);
+            stmt.authority().check_gives_to(&stmt.catalog, owner, stmt.eval.postgres_version())?;
+            head.give_to(stmt.catalog.roles().id_of(owner));
             objects.put_head(oid, &head).await
         }
         LargeObjectChange::Comment(text) => {

@@ -186,7 +186,7 @@ fn named_object(
     })
 }
 
-/// `pg_has_role`: `MEMBER` may become it, `USAGE` has its rights.
+/// `pg_has_role`: `MEMBER` belongs to it, `SET` may become it, `USAGE` has its rights.
 fn has_role(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> Result<Datum> {
     let who = authority(role, scope)?;
     let target = match of {
@@ -206,10 +206,12 @@ fn has_role(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> R
             folded.strip_suffix("with admin option").or_else(|| folded.strip_suffix("with grant option"));
         let plain = admin.map_or(&*folded, str::trim_end);
         let holds = match (plain, admin.is_some()) {
-            ("member" | "usage" | "set", true) => who.may_admit(scope.snapshot, target),
-            ("member" | "set", false) => {
-                who.is_superuser() || roles.closure(who.role, false).contains(&target)
+            ("member" | "usage" | "set", true) if scope.session.postgres_version().is_18() => {
+                who.is_superuser() || roles.admin_for(who.role, target, false).is_some()
             }
+            ("member" | "usage" | "set", true) => who.may_admit(scope.snapshot, target),
+            ("set", false) => who.may_become(scope.snapshot, target),
+            ("member", false) => who.is_superuser() || roles.closure(who.role, false).contains(&target),
             ("usage", false) => who.is_member(target),
             _ => return Err(unrecognized(one.trim())),
         };
@@ -227,7 +229,8 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             let letter = args[0].as_str().unwrap_or_default();
             SqlError::internal(format!("unrecognized object type abbreviation: {letter}"))
         })?;
-        let list = kind.default_list(RoleId(args[1].as_int().unwrap_or_default() as u32));
+        let owner = RoleId(args[1].as_int().unwrap_or_default() as u32);
+        let list = kind.default_list(owner).shown(owner, scope.session.postgres_version());
         return Ok(texts(list.texts(scope.snapshot.roles())));
     }
     if function == F::RowSecurityActive {

@@ -54,7 +54,7 @@ impl<'a> Viewer<'a> {
         };
         let each = |e: &Grant| {
             let e = *e;
-            e.privileges.each().map(move |one| (e, one)).collect::<Vec<_>>()
+            e.privileges.without(Privileges::MAINTAIN).each().map(move |one| (e, one)).collect::<Vec<_>>()
         };
         let entries = entries.iter().filter(concerns).flat_map(each);
         let show = |(e, privilege): (Grant, Privileges)| Shown {

@@ -102,7 +102,8 @@ pub(super) fn with_lists(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows)
             && !matches!(snapshot.object(object), Some(meridian_catalog::Object::Type(_)));
         let own = notes.filter(|_| !is_row_type).and_then(|notes| notes.grants.get(&part));
         if let Some(own) = own {
-            row[list] = items(ctx, own);
+            let owner = snapshot.roles().id_of(snapshot.owned(object).map_or("", |(.., owner)| owner));
+            row[list] = items(ctx, &own.shown(owner, ctx.scope.session.postgres_version()));
         } else if table.name == "pg_namespace" && is_open(ctx, object) {
             row[list] =
                 items(ctx, &snapshot.access_list(object, Part::Whole).unwrap_or_else(of_virtual_schema));
@@ -131,6 +132,9 @@ pub(super) fn pg_init_privs(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             // The extension's script grants to PUBLIC alone. Grants to roles came later, and belong into a dump.
             let is_initial = |grant: &&Grant| grant.to == RoleId::PUBLIC || grant.to == grant.by;
             let initial = AccessList(list.0.iter().filter(is_initial).cloned().collect());
+            let owner = ctx.scope.snapshot.owned(id).map_or("", |(.., owner)| owner);
+            let initial =
+                initial.shown(ctx.scope.snapshot.roles().id_of(owner), ctx.scope.session.postgres_version());
             let column = if let Part::Column(column) = part { column.0 } else { 0 };
             rows.push([oid(id.0), oid(class), int(column), text("e"), items(ctx, &initial)]);
         }
@@ -158,11 +162,8 @@ fn letter(kind: Securable) -> &'static str {
         Securable::Function => "f",
         Securable::Type => "T",
         Securable::Schema => "n",
-        Securable::Database
-        | Securable::Language
-        | Securable::LargeObject
-        | Securable::Tablespace
-        | Securable::Publication => "",
+        Securable::LargeObject => "L",
+        Securable::Database | Securable::Language | Securable::Tablespace | Securable::Publication => "",
     }
 }
 
@@ -170,8 +171,9 @@ pub(super) fn pg_default_acl(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "oid defaclrole defaclnamespace defaclobjtype defaclacl");
     let mut push = |schema: u32, notes: &Notes| {
         for ((role, kind), list) in &notes.defaults {
+            let list = list.shown(*role, ctx.scope.session.postgres_version());
             let id = roles::default_list_oid([schema, role.0, *kind as u32]);
-            rows.push([id, oid(role.0), oid(schema), text(letter(*kind)), items(ctx, list)]);
+            rows.push([id, oid(role.0), oid(schema), text(letter(*kind)), items(ctx, &list)]);
         }
     };
     let database = ctx.scope.snapshot.database(ctx.scope.session.database());

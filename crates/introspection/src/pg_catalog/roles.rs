@@ -1,7 +1,9 @@
 //! Roles: `pg_roles`, `pg_authid`, `pg_auth_members` and their kin.
 
+use std::collections::BTreeSet;
+
 use meridian_catalog::objects::derived_oid;
-use meridian_catalog::{Attributes, DatabaseId, RoleDesc, RoleId, VirtualTable};
+use meridian_catalog::{Attributes, DatabaseId, RoleDesc, RoleGrant, RoleId, VirtualTable};
 use meridian_datum::{DataType, Datum};
 
 use super::maker::{Maker, flag, int, oid, text, texts};
@@ -15,7 +17,12 @@ fn listed(ctx: Context<'_>) -> Vec<RoleDesc> {
     let roles = ctx.scope.snapshot.roles();
     let unlisted = role_names(ctx.scope).into_iter().filter(|name| roles.named(name).is_none());
     let unlisted = unlisted.map(|name| RoleDesc::new(RoleId::of_name(&name), &name, Attributes::ALL));
-    roles.iter().map(|role| RoleDesc::clone(role)).chain(unlisted).collect()
+    roles
+        .iter()
+        .filter(|role| role.since() <= ctx.scope.session.postgres_version())
+        .map(|role| RoleDesc::clone(role))
+        .chain(unlisted)
+        .collect()
 }
 
 /// `name=value` for each setting of a role, in all databases or in one.
@@ -111,11 +118,26 @@ pub(super) fn pg_group(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 }
 
 pub(super) fn pg_auth_members(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "roleid member grantor admin_option");
-    for role in ctx.scope.snapshot.roles().iter() {
-        for m in &role.memberships {
-            rows.push([oid(m.of.0), oid(role.id.0), oid(m.by.0), flag(m.admin)]);
-        }
+    let mut rows = Maker::new(table, "oid roleid member grantor admin_option inherit_option set_option");
+    let roles = ctx.scope.snapshot.roles();
+    let granted: BTreeSet<RoleId> = roles.iter().flat_map(|role| &role.memberships).map(|m| m.of).collect();
+    let is_18 = ctx.scope.session.postgres_version().is_18();
+    let of = |role: RoleId| if is_18 { roles.grants_of(role).0 } else { roles.stored_grants_of(role).0 };
+    let mut all: Vec<RoleGrant> = granted.into_iter().flat_map(of).collect();
+    all.sort_by_key(|grant| grant.to);
+    for RoleGrant { to, membership: m } in all {
+        let parts = [m.of, to, m.by].map(|role| role.0.to_be_bytes());
+        let id = derived_oid("membership", &parts.each_ref().map(|part| &part[..]));
+        let inherits = roles.get(to).is_some_and(|member| m.is_inherited_by(member.attributes));
+        rows.push([
+            oid(id),
+            oid(m.of.0),
+            oid(to.0),
+            oid(m.by.0),
+            flag(m.admin),
+            flag(inherits),
+            flag(m.may_set),
+        ]);
     }
     rows.finish()
 }

@@ -190,12 +190,23 @@ impl Binder<'_> {
     /// Refuses LOCK TABLE unless the role has one of the privileges that are `enough`.
     pub(super) fn may_lock(&self, table: &TableRef, enough: Privileges) -> Result<()> {
         let may = self.resolver.authority().may(self.ctx.snapshot, table.id.into(), Part::Whole);
+        let mut enough = enough.and(Privileges::MAINTAIN);
+        // Since PostgreSQL 16 a privilege that allows a mode also allows the weaker ones.
+        if self.postgres_version().is_18() && enough.has(Privileges::SELECT) {
+            enough = meridian_catalog::Securable::Table
+                .all()
+                .without(Privileges::REFERENCES.and(Privileges::TRIGGER));
+        }
         if may.common(enough).is_empty() { Err(permission_denied("table", &table.name)) } else { Ok(()) }
     }
 
-    /// Whether the role may have statistics of a table gathered: its owner, and that of the database.
+    /// Whether the role may vacuum, analyze, cluster or reindex a table: its owner, that of the database, and a holder of
+    /// MAINTAIN.
     pub(super) fn may_maintain(&self, table: &TableRef) -> bool {
-        self.resolver.authority().is(&table.owner) || self.owns_database()
+        let who = self.resolver.authority();
+        who.is(&table.owner)
+            || self.owns_database()
+            || who.may(self.ctx.snapshot, table.id.into(), Part::Whole).has(Privileges::MAINTAIN)
     }
 
     pub(super) fn owns_database(&self) -> bool {
@@ -207,10 +218,11 @@ impl Binder<'_> {
         let (own, others): (Vec<_>, Vec<_>) = tables.into_iter().partition(|t| self.may_maintain(t));
         for table in others {
             let name = &table.name;
-            self.effects.tell(
-                meridian_datum::SqlState::WARNING,
-                format!("skipping \"{name}\" --- only table or database owner can {verb} it"),
-            );
+            let message = match self.postgres_version().is_18() {
+                true => format!("permission denied to {verb} \"{name}\", skipping it"),
+                false => format!("skipping \"{name}\" --- only table or database owner can {verb} it"),
+            };
+            self.effects.tell(meridian_datum::SqlState::WARNING, message);
         }
         own
     }

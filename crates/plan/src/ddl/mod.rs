@@ -130,6 +130,8 @@ pub enum Ddl {
         dropped: Dropped,
         /// The roles whose privileges go.
         roles: Vec<RoleId>,
+        /// The members that lose the memberships which these roles have granted.
+        members: Vec<crate::role::RoleChange>,
         /// Something of it is temporary.
         is_temporary: bool,
     },
@@ -394,6 +396,8 @@ pub struct Granted {
     pub list: GrantList,
     /// What becomes of it.
     pub change: GrantChange,
+    /// The session's version, which decides whether MAINTAIN counts among an owner's privileges.
+    pub version: meridian_datum::PostgresVersion,
 }
 
 /// An access list of an object.

@@ -310,7 +310,10 @@ pub(super) fn read(
         "DO" => return super::routines::read_do(&mut c).map(Some),
         "CALL" => return super::routines::read_call(&mut c).map(Some),
         "LOAD" => return Ok(Some(Command::Unsupported("LOAD", c.start()))),
-        "SECURITY" => return Ok(Some(Command::Unsupported("SECURITY LABEL", c.start()))),
+        "SECURITY" => {
+            let refusal = SqlError::invalid_parameter("no security label providers have been loaded");
+            return Ok(Some(Command::Refused(refusal)));
+        }
         "IMPORT" => return Ok(Some(Command::Unsupported("IMPORT FOREIGN SCHEMA", c.start()))),
         "GRANT" => return super::grants::read(false, &mut c).map(Some),
         "REVOKE" => return super::grants::read(true, &mut c).map(Some),

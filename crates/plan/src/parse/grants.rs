@@ -1,6 +1,7 @@
 //! GRANT, REVOKE, and ALTER DEFAULT PRIVILEGES, whose tail is one of them.
 
-use meridian_datum::{Result, SqlError};
+use meridian_catalog::GrantOptions;
+use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
 use super::commands::Command;
@@ -72,16 +73,28 @@ const PLURALS: &[(&str, &str)] = &[
     ("SCHEMAS", "SCHEMA"),
 ];
 
+type RoleOption = fn(&mut GrantOptions) -> &mut Option<bool>;
+
+/// The options of a membership, by their words.
+const ROLE_OPTIONS: [(&str, RoleOption); 3] =
+    [("ADMIN", |o| &mut o.admin), ("INHERIT", |o| &mut o.inherits), ("SET", |o| &mut o.may_set)];
+
 /// Reads GRANT or REVOKE behind the first word.
 pub(super) fn read(revoke: bool, c: &mut Cursor<'_>) -> Result<Command> {
-    let admin = revoke && c.words(&["ADMIN", "OPTION", "FOR"]);
+    for (word, option) in ROLE_OPTIONS {
+        if revoke && c.words(&[word, "OPTION", "FOR"]) {
+            let mut options = GrantOptions::default();
+            *option(&mut options) = Some(false);
+            return memberships(revoke, options, c);
+        }
+    }
     let options = revoke && c.words(&["GRANT", "OPTION", "FOR"]);
     let start = c.at;
     let privileges = privileges(c)?;
     if !c.word("ON") {
         // Words without an object are roles.
         c.at = start;
-        return memberships(revoke, admin, c);
+        return memberships(revoke, GrantOptions::default(), c);
     }
     if c.phrase("LARGE OBJECT") {
         let oids = c.list(super::large_objects::oid)?;
@@ -112,7 +125,7 @@ pub(super) fn defaults(c: &mut Cursor<'_>) -> Result<Command> {
     let options = revoke && c.words(&["GRANT", "OPTION", "FOR"]);
     let privileges = privileges(c)?;
     c.expect_word("ON")?;
-    let kind = plural(c)?;
+    let kind = if c.words(&["LARGE", "OBJECTS"]) { "LARGE OBJECT" } else { plural(c)? };
     let on = GrantTarget::ToCome { kind, makers, schemas };
     Ok(Command::Grant(Box::new(tail(c, revoke, options, privileges, on)?)))
 }
@@ -235,29 +248,24 @@ fn cascades(c: &mut Cursor<'_>) -> bool {
     cascade
 }
 
-fn memberships(revoke: bool, admin: bool, c: &mut Cursor<'_>) -> Result<Command> {
+fn memberships(revoke: bool, mut options: GrantOptions, c: &mut Cursor<'_>) -> Result<Command> {
     let roles = role_names(c)?;
     c.expect_word(if revoke { "FROM" } else { "TO" })?;
     let members = role_names(c)?;
-    let (mut admin, mut inherits) = (admin, None);
-    // pg_dumpall 16 and later state INHERIT for every membership.
     let mut has_option = !revoke && c.word("WITH");
     while has_option {
-        let option = c.one_of(&["ADMIN", "INHERIT", "SET"]).ok_or_else(|| c.error())?;
-        match (option, c.choice(&[("OPTION", true), ("TRUE", true), ("FALSE", false)])?) {
-            ("ADMIN", true) => admin = true,
-            ("INHERIT", value) => inherits = Some(value),
-            ("SET", true) => {}
-            _ => return Err(SqlError::unsupported(format!("GRANT ... WITH {option} FALSE"))),
-        }
+        let at = c.position();
+        let Some((_, option)) = ROLE_OPTIONS.into_iter().find(|(word, _)| c.word(word)) else {
+            let message = format!("unrecognized role option \"{}\"", c.ident()?);
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(at));
+        };
+        *option(&mut options) = Some(c.choice(&[("OPTION", true), ("TRUE", true), ("FALSE", false)])?);
         has_option = c.token(&Token::Comma);
     }
     let by = granted_by(c)?;
-    if revoke {
-        cascades(c);
-    }
+    let cascade = revoke && cascades(c);
     c.expect_end()?;
     let tag = if revoke { "REVOKE ROLE" } else { "GRANT ROLE" };
-    let members = Members { roles, members, revoke, admin, inherits, by };
+    let members = Members { roles, members, revoke, options, by, cascade };
     Ok(Command::Role(Box::new(RoleSyntax::Members(members)), tag))
 }

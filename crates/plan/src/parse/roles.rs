@@ -1,5 +1,6 @@
 //! Statements about roles: CREATE, ALTER, DROP of ROLE, USER and GROUP, and memberships.
 
+use meridian_catalog::GrantOptions;
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
@@ -59,11 +60,10 @@ pub(crate) struct Members {
     pub(crate) roles: Vec<RoleName>,
     pub(crate) members: Vec<RoleName>,
     pub(crate) revoke: bool,
-    /// `WITH ADMIN OPTION`, `ADMIN OPTION FOR`
-    pub(crate) admin: bool,
-    /// `WITH INHERIT`, which has to agree with the attribute of each member.
-    pub(crate) inherits: Option<bool>,
+    /// `WITH ...`. `REVOKE ... OPTION FOR` sets its option to false.
+    pub(crate) options: GrantOptions,
     pub(crate) by: Option<RoleName>,
+    pub(crate) cascade: bool,
 }
 
 /// Reads the rest of the statement behind `CREATE`, `ALTER` or `DROP`; `None` when it is not about roles.
@@ -131,9 +131,9 @@ fn group(c: &mut Cursor<'_>) -> Result<RoleSyntax> {
         roles: vec![role],
         members,
         revoke,
-        admin: false,
-        inherits: None,
+        options: GrantOptions::default(),
         by: None,
+        cascade: false,
     }))
 }
 

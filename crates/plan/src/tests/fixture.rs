@@ -339,6 +339,7 @@ impl Fixture {
             user: "root",
             session_user: &LOGIN,
             row_security: true,
+            self_grant: Default::default(),
             search_path: &self.path,
             param_types: &[],
             eval: &self.eval,

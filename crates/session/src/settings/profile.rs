@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use meridian_datum::{Abbreviations, Encoding, Formats, IntervalStyle, Thresholds, TimeZone};
 use meridian_exec::RunProfile;
+use meridian_plan::role::SelfGrant;
 use meridian_plan::routine::syntax::Level;
 use meridian_plan::routine::{BodyRules, Conflict};
 use meridian_plan::{EnabledMethods, PlanMethod};
@@ -31,6 +32,8 @@ impl Settings {
     pub(super) fn profile(&self) -> RunProfile {
         let is_on = |name| &*self.value(name) == "on";
         let given = |name: &str| self.lookup(name).map_or("", |value| &**value);
+        let self_grant = list::split(given("createrole_self_grant")).unwrap_or_default();
+        let grants_itself = |option: &str| self_grant.iter().any(|word| word == option);
         let session_user = self.value("session_authorization");
         let role = Some(self.value("role")).filter(|role| &**role != "none");
         let role = role.unwrap_or_else(|| session_user.clone());
@@ -55,6 +58,7 @@ impl Settings {
             formats: self.formats(),
             search_path: list::split(&self.value("search_path")).unwrap_or_default().into(),
             row_security: is_on("row_security"),
+            self_grant: SelfGrant { inherits: grants_itself("inherit"), may_set: grants_itself("set") },
             checks_bodies: is_on("check_function_bodies"),
             body_rules: BodyRules { has_escapes: !is_on("standard_conforming_strings"), shadowing },
             random_serials: &*self.value("serial_values") == "random",

@@ -101,7 +101,7 @@ impl<'a> Setter<'a> {
             return Err(SqlError::invalid_parameter(format!("role \"{wanted}\" does not exist")));
         };
         let who = self.authority(if is_role { self.session_user } else { self.login });
-        if who.is_superuser() || is_role && roles.closure(who.role, false).contains(&role.id) {
+        if who.is_superuser() || is_role && roles.may_become(who.role, role.id) {
             return Ok(());
         }
         Err(denied(match is_role {

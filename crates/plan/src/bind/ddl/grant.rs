@@ -25,10 +25,6 @@ fn invalid(message: String) -> SqlError {
 /// A privilege that is about whole objects of a kind, or the error that PostgreSQL has for it.
 pub(super) fn known(p: &PrivilegeSyntax, all: Privileges, kind: &str) -> Result<Privileges> {
     let Some(name) = &p.name else { return Ok(all) };
-    // Dumps of PostgreSQL 17 list it among the others, which must not get lost.
-    if name == "maintain" && all == Securable::Table.all() {
-        return Ok(Privileges::NONE);
-    }
     let Some(found) = Privileges::named(name) else {
         let message = format!("unrecognized privilege type \"{name}\"");
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
@@ -56,12 +52,6 @@ impl DdlBinder<'_> {
             && self.role(by)?.id != who.role
         {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
-        }
-        if !g.revoke && g.privileges.iter().any(|p| p.name.as_deref() == Some("maintain")) {
-            if g.privileges.len() == 1 {
-                return Err(SqlError::unsupported("the privilege MAINTAIN"));
-            }
-            self.effects.notices.push("privilege MAINTAIN is not supported, skipping".to_owned());
         }
         let granted = match &g.on {
             GrantTarget::ToCome { kind, makers, schemas } => {
@@ -94,6 +84,21 @@ impl DdlBinder<'_> {
             }
         };
         Ok(if granted.is_empty() { Ddl::Nothing } else { Ddl::Grant(granted) })
+    }
+
+    /// The privileges that a word stands for. REVOKE ALL leaves none, whatever version has granted them.
+    fn privileges(
+        &self,
+        g: &GrantSyntax,
+        p: &PrivilegeSyntax,
+        kind: Securable,
+        word: &str,
+    ) -> Result<Privileges> {
+        if p.name.is_none() && !g.revoke {
+            Ok(kind.all_in(self.postgres_version()))
+        } else {
+            known(p, kind.all(), word)
+        }
     }
 
     /// `true` for a language, and for a function of `pg_catalog` or of an installed extension.
@@ -185,7 +190,7 @@ impl DdlBinder<'_> {
             let mut whole = Privileges::NONE;
             for p in &g.privileges {
                 if p.columns.is_empty() {
-                    whole = whole.and(known(p, object.kind.all(), object.kind.word())?);
+                    whole = whole.and(self.privileges(g, p, object.kind, object.kind.word())?);
                     continue;
                 }
                 if object.kind != Securable::Table {
@@ -257,7 +262,12 @@ impl DdlBinder<'_> {
         for &to in to {
             let (revoke, options, cascade) = (g.revoke, g.options, g.cascade);
             let change = GrantChange { to, by, privileges, revoke, options, cascade };
-            out.push(Granted { object: object.id, list: GrantList::Of(part), change });
+            out.push(Granted {
+                object: object.id,
+                list: GrantList::Of(part),
+                change,
+                version: self.postgres_version(),
+            });
         }
         Ok(())
     }
@@ -274,6 +284,7 @@ impl DdlBinder<'_> {
             "SEQUENCE" => (Securable::Sequence, "sequence"),
             "TYPE" => (Securable::Type, "type"),
             "SCHEMA" => (Securable::Schema, "schema"),
+            "LARGE OBJECT" => (Securable::LargeObject, "large object"),
             "FUNCTION" | "PROCEDURE" | "ROUTINE" => (Securable::Function, "function"),
             _ => (Securable::Table, "relation"),
         };
@@ -282,11 +293,11 @@ impl DdlBinder<'_> {
             if !p.columns.is_empty() {
                 return Err(invalid("default privileges cannot be set for columns".to_owned()));
             }
-            privileges = privileges.and(known(p, kind.all(), word)?);
+            privileges = privileges.and(self.privileges(g, p, kind, word)?);
         }
-        if kind == Securable::Schema && !schemas.is_empty() {
-            let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
-            return Err(invalid(message.to_owned()));
+        if matches!(kind, Securable::Schema | Securable::LargeObject) && !schemas.is_empty() {
+            let kind = word.to_uppercase();
+            return Err(invalid(format!("cannot use IN SCHEMA clause when using GRANT/REVOKE ON {kind}S")));
         }
         let mut roles = Vec::new();
         for maker in makers {
@@ -314,7 +325,12 @@ impl DdlBinder<'_> {
                 for &to in to {
                     let (revoke, options) = (g.revoke, g.options);
                     let change = GrantChange { to, by, privileges, revoke, options, cascade: true };
-                    out.push(Granted { object, list: GrantList::ToCome(by, kind), change });
+                    out.push(Granted {
+                        object,
+                        list: GrantList::ToCome(by, kind),
+                        change,
+                        version: self.postgres_version(),
+                    });
                 }
             }
         }

@@ -68,14 +68,11 @@ impl DdlBinder<'_> {
         Ok(changed(std::iter::once(id).chain(parts).collect(), &to.name))
     }
 
-    /// The owner that a statement gives to what it makes: a role whose rights the current one has.
+    /// The owner that a statement gives to what it makes.
     pub(super) fn new_owner(&self, name: &RoleName) -> Result<String> {
         let owner = self.role(name)?;
-        if self.resolver.authority().is_member(owner.id) {
-            return Ok(owner.name.clone());
-        }
-        let message = format!("must be member of role \"{}\"", owner.name);
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+        self.resolver.authority().check_gives_to(self.ctx.snapshot, &owner.name, self.postgres_version())?;
+        Ok(owner.name.clone())
     }
 
     /// Who gives something away must own it, and must be able to own it under the new name.
@@ -89,10 +86,7 @@ impl DdlBinder<'_> {
         if !who.is(owner) {
             return Err(must_be_owner(kind, name));
         }
-        if !who.is_member(to.id) {
-            let message = format!("must be member of role \"{}\"", to.name);
-            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        }
+        who.check_gives_to(snapshot, &to.name, self.postgres_version())?;
         if let Some(schema) = self.schema_of(id) {
             let owner = meridian_catalog::Authority::of(snapshot, &to.name, self.ctx.database, true);
             if let Some(Object::Publication(publication)) = snapshot.object(id) {
@@ -190,7 +184,7 @@ impl DdlBinder<'_> {
         let is_temporary = all.any(|(id, notes)| {
             id.is_temporary() && (is_dropped(&dropped, &id) || roles.iter().any(|role| notes.mention(*role)))
         });
-        Ok(Ddl::DropOwned { dropped, roles, is_temporary })
+        Ok(Ddl::DropOwned { dropped, members: self.without_grants_by(&roles), roles, is_temporary })
     }
 }
 

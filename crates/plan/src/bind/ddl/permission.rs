@@ -142,6 +142,9 @@ impl DdlBinder<'_> {
                 let is_allowed = is_covered || may.has(Privileges::TRUNCATE);
                 if is_allowed { Ok(()) } else { Err(permission_denied(Securable::Table.word(), &t.name)) }
             }),
+            Ddl::Refresh { table, .. } if self.may_use(table.id.into(), Privileges::MAINTAIN).is_ok() => {
+                Ok(())
+            }
             Ddl::CreateIndex { table, .. } | Ddl::Refresh { table, .. } => self.owner_of(table.id.into()),
             Ddl::DropIndex { indexes } => indexes.iter().try_for_each(|(t, id)| owns_index(t, *id)),
             Ddl::RenameIndex { table, index, .. } => owns_index(table, *index),

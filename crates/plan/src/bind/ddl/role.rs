@@ -2,42 +2,20 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{
-    Attributes, Authority, DATABASE_OWNER, Membership, Notes, Part, RoleDesc, RoleId, RoleSetting,
-};
+use meridian_catalog::{Attributes, Notes, Part, RoleDesc, RoleId, RoleSetting};
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState, cast};
 
 use super::DdlBinder;
+use super::membership::{Edited, NEW};
+use super::role_rights::denied;
 use crate::bind::At;
 use crate::ddl::Ddl;
-use crate::parse::{Members, RoleName, RoleSyntax};
+use crate::parse::{RoleName, RoleSyntax};
 use crate::role::{RoleChange, RoleOptions};
 use crate::session::Password;
 
-fn denied(message: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message.into())
-}
-
 fn undefined(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
-}
-
-/// The rest of a statement about one role: each role that it changes, once.
-#[derive(Default)]
-struct Edited(Vec<RoleDesc>);
-
-impl Edited {
-    fn of(&mut self, role: &RoleDesc) -> &mut RoleDesc {
-        let at = self.0.iter().position(|known| known.id == role.id).unwrap_or_else(|| {
-            self.0.push(role.clone());
-            self.0.len() - 1
-        });
-        &mut self.0[at]
-    }
-
-    fn changes(self) -> impl Iterator<Item = RoleChange> {
-        self.0.into_iter().map(|role| RoleChange::Replace { role: Box::new(role), password: None })
-    }
 }
 
 impl DdlBinder<'_> {
@@ -115,34 +93,14 @@ impl DdlBinder<'_> {
         of: &[RoleName],
         (members, admins): (&[RoleName], &[RoleName]),
     ) -> Result<Vec<RoleChange>> {
-        let who = self.resolver.authority();
-        if !who.is_superuser() {
-            let refused = [
-                (options.superuser == Some(true), "must be superuser to create superusers"),
-                (options.replication == Some(true), "must be superuser to create replication users"),
-                (options.bypass_rls == Some(true), "must be superuser to create bypassrls users"),
-                (!who.attributes.create_role, "permission denied to create role"),
-            ];
-            if let Some((_, message)) = refused.into_iter().find(|(is_refused, _)| *is_refused) {
-                return Err(denied(message));
-            }
-        }
-        let mut role = RoleDesc::new(RoleId(0), &self.new_role_name(name)?, Attributes::PLAIN);
+        self.check_creates(options)?;
+        let mut role = RoleDesc::new(NEW, &self.new_role_name(name)?, Attributes::PLAIN);
         self.apply_options(&mut role, options)?;
-        for of in of {
-            let of = self.role(of)?;
-            self.check_admits(&who, &of)?;
-            role.memberships.push(Membership { of: of.id, admin: false, by: who.role });
-        }
         let mut edited = Edited::default();
-        for (name, admin) in members.iter().map(|m| (m, false)).chain(admins.iter().map(|m| (m, true))) {
-            let member = self.role(name)?;
-            let member = edited.of(&member);
-            member.memberships.retain(|m| m.of != RoleId(0));
-            member.memberships.push(Membership { of: RoleId(0), admin, by: who.role });
-        }
+        edited.of(&role);
+        self.first_memberships(&role, of, (members, admins), &mut edited)?;
         let password = self.password(&role.name, options)?.flatten();
-        let create = RoleChange::Create { role: Box::new(role), password };
+        let create = RoleChange::Create { role: Box::new(edited.take(NEW)), password };
         Ok(std::iter::once(create).chain(edited.changes()).collect())
     }
 
@@ -180,25 +138,13 @@ impl DdlBinder<'_> {
     fn alter_role(&mut self, name: &RoleName, o: &RoleOptions) -> Result<Vec<RoleChange>> {
         let role = self.role(name)?;
         refuse_predefined(&role)?;
-        let who = self.resolver.authority();
-        if !who.is_superuser() {
-            let touches = |is_touched: bool, message| if is_touched { Err(denied(message)) } else { Ok(()) };
-            touches(
-                role.attributes.superuser || o.superuser.is_some(),
-                "must be superuser to alter superuser roles or change superuser attribute",
-            )?;
-            touches(
-                role.attributes.replication || o.replication.is_some(),
-                "must be superuser to alter replication roles or change replication attribute",
-            )?;
-            touches(o.bypass_rls.is_some(), "must be superuser to change bypassrls attribute")?;
-            // Everybody may change their own password.
-            let only_password = RoleOptions { password: o.password.clone(), ..RoleOptions::default() } == *o;
-            let is_own = role.id == who.role && only_password;
-            touches(!who.attributes.create_role && !is_own, "permission denied")?;
-        }
+        self.check_alters(&role, o)?;
         let mut next = RoleDesc::clone(&role);
         self.apply_options(&mut next, o)?;
+        // Since PostgreSQL 16 the attribute is only the default of later memberships.
+        if self.postgres_version().is_18() && next.attributes.inherit != role.attributes.inherit {
+            next.memberships.iter_mut().for_each(|m| m.inherits = Some(m.is_inherited_by(role.attributes)));
+        }
         if role.id == RoleId::ROOT && next.attributes != role.attributes {
             let message = "role \"root\" is required by the database system";
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
@@ -209,6 +155,16 @@ impl DdlBinder<'_> {
     /// The password that the options set. A dump gives a role's attributes and its MD5 hash in one statement. The role
     /// then gets the attributes and no password.
     fn password(&mut self, role: &str, options: &RoleOptions) -> Result<Option<Option<Password>>> {
+        let text = options.password.iter().flatten().next().map(|password| password.0.as_str());
+        if text == Some("") {
+            self.effects.notices.push("empty string is not a valid password, clearing password".to_owned());
+        }
+        if self.postgres_version().is_18()
+            && text.is_some_and(|text| text.starts_with("SCRAM-SHA-256$") && text.len() > 512)
+        {
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "encrypted password is too long")
+                .with_detail("Encrypted passwords must be no longer than 512 bytes."));
+        }
         if !options.password.iter().flatten().any(Password::is_md5) {
             return Ok(options.password.clone());
         }
@@ -242,15 +198,6 @@ impl DdlBinder<'_> {
         }
         let name = self.new_role_name(to)?;
         Ok(vec![RoleChange::Rename { role: Box::new(RoleDesc::clone(&role)), name }])
-    }
-
-    /// Refuses those who may not change a role at all.
-    fn check_changes(&self, role: &RoleDesc, message: &str, of_superuser: &str) -> Result<()> {
-        let who = self.resolver.authority();
-        if role.attributes.superuser && !who.is_superuser() {
-            return Err(denied(of_superuser));
-        }
-        if who.is_superuser() || who.attributes.create_role { Ok(()) } else { Err(denied(message)) }
     }
 
     fn set_for_role(
@@ -316,13 +263,22 @@ impl DdlBinder<'_> {
                     format!("cannot drop role {} because it is required by the database system", role.name);
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
-            if role.attributes.superuser && !who.is_superuser() {
-                return Err(denied("must be superuser to drop superusers"));
+            self.check_changes(
+                &role,
+                "permission denied to drop role",
+                "must be superuser to drop superusers",
+            )?;
+            if gone.contains(&role) {
+                if if_exists {
+                    continue;
+                }
+                return Err(undefined(word));
             }
             gone.push(role);
         }
         for role in &gone {
-            let uses = self.uses_of_role(role);
+            let mut uses = self.uses_of_role(role);
+            uses.extend(self.granted_memberships(role, &gone));
             if !uses.is_empty() {
                 let message =
                     format!("role \"{}\" cannot be dropped because some objects depend on it", role.name);
@@ -336,8 +292,10 @@ impl DdlBinder<'_> {
             if member.memberships.iter().any(|m| is_gone(m.of) || is_gone(m.by)) {
                 let member = edited.of(member);
                 member.memberships.retain(|m| !is_gone(m.of));
-                // As in PostgreSQL, a membership outlives the role that has given it.
+                // As in PostgreSQL 15, a membership outlives the role that has given it.
                 member.memberships.iter_mut().filter(|m| is_gone(m.by)).for_each(|m| m.by = RoleId::ROOT);
+                let mut seen = std::collections::BTreeSet::new();
+                member.memberships.retain(|m| seen.insert((m.of, m.by)));
             }
         }
         let dropped = gone.iter().map(|role| RoleChange::Drop { name: role.name.clone() });
@@ -381,98 +339,10 @@ impl DdlBinder<'_> {
         }
         uses
     }
-
-    fn check_admits(&self, who: &Authority, role: &RoleDesc) -> Result<()> {
-        if who.is_superuser() {
-            return Ok(());
-        }
-        if role.attributes.superuser {
-            return Err(denied("must be superuser to alter superusers"));
-        }
-        if !who.attributes.create_role && !who.may_admit(self.ctx.snapshot, role.id) {
-            return Err(denied(format!("must have admin option on role \"{}\"", role.name)));
-        }
-        Ok(())
-    }
-
-    /// `GRANT role TO role`, `REVOKE role FROM role`.
-    fn members(&mut self, m: &Members) -> Result<Vec<RoleChange>> {
-        let who = self.resolver.authority();
-        let by = match &m.by {
-            None => who.role,
-            Some(name) => {
-                let by = self.role(name)?;
-                if !who.is_member(by.id) {
-                    let message = format!("must be a member of role \"{}\" to grant as it", by.name);
-                    return Err(denied(message));
-                }
-                by.id
-            }
-        };
-        let mut edited = Edited::default();
-        for name in &m.roles {
-            let role = self.role(name)?;
-            self.check_admits(&who, &role)?;
-            for member in &m.members {
-                let member = self.role(member)?;
-                if m.inherits.is_some_and(|inherits| inherits != member.attributes.inherit) {
-                    return Err(SqlError::unsupported(
-                        "a membership whose INHERIT differs from its member's",
-                    ));
-                }
-                let is_member = member.memberships.iter().find(|known| known.of == role.id).copied();
-                if m.revoke {
-                    let Some(_) = is_member else {
-                        let message =
-                            format!("role \"{}\" is not a member of role \"{}\"", member.name, role.name);
-                        self.effects.tell(SqlState::WARNING, message);
-                        continue;
-                    };
-                    let member = edited.of(&member);
-                    match m.admin {
-                        true => member
-                            .memberships
-                            .iter_mut()
-                            .filter(|known| known.of == role.id)
-                            .for_each(|known| known.admin = false),
-                        false => member.memberships.retain(|known| known.of != role.id),
-                    }
-                    continue;
-                }
-                self.check_member(&role, &member)?;
-                if is_member.is_some_and(|known| known.admin || !m.admin) {
-                    let message =
-                        format!("role \"{}\" is already a member of role \"{}\"", member.name, role.name);
-                    self.effects.notices.push(message);
-                    continue;
-                }
-                let member = edited.of(&member);
-                member.memberships.retain(|known| known.of != role.id);
-                member.memberships.push(Membership { of: role.id, admin: m.admin, by });
-            }
-        }
-        Ok(edited.changes().collect())
-    }
-
-    fn check_member(&self, role: &RoleDesc, member: &RoleDesc) -> Result<()> {
-        let internal = |message: String| Err(SqlError::new(SqlState::INTERNAL_ERROR, message));
-        if role.id == DATABASE_OWNER {
-            return internal(format!("role \"{}\" cannot have explicit members", role.name));
-        }
-        if member.id == DATABASE_OWNER {
-            return internal(format!("role \"{}\" cannot be a member of any role", member.name));
-        }
-        refuse_predefined(member)?;
-        if self.ctx.snapshot.roles().closure(role.id, false).contains(&member.id) {
-            let message = format!("role \"{}\" is a member of role \"{}\"", role.name, member.name);
-            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
-        }
-        Ok(())
-    }
 }
 
 /// The roles that there are from the start have no rows, and stay as they are.
-fn refuse_predefined(role: &RoleDesc) -> Result<()> {
+pub(super) fn refuse_predefined(role: &RoleDesc) -> Result<()> {
     if !role.name.starts_with("pg_") {
         return Ok(());
     }
