@@ -3,7 +3,7 @@
 //! A feature that stands in a printed definition, which the dump copies, is not among them. Each answer completes the
 //! sentence "It has ...".
 
-use crate::{AccessList, DatabaseDesc, Notes, Object, RoleDesc, Roles, Securable, TableDesc};
+use crate::{AccessList, DatabaseDesc, Notes, Object, RoleDesc, Securable, SubscriptionOptions, TableDesc};
 
 const NEWER_LOCALE: &str = "ICU rules or the locale provider builtin";
 
@@ -26,6 +26,7 @@ impl Object {
     pub fn beyond_15(&self) -> Option<&'static str> {
         first([
             // One line for each feature.
+            (matches!(self, Object::Publication(p) if p.sends_generated), "publish_generated_columns"),
             (matches!(self, Object::Collation(own) if own.locale.is_beyond_15()), NEWER_LOCALE),
         ])
     }
@@ -55,9 +56,20 @@ impl Notes {
     }
 }
 
+impl SubscriptionOptions {
+    /// An option that a dump under version 15 would lose.
+    pub fn beyond_15(&self) -> Option<&'static str> {
+        first([
+            (self.skips_replicated, "origin = none"),
+            (self.runs_as_table_owner, "run_as_owner = false"),
+            (self.is_delegated, "an owner that is no superuser"),
+        ])
+    }
+}
+
 impl RoleDesc {
     /// A feature of its memberships that a dump under version 15 would lose.
-    pub fn beyond_15(&self, roles: &Roles) -> Option<&'static str> {
+    pub fn beyond_15(&self) -> Option<&'static str> {
         let mut memberships = self.memberships.iter();
         memberships.find_map(|m| {
             first([
@@ -66,10 +78,7 @@ impl RoleDesc {
                     m.is_inherited_by(self.attributes) != self.attributes.inherit,
                     "a membership with its own INHERIT",
                 ),
-                (
-                    roles.get(m.of).is_some_and(|of| of.since().is_18()),
-                    "a membership in a role that PostgreSQL 15 lacks",
-                ),
+                (m.of.since().is_18(), "a membership in a role that PostgreSQL 15 lacks"),
             ])
         })
     }

@@ -155,6 +155,7 @@ pub use store::{
 };
 pub use subscription::{
     FOLLOW_LEASE, FORKED, Followed, FollowedTable, Follower, INHERITED, LastCommit, Subscription,
+    SubscriptionOptions,
 };
 pub use successor::{Source, Successor};
 pub use temporary::{FIRST_TEMPORARY_OID, LAST_TEMPORARY_OID, OnCommit, Temporary};

@@ -1,8 +1,8 @@
 //! What subscribers know a row by (`REPLICA IDENTITY`).
 
-use meridian_datum::{SqlError, SqlState};
+use meridian_datum::{PostgresVersion, SqlError, SqlState};
 
-use crate::descriptor::{IndexDesc, TableDesc};
+use crate::descriptor::{ColumnDesc, IndexDesc, TableDesc};
 use crate::hint::Hint;
 use crate::ids::{ColumnId, TableId};
 use crate::notes::Part;
@@ -63,6 +63,44 @@ impl CatalogSnapshot {
             logged.map(|(publication, published)| (publication.head.name.as_str(), published)).collect()
         }
         routes(self, id) == routes(other, id)
+    }
+
+    /// The same as [`Self::check_replica_identity`], with the rule of PostgreSQL 18 that the generated columns of the
+    /// identity must be sent.
+    ///
+    /// # Errors
+    /// 55000 and 42P10.
+    pub fn check_replica_identity_in(
+        &self,
+        version: PostgresVersion,
+        table: &TableDesc,
+        deletes: bool,
+    ) -> Result<(), SqlError> {
+        self.check_replica_identity(table, deletes)?;
+        if !version.is_18() || !self.has_publications() {
+            return Ok(());
+        }
+        let identifies = |column: &ColumnDesc| match table.replica_identity() {
+            ReplicaIdentity::Index(index) => index.columns.iter().any(|part| part.column == column.id),
+            identity => identity == ReplicaIdentity::Full,
+        };
+        let lacks_one = |published: &Published<'_>| {
+            let is_sent = if deletes { published.changes.deletes } else { published.changes.updates };
+            let mut unsent = table.columns.iter().filter(|c| c.generated && !c.hidden && !published.sends(c));
+            is_sent && published.columns.is_none() && unsent.any(identifies)
+        };
+        let all =
+            self.schema_by_id(table.schema).into_iter().flat_map(|schema| self.publications(schema.database));
+        if !all
+            .filter_map(|publication| publication.publishes(self, table))
+            .any(|published| lacks_one(&published))
+        {
+            return Ok(());
+        }
+        let message =
+            format!("cannot {} table \"{}\"", if deletes { "delete from" } else { "update" }, table.name);
+        Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+            .with_detail("Replica identity must not contain unpublished generated columns."))
     }
 
     /// Refuses to update or to delete rows of a table where publications send that and subscribers could not find the rows.

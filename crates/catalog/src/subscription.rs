@@ -66,6 +66,32 @@ pub struct Subscription {
     pub error: Option<String>,
     /// The lineage of the cluster that may use the slot; see [`SiteStatus::stamp`].
     pub lineage: Option<u128>,
+    /// The options that earlier releases lack.
+    pub options: SubscriptionOptions,
+}
+
+/// The options of a subscription that need [`Gate::Sql4`](meridian_types::Gate::Sql4) unless they have their defaults,
+/// which are what PostgreSQL 15 does.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct SubscriptionOptions {
+    /// `streaming` is `on` or `parallel`. It allows a publisher to send open transactions, and is not made use of.
+    #[prost(bool, tag = "1")]
+    pub streams: bool,
+    /// `streaming = parallel`
+    #[prost(bool, tag = "2")]
+    pub is_parallel: bool,
+    /// `origin = none`: the publisher leaves out the changes that it has itself received by replication.
+    #[prost(bool, tag = "3")]
+    pub skips_replicated: bool,
+    /// `run_as_owner = false`: each table is changed with the privileges of its own owner.
+    #[prost(bool, tag = "4")]
+    pub runs_as_table_owner: bool,
+    /// `password_required = false`
+    #[prost(bool, tag = "5")]
+    pub needs_no_password: bool,
+    /// Its owner was no superuser when it became that. So a name without a role must not count as a superuser's.
+    #[prost(bool, tag = "6")]
+    pub is_delegated: bool,
 }
 
 /// A table of a subscription.
@@ -173,6 +199,7 @@ impl Subscription {
             follower: record.follower.map(follower),
             error: record.error,
             lineage: record.lineage.try_into().ok().map(u128::from_be_bytes),
+            options: record.options.unwrap_or_default(),
         })
     }
 
@@ -193,6 +220,7 @@ impl Subscription {
             follower: self.follower.map(follower),
             error: self.error.clone(),
             lineage: self.lineage.map(|id| id.to_be_bytes().to_vec()).unwrap_or_default(),
+            options: Some(self.options).filter(|options| *options != SubscriptionOptions::default()),
         };
         record.encode_to_vec().into()
     }
@@ -317,6 +345,8 @@ struct SubscriptionRecord {
     error: Option<String>,
     #[prost(bytes = "vec", tag = "120")]
     lineage: Vec<u8>,
+    #[prost(message, optional, tag = "300")]
+    options: Option<SubscriptionOptions>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -381,6 +411,7 @@ mod tests {
             follower: Some(Follower { node: NodeId::new(1), token: 5, until }),
             error: Some("e".into()),
             lineage: None,
+            options: SubscriptionOptions::default(),
         };
         let hex = |bytes: &Bytes| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
         let bytes = subscription.encode();

@@ -89,6 +89,7 @@ states! {
     INVALID_TRANSACTION_INITIATION = b"0B000", "invalid_transaction_initiation";
     INVALID_GRANT_OPERATION = b"0LP01", "invalid_grant_operation";
     CASE_NOT_FOUND = b"20000", "case_not_found";
+    PROHIBITED_SQL_STATEMENT_ATTEMPTED = b"2F003", "prohibited_sql_statement_attempted";
     FUNCTION_EXECUTED_NO_RETURN_STATEMENT = b"2F005", "function_executed_no_return_statement";
     INVALID_CURSOR_DEFINITION = b"42P11", "invalid_cursor_definition";
     INVALID_FUNCTION_DEFINITION = b"42P13", "invalid_function_definition";

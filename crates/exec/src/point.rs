@@ -220,7 +220,7 @@ impl CompiledPoint {
     }
 
     async fn update(&self, ctx: Ctx<'_>, p: &PointUpdate) -> Result<(Option<Batch>, u64)> {
-        ctx.stmt.catalog.check_replica_identity(&p.table, false)?;
+        ctx.stmt.catalog.check_replica_identity_in(ctx.stmt.eval.postgres_version(), &p.table, false)?;
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
         let old = self.old_row(ctx, &key, p.filter.as_ref(), Locking::UPDATE).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));
@@ -293,7 +293,7 @@ impl CompiledPoint {
     }
 
     async fn delete(&self, ctx: Ctx<'_>, p: &PointDelete) -> Result<(Option<Batch>, u64)> {
-        ctx.stmt.catalog.check_replica_identity(&p.table, true)?;
+        ctx.stmt.catalog.check_replica_identity_in(ctx.stmt.eval.postgres_version(), &p.table, true)?;
         let Some(key) = self.key(ctx, &p.key).await? else { return Ok((None, 0)) };
         let old = self.old_row(ctx, &key, p.filter.as_ref(), Locking::ROW).await?;
         ctx.stmt.note_lookups(&p.table, p.table.primary.id, 1, usize::from(old.is_some()));

@@ -4,7 +4,7 @@
 //! has. It would thus write a virtual column as a default. Such a dump fails instead, when it locks the table or reads the
 //! catalog that lists the object. Tables that the dump leaves out are not locked, and so are no obstacle.
 
-use meridian_catalog::{CatalogSnapshot, Object, ObjectId, TableRef, VirtualTable};
+use meridian_catalog::{CatalogSnapshot, Object, ObjectId, Subscription, TableRef, VirtualTable};
 use meridian_datum::{Result, SqlError};
 
 use crate::SessionInfo;
@@ -18,6 +18,22 @@ pub(crate) fn is_dump(session: &dyn SessionInfo) -> bool {
     let reads_members = || session.current_query().is_some_and(|text| text.contains("ug.rolname AS grantor"));
     has("application_name", &["pg_dump", "pg_dumpall"])
         || has("search_path", &[""]) && (has("synchronize_seqscans", &["off"]) || reads_members())
+}
+
+/// Checks the subscriptions that a scan of `pg_subscription` has found.
+///
+/// # Errors
+/// 0A000 if the session makes a dump that would change the meaning of one of its database.
+pub fn check_dump_of_subscriptions(
+    all: &[Subscription],
+    snapshot: &CatalogSnapshot,
+    session: &dyn SessionInfo,
+) -> Result<()> {
+    refuse(session, || {
+        let here = snapshot.database(session.database())?.id;
+        let mut own = all.iter().filter(|subscription| subscription.database == here);
+        own.find_map(|s| Some((format!("subscription \"{}\"", s.name), s.options.beyond_15()?)))
+    })
 }
 
 /// Refuses the first of the objects that `lost` finds, each given as its description and its feature.
@@ -71,7 +87,7 @@ pub fn check_dump_of_catalog(
         }
         "pg_auth_members" => refuse(session, || {
             let roles = snapshot.roles();
-            roles.iter().find_map(|role| Some((format!("role \"{}\"", role.name), role.beyond_15(roles)?)))
+            roles.iter().find_map(|role| Some((format!("role \"{}\"", role.name), role.beyond_15()?)))
         }),
         "pg_publication" => refuse(session, || of_objects(true)),
         "pg_database" => refuse(session, || {

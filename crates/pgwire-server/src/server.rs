@@ -385,7 +385,9 @@ impl Shared {
         let opening = match negotiate(&mut stream, input, Encryption::On).await {
             Ok(Opening::Session(params, protocol)) => {
                 match self.authenticate(&keys, &mut stream, input, peer, &params).await {
-                    Ok(Some(())) => Ok(Opening::Session(params, protocol)),
+                    Ok(system_user @ Some(_)) => {
+                        Ok(Opening::Session(SessionParams { system_user, ..params }, protocol))
+                    }
                     Ok(None) => return None,
                     Err(error) => {
                         info!(%peer, user = params.user, error = &*error.message, "client was not let in");
@@ -414,6 +416,7 @@ impl Shared {
     }
 
     /// Lets the user in with a certificate of that name, or with the password. Rules may want a certain one of them.
+    /// Returns `SYSTEM_USER`.
     async fn authenticate<S: SqlStream>(
         &self,
         keys: &Keys,
@@ -421,14 +424,14 @@ impl Shared {
         input: &mut BytesMut,
         peer: SocketAddr,
         params: &SessionParams,
-    ) -> Result<Option<()>, SqlError> {
+    ) -> Result<Option<String>, SqlError> {
         let method = self.method(peer, true, params).await?;
         let user = &*params.user;
         let role = self.sessions.role(user).await?;
         let certified = certified_user(stream).filter(|_| method != Some(Method::Password));
         if certified.is_some_and(|name| name == user) {
             return match role {
-                Some(_) => Ok(Some(())),
+                Some(_) => Ok(Some(format!("cert:CN={user}"))),
                 None => Err(SqlError::new(
                     SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
                     format!("role \"{user}\" does not exist"),
@@ -442,7 +445,9 @@ impl Shared {
             ));
         }
         let verifier = role.as_ref().and_then(|r| r.verifier.as_deref());
-        auth::authenticate(stream, input, keys, user, verifier).await
+        Ok(auth::authenticate(stream, input, keys, user, verifier)
+            .await?
+            .map(|()| format!("scram-sha-256:{user}")))
     }
 
     async fn session<R, W>(

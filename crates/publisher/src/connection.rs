@@ -133,12 +133,21 @@ impl Connection {
         let mut message = BytesMut::new();
         frontend::startup_message(parameters, &mut message)?;
         self.send(&message).await?;
+        let mut needs_password = target.needs_password;
         loop {
             let (tag, mut body) = self.message().await?;
             match tag {
                 b'R' if body.len() >= 4 => match body.get_i32() {
+                    0 if needs_password => {
+                        return Err(PublisherError::Target(
+                            "password is required, but the server has not asked for it".into(),
+                        ));
+                    }
                     0 => {}
-                    kind => self.authenticate(target, kind, body).await?,
+                    kind => {
+                        self.authenticate(target, kind, body).await?;
+                        needs_password = false;
+                    }
                 },
                 b'K' => {}
                 b'Z' => return Ok(()),

@@ -66,6 +66,8 @@ pub struct Target {
     pub user: String,
     /// Its password.
     pub password: Option<String>,
+    /// A server that lets the client in without asking for the password is refused.
+    pub needs_password: bool,
     /// The database; the user's name where none is given.
     pub database: String,
     /// `application_name`
@@ -112,6 +114,7 @@ impl Target {
             hosts: Vec::new(),
             user: String::new(),
             password: None,
+            needs_password: false,
             database: String::new(),
             application: None,
             options: None,

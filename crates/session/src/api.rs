@@ -54,6 +54,8 @@ pub struct SessionParams {
     pub client_address: Option<std::net::SocketAddr>,
     /// `BackendKeyData`'s process id, for `pg_backend_pid()`.
     pub backend_pid: i32,
+    /// `SYSTEM_USER`: the method of authentication, a colon, and the name that was proven.
+    pub system_user: Option<String>,
     /// The client may also send replication commands.
     pub replicates: bool,
 }

@@ -89,7 +89,8 @@ impl Session {
                 statement.tag()
             }
             SessionStatement::LargeObjects { oids, change, tag } => {
-                Box::pin(self.alter_large_objects(oids, change, tag)).await?;
+                Box::pin(crate::event_triggers::around_large_objects(self, (oids, change, *tag), sink))
+                    .await?;
                 self.send_warnings(sink);
                 *tag
             }

@@ -12,9 +12,10 @@ use meridian_exec::routine::grown;
 use meridian_exec::{Firing, SessionView, is_retry};
 use meridian_plan::StatementPlan;
 use meridian_plan::ddl::Ddl;
-use meridian_plan::ddl::events::{Made, reindexed};
+use meridian_plan::ddl::events::{Made, of_large_objects, reindexed};
 use meridian_plan::planned::CommandTag as Tag;
 use meridian_plan::routine::Routine;
+use meridian_plan::session::LargeObjectChange;
 
 use crate::api::ResultSink;
 use crate::cache::CachedPlan;
@@ -100,6 +101,27 @@ pub(crate) async fn around_reindex(
     session.fire(Firing::new(DdlEvent::Start, "REINDEX", depth), sink).await?;
     let commands = reindexed(&session.snapshot(), indexes);
     session.fire(Firing { commands, ..Firing::new(DdlEvent::End, "REINDEX", depth) }, sink).await
+}
+
+/// Runs ALTER, COMMENT, GRANT or REVOKE on large objects between its triggers.
+pub(crate) async fn around_large_objects(
+    session: &mut Session,
+    (oids, change, tag): (&[u32], &LargeObjectChange, &'static str),
+    sink: &mut dyn ResultSink,
+) -> Result<(), SqlError> {
+    let catalog = session.snapshot();
+    let is_called = catalog
+        .event_triggers(&session.database)
+        .any(|t| matches!(t.event, DdlEvent::Start | DdlEvent::End) && fires(session, t, tag));
+    if !is_called || session.open_txn().modes.read_only {
+        return session.alter_large_objects(oids, change, tag).await;
+    }
+    session.lease().await?;
+    let depth = session.next_event_depth()?;
+    session.fire(Firing::new(DdlEvent::Start, tag, depth), sink).await?;
+    session.alter_large_objects(oids, change, tag).await?;
+    let commands = of_large_objects(tag, oids);
+    session.fire(Firing { commands, ..Firing::new(DdlEvent::End, tag, depth) }, sink).await
 }
 
 impl Session {

@@ -388,11 +388,12 @@ impl SessionFactory {
         let catalog = self.shared.known_catalog();
         let at_login = Setter::at_login(&catalog, &params.user, login.is_unlisted);
         let setter = Setter { geography: Some(self.shared.kv.geography()), ..at_login };
-        let settings = Settings::at_login(setter, defaults, &login.settings, &params.settings)?;
+        let mut settings = Settings::at_login(setter, defaults, &login.settings, &params.settings)?;
         crate::settings::check_version_is_open(
             settings.effective().postgres_version,
             &self.shared.server.cluster,
         )?;
+        params.system_user.iter().for_each(|proven| settings.note_system_user(proven));
         let session = Session::new(
             self.shared.clone(),
             self.shared.next_session(),

@@ -5,7 +5,7 @@
 use prost::Message;
 
 use super::{Head, Sql, SqlRecord};
-use crate::descriptor::{TableDesc, TableRef};
+use crate::descriptor::{ColumnDesc, TableDesc, TableRef};
 use crate::hint::Hint;
 use crate::ids::{ColumnId, DatabaseId, ObjectId, SchemaId, TableId};
 use crate::notes::Part;
@@ -62,6 +62,8 @@ pub struct PublicationDesc {
     pub changes: Changes,
     /// Changes of a partition are sent as those of the partitioned table.
     pub via_root: bool,
+    /// `publish_generated_columns = stored`
+    pub sends_generated: bool,
 }
 
 /// What a publication has of a table.
@@ -75,6 +77,19 @@ pub struct Published<'a> {
     pub filter: Option<&'a Sql>,
     /// The kinds of changes.
     pub changes: Changes,
+    /// Stored generated columns are among all columns. A list decides for itself.
+    pub sends_generated: bool,
+}
+
+impl Published<'_> {
+    /// `true` if subscribers are sent this column of [`Self::as_table`].
+    pub fn sends(&self, column: &ColumnDesc) -> bool {
+        match self.columns {
+            // Of the hidden columns, a list can name only the region.
+            Some(listed) => listed.contains(&column.id),
+            None => !column.hidden && (!column.generated || self.sends_generated),
+        }
+    }
 }
 
 impl TableDesc {
@@ -117,6 +132,7 @@ impl PublicationDesc {
             columns: member.filter(|m| !m.columns.is_empty()).map(|m| m.columns.as_slice()),
             filter: member.and_then(|m| m.filter.as_ref()),
             changes: self.changes,
+            sends_generated: self.sends_generated,
         })
     }
 
@@ -195,6 +211,8 @@ pub(super) struct PublicationRecord {
     truncates: bool,
     #[prost(bool, tag = "8")]
     via_root: bool,
+    #[prost(bool, tag = "300")]
+    sends_generated: bool,
 }
 
 impl PublicationRecord {
@@ -213,6 +231,7 @@ impl PublicationRecord {
             deletes: p.changes.deletes,
             truncates: p.changes.truncates,
             via_root: p.via_root,
+            sends_generated: p.sends_generated,
         }
     }
 
@@ -236,6 +255,7 @@ impl PublicationRecord {
                 truncates: self.truncates,
             },
             via_root: self.via_root,
+            sends_generated: self.sends_generated,
         })
     }
 }
@@ -260,7 +280,15 @@ mod tests {
             notes: Notes::default(),
         };
         let changes = Changes { truncates: false, ..Changes::ALL };
-        PublicationDesc { head, all_tables: false, tables, schemas, changes, via_root: false }
+        PublicationDesc {
+            head,
+            all_tables: false,
+            tables,
+            schemas,
+            changes,
+            via_root: false,
+            sends_generated: false,
+        }
     }
 
     fn member(table: TableId, columns: &[u32]) -> Member {

@@ -35,6 +35,11 @@ impl RoleId {
     /// The id of `root`: that of PostgreSQL's first superuser.
     pub const ROOT: RoleId = RoleId(10);
 
+    /// The first version of PostgreSQL that lists the role. It is 15 for all but some predefined ones.
+    pub fn since(self) -> PostgresVersion {
+        predefined::since(self)
+    }
+
     /// The id of a role from before roles had numbers, and of a name that has no role.
     pub fn of_name(name: &str) -> RoleId {
         if name == ROOT { RoleId::ROOT } else { RoleId(derived_oid("role", &[name.as_bytes()])) }
@@ -198,11 +203,6 @@ impl RoleDesc {
             ties.map(|tie| (m.of, tie)).collect::<Vec<_>>()
         };
         self.memberships.iter().flat_map(of).collect()
-    }
-
-    /// The first version of PostgreSQL that has the role, if it is predefined.
-    pub fn since(&self) -> PostgresVersion {
-        predefined::since(self.id)
     }
 
     /// Whether a plan that was made for one of them, and what it was allowed, holds for the other.

@@ -107,6 +107,9 @@ impl Draft {
         if !self.catalog.has(Gate::Catalog4) {
             super::gated::refuse_numbered_definitions(&changes)?;
         }
+        if !self.catalog.has(Gate::Sql4) {
+            super::gated_rights::refuse_newer_rights(&changes)?;
+        }
         if !self.catalog.has(Gate::Regions4) {
             super::gated::refuse_regional_layout(&changes)?;
         }

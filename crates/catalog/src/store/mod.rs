@@ -30,6 +30,7 @@ mod codec;
 mod draft;
 mod error;
 mod gated;
+mod gated_rights;
 mod history;
 mod prefetch;
 mod scope;
@@ -442,6 +443,9 @@ impl CatalogStore {
         }
         if stored.cluster < meridian_types::Gate::Catalog4.version() {
             gated::refuse_numbered_definitions(&changes)?;
+        }
+        if stored.cluster < meridian_types::Gate::Sql4.version() {
+            gated_rights::refuse_newer_rights(&changes)?;
         }
         if stored.cluster < meridian_types::Gate::Regions4.version() {
             gated::refuse_regional_layout(&changes)?;

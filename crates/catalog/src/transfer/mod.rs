@@ -85,7 +85,7 @@ impl CatalogSnapshot {
             },
         };
         let built_in = Roles::default();
-        let roles = self.roles().iter().filter(|role| !role.since().is_18()).map(|role| carried(role));
+        let roles = self.roles().iter().filter(|role| !role.id.since().is_18()).map(|role| carried(role));
         let changed = roles.filter(|role| built_in.get(role.id).is_none_or(|own| carried(own) != *role));
         changed.map(|role| (role.name.clone(), role.encode(0))).collect()
     }

@@ -441,7 +441,8 @@ impl Renumber<'_> {
     }
 
     fn publication(&self, publication: PublicationDesc) -> PublicationDesc {
-        let PublicationDesc { head, all_tables, tables, schemas, changes, via_root } = publication;
+        let PublicationDesc { head, all_tables, tables, schemas, changes, via_root, sends_generated } =
+            publication;
         let member = |Member { table, columns, filter }: Member| Member {
             table: self.of_table(table),
             columns,
@@ -456,6 +457,7 @@ impl Renumber<'_> {
             schemas: schemas.into_iter().map(|id| self.schema(id)).collect(),
             changes,
             via_root,
+            sends_generated,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Describes a table of the catalog for subscribers.
 
 use meridian_catalog::{
-    CatalogSnapshot, ColumnDesc, ColumnId, Hint, ObjectId, ReplicaIdentity, TableDesc, TableId,
+    CatalogSnapshot, ColumnDesc, Hint, ObjectId, Published, ReplicaIdentity, TableDesc, TableId,
 };
 use meridian_datum::{DataType, SqlError, SqlState};
 use meridian_stream::{Relation, RelationColumn, ReplicaIdentity as Identity, TypeName};
@@ -13,18 +13,12 @@ pub(super) fn depth(catalog: &CatalogSnapshot, table: TableId) -> u32 {
     std::iter::successors(parent(&table), parent).count() as u32
 }
 
-/// `true` if a publication with this list of columns sends the column.
-pub(super) fn is_sent(column: &ColumnDesc, listed: Option<&[ColumnId]>) -> bool {
-    // Of the hidden columns, a list can name only the region.
-    !column.generated && listed.map_or(!column.hidden, |listed| listed.contains(&column.id))
-}
-
 /// The relation under which the rows of `table` are sent: `shown` is the table itself, or a partitioned one above it.
 pub(super) fn relation(
     catalog: &CatalogSnapshot,
     table: &TableDesc,
     shown: &TableDesc,
-    listed: Option<&[ColumnId]>,
+    published: &Published<'_>,
 ) -> Relation {
     // A partition with an identity of its own may be updated although its parent has none.
     let identified = if shown.replica_identity() == ReplicaIdentity::Nothing { table } else { shown };
@@ -38,7 +32,7 @@ pub(super) fn relation(
         declared.and_then(|(_, letter)| Identity::of_byte(letter.bytes().next()?)).unwrap_or_default();
     let key: Vec<&ColumnDesc> =
         identified.columns.iter().filter(|column| key.iter().any(|part| part.column == column.id)).collect();
-    let sent = shown.columns.iter().filter(|column| is_sent(column, listed));
+    let sent = shown.columns.iter().filter(|column| published.sends(column));
     let mut types: Vec<TypeName> = Vec::new();
     for ty in sent.clone().map(|column| &column.ty).filter(|ty| TypeName::is_needed(ty.oid())) {
         let name = type_name(catalog, ty);

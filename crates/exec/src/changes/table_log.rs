@@ -123,7 +123,7 @@ impl TableLog {
         stored: &mut Vec<record::Column>,
     ) -> Result<record::Shape> {
         let shown = catalog.table(published.as_table).expect("a publication has only tables that exist");
-        let relation = relation(catalog, table, shown, published.columns);
+        let relation = relation(catalog, table, shown, published);
         let mut shape = record::Shape {
             oid: relation.oid,
             schema: relation.schema.to_string(),

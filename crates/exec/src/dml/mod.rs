@@ -166,7 +166,11 @@ impl<'a> Target<'a> {
             let leaves = self.plan.routing.iter().flat_map(|routing| &routing.leaves);
             for table in leaves.map(|leaf| &leaf.write.table).chain([&self.plan.table]) {
                 if table.partitioning.is_none() {
-                    catalog.check_replica_identity(table, deletes)?;
+                    catalog.check_replica_identity_in(
+                        self.ctx.stmt.eval.postgres_version(),
+                        table,
+                        deletes,
+                    )?;
                 }
             }
         }

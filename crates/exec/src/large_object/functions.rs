@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use meridian_catalog::Privileges;
 use meridian_datum::{Datum, Result, SqlError, SqlState};
-use meridian_introspection::CatalogFunction;
+use meridian_introspection::{CatalogFunction, access_items, access_list_of, has_large_object_privilege};
 use meridian_keys::large_object::Section;
 use meridian_kv_api::Locking;
 use meridian_types::Timestamp;
@@ -131,6 +131,28 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         F::LoDescription => {
             let comment = objects.get(Section::Comments, oid, 0, Locking::PLAIN).await?;
             comment.map_or(Datum::Null, |bytes| Datum::text(&*String::from_utf8_lossy(&bytes)))
+        }
+        F::LoPrivilege => {
+            let head =
+                objects.find(int(args, args.len() - 2) as u32).await?.map(|head| (head.owner, head.list()));
+            let object = head.as_ref().map(|(owner, list)| (*owner, list));
+            has_large_object_privilege(args, object, &stmt.catalog, &*stmt.session)?
+        }
+        F::ObjectAccess => {
+            let id = int(args, 1) as u32;
+            let list = match int(args, 0) {
+                super::tables::CLASS => objects.find(id).await?.and_then(|head| head.grants),
+                _ => access_list_of((oid, id, int(args, 2) as u32), &stmt.catalog, &*stmt.session),
+            };
+            list.map_or(Datum::Null, |list| access_items(&list, &stmt.catalog))
+        }
+        // Since PostgreSQL 16 the refusal does not wait for the first write.
+        F::LoOpen
+            if int(args, 1) & INV_WRITE != 0
+                && stmt.eval.postgres_version().is_18()
+                && stmt.session.is_read_only() =>
+        {
+            return Err(read_only());
         }
         F::LoOpen => Datum::Int(open(objects, oid, int(args, 1)).await?),
         _ => on_descriptor(objects, function, args).await?,

@@ -101,6 +101,11 @@ impl<'a> Objects<'a> {
         self.stmt.wait(self.stmt.txn.write(vec![write])).await
     }
 
+    /// The head of an object, if there is one.
+    async fn find(self, oid: u32) -> Result<Option<Head>> {
+        self.get(Section::Heads, oid, 0, Locking::PLAIN).await?.map(|bytes| Head::decode(&bytes)).transpose()
+    }
+
     /// The head of an object on which the current role has the `wanted` privileges.
     async fn head(self, oid: u32, wanted: Privileges, locking: Locking) -> Result<Head> {
         let missing =

@@ -12,7 +12,7 @@ use crate::context::Statement;
 use crate::session_view::Rows;
 
 /// The oid of `pg_largeobject`.
-const CLASS: i64 = 2613;
+pub(super) const CLASS: i64 = 2613;
 
 /// Whether one of their rows may have one of these values in a column. Most lookups of comments thus need no read.
 pub(crate) fn may_have(table: &VirtualTable, column: usize, values: &[Datum]) -> bool {

@@ -57,16 +57,27 @@ pub(super) async fn rows(stmt: &Statement) -> Result<Rows> {
             number(stmt.catalog.roles().id_of(&s.owner).0),
             Datum::Bool(s.is_enabled),
             Datum::Bool(false),
-            Datum::Bool(false),
+            Datum::Bool(s.options.streams),
             text("d"),
             Datum::Bool(s.stops_on_error),
             if is_superuser { text(&s.connection) } else { Datum::Null },
             s.slot.as_ref().map_or(Datum::Null, text),
             text(&s.synchronous_commit),
             Datum::Array(std::sync::Arc::new(ArrayValue::new(DataType::Text, publications))),
+            text(match s.options.streams {
+                true if s.options.is_parallel => "p",
+                true => "t",
+                false => "f",
+            }),
+            Datum::Bool(!s.options.needs_no_password),
+            Datum::Bool(!s.options.runs_as_table_owner),
+            Datum::Bool(false),
+            text(if s.options.skips_replicated { "none" } else { "any" }),
         ])
     };
-    all(stmt).await?.into_iter().map(row).collect()
+    let all = all(stmt).await?;
+    meridian_introspection::check_dump_of_subscriptions(&all, &stmt.catalog, &*stmt.session)?;
+    all.into_iter().map(row).collect()
 }
 
 /// Those of this database, with how far they are.

@@ -60,6 +60,7 @@ impl CatalogFunction {
         self.writes_large_objects()
             || matches!(self, F::LoGet | F::LoOpen | F::LoClose | F::LoRead | F::LoSeek)
             || matches!(self, F::LoSeek64 | F::LoTell | F::LoTell64 | F::LoDescription)
+            || matches!(self, F::LoPrivilege | F::ObjectAccess)
     }
 
     /// Whether it is a function on sequences.

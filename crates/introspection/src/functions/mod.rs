@@ -36,11 +36,12 @@ pub(crate) use define::{check_def, index_def};
 pub use describe::SEQUENCE_PARAMETERS;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Result, SqlError};
+pub use privileges::{access_items, access_list_of, has_large_object_privilege};
 pub(crate) use reg::stored_text;
 pub use reg::{parse_reg, reg_input, reg_output, reg_text};
 pub use registry::CatalogFunction;
 pub(crate) use session::UTF8;
-pub use session::{CursorPlace, SessionInfo, shows_regions};
+pub use session::{CursorPlace, SYSTEM_USER, SessionInfo, shows_regions};
 pub use signature::lookup_catalog_function;
 pub(crate) use signature::signatures;
 pub(crate) use view::{as_view, materialized_def, shown, view_def};
@@ -138,6 +139,8 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::LoSeek64
         | F::LoTell
         | F::LoTell64
+        | F::LoPrivilege
+        | F::ObjectAccess
         | F::LoDescription
         | F::AdvisoryLock
         | F::AdvisoryLockShared
@@ -184,6 +187,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::CurrentSchemas
         | F::CurrentUser
         | F::SessionUser
+        | F::SystemUser
         | F::BackendPid
         | F::ServerAddress
         | F::ServerPort

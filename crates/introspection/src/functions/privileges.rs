@@ -5,12 +5,13 @@
 
 use meridian_catalog::objects::RelationRef;
 use meridian_catalog::{
-    Authority, ColumnId, Object, ObjectId, Part, Privileges, RoleId, Securable, VIRTUAL_SCHEMAS, objects,
+    AccessList, Authority, CatalogSnapshot, ColumnId, Object, ObjectId, Part, Privileges, RoleId, Securable,
+    VIRTUAL_SCHEMAS, objects,
 };
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
 use super::visible::{class, column_number};
-use super::{CatalogFunction, Scope};
+use super::{CatalogFunction, Scope, SessionInfo};
 use crate::pg_catalog::maker::texts;
 use crate::pg_catalog::{mentioned_roles, role_name, schema_oid};
 
@@ -222,6 +223,56 @@ fn has_role(role: Option<&Datum>, of: &Datum, text: &str, scope: Scope<'_>) -> R
     Ok(Datum::Bool(false))
 }
 
+/// `has_largeobject_privilege`, given the owner and the list of the object if it exists.
+///
+/// # Errors
+/// An unknown role or privilege.
+pub fn has_large_object_privilege(
+    args: &[Datum],
+    object: Option<(RoleId, &AccessList)>,
+    snapshot: &CatalogSnapshot,
+    session: &dyn SessionInfo,
+) -> Result<Datum> {
+    let who = authority(args.first().filter(|_| args.len() == 3), Scope { snapshot, session })?;
+    let wanted = wanted(args.last().and_then(Datum::as_str).unwrap_or_default(), Securable::LargeObject)?;
+    let Some((owner, list)) = object else { return Ok(Datum::Null) };
+    let holds = |(one, grant): &Wanted| {
+        let mut own = list.0.iter().filter(|entry| entry.to == RoleId::PUBLIC || who.is_member(entry.to));
+        match *grant {
+            true => who.is_member(owner) || own.any(|entry| entry.options.has(*one)),
+            false => who.is_superuser() || own.any(|entry| entry.privileges.has(*one)),
+        }
+    };
+    Ok(Datum::Bool(wanted.iter().any(holds)))
+}
+
+/// `pg_get_acl` for the objects of the catalog: their own list, as their row in the catalog table `class` shows it.
+pub fn access_list_of(
+    (class, id, column): (u32, u32, u32),
+    snapshot: &CatalogSnapshot,
+    session: &dyn SessionInfo,
+) -> Option<AccessList> {
+    let object = ObjectId(id);
+    let home = match snapshot.securable(object)? {
+        Securable::Table | Securable::Sequence => "pg_class",
+        Securable::Database => "pg_database",
+        Securable::Schema => "pg_namespace",
+        Securable::Type => "pg_type",
+        Securable::Function => "pg_proc",
+        _ => return None,
+    };
+    let part = if column == 0 { Part::Whole } else { Part::Column(snapshot.numbered(id, column)) };
+    let list = snapshot.notes(object)?.grants.get(&part)?;
+    let owner = snapshot.roles().id_of(snapshot.owned(object)?.2);
+    (meridian_catalog::virtual_table("pg_catalog", home)?.oid == class)
+        .then(|| list.shown(owner, session.postgres_version()))
+}
+
+/// An access list as a value of SQL.
+pub fn access_items(list: &AccessList, snapshot: &CatalogSnapshot) -> Datum {
+    texts(list.texts(snapshot.roles()))
+}
+
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     use CatalogFunction as F;
     if function == F::AccessDefault {
@@ -231,7 +282,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         })?;
         let owner = RoleId(args[1].as_int().unwrap_or_default() as u32);
         let list = kind.default_list(owner).shown(owner, scope.session.postgres_version());
-        return Ok(texts(list.texts(scope.snapshot.roles())));
+        return Ok(access_items(&list, scope.snapshot));
     }
     if function == F::RowSecurityActive {
         let who = authority(None, scope)?;

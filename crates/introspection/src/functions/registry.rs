@@ -43,6 +43,8 @@ catalog_functions! {
     CurrentUser -> Name: "current_user"(), "current_role"(), "user"(), "getpgusername"();
     /// The role that logged in.
     SessionUser -> Name: "session_user"();
+    /// How the client has shown who it is, and the name that it has proven.
+    SystemUser -> Text: "system_user"();
     /// The number that cancel requests name.
     BackendPid -> Int4: "pg_backend_pid"();
     /// The node's address.
@@ -359,6 +361,10 @@ catalog_functions! {
         "has_tablespace_privilege"(Object, Object, Text);
     /// Whether a role has the rights of another, or may take its place.
     HasRole -> Bool: "pg_has_role"(Object, Text), "pg_has_role"(Object, Object, Text);
+    /// Whether a role has a privilege on a large object.
+    LoPrivilege -> Bool: "has_largeobject_privilege"(Oid, Text), "has_largeobject_privilege"(Object, Oid, Text);
+    /// The access list of an object, by its catalog, its oid and its column.
+    ObjectAccess -> TextArray: "pg_get_acl"(Oid, Oid, Int4);
     /// Makes a large object with an oid that is free.
     LoCreateAny -> Oid: "lo_creat"(Int4);
     /// Makes one with this oid, unless that is 0.

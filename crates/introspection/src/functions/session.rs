@@ -86,6 +86,9 @@ pub fn shows_regions(session: &dyn SessionInfo) -> bool {
     }
 }
 
+/// The name under which a session keeps `SYSTEM_USER` among its settings. No client can set a name with a blank.
+pub const SYSTEM_USER: &str = "system user";
+
 /// Where a cursor stands.
 #[derive(Clone, Debug)]
 pub enum CursorPlace {
@@ -178,6 +181,7 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             describe::array(DataType::Name, path.into_iter().map(Datum::from).collect())
         }
         F::CurrentUser => Datum::from(&*session.user()),
+        F::SystemUser => session.setting(SYSTEM_USER).into(),
         F::SessionUser => Datum::from(&*session.session_user()),
         F::BackendPid => Datum::from(session.backend_pid()),
         F::ServerAddress => host(session.server_address())?,

@@ -24,7 +24,7 @@ fn condition(filter: Option<&Sql>, ctx: Context<'_>) -> Datum {
 pub(super) fn pg_publication(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
-        "oid pubname pubowner puballtables pubinsert pubupdate pubdelete pubtruncate pubviaroot",
+        "oid pubname pubowner puballtables pubinsert pubupdate pubdelete pubtruncate pubviaroot pubgencols",
     );
     for p in publications(ctx) {
         rows.push([
@@ -37,6 +37,7 @@ pub(super) fn pg_publication(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             flag(p.changes.deletes),
             flag(p.changes.truncates),
             flag(p.via_root),
+            text(if p.sends_generated { "s" } else { "n" }),
         ]);
     }
     rows.finish()
@@ -81,8 +82,9 @@ pub(super) fn pg_publication_tables(ctx: Context<'_>, table: &VirtualTable) -> R
     let mut rows = Maker::new(table, "pubname schemaname tablename attnames rowfilter");
     for p in publications(ctx) {
         for (t, published) in p.published(ctx.scope.snapshot) {
-            let is_sent = |id| published.columns.is_none_or(|columns| columns.contains(&id));
-            let sent = attributes(ctx, t).into_iter().filter(|c| c.hidden || is_sent(c.id));
+            // PostgreSQL 15 lists generated columns, although it never sends them.
+            let is_listed = published.columns.is_none() && !ctx.scope.session.postgres_version().is_18();
+            let sent = attributes(ctx, t).into_iter().filter(|c| c.hidden || is_listed || published.sends(c));
             let names = sent.map(|c| text(&*c.name)).collect();
             rows.push([
                 text(&*p.head.name),

@@ -19,7 +19,7 @@ fn listed(ctx: Context<'_>) -> Vec<RoleDesc> {
     let unlisted = unlisted.map(|name| RoleDesc::new(RoleId::of_name(&name), &name, Attributes::ALL));
     roles
         .iter()
-        .filter(|role| role.since() <= ctx.scope.session.postgres_version())
+        .filter(|role| role.id.since() <= ctx.scope.session.postgres_version())
         .map(|role| RoleDesc::clone(role))
         .chain(unlisted)
         .collect()

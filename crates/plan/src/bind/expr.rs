@@ -241,7 +241,17 @@ impl Binder<'_> {
             let message = "DEFAULT is not allowed in this context";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(pos(i.span)));
         }
-        self.column(cx.scope, &name, pos(i.span))
+        match self.column(cx.scope, &name, pos(i.span)) {
+            // PostgreSQL 16 has reserved this word. A column keeps it, so that stored definitions keep their meaning.
+            Err(e)
+                if e.state == SqlState::UNDEFINED_COLUMN
+                    && i.quote_style.is_none()
+                    && name == "system_user" =>
+            {
+                self.call_named(&name, Vec::new(), pos(i.span))
+            }
+            bound => bound,
+        }
     }
 
     fn unary(

@@ -340,6 +340,20 @@ pub fn reindexed(catalog: &CatalogSnapshot, indexes: &[(TableId, IndexId)]) -> V
     indexes.iter().filter_map(row).collect()
 }
 
+/// The rows of `pg_event_trigger_ddl_commands()` for a statement about large objects.
+pub fn of_large_objects(tag: &str, oids: &[u32]) -> Vec<Vec<Datum>> {
+    const CLASS: i64 = 2613;
+    let mut row = vec![Datum::Null; 9];
+    (row[3], row[4], row[7]) = (tag.into(), "LARGE OBJECT".into(), Datum::Bool(false));
+    if let [oid] = oids
+        && !matches!(tag, "GRANT" | "REVOKE")
+    {
+        (row[0], row[1], row[2]) = (Datum::Int(CLASS), Datum::Int((*oid).into()), Datum::Int(0));
+        (row[4], row[6]) = ("large object".into(), oid.to_string().into());
+    }
+    vec![row]
+}
+
 fn address(found: &Identified) -> Vec<Datum> {
     <[u32; 3]>::from(found.address).map(|number| Datum::Int(number.into())).to_vec()
 }

@@ -234,6 +234,8 @@ fn create_slot(cursor: &mut Cursor) -> Result<Command> {
             }
             "two_phase" if !is_on("two_phase", &value)? => {}
             "two_phase" => return Err(two_phase()),
+            "failover" if !is_on("failover", &value)? => {}
+            "failover" => return Err(SqlError::unsupported("a replication slot with failover")),
             _ => {
                 let message = format!("unrecognized option: {option}");
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));

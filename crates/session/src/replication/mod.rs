@@ -127,6 +127,13 @@ impl PluginOptions {
                 "binary" => is_binary = is_on(name, value)?,
                 "messages" => messages = is_on(name, value)?,
                 // The option allows to send a transaction before its commit, and does not demand it.
+                "origin" if value.eq_ignore_ascii_case("any") => {}
+                "origin" if value.eq_ignore_ascii_case("none") => {
+                    return Err(SqlError::unsupported("origin = none")
+                        .with_hint("Changes do not record their origin."));
+                }
+                "origin" => return Err(invalid(format!("unrecognized origin value: \"{value}\""))),
+                "streaming" if value.eq_ignore_ascii_case("parallel") => {}
                 "streaming" => _ = is_on(name, value)?,
                 "two_phase" if !is_on(name, value)? => {}
                 "two_phase" => return Err(two_phase()),

@@ -406,6 +406,12 @@ impl Settings {
         Arc::make_mut(&mut self.defaults).extend(both.map(|(name, value)| (name.to_owned(), value.into())));
     }
 
+    /// Keeps `SYSTEM_USER`, which thus travels with sent statements.
+    pub(crate) fn note_system_user(&mut self, proven: &str) {
+        Arc::make_mut(&mut self.defaults)
+            .insert(meridian_introspection::SYSTEM_USER.to_owned(), proven.into());
+    }
+
     /// Tells the client whether the current role is a superuser.
     pub(crate) fn note_superuser(&mut self, is_superuser: bool) {
         let value: Arc<str> = if is_superuser { "on" } else { "off" }.into();

@@ -82,8 +82,9 @@ impl Settings {
     /// The given settings that a job stores: those of [`OF_JOBS`], and the custom ones that its functions may read.
     pub(crate) fn for_job(&self) -> BTreeMap<String, String> {
         let given = self.defaults.iter().chain(&*self.session).chain(&*self.local);
-        let stored =
-            given.filter(|(name, _)| OF_JOBS.contains(&name.as_str()) || table::find(name).is_none());
+        let stored = given.filter(|(name, _)| {
+            OF_JOBS.contains(&name.as_str()) || table::find(name).is_none() && super::is_custom(name)
+        });
         stored.map(|(name, value)| (name.clone(), value.to_string())).collect()
     }
 

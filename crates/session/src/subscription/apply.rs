@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_catalog::{
-    Followed, FollowedTable, Identity, LastCommit, Regions, ReplicaIdentity, Subscription, TableDesc,
-    quote_ident,
+    Authority, Followed, FollowedTable, Identity, LastCommit, Regions, ReplicaIdentity, Subscription,
+    TableDesc, TableRef, quote_ident,
 };
-use meridian_datum::{Result, SqlError, SqlState};
-use meridian_exec::Subscriptions;
+use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
+use meridian_exec::{Owner, Subscriptions};
 use meridian_publisher::{Change, Remote, Row, Value};
 use meridian_stream::Lsn;
 
@@ -66,6 +66,8 @@ pub(super) struct Applier {
     waiting: u32,
     /// The place that is written down.
     kept: u64,
+    /// The owner of a table in whose role statements run, if not in that of the subscription's owner.
+    acting_as: Option<String>,
 }
 
 /// A condition with the values that it is about.
@@ -94,6 +96,7 @@ impl Applier {
             sink: NoSink::default(),
             open: None,
             waiting: 0,
+            acting_as: None,
         }
     }
 
@@ -140,6 +143,41 @@ impl Applier {
         Ok(())
     }
 
+    /// With `run_as_owner = false`, makes the following statements run as the owner of a table. Its triggers thus get no
+    /// privileges of the subscription's owner. `None` ends that.
+    fn act_for(&mut self, table: Option<TableRef>) -> Result<()> {
+        let owner = table.map(|table| table.owner.clone());
+        let owner = owner.filter(|owner| {
+            self.subscription.options.runs_as_table_owner && *owner != self.subscription.owner
+        });
+        if owner == self.acting_as {
+            return Ok(());
+        }
+        if let Some(owner) = &owner {
+            let catalog = self.session.snapshot();
+            let who =
+                Authority::of(&catalog, &self.subscription.owner, "", self.session.identity.is_unlisted);
+            who.check_gives_to(&catalog, owner, PostgresVersion::V18)?;
+        }
+        let restricted = owner.as_deref().map(|role| Owner { role: role.into(), is_restricted: true });
+        self.session.settings.lock().set_owner(restricted);
+        self.acting_as = owner;
+        Ok(())
+    }
+
+    /// The same for the table that the publisher knows by this number.
+    fn act_for_remote(&mut self, id: u32) -> Result<()> {
+        if !self.subscription.options.runs_as_table_owner {
+            return Ok(());
+        }
+        let (catalog, database) = (self.session.snapshot(), self.subscription.database);
+        let named = |table: &Table| {
+            FollowedTable::named(&catalog, database, (&table.remote.schema, &table.remote.name))
+        };
+        let own = self.wanted(id)?.and_then(named);
+        self.act_for(own)
+    }
+
     /// Commits what was applied, with its place.
     async fn commit(&mut self, followed: Followed) -> Result<()> {
         let kv = self.session.transaction.as_ref().and_then(|t| t.kv.clone());
@@ -164,6 +202,8 @@ impl Applier {
     ) -> Result<()> {
         let table = &self.followed.tables[at];
         let name = format!("{}.{}", quote_ident(&table.schema), quote_ident(&table.name));
+        let own = table.local(&self.session.snapshot(), self.subscription.database);
+        self.act_for(own)?;
         self.begin().await?;
         if self.say(&format!("COPY {name} ({columns}) FROM STDIN")).await? != Flow::CopyIn {
             return Err(SqlError::internal("COPY asks for no data"));
@@ -278,6 +318,16 @@ impl Applier {
 
     /// Applies a change. `more` says that others wait behind it.
     pub(super) async fn apply(&mut self, change: Change, more: bool) -> Result<()> {
+        match &change {
+            Change::Insert(id, _) | Change::Update(id, ..) | Change::Delete(id, _) => {
+                self.act_for_remote(*id)?
+            }
+            Change::Truncate { tables, .. } => match tables[..] {
+                [id] => self.act_for_remote(id)?,
+                _ => self.act_for(None)?,
+            },
+            _ => {}
+        }
         match change {
             Change::Begin(place) => self.open = Some(place),
             Change::Commit(end) => {

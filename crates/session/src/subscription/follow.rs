@@ -98,8 +98,8 @@ impl SessionFactory {
         followed: Followed,
         is_of_changes: &mut bool,
     ) -> Result<()> {
-        let target: Target = subscription.connection.parse().map_err(publisher_error)?;
         let catalog = self.shared.catalog.latest();
+        let target = super::rights::target_of(subscription, &catalog)?;
         let Some(database) = catalog.database_by_id(subscription.database).map(|d| d.name.to_string()) else {
             return Ok(());
         };
@@ -111,9 +111,16 @@ impl SessionFactory {
             setting("transparent_retries", "off"),
             setting("datestyle", "ISO"),
             setting("search_path", "pg_catalog"),
+            // A policy must refuse a change, and not hide its row.
+            setting("row_security", "off"),
         ];
         let params = SessionParams { user: subscription.owner.clone(), database, ..SessionParams::default() };
         let is_unlisted = catalog.roles().named(&subscription.owner).is_none();
+        if is_unlisted && subscription.options.is_delegated {
+            let message = format!("role \"{}\" does not exist", subscription.owner);
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+                .with_hint("Give the subscription another owner."));
+        }
         let session = self.open_as(params, Login { is_unlisted, settings })?;
         let mut applier = Applier::new(session, subscription.clone(), followed);
         let ended = run(
@@ -151,8 +158,9 @@ async fn run(
     }
     let last = applier.last_commit();
     let place = last.as_ref().map_or(applier.place(), |last| last.place);
+    let origin = if subscription.options.skips_replicated { ", origin 'none'" } else { "" };
     let command = format!(
-        "START_REPLICATION SLOT \"{slot}\" LOGICAL {:X}/{:X} (proto_version '1', publication_names '{}')",
+        "START_REPLICATION SLOT \"{slot}\" LOGICAL {:X}/{:X} (proto_version '1', publication_names '{}'{origin})",
         place >> 32,
         place & 0xffff_ffff,
         quoted_list(&subscription.publications, '"').replace('\'', "''")

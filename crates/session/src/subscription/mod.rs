@@ -16,6 +16,7 @@ mod follow;
 mod identity;
 mod regions;
 mod resent;
+mod rights;
 mod statements;
 #[cfg(test)]
 mod tests;

@@ -1,13 +1,18 @@
 //! `CREATE`, `ALTER` and `DROP SUBSCRIPTION`.
 
-use meridian_catalog::{DatabaseId, Followed, FollowedTable, INHERITED, Subscription, check_slot_name};
+use meridian_catalog::{
+    Authority, DatabaseId, Followed, FollowedTable, INHERITED, Subscription, SubscriptionOptions,
+    check_slot_name,
+};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::Subscriptions;
 use meridian_plan::subscription::{
     PublicationChange, SubscriptionAction, SubscriptionOption, SubscriptionStatement,
 };
-use meridian_publisher::{Connection, Target};
+use meridian_publisher::Connection;
+use meridian_types::Gate;
 
+use super::rights::{check_may_create, check_may_subscribe, check_waiver, target_of};
 use super::{publisher_error, quoted_list};
 use crate::api::{ResultSink, Severity};
 use crate::session::Session;
@@ -25,6 +30,11 @@ struct Options {
     synchronous_commit: Option<String>,
     /// `NONE` is none.
     slot: Option<Option<String>>,
+    /// `streaming`: whether it is on, and whether it is `parallel`.
+    streaming: Option<(bool, bool)>,
+    skips_replicated: Option<bool>,
+    runs_as_owner: Option<bool>,
+    needs_password: Option<bool>,
 }
 
 fn syntax(message: String) -> SqlError {
@@ -50,6 +60,21 @@ impl Options {
                 "copy_data" => options.copies = truth()?,
                 "refresh" => options.refreshes = truth()?,
                 "disable_on_error" => options.stops_on_error = truth()?,
+                "run_as_owner" => options.runs_as_owner = truth()?,
+                "password_required" => options.needs_password = truth()?,
+                "streaming" if value.as_deref().is_some_and(|mode| mode.eq_ignore_ascii_case("parallel")) => {
+                    options.streaming = Some((true, true));
+                }
+                "streaming" => options.streaming = truth()?.map(|streams| (streams, false)),
+                "origin" => {
+                    let origin = text()?.to_ascii_lowercase();
+                    if origin != "any" && origin != "none" {
+                        return Err(SqlError::invalid_parameter(format!(
+                            "unrecognized origin value: \"{origin}\""
+                        )));
+                    }
+                    options.skips_replicated = Some(origin == "none");
+                }
                 "synchronous_commit" => {
                     let level = text()?.to_ascii_lowercase();
                     if !["local", "remote_write", "remote_apply", "on", "off"].contains(&level.as_str()) {
@@ -73,6 +98,19 @@ impl Options {
             }
         }
         Ok(options)
+    }
+
+    /// The stored options with those changed that are given.
+    fn applied_to(&self, stored: SubscriptionOptions) -> SubscriptionOptions {
+        let (streams, is_parallel) = self.streaming.unwrap_or((stored.streams, stored.is_parallel));
+        SubscriptionOptions {
+            streams,
+            is_parallel,
+            skips_replicated: self.skips_replicated.unwrap_or(stored.skips_replicated),
+            runs_as_table_owner: self.runs_as_owner.map_or(stored.runs_as_table_owner, |as_owner| !as_owner),
+            needs_no_password: self.needs_password.map_or(stored.needs_no_password, |needs| !needs),
+            is_delegated: stored.is_delegated,
+        }
     }
 
     /// Refuses what can't be together, and says what is where nothing is said.
@@ -118,8 +156,23 @@ const FOR_NEW: &[&str] = &[
     "streaming",
     "two_phase",
     "disable_on_error",
+    "password_required",
+    "run_as_owner",
+    "failover",
+    "origin",
 ];
-const FOR_OLD: &[&str] = &["slot_name", "synchronous_commit", "binary", "streaming", "disable_on_error"];
+const FOR_OLD: &[&str] = &[
+    "slot_name",
+    "synchronous_commit",
+    "binary",
+    "streaming",
+    "two_phase",
+    "disable_on_error",
+    "password_required",
+    "run_as_owner",
+    "failover",
+    "origin",
+];
 
 fn check_unique(names: &[String]) -> Result<()> {
     match names.iter().enumerate().find(|(at, name)| names[..*at].contains(name)) {
@@ -150,12 +203,24 @@ async fn published(publisher: &mut Connection, publications: &[String]) -> Resul
 }
 
 impl Session {
-    fn check_may_subscribe(&self) -> Result<()> {
-        if self.is_superuser() {
-            return Ok(());
+    fn subscriber(&self) -> Authority {
+        let role = self.role();
+        Authority::of(
+            &self.snapshot(),
+            &role,
+            &self.database,
+            self.identity.is_unlisted && role == self.identity.user,
+        )
+    }
+
+    /// Refuses options that nodes of an earlier release would drop.
+    fn check_options_are_open(&self, options: SubscriptionOptions) -> Result<()> {
+        if options != SubscriptionOptions::default() && !self.shared.server.cluster.has(Gate::Sql4) {
+            return Err(SqlError::unsupported(
+                "this subscription parameter before the cluster's upgrade is complete",
+            ));
         }
-        let message = "must be superuser to create subscriptions";
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+        Ok(())
     }
 
     fn refuse_in_block(&self, what: &str) -> Result<()> {
@@ -166,8 +231,8 @@ impl Session {
         Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
     }
 
-    async fn publisher(&mut self, connection: &str) -> Result<Connection> {
-        let target: Target = connection.parse().map_err(publisher_error)?;
+    async fn publisher(&mut self, subscription: &Subscription) -> Result<Connection> {
+        let target = target_of(subscription, &self.snapshot())?;
         self.cancel.guard(Connection::open(&target, true)).await?.map_err(publisher_error)
     }
 
@@ -214,14 +279,19 @@ impl Session {
             }
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         };
-        if !self.is_superuser() && *known.owner != *self.role() {
+        let (who, catalog) = (self.subscriber(), self.snapshot());
+        let version = self.settings.lock().effective().postgres_version;
+        if !who.is(&known.owner) {
             let message = format!("must be owner of subscription {name}");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        if !matches!(statement.action, SubscriptionAction::Drop { .. }) {
+            check_waiver(&who, known.options.needs_no_password)?;
         }
         match &statement.action {
             SubscriptionAction::Create { .. } => unreachable!("it was carried out"),
             SubscriptionAction::Connection(connection) => {
-                let _target: Target = connection.parse().map_err(publisher_error)?;
+                target_of(&Subscription { connection: connection.clone(), ..known }, &catalog)?;
                 store
                     .alter(database, name, |s| {
                         s.connection.clone_from(connection);
@@ -283,7 +353,10 @@ impl Session {
                 if options.slot == Some(None) && known.is_enabled {
                     return Err(state("cannot set slot_name = NONE for enabled subscription"));
                 }
+                check_waiver(&who, options.needs_password == Some(false))?;
+                self.check_options_are_open(options.applied_to(known.options))?;
                 let change = |s: &mut Subscription| {
+                    s.options = options.applied_to(s.options);
                     s.slot = options.slot.clone().unwrap_or(s.slot.take());
                     s.stops_on_error = options.stops_on_error.unwrap_or(s.stops_on_error);
                     let level = options.synchronous_commit.clone();
@@ -292,29 +365,31 @@ impl Session {
                 };
                 store.alter(database, name, change).await
             }
-            SubscriptionAction::Rename(to) => store.rename(database, name, to).await,
+            SubscriptionAction::Rename(to) => {
+                check_may_create(&who, &catalog, &self.database)?;
+                store.rename(database, name, to).await
+            }
             SubscriptionAction::Owner(owner) => {
                 let owner = if owner == "current_user" { self.role().to_string() } else { owner.clone() };
-                let role = self.snapshot().roles().named(&owner).map(|role| role.attributes.superuser);
-                match role {
-                    None => {
-                        let message = format!("role \"{owner}\" does not exist");
-                        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
-                    }
-                    Some(false) => {
-                        let message = format!("permission denied to change owner of subscription \"{name}\"");
-                        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
-                            .with_hint("The owner of a subscription must be a superuser."))
-                    }
-                    Some(true) => {
-                        store
-                            .alter(database, name, |s| {
-                                s.owner.clone_from(&owner);
-                                Ok(())
-                            })
-                            .await
-                    }
+                let Some(is_superuser) = catalog.roles().named(&owner).map(|role| role.attributes.superuser)
+                else {
+                    let message = format!("role \"{owner}\" does not exist");
+                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+                };
+                // Since PostgreSQL 16 other roles may own one.
+                if !is_superuser && !version.is_18() {
+                    let message = format!("permission denied to change owner of subscription \"{name}\"");
+                    return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+                        .with_hint("The owner of a subscription must be a superuser."));
                 }
+                who.check_gives_to(&catalog, &owner, version)?;
+                check_may_create(&who, &catalog, &self.database)?;
+                let change = |s: &mut Subscription| {
+                    s.owner.clone_from(&owner);
+                    s.options.is_delegated = !is_superuser;
+                    Ok(())
+                };
+                store.alter(database, name, change).await
             }
             SubscriptionAction::Drop { .. } => self.unsubscribe(&store, &known, sink).await,
         }
@@ -333,12 +408,24 @@ impl Session {
         if creates_slot {
             self.refuse_in_block("CREATE SUBSCRIPTION ... WITH (create_slot = true)")?;
         }
-        self.check_may_subscribe()?;
+        let (who, catalog) = (self.subscriber(), self.snapshot());
+        let version = self.settings.lock().effective().postgres_version;
+        check_may_subscribe(&who, &catalog, version)?;
+        check_may_create(&who, &catalog, &self.database)?;
+        check_waiver(&who, options.needs_password == Some(false))?;
+        // PostgreSQL 16 has changed the default of `run_as_owner`, and 18 that of `streaming`.
+        let newer = options.applied_to(SubscriptionOptions {
+            streams: version.is_18(),
+            is_parallel: version.is_18(),
+            runs_as_table_owner: version.is_18(),
+            is_delegated: !who.is_superuser(),
+            ..SubscriptionOptions::default()
+        });
+        self.check_options_are_open(newer)?;
         if store.find(database, name).await?.is_some() {
             let message = format!("subscription \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
-        let _target: Target = connection.parse().map_err(publisher_error)?;
         check_unique(publications)?;
         let slot = options.slot.clone().unwrap_or_else(|| Some(name.to_owned()));
         let subscription = Subscription {
@@ -358,13 +445,15 @@ impl Session {
             follower: None,
             error: None,
             lineage: self.shared.kv.site().stamp(),
+            options: newer,
         };
+        target_of(&subscription, &catalog)?;
         if options.connects == Some(false) {
             let message = "tables were not subscribed, you will have to run ALTER SUBSCRIPTION ... REFRESH PUBLICATION to subscribe the tables";
             self.notice(sink, Severity::Warning, &SqlError::new(SqlState::WARNING, message));
             return store.create(&subscription, &Followed::default()).await;
         }
-        let mut publisher = self.publisher(connection).await?;
+        let mut publisher = self.publisher(&subscription).await?;
         let copied = (options.copies == Some(false)).then_some(0);
         let tables = self.tables_to_follow(&mut publisher, publications, copied).await?;
         if creates_slot && let Some(slot) = &slot {
@@ -389,7 +478,7 @@ impl Session {
         known: &Subscription,
         copies: bool,
     ) -> Result<()> {
-        let mut publisher = self.publisher(&known.connection).await?;
+        let mut publisher = self.publisher(known).await?;
         let copied = (!copies).then_some(0);
         let tables = self.tables_to_follow(&mut publisher, &known.publications, copied).await?;
         let catalog = self.snapshot();
@@ -423,7 +512,7 @@ impl Session {
                     Ok(())
                 })
                 .await?;
-            let dropped = match self.publisher(&known.connection).await {
+            let dropped = match self.publisher(known).await {
                 Ok(mut publisher) => {
                     let command = format!("DROP_REPLICATION_SLOT \"{slot}\" WAIT");
                     let dropped = self.cancel.guard(publisher.query(&command)).await?;

@@ -8,7 +8,7 @@ use meridian_plan::{Expr, published_rows};
 use meridian_stream::{Relation, ReplicaIdentity as Identity, RowChange, UniqueValues};
 use meridian_types::{Change, Span};
 
-use crate::changes::relation::{depth, different_column_lists, is_sent, relation};
+use crate::changes::relation::{depth, different_column_lists, relation};
 use crate::changes::{Wanted, undefined_publication};
 use crate::eval::{Row, Scope};
 use crate::table::{Decoded, IndexReader, IndexWriter, Prefix};
@@ -83,8 +83,11 @@ impl PublishedTable {
         let as_table = as_table.expect("a publication has the table");
         let shown = catalog.table(as_table).expect("a publication knows tables that are there");
         let published: Vec<&Published<'_>> = published.iter().filter(|p| p.as_table == as_table).collect();
-        let columns = published[0].columns;
-        if published.iter().any(|p| p.columns != columns) {
+        let first = published[0];
+        let differs = |p: &&Published<'_>| {
+            p.columns != first.columns || shown.columns.iter().any(|c| p.sends(c) != first.sends(c))
+        };
+        if published.iter().any(differs) {
             return Err(different_column_lists(catalog.schema_name(shown), &shown.name));
         }
         let conditions = |has: fn(&Changes) -> bool| -> Result<Conditions> {
@@ -96,14 +99,14 @@ impl PublishedTable {
         let place = |name: &str| table.columns.iter().position(|c| c.name == name);
         let places: Option<Vec<usize>> = shown.columns.iter().map(|c| place(&c.name)).collect();
         let places = places.ok_or_else(|| SqlError::internal("a partition lacks a column of its table"))?;
-        let sent = (0..shown.columns.len()).filter(|at| is_sent(&shown.columns[*at], columns)).collect();
+        let sent = (0..shown.columns.len()).filter(|at| first.sends(&shown.columns[*at])).collect();
         let all: Vec<usize> = (0..table.columns.len()).collect();
         let unique = table.indexes.iter().filter(|index| index.unique);
         let has = |has: fn(&Changes) -> bool| published.iter().any(|p| has(&p.changes));
         Ok(PublishedTable {
             span: rows_span(catalog, table)?,
             rows: IndexReader::new(catalog, table, &table.primary, &all)?,
-            relation: Arc::new(relation(catalog, table, shown, columns)),
+            relation: Arc::new(relation(catalog, table, shown, first)),
             changes: Changes {
                 inserts: has(|c| c.inserts),
                 updates: has(|c| c.updates),

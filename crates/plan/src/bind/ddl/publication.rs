@@ -6,7 +6,7 @@ use meridian_catalog::{
     Changes, ColumnId, DatabaseDesc, Head, Hint, Member, Object, ObjectId, Part, Privileges, PublicationDesc,
     Relation, SchemaId, Sql, TableRef, permission_denied,
 };
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 use meridian_types::Gate;
 use sqlparser::ast;
 
@@ -127,8 +127,15 @@ impl DdlBinder<'_> {
             notes: Default::default(),
         };
         let (tables, schemas) = (Vec::new(), Vec::new());
-        let mut publication =
-            PublicationDesc { head, all_tables, tables, schemas, changes: Changes::ALL, via_root: false };
+        let mut publication = PublicationDesc {
+            head,
+            all_tables,
+            tables,
+            schemas,
+            changes: Changes::ALL,
+            via_root: false,
+            sends_generated: false,
+        };
         apply(options, &mut publication)?;
         let members = self.published_members(members)?;
         if !members.schemas.is_empty() && !who.is_superuser() {
@@ -262,8 +269,12 @@ impl DdlBinder<'_> {
                                 format!("conflicting or redundant {conflict} for table \"{}\"", table.name);
                             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                         }
-                        let columns =
-                            published_columns(&table, columns, self.ctx.snapshot.has(Gate::Regions4))?;
+                        let columns = published_columns(
+                            &table,
+                            columns,
+                            self.ctx.snapshot.has(Gate::Regions4),
+                            self.postgres_version(),
+                        )?;
                         let filter = filter.as_ref().map(|e| self.published_rows(e, &table)).transpose()?;
                         let member = Member { table: table.id, columns, filter };
                         found.tables.push((table, member));
@@ -334,6 +345,14 @@ impl DdlBinder<'_> {
             )
         } else if !is_immutable(&bound) || bound.any(&mut |e| matches!(e, Expr::Routine { .. })) {
             Some("User-defined or built-in mutable functions are not allowed.")
+        } else if sql.refs.iter().any(|(id, _)| {
+            matches!(
+                self.ctx.snapshot.object(*id),
+                Some(Object::Routine(_) | Object::Operator(_) | Object::Collation(_))
+            )
+        }) && self.postgres_version().is_18()
+        {
+            Some("User-defined functions, operators and collations are not allowed.")
         } else if types.iter().any(|ty| ty.user_type().is_some()) {
             Some("User-defined types are not allowed.")
         } else {
@@ -410,7 +429,12 @@ fn duplicate(name: &str) -> SqlError {
 }
 
 /// The columns of a list, in the order of their numbers. With `takes_region`, it may name the hidden region.
-fn published_columns(table: &TableRef, names: &[String], takes_region: bool) -> Result<Vec<ColumnId>> {
+fn published_columns(
+    table: &TableRef,
+    names: &[String],
+    takes_region: bool,
+    version: PostgresVersion,
+) -> Result<Vec<ColumnId>> {
     let mut columns = Vec::with_capacity(names.len());
     for name in names {
         let found = table.column_by_name(name);
@@ -428,7 +452,8 @@ fn published_columns(table: &TableRef, names: &[String], takes_region: bool) -> 
                 }
             });
         };
-        if column.generated {
+        // Since PostgreSQL 18 a list may name stored ones.
+        if column.generated && !version.is_18() {
             let message = format!("cannot use generated column \"{name}\" in publication column list");
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
@@ -461,8 +486,15 @@ fn apply(options: &[OptionSyntax], p: &mut PublicationDesc) -> Result<()> {
                     _ => return Err(syntax(format!("{} requires a Boolean value", option.name))),
                 };
             }
-            // PostgreSQL 18 has this name for what publications do here.
-            "publish_generated_columns" if option.value.as_deref() == Some("none") => {}
+            "publish_generated_columns" => {
+                let value = option.value.as_deref().unwrap_or_default();
+                p.sends_generated = value.eq_ignore_ascii_case("stored");
+                if !p.sends_generated && !value.eq_ignore_ascii_case("none") {
+                    let message =
+                        format!("invalid value for publication parameter \"{}\": \"{value}\"", option.name);
+                    return Err(syntax(message).with_detail("Valid values are \"none\" and \"stored\"."));
+                }
+            }
             other => return Err(syntax(format!("unrecognized publication parameter: \"{other}\""))),
         }
     }

@@ -578,7 +578,17 @@ impl<'q> Writer<'_, 'q> {
         {
             return Ok(Node::KeyWord(word.to_uppercase()));
         }
-        self.column(e, std::slice::from_ref(i))
+        match self.column(e, std::slice::from_ref(i)) {
+            Err(_) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("system_user") => {
+                if !self.b.ctx.snapshot.has(meridian_types::Gate::Sql4) {
+                    return Err(SqlError::unsupported(
+                        "SYSTEM_USER in a definition before the cluster's upgrade is complete",
+                    ));
+                }
+                Ok(Node::KeyWord("SYSTEM_USER".to_owned()))
+            }
+            column => column,
+        }
     }
 }
 
