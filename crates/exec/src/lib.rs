@@ -91,7 +91,7 @@ pub use carry::{Carry, Footprint};
 pub use changes::{ChangeStream, PendingLog, Wanted, trim_change_log};
 pub use context::{Ctx, Environment, Statement};
 pub use ddl_event::Firing;
-pub use explain::Analyzed;
+pub use explain::{Analyzed, plan_statement};
 pub use foreign_keys::{Deferred, DeferredMark};
 pub use fragment::{TaskHost, TaskServices, serve_fragment};
 pub use kv_error::{is_ambiguous, is_retry, sql_error};

@@ -14,6 +14,9 @@ impl Statement {
 
     /// The same of a scan. One of the whole primary index is what PostgreSQL calls sequential.
     pub(crate) fn note_scan(&self, scan: &Scan, begun: usize, rows: usize) {
+        if let Some(stats) = &self.stats {
+            stats.lock().add_rows_read(scan, rows as u64);
+        }
         let is_whole = scan.index == IndexId::PRIMARY && matches!(scan.spans, Spans::All);
         self.note_lookups(
             &scan.table,

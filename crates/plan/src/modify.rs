@@ -4,6 +4,8 @@
 //! checks NOT NULL from the descriptor and the checks listed here, in PostgreSQL's order: not-null constraints in column
 //! order, then checks in name order, then unique indexes in order of creation.
 
+use std::sync::Arc;
+
 use meridian_catalog::{IndexId, TableRef, TriggerTime};
 use meridian_datum::DataType;
 use meridian_kv_api::Locking;
@@ -203,6 +205,8 @@ pub enum ConflictAction {
 pub struct PointSelect {
     /// The table.
     pub table: TableRef,
+    /// The name by which the statement knows the table, for EXPLAIN.
+    pub alias: Arc<str>,
     /// Values of the primary key's columns, without input row; NULL finds nothing.
     pub key: Vec<Expr>,
     /// The columns that are decoded, as ordinals; `filter` and `exprs` refer to positions in this list.

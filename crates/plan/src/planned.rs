@@ -7,7 +7,7 @@ use meridian_datum::DataType;
 use meridian_types::Timestamp;
 
 use crate::ddl::{CopyDirection, Ddl};
-use crate::explain::Form;
+use crate::explain::{Form, Planning};
 use crate::modify::{Modify, PointDelete, PointSelect, PointUpdate};
 use crate::needs::Needs;
 use crate::physical::Plan;
@@ -90,11 +90,11 @@ pub struct Explain {
     pub statement: PlannedStatement,
     /// Run it and show what happened.
     pub analyze: bool,
-    /// Show output columns.
-    pub verbose: bool,
+    /// The cost of planning the statement, if the planner's caller has measured it.
+    pub planning: Option<Planning>,
     /// How it is shown. `COSTS OFF` leaves costs out.
     pub form: Form,
-    /// The plan as text, one line per element (without what ANALYZE adds).
+    /// The plan as text, one line per element (without what only the executor knows).
     pub lines: Vec<String>,
 }
 

@@ -7,7 +7,7 @@ use sqlparser::ast::{self, Statement};
 
 use crate::bind::{Binder, BoundDdl, BoundQuery, Byproducts, Consumer, DdlBinder, Scope, variables_scope};
 use crate::ddl::{CopyDirection, Ddl};
-use crate::explain::Form;
+use crate::explain::{Facts, Form, Format};
 use crate::lower::{Lowerer, is_single_operation, shorten};
 use crate::needs::Needs;
 use crate::optimize::{Estimator, Guide};
@@ -537,63 +537,33 @@ fn explain(
     statement: &Syntax,
     options: &[ExplainOption],
 ) -> Result<PlannedStatement> {
-    let (mut analyze, mut verbose) = (false, false);
-    let mut form = Form { json: false, costs: true, buffers: false };
-    for ExplainOption { name, value } in options {
-        let on = match value {
-            None => true,
-            Some(v) => match v.as_str() {
-                "true" | "on" | "1" => true,
-                "false" | "off" | "0" => false,
-                kind @ ("text" | "json") if name == "format" => {
-                    form.json = kind == "json";
-                    true
-                }
-                other => {
-                    if name == "format" {
-                        return Err(SqlError::unsupported(format!("EXPLAIN (FORMAT {other})")));
-                    }
-                    let message = format!("{name} requires a Boolean value");
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-                }
-            },
-        };
-        match name.as_str() {
-            "analyze" => analyze = on,
-            "verbose" => verbose = on,
-            "costs" => form.costs = on,
-            // What these show (timing, summary) is shown with ANALYZE always.
-            "timing" | "summary" | "format" => {}
-            "buffers" => form.buffers = on,
-            "settings" | "wal" if !on => {}
-            "settings" | "wal" => {
-                return Err(SqlError::unsupported(format!("EXPLAIN ({})", name.to_uppercase())));
-            }
-            _ => {
-                let message = format!("unrecognized EXPLAIN option \"{name}\"");
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
-        }
-    }
+    let form = Form::of(options, ctx)?;
+    let analyze = form.analyze;
+    let values = if form.generic { &[][..] } else { ctx.steering.values };
+    let ctx = &PlanContext { steering: crate::Steering { values, ..ctx.steering }, ..ctx.clone() };
     let mut inner = plan_explainable(ctx, parsed, statement)?;
     if analyze && matches!(inner.plan, StatementPlan::Ddl(_)) {
         return Err(SqlError::unsupported("EXPLAIN ANALYZE of a schema change"));
     }
-    let lines = crate::explain::explain(&inner, form, ctx.snapshot);
-    let ty = if form.json { DataType::Json } else { DataType::Text };
+    let lines = crate::explain::explain(&inner, form, ctx.snapshot, &Facts::default());
+    let ty = if form.format == Format::Json { DataType::Json } else { DataType::Text };
     let column = OutputColumn::new("QUERY PLAN", ty);
     let planned = PlannedStatement {
-        param_types: inner.param_types.clone(),
+        param_types: if form.generic {
+            inner.param_types.iter().take(ctx.param_types.len()).cloned().collect()
+        } else {
+            inner.param_types.clone()
+        },
         columns: Some(Arc::from([column])),
         uses: inner.uses.clone(),
         needs: inner.needs.clone(),
         is_read_only: !analyze || inner.is_read_only,
         writes_by_calls: inner.writes_by_calls,
         notices: std::mem::take(&mut inner.notices),
-        probes: inner.probes.clone(),
+        probes: if form.generic { Default::default() } else { inner.probes.clone() },
         ..plain(StatementPlan::Ddl(Box::new(Ddl::Nothing)), CommandTag::Plain("EXPLAIN"))
     };
-    let explain = Explain { statement: inner, analyze, verbose, form, lines };
+    let explain = Explain { statement: inner, analyze, form, planning: None, lines };
     Ok(PlannedStatement { plan: StatementPlan::Explain(Box::new(explain)), ..planned })
 }
 

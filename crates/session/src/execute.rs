@@ -505,7 +505,7 @@ impl Session {
         outer: &Statement,
     ) -> Result<meridian_exec::Analyzed, SqlError> {
         let (statement, verdict) = self.explained(plan, explain, outer).await?;
-        self.serve(pin!(statement.explain_analyze(explain.form, verdict))).await
+        self.serve(pin!(statement.explain_analyze(explain, verdict))).await
     }
 
     async fn run_copy(&mut self, statement: Statement, sink: &mut dyn ResultSink) -> Result<Flow, SqlError> {

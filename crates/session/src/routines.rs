@@ -157,7 +157,7 @@ impl TopLevel<'_> {
                 }
             }
             StatementPlan::Explain(explain) if !explain.analyze => {
-                return Ok(Outcome::of_explain(&explain.lines));
+                return Ok(Outcome::of_explain(&self.statement.explain_lines(explain, None)));
             }
             StatementPlan::Explain(_) | StatementPlan::Session(_) | StatementPlan::Ddl(_) => {}
         }

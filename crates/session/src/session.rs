@@ -382,7 +382,7 @@ impl Session {
         let (planned, defer, read, has_read_clock) = context.plan(&snapshot, &self.database, |ctx| {
             let steering = meridian_plan::Steering { values, ..ctx.steering };
             let planned =
-                meridian_plan::plan_statement(&PlanContext { param_types: types, steering, ..ctx }, parsed);
+                meridian_exec::plan_statement(&PlanContext { param_types: types, steering, ..ctx }, parsed);
             let mut planned = planned.map_err(|e| self.past.annotate(e))?;
             let defer = self.defer(parsed, &mut planned, ctx.eval)?;
             Ok::<_, SqlError>((

@@ -66,6 +66,11 @@ impl Statement {
     /// Writes, now or when the statement has read everything.
     pub(crate) async fn write(&self, writes: Vec<KvWrite>) -> Result<()> {
         self.nested_writes.record(&writes);
+        if let Some(stats) = &self.stats {
+            let size =
+                |write: &KvWrite| write.key.as_bytes().len() + write.value.as_ref().map_or(0, Bytes::len);
+            stats.lock().add_writes(writes.len() as u64, writes.iter().map(size).sum::<usize>() as u64);
+        }
         if self.visibility.keeps_rows() {
             Box::pin(self.keep_before(&writes)).await?;
         }

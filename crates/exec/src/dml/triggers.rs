@@ -131,7 +131,7 @@ impl Triggers {
         for trigger in self.meant(TriggerTime::Instead, true, event) {
             let call =
                 TriggerCall { table: &self.table, trigger, event, old, new: new.as_ref(), written: None };
-            let Some(row) = Box::pin(fire(stmt, &call)).await? else { return Ok(None) };
+            let Some(row) = Box::pin(measured(stmt, stmt, &call)).await? else { return Ok(None) };
             if new.is_some() {
                 new = Some(row);
             }
@@ -218,7 +218,7 @@ impl Triggers {
             }
             let call =
                 TriggerCall { table: &self.table, trigger, event, old, new: new.as_ref(), written: None };
-            let Some(row) = Box::pin(fire(stmt, &call)).await? else { return Ok(None) };
+            let Some(row) = Box::pin(measured(stmt, stmt, &call)).await? else { return Ok(None) };
             if new.is_some() {
                 new = Some(row);
             }
@@ -299,7 +299,7 @@ impl Triggers {
             if self.concerns(stmt, trigger, event, changed)? && self.holds(stmt, trigger, None, None).await? {
                 let call =
                     TriggerCall { table: &self.table, trigger, event, old: None, new: None, written: None };
-                Box::pin(fire(stmt, &call)).await?;
+                Box::pin(measured(stmt, stmt, &call)).await?;
             }
         }
         Ok(())
@@ -373,9 +373,19 @@ impl Fired {
         match trigger.role.as_deref().filter(|role| **role != *stmt.session.user()) {
             Some(role) => {
                 let writer = Box::new(stmt.as_role(role));
-                Box::pin(fire(&writer, &call)).await.map(drop)
+                Box::pin(measured(stmt, &writer, &call)).await.map(drop)
             }
-            None => Box::pin(fire(stmt, &call)).await.map(drop),
+            None => Box::pin(measured(stmt, stmt, &call)).await.map(drop),
         }
     }
+}
+
+/// Calls a trigger in the statement `within`. Under EXPLAIN ANALYZE, `stmt` counts the call and its time.
+async fn measured(stmt: &Statement, within: &Statement, call: &TriggerCall<'_>) -> Result<Option<TableRow>> {
+    let begun = stmt.stats.as_ref().map(|_| std::time::Instant::now());
+    let row = fire(within, call).await;
+    if let Some((stats, begun)) = stmt.stats.as_ref().zip(begun) {
+        stats.lock().add_trigger_call(&call.trigger.desc.name, &call.table.name, begun.elapsed());
+    }
+    row
 }

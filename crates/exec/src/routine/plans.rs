@@ -12,7 +12,7 @@ use meridian_plan::routine::syntax::{Found, Kept, Sql, Target, TypeName};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{
     Expr, NO_VARIABLES, ParsedStatement, PlanContext, PlannedStatement, StatementPlan, Steering,
-    VariableType, plan_statement, plan_type, plan_value,
+    VariableType, plan_type, plan_value,
 };
 
 use super::Host;
@@ -314,7 +314,7 @@ impl<'b> Run<'_, 'b> {
             statement = statement.with_keys();
         }
         self.refresh();
-        let plan = |ctx: &PlanContext<'_>| (plan_statement(ctx, &statement), ctx.eval.has_told_time());
+        let plan = |ctx: &PlanContext<'_>| (crate::plan_statement(ctx, &statement), ctx.eval.has_told_time());
         let ((planned, has_read_clock), read) = self.with_context(variables, types, &[], plan);
         let planned = planned.map_err(|e| in_statement(e, text))?;
         self.authorize(&planned.needs)?;
@@ -343,7 +343,7 @@ impl<'b> Run<'_, 'b> {
             return Ok(Some(known));
         }
         let (planned, read) =
-            self.with_context(variables, types, values, |ctx| plan_statement(ctx, statement));
+            self.with_context(variables, types, values, |ctx| crate::plan_statement(ctx, statement));
         let planned = planned.map_err(|e| in_statement(e, &query.text))?;
         let custom = Custom {
             magnitudes,

@@ -174,7 +174,7 @@ impl Host for Within<'_> {
         }
         let is_command = match &planned.plan {
             StatementPlan::Explain(explain) if !explain.analyze => {
-                return Ok(Outcome::of_explain(&explain.lines));
+                return Ok(Outcome::of_explain(&self.statement().explain_lines(explain, None)));
             }
             StatementPlan::Explain(_) | StatementPlan::Ddl(_) | StatementPlan::Session(_) => true,
             _ => false,

@@ -5,7 +5,7 @@ use std::fmt;
 
 use meridian_datum::DataType;
 
-use super::json::{Json, Object};
+use super::document::{Fields, Value};
 use crate::modify::{InsertSource, ModifyAction};
 use crate::optimize::cost::{BUILD, COMPARE, EMIT, FETCH, GROUP, LOOKUP, PROBE, SEEK, SORT};
 use crate::physical::{Operator, Plan, Spans};
@@ -32,8 +32,8 @@ impl Expected {
         Expected { startup, total, rows: plan.rows, width: plan.types.iter().map(width).sum() }
     }
 
-    pub(super) fn fields(&self) -> Object {
-        let cost = |cost: f64| Json::Number(format!("{:.2}", cost / 100.0));
+    pub(super) fn fields(&self) -> Fields {
+        let cost = |cost: f64| Value::Bare(format!("{:.2}", cost / 100.0));
         let fields = [
             ("Startup Cost", cost(self.startup)),
             ("Total Cost", cost(self.total)),

@@ -5,7 +5,10 @@
 
 use meridian_catalog::{CatalogSnapshot, IndexDesc, Object, TableDesc};
 
-use super::{Explainer, Line, index_name};
+use super::Explainer;
+use super::document::field;
+use super::node::{Node, Property};
+use super::scans::index_name;
 use crate::ddl::{AlterAction, Ddl, Dropped, NewForeignKey, NewIndex, only_unique, writers_wait};
 use crate::optimize::estimate::Estimator;
 
@@ -51,11 +54,11 @@ impl Explainer<'_> {
             }
             Ddl::CreateTableAs { table, query, .. } => {
                 self.title(&format!("Create Table {}", table.name));
-                self.plan(query, 1);
+                self.query(query);
             }
             Ddl::Refresh { table, query, .. } => {
                 self.title(&format!("Refresh Materialized View {}", table.name));
-                self.plan(query, 1);
+                self.query(query);
             }
             Ddl::Truncate { tables, .. } => {
                 for table in tables {
@@ -92,27 +95,44 @@ impl Explainer<'_> {
     }
 
     fn title(&mut self, text: &str) {
-        self.lines.push(Line::Title(text.to_owned()));
+        let mut node = Node::new(text, "Result");
+        node.properties.push(Property { line: None, fields: vec![field("Operator", text)] });
+        self.roots.push(node);
+    }
+
+    /// Adds a line to the last step.
+    pub(super) fn remark(&mut self, text: &str) {
+        if let Some(step) = self.roots.last_mut() {
+            step.properties.push(Property::remark(text));
+        }
+    }
+
+    /// Adds the plan that gives the last step its rows.
+    fn query(&mut self, plan: &crate::Plan) {
+        let node = self.plan(plan);
+        if let Some(step) = self.roots.last_mut() {
+            step.inputs.push(node);
+        }
     }
 
     fn metadata(&mut self, title: &str) {
         self.title(title);
-        self.detail(0, "Metadata only");
+        self.remark("Metadata only");
     }
 
     fn moves_replicas(&mut self, title: &str) {
         self.title(title);
-        self.detail(0, "Metadata only; replicas move afterwards, in the background");
+        self.remark("Metadata only; replicas move afterwards, in the background");
     }
 
     fn dropped(&mut self, title: &str) {
         self.title(title);
-        self.detail(0, "Metadata only; rows are removed afterwards, in the background");
+        self.remark("Metadata only; rows are removed afterwards, in the background");
     }
 
     fn dropped_index(&mut self, title: &str) {
         self.title(title);
-        self.detail(0, "Metadata only; entries are removed afterwards, in the background");
+        self.remark("Metadata only; entries are removed afterwards, in the background");
     }
 
     /// How other sessions fare during the work on rows.
@@ -126,8 +146,9 @@ impl Explainer<'_> {
 
     /// Something that is done to rows, with how many there may be.
     fn work(&mut self, text: &str, rows_of: Option<&TableDesc>) {
-        let rows = rows_of.filter(|_| self.costs).map_or_else(String::new, |t| estimate(self.snapshot, t));
-        self.detail(0, &format!("{text}{rows}"));
+        let rows =
+            rows_of.filter(|_| self.form.costs).map_or_else(String::new, |t| estimate(self.snapshot, t));
+        self.remark(&format!("{text}{rows}"));
     }
 
     fn create_index(&mut self, table: &TableDesc, index: &NewIndex) {
@@ -216,7 +237,7 @@ impl Explainer<'_> {
             }
         }
         if !rewrites && !has_indexes && conditions.is_empty() {
-            self.detail(0, "Metadata only");
+            self.remark("Metadata only");
         }
     }
 }

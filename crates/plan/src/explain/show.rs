@@ -1,10 +1,41 @@
 //! Expressions as text.
 
+use std::sync::Arc;
+
 use meridian_catalog::{IndexId, TableDesc};
+use meridian_datum::{DataType, Datum, to_text};
 
 use super::Explainer;
-use crate::expr::{Expr, SubqueryKind};
+use crate::expr::{Expr, Subquery, SubqueryKind};
 use crate::physical::Sought;
+
+impl Explainer<'_> {
+    /// The number of a subquery, by which the expression refers to the node of its plan.
+    fn subplan(&self, subquery: &Subquery) -> usize {
+        let mut all = self.subplans.borrow_mut();
+        let known = all.iter().position(|(plan, _)| Arc::ptr_eq(plan, &subquery.plan));
+        1 + known.unwrap_or_else(|| {
+            all.push((subquery.plan.clone(), false));
+            all.len() - 1
+        })
+    }
+
+    fn constant(&self, d: &Datum, ty: &DataType) -> String {
+        match d {
+            Datum::Null => "NULL".to_owned(),
+            Datum::Bool(b) => b.to_string(),
+            Datum::Int(i) => i.to_string(),
+            _ => {
+                let text = to_text(&self.eval, d, ty);
+                match ty {
+                    DataType::Numeric(_) => text,
+                    DataType::Unknown => format!("'{text}'"),
+                    _ => format!("'{text}'::{ty}"),
+                }
+            }
+        }
+    }
+}
 
 /// The expression with columns by name.
 pub(super) fn show(x: &Explainer<'_>, e: &Expr, names: &[String]) -> String {
@@ -75,7 +106,11 @@ pub(super) fn show(x: &Explainer<'_>, e: &Expr, names: &[String]) -> String {
                 SubqueryKind::All(_) => "ALL SubPlan",
                 SubqueryKind::Array => "ARRAY SubPlan",
             };
-            format!("({kind} [{}])", list(x, &s.args, names))
+            if x.form.has_native_names() {
+                format!("({kind} [{}])", list(x, &s.args, names))
+            } else {
+                format!("({kind} {})", x.subplan(s))
+            }
         }
         Expr::Unplanned(_) => "(subquery)".to_owned(),
     }

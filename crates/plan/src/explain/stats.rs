@@ -4,8 +4,10 @@ use std::collections::HashMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::json::{Json, Object};
-use crate::physical::{Operator, Plan};
+use super::Form;
+use super::document::{Fields, Value, field, milliseconds};
+use super::node::Property;
+use crate::physical::{Operator, Plan, Scan};
 
 /// The statistics of one operator over all its runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -28,30 +30,45 @@ pub struct OperatorStats {
     pub kept: u64,
     /// Bytes that a scan read from other pages.
     pub read: u64,
-}
-
-impl fmt::Display for OperatorStats {
-    /// Shows averages per run, as PostgreSQL does.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let loops = self.loops.max(1) as f64;
-        let ms = |d: Duration| d.as_secs_f64() * 1e3 / loops;
-        let (first, total, rows) = (ms(self.first), ms(self.total), self.rows as f64 / loops);
-        write!(f, " (actual time={first:.3}..{total:.3} rows={rows:.0} loops={})", self.loops)
-    }
+    /// The operator is a scan, which counts `kept` and `read`. Only EXPLAIN sets this.
+    pub is_scan: bool,
 }
 
 impl OperatorStats {
-    pub(super) fn fields(&self) -> Object {
+    /// The times until the first and the last row, and the rows. As in PostgreSQL, they are averages over the runs.
+    fn averages(&self, form: Form) -> (Duration, Duration, String) {
         let loops = self.loops.max(1) as f64;
-        let ms = |d: Duration| Json::milliseconds(d.as_secs_f64() * 1e3 / loops);
-        let rows = (self.rows as f64 / loops).round() as u64;
-        let fields = [
-            ("Actual Startup Time", ms(self.first)),
-            ("Actual Total Time", ms(self.total)),
-            ("Actual Rows", rows.into()),
-            ("Actual Loops", self.loops.into()),
-        ];
-        fields.map(|(name, value)| (name.to_owned(), value)).into()
+        let digits = if form.is_18 && !form.has_native_names() { 2 } else { 0 };
+        (
+            self.first.div_f64(loops),
+            self.total.div_f64(loops),
+            format!("{:.digits$}", self.rows as f64 / loops),
+        )
+    }
+
+    pub(super) fn text(&self, form: Form) -> String {
+        let (first, total, rows) = self.averages(form);
+        let time = if form.timing {
+            format!("time={}..{} ", milliseconds(first), milliseconds(total))
+        } else {
+            String::new()
+        };
+        format!(" (actual {time}rows={rows} loops={})", self.loops)
+    }
+
+    pub(super) fn fields(&self, form: Form) -> Fields {
+        let (first, total, rows) = self.averages(form);
+        let mut fields = Vec::new();
+        if form.timing {
+            fields.extend([field("Actual Startup Time", first), field("Actual Total Time", total)]);
+        }
+        fields.extend([field("Actual Rows", Value::Bare(rows)), field("Actual Loops", self.loops)]);
+        fields
+    }
+
+    /// These statistics with the times of an operator above that gives the same rows.
+    pub(super) fn until(self, above: OperatorStats) -> OperatorStats {
+        OperatorStats { first: above.first, total: above.total, ..self }
     }
 
     /// The memory and disk space that the operator used, or `None` if it buffered no rows.
@@ -110,9 +127,9 @@ impl fmt::Display for Spent {
 }
 
 impl Spent {
-    pub(super) fn fields(&self) -> Object {
+    pub(super) fn property(&self) -> Property {
         let (place, space) = if self.disk == 0 { ("Memory", self.memory) } else { ("Disk", self.disk) };
-        let fields = match self.kind {
+        let fields: Vec<(&str, Value)> = match self.kind {
             BufferKind::Sort(method) => {
                 let method = if self.disk == 0 { method } else { "external merge" };
                 vec![
@@ -128,7 +145,8 @@ impl Spent {
             ],
             BufferKind::Store => vec![("Storage", place.into()), ("Maximum Storage", space.into())],
         };
-        fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+        let fields = fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        Property { line: Some(self.to_string()), fields }
     }
 }
 
@@ -137,6 +155,20 @@ impl Spent {
 pub struct PlanStats {
     operators: HashMap<usize, OperatorStats>,
     remarks: HashMap<usize, Vec<String>>,
+    /// The rows that each scan has read before its filter, by the address of the scan.
+    rows_read: HashMap<usize, u64>,
+    triggers: Vec<TriggerStats>,
+    /// The number of keys that were written, and their bytes with those of their values.
+    log_writes: (u64, u64),
+}
+
+/// The calls of one trigger.
+#[derive(Clone, Debug)]
+pub(super) struct TriggerStats {
+    pub(super) name: String,
+    pub(super) table: String,
+    pub(super) took: Duration,
+    pub(super) calls: u64,
 }
 
 impl PlanStats {
@@ -167,22 +199,39 @@ impl PlanStats {
     pub fn of(&self, plan: &Plan) -> Option<&OperatorStats> {
         self.operators.get(&(std::ptr::from_ref(plan) as usize))
     }
-}
 
-/// The estimated rows for a line of EXPLAIN, and the operator on that line.
-pub(super) struct Size<'p> {
-    pub(super) rows: f64,
-    pub(super) plan: Option<&'p Plan>,
-}
-
-impl From<f64> for Size<'_> {
-    fn from(rows: f64) -> Self {
-        Size { rows, plan: None }
+    /// Adds rows that a scan has read, before its filter.
+    pub fn add_rows_read(&mut self, scan: &Scan, rows: u64) {
+        *self.rows_read.entry(std::ptr::from_ref(scan) as usize).or_default() += rows;
     }
-}
 
-impl<'p> From<&'p Plan> for Size<'p> {
-    fn from(plan: &'p Plan) -> Self {
-        Size { rows: plan.rows, plan: Some(plan) }
+    pub(super) fn rows_read(&self, scan: &Scan) -> Option<u64> {
+        self.rows_read.get(&(std::ptr::from_ref(scan) as usize)).copied()
+    }
+
+    /// Adds one call of a trigger.
+    pub fn add_trigger_call(&mut self, name: &str, table: &str, took: Duration) {
+        match self.triggers.iter_mut().find(|known| known.name == name && known.table == table) {
+            Some(known) => (known.took, known.calls) = (known.took + took, known.calls + 1),
+            None => self.triggers.push(TriggerStats {
+                name: name.to_owned(),
+                table: table.to_owned(),
+                took,
+                calls: 1,
+            }),
+        }
+    }
+
+    pub(super) fn triggers(&self) -> &[TriggerStats] {
+        &self.triggers
+    }
+
+    /// Adds keys that the statement has given its transaction to write.
+    pub fn add_writes(&mut self, keys: u64, bytes: u64) {
+        self.log_writes = (self.log_writes.0 + keys, self.log_writes.1 + bytes);
+    }
+
+    pub(super) fn log_writes(&self) -> (u64, u64) {
+        self.log_writes
     }
 }

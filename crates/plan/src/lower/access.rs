@@ -394,6 +394,7 @@ impl Lowerer<'_> {
             let cols: Vec<_> = wanted.iter().map(|o| get.col(*o)).collect();
             let filter = self.conjunction(&residual, &cols)?;
             let scan = Scan {
+                alias: get.alias.clone(),
                 table: get.table.clone(),
                 index: path.index.id,
                 spans,
@@ -435,6 +436,7 @@ impl Lowerer<'_> {
         let filter = self.conjunction(&entry_conds, &entry_cols)?;
         let entry_limit = if row_conds.is_empty() { limit.clone() } else { None };
         let scan = Scan {
+            alias: get.alias.clone(),
             table: get.table.clone(),
             index: path.index.id,
             spans,

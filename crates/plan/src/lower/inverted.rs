@@ -161,6 +161,7 @@ impl Lowerer<'_> {
         let columns = get.table.locator_ordinals();
         let types = types_of(get, &columns);
         let whole = Scan {
+            alias: get.alias.clone(),
             likely: None,
             read: self.est.table_rows(&get.table),
             table: get.table.clone(),

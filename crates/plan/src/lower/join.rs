@@ -437,6 +437,7 @@ impl Lowerer<'_> {
             cols.extend(inner_cols);
         }
         let node = LookupJoin {
+            alias: get.alias.clone(),
             input: l.plan,
             kind,
             table: get.table.clone(),

@@ -54,6 +54,7 @@ fn point_key(scan: &Scan) -> Option<Vec<Expr>> {
 fn point_select(scan: Scan, exprs: Vec<Expr>, is_identity: bool) -> StatementPlan {
     let key = point_key(&scan).expect("checked by the caller");
     StatementPlan::PointSelect(Box::new(PointSelect {
+        alias: scan.alias,
         table: scan.table,
         key,
         columns: scan.columns,

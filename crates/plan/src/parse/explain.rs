@@ -25,7 +25,7 @@ pub(super) fn options(c: &mut Cursor<'_>) -> Result<Option<Vec<ExplainOption>>> 
     if c.is(&Token::LParen) && !c.peek_nth(1).is_some_and(begins_query) {
         return c.list_in_parentheses(option).map(Some);
     }
-    let flags = ["analyze", "verbose"].into_iter().filter(|name| c.word(name));
+    let flags = ["analyze", "analyse", "verbose"].into_iter().filter(|name| c.word(name));
     Ok(Some(flags.map(|name| ExplainOption { name: name.to_owned(), value: None }).collect()))
 }
 

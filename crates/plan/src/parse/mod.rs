@@ -238,6 +238,11 @@ impl ParsedStatement {
         self.is_about_backups
     }
 
+    /// `true` for EXPLAIN.
+    pub fn is_explain(&self) -> bool {
+        matches!(&*self.syntax, Syntax::Explain { .. })
+    }
+
     /// `true` for a query.
     pub fn is_query(&self) -> bool {
         matches!(&*self.syntax, Syntax::Ast(Statement::Query(_)))

@@ -1,5 +1,7 @@
 //! Join operators.
 
+use std::sync::Arc;
+
 use meridian_catalog::{IndexId, TableRef};
 use meridian_kv_api::Locking;
 
@@ -42,6 +44,8 @@ pub struct LookupJoin {
     pub kind: JoinKind,
     /// The inner table.
     pub table: TableRef,
+    /// The name by which the statement knows the table, for EXPLAIN.
+    pub alias: Arc<str>,
     /// Which index is read by key.
     pub index: IndexId,
     /// Values of the first columns of the index, over the input row; NULL matches nothing.

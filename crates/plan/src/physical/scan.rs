@@ -1,5 +1,7 @@
 //! Operators that read one table, and the index spans that they read.
 
+use std::sync::Arc;
+
 use meridian_catalog::{IndexId, TableRef};
 use meridian_kv_api::Locking;
 
@@ -14,6 +16,8 @@ use crate::expr::Expr;
 pub struct Scan {
     /// The table.
     pub table: TableRef,
+    /// The name by which the statement knows the table, for EXPLAIN.
+    pub alias: Arc<str>,
     /// Which index.
     pub index: IndexId,
     /// What to read. [`Spans::Points`] promises whole keys of a unique index.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use meridian_datum::SqlError;
 use meridian_exec::Statement;
-use meridian_plan::explain_with_stats;
 use meridian_plan::planned::{CommandTag, Explain};
 use tokio::time::Instant;
 
@@ -40,13 +39,13 @@ impl Session {
     ) -> Vec<String> {
         let query = &explain.statement;
         if !explain.form.costs || query.tag != CommandTag::Select || query.uses.is_empty() {
-            return explain.lines.clone();
+            return outer.explain_lines(explain, None);
         }
         let verdict = match self.cache_mode(plan, query).and_then(|_| self.kept_result(plan, outer)) {
             Ok(entry) => format!("kept, {}", validity(&entry)),
             Err(reason) => not_cached(reason),
         };
-        explain_with_stats(query, explain.form, &outer.catalog, None, Some(&verdict))
+        outer.explain_lines(explain, Some(&verdict))
     }
 
     /// The result of the explained query, or why the last execution of its shape has left none.

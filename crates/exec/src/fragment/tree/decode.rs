@@ -147,6 +147,7 @@ impl Decoder<'_> {
         let (limit, offset) = (self.optional(&node.limit, &[])?, self.optional(&node.offset, &[])?);
         Some(match Kind::try_from(node.kind).ok()? {
             Kind::Scan => Op::Scan(Box::new(Scan {
+                alias: "".into(),
                 table: table?,
                 index,
                 spans: self.spans(node)?,
@@ -175,6 +176,7 @@ impl Decoder<'_> {
                 enough: limit,
             })),
             Kind::LookupJoin => Op::LookupJoin(Box::new(LookupJoin {
+                alias: "".into(),
                 input: left?,
                 kind,
                 table: table?,
