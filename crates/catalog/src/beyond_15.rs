@@ -17,6 +17,15 @@ impl TableDesc {
     pub fn beyond_15(&self) -> Option<&'static str> {
         first([
             // One line for each feature.
+            (self.has_virtual_columns(), "a virtual generated column"),
+            (self.indexes.iter().any(crate::IndexDesc::is_temporal), "a key WITHOUT OVERLAPS"),
+            (
+                self.columns
+                    .iter()
+                    .filter_map(|c| c.not_null.as_ref())
+                    .any(|own| own.not_valid || own.no_inherit),
+                "a NOT NULL constraint that is NOT VALID or NO INHERIT",
+            ),
         ])
     }
 }

@@ -15,6 +15,7 @@ use crate::foreign_key::ForeignKeyDesc;
 use crate::hint::Hint;
 use crate::ids::{ColumnId, DatabaseId, IndexId, SchemaId, TableId};
 use crate::memo::Memo;
+use crate::not_null::{NotNull, not_null_oid};
 use crate::notes::{Notes, Part};
 use crate::object::Materialized;
 use crate::objects::{is_derived, is_listed};
@@ -88,12 +89,16 @@ pub struct ColumnDesc {
     /// Writers refuse NULL already, while it is being found out whether a row from before has it (`SET NOT NULL`). Nothing that
     /// reads relies on it.
     pub refuses_null: bool,
+    /// The properties of its NOT NULL constraint, unless they are the implied ones.
+    pub not_null: Option<NotNull>,
     /// The default as SQL text. Already coerced to the column's type by assignment when it is bound.
     pub default: Option<String>,
     /// An identity column.
     pub identity: Option<Identity>,
-    /// `GENERATED ALWAYS AS (...) STORED`: `default` is an expression over the row's other columns, and gives all values.
+    /// `GENERATED ALWAYS AS (...)`: `default` is an expression over the row's other columns, and gives all values.
     pub generated: bool,
+    /// A generated column that is computed when it is read. Its place in every row is NULL.
+    pub is_virtual: bool,
     /// What rows have that do not have the column: the default that it was added with. Not NULL.
     pub missing: Option<Datum>,
     /// Left out of `*` and of the catalog's listings: the row id of a table without primary key, and a column that is about
@@ -104,7 +109,7 @@ pub struct ColumnDesc {
 impl ColumnDesc {
     /// Whether a row may be written that has NULL there.
     pub fn accepts_null(&self) -> bool {
-        self.nullable && !self.refuses_null
+        self.nullable && !self.refuses_null && (self.not_null.is_none() || self.is_virtual)
     }
 }
 
@@ -234,6 +239,15 @@ pub enum Excluded {
     Overlapping(Timing),
     /// Any other operators. The columns with `=` come first.
     Operators(Timing, crate::ExclusionOperators),
+    /// A key WITHOUT OVERLAPS: all columns but the last, which are periods that overlap. No period is empty.
+    Temporal {
+        /// When it is checked.
+        timing: Timing,
+        /// Users know it as the table's primary key, although rows lie by a hidden id.
+        is_primary: bool,
+        /// The periods are multiranges.
+        is_multirange: bool,
+    },
 }
 
 impl IndexDesc {
@@ -244,7 +258,12 @@ impl IndexDesc {
 
     /// Whether clients are told that it is unique.
     pub fn is_shown_unique(&self) -> bool {
-        self.unique || matches!(self.excluded, Some(Excluded::Duplicate(_)))
+        self.unique || matches!(self.excluded, Some(Excluded::Duplicate(_) | Excluded::Temporal { .. }))
+    }
+
+    /// `true` for the index of a key WITHOUT OVERLAPS.
+    pub fn is_temporal(&self) -> bool {
+        matches!(self.excluded, Some(Excluded::Temporal { .. }))
     }
 }
 
@@ -254,13 +273,14 @@ impl Excluded {
         let (Excluded::Duplicate(timing)
         | Excluded::Equal(timing)
         | Excluded::Overlapping(timing)
-        | Excluded::Operators(timing, _)) = self;
+        | Excluded::Operators(timing, _)
+        | Excluded::Temporal { timing, .. }) = self;
         timing
     }
 
     /// Whether the last column is one of ranges that may not overlap.
     pub fn is_overlapping(self) -> bool {
-        matches!(self, Excluded::Overlapping(_))
+        matches!(self, Excluded::Overlapping(_) | Excluded::Temporal { is_multirange: false, .. })
     }
 
     /// The operator by which the values of a column of the key are compared, of `columns`.
@@ -268,7 +288,8 @@ impl Excluded {
         if let Excluded::Operators(_, operators) = self {
             return operators.symbol(column);
         }
-        if self.is_overlapping() && column + 1 == columns { "&&" } else { "=" }
+        let has_period = self.is_overlapping() || matches!(self, Excluded::Temporal { .. });
+        if has_period && column + 1 == columns { "&&" } else { "=" }
     }
 }
 
@@ -283,6 +304,8 @@ pub struct CheckDesc {
     pub expr: String,
     /// Existing rows are known to satisfy it.
     pub validated: bool,
+    /// `false` for `NOT ENFORCED`: no row is checked, and the constraint is never validated.
+    pub enforced: bool,
 }
 
 /// Where an interleaved table's rows lie.
@@ -411,7 +434,11 @@ impl TableDesc {
             Part::Column(id) => self.columns.iter().any(|c| c.id == id && !c.hidden),
             Part::Default(id) => self.columns.iter().any(|c| c.id == id && c.default.is_some()),
             Part::Index(id) => self.index(id).is_some_and(|index| is_listed(self, index)),
-            Part::Constraint(oid) => is_derived(oid) || self.constraint_name(oid).is_some(),
+            Part::Constraint(oid) if is_derived(oid) => {
+                [crate::primary_key_oid(self), crate::interleave_oid(self)].contains(&oid)
+                    || self.columns.iter().any(|c| c.has_not_null() && not_null_oid(self.id, c.id) == oid)
+            }
+            Part::Constraint(oid) => self.constraint_name(oid).is_some(),
             Part::Policy(oid) => self.notes.security.policies.iter().any(|policy| policy.oid == oid),
             Part::Trigger(oid) => self.notes.triggers.iter().any(|trigger| trigger.oid == oid),
             Part::Member(_) => false,
@@ -529,6 +556,16 @@ impl TableDesc {
         self.key_index().is_some_and(|key| key.id == index.id)
     }
 
+    /// Like [`Self::is_key`], but also `true` for a primary key WITHOUT OVERLAPS.
+    pub fn is_primary_key(&self, index: &IndexDesc) -> bool {
+        self.is_key(index) || matches!(index.excluded, Some(Excluded::Temporal { is_primary: true, .. }))
+    }
+
+    /// `true` if a column is computed when it is read.
+    pub fn has_virtual_columns(&self) -> bool {
+        self.columns.iter().any(|c| c.is_virtual)
+    }
+
     /// Whether an index has a name in its schema: the primary index over a hidden column has none, nor has what was made for a
     /// foreign key.
     pub fn is_named(&self, index: &IndexDesc) -> bool {
@@ -575,6 +612,14 @@ impl TableDesc {
                     .iter()
                     .all(|k| self.columns.iter().all(|c| c.id != k.column || !c.nullable)),
                 "key columns are not null",
+            ),
+            (
+                self.columns.iter().all(|c| !c.is_virtual || c.generated && c.nullable),
+                "a virtual column is generated, and its place is NULL",
+            ),
+            (
+                self.checks.iter().all(|c| c.enforced || !c.validated),
+                "a check that is not enforced is not valid",
             ),
         ];
         let own = own.into_iter().find(|(holds, _)| !holds).map(|(_, promise)| promise.to_owned());

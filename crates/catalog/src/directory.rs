@@ -50,6 +50,7 @@ pub(crate) fn of_table(table: &TableDesc) -> Vec<u32> {
     let keys =
         table.foreign_keys.iter().map(|key| key.oid).chain(table.interleave.map(|_| interleave_oid(table)));
     entries.extend(keys.flat_map(crate::key_trigger_oids));
+    entries.extend(table.not_nulls().iter().flat_map(|own| [own.oid, of_name(&own.name)]));
     entries.extend(identity_sequences(table).flat_map(|sequence| [sequence.oid, of_name(&sequence.name)]));
     entries.extend(table.notes.triggers.iter().flat_map(|trigger| [trigger.oid, of_name(&trigger.name)]));
     entries.extend(table.notes.security.policies.iter().map(|policy| policy.oid));
@@ -77,6 +78,7 @@ pub(crate) fn of_object(object: &Object) -> Vec<u32> {
         }
         Object::Type(ty) => {
             entries.extend(ty.relation().into_iter().chain([ty.array_oid]));
+            entries.extend(ty.not_null_name().iter().flat_map(|name| [ty.check_oid(name), of_name(name)]));
             let checks = ty.domain().into_iter().flat_map(|domain| &domain.checks);
             entries.extend(checks.flat_map(|check| [ty.check_oid(&check.name), of_name(&check.name)]));
         }

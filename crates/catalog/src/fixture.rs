@@ -25,6 +25,8 @@ pub(crate) fn column(id: u32, name: &str, ty: DataType, nullable: bool) -> Colum
         ty,
         nullable,
         refuses_null: false,
+        not_null: None,
+        is_virtual: false,
         default: None,
         identity: None,
         generated: false,
@@ -118,6 +120,7 @@ pub(crate) fn customers() -> TableDesc {
     t.indexes = vec![index(2, CUSTOMERS_EMAIL_KEY, "customers_email_key", Some(16_405), &[2])];
     t.next_index = 3;
     t.checks = vec![CheckDesc {
+        enforced: true,
         oid: BALANCE_CHECK,
         name: "customers_balance_check".into(),
         expr: "balance >= 0".into(),

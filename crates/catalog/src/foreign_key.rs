@@ -99,6 +99,10 @@ pub struct ForeignKeyDesc {
     pub timing: Timing,
     /// Existing rows are known to satisfy it.
     pub validated: bool,
+    /// `false` for `NOT ENFORCED`. Such a key is never validated, has no index, and concerns no write or plan.
+    pub enforced: bool,
+    /// The last column is a period, which those of the parents with the same other columns must cover together.
+    pub has_period: bool,
     /// For each column, the nondeterministic collator by which the parent's key compares it. Empty if none has one.
     pub equalities: Vec<Option<Collator>>,
     /// Between regional tables: the data for which the parents' flags are known to be complete.
@@ -109,6 +113,11 @@ impl ForeignKeyDesc {
     /// The nondeterministic collator by which one of its columns is compared with the parent's.
     pub fn equality(&self, column: ColumnId) -> Option<Collator> {
         *self.equalities.get(self.columns.iter().position(|c| *c == column)?)?
+    }
+
+    /// `true` if an index that begins with `columns` has the key's period, if there is one, behind the others.
+    fn has_period_last(&self, index: &IndexDesc, columns: &[ColumnId]) -> bool {
+        !self.has_period || columns.last() == Some(&index.columns[columns.len() - 1].column)
     }
 
     /// The columns that the deletion of a parent sets.
@@ -130,6 +139,9 @@ impl TableDesc {
     /// Rows from before a column that is about to be added have NULL there, and refer to nothing: an index of such a column has all
     /// the entries that anybody looks for as soon as writers maintain it.
     pub fn finder(&self, key: &ForeignKeyDesc) -> Option<&IndexDesc> {
+        if !key.enforced {
+            return None;
+        }
         let columns = &key.columns;
         let is_new = self.columns.iter().any(|c| c.hidden && columns.contains(&c.id));
         let is_ready = |i: &&IndexDesc| match i.state {
@@ -139,7 +151,8 @@ impl TableDesc {
             IndexState::DeleteOnly => false,
         };
         // Where keys begin with a bucket, the rows of some columns have no place of their own.
-        let has_places = |i: &&IndexDesc| i.buckets == 0 && begins_with(i, columns);
+        let has_places =
+            |i: &&IndexDesc| i.buckets == 0 && begins_with(i, columns) && key.has_period_last(i, columns);
         let compares_alike = |i: &&IndexDesc| {
             let mut parts = i.columns.iter().take(columns.len());
             parts.all(|c| c.equality().map(Collator::name) == key.equality(c.column).map(Collator::name))
@@ -156,6 +169,23 @@ impl TableDesc {
         self.all_indexes().filter(is_key).filter(has_own_collations).find(|i| begins_with(i, columns))
     }
 
+    /// The index to which a foreign key refers. `columns` are the referenced ones, as this table numbers them.
+    pub fn key_for(&self, key: &ForeignKeyDesc, columns: &[ColumnId]) -> Option<&IndexDesc> {
+        if !key.has_period {
+            return self.unique_on(columns);
+        }
+        let is_key = |i: &&IndexDesc| i.is_temporal() && i.timing() == Timing::Immediate && self.is_filled(i);
+        let has_columns = |i: &&IndexDesc| {
+            i.columns.len() == columns.len() && begins_with(i, columns) && key.has_period_last(i, columns)
+        };
+        self.indexes.iter().filter(is_key).find(has_columns)
+    }
+
+    /// The foreign keys that writers heed.
+    pub fn enforced_keys(&self) -> impl Iterator<Item = &ForeignKeyDesc> {
+        self.foreign_keys.iter().filter(|key| key.enforced)
+    }
+
     /// Indexes that were made for foreign keys which do not need them any more.
     pub fn idle_finders(&self) -> Vec<IndexId> {
         let needed: Vec<IndexId> =
@@ -168,7 +198,8 @@ impl TableDesc {
     pub(crate) fn foreign_key_fault(&self) -> Option<String> {
         let is_column = |id: &ColumnId| self.columns.iter().any(|c| c.id == *id);
         let is_sound = |k: &&ForeignKeyDesc| {
-            !k.columns.is_empty()
+            (k.enforced || !k.validated)
+                && !k.columns.is_empty()
                 && k.columns.len() == k.referenced.len()
                 && k.columns.iter().all(is_column)
                 && k.set_columns.iter().all(|c| k.columns.contains(c))
@@ -200,7 +231,7 @@ impl CatalogSnapshot {
         if table.indexes.iter().all(|index| !index.unique) {
             return found;
         }
-        for (_, key) in self.keys_to_rows(table) {
+        for (_, key) in self.keys_to_rows(table).into_iter().filter(|(_, key)| !key.has_period) {
             let Some(whole) = self.table(key.parent) else { continue };
             let own =
                 |id: &ColumnId| Some(table.column_by_name(&whole.columns[whole.ordinal(*id)].name)?.1.id);
@@ -247,6 +278,10 @@ pub(crate) struct ForeignKeyRecord {
     equalities: Vec<CollatorRecord>,
     #[prost(message, optional, tag = "240")]
     flags: Option<FlaggedDataRecord>,
+    #[prost(bool, tag = "320")]
+    not_enforced: bool,
+    #[prost(bool, tag = "321")]
+    has_period: bool,
 }
 
 fn action_number(action: KeyAction) -> u32 {
@@ -292,6 +327,8 @@ impl ForeignKeyRecord {
                 Timing::Deferred => 3,
             },
             validated: k.validated,
+            not_enforced: !k.enforced,
+            has_period: k.has_period,
             flags: k.flags.map(FlaggedDataRecord::of),
             equalities: k.equalities.iter().copied().map(CollatorRecord::of).collect(),
         }
@@ -320,6 +357,8 @@ impl ForeignKeyRecord {
                 value => return Err(CodecError::Unknown { field: "timing", value: u64::from(value) }),
             },
             validated: self.validated,
+            enforced: !self.not_enforced,
+            has_period: self.has_period,
             flags: self.flags.map(FlaggedDataRecord::data),
             equalities: self
                 .equalities
@@ -351,6 +390,8 @@ mod tests {
             equalities: Vec::new(),
             flags: Some(FlaggedData { child: ORDERS, parent, index: IndexId::PRIMARY }),
             validated: false,
+            enforced: true,
+            has_period: false,
         }
     }
 

@@ -11,7 +11,8 @@ impl CatalogSnapshot {
             self.regions_of(parent).is_some_and(|regions| regions.all.len() > 1)
                 && self.locality_of(parent) == Locality::Global
         };
-        self.table(key.parent).is_some_and(is_read_abroad)
+        !key.has_period
+            && self.table(key.parent).is_some_and(is_read_abroad)
             && self.has(Gate::Regions4)
             && self.locality_of(child) != Locality::Global
     }

@@ -142,6 +142,11 @@ impl TableDesc {
     /// Repeats what a schema change did to the hints. The others may have changed meanwhile, and stay.
     pub fn repeat_hints(&mut self, before: &TableDesc, after: &TableDesc) {
         self.repeat_layout(before, after);
+        // A foreign key that has replaced another one has its comment.
+        for key in after.foreign_keys.iter().filter(|key| before.constraint_name(key.oid).is_none()) {
+            let part = Part::Constraint(key.oid);
+            self.notes.comments.extend(after.notes.comments.get(&part).map(|text| (part, text.clone())));
+        }
         let (before, after) = (&before.notes.hints, &after.notes.hints);
         self.notes.hints.retain(|key, _| after.contains_key(key) || !before.contains_key(key));
         for (key, value) in after {

@@ -79,7 +79,7 @@ pub struct IdentitySequence<'a> {
 }
 
 /// Longest name, in bytes.
-const NAME_BYTES_MAX: usize = 63;
+pub(crate) const NAME_BYTES_MAX: usize = 63;
 
 /// The generators of a table's identity columns that have no sequence.
 pub fn identity_sequences(table: &TableDesc) -> impl Iterator<Item = IdentitySequence<'_>> {

@@ -26,7 +26,12 @@ impl ForeignKeyDesc {
     /// The parent's index that has this key's flags. `None` if writers keep none, and all parents count as flagged.
     pub fn flagged_index<'p>(&self, child: &TableDesc, parent: &'p TableDesc) -> Option<&'p IndexDesc> {
         let has_regions = |table: &TableDesc| table.row_region.is_some() && table.partitioning.is_none();
-        if !has_regions(child) || !has_regions(parent) || parent.id != self.parent {
+        if !self.enforced
+            || self.has_period
+            || !has_regions(child)
+            || !has_regions(parent)
+            || parent.id != self.parent
+        {
             return None;
         }
         parent.unique_on(&self.referenced).filter(|index| parent.has_claims(index))

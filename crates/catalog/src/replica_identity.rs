@@ -25,7 +25,14 @@ impl TableDesc {
     pub fn replica_identity(&self) -> ReplicaIdentity<'_> {
         let chosen = |i: &&IndexDesc| self.notes.hints.contains_key(&(Part::Index(i.id), Hint::Identity));
         // Where rows lie by region, the primary index has a column that is not sent. Without a primary key that is all it has.
-        let key = self.key_index().map_or(ReplicaIdentity::Nothing, ReplicaIdentity::Index);
+        let key = self
+            .key_index()
+            .or_else(|| {
+                self.indexes
+                    .iter()
+                    .find(|index| index.state == crate::IndexState::Public && self.is_primary_key(index))
+            })
+            .map_or(ReplicaIdentity::Nothing, ReplicaIdentity::Index);
         if let Some(index) = self.all_indexes().find(chosen) {
             return if index.id == self.primary.id { key } else { ReplicaIdentity::Index(index) };
         }

@@ -183,8 +183,7 @@ impl CatalogSnapshot {
         };
         own.generates_keys()
             || above == Some(true)
-            || (depth < REFERENCES_MAX
-                && table.foreign_keys.iter().any(|key| refers_to_one(key) == Some(true)))
+            || (depth < REFERENCES_MAX && table.enforced_keys().any(|key| refers_to_one(key) == Some(true)))
     }
 
     /// The parts of a table that has a [`RowRegion`]: its rows, pieces, indexes, claims and flags. Otherwise none.

@@ -15,6 +15,8 @@ pub enum Source {
     Using(String),
     /// SQL text of a ROW without the attributes that the column's type is about to lose. It is not cast.
     Fields(String),
+    /// The column's generation expression, over the successor's other columns.
+    Generated,
     /// The column's default, evaluated for each row.
     Default,
     /// The same for all rows.

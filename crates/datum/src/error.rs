@@ -174,6 +174,12 @@ impl SqlError {
         self
     }
 
+    /// Names the schema of the data type concerned.
+    pub fn with_schema(mut self, schema: impl Into<String>) -> Self {
+        self.0.schema = Some(schema.into());
+        self
+    }
+
     /// Names the column concerned.
     pub fn with_column(mut self, column: impl Into<String>) -> Self {
         self.0.column = Some(column.into());

@@ -29,7 +29,7 @@ const UNORDERED_AT_ONCE: usize = 64;
 type Entry = (Key, Vec<Datum>);
 
 /// Gets the position of a span, and a key and value in it. Returns `true` if it needs no more of that span.
-type Look<'a> = dyn FnMut(usize, &[u8], &[u8]) -> Result<bool> + Send + 'a;
+pub(crate) type Look<'a> = dyn FnMut(usize, &[u8], &[u8]) -> Result<bool> + Send + 'a;
 
 /// The exclusion constraint of an index.
 #[derive(Clone, Debug)]
@@ -42,6 +42,8 @@ pub struct Exclusion {
     reader: IndexReader,
     /// The operators of the last columns, where a look at the neighbours is not enough.
     operators: Vec<ResolvedFunction>,
+    /// For a key WITHOUT OVERLAPS, the error of an empty period.
+    empty_period: Option<SqlError>,
 }
 
 impl Exclusion {
@@ -63,8 +65,16 @@ impl Exclusion {
                     operators.push(lookup_operator(symbol, Some(&ty), &ty)?);
                 }
             }
+            let empty_period = own.last().filter(|_| index.is_temporal()).map(|period| {
+                let (column, table) = (table.part_name(*period), &table.name);
+                let message = format!(
+                    "empty WITHOUT OVERLAPS value found in column \"{column}\" in relation \"{table}\""
+                );
+                SqlError::new(SqlState::CHECK_VIOLATION, message)
+            });
             found.push(Exclusion {
                 operators,
+                empty_period,
                 excluded,
                 oid: index.constraint_oid.unwrap_or_default(),
                 writer: writer.clone(),
@@ -106,6 +116,13 @@ impl Exclusion {
     fn takes_part(&self, values: &[Datum]) -> bool {
         let last = &values[values.len() - 1];
         !values.iter().any(Datum::is_null) && (!self.excluded.is_overlapping() || ranges_overlap(last, last))
+    }
+
+    /// Refuses an empty period in a key WITHOUT OVERLAPS, since it would let the key repeat.
+    fn check_period(&self, values: &[Datum]) -> Result<()> {
+        let last = &values[values.len() - 1];
+        let is_empty = |_: &&SqlError| !last.is_null() && !ranges_overlap(last, last);
+        self.empty_period.as_ref().filter(is_empty).map_or(Ok(()), |error| Err(error.clone()))
     }
 
     /// Whether rows with these values may not be together, if [`Self::operators`] hold too. Both take part.
@@ -169,7 +186,7 @@ impl Exclusion {
                     Ok(is_rival || by_neighbours)
                 };
                 let first_rows = if by_neighbours { 1 } else { limits::SCAN_PAGE_ROWS };
-                stmt.search_each(spans, done, (reverse, first_rows), &mut look).await?;
+                stmt.search_each(spans, done, (reverse, first_rows, Locking::SHARED), &mut look).await?;
             }
             Ok(rivals)
         })
@@ -200,6 +217,7 @@ impl Exclusion {
         let seen = self.writer.convert(row)?;
         let full = self.writer.full(&seen)?;
         let values: Vec<Datum> = self.writer.own_columns().map(|o| full[o].clone()).collect();
+        self.check_period(&values).map_err(|error| self.writer.refusal(error))?;
         Ok(self.takes_part(&values).then_some((key, values)))
     }
 
@@ -280,6 +298,7 @@ impl Exclusion {
             on_page(rows.len() as u64)?;
             for (key, value) in rows.iter() {
                 let values = self.reader.read_row(key, value)?;
+                self.check_period(&values)?;
                 if !self.takes_part(&values) {
                     continue;
                 }
@@ -382,17 +401,17 @@ impl Statement {
     }
 
     /// Locks each span that is not `done`, and shows its entries to `look`, with the statement's own writes.
-    async fn search_each(
+    pub(crate) async fn search_each(
         &self,
         spans: Vec<Span>,
         mut done: Vec<bool>,
-        (reverse, first_rows): (bool, usize),
+        (reverse, first_rows, locking): (bool, usize, Locking),
         look: &mut Look<'_>,
     ) -> Result<()> {
         let spans: Vec<(usize, Span)> = spans.into_iter().enumerate().filter(|(at, _)| !done[*at]).collect();
         if self.writes_apart() {
             for (at, span) in spans {
-                let mut all = self.written_in(span, Locking::SHARED).await?;
+                let mut all = self.written_in(span, locking).await?;
                 if reverse {
                     all.reverse();
                 }
@@ -402,7 +421,7 @@ impl Statement {
             }
             return Ok(());
         }
-        let mut scans = SpanPages::new(spans, first_rows, Locking::SHARED).directed(reverse);
+        let mut scans = SpanPages::new(spans, first_rows, locking).directed(reverse);
         while let Some(pages) = scans.next(self).await? {
             for (at, rows) in pages {
                 for (key, value) in rows.iter() {

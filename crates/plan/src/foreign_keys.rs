@@ -57,7 +57,7 @@ impl Search<'_> {
 
     /// The parents of rows that are written: in these columns, or in all.
     fn parents(&mut self, table: &TableDesc, columns: Option<&[ColumnId]>) {
-        for key in &table.foreign_keys {
+        for key in table.enforced_keys() {
             if columns.is_none_or(|written| key.columns.iter().any(|c| written.contains(c))) {
                 self.find(key.parent);
             }

@@ -59,7 +59,7 @@ pub(crate) struct Alteration {
 struct Slot {
     /// `None` if the statement drops the column.
     column: Option<ColumnDesc>,
-    /// The value of an added column.
+    /// The value of an added column, or of a stored one that gets another generation expression.
     default: Option<Expr>,
     is_added: bool,
     /// The USING expression of ALTER TYPE, and its SQL text.
@@ -71,6 +71,7 @@ impl Slot {
     fn source(&self) -> Source {
         let column = self.column.as_ref();
         match (&self.using, &self.default, column.and_then(|c| c.missing.as_ref())) {
+            (_, Some(_), _) if !self.is_added => Source::Generated,
             (Some((value, text)), ..) => {
                 let text = text.clone().expect("without a text, writers wait");
                 if value.ty() == DataType::Record { Source::Fields(text) } else { Source::Using(text) }
@@ -181,8 +182,8 @@ impl Alteration {
             }
             slots = Batch::new(changed, len);
         }
-        // New generated columns read the others in their new types.
-        for (at, slot) in self.slots.iter().enumerate().filter(|(_, s)| s.is_added) {
+        // New generation expressions read the others in their new types.
+        for (at, slot) in self.slots.iter().enumerate() {
             let is_generated = slot.column.as_ref().is_some_and(|c| c.generated && c.missing.is_none());
             if let Some(e) = slot.default.as_ref().filter(|_| is_generated) {
                 let value = ctx.column(e, &slots).await?;
@@ -265,6 +266,11 @@ pub(crate) async fn plan(
             a.table.set_hint(part, *hint, value.clone());
         }
     }
+    for action in actions {
+        if let AlterAction::Attach { parent, .. } = action {
+            a.table.share_not_nulls(parent);
+        }
+    }
     a.settle_keys(services, &statement.catalog, table).await?;
     if a.rewrites {
         a.table.storage = services.allocate_table(table.schema).await?;
@@ -310,7 +316,9 @@ impl Alteration {
                 let slot = self.slots.last_mut().expect("a column has just been added");
                 let desc = slot.column.as_mut().expect("it is not dropped yet");
                 if let Some(shared) = sequence::of_ancestor(&statement.catalog, &self.table, column) {
-                    desc.default = Some(format!("nextval('{shared}'::regclass)"));
+                    // A partition stores nothing of the identity that it shares.
+                    let is_identity = desc.identity.take().is_some();
+                    desc.default = (!is_identity).then(|| format!("nextval('{shared}'::regclass)"));
                     slot.default = slot.default.take().map(|e| sequence::with_sequence(e, shared));
                     return Ok(());
                 }
@@ -356,7 +364,7 @@ impl Alteration {
             AlterAction::AddPrimaryKey { index } => {
                 for (slot, _) in &index.columns {
                     if self.column_mut(*slot)?.nullable {
-                        self.column_mut(*slot)?.nullable = false;
+                        self.column_mut(*slot)?.set_nullable(false);
                         self.not_null.push(*slot);
                     }
                 }
@@ -398,6 +406,7 @@ impl Alteration {
                     name: name.clone(),
                     expr,
                     validated: !new.not_valid,
+                    enforced: new.enforced,
                 });
                 if !new.not_valid {
                     self.checks.push((name, new.condition.clone()));
@@ -429,6 +438,15 @@ impl Alteration {
             AlterAction::AddForeignKey(new) => {
                 let key = foreign_key::desc(services, new, self.table.id, &self.ids()).await?;
                 self.keys.extend(key.validated.then_some(key.oid));
+                // ALTER CONSTRAINT replaces a key to change its enforcement.
+                if let Some(old) = self
+                    .old
+                    .foreign_keys
+                    .iter()
+                    .find(|old| old.name == key.name && old.enforced != key.enforced)
+                {
+                    self.table.notes.pass_on(Part::Constraint(old.oid), Part::Constraint(key.oid));
+                }
                 self.table.foreign_keys.push(key);
             }
             AlterAction::ValidateForeignKey { name } => {
@@ -477,13 +495,33 @@ impl Alteration {
                 expressions.filter(|e| e.id == *expression).for_each(|e| e.ty = ty.clone());
             }
             AlterAction::SetNullable { column, nullable, is_proven } => {
-                let was = std::mem::replace(&mut self.column_mut(*column)?.nullable, *nullable);
-                if was && !nullable && !is_proven {
+                let desc = self.column_mut(*column)?;
+                let may_have_null = desc.nullable && !desc.is_virtual && !is_proven;
+                desc.set_nullable(*nullable);
+                if may_have_null && !nullable {
                     self.not_null.push(*column);
                 }
             }
+            AlterAction::SetNotNull { column, constraint } => {
+                self.column_mut(*column)?.not_null = Some(constraint.clone())
+            }
+            AlterAction::SetExpression { column, text, value } => {
+                self.set_expression(*column, text, value.as_ref())?
+            }
             _ => self.rename(action)?,
         }
+        Ok(())
+    }
+
+    /// Gives a generated column another expression. A stored one gets its `value`, which must meet its constraints.
+    fn set_expression(&mut self, slot: usize, text: &str, value: Option<&Expr>) -> Result<()> {
+        let column = self.column_mut(slot)?;
+        (column.default, column.missing) = (Some(text.to_owned()), None);
+        let (id, nullable) = (column.id, column.nullable);
+        self.slots[slot].default = value.cloned();
+        self.not_null.extend((!nullable).then_some(slot));
+        let keys = self.table.foreign_keys.iter().filter(|key| key.validated && key.columns.contains(&id));
+        self.keys.extend(keys.map(|key| key.oid));
         Ok(())
     }
 
@@ -529,7 +567,7 @@ impl Alteration {
         self.table.next_column += 1;
         self.table.set_collation(ColumnId(id), new.collation.clone());
         // Existing rows read the column as `missing`, which is never NULL if present.
-        let may_be_null = missing.is_none();
+        let may_be_null = missing.is_none() && !new.is_virtual;
         self.slots.push(Slot {
             column: Some(ColumnDesc { missing, ..create::column(new, id) }),
             default: default.cloned(),

@@ -16,7 +16,7 @@ use meridian_types::Key;
 use crate::{DdlServices, foreign_key};
 
 pub(crate) fn column(new: &NewColumn, id: u32) -> ColumnDesc {
-    ColumnDesc {
+    let mut column = ColumnDesc {
         id: ColumnId(id),
         name: new.name.clone(),
         ty: new.ty.clone(),
@@ -25,9 +25,15 @@ pub(crate) fn column(new: &NewColumn, id: u32) -> ColumnDesc {
         default: new.default.clone(),
         identity: new.identity,
         generated: new.generated,
+        is_virtual: new.is_virtual,
+        not_null: new.not_null.clone(),
         missing: None,
         hidden: new.hidden,
+    };
+    if !new.nullable {
+        column.set_nullable(false);
     }
+    column
 }
 
 /// An index of a table; its columns are ordinals of `columns`, which end in the index's expressions.
@@ -116,13 +122,19 @@ pub(crate) async fn table(
     let mut checks = Vec::with_capacity(new.checks.len());
     for c in &new.checks {
         let oid = services.allocate().await?;
-        checks.push(CheckDesc { oid, name: c.name.clone(), expr: c.expr.clone(), validated: !c.not_valid });
+        checks.push(CheckDesc {
+            oid,
+            name: c.name.clone(),
+            expr: c.expr.clone(),
+            validated: !c.not_valid,
+            enforced: c.enforced,
+        });
     }
     let mut foreign_keys = Vec::with_capacity(new.foreign_keys.len());
     for key in &new.foreign_keys {
         let key = foreign_key::desc(services, key, id, &ids).await?;
         // There are no rows that could have no parents.
-        foreign_keys.push(ForeignKeyDesc { validated: true, ..key });
+        foreign_keys.push(ForeignKeyDesc { validated: key.enforced, ..key });
     }
     let mut table = TableDesc {
         id,

@@ -45,6 +45,8 @@ pub(crate) async fn desc(
         set_columns: new.set_columns.iter().map(|o| ids[*o]).collect(),
         timing: new.timing,
         validated: !new.not_valid,
+        enforced: new.enforced,
+        has_period: new.has_period,
         flags: None,
     })
 }
@@ -58,7 +60,7 @@ pub(crate) async fn add_finders(services: &DdlServices, table: &mut TableDesc) -
             table.foreign_keys[at].equalities = table.equalities(&table.foreign_keys[at].referenced);
         }
         let key = &table.foreign_keys[at];
-        if table.finder(key).is_some() {
+        if !key.enforced || table.finder(key).is_some() {
             continue;
         }
         let column = |id: &ColumnId| IndexColumn {
@@ -179,7 +181,7 @@ pub(crate) fn replaced_finders(table: &TableDesc) -> Vec<IndexId> {
 pub(crate) fn remove_index(table: &mut TableDesc, id: IndexId) -> bool {
     let Some(at) = table.indexes.iter().position(|i| i.id == id) else { return false };
     let mut index = table.indexes.remove(at);
-    let needing = table.foreign_keys.iter().find(|k| table.finder(k).is_none());
+    let needing = table.enforced_keys().find(|k| table.finder(k).is_none());
     let Some(key) = needing else { return true };
     (index.is_internal, index.name) = (true, key.name.clone());
     table.indexes.insert(at, index);
@@ -191,12 +193,12 @@ pub(crate) fn needs_another(table: &TableDesc, id: IndexId) -> bool {
     let mut rest = table.clone();
     rest.indexes.retain(|i| i.id != id);
     let is_unique = table.index(id).is_some_and(|i| i.unique);
-    is_unique && table.foreign_keys.iter().any(|k| rest.finder(k).is_none())
+    is_unique && table.enforced_keys().any(|k| rest.finder(k).is_none())
 }
 
 /// Refuses a table whose foreign keys refer to what is not unique, or not any more.
 pub(crate) fn check_own(table: &TableDesc) -> Result<()> {
-    let is_sound = |k: &&ForeignKeyDesc| k.parent != table.id || table.unique_on(&k.referenced).is_some();
+    let is_sound = |k: &&ForeignKeyDesc| k.parent != table.id || table.key_for(k, &k.referenced).is_some();
     if table.foreign_keys.iter().all(|k| is_sound(&k)) {
         return Ok(());
     }
@@ -218,7 +220,8 @@ pub(crate) fn check_parent(
             format!("relation \"{}\" was dropped", old.name),
         ));
     };
-    if compare_alike(old, new, &key.referenced) && new.without_scaffold().unique_on(&key.referenced).is_some()
+    if compare_alike(old, new, &key.referenced)
+        && new.without_scaffold().key_for(key, &key.referenced).is_some()
     {
         return Ok(());
     }

@@ -91,7 +91,13 @@ async fn attach(
         match action {
             AlterAction::LookAtRows { name, condition, text } => {
                 let (name, expr, condition) = (name.clone(), text.clone(), condition.clone());
-                checks.push(AlterAction::AddCheck(NewCheck { name, expr, condition, not_valid: false }));
+                checks.push(AlterAction::AddCheck(NewCheck {
+                    name,
+                    expr,
+                    condition,
+                    enforced: true,
+                    not_valid: false,
+                }));
             }
             AlterAction::Attach { parent, bound } => whole = Some((parent, bound)),
             other => needed.push(other.clone()),
@@ -133,6 +139,7 @@ async fn finish(
             Some((parent, bound)) => {
                 let of = PartitionOf { parent: parent.id, bound: bound.clone() };
                 next.partition = Some(Box::new(of));
+                next.share_not_nulls(parent);
                 changes.push(CatalogChange::ReplaceTable(Box::new(parent.next())));
             }
             None if !table.checks.iter().any(is_check) => return Ok(()),

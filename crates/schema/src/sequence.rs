@@ -141,7 +141,8 @@ pub(crate) fn of_ancestor(
     column: &NewColumn,
 ) -> Option<ObjectId> {
     column.sequence.as_ref()?;
-    let mut open: Vec<_> = catalog.parents_of(table).collect();
+    let mut open: Vec<_> =
+        catalog.parents_of(table).chain(catalog.partition_ancestors(table).pop()).collect();
     while let Some(above) = open.pop() {
         let Some(same) = above.visible_column(&column.name) else { continue };
         if let Some(sequence) = catalog.sequences_of(above.id, same.id).next() {

@@ -17,6 +17,9 @@ pub(crate) fn has_nulls(stmt: &Statement, table: &TableDesc, column: &str) -> Sq
 /// An existing row violates a new CHECK or partition bound (23514), or refers to a partition being removed (23503).
 #[cold]
 pub(crate) fn is_violated(stmt: &Statement, table: &TableDesc, check: &str) -> SqlError {
+    if let Some(column) = check.strip_prefix(meridian_catalog::NOT_NULL_CHECK) {
+        return has_nulls(stmt, table, column);
+    }
     if let Some((partition, key)) = check.strip_prefix(UNREFERENCED_CHECK).and_then(|c| c.split_once('\0')) {
         let message = format!("removing partition \"{partition}\" violates foreign key constraint \"{key}\"");
         return SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)

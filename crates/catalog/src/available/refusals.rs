@@ -21,7 +21,7 @@ impl CatalogSnapshot {
         let differs =
             |id: TableId| id != table.id && self.table(id).is_some_and(|t| t.is_available() != is_available);
         let changes_kind = old.is_some() && is_available != was_available;
-        if table.foreign_keys.iter().any(|key| differs(key.parent))
+        if table.enforced_keys().any(|key| differs(key.parent))
             || changes_kind && self.keys_to_rows(table).iter().any(|(child, _)| differs(child.id))
         {
             return Err(SqlError::unsupported(

@@ -88,7 +88,7 @@ fn transition() -> Transition {
     after.next_index += 1;
     after.indexes = vec![unique];
     let (name, expr) = ("c".into(), "due > placed".into());
-    after.checks.push(CheckDesc { oid: 900, name, expr, validated: true });
+    after.checks.push(CheckDesc { oid: 900, name, expr, validated: true, enforced: true });
     Transition { before, after }
 }
 
@@ -119,7 +119,13 @@ fn between_two_schemas_writers_heed_what_readers_do_not_rely_on() {
 #[test]
 fn a_check_that_was_not_validated_is_to_be_met_and_one_that_is_added_so_is_not() {
     let mut before = crate::fixture::orders();
-    let check = |oid, validated| CheckDesc { oid, name: "c".into(), expr: "id > 0".into(), validated };
+    let check = |oid, validated| CheckDesc {
+        oid,
+        name: "c".into(),
+        expr: "id > 0".into(),
+        validated,
+        enforced: true,
+    };
     before.checks = vec![check(1, true), check(2, false), check(3, false)];
     let after = TableDesc {
         checks: vec![check(1, true), check(2, true), check(3, false), check(4, false)],

@@ -67,7 +67,13 @@ fn positive() -> TypeDesc {
     user_type(
         17_012,
         "money",
-        TypeKind::Domain(DomainDesc { base, not_null: true, default, checks: vec![check] }),
+        TypeKind::Domain(DomainDesc {
+            base,
+            not_null: true,
+            not_null_name: None,
+            default,
+            checks: vec![check],
+        }),
     )
 }
 

@@ -63,10 +63,20 @@ pub struct DomainDesc {
     pub base: DataType,
     /// Whether it refuses NULL.
     pub not_null: bool,
+    /// The name of its NOT NULL constraint, unless that is the implied one.
+    pub not_null_name: Option<String>,
     /// The default of columns that have none themselves, as SQL text.
     pub default: Option<String>,
     /// What is asked of values, in the order in which it was.
     pub checks: Vec<DomainCheck>,
+}
+
+impl DomainDesc {
+    /// `true` if a constraint has this stored name.
+    pub fn has_constraint(&self, name: &str) -> bool {
+        self.checks.iter().any(|check| check.name == name)
+            || self.not_null && self.not_null_name.as_deref() == Some(name)
+    }
 }
 
 /// A `CHECK` of a domain.
@@ -113,6 +123,24 @@ impl TypeDesc {
     /// The number of a domain's check in `pg_constraint`.
     pub fn check_oid(&self, name: &str) -> u32 {
         derived_oid("domain check", &[&self.head.id.0.to_be_bytes(), name.as_bytes()])
+    }
+
+    /// The name of a domain's NOT NULL constraint, if it has one. [`Self::check_oid`] numbers it.
+    pub fn not_null_name(&self) -> Option<String> {
+        let domain = self.domain().filter(|domain| domain.not_null)?;
+        let implied =
+            || crate::choose_name(&self.head.name, &[], "not_null", &|name| domain.has_constraint(name));
+        Some(domain.not_null_name.clone().unwrap_or_else(implied))
+    }
+
+    /// Lets a domain have NULL.
+    pub fn drop_not_null(&mut self) {
+        if let Some(oid) = self.not_null_name().map(|name| self.check_oid(&name)) {
+            self.head.notes.comments.remove(&Part::Constraint(oid));
+        }
+        if let TypeKind::Domain(domain) = &mut self.kind {
+            (domain.not_null, domain.not_null_name) = (false, None);
+        }
     }
 
     /// The labels of an enum; `None` for other types.
@@ -235,6 +263,8 @@ struct DomainRecord {
     default: Option<String>,
     #[prost(message, repeated, tag = "5")]
     checks: Vec<CheckRecord>,
+    #[prost(string, optional, tag = "320")]
+    not_null_name: Option<String>,
 }
 
 impl DomainRecord {
@@ -248,6 +278,7 @@ impl DomainRecord {
             type_oid: d.base.oid(),
             type_modifier: d.base.type_modifier(),
             not_null: d.not_null,
+            not_null_name: d.not_null_name.clone(),
             default: d.default.clone(),
             checks: d.checks.iter().map(check).collect(),
         }
@@ -258,6 +289,7 @@ impl DomainRecord {
         Ok(DomainDesc {
             base: data_type(self.type_oid, self.type_modifier)?,
             not_null: self.not_null,
+            not_null_name: self.not_null_name,
             default: self.default,
             checks: self.checks.into_iter().map(check).collect(),
         })

@@ -104,6 +104,8 @@ impl ViewDesc {
             ty: column.ty.clone(),
             nullable: true,
             refuses_null: false,
+            not_null: None,
+            is_virtual: false,
             default: column.default.clone(),
             identity: None,
             generated: false,

@@ -295,10 +295,27 @@ impl CatalogSnapshot {
         self.index_of_partition(parent, above, table).map(|i| i.id)
     }
 
-    /// The foreign keys that refer to a table's rows: to the table, or to one of which it is a part.
+    /// The enforced foreign keys that refer to a table's rows: to the table, or to one of which it is a part.
     pub fn keys_to_rows(&self, table: &TableDesc) -> Vec<(&TableRef, &ForeignKeyDesc)> {
         let above = self.partition_ancestors(table).into_iter().map(|t| t.id);
-        std::iter::once(table.id).chain(above).flat_map(|id| self.keys_to(id)).collect()
+        std::iter::once(table.id)
+            .chain(above)
+            .flat_map(|id| self.keys_to(id))
+            .filter(|(_, key)| key.enforced)
+            .collect()
+    }
+
+    /// A partition as PostgreSQL 17 has it, with the identities of the tables above. `None` if these have none.
+    pub fn with_shared_identity(&self, table: &TableDesc) -> Option<TableDesc> {
+        let mut shared: Option<TableDesc> = None;
+        for above in self.partition_ancestors(table).into_iter().flat_map(|above| &above.columns) {
+            let Some((at, _)) = above.identity.and_then(|_| table.column_by_name(&above.name)) else {
+                continue;
+            };
+            let own = &mut shared.get_or_insert_with(|| table.clone()).columns[at];
+            (own.identity, own.default) = (above.identity, above.default.clone());
+        }
+        shared
     }
 
     /// Whether all partitions have an index that belongs to one of a partitioned table.
@@ -345,6 +362,7 @@ fn is_alike((a, one): (&TableDesc, &IndexDesc), (b, other): (&TableDesc, &IndexD
         i.storing.iter().map(|c| t.part_name(t.ordinal(*c))).collect()
     };
     one.unique == other.unique
+        && one.excluded == other.excluded
         && one.nulls_equal == other.nulls_equal
         && one.method == other.method
         && one.constraint_oid.is_some() == other.constraint_oid.is_some()

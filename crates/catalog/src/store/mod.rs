@@ -31,6 +31,7 @@ mod draft;
 mod error;
 mod gated;
 mod gated_rights;
+mod gated_tables;
 mod history;
 mod prefetch;
 mod scope;
@@ -446,6 +447,7 @@ impl CatalogStore {
         }
         if stored.cluster < meridian_types::Gate::Sql4.version() {
             gated_rights::refuse_newer_rights(&changes)?;
+            gated_tables::refuse_later_tables(&changes)?;
         }
         if stored.cluster < meridian_types::Gate::Regions4.version() {
             gated::refuse_regional_layout(&changes)?;

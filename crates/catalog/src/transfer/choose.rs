@@ -282,7 +282,7 @@ impl<'a> Chooser<'a> {
             Some((column.name.clone(), column.ty.to_string()))
         };
         let is_same = key.referenced.iter().all(|id| column(old, *id) == column(&there, *id));
-        (is_same && there.unique_on(&key.referenced).is_some()).then_some(there.id)
+        (is_same && there.key_for(key, &key.referenced).is_some()).then_some(there.id)
     }
 
     fn name(&self, id: u32) -> &str {

@@ -268,11 +268,12 @@ impl Renumber<'_> {
             successor.is_none() && dropped_at.is_none(),
             "a table is carried as it is when nothing changes it"
         );
-        let check = |CheckDesc { oid, name, expr, validated }: CheckDesc| CheckDesc {
+        let check = |CheckDesc { oid, name, expr, validated, enforced }: CheckDesc| CheckDesc {
             oid: (self.id)(oid),
             name,
             expr: self.text(expr),
             validated,
+            enforced,
         };
         let key = |key: ForeignKeyDesc| ForeignKeyDesc {
             oid: (self.id)(key.oid),
@@ -287,8 +288,16 @@ impl Renumber<'_> {
                 PartitionKey::Expression { text: self.text(text), ty: self.ty(ty), is_call }
             }
         };
+        let (new_id, mut notes) = (self.of_table(id), self.notes(notes));
+        // The numbers of NOT NULL constraints follow from the table's.
+        for column in &columns {
+            let [old, new] =
+                [id, new_id].map(|table| Part::Constraint(crate::not_null::not_null_oid(table, column.id)));
+            let comment = notes.comments.remove(&old);
+            notes.comments.extend(comment.map(|text| (new, text)));
+        }
         TableDesc {
-            id: self.of_table(id),
+            id: new_id,
             storage: self.of_table(storage),
             schema: self.schema(schema),
             name,
@@ -318,7 +327,7 @@ impl Renumber<'_> {
             }),
             next_column,
             next_index,
-            notes: self.notes(notes),
+            notes,
             version,
             quiet_changes,
             valid_from,
@@ -407,10 +416,10 @@ impl Renumber<'_> {
             }
             TypeKind::Multirange(range) => TypeKind::Multirange(self.of_object(range)),
             TypeKind::Domain(domain) => {
-                let DomainDesc { base, not_null, default, mut checks } = domain;
+                let DomainDesc { base, not_null, not_null_name, default, mut checks } = domain;
                 checks.iter_mut().for_each(|check| check.expr = self.text(std::mem::take(&mut check.expr)));
                 let default = default.map(|text| self.text(text));
-                TypeKind::Domain(DomainDesc { base: self.ty(base), not_null, default, checks })
+                TypeKind::Domain(DomainDesc { base: self.ty(base), not_null, not_null_name, default, checks })
             }
             TypeKind::Composite(CompositeDesc { relation, fields, dropped }) => {
                 TypeKind::Composite(CompositeDesc {
@@ -425,7 +434,8 @@ impl Renumber<'_> {
         // The numbers of a domain's checks follow from its own.
         let renumbered: BTreeMap<u32, u32> = match &after.kind {
             TypeKind::Domain(domain) => {
-                let checks = domain.checks.iter().map(|check| &check.name);
+                let not_null = before.not_null_name();
+                let checks = domain.checks.iter().map(|check| &check.name).chain(&not_null);
                 checks.map(|name| (before.check_oid(name), after.check_oid(name))).collect()
             }
             _ => BTreeMap::new(),

@@ -88,7 +88,7 @@ impl Turn {
 
 /// `true` if a referring column has lost its parent, instead of following it to another key.
 fn is_reset(table: &TableDesc, ordinal: usize, old: &Datum, new: &Datum) -> bool {
-    let mut keys = table.foreign_keys.iter().filter(|key| key.columns.contains(&table.columns[ordinal].id));
+    let mut keys = table.enforced_keys().filter(|key| key.columns.contains(&table.columns[ordinal].id));
     !same_value(old, new)
         && keys.any(|key| new.is_null() || [key.on_delete, key.on_update].contains(&KeyAction::SetDefault))
 }

@@ -184,9 +184,15 @@ impl Carry<'_> {
     /// Checks NOT NULL, and the CHECK constraints that are new.
     async fn check_rows(&self, old: &TableDesc, new: &TableRef, rows: &[TableRow]) -> Result<()> {
         let mut checks = Vec::new();
-        for check in new.checks.iter().filter(|check| old.checks.iter().all(|known| known.oid != check.oid)) {
-            let condition = with_context(self.statement, |ctx| plan_check(ctx, new, &check.expr))?;
-            checks.push(Check { name: check.name.clone(), condition, of_view: false });
+        let is_known = |name: &str| {
+            new.check_named(name).is_some_and(|check| old.checks.iter().any(|known| known.oid == check.oid))
+        };
+        // A virtual column may have got another type, and with it other values.
+        for (name, text) in
+            new.write_checks().into_iter().filter(|(name, _)| new.has_virtual_columns() || !is_known(name))
+        {
+            let condition = with_context(self.statement, |ctx| plan_check(ctx, new, &text))?;
+            checks.push(Check { name, condition, of_view: false });
         }
         let constraints = Constraints::new(new, &checks);
         for rows in rows.chunks(WRITE_ROWS) {

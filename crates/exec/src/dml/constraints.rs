@@ -91,6 +91,9 @@ fn with_row(error: SqlError, stmt: &Statement, table: &TableDesc, row: &[Datum])
     let is_whole = stmt.may_show(table, all.iter().copied());
     let shown: Vec<usize> = all.into_iter().filter(|at| is_whole || stmt.may_show(table, [*at])).collect();
     let value = |at: &usize| {
+        if table.columns[*at].is_virtual {
+            return "virtual".to_owned();
+        }
         if row[*at].is_null() {
             return "null".to_owned();
         }
@@ -161,6 +164,11 @@ fn not_null_violation(stmt: &Statement, table: &TableDesc, column: usize, row: &
 pub(super) fn check_violation(stmt: &Statement, table: &TableDesc, check: &str, row: &[Datum]) -> SqlError {
     if is_unfinished(table, check) {
         return unfinished_change(table);
+    }
+    if let Some((column, _)) =
+        check.strip_prefix(meridian_catalog::NOT_NULL_CHECK).and_then(|name| table.column_by_name(name))
+    {
+        return not_null_violation(stmt, table, column, row);
     }
     if check == POLICY_CHECK {
         // The row is not shown: it may have what the role must not see.

@@ -345,7 +345,21 @@ impl Triggers {
         let none = vec![Datum::Null; width];
         // Rows of ON CONFLICT know more than their table's columns.
         let values = |row: Option<&'_ TableRow>| row.unwrap_or(&none)[..width].to_vec();
-        let row = [values(new), values(old)].concat();
+        let mut row = [values(new), values(old)].concat();
+        if self.table.has_virtual_columns() {
+            let generated = self.generated.get_or_init(|| generated_columns(&stmt.catalog, &self.table));
+            for (ordinal, e) in generated.as_ref().map_err(SqlError::clone)? {
+                for start in [0, width] {
+                    let is_read = planned
+                        .expr
+                        .any(&mut |e| matches!(e, Expr::Column { index, .. } if *index == start + ordinal));
+                    if is_read && self.table.columns[*ordinal].is_virtual {
+                        let value = stmt.ctx().value(e, Row::Values(&row[start..start + width])).await?;
+                        row[start + ordinal] = value;
+                    }
+                }
+            }
+        }
         let value = stmt.ctx().value(&planned.expr, Row::Values(&row)).await?;
         Ok(value.as_bool() == Some(true))
     }

@@ -5,7 +5,7 @@ use meridian_plan::DomainRules;
 
 use super::Scope;
 use super::scalar::Row;
-use crate::context::Ctx;
+use crate::context::{Ctx, Statement};
 
 /// The values that rules are about, each with its own: the value or its elements, and their fields at any depth.
 fn parts<'a>(value: &'a Datum, rules: &'a DomainRules, out: &mut Vec<(&'a Datum, &'a DomainRules)>) {
@@ -36,10 +36,10 @@ impl Scope<'_> {
         let mut all = Vec::new();
         parts(value, rules, &mut all);
         for (value, rules) in all {
-            check_null(value, rules)?;
+            check_null(value, rules, self.stmt)?;
             for (check, condition) in &rules.checks {
                 if self.datum(condition, Row::Values(std::slice::from_ref(value)))?.as_bool() == Some(false) {
-                    return Err(violation(check, rules));
+                    return Err(violation(check, rules, self.stmt));
                 }
             }
         }
@@ -52,11 +52,11 @@ pub(super) async fn check(ctx: Ctx<'_>, value: &Datum, rules: &DomainRules) -> R
     let mut all = Vec::new();
     parts(value, rules, &mut all);
     for (value, rules) in all {
-        check_null(value, rules)?;
+        check_null(value, rules, Some(ctx.stmt))?;
         for (check, condition) in &rules.checks {
             if ctx.value(condition, Row::Values(std::slice::from_ref(value))).await?.as_bool() == Some(false)
             {
-                return Err(violation(check, rules));
+                return Err(violation(check, rules, Some(ctx.stmt)));
             }
         }
     }
@@ -73,16 +73,27 @@ fn name(rules: &DomainRules) -> &str {
     rules.ty.user_type().map_or("", |t| &t.sql_name)
 }
 
-fn check_null(value: &Datum, rules: &DomainRules) -> Result<()> {
+/// Names the domain in the fields of an error. Only a statement knows its schema.
+fn of_domain(error: SqlError, rules: &DomainRules, stmt: Option<&Statement>) -> SqlError {
+    let Some(own) = rules.ty.user_type() else { return error };
+    let schema = stmt.and_then(|stmt| stmt.catalog.schema_by_id(stmt.catalog.schema_of_type(own.oid)?));
+    let error = error.with_data_type(own.name.clone());
+    match schema {
+        Some(schema) => error.with_schema(schema.name.clone()),
+        None => error,
+    }
+}
+
+fn check_null(value: &Datum, rules: &DomainRules, stmt: Option<&Statement>) -> Result<()> {
     if rules.not_null && value.is_null() {
         let message = format!("domain {} does not allow null values", name(rules));
-        return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message));
+        return Err(of_domain(SqlError::new(SqlState::NOT_NULL_VIOLATION, message), rules, stmt));
     }
     Ok(())
 }
 
 #[cold]
-fn violation(check: &str, rules: &DomainRules) -> SqlError {
+fn violation(check: &str, rules: &DomainRules, stmt: Option<&Statement>) -> SqlError {
     let message = format!("value for domain {} violates check constraint \"{check}\"", name(rules));
-    SqlError::new(SqlState::CHECK_VIOLATION, message)
+    of_domain(SqlError::new(SqlState::CHECK_VIOLATION, message), rules, stmt).with_constraint(check)
 }

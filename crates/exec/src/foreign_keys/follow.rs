@@ -276,9 +276,9 @@ pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>)
 /// A write to a table that no statement has written.
 pub(crate) fn nested(stmt: &Statement, table: &TableRef, has_new_rows: bool) -> Result<Modify> {
     let mut checks = Vec::new();
-    for check in table.checks.iter().filter(|_| has_new_rows) {
-        let condition = with_context(stmt, |ctx| plan_check(ctx, table, &check.expr))?;
-        checks.push(Check { name: check.name.clone(), condition, of_view: false });
+    for (name, text) in table.write_checks().into_iter().filter(|_| has_new_rows) {
+        let condition = with_context(stmt, |ctx| plan_check(ctx, table, &text))?;
+        checks.push(Check { name, condition, of_view: false });
     }
     if has_new_rows && let Some(text) = stmt.catalog.partition_condition(table, Reader::Planner)? {
         let condition = with_context(stmt, |ctx| plan_check(ctx, table, &text))?;
@@ -319,6 +319,7 @@ pub(super) async fn broken_by(
     // What is likely to settle it comes first.
     let keys = match side {
         Side::Child => link.without_parent(stmt, side, keys).await?,
+        Side::Parent if link.key().has_period => return Box::pin(link.still_needed(stmt, keys)).await,
         Side::Parent => keys,
     };
     if keys.is_empty() {
@@ -345,6 +346,20 @@ pub(super) fn violation(stmt: &Statement, link: &Link, cause: Cause, key: &[Datu
     if cause == Cause::Referring {
         let detail = format!("{text} is not present in table \"{}\".", parent.name);
         return link.refused(stmt).with_detail(detail);
+    }
+    let action = if cause == Cause::Removed { link.key().on_delete } else { link.key().on_update };
+    // PostgreSQL 18 tells RESTRICT from NO ACTION.
+    if action == KeyAction::Restrict && stmt.eval.postgres_version().is_18() {
+        let message = format!(
+            "update or delete on table \"{}\" violates RESTRICT setting of foreign key constraint \"{}\" on table \"{}\"",
+            parent.name,
+            link.key().name,
+            child.name
+        );
+        return SqlError::new(SqlState::RESTRICT_VIOLATION, message)
+            .with_detail(format!("{text} is referenced from table \"{}\".", child.name))
+            .with_table(stmt.catalog.schema_name(child), child.name.clone())
+            .with_constraint(link.key().name.clone());
     }
     let message = format!(
         "update or delete on table \"{}\" violates foreign key constraint \"{}\" on table \"{}\"",

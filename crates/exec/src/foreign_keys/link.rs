@@ -62,7 +62,7 @@ impl Link {
         let referenced = same_columns(whole, &key.referenced, table);
         let entries = Parents::new(catalog, key, whole, &key.referenced)?;
         Ok(Link {
-            has_regional_entries: entries.has_regions(),
+            has_regional_entries: entries.has_regions() && !key.has_period,
             from: key.columns.iter().map(|c| child.ordinal(*c)).collect(),
             to: referenced.iter().map(|c| table.ordinal(*c)).collect(),
             entries,
@@ -145,6 +145,25 @@ impl Link {
         index.map_or(Ok(Vec::new()), |(unique, ordered)| unique.places(homes, &ordered))
     }
 
+    /// Where the parents lie that may cover the period of a key.
+    pub(super) fn parent_periods(
+        &self,
+        stmt: &Statement,
+        side: Side,
+        values: &[Datum],
+    ) -> Option<(&IndexWriter, &IndexReader, Vec<Datum>)> {
+        self.entries.periods(&self.of_parent(stmt, side, values)?)
+    }
+
+    /// A parent's values in the child's types; `None` where these have no equal ones.
+    pub(super) fn of_child(&self, stmt: &Statement, values: &[Datum]) -> Option<Vec<Datum>> {
+        values
+            .iter()
+            .zip(self.types())
+            .map(|(value, (child, parent))| translate(&stmt.eval, value, parent, child))
+            .collect()
+    }
+
     /// The values in the parent's types; `None` where these have no equal ones.
     fn of_parent(&self, stmt: &Statement, side: Side, values: &[Datum]) -> Option<Vec<Datum>> {
         let mut there = Vec::with_capacity(values.len());
@@ -165,6 +184,9 @@ impl Link {
         side: Side,
         keys: Vec<Vec<Datum>>,
     ) -> Result<Vec<Vec<Datum>>> {
+        if self.key.has_period {
+            return Box::pin(self.uncovered(stmt, side, keys)).await;
+        }
         if self.has_regional_parent() {
             return Box::pin(self.without_regional_parent(stmt, side, keys)).await;
         }

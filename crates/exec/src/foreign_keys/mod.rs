@@ -22,6 +22,7 @@ mod global;
 mod link;
 mod moving;
 mod parents;
+mod period;
 mod referenced;
 mod search;
 mod validation;
@@ -79,7 +80,7 @@ impl Watch {
             return Ok(Watch { own: Vec::new(), pointing: Vec::new(), entries: None, is_checked });
         }
         let link = |child: &TableRef, key| Link::new(catalog, child, key).map(Arc::new);
-        let own = table.foreign_keys.iter().map(|key| link(table, key));
+        let own = table.enforced_keys().map(|key| link(table, key));
         // A partitioned table has no rows that could refer to others; its partitions have the same keys.
         let pointing =
             catalog.keys_to_rows(table).into_iter().filter(|(child, _)| child.partitioning.is_none());
@@ -188,7 +189,7 @@ impl Watch {
         new: &[Datum],
     ) -> Result<Vec<Key>> {
         let mut keys = Vec::new();
-        for link in &self.own {
+        for link in self.own.iter().filter(|link| !link.key().has_period) {
             if let Some(values) = link.reference(stmt, new)?
                 && old.is_none_or(|old| pick(old, link.from()) != values)
             {
@@ -237,7 +238,13 @@ impl Watch {
         for link in self.own.iter().filter(|link| !link.has_regional_parent()) {
             for (_, row) in rows.iter().enumerate().filter(|(at, _)| concerns(link, *at)) {
                 if let Some(values) = link.reference(stmt, row)? {
-                    wanted.push((link.parent_key(stmt, Side::Child, &values)?, link, values));
+                    // A period has no single parent. Without a key, it is looked at when the statement ends.
+                    let key = if link.key().has_period {
+                        None
+                    } else {
+                        link.parent_key(stmt, Side::Child, &values)?
+                    };
+                    wanted.push((key, link, values));
                 }
             }
         }
@@ -287,7 +294,7 @@ async fn gone(stmt: &Statement, link: &Arc<Link>, cause: Cause, mut changes: Vec
     let has_triggers = stmt.catalog.triggers(link.child()).iter().any(|trigger| !trigger.is_of_rows);
     let looks_now = has_triggers || stmt.memory.used() > stmt.memory.least_share();
     // What the statement keeps back is not to be found yet.
-    if !changes.is_empty() && !stmt.writes_apart() && looks_now {
+    if !changes.is_empty() && !stmt.writes_apart() && looks_now && !link.key().has_period {
         changes = follow::referred_to(stmt, &link.finder(stmt)?, link.locking(cause), changes).await?;
     }
     push(stmt, link, cause, changes)

@@ -4,7 +4,7 @@ use meridian_catalog::{CatalogSnapshot, ColumnId, ForeignKeyDesc, PartitionKey, 
 use meridian_datum::{Datum, Result, SqlError};
 use meridian_types::Key;
 
-use crate::table::IndexWriter;
+use crate::table::{IndexReader, IndexWriter};
 
 /// The unique index of a table.
 #[derive(Debug)]
@@ -12,6 +12,8 @@ pub(super) struct Entries {
     unique: IndexWriter,
     /// For each of its columns, which of the constraint's that is.
     order: Vec<usize>,
+    /// Reads the period, in a key WITHOUT OVERLAPS.
+    periods: Option<Box<IndexReader>>,
 }
 
 /// What finds the entry of a parent.
@@ -38,9 +40,17 @@ impl Parents {
         let place = |id| referenced.iter().position(|c| *c == id);
         let Some(partitioning) = &table.partitioning else {
             let unique =
-                table.unique_on(referenced).ok_or_else(|| super::link::broken(key, "its unique index"))?;
+                table.key_for(key, referenced).ok_or_else(|| super::link::broken(key, "its unique index"))?;
             let order = unique.columns.iter().filter_map(|c| place(c.column)).collect();
-            return Ok(Parents::Table(Entries { unique: IndexWriter::new(catalog, table, unique)?, order }));
+            let period = referenced.last().filter(|_| key.has_period);
+            let periods = period
+                .map(|id| IndexReader::new(catalog, table, unique, &[table.ordinal(*id)]).map(Box::new))
+                .transpose()?;
+            return Ok(Parents::Table(Entries {
+                unique: IndexWriter::new(catalog, table, unique)?,
+                order,
+                periods,
+            }));
         };
         let part = |part: &PartitionKey| match part {
             PartitionKey::Column(id) => place(*id),
@@ -72,13 +82,22 @@ impl Parents {
 
     /// The index that would have a parent with these values, and the values in its order.
     pub(super) fn index(&self, values: &[Datum]) -> Option<(&IndexWriter, Vec<Datum>)> {
+        let entries = self.entries(values)?;
+        Some((&entries.unique, entries.order.iter().map(|&at| values[at].clone()).collect()))
+    }
+
+    /// Like [`Self::index`], with the reader of the periods of a key WITHOUT OVERLAPS.
+    pub(super) fn periods(&self, values: &[Datum]) -> Option<(&IndexWriter, &IndexReader, Vec<Datum>)> {
+        let (index, ordered) = self.index(values)?;
+        Some((index, self.entries(values)?.periods.as_deref()?, ordered))
+    }
+
+    fn entries(&self, values: &[Datum]) -> Option<&Entries> {
         match self {
-            Parents::Table(entries) => {
-                Some((&entries.unique, entries.order.iter().map(|&at| values[at].clone()).collect()))
-            }
+            Parents::Table(entries) => Some(entries),
             Parents::Partitions { map, key, below } => {
                 let key: Vec<Datum> = key.iter().map(|&at| values[at].clone()).collect();
-                below[map.find(&key)?].index(values)
+                below[map.find(&key)?].entries(values)
             }
         }
     }

@@ -127,7 +127,8 @@ pub(crate) async fn load_referring(
             let assigned: Vec<usize> = key.columns.iter().map(|id| table.ordinal(*id)).collect();
             let of_update = RowWrite { table, writer, assigned: Some(&assigned) }.needs(stmt);
             // The checks are not bound yet, and a row of a partition may move.
-            let needs_all = !table.checks.is_empty() || table.partition.is_some();
+            let needs_all =
+                !table.checks.is_empty() || table.has_virtual_columns() || table.partition.is_some();
             needed.iter_mut().zip(of_update).for_each(|(needed, more)| *needed |= more || needs_all);
         }
         wanted(table, &needed)

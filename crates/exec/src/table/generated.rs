@@ -17,6 +17,12 @@ impl Generated {
         let mut columns = Vec::new();
         if table.columns.iter().any(|c| c.generated) {
             columns = generated_columns(catalog, table)?;
+            // The place of a virtual column stays NULL, whatever a trigger has put there.
+            for (ordinal, value) in
+                columns.iter_mut().filter(|(ordinal, _)| table.columns[*ordinal].is_virtual)
+            {
+                *value = Expr::null(table.columns[*ordinal].ty.clone());
+            }
         }
         // Rows that are written before a block commits read its new columns as their missing values.
         for (ordinal, column) in

@@ -70,7 +70,8 @@ impl RowConverter {
         let mut eval = EvalContext::new(TimeZone::parse(&successor.time_zone)?, successor.now, 0);
         *eval.date_style = DateStyle::parse(&successor.date_style, DateStyle::default()).unwrap_or_default();
         let exprs = plan_successor(catalog, table, successor, &eval)?;
-        let refuses = successor.table.columns.iter().enumerate().filter(|(_, c)| !c.accepts_null());
+        let refuses =
+            successor.table.columns.iter().enumerate().filter(|(_, c)| !c.nullable || c.refuses_null);
         let key = exprs.values.iter().any(Expr::is_volatile);
         let database =
             catalog.schema_by_id(table.schema).and_then(|schema| catalog.database_by_id(schema.database));
@@ -160,6 +161,12 @@ impl RowConverter {
 
     #[cold]
     fn violates(&self, check: &str, occasion: Occasion) -> SqlError {
+        if let Some((column, _)) = check
+            .strip_prefix(meridian_catalog::NOT_NULL_CHECK)
+            .and_then(|name| self.table().column_by_name(name))
+        {
+            return self.has_null(column, occasion);
+        }
         let table = &self.table().name;
         if check == PARTITION_CHECK {
             let message = match occasion {

@@ -48,6 +48,17 @@ pub(super) fn evaluate(
             if let Some(check) = domain_check(scope.snapshot, oid()) {
                 return Ok(Datum::from(check_def(&check.expr, check.validated, pretty)));
             }
+            if crate::pg_catalog::user_types::domain_not_null(scope.snapshot, oid()).is_some() {
+                return Ok(Datum::from("NOT NULL".to_owned()));
+            }
+            if let Some((_, own)) = scope.snapshot.not_null_by_oid(oid()) {
+                let inherit = if own.no_inherit { " NO INHERIT" } else { "" };
+                let state = validity(own.column.is_never_null(), true);
+                return Ok(Datum::from(format!(
+                    "NOT NULL {}{inherit}{state}",
+                    quote_ident(&own.column.name)
+                )));
+            }
             let found = constraints::by_oid(scope.snapshot, oid());
             Ok(found.map(|(table, kind)| constraint_def(table, &kind, pretty, scope)).into())
         }
@@ -206,18 +217,32 @@ fn constraint_def(table: &TableRef, kind: &Kind<'_>, pretty: Option<Pretty>, sco
             let word = if matches!(kind, Kind::Primary(_)) { "PRIMARY KEY" } else { "UNIQUE" };
             let key: Vec<ColumnId> = index.columns.iter().map(|c| c.column).collect();
             let nulls = if index.nulls_equal { " NULLS NOT DISTINCT" } else { "" };
-            format!("{word}{nulls} ({}){}{}", names(table, &key), include(table, index), deferral(index))
+            let period = if index.is_temporal() { " WITHOUT OVERLAPS" } else { "" };
+            format!(
+                "{word}{nulls} ({}{period}){}{}",
+                names(table, &key),
+                include(table, index),
+                deferral(index)
+            )
         }
         Kind::Exclusion(index, excluded) => {
             exclusion_def(table, index, *excluded, pretty, scope) + deferral(index)
         }
-        Kind::Check(check) if table.inheritable_checks().all(|other| other.oid != check.oid) => {
-            check_def(&check.expr, true, pretty)
-                + " NO INHERIT"
-                + if check.validated { "" } else { " NOT VALID" }
+        Kind::Check(check) => {
+            let is_inherited = table.inheritable_checks().any(|other| other.oid == check.oid);
+            let inherit = if is_inherited { "" } else { " NO INHERIT" };
+            check_def(&check.expr, true, pretty) + inherit + validity(check.validated, check.enforced)
         }
-        Kind::Check(check) => check_def(&check.expr, check.validated, pretty),
         Kind::Foreign { parent, key } => foreign_key_def(table, parent, key, scope),
+    }
+}
+
+/// The last clause of a constraint. NOT ENFORCED implies NOT VALID.
+fn validity(validated: bool, enforced: bool) -> &'static str {
+    match (validated, enforced) {
+        (_, false) => " NOT ENFORCED",
+        (false, true) => " NOT VALID",
+        (true, true) => "",
     }
 }
 
@@ -257,7 +282,12 @@ fn foreign_key_def(table: &TableRef, parent: &TableRef, key: &ForeignKeyDesc, sc
     if !is_visible(&RelationRef::Table(parent), scope) {
         target = format!("{}.{target}", quote_ident(scope.snapshot.schema_name(parent)));
     }
-    let (from, to) = (names(table, &key.columns), names(parent, &key.referenced));
+    let list = |table: &TableDesc, columns: &[ColumnId]| match columns.split_last().filter(|_| key.has_period)
+    {
+        Some((period, others)) => format!("{}, PERIOD {}", names(table, others), names(table, &[*period])),
+        None => names(table, columns),
+    };
+    let (from, to) = (list(table, &key.columns), list(parent, &key.referenced));
     let mut out = format!("FOREIGN KEY ({from}) REFERENCES {target}({to})");
     if key.matching == Matching::Full {
         out.push_str(" MATCH FULL");
@@ -275,10 +305,7 @@ fn foreign_key_def(table: &TableRef, parent: &TableRef, key: &ForeignKeyDesc, sc
         Timing::Deferrable => " DEFERRABLE",
         Timing::Deferred => " DEFERRABLE INITIALLY DEFERRED",
     });
-    if !key.validated {
-        out.push_str(" NOT VALID");
-    }
-    out
+    out + validity(key.validated, key.enforced)
 }
 
 /// The sequence that goes with a column: that of `serial`, of an identity, or one that says OWNED BY.

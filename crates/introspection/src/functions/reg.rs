@@ -439,7 +439,7 @@ impl Names<'_> {
         let mut schemas = schemas.into_iter().filter_map(|s| self.snapshot.schema(database.id, s));
         Ok(schemas.find_map(|s| {
             let plain = self.type_oids(s.id, name).map(|(oid, array)| if base == text { oid } else { array });
-            plain.or_else(|| Some(self.type_oids(s.id, name.strip_prefix('_')?)?.1))
+            plain.or_else(|| Some(self.type_oids(s.id, self.snapshot.array_element_name(s.id, name)?)?.1))
         }))
     }
 

@@ -135,7 +135,7 @@ fn push_column(rows: &mut Maker, ctx: Context<'_>, c: &Column<'_>) {
         text(c.name),
         int(c.number),
         default.filter(|_| !is_generated).map_or(Datum::Null, &shown),
-        yes_no(c.desc.is_none_or(|d| d.nullable) && !refuses_null(ctx, c.ty)),
+        yes_no(c.desc.is_none_or(|d| !d.has_not_null()) && !refuses_null(ctx, c.ty)),
         shape.name,
         shape.length,
         shape.octets,

@@ -1,5 +1,6 @@
 //! Keys, foreign keys and checks.
 
+use meridian_catalog::NotNullConstraint;
 use meridian_catalog::{Matching, Timing, VirtualTable};
 use meridian_datum::Datum;
 
@@ -7,7 +8,7 @@ use super::{catalog, schema_of};
 use crate::functions::{check_def, shown_text};
 use crate::pg_catalog::constraints::Kind;
 use crate::pg_catalog::maker::{Maker, int, text, yes_no};
-use crate::pg_catalog::relations::columns;
+
 use crate::pg_catalog::{Context, Rows, constraints};
 
 /// A constraint as these views see it; PostgreSQL 15 shows NOT NULL as a check without name of its own.
@@ -20,6 +21,7 @@ struct Shown<'a> {
     timing: Timing,
     /// Of a UNIQUE constraint.
     nulls_distinct: Datum,
+    enforced: bool,
 }
 
 fn clause(ctx: Context<'_>, condition: &str) -> String {
@@ -40,6 +42,11 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
                 Kind::Foreign { .. } => ("FOREIGN KEY", None),
             };
             let timing = c.kind.timing();
+            let enforced = match &c.kind {
+                Kind::Check(check) => check.enforced,
+                Kind::Foreign { key, .. } => key.enforced,
+                _ => true,
+            };
             let nulls_distinct =
                 if let Kind::Unique(i) = c.kind { yes_no(!i.nulls_equal) } else { Datum::Null };
             out.push(Shown {
@@ -50,10 +57,14 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
                 clause,
                 timing,
                 nulls_distinct,
+                enforced,
             });
         }
-        for c in columns(t).filter(|c| !c.nullable) {
-            let name = format!("{}_{}_{}_not_null", schema.id.oid(), t.id.oid(), t.attnum(c.id));
+        for NotNullConstraint { name, column: c, .. } in t.not_nulls() {
+            let name = match ctx.scope.session.postgres_version().is_18() {
+                true => name,
+                false => format!("{}_{}_{}_not_null", schema.id.oid(), t.id.oid(), t.attnum(c.id)),
+            };
             let clause = Some(format!("{} IS NOT NULL", c.name));
             let (word, timing, nulls_distinct) = ("CHECK", Timing::Immediate, Datum::Null);
             out.push(Shown {
@@ -64,6 +75,7 @@ fn shown(ctx: Context<'_>) -> Vec<Shown<'_>> {
                 clause,
                 timing,
                 nulls_distinct,
+                enforced: true,
             });
         }
     }
@@ -87,7 +99,7 @@ pub(super) fn table_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows 
             text(s.word),
             yes_no(s.timing != Timing::Immediate),
             yes_no(s.timing == Timing::Deferred),
-            yes_no(true),
+            yes_no(s.enforced),
             s.nulls_distinct,
         ]);
     }
@@ -100,6 +112,9 @@ pub(super) fn check_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows 
         if let Some(clause) = s.clause {
             rows.push([catalog(ctx), text(s.schema), text(s.name), text(clause)]);
         }
+    }
+    for (desc, name) in crate::pg_catalog::user_types::domain_not_nulls(ctx) {
+        rows.push([catalog(ctx), schema_of(ctx, &desc.head), text(name), text("VALUE IS NOT NULL")]);
     }
     for (head, domain) in super::types::all_domains(ctx) {
         for check in &domain.checks {
@@ -128,7 +143,7 @@ pub(super) fn key_column_usage(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             for (at, id) in c.kind.columns(t).into_iter().enumerate() {
                 let in_parent = match &c.kind {
                     Kind::Foreign { parent, key } => {
-                        let index = parent.unique_on(&key.referenced);
+                        let index = parent.key_for(key, &key.referenced);
                         let key =
                             index.and_then(|i| i.columns.iter().position(|k| k.column == key.referenced[at]));
                         key.map_or(Datum::Null, |position| int(position + 1))
@@ -159,6 +174,18 @@ pub(super) fn constraint_column_usage(ctx: Context<'_>, table: &VirtualTable) ->
         "table_catalog table_schema table_name column_name constraint_catalog constraint_schema constraint_name",
     );
     for (t, schema) in ctx.tables() {
+        for own in constraints::not_nulls(ctx, t) {
+            let (place, column) = (text(&*schema.name), text(&*own.column.name));
+            rows.push([
+                catalog(ctx),
+                place.clone(),
+                text(&*t.name),
+                column,
+                catalog(ctx),
+                place,
+                text(own.name),
+            ]);
+        }
         for c in constraints::of(ctx.scope.snapshot, t) {
             let (target, ids) = match &c.kind {
                 Kind::Foreign { parent, key } => (*parent, key.referenced.clone()),
@@ -217,7 +244,7 @@ pub(super) fn referential_constraints(ctx: Context<'_>, table: &VirtualTable) ->
     for (t, schema) in ctx.tables() {
         for c in constraints::of(ctx.scope.snapshot, t) {
             let Kind::Foreign { parent, key } = c.kind else { continue };
-            let unique = parent.unique_on(&key.referenced).filter(|i| i.constraint_oid.is_some());
+            let unique = parent.key_for(&key, &key.referenced).filter(|i| i.constraint_oid.is_some());
             rows.push([
                 catalog(ctx),
                 text(&*schema.name),

@@ -46,6 +46,10 @@ pub(super) fn domain_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows
         "constraint_catalog constraint_schema constraint_name domain_catalog domain_schema domain_name is_deferrable \
          initially_deferred",
     );
+    for (desc, name) in user_types::domain_not_nulls(ctx) {
+        let (schema, no, of) = (schema_of(ctx, &desc.head), yes_no(false), text(&*desc.head.name));
+        rows.push([catalog(ctx), schema.clone(), text(name), catalog(ctx), schema, of, no.clone(), no]);
+    }
     for (head, domain) in all_domains(ctx) {
         for check in &domain.checks {
             let (schema, no) = (schema_of(ctx, head), yes_no(false));

@@ -5,11 +5,12 @@ use std::borrow::Cow;
 use meridian_catalog::objects::is_listed;
 use meridian_catalog::{
     CatalogSnapshot, CheckDesc, ColumnId, Excluded, ForeignKeyDesc, IndexDesc, Interleave, KeyAction,
-    Matching, TableRef, Timing, VirtualTable, interleave_name, interleave_oid, primary_key_oid,
+    Matching, NotNullConstraint, TableRef, Timing, VirtualTable, interleave_name, interleave_oid,
+    primary_key_oid,
 };
 use meridian_datum::{DataType, Datum};
 
-use super::maker::{Maker, flag, ints, oid, text};
+use super::maker::{Maker, flag, int, ints, oid, text};
 use super::{Context, Rows};
 use crate::built_in::operators;
 
@@ -73,7 +74,7 @@ impl Kind<'_> {
 pub(crate) fn of<'a>(snapshot: &'a CatalogSnapshot, table: &'a TableRef) -> Vec<Constraint<'a>> {
     let mut out = Vec::new();
     for index in table.all_indexes().filter(|i| is_listed(table, i)) {
-        let primary = table.is_key(index);
+        let primary = table.is_primary_key(index);
         let oid = match (index.constraint_oid, primary) {
             (Some(oid), _) => oid,
             (None, true) => primary_key_oid(table),
@@ -81,7 +82,7 @@ pub(crate) fn of<'a>(snapshot: &'a CatalogSnapshot, table: &'a TableRef) -> Vec<
         };
         let kind = match index.excluded {
             _ if primary => Kind::Primary(index),
-            None | Some(Excluded::Duplicate(_)) => Kind::Unique(index),
+            None | Some(Excluded::Duplicate(_) | Excluded::Temporal { .. }) => Kind::Unique(index),
             Some(excluded) => Kind::Exclusion(index, excluded),
         };
         out.push(Constraint { oid, name: index.name.clone(), kind });
@@ -129,6 +130,8 @@ fn of_interleave(table: &TableRef, parent: &TableRef, i: Interleave) -> ForeignK
         set_columns: Vec::new(),
         timing: Timing::Immediate,
         validated: true,
+        enforced: true,
+        has_period: false,
     }
 }
 
@@ -169,7 +172,7 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         table,
         "oid conname connamespace contype condeferrable condeferred convalidated conrelid conindid confrelid \
          confupdtype confdeltype confmatchtype conislocal connoinherit conkey confkey conpfeqop conppeqop conffeqop \
-         confdelsetcols conbin conexclop",
+         confdelsetcols conbin conexclop conenforced conperiod",
     );
     let numbers = |of: &meridian_catalog::TableDesc, ids: &[ColumnId]| {
         if ids.is_empty() {
@@ -183,21 +186,25 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             let (mut update, mut delete, mut matching) = (" ", " ", " ");
             let (mut referenced, mut condition, mut set) = (Datum::Null, Datum::Null, Datum::Null);
             let mut equal = [Datum::Null, Datum::Null, Datum::Null];
-            let mut exclusive = Datum::Null;
+            let (mut exclusive, mut enforced, mut has_period) = (Datum::Null, true, false);
             match &c.kind {
-                Kind::Primary(i) | Kind::Unique(i) => index = i.oid,
-                Kind::Exclusion(i, excluded) => {
-                    index = i.oid;
-                    let types = i.columns.iter().map(|c| t.part_type(t.ordinal(c.column)));
-                    let operator = |(at, ty)| operator_of(excluded.operator(at, i.columns.len()), ty, ty);
-                    exclusive = ints(DataType::Oid, types.enumerate().map(operator));
+                Kind::Primary(i) | Kind::Unique(i) | Kind::Exclusion(i, _) => {
+                    (index, has_period) = (i.oid, i.is_temporal());
+                    if let Some(excluded) =
+                        i.excluded.filter(|excluded| !matches!(excluded, Excluded::Duplicate(_)))
+                    {
+                        let types = i.columns.iter().map(|c| t.part_type(t.ordinal(c.column)));
+                        let operator = |(at, ty)| operator_of(excluded.operator(at, i.columns.len()), ty, ty);
+                        exclusive = ints(DataType::Oid, types.enumerate().map(operator));
+                    }
                 }
                 Kind::Check(check) => {
-                    validated = check.validated;
+                    (validated, enforced) = (check.validated, check.enforced);
                     condition = text(&*check.expr);
                 }
                 Kind::Foreign { parent, key } => {
-                    index = parent.unique_on(&key.referenced).map_or(0, |i| i.oid);
+                    index = parent.key_for(key, &key.referenced).map_or(0, |i| i.oid);
+                    (enforced, has_period) = (key.enforced, key.has_period);
                     (parent_oid, validated) = (parent.id.oid(), key.validated);
                     (update, delete) = (action_letter(key.on_update), action_letter(key.on_delete));
                     matching = if key.matching == Matching::Full { "f" } else { "s" };
@@ -243,6 +250,44 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 set,
                 condition,
                 exclusive,
+                flag(enforced),
+                flag(has_period),
+            ]);
+        }
+    }
+    let mut rows = rows.finish();
+    rows.extend(not_null_rows(ctx, table));
+    rows
+}
+
+/// A table's NOT NULL constraints as the catalog lists them, which it does since PostgreSQL 18.
+pub(crate) fn not_nulls<'t>(ctx: Context<'_>, table: &'t TableRef) -> Vec<NotNullConstraint<'t>> {
+    if ctx.scope.session.postgres_version().is_18() { table.not_nulls() } else { Vec::new() }
+}
+
+fn not_null_rows(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(
+        table,
+        "oid conname connamespace contype convalidated conrelid confupdtype confdeltype confmatchtype conislocal \
+             coninhcount connoinherit conkey",
+    );
+    for (t, schema) in ctx.tables() {
+        for own in not_nulls(ctx, t) {
+            let sources = ctx.scope.snapshot.not_null_sources(t, &own.column.name);
+            rows.push([
+                oid(own.oid),
+                text(&*own.name),
+                oid(schema.id.oid()),
+                text("n"),
+                flag(own.column.is_never_null()),
+                oid(t.id.oid()),
+                text(" "),
+                text(" "),
+                text(" "),
+                flag(sources == 0 || !own.is_only_inherited),
+                int(sources),
+                flag(own.no_inherit),
+                ints(DataType::Int2, [i64::from(t.attnum(own.column.id))]),
             ]);
         }
     }

@@ -144,7 +144,9 @@ pub(super) fn row_types(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (id, name, SchemaId(schema), owner) in all {
         let array = id | row_type::ARRAY;
         let own = (id, name.clone(), ["c", "C"], [id, 0, array], super::user_types::OF_ROWS);
-        let over = (array, format!("_{name}"), ["b", "A"], [0, id, 0], super::user_types::OF_ARRAYS);
+        let array_name =
+            ctx.scope.snapshot.array_type_name(SchemaId(schema), name, ctx.scope.session.postgres_version());
+        let over = (array, array_name, ["b", "A"], [0, id, 0], super::user_types::OF_ARRAYS);
         for (id, name, [kind, category], [relation, element, array], functions) in [own, over] {
             let [input, output, receive, send, analyze, subscript] = functions.map(oid);
             rows.push([

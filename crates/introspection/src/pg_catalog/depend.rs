@@ -192,6 +192,9 @@ impl Graph<'_> {
         }
         listed(t).for_each(|index| self.index(t, index));
         constraints::of(snapshot, t).iter().for_each(|c| self.constraint(t, c));
+        for own in constraints::not_nulls(self.ctx, t) {
+            self.add((CONSTRAINT, own.oid, 0), column(t, own.column.id), AUTO);
+        }
         self.triggers(t);
         for policy in &t.notes.security.policies {
             self.add((POLICY, policy.oid, 0), whole, AUTO);
@@ -241,7 +244,7 @@ impl Graph<'_> {
         }
         if let Kind::Foreign { parent, key } = &c.kind {
             key.referenced.iter().for_each(|id| self.add(own, column(parent, *id), NORMAL));
-            if let Some(index) = parent.unique_on(&key.referenced) {
+            if let Some(index) = parent.key_for(key, &key.referenced) {
                 self.add(own, relation(index.oid), NORMAL);
             }
         }
@@ -320,6 +323,9 @@ impl Graph<'_> {
         self.collated(array, collation);
         for check in ty.domain().into_iter().flat_map(|domain| &domain.checks) {
             self.add((CONSTRAINT, ty.check_oid(&check.name), 0), own, AUTO);
+        }
+        if let Some(name) = ty.not_null_name().filter(|_| self.ctx.scope.session.postgres_version().is_18()) {
+            self.add((CONSTRAINT, ty.check_oid(&name), 0), own, AUTO);
         }
         let Some(fields) = ty.relation() else { return };
         self.add(relation(fields), own, INTERNAL);

@@ -98,7 +98,15 @@ pub(crate) fn part(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<St
                 let name = all.into_iter().find(|c| c.oid == id).map_or_else(String::new, |c| c.name);
                 format!("constraint {name} on {} {}", t.kind(), t.name)
             }
-            None => format!("constraint {}", domain_check(snapshot, id)?.name),
+            None => match snapshot.not_null_by_oid(id) {
+                Some((t, own)) => format!("constraint {} on {} {}", own.name, t.kind(), t.name),
+                None => format!(
+                    "constraint {}",
+                    domain_check(snapshot, id)
+                        .map(|check| check.name.clone())
+                        .or_else(|| super::user_types::domain_not_null(snapshot, id))?
+                ),
+            },
         },
         DEFAULT => tables.find_map(|t| {
             let column = columns(t).find(|c| default_oid(t.id.into(), c.id) == id)?;

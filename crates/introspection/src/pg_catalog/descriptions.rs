@@ -171,8 +171,13 @@ fn of_class(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<&str> {
         NAMESPACE => snapshot.schema_by_id(SchemaId(id)).and_then(|s| of_schema(&s.name, &s.notes)),
         CONSTRAINT => match constraints::by_oid(snapshot, id) {
             Some((table, _)) => comment(&table.notes, Part::Constraint(id)),
-            // That of a domain.
-            None => snapshot.objects_with(id).find_map(|o| comment(&o.head().notes, Part::Constraint(id))),
+            // That of a domain, or a NOT NULL constraint.
+            None => {
+                let notes = snapshot.objects_with(id).map(|o| &o.head().notes);
+                notes
+                    .chain(snapshot.tables_with(id).map(|t| &t.notes))
+                    .find_map(|notes| comment(notes, Part::Constraint(id)))
+            }
         },
         TRIGGER => snapshot.tables_with(id).find_map(|t| comment(&t.notes, Part::Trigger(id))),
         POLICY => snapshot.tables_with(id).find_map(|t| comment(&t.notes, Part::Policy(id))),

@@ -36,10 +36,10 @@ impl Focus<'_> {
 
 /// The entries of the directory under which a name may stand.
 fn entries_of(name: &str) -> impl Iterator<Item = u32> {
-    let element_type = name.strip_prefix('_').map(of_name);
+    let element_types: Vec<u32> = meridian_catalog::element_names(name).map(of_name).collect();
     // `information_schema` names NOT NULL constraints `schema_table_column_not_null`, with oids.
     let table = name.strip_suffix("_not_null").and_then(|oids| oids.split('_').nth(1)?.parse().ok());
-    [Some(of_name(name)), element_type, table, routine_of(name)].into_iter().flatten()
+    [Some(of_name(name)), table, routine_of(name)].into_iter().flatten().chain(element_types)
 }
 
 /// The oid in the name by which `information_schema` tells routines apart.

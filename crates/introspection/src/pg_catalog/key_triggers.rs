@@ -41,9 +41,12 @@ impl KeyTrigger<'_> {
     }
 }
 
-/// The triggers of a constraint of `table`; none unless it is a foreign key.
+/// The triggers of a constraint of `table`; none unless it is an enforced foreign key.
 pub(super) fn of_key<'a>(ctx: Context<'_>, table: &'a TableRef, c: &Constraint<'a>) -> Vec<KeyTrigger<'a>> {
     let Kind::Foreign { parent, key } = &c.kind else { return Vec::new() };
+    if !key.enforced {
+        return Vec::new();
+    }
     let (parent, oids): (&'a TableRef, _) = (*parent, key_trigger_oids(c.oid));
     let above = partitions::parent_of(ctx, table, c).map(key_trigger_oids);
     let check = |(event, at): (TriggerEvent, usize)| KeyTrigger {
@@ -101,7 +104,7 @@ pub(super) fn pg_trigger(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                     letter(if trigger.table.notes.skips_keys { 'D' } else { 'O' }),
                     flag(true),
                     oid(trigger.other.id.0),
-                    oid(parent.unique_on(&key.referenced).map_or(0, |index| index.oid)),
+                    oid(parent.key_for(key, &key.referenced).map_or(0, |index| index.oid)),
                     oid(c.oid),
                     flag(trigger.timing != Timing::Immediate),
                     flag(trigger.timing == Timing::Deferred),

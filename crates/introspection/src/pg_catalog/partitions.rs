@@ -165,12 +165,11 @@ pub(super) fn parent_of(ctx: Context<'_>, table: &TableRef, c: &Constraint<'_>) 
     let snapshot = ctx.scope.snapshot;
     let parent = snapshot.partitioned_parent(table)?;
     match &c.kind {
-        Kind::Primary(index) | Kind::Unique(index) => {
+        Kind::Primary(index) | Kind::Unique(index) | Kind::Exclusion(index, _) => {
             let (_, whole) = snapshot.index_of_parent(table, index.id)?;
             constraints::of(snapshot, parent).into_iter().find(|p| p.name == whole.name).map(|p| p.oid)
         }
-        // Partitioned tables have none.
-        Kind::Exclusion(..) => None,
+
         Kind::Check(check) => parent.checks.iter().any(|p| p.name == check.name).then_some(0),
         Kind::Foreign { key, .. } => {
             let names = |t: &TableDesc, ids: &[ColumnId]| -> Vec<String> {

@@ -67,11 +67,11 @@ fn options(parameters: &[(String, String)]) -> Datum {
 fn has_foreign_keys(snapshot: &CatalogSnapshot, table: &TableDesc) -> bool {
     let is_key = |r: &Reference| {
         let is_interleaved = |child: &TableRef| child.interleave.is_some_and(|i| i.parent == table.id);
-        snapshot
-            .table(TableId(r.from.0.0))
-            .is_some_and(|child| is_interleaved(child) || matches!(r.from.1, Part::Constraint(_)))
+        snapshot.table(TableId(r.from.0.0)).is_some_and(|child| {
+            is_interleaved(child) || child.enforced_keys().any(|key| r.from.1 == Part::Constraint(key.oid))
+        })
     };
-    !table.foreign_keys.is_empty()
+    table.enforced_keys().next().is_some()
         || table.interleave.is_some()
         || snapshot.users(table.id.into()).iter().any(is_key)
 }
@@ -212,6 +212,10 @@ fn storage_of(ty: &DataType) -> (bool, char, char) {
 }
 
 pub(super) fn push_attribute(rows: &mut Maker, relation: u32, a: &Attribute<'_>) {
+    push_column(rows, relation, a, false);
+}
+
+fn push_column(rows: &mut Maker, relation: u32, a: &Attribute<'_>, is_virtual: bool) {
     let is_array = matches!(a.ty, DataType::Array(_));
     let (by_value, align, storage) = storage_of(a.ty);
     rows.push([
@@ -236,10 +240,27 @@ pub(super) fn push_attribute(rows: &mut Maker, relation: u32, a: &Attribute<'_>)
             Some(Identity::Always) => 'a',
             Some(Identity::ByDefault) => 'd',
         }),
-        text(if a.generated { "s" } else { "" }),
+        text(match (a.generated, is_virtual) {
+            (false, _) => "",
+            (true, false) => "s",
+            (true, true) => "v",
+        }),
         flag(true),
         oid(collation_of(a.ty)),
     ]);
+}
+
+/// The identity of a column. Since PostgreSQL 17, a partition has that of the table above.
+pub(crate) fn identity_of(
+    ctx: Context<'_>,
+    table: &meridian_catalog::TableDesc,
+    column: &ColumnDesc,
+) -> Option<Identity> {
+    if table.partition.is_none() || !ctx.scope.session.postgres_version().is_18() {
+        return column.identity;
+    }
+    let mut above = ctx.scope.snapshot.partition_ancestors(table).into_iter().rev();
+    above.find_map(|above| above.visible_column(&column.name)?.identity).or(column.identity)
 }
 
 /// An array of the one value, in text.
@@ -259,13 +280,13 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 name: &c.name,
                 ty: &c.ty,
                 number: i64::from(t.attnum(c.id)),
-                not_null: !c.nullable && !c.hidden,
+                not_null: c.has_not_null() && !c.hidden,
                 has_default: shown_default(c).is_some() && !c.hidden,
                 missing: c.missing.as_ref(),
-                identity: c.identity,
+                identity: identity_of(ctx, t, c),
                 generated: c.generated,
             };
-            push_attribute(&mut rows, t.id.oid(), &attribute);
+            push_column(&mut rows, t.id.oid(), &attribute, c.is_virtual);
         }
         for i in listed(t) {
             let ids = i.columns.iter().map(|c| c.column).chain(i.storing.iter().copied());
@@ -430,7 +451,7 @@ fn index_row(ctx: Context<'_>, rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
         int(i.columns.len() + i.storing.len()),
         int(i.columns.len()),
         flag(i.is_shown_unique()),
-        flag(t.is_key(i)),
+        flag(t.is_primary_key(i)),
         flag(i.timing() == meridian_catalog::Timing::Immediate),
         flag(i.state == IndexState::Public),
         flag(i.state != IndexState::DeleteOnly),
@@ -448,7 +469,7 @@ fn index_row(ctx: Context<'_>, rows: &mut Maker, t: &TableRef, i: &IndexDesc) {
         i.predicate.as_deref().map_or(Datum::Null, text),
         has(Hint::Clustered),
         has(Hint::Identity),
-        flag(i.excluded.is_some() && !i.is_shown_unique()),
+        flag(i.is_temporal() || i.excluded.is_some() && !i.is_shown_unique()),
         flag(i.nulls_equal),
     ]);
 }

@@ -91,7 +91,11 @@ pub(super) fn pg_type(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         };
         let array = Row {
             oid: desc.array_oid,
-            name: format!("_{}", head.name),
+            name: ctx.scope.snapshot.array_type_name(
+                head.schema,
+                &head.name,
+                ctx.scope.session.postgres_version(),
+            ),
             head,
             len: -1,
             by_value: false,
@@ -262,6 +266,20 @@ fn domain_checks(ctx: Context<'_>) -> impl Iterator<Item = (u32, &TypeDesc, &Dom
     })
 }
 
+/// The domains that are NOT NULL with the names of those constraints, which the catalog lists since PostgreSQL 17.
+pub(crate) fn domain_not_nulls(ctx: Context<'_>) -> impl Iterator<Item = (&TypeDesc, String)> {
+    let are_listed = ctx.scope.session.postgres_version().is_18();
+    types_of(ctx).filter(move |_| are_listed).filter_map(|desc| Some((desc, desc.not_null_name()?)))
+}
+
+/// The name of a domain's NOT NULL constraint with this oid.
+pub(crate) fn domain_not_null(snapshot: &CatalogSnapshot, oid: u32) -> Option<String> {
+    snapshot.objects_with(oid).find_map(|object| match object {
+        Object::Type(desc) => desc.not_null_name().filter(|name| desc.check_oid(name) == oid),
+        _ => None,
+    })
+}
+
 /// The check of a domain with this oid.
 pub(crate) fn domain_check(snapshot: &CatalogSnapshot, oid: u32) -> Option<&DomainCheck> {
     snapshot.objects_with(oid).find_map(|object| match object {
@@ -289,6 +307,23 @@ pub(super) fn domain_constraints(ctx: Context<'_>, table: &VirtualTable) -> Rows
             text(" "),
             flag(true),
             text(&*check.expr),
+        ]);
+    }
+    for (desc, name) in domain_not_nulls(ctx) {
+        let (schema, blank) = (oid(desc.head.schema.oid()), || text(" "));
+        let (id, of) = (oid(desc.check_oid(&name)), oid(desc.head.id.oid()));
+        rows.push([
+            id,
+            text(name),
+            schema,
+            text("n"),
+            flag(true),
+            of,
+            blank(),
+            blank(),
+            blank(),
+            flag(true),
+            Datum::Null,
         ]);
     }
     rows.finish()

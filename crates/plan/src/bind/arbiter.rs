@@ -45,7 +45,9 @@ impl Binder<'_> {
         }
         let mut found = Vec::new();
         // A deferrable constraint is found, too, and refused for what it is.
-        for index in table.all_indexes().filter(|i| i.is_shown_unique() && i.state != IndexState::DeleteOnly)
+        for index in table
+            .all_indexes()
+            .filter(|i| i.is_shown_unique() && !i.is_temporal() && i.state != IndexState::DeleteOnly)
         {
             for wanted in &readings {
                 if !table.is_scaffold_index(index.id) && self.is_meant(row, index, wanted)? {

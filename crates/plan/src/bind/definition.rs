@@ -9,6 +9,7 @@ use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
+use super::virtual_column::VirtualColumns;
 use super::{At, Binder};
 use crate::ddl::{NewCheck, NewColumn, NewForeignKey, NewIndex};
 use crate::expr::Expr;
@@ -28,6 +29,8 @@ pub(super) struct Definition {
     /// The unique keys so far, the primary one first, to which foreign keys of the table itself can refer.
     pub(super) keys: Vec<Vec<usize>>,
     pub(super) has_primary: bool,
+    /// The keys WITHOUT OVERLAPS so far.
+    pub(super) temporal_keys: Vec<TemporalKey>,
     pub(super) is_temporary: bool,
     /// The default collation of the table's database.
     pub(super) collation: Option<meridian_catalog::collation::Collation>,
@@ -40,6 +43,16 @@ pub(super) struct Definition {
     pub(super) lineage: Lineage,
     /// Hints about new columns and checks.
     pub(super) hints: Vec<(NamedPart, Hint, String)>,
+}
+
+/// A primary key or unique constraint WITHOUT OVERLAPS.
+#[derive(Clone, Debug)]
+pub(super) struct TemporalKey {
+    pub(super) name: String,
+    /// Ordinals. The last is the period.
+    pub(super) columns: Vec<usize>,
+    pub(super) is_primary: bool,
+    pub(super) is_deferrable: bool,
 }
 
 impl Definition {
@@ -55,6 +68,7 @@ impl Definition {
     /// Frees the name of a dropped index or constraint for later actions of the statement.
     pub(super) fn free_relation(&mut self, name: &str) {
         self.taken.free(name);
+        self.temporal_keys.retain(|key| key.name != name);
         self.constraints.retain(|taken| taken != name);
     }
 }
@@ -107,6 +121,8 @@ impl Binder<'_> {
             default: None,
             identity: None,
             generated: false,
+            is_virtual: false,
+            not_null: None,
             missing: None,
             hidden: false,
         };
@@ -128,7 +144,7 @@ impl Binder<'_> {
         let used = condition.cols();
         let ordinals = (0..cols.len()).filter(|i| used.contains(cols[*i])).collect();
         let lowered = Lowerer::new(self.ctx.snapshot).expr_over(&condition, &cols)?;
-        Ok((lowered, ordinals))
+        Ok((VirtualColumns::of_definition(self.ctx.snapshot, d)?.expanded(lowered), ordinals))
     }
 }
 
@@ -159,10 +175,12 @@ pub(super) fn new_columns(table: &TableDesc) -> Vec<NewColumn> {
         .map(|c| NewColumn {
             name: c.name.clone(),
             ty: c.ty.clone(),
-            nullable: c.nullable,
+            nullable: !c.is_never_null(),
+            not_null: c.not_null.clone(),
             default: c.default.clone(),
             identity: c.identity,
             generated: c.generated,
+            is_virtual: c.is_virtual,
             hidden: c.hidden,
             collation: table.collation(c.id),
             sequence: None,
@@ -177,6 +195,7 @@ pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> De
     let checks = table.checks.iter().map(|c| c.name.clone());
     let constraints = checks
         .chain(table.foreign_keys.iter().map(|k| k.name.clone()))
+        .chain(table.columns.iter().filter_map(|c| c.not_null.as_ref()?.name.clone()))
         .chain(table.all_indexes().filter(|i| i.constraint_oid.is_some()).map(|i| i.name.clone()))
         .collect();
     let schema = snapshot.schema_name(table).to_owned();
@@ -188,6 +207,7 @@ pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> De
         constraints,
         keys,
         has_primary,
+        temporal_keys: temporal_keys(table),
         is_temporary: table.id.is_temporary(),
         lineage: table.notes.lineage.clone(),
         collation: snapshot.default_collation(table.schema),
@@ -205,4 +225,16 @@ pub(super) fn unique_keys(table: &TableDesc) -> (Vec<Vec<usize>>, bool) {
     let others = table.all_indexes().filter(|i| table.is_named(i) && !table.is_key(i));
     let keys = key.into_iter().chain(others).filter(is_key).map(|i| table.index_ordinals(i)).collect();
     (keys, key.is_some_and(|key| key.constraint_oid.is_some()))
+}
+
+pub(super) fn temporal_keys(table: &TableDesc) -> Vec<TemporalKey> {
+    let key = |index: &IndexDesc| TemporalKey {
+        name: index.name.clone(),
+        columns: table.index_ordinals(index),
+        is_primary: table.is_primary_key(index),
+        is_deferrable: index.timing() != meridian_catalog::Timing::Immediate,
+    };
+    let is_ready =
+        |index: &&IndexDesc| index.is_temporal() && index.state == meridian_catalog::IndexState::Public;
+    table.indexes.iter().filter(is_ready).map(key).collect()
 }

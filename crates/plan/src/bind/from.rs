@@ -267,12 +267,13 @@ impl Binder<'_> {
         schema: Option<Arc<str>>,
         alias: Option<&ast::TableAlias>,
     ) -> Result<FromItem> {
-        let mut columns = table_columns(table, &get.cols);
+        let cols = get.cols.clone();
+        let rel = self.guarded(table, Rel::Get(Box::new(get)), &cols)?;
+        let (rel, cols) = self.with_virtual_columns(table, rel, &cols)?;
+        let mut columns = table_columns(table, &cols);
         let key = table.key_ordinals();
         let witness = key.first().map(|o| columns[*o].expr.clone());
         columns.push(tableoid(table.id.oid(), witness));
-        let cols = get.cols.clone();
-        let rel = self.guarded(table, Rel::Get(Box::new(get)), &cols)?;
         match alias {
             Some(a) => named(rel, columns, None, a),
             None => {

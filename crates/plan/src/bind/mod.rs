@@ -114,6 +114,7 @@ mod variable_type;
 mod view_lock;
 mod view_query;
 mod view_write;
+mod virtual_column;
 mod window;
 
 use std::sync::{Arc, LazyLock};

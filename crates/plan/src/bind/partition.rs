@@ -57,9 +57,11 @@ impl Binder<'_> {
         self.reach_table(table, &cols);
         self.note_collations(table, &cols);
         self.partitioned.push((table.clone(), cols.clone()));
+        let rel = self.guarded(table, rel, &cols)?;
+        let (rel, cols) = self.with_virtual_columns(table, rel, &cols)?;
         let mut columns = table_columns(table, &cols);
         columns.push(tableoid_column(Expr::column(cols[table.columns.len()], DataType::Oid)));
-        let rel = self.guarded(table, rel, &cols)?;
+
         if let Some(alias) = alias {
             return named(rel, columns, None, alias);
         }
@@ -263,9 +265,7 @@ impl Binder<'_> {
 
     pub(super) fn leaf(&mut self, root: &TableRef, table: &TableRef, updates: bool) -> Result<Leaf> {
         let snapshot = self.ctx.snapshot;
-        let mut texts: Vec<(String, String)> =
-            table.checks.iter().map(|c| (c.name.clone(), c.expr.clone())).collect();
-        texts.sort();
+        let mut texts = table.write_checks();
         if updates {
             let own = snapshot.partition_condition(table, Reader::Planner)?;
             texts.extend(own.map(|text| (PARTITION_KEPT.to_owned(), text)));
@@ -276,7 +276,7 @@ impl Binder<'_> {
             let condition = self.without_column_privileges(|b| b.table_condition(table, &ast))?;
             checks.push(Check { name, condition, of_view: false });
         }
-        let mut concerned: Vec<_> = table.foreign_keys.iter().map(|k| k.parent).collect();
+        let mut concerned: Vec<_> = table.enforced_keys().map(|k| k.parent).collect();
         concerned.extend(snapshot.keys_to_rows(table).into_iter().map(|(child, _)| child.id));
         concerned.iter().for_each(|id| self.effects.note_use((*id).into()));
         let write = Modify {

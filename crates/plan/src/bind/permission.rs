@@ -268,6 +268,12 @@ impl Accesses {
         self.reached[target].ranges.push(cols.to_vec());
     }
 
+    /// Expressions know the rows that were reached under `cols` by other identities, too.
+    pub(super) fn also_known_as(&mut self, cols: &[ColId], others: &[ColId]) {
+        let found = self.reached.iter_mut().rfind(|reached| reached.ranges.iter().any(|range| range == cols));
+        found.into_iter().for_each(|reached| reached.ranges.push(others.to_vec()));
+    }
+
     /// The target gets rows with values in these columns.
     pub(super) fn target_inserts(&mut self, target: usize, ordinals: impl Iterator<Item = usize>) {
         let reached = &mut self.reached[target];

@@ -32,7 +32,10 @@ impl Binder<'_> {
             from: self.target_scope(table, own.map(|number| format!("\0 {number}")), cols),
             ..Scope::default()
         };
-        self.within_expression(sql, |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Policy)))
+        let condition =
+            self.within_expression(sql, |b, e| b.condition(e, &mut Cx::new(&scope, Clause::Policy)))?;
+        let virtual_columns = super::virtual_column::VirtualColumns::of(self.ctx.snapshot, table)?;
+        Ok(virtual_columns.in_rows(&[cols]).expanded(condition))
     }
 
     /// The condition of a policy. Its table's descriptor may be older than the policy.

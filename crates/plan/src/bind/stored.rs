@@ -13,6 +13,7 @@ use sqlparser::ast;
 
 use super::definition::{Definition, definition_of};
 use super::expr::{Clause, Cx, position};
+use super::virtual_column::VirtualColumns;
 use super::{At, Binder};
 use crate::PlanContext;
 use crate::ddl::NewColumn;
@@ -33,7 +34,19 @@ impl Binder<'_> {
             let message = format!("cannot use subquery in {}", noun(clause));
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position(e)));
         }
-        Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols).map(|e| self.with_programs(e))
+        let read = bound.cols();
+        let reads_virtual = d.columns.iter().zip(&cols).any(|(c, col)| c.is_virtual && read.contains(*col));
+        let lowered =
+            Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols).map(|e| self.with_programs(e))?;
+        match clause {
+            Clause::Check if reads_virtual => {
+                Ok(VirtualColumns::of_definition(self.ctx.snapshot, d)?.expanded(lowered))
+            }
+            Clause::IndexExpression | Clause::IndexPredicate if reads_virtual => {
+                Err(not_on_virtual("indexes"))
+            }
+            _ => Ok(lowered),
+        }
     }
 
     /// The value of a generated column over the row, of the column's type.
@@ -59,6 +72,14 @@ impl Binder<'_> {
         })?;
         Lowerer::new(self.ctx.snapshot).expr_over(&assigned, &cols).map(|e| self.with_programs(e))
     }
+}
+
+/// Refuses what needs stored values. `what` is a plural.
+pub(super) fn not_on_virtual(what: &str) -> SqlError {
+    SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        format!("{what} on virtual generated columns are not supported"),
+    )
 }
 
 pub(super) fn noun(clause: Clause) -> &'static str {
@@ -134,14 +155,25 @@ pub fn index_expressions(
 /// # Errors
 /// None that is not a bug: the texts were bound when they were stored.
 pub fn generated_columns(snapshot: &CatalogSnapshot, table: &TableDesc) -> Result<Vec<(usize, Expr)>> {
-    let d = definition_of(snapshot, table);
-    let generated = d.columns.iter().enumerate().filter(|(_, c)| c.generated);
+    generation_expressions(snapshot, &definition_of(snapshot, table), |column| column.generated)
+}
+
+/// Like [`generated_columns`], for those generated columns of a definition that are `wanted`.
+pub(super) fn generation_expressions(
+    snapshot: &CatalogSnapshot,
+    d: &Definition,
+    wanted: fn(&NewColumn) -> bool,
+) -> Result<Vec<(usize, Expr)>> {
+    if !d.columns.iter().any(wanted) {
+        return Ok(Vec::new());
+    }
+    let generated = d.columns.iter().enumerate().filter(|(_, c)| wanted(c));
     let eval = EvalContext::new(TimeZone::Utc, 0, 0);
     let ctx = PlanContext::fixed(snapshot, &eval);
     let value = |(ordinal, column): (usize, &NewColumn)| {
         let text = column.default.as_deref().unwrap_or("NULL");
         let ast = crate::parse::parse_expression(text)?;
-        Ok((ordinal, Binder::new(&ctx, text).generated_value(&ast, column, &d)?))
+        Ok((ordinal, Binder::new(&ctx, text).generated_value(&ast, column, d)?))
     };
     generated.map(value).collect()
 }

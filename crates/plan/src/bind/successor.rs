@@ -8,6 +8,7 @@ use sqlparser::ast;
 use super::Binder;
 use super::definition::definition_of;
 use super::expr::{Clause, Cx, position};
+use super::virtual_column::VirtualColumns;
 use crate::PlanContext;
 use crate::expr::Expr;
 use crate::lower::Lowerer;
@@ -42,6 +43,7 @@ pub fn plan_successor(
             Source::Using(_) if new.generated && table.columns.iter().all(|old| old.id != column.id) => {
                 Expr::null(column.ty.clone())
             }
+            Source::Generated => Expr::null(column.ty.clone()),
             Source::Using(text) => {
                 let ast = crate::parse::parse_expression(text)?;
                 binder.transformed(table, &ast, &column.ty)?
@@ -59,7 +61,8 @@ pub fn plan_successor(
     }
     // A new generated column is a function of the successor, whose other columns may have new types and values.
     for (at, new) in after.columns.iter().enumerate().filter(|(at, c)| {
-        c.generated && table.columns.iter().all(|old| old.id != successor.table.columns[*at].id)
+        let is_new = table.columns.iter().all(|old| old.id != successor.table.columns[*at].id);
+        c.generated && !c.is_virtual && (is_new || successor.sources[*at] == Source::Generated)
     }) {
         let ast = crate::parse::parse_expression(new.default.as_deref().unwrap_or("NULL"))?;
         let mut value = binder.generated_value(&ast, new, &after)?;
@@ -98,6 +101,7 @@ impl Binder<'_> {
         let scope = self.collated_row(&before, &cols);
         let bound = self.expr(using, &mut Cx::new(&scope, Clause::Transform))?;
         let cast = self.coerce(bound, ty, CastContext::Assignment, position(using))?;
-        Lowerer::new(self.ctx.snapshot).expr_over(&cast, &cols)
+        let lowered = Lowerer::new(self.ctx.snapshot).expr_over(&cast, &cols)?;
+        Ok(VirtualColumns::of_definition(self.ctx.snapshot, &before)?.expanded(lowered))
     }
 }

@@ -9,6 +9,7 @@ use super::from::{table_columns, tableoid_column};
 use super::query::OutCol;
 use super::scope::{FromScope, Scope, ScopeTable};
 use super::view_write::Write;
+use super::virtual_column::VirtualColumns;
 use super::{At, Binder, BoundQuery, name_of, names_of, pos, position_of};
 use crate::expr::Expr;
 use crate::logical::{ColId, LogicalModify, Rel};
@@ -26,7 +27,9 @@ impl Binder<'_> {
             _ => Err(SqlError::unsupported("this statement inside a query")),
         };
         self.written = outer;
-        bound
+        let mut bound = bound?;
+        self.expand_target(&mut bound.rel)?;
+        Ok(bound)
     }
 
     pub(super) fn target(&mut self, name: &ast::ObjectName, write: Write) -> Result<TableRef> {
@@ -54,7 +57,17 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         self.effects.note_table(&table);
-        Ok(table)
+        Ok(self.with_shared_identity(table))
+    }
+
+    /// Since PostgreSQL 17, a row that is written to a partition gets its identity from the table above.
+    pub(super) fn with_shared_identity(&mut self, table: TableRef) -> TableRef {
+        if table.partition.is_none() || !self.postgres_version().is_18() {
+            return table;
+        }
+        let snapshot = self.ctx.snapshot;
+        snapshot.partition_ancestors(&table).into_iter().for_each(|above| self.effects.note_table(above));
+        snapshot.with_shared_identity(&table).map_or(table, std::sync::Arc::new)
     }
 
     /// The scope of a target table under its alias.
@@ -137,13 +150,13 @@ impl Binder<'_> {
             return self.partition_checks(table, cols);
         }
         let mut out = Vec::with_capacity(table.checks.len());
-        for check in &table.checks {
-            let ast = crate::parse::parse_expression(&check.expr)?;
+        let virtual_columns = VirtualColumns::of(self.ctx.snapshot, table)?.in_rows(&[cols]);
+        for (name, text) in table.write_checks() {
+            let ast = crate::parse::parse_expression(&text)?;
             let scope = Scope { from: self.target_scope(table, None, cols), ..Scope::default() };
             let bind = |binder: &mut Self| binder.condition(&ast, &mut Cx::new(&scope, Clause::Check));
-            out.push((check.name.clone(), self.without_column_privileges(bind)?));
+            out.push((name, virtual_columns.expanded(self.without_column_privileges(bind)?)));
         }
-        out.sort_by(|a, b| a.0.cmp(&b.0));
         out.extend(self.partition_checks(table, cols)?);
         Ok(out)
     }
@@ -166,7 +179,8 @@ impl Binder<'_> {
         let cols = self.draft.new_cols(table.columns.len());
         let scope = Scope { from: self.target_scope(table, None, &cols), ..Scope::default() };
         let bound = self.condition(ast, &mut Cx::new(&scope, Clause::Check))?;
-        crate::lower::Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols)
+        let lowered = crate::lower::Lowerer::new(self.ctx.snapshot).expr_over(&bound, &cols)?;
+        Ok(VirtualColumns::of(self.ctx.snapshot, table)?.expanded(lowered))
     }
 
     /// Casts output columns of `regclass` and similar types to text, because printing them needs the catalog.

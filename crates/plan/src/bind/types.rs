@@ -391,9 +391,16 @@ impl Resolver<'_> {
     /// A user's type, or the array over one by the name that it has in `pg_type`: `_mood`.
     fn user_type_or_array(&self, parts: &[String]) -> Result<Option<DataType>> {
         let found = self.user_type(parts)?;
-        let element = parts.split_last().and_then(|(last, schema)| Some((schema, last.strip_prefix('_')?)));
-        let Some((schema, element)) = element.filter(|_| found.is_none()) else { return Ok(found) };
-        Ok(self.user_type(&[schema, &[element.to_owned()]].concat())?.map(DataType::array))
+        let Some((name, schema)) = parts.split_last().filter(|_| found.is_none()) else { return Ok(found) };
+        for element in meridian_catalog::element_names(name) {
+            let Some(ty) = self.user_type(&[schema, &[element.to_owned()]].concat())? else { continue };
+            let home = ty.user_type().and_then(|own| self.ctx.snapshot.schema_of_type(own.oid));
+            // The types of extensions lie in no schema's list.
+            if home.is_none_or(|home| self.ctx.snapshot.array_element_name(home, name) == Some(element)) {
+                return Ok(Some(DataType::array(ty)));
+            }
+        }
+        Ok(None)
     }
 
     fn named_type(&self, name: &ast::ObjectName, modifiers: &[String]) -> Result<DataType> {

@@ -1,7 +1,7 @@
 //! The actions of ALTER TABLE, and what they ask of rows and of writers.
 
 use meridian_catalog::{
-    Bound, ColumnId, Hint, Identity, IndexId, Lineage, Locality, NamedPart, SchemaId, SequenceDesc,
+    Bound, ColumnId, Hint, Identity, IndexId, Lineage, Locality, NamedPart, NotNull, SchemaId, SequenceDesc,
     TableDesc, TableId, TableRef, Timing,
 };
 use meridian_datum::DataType;
@@ -138,6 +138,22 @@ pub enum AlterAction {
         /// Which.
         column: usize,
     },
+    /// `SET EXPRESSION` of a generated column.
+    SetExpression {
+        /// Which.
+        column: usize,
+        /// The expression as SQL text.
+        text: String,
+        /// For a stored column, its value over the table's columns as they will be.
+        value: Option<Expr>,
+    },
+    /// Sets the properties of a column's NOT NULL constraint. No row is read: one that is new here is not valid.
+    SetNotNull {
+        /// Which column.
+        column: usize,
+        /// Its properties.
+        constraint: NotNull,
+    },
     /// `ADD GENERATED AS IDENTITY` with a new sequence, `SET GENERATED`, `DROP IDENTITY`
     SetIdentity {
         /// Which.
@@ -267,9 +283,9 @@ impl AlterAction {
             AlterAction::AddCheck(check) => !check.not_valid,
             AlterAction::SetNullable { nullable, is_proven, .. } => !nullable && !is_proven,
             AlterAction::AddUnique { .. }
-            | AlterAction::AddForeignKey(_)
             | AlterAction::ValidateCheck { .. }
             | AlterAction::ValidateForeignKey { .. } => true,
+            AlterAction::AddForeignKey(key) => key.enforced,
             _ => self.rewrites(),
         }
     }
@@ -279,12 +295,14 @@ impl AlterAction {
     pub fn rewrites(&self) -> bool {
         match self {
             AlterAction::AddColumn { column, default } => {
-                column.generated || default.as_ref().is_some_and(|e| e.is_volatile() || e.is_refused_null())
+                column.generated && !column.is_virtual
+                    || default.as_ref().is_some_and(|e| e.is_volatile() || e.is_refused_null())
             }
             AlterAction::AddPrimaryKey { .. } | AlterAction::DropPrimaryKey { .. } | AlterAction::Reindex => {
                 true
             }
             AlterAction::SetLayout { .. } => true,
+            AlterAction::SetExpression { value, .. } => value.is_some(),
             AlterAction::SetType { is_relabel, .. } => !is_relabel,
             _ => false,
         }
@@ -331,6 +349,7 @@ impl AlterAction {
         match self {
             AlterAction::AddColumn { default: Some(e), .. } => e.is_volatile() && is_of_session(e),
             AlterAction::SetType { using, text, .. } => text.is_none() || is_of_session(using),
+            AlterAction::SetExpression { value: Some(value), .. } => is_of_session(value),
             AlterAction::AddCheck(NewCheck { condition, not_valid: false, .. })
             | AlterAction::LookAtRows { condition, .. }
             | AlterAction::ValidateCheck { condition, .. } => is_of_session(condition),
@@ -402,6 +421,12 @@ pub fn needs_transaction(table: &TableDesc, actions: &[AlterAction]) -> bool {
     actions.iter().any(|action| match action {
         AlterAction::AddForeignKey(key) => makes_index_of(key) || moves_rows(),
         AlterAction::ValidateForeignKey { .. } => moves_rows(),
+        AlterAction::SetExpression { column, .. } => {
+            let id = table.columns[*column].id;
+            table.foreign_keys.iter().any(|key| key.validated && key.columns.contains(&id))
+        }
+        // Only a scaffold can make writers heed a condition that the table does not keep.
+        AlterAction::LookAtRows { .. } => true,
         // A job commits only its table, and could not bring the dependents back if it failed.
         AlterAction::DropUsers(_) => is_job(),
         AlterAction::DropForeignKey { table: child, .. } => *child != table.id && is_job(),

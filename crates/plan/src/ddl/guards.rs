@@ -166,6 +166,8 @@ impl Locked<'_> {
             | AlterAction::SetIdentity { .. }
             | AlterAction::AlterSequence { .. }
             | AlterAction::SetNullable { .. }
+            | AlterAction::SetNotNull { .. }
+            | AlterAction::SetExpression { .. }
             | AlterAction::SetKeyCollation { .. }
             | AlterAction::Reindex
             | AlterAction::HideRegion { .. }

@@ -3,7 +3,7 @@
 use meridian_catalog::collation::KeyCollation;
 use meridian_catalog::{
     AccessMethod, Bound, ColumnId, Direction, Excluded, Hint, Identity, KeyAction, Lineage, Locality,
-    Matching, Materialized, NamedPart, OnCommit, PartitionKey, Partitioning, RowRegion, SchemaId,
+    Matching, Materialized, NamedPart, NotNull, OnCommit, PartitionKey, Partitioning, RowRegion, SchemaId,
     SequenceDesc, Strategy, TableDesc, TableId, TableRef, Timing,
 };
 use meridian_datum::DataType;
@@ -18,14 +18,18 @@ pub struct NewColumn {
     pub name: String,
     /// Its type.
     pub ty: DataType,
-    /// Whether NULL is allowed.
+    /// `false` if the column has a valid NOT NULL constraint.
     pub nullable: bool,
+    /// The properties of its NOT NULL constraint, unless they are the implied ones.
+    pub not_null: Option<NotNull>,
     /// The default as SQL text.
     pub default: Option<String>,
     /// An identity column.
     pub identity: Option<Identity>,
     /// The default is an expression over the row's other columns, and gives all values.
     pub generated: bool,
+    /// A generated column whose values are not stored.
+    pub is_virtual: bool,
     /// Left out of `*`: the row id of a table without primary key.
     pub hidden: bool,
     /// The stored name of its collation, unless that is its type's.
@@ -44,6 +48,8 @@ impl NewColumn {
             default: None,
             identity: None,
             generated: false,
+            is_virtual: false,
+            not_null: None,
             hidden: false,
             collation: None,
             sequence: None,
@@ -130,6 +136,8 @@ pub struct NewCheck {
     pub expr: String,
     /// The condition over all columns of the table (as it will be).
     pub condition: Expr,
+    /// `false` for `NOT ENFORCED`, which implies `not_valid`.
+    pub enforced: bool,
     /// `NOT VALID`: existing rows are not looked at.
     pub not_valid: bool,
 }
@@ -155,6 +163,10 @@ pub struct NewForeignKey {
     pub set_columns: Vec<usize>,
     /// When it is looked at.
     pub timing: Timing,
+    /// `false` for `NOT ENFORCED`, which implies `not_valid`.
+    pub enforced: bool,
+    /// The last column is a `PERIOD`.
+    pub has_period: bool,
     /// `NOT VALID`: existing rows are not looked at.
     pub not_valid: bool,
 }

@@ -291,6 +291,10 @@ fn conditions(table: &TableDesc, actions: &[AlterAction]) -> Vec<String> {
             AlterAction::ValidateCheck { name, .. } => {
                 found.push(format!("check \"{name}\" holds for every row"));
             }
+            AlterAction::LookAtRows { name, .. } if name.starts_with(meridian_catalog::NOT_NULL_CHECK) => {}
+            AlterAction::LookAtRows { name, .. } if table.check_named(name).is_some() => {
+                found.push(format!("check \"{name}\" holds for every row"));
+            }
             AlterAction::LookAtRows { .. } => found.push("every row lies in its partition".to_owned()),
             AlterAction::AddForeignKey(NewForeignKey { name, not_valid: false, .. })
             | AlterAction::ValidateForeignKey { name } => {

@@ -207,7 +207,7 @@ impl Rel {
         }
     }
 
-    fn for_each_own_expr_mut(&mut self, f: &mut dyn FnMut(&mut Expr)) {
+    pub(crate) fn for_each_own_expr_mut(&mut self, f: &mut dyn FnMut(&mut Expr)) {
         match self {
             Rel::Get(_)
             | Rel::Virtual { .. }

@@ -75,7 +75,7 @@ pub(super) fn order_of(order: &[Order], virtuals: &[(ColId, Expr)], own: &[(ColI
 }
 
 /// Turns ordinals into identities.
-fn place(e: &mut Expr, cols: &[ColId]) {
+pub(crate) fn place(e: &mut Expr, cols: &[ColId]) {
     if let Expr::Column { index, .. } = e {
         *index = cols[*index];
     }

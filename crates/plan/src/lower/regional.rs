@@ -33,7 +33,7 @@ impl Lowerer<'_> {
             return 0.0;
         }
         let fixed: Vec<ColumnId> = conds.iter().flat_map(|cond| fixed_in(get, cond)).collect();
-        let follows_key = table.foreign_keys.iter().any(|key| key.columns.contains(&index.columns[0].column));
+        let follows_key = table.enforced_keys().any(|key| key.columns.contains(&index.columns[0].column));
         let stays = spans.points
             || matches!(spans.spans, Spans::Empty)
             || (follows_key && spans.fixed > 0)

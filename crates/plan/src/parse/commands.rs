@@ -131,12 +131,9 @@ pub(crate) enum Command {
 
 /// An action of `ALTER TABLE` that must be the only one of its statement.
 #[derive(Debug)]
-#[allow(clippy::enum_variant_names, reason = "the words of the statements")]
 pub(crate) enum AlterSyntax {
     SetParameters(Vec<(String, Option<String>)>),
     SetSchema(String),
-    /// `ALTER CONSTRAINT`
-    SetTiming(String, meridian_catalog::Timing),
 }
 
 /// A possibly qualified name, with its position.

@@ -1,12 +1,14 @@
 //! Statements about domains.
 
-use meridian_datum::Result;
+use meridian_catalog::Timing;
+use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
 use super::commands::{Command, TableName, table_name};
 use super::cursor::Cursor;
+use super::ddl::constraint::{attributes, cannot_be_marked};
 use super::{error, parser};
 
 /// A statement about a domain.
@@ -25,13 +27,9 @@ pub(crate) enum DomainSyntax {
 pub(crate) enum DomainRule {
     Default(ast::Expr),
     Collate(TableName),
-    /// `NULL` or `NOT NULL`
-    Null(bool),
-    Check {
-        name: Option<String>,
-        condition: ast::Expr,
-        not_valid: bool,
-    },
+    Null,
+    NotNull { name: Option<String> },
+    Check { name: Option<String>, condition: ast::Expr, not_valid: bool },
 }
 
 /// The action of `ALTER DOMAIN`.
@@ -81,7 +79,7 @@ fn create(c: &mut Cursor<'_>) -> Result<DomainSyntax> {
         } else if c.word("DEFAULT") {
             rules.push(DomainRule::Default(default(c)?));
         } else {
-            rules.push(rule(c)?);
+            rules.push(rule(c, true)?);
         }
     }
     Ok(DomainSyntax::Create { name, base, rules })
@@ -112,20 +110,48 @@ fn default(c: &mut Cursor<'_>) -> Result<ast::Expr> {
     Ok(value)
 }
 
-/// `[CONSTRAINT name] NOT NULL | NULL | CHECK (...) [NOT VALID]`
-fn rule(c: &mut Cursor<'_>) -> Result<DomainRule> {
+/// `[CONSTRAINT name] NOT NULL | NULL | CHECK (...) [NOT VALID]`. `is_new` is `true` in CREATE DOMAIN.
+fn rule(c: &mut Cursor<'_>, is_new: bool) -> Result<DomainRule> {
     let name = if c.word("CONSTRAINT") { Some(c.ident()?) } else { None };
-    if c.words(&["NOT", "NULL"]) {
-        return Ok(DomainRule::Null(false));
-    }
     if c.word("NULL") {
-        return Ok(DomainRule::Null(true));
+        return Ok(DomainRule::Null);
     }
-    c.expect_word("CHECK")?;
-    c.expect(&Token::LParen)?;
-    let condition = with_parser(c, Parser::parse_expr)?;
-    c.expect(&Token::RParen)?;
-    Ok(DomainRule::Check { name, condition, not_valid: c.words(&["NOT", "VALID"]) })
+    if c.is_word("GENERATED") {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "specifying GENERATED not supported for domains",
+        ));
+    }
+    let condition = if c.phrase("NOT NULL") {
+        None
+    } else {
+        c.expect_word("CHECK")?;
+        Some(c.in_parentheses(|c| with_parser(c, Parser::parse_expr))?)
+    };
+    let (word, kind) = if condition.is_some() { ("CHECK", "check") } else { ("NOT NULL", "not-null") };
+    let invalid = |message: String| SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message);
+    let said = attributes(c)?;
+    match said.enforced {
+        Some(_) if is_new => {
+            return Err(invalid("specifying constraint enforceability not supported for domains".to_owned()));
+        }
+        Some(enforced) => {
+            return Err(cannot_be_marked(word, if enforced { "ENFORCED" } else { "NOT ENFORCED" }));
+        }
+        None => {}
+    }
+    if said.no_inherit {
+        return Err(invalid(format!("{kind} constraints for domains cannot be marked NO INHERIT")));
+    }
+    if said.timing.is_some_and(|timing| is_new || timing != Timing::Immediate) {
+        let message = "specifying constraint deferrability not supported for domains";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    match condition {
+        Some(condition) => Ok(DomainRule::Check { name, condition, not_valid: said.not_valid }),
+        None if said.not_valid => Err(cannot_be_marked(word, "NOT VALID")),
+        None => Ok(DomainRule::NotNull { name }),
+    }
 }
 
 fn change(c: &mut Cursor<'_>) -> Result<Option<DomainChange>> {
@@ -138,7 +164,7 @@ fn change(c: &mut Cursor<'_>) -> Result<Option<DomainChange>> {
     } else if c.words(&["DROP", "NOT", "NULL"]) {
         DomainChange::SetNotNull(false)
     } else if c.word("ADD") {
-        DomainChange::Add(rule(c)?)
+        DomainChange::Add(rule(c, false)?)
     } else if c.words(&["DROP", "CONSTRAINT"]) {
         let if_exists = c.words(&["IF", "EXISTS"]);
         let name = c.ident()?;

@@ -63,6 +63,9 @@ pub(super) fn action(c: &mut Cursor<'_>) -> Result<Option<Action>> {
     let Ok(column) = c.ident() else { return Ok(None) };
     let of_column = |hint, value| Ok(Some((NamedPart::Column(column), hint, value)));
     if c.words(&["SET", "STATISTICS"]) {
+        if c.word("DEFAULT") {
+            return of_column(Hint::Statistics, None);
+        }
         let is_default = c.token(&Token::Minus);
         let target = setting_parameter(c)?;
         return of_column(Hint::Statistics, (!is_default).then_some(target));

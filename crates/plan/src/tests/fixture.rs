@@ -26,6 +26,8 @@ fn column(id: u32, name: &str, ty: DataType, nullable: bool) -> ColumnDesc {
         ty,
         nullable,
         refuses_null: false,
+        not_null: None,
+        is_virtual: false,
         default: None,
         identity: None,
         generated: false,
@@ -117,6 +119,7 @@ impl Fixture {
             vec![index(2, "accounts_bid_idx", &[2], false)],
         );
         accounts.checks.push(CheckDesc {
+            enforced: true,
             oid: 31_000,
             name: "accounts_check".into(),
             expr: "abalance > - 1000000".into(),

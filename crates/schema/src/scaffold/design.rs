@@ -100,7 +100,13 @@ fn add_conditions(table: &mut TableDesc, actions: &[AlterAction]) {
     for action in actions {
         if let AlterAction::LookAtRows { name, text, .. } = action {
             let oid = u32::MAX - table.checks.len() as u32;
-            table.checks.push(CheckDesc { oid, name: name.clone(), expr: text.clone(), validated: true });
+            table.checks.push(CheckDesc {
+                oid,
+                name: name.clone(),
+                expr: text.clone(),
+                validated: true,
+                enforced: true,
+            });
         }
     }
 }
@@ -183,6 +189,8 @@ impl Design {
             ty: column.ty.of_values(),
             nullable: true,
             refuses_null: false,
+            not_null: None,
+            is_virtual: false,
             default: None,
             identity: None,
             generated: false,
@@ -209,6 +217,13 @@ impl Design {
 
     /// Translates an expression over the columns of `own` to one over those of the target.
     fn translate(&mut self, own: &TableDesc, text: &str) -> Result<String, Obstacle> {
+        // The target may lack a virtual column, or have another expression for it.
+        let mut expand = |name: &str| {
+            let (_, column) = own.column_by_name(name).filter(|(_, column)| column.is_virtual)?;
+            Some(format!("(({})::{})", column.default.as_deref()?, column.ty))
+        };
+        let expanded = with_columns_replaced(text, &mut expand).map_err(|_| Obstacle::Uncommitted)?;
+        let text = expanded.as_deref().unwrap_or(text);
         let mut obstacle = None;
         let mut replace = |name: &str| {
             let Some((_, column)) = own.column_by_name(name) else {
@@ -237,12 +252,12 @@ impl Design {
     fn add_check(&mut self, own: &TableDesc, text: &str) -> Result<(), Obstacle> {
         let expr = self.translate(own, text)?;
         let checks = &mut self.target().checks;
-        if checks.iter().any(|check| check.expr == expr) {
+        if checks.iter().any(|check| check.enforced && check.expr == expr) {
             return Ok(());
         }
         // Writers try checks in the order of their names, so a committed one fails first.
         let (oid, name) = (u32::MAX - checks.len() as u32, format!("{}{}", char::MAX, checks.len()));
-        checks.push(CheckDesc { oid, name: name.clone(), expr, validated: false });
+        checks.push(CheckDesc { oid, name: name.clone(), expr, validated: false, enforced: true });
         match self.host.successor.as_mut().filter(|_| self.is_on_successor) {
             Some(successor) => successor.checks.push(name),
             None => self.scaffold.constraints.push(oid),
@@ -299,7 +314,7 @@ impl Design {
         key.columns.iter().for_each(|id| self.add_column(own, *id));
         parent.scaffold.iter_mut().for_each(|scaffold| scaffold.unfilled.clear());
         self.scaffold.constraints.push(key.oid);
-        if parent.unique_on(&key.referenced).is_none() || self.table().finder(&key).is_none() {
+        if parent.key_for(&key, &key.referenced).is_none() || self.table().finder(&key).is_none() {
             return Err(Obstacle::Uncommitted);
         }
         if !compare_alike(&self.host, own, &key.columns)
@@ -319,6 +334,10 @@ impl Design {
             let old = own.columns.iter().find(|old| old.id == column.id);
             let stored = self.host.columns.iter().find(|stored| stored.id == column.id);
             let stored = stored.filter(|stored| !self.scaffold.columns.contains(&stored.id));
+            if column.is_virtual {
+                *source = Source::Value(Datum::Null);
+                continue;
+            }
             *source = match (&*source, old, stored) {
                 (Source::Same, Some(old), None) => missing_value(old),
                 (Source::Same, Some(old), Some(stored)) if stored.ty != old.ty => {
@@ -328,7 +347,7 @@ impl Design {
                 (Source::Using(_), None, _) if column.generated => continue,
                 (Source::Using(text), ..) => Source::Using(self.translate(own, text)?),
                 (Source::Fields(text), ..) => Source::Fields(self.translate(own, text)?),
-                (Source::Default, ..) => continue,
+                (Source::Default | Source::Generated, ..) => continue,
                 (source, ..) => source.clone(),
             };
             (column.default, column.generated) = (None, false);

@@ -39,7 +39,7 @@ fn to_be(before: &TableDesc) -> TableDesc {
     let mut after = before.clone();
     after.columns[2].nullable = false;
     let (name, expr) = ("t_b_check".into(), "b > 0".into());
-    after.checks.push(CheckDesc { oid: 900_001, name, expr, validated: true });
+    after.checks.push(CheckDesc { oid: 900_001, name, expr, validated: true, enforced: true });
     let mut unique = IndexDesc { id: IndexId(after.next_index), oid: 900_002, ..after.primary.clone() };
     (unique.name, unique.constraint_oid) = ("t_a_key".into(), Some(900_003));
     unique.columns[0].column = after.columns[1].id;
@@ -306,7 +306,7 @@ async fn a_column_that_is_added_with_a_constraint_shows_only_when_it_is_made() {
         after.columns.push(ColumnDesc { id, name, default, missing, ..before.columns[2].clone() });
         after.next_column += 1;
         let (name, expr) = ("t_c_check".into(), "c > 0 AND c < b + 7000".into());
-        after.checks.push(CheckDesc { oid: 900_001, name, expr, validated: true });
+        after.checks.push(CheckDesc { oid: 900_001, name, expr, validated: true, enforced: true });
         after
     }
     let (world, mut s) = world("1").await;

@@ -91,7 +91,7 @@ async fn a_job_that_is_taken_over_has_the_role_and_the_settings_of_its_session()
     let before = table(&world, "t").await;
     let mut after = before.clone();
     let (name, expr) = ("t_check".into(), "as_made()".into());
-    after.checks.push(CheckDesc { oid: 900_001, name, expr, validated: true });
+    after.checks.push(CheckDesc { oid: 900_001, name, expr, validated: true, enforced: true });
     let transition = Transition { before, after };
     let enforced = transition.enforced();
     let left = left_behind(JobWork::Alter, JobWish::Run, &enforced);

@@ -62,6 +62,8 @@ async fn a_foreign_key_acts_only_once_it_is_valid() {
         let parent = table(&world, "p").await;
         let transition = begin_change(&world, |c| {
             c.foreign_keys.push(ForeignKeyDesc {
+                enforced: true,
+                has_period: false,
                 oid: 900_001,
                 name: "k".into(),
                 columns: vec![c.columns[1].id],
@@ -247,7 +249,13 @@ async fn a_backup_has_no_constraint_that_may_still_fail() {
     run(&mut s, "reset lock_timeout").await;
     begin_change(&world, |c| {
         let (name, expr) = ("k".into(), "p > 5".into());
-        c.checks.push(meridian_catalog::CheckDesc { oid: 900_003, name, expr, validated: true });
+        c.checks.push(meridian_catalog::CheckDesc {
+            oid: 900_003,
+            name,
+            expr,
+            validated: true,
+            enforced: true,
+        });
     })
     .await;
     let place = super::backups::Place::new("unfinished");

@@ -14,6 +14,7 @@ use crate::descriptor::{
 };
 use crate::foreign_key::{ForeignKeyRecord, Timing};
 use crate::ids::{ColumnId, IndexId, SchemaId, TableId};
+use crate::not_null::NotNullRecord;
 use crate::notes::NotesRecord;
 use crate::object::MaterializedRecord;
 use crate::partition::{PartitionRecord, PartitioningRecord};
@@ -96,7 +97,7 @@ struct SuccessorRecord {
 
 #[derive(Clone, PartialEq, Message)]
 struct SourceRecord {
-    /// 1 the same column, 2 a text, 3 the default, 4 a value, 170 the text of a ROW.
+    /// 1 the same column, 2 a text, 3 the default, 4 a value, 170 the text of a ROW, 320 the generation expression.
     #[prost(uint32, tag = "1")]
     kind: u32,
     #[prost(string, tag = "2")]
@@ -134,6 +135,10 @@ struct ColumnRecord {
     refuses_null: bool,
     #[prost(bool, tag = "11")]
     generated: bool,
+    #[prost(bool, tag = "320")]
+    is_virtual: bool,
+    #[prost(message, optional, tag = "321")]
+    not_null: Option<NotNullRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -166,7 +171,8 @@ struct IndexRecord {
     method: u32,
     #[prost(uint32, tag = "13")]
     buckets: u32,
-    /// 0 nothing, 1 equal rows, 2 rows whose last columns overlap.
+    /// 0 nothing, 1 equal rows, 2 rows whose last columns overlap. From 320, a key WITHOUT OVERLAPS: plus 1 for the primary
+    /// key, plus 2 for multiranges.
     #[prost(uint32, tag = "14")]
     excluded: u32,
     /// The operator of each column, where `excluded` is 135.
@@ -226,6 +232,8 @@ struct CheckRecord {
     expr: String,
     #[prost(bool, tag = "4")]
     validated: bool,
+    #[prost(bool, tag = "320")]
+    not_enforced: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -264,6 +272,7 @@ pub(super) fn table_record(t: &TableDesc) -> TableRecord {
                 name: c.name.clone(),
                 expr: c.expr.clone(),
                 validated: c.validated,
+                not_enforced: !c.enforced,
             })
             .collect(),
         interleave: t.interleave.map(|i| InterleaveRecord {
@@ -310,6 +319,7 @@ fn source_record((source, column): (&Source, &ColumnDesc)) -> SourceRecord {
         Source::Same => (1, String::new(), Vec::new()),
         Source::Using(text) => (2, text.clone(), Vec::new()),
         Source::Fields(text) => (170, text.clone(), Vec::new()),
+        Source::Generated => (320, String::new(), Vec::new()),
         Source::Default => (3, String::new(), Vec::new()),
         Source::Value(value) => (4, String::new(), kept_bytes(value, &column.ty)),
     };
@@ -324,6 +334,7 @@ fn successor(s: SuccessorRecord) -> Result<Successor, CodecError> {
             2 => Source::Using(source.text),
             170 => Source::Fields(source.text),
             3 => Source::Default,
+            320 => Source::Generated,
             4 => {
                 let value = kept_value(&source.value, &column.ty)?;
                 Source::Value(value.ok_or(CodecError::Missing("the value of a column"))?)
@@ -358,6 +369,8 @@ fn column_record(c: &ColumnDesc) -> ColumnRecord {
             Some(Identity::ByDefault) => 2,
         },
         generated: c.generated,
+        is_virtual: c.is_virtual,
+        not_null: c.not_null.as_ref().map(NotNullRecord::of),
         hidden: c.hidden,
         missing: c.missing.as_ref().map(|value| kept_bytes(value, &c.ty)),
     }
@@ -417,6 +430,9 @@ fn index_record(i: &IndexDesc) -> IndexRecord {
             Some(Excluded::Overlapping(_)) => 2,
             Some(Excluded::Duplicate(_)) => 3,
             Some(Excluded::Operators(..)) => 135,
+            Some(Excluded::Temporal { is_primary, is_multirange, .. }) => {
+                320 + u32::from(is_primary) + 2 * u32::from(is_multirange)
+            }
         },
         operators: match i.excluded {
             Some(Excluded::Operators(_, all)) => {
@@ -459,7 +475,13 @@ pub(super) fn table_desc(t: TableRecord) -> Result<TableDesc, CodecError> {
         checks: t
             .checks
             .into_iter()
-            .map(|c| CheckDesc { oid: c.oid, name: c.name, expr: c.expr, validated: c.validated })
+            .map(|c| CheckDesc {
+                oid: c.oid,
+                name: c.name,
+                expr: c.expr,
+                validated: c.validated,
+                enforced: !c.not_enforced,
+            })
             .collect(),
         foreign_keys: t.foreign_keys.into_iter().map(ForeignKeyRecord::desc).collect::<Result<_, _>>()?,
         interleave: t.interleave.map(|i| Interleave {
@@ -507,6 +529,8 @@ fn column_desc(c: ColumnRecord) -> Result<ColumnDesc, CodecError> {
         default: c.default,
         identity,
         generated: c.generated,
+        is_virtual: c.is_virtual,
+        not_null: c.not_null.map(NotNullRecord::not_null),
         missing,
         hidden: c.hidden,
     })
@@ -556,6 +580,9 @@ fn index_desc(i: IndexRecord) -> Result<IndexDesc, CodecError> {
         1 => Some(Excluded::Equal(timing)),
         2 => Some(Excluded::Overlapping(timing)),
         3 => Some(Excluded::Duplicate(timing)),
+        kind @ 320..=323 => {
+            Some(Excluded::Temporal { timing, is_primary: kind & 1 != 0, is_multirange: kind & 2 != 0 })
+        }
         135 => {
             let operators = crate::ExclusionOperators::of(i.operators.iter().map(String::as_str));
             Some(Excluded::Operators(timing, operators.ok_or(CodecError::Missing("a known operator"))?))

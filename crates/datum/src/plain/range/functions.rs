@@ -37,6 +37,12 @@ pub fn ranges_overlap(a: &Datum, b: &Datum) -> bool {
     !intersection(&spans(a).1, &spans(b).1).is_empty()
 }
 
+/// `true` if a range or multirange is not empty, and lies within the union of `parts`.
+pub fn ranges_cover(parts: &[Datum], whole: &Datum) -> bool {
+    let (whole, union) = (spans(whole).1, joined(parts.iter().flat_map(|part| spans(part).1).collect()));
+    !whole.is_empty() && difference(&whole, &union).is_empty()
+}
+
 /// Whether a value is in a range.
 fn has(range: &Datum, value: &Datum) -> Datum {
     let before = Cut::Beside { value: value.clone(), is_after: false };

@@ -82,6 +82,14 @@ pub(super) fn check_retyped(index: &IndexDesc, at: usize, ty: &DataType) -> Resu
             SqlError::unsupported(message).with_hint("Drop the index first, and make it again afterwards.")
         );
     }
+    if let Some(meridian_catalog::Excluded::Temporal { is_multirange, .. }) = index.excluded
+        && at + 1 == index.columns.len()
+        && (meridian_datum::plain::element_of(&ty.base()).is_none()
+            || meridian_datum::plain::range_in(&ty.base()).is_some() != is_multirange)
+    {
+        return Err(SqlError::unsupported(format!("type {ty} for the period of key \"{}\"", index.name))
+            .with_hint("Drop the key first, and add it again afterwards."));
+    }
     if let Some(excluded) = index.excluded {
         return super::exclusion::check_operator(
             excluded.operator(at, index.columns.len()),

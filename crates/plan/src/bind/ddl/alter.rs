@@ -17,7 +17,9 @@ use crate::bind::resolver::undefined_schema;
 use crate::bind::target::no_column;
 use crate::bind::{At, name_of, undefined_table};
 use crate::ddl::{AlterAction, Ddl, RenamedText};
-use crate::parse::ddl::{AlterTable, ColumnChange, ColumnDef, Constraint, ConstraintKind, TableAction};
+use crate::parse::ddl::{
+    AlterTable, ColumnChange, ColumnDef, ColumnOption, Constraint, ConstraintKind, TableAction,
+};
 use crate::parse::{AlterSyntax, Category, TableName};
 
 impl DdlBinder<'_> {
@@ -40,17 +42,22 @@ impl DdlBinder<'_> {
         operations: &[TableAction],
         is_only: bool,
     ) -> Result<Ddl> {
+        let operations: Vec<TableAction> = operations
+            .iter()
+            .map(|op| self.as_not_null(&table, op, is_only).unwrap_or_else(|| op.clone()))
+            .collect();
         if operations.iter().any(super::guarded::action_guards) {
             self.guard(&table);
         }
-        if table.partition.is_some() || table.partitioning.is_some() {
-            return self.alter_partitioned(table, operations, is_only);
-        }
-        if !table.notes.lineage.parents.is_empty() || self.ctx.snapshot.has_heirs(table.id) {
-            return self.alter_family(table, operations, is_only);
-        }
-        let actions = self.alter_actions(&table, operations)?;
-        Ok(if actions.is_empty() { Ddl::Nothing } else { Ddl::AlterTable { table, actions } })
+        let ddl = if table.partition.is_some() || table.partitioning.is_some() {
+            self.alter_partitioned(table.clone(), &operations, is_only)?
+        } else if !table.notes.lineage.parents.is_empty() || self.ctx.snapshot.has_heirs(table.id) {
+            self.alter_family(table.clone(), &operations, is_only)?
+        } else {
+            let actions = self.alter_actions(&table, &operations)?;
+            if actions.is_empty() { Ddl::Nothing } else { Ddl::AlterTable { table: table.clone(), actions } }
+        };
+        self.pass_on_not_nulls(&table, &operations, ddl, is_only)
     }
 
     /// Binds the actions for one table, without its partitions.
@@ -128,32 +135,8 @@ impl DdlBinder<'_> {
                 }
                 AlterAction::SetSchema { schema: schema.id }
             }
-            AlterSyntax::SetTiming(name, timing) => {
-                if !table.foreign_keys.iter().any(|k| k.name == *name) {
-                    let is_other = definition_of(self.ctx.snapshot, &table).constraints.contains(name);
-                    if !is_other {
-                        return Err(no_constraint(&table, name));
-                    }
-                    let message = format!(
-                        "constraint \"{name}\" of relation \"{}\" is not a foreign key constraint",
-                        table.name
-                    );
-                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-                }
-                AlterAction::SetTiming { name: name.clone(), timing: *timing }
-            }
         };
-        // Partitions have the foreign keys of their parent under the same names.
-        let is_shared = |partition: &&TableRef| match &action {
-            AlterAction::SetTiming { name, .. } => partition.foreign_keys.iter().any(|key| key.name == *name),
-            _ => false,
-        };
-        let below = self.ctx.snapshot.partition_tree(table.id).into_iter().filter(is_shared).cloned();
-        let mut changes: Vec<Ddl> = below
-            .chain([table])
-            .map(|table| Ddl::AlterTable { table, actions: vec![action.clone()] })
-            .collect();
-        Ok(if changes.len() == 1 { changes.remove(0) } else { Ddl::Several(changes) })
+        Ok(Ddl::AlterTable { table, actions: vec![action] })
     }
 
     fn alter_action(
@@ -234,8 +217,38 @@ impl DdlBinder<'_> {
                 out.push(AlterAction::RenameConstraint { from, to });
                 Ok(())
             }
+            TableAction::NotNull { column, change } => self.alter_not_null(table, (column, change), d, out),
+            TableAction::AlterConstraint { name, .. } if !self.has_constraint(table, name, d) => {
+                Err(no_constraint(table, name))
+            }
+            TableAction::AlterConstraint { name, timing: None, enforced: None, .. } => {
+                let message = format!(
+                    "constraint \"{name}\" of relation \"{}\" is not a not-null constraint",
+                    table.name
+                );
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
+            TableAction::AlterConstraint { inherits: Some(_), .. } => Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "only a not-null constraint can be altered to be NO INHERIT",
+            )),
+            TableAction::AlterConstraint { name, timing, enforced, .. } => {
+                self.alter_key(table, name, (*timing, *enforced), d, out)
+            }
             TableAction::ValidateConstraint { name } => {
                 let name = name.clone();
+                if table.check_named(&name).is_some_and(|check| !check.enforced)
+                    || table.foreign_keys.iter().any(|key| key.name == name && !key.enforced)
+                {
+                    let message = "cannot validate NOT ENFORCED constraint";
+                    return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+                }
+                if table.all_indexes().any(|index| index.name == name && index.constraint_oid.is_some()) {
+                    let message =
+                        format!("cannot validate constraint \"{name}\" of relation \"{}\"", table.name);
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                        .with_detail("This operation is not supported for this type of constraint."));
+                }
                 if table.foreign_keys.iter().any(|k| k.name == name) {
                     out.push(AlterAction::ValidateForeignKey { name });
                     return Ok(());
@@ -274,6 +287,11 @@ impl DdlBinder<'_> {
         }
     }
 
+    fn has_constraint(&self, table: &TableRef, name: &str, d: &Definition) -> bool {
+        d.constraints.iter().any(|own| own == name)
+            || self.names_not_nulls() && table.not_nulls().iter().any(|own| own.name == name)
+    }
+
     fn add_constraint(
         &mut self,
         table: &TableRef,
@@ -282,6 +300,9 @@ impl DdlBinder<'_> {
         d: &mut Definition,
         out: &mut Vec<AlterAction>,
     ) -> Result<()> {
+        if let ConstraintKind::PrimaryKey(key) = &constraint.kind {
+            self.prepare_primary_key(key, d, out)?;
+        }
         let ConstraintKind::UsingIndex { index, is_primary } = &constraint.kind else {
             self.constraint(constraint, not_valid, d)?;
             return flush_constraints(table, d, out);
@@ -295,6 +316,13 @@ impl DdlBinder<'_> {
         // Rows are stored in primary key order, so the table is rewritten and the index becomes redundant.
         let key: Vec<_> = index.columns.iter().map(|c| (table.ordinal(c.column), c.direction)).collect();
         let storing: Vec<usize> = index.storing.iter().map(|id| table.ordinal(*id)).collect();
+        // Since PostgreSQL 16.
+        if index.nulls_equal && self.postgres_version().is_18() {
+            return Err(SqlError::new(
+                SqlState::INVALID_TABLE_DEFINITION,
+                "primary keys cannot use NULLS NOT DISTINCT indexes",
+            ));
+        }
         self.primary_key(Some(name), &key, &storing, d)?;
         out.push(AlterAction::DropUnique { index: index.id });
         flush_constraints(table, d, out)
@@ -317,9 +345,13 @@ impl DdlBinder<'_> {
             }
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        self.column_def(c, &c.options.iter().collect::<Vec<_>>(), d)?;
+        // The constraints of a virtual column must see its expression, wherever that stands.
+        let mut options: Vec<&ColumnOption> = c.options.iter().collect();
+        options.sort_by_key(|option| !matches!(option, ColumnOption::Generated { is_virtual: true, .. }));
+        self.column_def(c, &options, d)?;
         let column = d.columns.last().expect("column_def has added it").clone();
         let default = match &column.default {
+            _ if column.is_virtual => None,
             Some(text) if column.generated => {
                 let value = self
                     .with_binder(|b| b.generated_value(&crate::parse::parse_expression(text)?, &column, d))?;
@@ -332,6 +364,7 @@ impl DdlBinder<'_> {
             None => self.with_binder(|b| b.value_of_domain(&column))?,
         };
         out.push(AlterAction::AddColumn { column, default });
+        self.look_for_virtual_nulls(d.columns.len() - 1, d, out)?;
         flush_constraints(table, d, out)
     }
 
@@ -403,7 +436,7 @@ impl DdlBinder<'_> {
         let checks: Vec<String> = checks.into_iter().map(|k| k.name.clone()).collect();
         d.constraints.retain(|c| !checks.contains(c));
         d.columns[ordinal].name = DROPPED.to_owned();
-        d.columns[ordinal].hidden = true;
+        (d.columns[ordinal].hidden, d.columns[ordinal].is_virtual) = (true, false);
         out.push(AlterAction::DropColumn { column: ordinal, indexes, checks });
         Ok(())
     }
@@ -463,6 +496,7 @@ impl DdlBinder<'_> {
                 return Err(SqlError::unsupported("changing the primary key of an available table"));
             }
             d.free_relation(name);
+            d.has_primary = false;
             let index = hidden_key(d);
             let row_id = d.columns.last().expect("hidden_key has added it").clone();
             let text = row_id.default.as_deref().expect("row ids are made by default");
@@ -489,24 +523,9 @@ impl DdlBinder<'_> {
     ) -> Result<()> {
         let column = column_of(table, ident, d)?;
         match op {
-            ColumnChange::SetNotNull => {
-                d.columns[column].nullable = false;
-                out.push(AlterAction::SetNullable { column, nullable: false, is_proven: false });
-            }
-            ColumnChange::DropNotNull => {
-                if d.columns[column].identity.is_some() {
-                    let name = &d.columns[column].name;
-                    let message =
-                        format!("column \"{name}\" of relation \"{}\" is an identity column", table.name);
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-                }
-                if is_in_primary_key(table, column, out) {
-                    let message = format!("column \"{}\" is in a primary key", d.columns[column].name);
-                    return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-                }
-                d.columns[column].nullable = true;
-                out.push(AlterAction::SetNullable { column, nullable: true, is_proven: false });
-            }
+            ColumnChange::SetNotNull => self.refuse_null(column, d, out)?,
+            ColumnChange::DropNotNull => self.allow_null(table, column, d, out)?,
+            ColumnChange::SetExpression(value) => self.set_expression(table, column, value, d, out)?,
             ColumnChange::SetDefault(_) | ColumnChange::DropDefault | ColumnChange::Identity(_)
                 if out.iter().any(|action| action.gives_each_row_its_own(&d.columns[column].name)) =>
             {
@@ -535,8 +554,11 @@ impl DdlBinder<'_> {
                     format!("column \"{name}\" of relation \"{}\" is a generated column", table.name);
                 let e = SqlError::new(SqlState::SYNTAX_ERROR, message);
                 let is_drop = matches!(op, ColumnChange::DropDefault);
-                let hint = "Use ALTER TABLE ... ALTER COLUMN ... DROP EXPRESSION instead.";
-                return Err(if is_drop { e.with_hint(hint) } else { e });
+                let verb = if is_drop { "DROP" } else { "SET" };
+                let hint = format!("Use ALTER TABLE ... ALTER COLUMN ... {verb} EXPRESSION instead.");
+                let has_remedy =
+                    if is_drop { !d.columns[column].is_virtual } else { self.postgres_version().is_18() };
+                return Err(if has_remedy { e.with_hint(hint) } else { e });
             }
             ColumnChange::SetDefault(value) => {
                 let default = self.default_text(value, &d.columns[column])?;
@@ -565,8 +587,12 @@ impl DdlBinder<'_> {
                     d.columns[column].collation.clone_from(&collation);
                     out.push(AlterAction::SetCollation { column, collation });
                 }
+                if d.columns[column].is_virtual {
+                    self.check_again(table, column, d, out)?;
+                }
             }
             ColumnChange::AddIdentity(kind, options) => {
+                super::not_null::check_identity_column(&d.columns[column], &table.name)?;
                 out.push(self.add_identity(table, column, *kind, options, d)?)
             }
         }
@@ -589,8 +615,7 @@ fn flush_constraints(table: &TableRef, d: &mut Definition, out: &mut Vec<AlterAc
         let has_one =
             table.key_index().is_some_and(|key| key.constraint_oid.is_some()) && !drops_primary_key(out);
         if has_one || out.iter().any(|action| matches!(action, AlterAction::AddPrimaryKey { .. })) {
-            let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+            return Err(super::constraint::multiple_primary_keys(&table.name));
         }
         if table.hides_key() && !table.has_row_id() {
             return Err(SqlError::unsupported("ADD PRIMARY KEY to a REGIONAL BY ROW table"));
@@ -602,19 +627,6 @@ fn flush_constraints(table: &TableRef, d: &mut Definition, out: &mut Vec<AlterAc
     out.extend(d.hints.drain(..).map(|(part, hint, value)| AlterAction::SetHint(part, hint, Some(value))));
     out.extend(d.foreign_keys.drain(..).map(AlterAction::AddForeignKey));
     Ok(())
-}
-
-/// `true` if the column is in the primary key after these actions.
-fn is_in_primary_key(table: &TableRef, column: usize, actions: &[AlterAction]) -> bool {
-    let added = actions.iter().find_map(|action| match action {
-        AlterAction::AddPrimaryKey { index } => Some(index),
-        _ => None,
-    });
-    match added {
-        Some(index) => index.columns.iter().any(|(ordinal, _)| *ordinal == column),
-        None if drops_primary_key(actions) => false,
-        None => table.primary.columns.iter().any(|c| table.ordinal(c.column) == column),
-    }
 }
 
 fn drops_primary_key(actions: &[AlterAction]) -> bool {

@@ -4,7 +4,7 @@ use meridian_catalog::TableDesc;
 
 use crate::bind::name_of;
 use crate::parse::IdentityChange;
-use crate::parse::ddl::{ColumnChange, ColumnOption, ConstraintKind, TableAction};
+use crate::parse::ddl::{ColumnChange, ColumnOption, ConstraintKind, NotNullChange, TableAction};
 
 /// Actions of one pass keep their written order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +18,8 @@ enum Pass {
     OtherDrops,
     /// Later actions may name the new columns.
     Columns,
+    /// New constraints see the new values.
+    Expressions,
     Rest,
     /// A foreign key may refer to a unique key of the same statement.
     ForeignKeys,
@@ -38,19 +40,25 @@ fn pass_of(op: &TableAction, all: &[TableAction], table: &TableDesc) -> Pass {
         all.iter().any(|op| matches!(op, TableAction::AddColumn { column, .. } if name_of(&column.name) == name_of(name)))
     };
     match op {
-        TableAction::AlterColumn { change, column } => {
-            match change {
-                ColumnChange::DropDefault if is_old(column) => Pass::DropDefaults,
-                ColumnChange::SetType { .. } => Pass::Types,
-                ColumnChange::DropNotNull
-                | ColumnChange::Identity(
-                    IdentityChange::Drop { .. } | IdentityChange::DropExpression { .. },
-                ) if is_old(column) && !is_added(column) => Pass::OtherDrops,
-                _ => Pass::Rest,
+        TableAction::AlterColumn { change, column } => match change {
+            ColumnChange::DropDefault if is_old(column) => Pass::DropDefaults,
+            ColumnChange::SetType { .. } => Pass::Types,
+            ColumnChange::SetExpression(_) if !all.iter().any(holds_columns_in_place) => Pass::Expressions,
+            ColumnChange::DropNotNull
+            | ColumnChange::Identity(IdentityChange::Drop { .. } | IdentityChange::DropExpression { .. })
+                if is_old(column) && !is_added(column) =>
+            {
+                Pass::OtherDrops
             }
-        }
+            _ => Pass::Rest,
+        },
         TableAction::DropConstraint { .. } => Pass::DropConstraints,
         TableAction::DropColumn { .. } => Pass::OtherDrops,
+        TableAction::NotNull { column, change: NotNullChange::Drop }
+            if is_old(column) && !is_added(column) =>
+        {
+            Pass::OtherDrops
+        }
         TableAction::AddColumn { .. } if !all.iter().any(holds_columns_in_place) => Pass::Columns,
         TableAction::AddConstraint { constraint, .. }
             if matches!(constraint.kind, ConstraintKind::ForeignKey(_)) =>
@@ -72,7 +80,11 @@ pub(super) fn fold_validations(all: &[TableAction]) -> Vec<TableAction> {
     let (mut folded, mut added) = (all.to_vec(), Vec::new());
     for op in &mut folded {
         if let TableAction::AddConstraint { constraint, not_valid } = op
-            && matches!(constraint.kind, ConstraintKind::Check { .. } | ConstraintKind::ForeignKey(_))
+            && matches!(
+                constraint.kind,
+                ConstraintKind::Check { .. } | ConstraintKind::ForeignKey(_) | ConstraintKind::NotNull { .. }
+            )
+            && constraint.enforced
             && let Some(own) = &constraint.name
             && all.iter().any(|op| matches!(op, TableAction::ValidateConstraint { name } if name == own))
         {

@@ -50,7 +50,6 @@ impl DdlBinder<'_> {
             AlterSyntax::SetParameters(list) => {
                 self.alter_relation(name, ViewAction::SetOptions(list.clone()))
             }
-            AlterSyntax::SetTiming(..) => Ok(None),
         }
     }
 

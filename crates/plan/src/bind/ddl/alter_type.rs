@@ -30,7 +30,13 @@ impl DdlBinder<'_> {
     ) -> Result<AlterAction> {
         let ty = self.resolver.data_type(data_type)?;
         self.check_storable(&ty.to_string(), &ty)?;
-        let desc = &table.columns[column];
+        let Some(desc) = table.columns.get(column) else {
+            let message = format!(
+                "column \"{}\" of relation \"{}\" does not exist",
+                d.columns[column].name, table.name
+            );
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+        };
         if d.columns[column].ty != desc.ty {
             let message = format!("cannot alter type of column \"{}\" twice", desc.name);
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -50,6 +56,9 @@ impl DdlBinder<'_> {
             let message = "cannot specify USING when altering type of generated column";
             return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
                 .with_detail(format!("Column \"{}\" is a generated column.", desc.name)));
+        }
+        if desc.is_virtual {
+            return self.retype_virtual(table, column, ty, d);
         }
         let bound = bound.map_err(|e| {
             if e.state != SqlState::CANNOT_COERCE {

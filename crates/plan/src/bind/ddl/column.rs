@@ -6,6 +6,7 @@ use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::DdlBinder;
+use super::not_null::{declare_not_null, imply_not_null};
 use super::sequence::NEXT_OF_NEW;
 use crate::bind::definition::{Definition, ROW_ID};
 use crate::bind::row::is_record;
@@ -95,7 +96,13 @@ impl DdlBinder<'_> {
                 super::inherit::merge_hint(&d.columns[ordinal].name.clone(), *hint, value.as_ref(), d)?;
             }
             ColumnOption::Merge(rule) => self.merge_rule(rule, ordinal, d)?,
-            ColumnOption::NotNull => d.columns[ordinal].nullable = false,
+            // PostgreSQL 15 forgets the name.
+            ColumnOption::NotNull { no_inherit: false, .. } if !self.names_not_nulls() => {
+                d.columns[ordinal].nullable = false
+            }
+            ColumnOption::NotNull { name, no_inherit } => {
+                declare_not_null(&mut d.columns[ordinal], name.as_deref(), *no_inherit)?
+            }
             ColumnOption::Default(e) => {
                 if d.columns[ordinal].default.is_some() {
                     let message = format!(
@@ -107,7 +114,7 @@ impl DdlBinder<'_> {
                 d.columns[ordinal].default = self.default_text(e, &d.columns[ordinal])?;
             }
             ColumnOption::Constraint(constraint) => self.constraint(constraint, false, d)?,
-            ColumnOption::Generated(e) => self.generate(ordinal, e, d)?,
+            ColumnOption::Generated { value, is_virtual } => self.generate(ordinal, value, *is_virtual, d)?,
             ColumnOption::Identity(kind, options) => {
                 if d.columns[ordinal].identity.is_some() {
                     let message = format!(
@@ -117,12 +124,19 @@ impl DdlBinder<'_> {
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
                 }
                 let mut column = d.columns[ordinal].clone();
+                if column.generated {
+                    let message = format!(
+                        "both identity and generation expression specified for column \"{}\" of table \"{}\"",
+                        column.name, d.table
+                    );
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+                }
                 if !column.ty.is_integer() {
                     let message = "identity column type must be smallint, integer, or bigint";
                     return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
                 }
                 column.identity = Some(*kind);
-                column.nullable = false;
+                imply_not_null(&mut column)?;
                 self.auto_increment(&mut column, Bond::Internal, options, d)?;
                 d.columns[ordinal] = column;
             }
@@ -130,31 +144,6 @@ impl DdlBinder<'_> {
                 d.columns[ordinal].collation = self.resolver.collate_clause(c, &d.columns[ordinal].ty)?;
             }
         }
-        Ok(())
-    }
-
-    /// Binds `GENERATED ALWAYS AS (e) STORED` over the columns defined so far.
-    pub(super) fn generate(&mut self, ordinal: usize, e: &ast::Expr, d: &mut Definition) -> Result<()> {
-        let column = &d.columns[ordinal];
-        let (name, table) = (&column.name, &d.table);
-        let twice = match (column.identity, column.default.is_some()) {
-            (Some(_), _) => Some("both identity and generation expression"),
-            (None, true) => Some("both default and generation expression"),
-            (None, false) => None,
-        };
-        if let Some(what) = twice {
-            let message = format!("{what} specified for column \"{name}\" of table \"{table}\"");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-        }
-        let (text, used) = self.generation_text(e, column, d)?;
-        if let Some(other) = used.iter().find(|&&used| used == ordinal || d.columns[used].generated) {
-            let other = &d.columns[*other].name;
-            let message = format!("cannot use generated column \"{other}\" in column generation expression");
-            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
-                .with_detail("A generated column cannot reference another generated column.")
-                .at(crate::bind::expr::position(e)));
-        }
-        (d.columns[ordinal].generated, d.columns[ordinal].default) = (true, Some(text));
         Ok(())
     }
 

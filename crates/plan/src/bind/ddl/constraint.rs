@@ -7,9 +7,11 @@ use sqlparser::ast;
 
 use super::DdlBinder;
 use super::name::choose_name;
+use super::not_null::{declare_not_null, imply_not_null, not_null_column};
 use crate::bind::collation::{marked_like, unmarked};
 use crate::bind::definition::Definition;
 use crate::bind::expr::Clause;
+use crate::bind::stored::not_on_virtual;
 use crate::bind::{At, name_of, pos};
 use crate::ddl::{NewCheck, NewIndex};
 use crate::parse::ddl::{Constraint, ConstraintKind, UniqueKey};
@@ -19,6 +21,12 @@ impl DdlBinder<'_> {
     pub(super) fn constraint(&mut self, c: &Constraint, not_valid: bool, d: &mut Definition) -> Result<()> {
         let name = c.name.clone();
         match &c.kind {
+            ConstraintKind::PrimaryKey(key) if key.is_temporal => self.temporal_key(key, c, true, d),
+            ConstraintKind::Unique(key) if key.is_temporal => self.temporal_key(key, c, false, d),
+            ConstraintKind::NotNull { column, no_inherit } => {
+                let ordinal = not_null_column(column, d)?;
+                declare_not_null(&mut d.columns[ordinal], name.as_deref(), *no_inherit)
+            }
             ConstraintKind::PrimaryKey(key) => {
                 refuse_deferrable(c.timing)?;
                 let columns = key_columns(key, "primary key", d)?;
@@ -42,7 +50,7 @@ impl DdlBinder<'_> {
             }
             ConstraintKind::Check { condition, no_inherit } => {
                 let condition = self.with_cases(condition, |b| b.row_condition(condition, d))?;
-                self.check(name, &condition, not_valid, d)?;
+                self.check(name, &condition, not_valid, c.enforced, d)?;
                 // Nodes of the last release accept the clause, but could not read the hint.
                 if *no_inherit && self.ctx.snapshot.has(Gate::Catalog3) {
                     let name = d.checks.last().expect("it was just defined").name.clone();
@@ -50,7 +58,7 @@ impl DdlBinder<'_> {
                 }
                 Ok(())
             }
-            ConstraintKind::ForeignKey(key) => self.foreign_key(key, name, c.timing, not_valid, d),
+            ConstraintKind::ForeignKey(key) => self.foreign_key(key, c, not_valid, d),
             ConstraintKind::Exclude(exclude) => {
                 self.exclusion(exclude, name, c.timing, d)?;
                 self.check_excluded(&exclude.elements, d)
@@ -70,12 +78,11 @@ impl DdlBinder<'_> {
         storing: &[usize],
         d: &mut Definition,
     ) -> Result<()> {
-        if d.primary.is_some() {
-            let message = format!("multiple primary keys for table \"{}\" are not allowed", d.table);
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        if d.primary.is_some() || d.temporal_keys.iter().any(|key| key.is_primary) {
+            return Err(multiple_primary_keys(&d.table));
         }
         for (o, _) in columns {
-            d.columns[*o].nullable = false;
+            imply_not_null(&mut d.columns[*o])?;
             key_type(&d.columns[*o].ty)?;
         }
         let name = self.constraint_name(name, &[], "pkey", d)?;
@@ -171,6 +178,7 @@ impl DdlBinder<'_> {
         name: Option<String>,
         e: &ast::Expr,
         not_valid: bool,
+        enforced: bool,
         d: &mut Definition,
     ) -> Result<()> {
         let (condition, used) = self.with_binder(|b| b.row_condition(e, d))?;
@@ -197,15 +205,18 @@ impl DdlBinder<'_> {
                 marked_like(e, self.with_binder(|b| b.pinned_text(&super::stored::unqualified(unmarked(e))))?)
             }
         };
-        d.checks.push(NewCheck { name, expr, condition, not_valid });
+        d.checks.push(NewCheck { name, expr, condition, enforced, not_valid: not_valid || !enforced });
         Ok(())
     }
 }
 
 /// Resolves a key's columns to ordinals. `kind` names the constraint in errors.
-fn key_columns(key: &UniqueKey, kind: &str, d: &Definition) -> Result<Vec<(usize, Direction)>> {
+pub(super) fn key_columns(key: &UniqueKey, kind: &str, d: &Definition) -> Result<Vec<(usize, Direction)>> {
     let mut out: Vec<(usize, Direction)> = Vec::with_capacity(key.columns.len());
     for (i, direction) in &key.columns {
+        if d.columns.iter().any(|c| c.is_virtual && c.name == name_of(i)) {
+            return Err(not_on_virtual(if kind == "unique" { "unique constraints" } else { "primary keys" }));
+        }
         let ordinal = ordinal_of(i, d)?;
         if out.iter().any(|(o, _)| *o == ordinal) {
             let message = format!("column \"{}\" appears twice in {kind} constraint", name_of(i));
@@ -222,10 +233,18 @@ pub(super) fn plain_columns(names: &[ast::Ident], d: &Definition) -> Result<Vec<
 
 pub(super) fn ordinal_of(i: &ast::Ident, d: &Definition) -> Result<usize> {
     let name = name_of(i);
-    d.columns.iter().position(|c| c.name == name && !c.hidden).ok_or_else(|| {
+    let Some(ordinal) = d.columns.iter().position(|c| c.name == name && !c.hidden) else {
         let message = format!("column \"{name}\" named in key does not exist");
-        SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos(i.span))
-    })
+        return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos(i.span)));
+    };
+    if d.columns[ordinal].is_virtual { Err(not_on_virtual("indexes")) } else { Ok(ordinal) }
+}
+
+pub(super) fn multiple_primary_keys(table: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_TABLE_DEFINITION,
+        format!("multiple primary keys for table \"{table}\" are not allowed"),
+    )
 }
 
 /// Refuses a type that has no ordering and so cannot be in a key.

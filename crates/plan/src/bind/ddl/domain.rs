@@ -49,7 +49,8 @@ impl DdlBinder<'_> {
             let message = format!("more than {DEPTH_MAX} domains lie one beneath the other");
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
         }
-        let mut domain = DomainDesc { base, not_null: false, default: None, checks: Vec::new() };
+        let mut domain =
+            DomainDesc { base, not_null: false, not_null_name: None, default: None, checks: Vec::new() };
         let mut said_null = None;
         let mut collation = None;
         for rule in rules {
@@ -61,12 +62,25 @@ impl DdlBinder<'_> {
                     }
                     domain.default = self.domain_default_text(e, &own, &domain.base)?;
                 }
-                DomainRule::Null(nullable) => {
-                    if said_null.is_some_and(|said| said != *nullable) {
+                DomainRule::Null | DomainRule::NotNull { .. } => {
+                    let nullable = matches!(rule, DomainRule::Null);
+                    if said_null.is_some_and(|said| said != nullable) {
                         let message = "conflicting NULL/NOT NULL constraints";
                         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
                     }
-                    said_null = Some(*nullable);
+                    said_null = Some(nullable);
+                    // Since PostgreSQL 17, NOT NULL is a constraint with a name.
+                    if let DomainRule::NotNull { name } = rule
+                        && self.names_not_nulls()
+                    {
+                        if domain.not_null {
+                            return Err(SqlError::new(
+                                SqlState::INVALID_OBJECT_DEFINITION,
+                                "redundant NOT NULL constraint definition",
+                            ));
+                        }
+                        domain.not_null_name = Some(not_null_name(&own, &domain, name.as_deref())?);
+                    }
                     domain.not_null = !nullable;
                 }
                 DomainRule::Check { name, condition, .. } => {
@@ -97,7 +111,7 @@ impl DdlBinder<'_> {
     ) -> Result<DomainCheck> {
         let marked = self.with_cases(condition, |b| b.value_condition(condition, &domain.base))?;
         let (_, expr) = self.with_binder(|b| b.value_condition(&marked, &domain.base))?;
-        let is_taken = |n: &str| domain.checks.iter().any(|c| c.name == n);
+        let is_taken = |n: &str| domain.has_constraint(n);
         let name = match name {
             Some(name) if is_taken(name) => {
                 let message = format!("constraint \"{name}\" for domain \"{of}\" already exists");
@@ -115,6 +129,10 @@ impl DdlBinder<'_> {
         };
         let own = &found.head.name;
         let mut desc = TypeDesc::clone(&found);
+        let not_null = found
+            .not_null_name()
+            .filter(|_| self.names_not_nulls() || found.domain().is_some_and(|d| d.not_null_name.is_some()));
+        let is_not_null = |name: &String| not_null.as_ref() == Some(name);
         let TypeKind::Domain(domain) = &mut desc.kind else {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("{own} is not a domain")));
         };
@@ -130,14 +148,27 @@ impl DdlBinder<'_> {
                     None => None,
                 };
             }
-            DomainChange::SetNotNull(not_null) => {
-                if domain.not_null == *not_null {
+            DomainChange::SetNotNull(true) | DomainChange::Add(DomainRule::NotNull { .. }) => {
+                if domain.not_null {
                     return Ok(Ddl::Nothing);
                 }
-                domain.not_null = *not_null;
+                domain.not_null_name = match change {
+                    DomainChange::Add(DomainRule::NotNull { name }) => {
+                        Some(not_null_name(own, domain, name.as_deref())?)
+                    }
+                    _ if self.names_not_nulls() => Some(not_null_name(own, domain, None)?),
+                    _ => None,
+                };
+                domain.not_null = true;
                 let input = Box::new(Expr::column(0, domain.base.of_values()));
-                let rule = (Expr::IsNull { input, negated: true }, "(VALUE IS NOT NULL)".to_owned());
-                proven = not_null.then_some(rule);
+                proven = Some((Expr::IsNull { input, negated: true }, "(VALUE IS NOT NULL)".to_owned()));
+            }
+            DomainChange::SetNotNull(false) if !domain.not_null => return Ok(Ddl::Nothing),
+            DomainChange::SetNotNull(false) => desc.drop_not_null(),
+            DomainChange::DropConstraint { name, .. } if is_not_null(name) => desc.drop_not_null(),
+            DomainChange::Validate(name) if is_not_null(name) => {
+                let message = format!("constraint \"{name}\" of domain \"{own}\" is not a check constraint");
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
             DomainChange::Add(DomainRule::Check { name, condition, not_valid }) => {
                 let mut check = self.domain_check(own, domain, name.as_deref(), condition)?;
@@ -149,7 +180,7 @@ impl DdlBinder<'_> {
                 }
                 domain.checks.push(check);
             }
-            DomainChange::Add(DomainRule::Null(_) | DomainRule::Default(_) | DomainRule::Collate(_)) => {
+            DomainChange::Add(DomainRule::Null | DomainRule::Default(_) | DomainRule::Collate(_)) => {
                 return Err(SqlError::unsupported("ALTER DOMAIN ADD of this constraint"));
             }
             DomainChange::DropConstraint { name, if_exists } => {
@@ -166,13 +197,17 @@ impl DdlBinder<'_> {
                 desc.head.notes.comments.remove(&gone);
             }
             DomainChange::RenameConstraint { from, to } => {
-                if domain.checks.iter().any(|c| c.name == *to) {
+                if domain.has_constraint(to) {
                     let message = format!("constraint \"{to}\" for domain {own} already exists");
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                 }
-                let check =
-                    domain.checks.iter_mut().find(|c| c.name == *from).ok_or_else(|| missing(from))?;
-                check.name.clone_from(to);
+                if is_not_null(from) {
+                    domain.not_null_name = Some(to.clone());
+                } else {
+                    let check =
+                        domain.checks.iter_mut().find(|c| c.name == *from).ok_or_else(|| missing(from))?;
+                    check.name.clone_from(to);
+                }
                 let (before, after) = (desc.check_oid(from), desc.check_oid(to));
                 if let Some(text) = desc.head.notes.comments.remove(&Part::Constraint(before)) {
                     desc.head.notes.comments.insert(Part::Constraint(after), text);
@@ -252,5 +287,17 @@ impl DdlBinder<'_> {
                 .collect::<Vec<_>>()
         };
         self.ctx.snapshot.tables().flat_map(of_table).collect()
+    }
+}
+
+/// The name for a domain's new NOT NULL constraint.
+fn not_null_name(of: &str, domain: &DomainDesc, given: Option<&str>) -> Result<String> {
+    match given {
+        Some(name) if domain.has_constraint(name) => {
+            let message = format!("constraint \"{name}\" for domain \"{of}\" already exists");
+            Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message))
+        }
+        Some(name) => Ok(name.to_owned()),
+        None => Ok(choose_name(of, &[], "not_null", &|name| domain.has_constraint(name))),
     }
 }

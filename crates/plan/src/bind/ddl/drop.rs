@@ -246,7 +246,7 @@ impl DdlBinder<'_> {
         let snapshot = self.ctx.snapshot;
         let mut gone: Vec<ObjectId> = roots.to_vec();
         let mut parts: BTreeSet<(ObjectId, Part)> = BTreeSet::new();
-        let mut needed: Vec<String> = Vec::new();
+        let mut needed: Vec<(ObjectId, String)> = Vec::new();
         let mut next = 0;
         while let Some(&object) = gone.get(next) {
             next += 1;
@@ -265,7 +265,7 @@ impl DdlBinder<'_> {
                     };
                     // The message names the whole object, because all of it is dropped.
                     let (user, object) = (self.describe(user.from), self.describe((object, Part::Whole)));
-                    needed.push(format!("{user} {verb} {object}"));
+                    needed.push((id, format!("{user} {verb} {object}")));
                 }
                 // CASCADE would drop one field, but stored composite values identify fields by position.
                 if let Some(Object::Type(other)) = snapshot.object(id)
@@ -305,10 +305,17 @@ impl DdlBinder<'_> {
                 let user = (child.id.into(), Part::Constraint(key.oid));
                 if !gone.contains(&user.0) && parts.insert(user) {
                     let table = self.describe((table.id.into(), Part::Whole));
-                    needed.push(format!("{} depends on {table}", self.describe(user)));
+                    needed.push((user.0, format!("{} depends on {table}", self.describe(user))));
                 }
             }
         }
+        // A partition goes with its table, whatever else it or its parts depend on.
+        let is_partition = |id: &ObjectId| {
+            let above = snapshot.table(TableId(id.0)).and_then(|table| snapshot.partitioned_parent(table));
+            above.is_some_and(|above| gone.contains(&above.id.into()))
+        };
+        let needed: Vec<String> =
+            needed.into_iter().filter(|(id, _)| !is_partition(id)).map(|(_, text)| text).collect();
         if !needed.is_empty() && !cascade {
             let what = match roots {
                 [one] => self.describe((*one, Part::Whole)),

@@ -11,11 +11,13 @@ use sqlparser::ast;
 use super::DdlBinder;
 use super::constraint::key_type;
 use super::name::choose_name;
-use crate::bind::definition::{Definition, unique_keys};
+use super::temporal::referenced_period;
+use crate::bind::definition::{Definition, temporal_keys, unique_keys};
+use crate::bind::stored::not_on_virtual;
 use crate::bind::{At, name_of, undefined_table};
 use crate::ddl::{AlterAction, NewColumn, NewForeignKey};
 use crate::parse::TableName;
-use crate::parse::ddl::ForeignKey;
+use crate::parse::ddl::{Constraint, ForeignKey};
 
 /// The table that a foreign key refers to.
 enum Parent {
@@ -33,8 +35,7 @@ impl DdlBinder<'_> {
     pub(super) fn foreign_key(
         &mut self,
         k: &ForeignKey,
-        name: Option<String>,
-        timing: Timing,
+        c: &Constraint,
         not_valid: bool,
         d: &mut Definition,
     ) -> Result<()> {
@@ -54,21 +55,26 @@ impl DdlBinder<'_> {
             Parent::Itself => (d.keys.clone(), d.has_primary),
             Parent::Other(table) => unique_keys(table),
         };
-        let referenced = match k.referenced.as_slice() {
-            [] if has_primary => keys[0].clone(),
-            [] => {
+        let named = ordinals(&k.referenced, &parents)?;
+        if named.iter().enumerate().any(|(at, o)| named[..at].contains(o)) {
+            return Err(invalid("foreign key referenced-columns list must not contain duplicates"));
+        }
+        let temporal = match &parent {
+            Parent::Itself => d.temporal_keys.clone(),
+            Parent::Other(table) => temporal_keys(table),
+        };
+        let referenced = match referenced_period(k, &named, &temporal, &parent_name)? {
+            Some(referenced) => referenced,
+            None if !named.is_empty() => named,
+            None if has_primary => keys[0].clone(),
+            None => {
                 let message = format!("there is no primary key for referenced table \"{parent_name}\"");
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(at));
             }
-            named => ordinals(named, &parents)?,
         };
-        let is_repeated = |(at, o): (usize, &usize)| referenced[..at].contains(o);
-        if referenced.iter().enumerate().any(is_repeated) {
-            return Err(invalid("foreign key referenced-columns list must not contain duplicates"));
-        }
         let is_key =
             |key: &Vec<usize>| key.len() == referenced.len() && key.iter().all(|o| referenced.contains(o));
-        if !keys.iter().any(is_key) {
+        if !k.has_period && !keys.iter().any(is_key) {
             if let Parent::Other(table) = &parent
                 && table
                     .indexes
@@ -87,7 +93,7 @@ impl DdlBinder<'_> {
             return Err(invalid("number of referencing and referenced columns for foreign key disagree"));
         }
         let names: Vec<String> = columns.iter().map(|o| d.columns[*o].name.clone()).collect();
-        let name = match name {
+        let name = match c.name.clone() {
             Some(name) if d.constraints.contains(&name) => {
                 let message = format!("constraint \"{name}\" for relation \"{}\" already exists", d.table);
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
@@ -107,14 +113,20 @@ impl DdlBinder<'_> {
                 )));
             }
             key_type(&own.ty)?;
+            self.check_key_collations(&name, own, theirs)?;
         }
         let sets = |a: KeyAction| matches!(a, KeyAction::SetNull | KeyAction::SetDefault);
         let (on_update, on_delete) = (k.on_update, k.on_delete);
         if columns.iter().any(|o| d.columns[*o].generated)
             && (sets(on_update) || on_update == KeyAction::Cascade || sets(on_delete))
         {
-            let message = "invalid action for foreign key constraint containing generated column";
+            let event = if sets(on_update) || on_update == KeyAction::Cascade { "UPDATE" } else { "DELETE" };
+            let message =
+                format!("invalid ON {event} action for foreign key constraint containing generated column");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        if columns.iter().any(|o| d.columns[*o].is_virtual) {
+            return Err(not_on_virtual("foreign key constraints"));
         }
         d.constraints.push(name.clone());
         d.foreign_keys.push(NewForeignKey {
@@ -129,10 +141,97 @@ impl DdlBinder<'_> {
             matching: k.matching,
             on_update,
             on_delete,
-            timing,
-            not_valid,
+            timing: c.timing,
+            enforced: c.enforced,
+            has_period: k.has_period,
+            not_valid: not_valid || !c.enforced,
         });
         Ok(())
+    }
+
+    /// Since PostgreSQL 18, both ends of a foreign key have one collation if either is nondeterministic.
+    fn check_key_collations(&mut self, name: &str, own: &NewColumn, theirs: &NewColumn) -> Result<()> {
+        if !self.postgres_version().is_18() || own.collation == theirs.collation {
+            return Ok(());
+        }
+        let oids = [own, theirs].map(|column| self.resolver.column_collation(column));
+        for oid in oids.into_iter().filter(|oid| *oid != 0 && oids[0] != oids[1]) {
+            if self.with_binder(|b| b.collation_rules(oid))?.collator.is_some_and(|c| !c.is_deterministic()) {
+                let message = format!("foreign key constraint \"{name}\" cannot be implemented");
+                return Err(SqlError::new(SqlState::COLLATION_MISMATCH, message).with_detail(format!(
+                    "Key columns \"{}\" and \"{}\" have incompatible collations.",
+                    own.name, theirs.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// `ALTER CONSTRAINT`, unless it is about a NOT NULL constraint. `asked` has the timing and the enforcement.
+    pub(super) fn alter_key(
+        &self,
+        table: &TableRef,
+        name: &str,
+        asked: (Option<Timing>, Option<bool>),
+        d: &Definition,
+        out: &mut Vec<AlterAction>,
+    ) -> Result<()> {
+        let (timing, enforced) = asked;
+        let Some(key) = table.foreign_keys.iter().find(|key| key.name == name) else {
+            let what = format!("constraint \"{name}\" of relation \"{}\"", table.name);
+            let message = match timing {
+                Some(_) => format!("{what} is not a foreign key constraint"),
+                None => format!("cannot alter enforceability of {what}"),
+            };
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        };
+        let Some(enforced) = enforced.filter(|enforced| *enforced != key.enforced) else {
+            out.extend(timing.map(|timing| AlterAction::SetTiming { name: name.to_owned(), timing }));
+            return Ok(());
+        };
+        // The key is replaced, so that it gets its index and its validation as a new one does.
+        let copy = self
+            .copy_of_key(table, key, &d.columns)
+            .ok_or_else(|| SqlError::internal("a key has a parent"))?;
+        let (parent, timing) =
+            (copy.parent.clone().filter(|parent| parent.id != table.id), timing.unwrap_or(key.timing));
+        out.push(AlterAction::DropForeignKey { table: table.id, oid: key.oid });
+        out.push(AlterAction::AddForeignKey(NewForeignKey {
+            parent,
+            timing,
+            enforced,
+            not_valid: !enforced,
+            ..copy
+        }));
+        Ok(())
+    }
+
+    /// A table's foreign key as a new one of a table with these columns.
+    pub(super) fn copy_of_key(
+        &self,
+        table: &TableRef,
+        k: &ForeignKeyDesc,
+        columns: &[NewColumn],
+    ) -> Option<NewForeignKey> {
+        let own = |id: &meridian_catalog::ColumnId| {
+            let name = &table.columns[table.ordinal(*id)].name;
+            columns.iter().position(|c| c.name == *name && !c.hidden)
+        };
+        let referenced = self.ctx.snapshot.table(k.parent)?;
+        Some(NewForeignKey {
+            name: k.name.clone(),
+            columns: k.columns.iter().filter_map(own).collect(),
+            referenced: k.referenced.iter().map(|id| referenced.ordinal(*id)).collect(),
+            parent: Some(referenced.clone()),
+            matching: k.matching,
+            on_update: k.on_update,
+            on_delete: k.on_delete,
+            set_columns: k.set_columns.iter().filter_map(own).collect(),
+            timing: k.timing,
+            enforced: k.enforced,
+            has_period: k.has_period,
+            not_valid: !k.validated,
+        })
     }
 
     fn parent(&mut self, name: &TableName, d: &Definition) -> Result<Parent> {
@@ -201,7 +300,7 @@ impl DdlBinder<'_> {
             self.drop_grouping_views(table, &what, cascade, out)?;
         }
         let needed = format!("index {}", index.name);
-        let needs = |k: &ForeignKeyDesc| table.unique_on(&k.referenced).is_some_and(|i| i.id == index.id);
+        let needs = |k: &ForeignKeyDesc| table.key_for(k, &k.referenced).is_some_and(|i| i.id == index.id);
         self.drop_keys(table, &what, &needed, needs, cascade, out)
     }
 

@@ -16,6 +16,7 @@ impl DdlBinder<'_> {
 pub(super) fn action_guards(action: &TableAction) -> bool {
     match action {
         TableAction::ValidateConstraint { .. } | TableAction::Parameters(Some(_), _) => false,
+        TableAction::NotNull { change, .. } => !matches!(change, crate::parse::ddl::NotNullChange::Validate),
         TableAction::Hint(_, hint, _) => stops_writers(*hint),
         TableAction::Parameters(None, parameters) => parameters_guard(parameters),
         TableAction::AddColumn { .. }
@@ -23,6 +24,7 @@ pub(super) fn action_guards(action: &TableAction) -> bool {
         | TableAction::AlterColumn { .. }
         | TableAction::AddConstraint { .. }
         | TableAction::DropConstraint { .. }
+        | TableAction::AlterConstraint { .. }
         | TableAction::RenameTable { .. }
         | TableAction::RenameColumn { .. }
         | TableAction::RenameConstraint { .. }

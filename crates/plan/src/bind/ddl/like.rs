@@ -83,7 +83,9 @@ impl DdlBinder<'_> {
         let mut new = NewColumn {
             name: column.name.clone(),
             ty: column.ty.clone(),
-            nullable: column.nullable,
+            nullable: !column.has_not_null(),
+            not_null: self.copied_not_null(table, column),
+            is_virtual: column.is_virtual && is_taken,
             default: column.default.clone().filter(|_| is_taken),
             identity: column.identity.filter(|_| is_taken),
             generated: column.generated && is_taken,
@@ -109,7 +111,7 @@ impl DdlBinder<'_> {
         let LikeSource { clause, table, places } = like_source;
         for check in table.checks.iter().filter(|_| clause.constraints) {
             let ast = crate::parse::parse_expression(&check.expr)?;
-            self.check(Some(check.name.clone()), &ast, false, d)?;
+            self.check(Some(check.name.clone()), &ast, false, check.enforced, d)?;
             let part = NamedPart::Check(check.name.clone());
             d.set_hint(&part, Hint::NoInherit, table.hint(&part, Hint::NoInherit).cloned());
         }
@@ -159,7 +161,10 @@ impl DdlBinder<'_> {
             .collect();
         let is_constraint = index.excluded.is_some();
         let name = if is_constraint {
-            self.constraint_name(None, &names, "excl", d)?
+            let own = index
+                .is_temporal()
+                .then(|| super::temporal::temporal_name(&names, table.is_primary_key(index), d));
+            self.constraint_name(own, &names, "excl", d)?
         } else {
             let name = choose_name(&d.table, &names, "idx", &|n| d.taken.contains(n));
             d.taken.push(name.clone());
@@ -200,6 +205,6 @@ impl DdlBinder<'_> {
                 lists: near.said,
             }),
         });
-        Ok(())
+        super::temporal::note_temporal_key(d)
     }
 }

@@ -1,6 +1,7 @@
 //! Chooses the schema of a new object, and names for unnamed indexes and constraints.
 
 use meridian_catalog::SchemaId;
+pub(super) use meridian_catalog::choose_name;
 use meridian_datum::{Result, SqlError, SqlState};
 
 use super::DdlBinder;
@@ -66,31 +67,4 @@ impl DdlBinder<'_> {
         }
         Err(SqlError::new(SqlState::DUPLICATE_TABLE, message))
     }
-}
-
-/// Generates a name like `t_a_b_key`, cut to the maximum length, with a number added if it is taken.
-pub(super) fn choose_name(
-    table: &str,
-    columns: &[String],
-    label: &str,
-    taken: &dyn Fn(&str) -> bool,
-) -> String {
-    let columns = columns.join("_");
-    let numbered = (1u32..).map(|n| cut_name(table, &columns, &format!("{label}{n}")));
-    std::iter::once(cut_name(table, &columns, label))
-        .chain(numbered)
-        .find(|n| !taken(n))
-        .expect("there are more numbers than names")
-}
-
-/// Builds `table_columns_label`, shortening the longer of the first two parts until the name fits.
-fn cut_name<'a>(mut table: &'a str, mut columns: &'a str, label: &str) -> String {
-    let separators = if columns.is_empty() { 1 } else { 2 };
-    while table.len() + columns.len() + label.len() + separators > crate::bind::NAME_BYTES_MAX {
-        let longer = if table.len() > columns.len() { &mut table } else { &mut columns };
-        let mut chars = longer.chars();
-        chars.next_back();
-        *longer = chars.as_str();
-    }
-    if separators == 1 { format!("{table}_{label}") } else { format!("{table}_{columns}_{label}") }
 }

@@ -21,6 +21,9 @@ impl DdlBinder<'_> {
         d.columns[at].nullable = false;
         let (d, mut inputs) = (&*d, Vec::new());
         let column = &d.columns[at];
+        if column.is_virtual {
+            return Err(crate::bind::stored::not_on_virtual("regions"));
+        }
         if let Some(text) = column.default.as_deref().filter(|_| column.generated) {
             let ast = crate::parse::parse_expression(text)?;
             let value = self.with_binder(|b| b.generated_value(&ast, column, d))?;

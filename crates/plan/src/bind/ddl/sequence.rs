@@ -368,13 +368,21 @@ impl DdlBinder<'_> {
                 out.push(AlterAction::AlterSequence { sequence: Box::new(sequence), restart });
             }
             IdentityChange::DropExpression { if_exists } => {
+                if d.columns[column].is_virtual {
+                    let message =
+                        "ALTER TABLE / DROP EXPRESSION is not supported for virtual generated columns";
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                        .with_detail(super::generated::is_virtual_column(&name, table)));
+                }
                 if d.columns[column].generated {
                     (d.columns[column].generated, d.columns[column].default) = (false, None);
                     out.push(AlterAction::DropExpression { column });
                     return Ok(());
                 }
+                // PostgreSQL 18 has generated columns that are not stored.
+                let kind = if self.postgres_version().is_18() { "" } else { "stored " };
                 let message = format!(
-                    "column \"{name}\" of relation \"{}\" is not a stored generated column",
+                    "column \"{name}\" of relation \"{}\" is not a {kind}generated column",
                     table.name
                 );
                 if !if_exists {

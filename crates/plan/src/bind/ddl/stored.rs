@@ -176,6 +176,17 @@ fn check_stored(e: &Expr, clause: Clause) -> Result<()> {
 /// Whether the value depends on nothing but the row.
 pub(super) fn is_immutable(e: &Expr) -> bool {
     !e.any(&mut |e| match e {
+        // `text || value` is as immutable as the cast of the value to text.
+        Expr::Call { function, args }
+            if function.def.name == "||" && function.def.volatility == Volatility::Stable =>
+        {
+            args.iter().map(Expr::ty).any(|ty| {
+                !is_immutable_cast(&ty, &DataType::Text)
+                    || prints_by_style(&ty)
+                    || ty.is_enum()
+                    || ty.is_composite()
+            })
+        }
         Expr::Call { function, .. } | Expr::AnyAll { function, .. } => {
             function.def.volatility != Volatility::Immutable
         }

@@ -157,7 +157,8 @@ impl DdlBinder<'_> {
     fn constraint_of_domain(&self, name: &str, domain: &TableName) -> Result<(ObjectId, Part)> {
         let object = self.type_of_user(domain, "DOMAIN")?;
         let Object::Type(desc) = &object else { return Err(SqlError::internal("a domain is a type")) };
-        if desc.domain().is_some_and(|d| d.checks.iter().any(|check| check.name == name)) {
+        let is_implied = self.names_not_nulls() && desc.not_null_name().as_deref() == Some(name);
+        if is_implied || desc.domain().is_some_and(|d| d.has_constraint(name)) {
             return Ok((object.id(), Part::Constraint(desc.check_oid(name))));
         }
         let message = format!("constraint \"{name}\" for domain {} does not exist", desc.head.name);
@@ -197,7 +198,11 @@ impl DdlBinder<'_> {
             Relation::Table(t) => t,
             _ => self.resolver.stored_table(&table.parts, table.position)?,
         };
-        match meridian_introspection::constraint_oid(self.ctx.snapshot, &table, name) {
+        let is_named = |own: &meridian_catalog::NotNullConstraint<'_>| {
+            own.name == name && (self.names_not_nulls() || own.column.not_null.is_some())
+        };
+        let not_null = || table.not_nulls().into_iter().find(is_named).map(|own| own.oid);
+        match meridian_introspection::constraint_oid(self.ctx.snapshot, &table, name).or_else(not_null) {
             Some(oid) => Ok((table.id.into(), Part::Constraint(oid))),
             None => {
                 let message = format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);

@@ -99,8 +99,17 @@ impl DdlBinder<'_> {
                 query = Some((Box::new(self.table_as(q, columns, &mut d)?), *with_data));
             }
         }
+        self.settle_not_nulls(parent.as_ref().map(|(parent, _)| parent), &mut d)?;
         if options.partition_by.is_some() {
             partition::refuse_no_inherit(&d.table, c.body.constraints().into_iter())?;
+            super::not_null::refuse_no_inherit(&d.columns)?;
+            // PostgreSQL 18 no longer accepts the word, which had no effect on such a table.
+            if c.unlogged && self.postgres_version().is_18() {
+                return Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "partitioned tables cannot be unlogged",
+                ));
+            }
         }
         let partitioning = options.partition_by.as_ref().map(|key| self.partitioning(key, &d)).transpose()?;
         let bound = match &parent {
@@ -206,10 +215,17 @@ impl DdlBinder<'_> {
                                 ConstraintKind::ForeignKey(_) => {
                                     constraints.push((Pass::ColumnForeignKey, k))
                                 }
+                                // The key must see that its column is virtual, which is bound last.
+                                _ if column.options.iter().any(|o| {
+                                    matches!(o, ColumnOption::Generated { is_virtual: true, .. })
+                                }) =>
+                                {
+                                    constraints.push((Pass::Other, k))
+                                }
                                 _ => now.push(option),
                             },
-                            ColumnOption::Generated(e) => {
-                                generated.push((merged.unwrap_or(d.columns.len()), e))
+                            ColumnOption::Generated { value, is_virtual } => {
+                                generated.push((merged.unwrap_or(d.columns.len()), value, *is_virtual))
                             }
                             _ => now.push(option),
                         }
@@ -222,9 +238,11 @@ impl DdlBinder<'_> {
             }
         }
         // All generated columns are flagged first, because none may read another, not even a later one.
-        generated.iter().for_each(|(column, _)| d.columns[*column].generated = true);
-        for (column, e) in generated {
-            self.generate(column, e, d)?;
+        generated
+            .iter()
+            .for_each(|(column, ..)| d.columns[*column].generated |= d.columns[*column].default.is_none());
+        for (column, e, is_virtual) in generated {
+            self.generate(column, e, is_virtual, d)?;
         }
         for like_source in &sources {
             self.like_rest(like_source, d)?;

@@ -58,7 +58,7 @@ impl DdlBinder<'_> {
                 ));
             }
             for option in options {
-                if matches!(option, ColumnOption::Identity(..) | ColumnOption::Generated(_)) {
+                if matches!(option, ColumnOption::Identity(..) | ColumnOption::Generated { .. }) {
                     return Err(SqlError::unsupported("an identity or generated column of a typed table"));
                 }
                 self.column_option(option, ordinal, &mut false, d)?;

@@ -4,7 +4,7 @@
 //! the only one of its statement, and becomes a [`Command`].
 
 use meridian_catalog::Identity;
-use meridian_datum::Result;
+use meridian_datum::{Result, SqlError, SqlState};
 
 use super::drop::cascade;
 use super::names::{any_target_table, identifier, name, qualified_name, target_table, unqualified_name};
@@ -12,9 +12,7 @@ use super::{
     AlterTable, ColumnChange, DdlStatement, TableAction, TargetTable, column, constraint, legacy, storage,
 };
 use crate::parse::cursor::Cursor;
-use crate::parse::{
-    AlterSyntax, Command, Syntax, hints, partitions, policies, references, regions, sequences, triggers,
-};
+use crate::parse::{AlterSyntax, Command, Syntax, hints, partitions, policies, regions, sequences, triggers};
 
 /// Actions that Meridian does not have.
 const UNSUPPORTED: &[&str] = &[
@@ -28,7 +26,6 @@ const UNSUPPORTED: &[&str] = &[
 
 /// Actions that PostgreSQL allows in a list, and Meridian only alone.
 const ONLY_ALONE: &[&str] = &[
-    "ALTER CONSTRAINT",
     "DISABLE ROW LEVEL SECURITY",
     "DISABLE TRIGGER",
     "ENABLE ALWAYS TRIGGER",
@@ -75,8 +72,6 @@ fn single_action(c: &mut Cursor<'_>, target: &TargetTable, if_exists: bool) -> R
     }
     let action = if c.phrase("SET SCHEMA") {
         AlterSyntax::SetSchema(name(c)?)
-    } else if c.phrase("ALTER CONSTRAINT") {
-        AlterSyntax::SetTiming(name(c)?, references::timing(c)?)
     } else if let Some(parameters) = storage::parameter_changes(c)? {
         AlterSyntax::SetParameters(parameters)
     } else if c.phrase("SET WITHOUT OIDS") {
@@ -110,6 +105,8 @@ fn action(c: &mut Cursor<'_>) -> Result<TableAction> {
             column: identifier(c)?,
             cascade: cascade(c),
         })
+    } else if c.phrase("ALTER CONSTRAINT") {
+        alter_constraint(c)
     } else if c.word("ALTER") {
         c.word("COLUMN");
         let column = identifier(c)?;
@@ -151,6 +148,7 @@ fn property(c: &mut Cursor<'_>) -> Result<Option<TableAction>> {
     } else if c.word("SET")
         && (c.phrase("WITHOUT OIDS")
             || storage::tablespace(c)?
+            || c.phrase("ACCESS METHOD DEFAULT")
             || c.word("ACCESS") && storage::only_choice(c, "METHOD", "access method", "heap")?)
     {
         // Each of these names what holds for every table.
@@ -171,6 +169,25 @@ fn add(c: &mut Cursor<'_>) -> Result<TableAction> {
         if_not_exists |= c.phrase("IF NOT EXISTS");
     }
     Ok(TableAction::AddColumn { column: column::definition(c)?, if_not_exists })
+}
+
+/// `name INHERIT` or `name attribute ...`, after ALTER CONSTRAINT.
+fn alter_constraint(c: &mut Cursor<'_>) -> Result<TableAction> {
+    let name = name(c)?;
+    if c.word("INHERIT") {
+        return Ok(TableAction::AlterConstraint { name, timing: None, enforced: None, inherits: Some(true) });
+    }
+    let said = constraint::attributes(c)?;
+    if said.not_valid {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "constraints cannot be altered to be NOT VALID",
+        ));
+    }
+    let (enforced, inherits) = (said.enforced, said.no_inherit.then_some(false));
+    // A statement without any attribute means NOT DEFERRABLE.
+    let timing = said.timing.or((enforced.is_none() && inherits.is_none()).then(Default::default));
+    Ok(TableAction::AlterConstraint { name, timing, enforced, inherits })
 }
 
 fn rename(c: &mut Cursor<'_>) -> Result<TableAction> {
@@ -196,6 +213,8 @@ fn column_change(c: &mut Cursor<'_>) -> Result<ColumnChange> {
         ColumnChange::DropNotNull
     } else if c.phrase("SET DEFAULT") {
         ColumnChange::SetDefault(Box::new(c.expression()?))
+    } else if c.phrase("SET EXPRESSION AS") {
+        ColumnChange::SetExpression(Box::new(c.in_parentheses(Cursor::expression)?))
     } else if c.phrase("DROP DEFAULT") {
         ColumnChange::DropDefault
     } else if c.word("TYPE") || c.phrase("SET DATA TYPE") {

@@ -1,7 +1,7 @@
 //! Column definitions of CREATE TABLE and ADD COLUMN.
 
 use meridian_catalog::Identity;
-use meridian_datum::Result;
+use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
 
@@ -28,12 +28,12 @@ pub(super) fn options(c: &mut Cursor<'_>, column: &Ident) -> Result<Vec<ColumnOp
 }
 
 fn option(c: &mut Cursor<'_>, column: &Ident) -> Result<Option<ColumnOption>> {
-    // As in PostgreSQL, any option may have a name, but only keys and checks keep it.
+    // As in PostgreSQL, any option may have a name, but only constraints keep it.
     let is_named = c.word("CONSTRAINT");
     let name = is_named.then(|| name(c)).transpose()?;
     c.refuse("column option ", &["COMMENT", "CHARACTER SET"])?;
     Ok(Some(if c.phrase("NOT NULL") {
-        ColumnOption::NotNull
+        ColumnOption::NotNull { name, no_inherit: c.phrase("NO INHERIT") }
     } else if c.word("NULL") {
         ColumnOption::Null
     } else if c.word("DEFAULT") {
@@ -48,6 +48,9 @@ fn option(c: &mut Cursor<'_>, column: &Ident) -> Result<Option<ColumnOption>> {
         generated(c)?
     } else if let Some(constraint) = constraint::of_column(c, name, column)? {
         ColumnOption::Constraint(constraint)
+    } else if let Some(words) = ["ENFORCED", "NOT ENFORCED"].into_iter().find(|words| c.is_phrase(words)) {
+        let message = format!("misplaced {words} clause");
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(c.position()));
     } else if is_named {
         return Err(c.error());
     } else {
@@ -57,12 +60,17 @@ fn option(c: &mut Cursor<'_>, column: &Ident) -> Result<Option<ColumnOption>> {
 
 /// An identity or a generation expression, after GENERATED.
 fn generated(c: &mut Cursor<'_>) -> Result<ColumnOption> {
+    let position = c.position();
     let kind = identity_kind(c)?;
     c.expect_word("AS")?;
-    if kind == Identity::Always && c.is(&Token::LParen) {
-        let value = c.in_parentheses(Cursor::expression)?;
-        c.expect_word("STORED")?;
-        return Ok(ColumnOption::Generated(Box::new(value)));
+    if c.is(&Token::LParen) {
+        if kind != Identity::Always {
+            let message = "for a generated column, GENERATED ALWAYS must be specified";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(position));
+        }
+        let value = Box::new(c.in_parentheses(Cursor::expression)?);
+        let is_virtual = c.one_of(&["STORED", "VIRTUAL"]) != Some("STORED");
+        return Ok(ColumnOption::Generated { value, is_virtual });
     }
     Ok(ColumnOption::Identity(kind, identity(c)?))
 }

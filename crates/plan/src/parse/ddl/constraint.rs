@@ -7,13 +7,15 @@ use sqlparser::tokenizer::Token;
 
 use super::names::{column_list, identifier, name, optional_column_list, qualified_name};
 use super::{Constraint, ConstraintKind, Exclude, ForeignKey, UniqueKey, index, legacy, storage};
-use crate::parse::cursor::Cursor;
+use crate::parse::cursor::{Cursor, is_word};
 use crate::parse::references::timing;
 
 /// `true` if a table constraint follows, and not a column.
 pub(super) fn follows(c: &Cursor<'_>) -> bool {
     // EXCLUDE is not reserved, so it may name a column.
-    ["CONSTRAINT", "CHECK", "PRIMARY", "UNIQUE", "FOREIGN", "EXCLUDE USING"].iter().any(|p| c.is_phrase(p))
+    ["CONSTRAINT", "CHECK", "PRIMARY", "UNIQUE", "FOREIGN", "NOT NULL", "EXCLUDE USING"]
+        .iter()
+        .any(|p| c.is_phrase(p))
         || c.is_word("EXCLUDE") && c.peek_nth(1) == Some(&Token::LParen)
 }
 
@@ -32,22 +34,95 @@ pub(super) fn of_table(c: &mut Cursor<'_>) -> Result<(Constraint, bool)> {
     } else if c.word("FOREIGN") {
         c.expect_word("KEY")?;
         legacy::key_prefix(c)?;
-        let columns = column_list(c)?;
-        ConstraintKind::ForeignKey(references(c, columns)?)
+        let (columns, has_period) = columns_with_period(c)?;
+        ConstraintKind::ForeignKey(ForeignKey { has_period, ..references(c, columns)? })
+    } else if c.phrase("NOT NULL") {
+        ConstraintKind::NotNull { column: identifier(c)?, no_inherit: false }
     } else {
         ConstraintKind::Exclude(exclude(c)?)
     };
-    let mut not_valid = c.phrase("NOT VALID");
-    let timing = timing(c)?;
-    if let ConstraintKind::Check { no_inherit, .. } = &mut kind {
-        if timing != Timing::Immediate {
-            let message = "CHECK constraints cannot be marked DEFERRABLE";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    let said = attributes(c)?;
+    let (word, may_defer, may_skip) = match &kind {
+        ConstraintKind::PrimaryKey(_) | ConstraintKind::UsingIndex { is_primary: true, .. } => {
+            ("PRIMARY KEY", true, false)
         }
-        *no_inherit |= c.phrase("NO INHERIT");
+        ConstraintKind::Unique(_) | ConstraintKind::UsingIndex { .. } => ("UNIQUE", true, false),
+        ConstraintKind::Exclude(_) => ("EXCLUDE", true, false),
+        ConstraintKind::ForeignKey(_) => ("FOREIGN KEY", true, true),
+        ConstraintKind::Check { .. } => ("CHECK", false, true),
+        ConstraintKind::NotNull { .. } => ("NOT NULL", false, false),
+    };
+    let timing = said.timing.unwrap_or_default();
+    if timing != Timing::Immediate && !may_defer {
+        return Err(cannot_be_marked(word, "DEFERRABLE"));
     }
-    not_valid |= c.phrase("NOT VALID");
-    Ok((Constraint { name, kind, timing }, not_valid))
+    if let Some(enforced) = said.enforced.filter(|_| !may_skip) {
+        return Err(cannot_be_marked(word, if enforced { "ENFORCED" } else { "NOT ENFORCED" }));
+    }
+    match &mut kind {
+        ConstraintKind::Check { no_inherit, .. } | ConstraintKind::NotNull { no_inherit, .. } => {
+            *no_inherit |= said.no_inherit
+        }
+        _ if said.no_inherit => return Err(cannot_be_marked(word, "NO INHERIT")),
+        _ => {}
+    }
+    Ok((Constraint { name, kind, timing, enforced: said.enforced.unwrap_or(true) }, said.not_valid))
+}
+
+/// The clauses that may follow a table constraint. One that is not written is `None` or `false`.
+#[derive(Default)]
+pub(in crate::parse) struct Attributes {
+    pub(in crate::parse) timing: Option<Timing>,
+    pub(in crate::parse) enforced: Option<bool>,
+    pub(in crate::parse) not_valid: bool,
+    pub(in crate::parse) no_inherit: bool,
+}
+
+/// Reads the attributes in any order.
+pub(in crate::parse) fn attributes(c: &mut Cursor<'_>) -> Result<Attributes> {
+    let mut said = Attributes::default();
+    loop {
+        let (start, position) = (c.at, c.position());
+        let own = timing(c)?;
+        if c.at > start {
+            said.timing = said.timing.filter(|_| own == Timing::Immediate).or(Some(own));
+        } else if let Some(enforced) = enforcement(c) {
+            if said.enforced.replace(enforced) == Some(!enforced) {
+                let message = "conflicting constraint properties";
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(position));
+            }
+        } else if c.phrase("NOT VALID") {
+            said.not_valid = true;
+        } else if c.phrase("NO INHERIT") {
+            said.no_inherit = true;
+        } else {
+            return Ok(said);
+        }
+    }
+}
+
+fn enforcement(c: &mut Cursor<'_>) -> Option<bool> {
+    c.optional_choice(&[("ENFORCED", true), ("NOT ENFORCED", false)])
+}
+
+pub(in crate::parse) fn cannot_be_marked(kind: &str, attribute: &str) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{kind} constraints cannot be marked {attribute}"))
+}
+
+/// `(name, ... [, PERIOD name])`, and `true` if the last says PERIOD.
+fn columns_with_period(c: &mut Cursor<'_>) -> Result<(Vec<Ident>, bool)> {
+    let (mut is_first, mut has_period) = (true, false);
+    let columns = c.list_in_parentheses(|c| {
+        if has_period {
+            return Err(c.error());
+        }
+        // PERIOD is not reserved, so it may name a column.
+        has_period = !std::mem::take(&mut is_first)
+            && matches!(c.peek_nth(1), Some(Token::Word(_)))
+            && c.word("PERIOD");
+        identifier(c)
+    })?;
+    Ok((columns, has_period))
 }
 
 /// Reads a constraint in the definition of `column`, if one follows.
@@ -61,8 +136,14 @@ pub(super) fn of_column(
         None if c.is_word("REFERENCES") => ConstraintKind::ForeignKey(references(c, vec![column.clone()])?),
         None => return Ok(None),
     };
-    let timing = if matches!(kind, ConstraintKind::Check { .. }) { Timing::Immediate } else { timing(c)? };
-    Ok(Some(Constraint { name, kind, timing }))
+    let is_check = matches!(kind, ConstraintKind::Check { .. });
+    let may_skip = is_check || matches!(kind, ConstraintKind::ForeignKey(_));
+    let mut enforced = if may_skip { enforcement(c) } else { None };
+    let timing = if is_check { Timing::Immediate } else { timing(c)? };
+    if may_skip && enforced.is_none() {
+        enforced = enforcement(c);
+    }
+    Ok(Some(Constraint { name, kind, timing, enforced: enforced.unwrap_or(true) }))
 }
 
 /// Reads PRIMARY KEY, UNIQUE or CHECK if one follows. `column` is set in a column definition.
@@ -85,11 +166,23 @@ fn key_or_check(c: &mut Cursor<'_>, column: Option<&Ident>) -> Result<Option<Con
 }
 
 fn unique_key(c: &mut Cursor<'_>, column: Option<&Ident>) -> Result<UniqueKey> {
+    let mut is_temporal = false;
     let columns = match column {
         Some(column) => vec![(column.clone(), Direction::Ascending)],
         None => {
             legacy::key_prefix(c)?;
-            c.list_in_parentheses(key_column)?
+            c.list_in_parentheses(|c| {
+                if is_temporal {
+                    return Err(c.error());
+                }
+                if !c.peek_nth(1).is_some_and(|token| is_word(token, "WITHOUT")) {
+                    return key_column(c);
+                }
+                let period = identifier(c)?;
+                c.expect_words(&["WITHOUT", "OVERLAPS"])?;
+                is_temporal = true;
+                Ok((period, Direction::Ascending))
+            })?
         }
     };
     let buckets = storage::buckets(c)?;
@@ -99,7 +192,7 @@ fn unique_key(c: &mut Cursor<'_>, column: Option<&Ident>) -> Result<UniqueKey> {
     if column.is_none() {
         legacy::key_suffix(c)?;
     }
-    Ok(UniqueKey { columns, include, nulls_equal: false, buckets })
+    Ok(UniqueKey { columns, include, nulls_equal: false, buckets, is_temporal })
 }
 
 /// `name [ASC | DESC]`. Meridian allows a direction here because rows are stored in primary key order.
@@ -131,7 +224,8 @@ fn index_storage(c: &mut Cursor<'_>) -> Result<()> {
 fn references(c: &mut Cursor<'_>, columns: Vec<Ident>) -> Result<ForeignKey> {
     c.expect_word("REFERENCES")?;
     let parent = qualified_name(c)?;
-    let referenced = optional_column_list(c)?;
+    let (referenced, refers_to_period) =
+        if c.is(&Token::LParen) { columns_with_period(c)? } else { (Vec::new(), false) };
     let (mut matching, mut on_update, mut on_delete) = (None, None, None);
     loop {
         let position = c.position();
@@ -159,7 +253,17 @@ fn references(c: &mut Cursor<'_>, columns: Vec<Ident>) -> Result<ForeignKey> {
     let (matching, on_update) =
         (matching.unwrap_or(Matching::Simple), on_update.unwrap_or(KeyAction::NoAction));
     let (on_delete, set_columns) = on_delete.unwrap_or((KeyAction::NoAction, Vec::new()));
-    Ok(ForeignKey { columns, parent, referenced, matching, on_update, on_delete, set_columns })
+    Ok(ForeignKey {
+        columns,
+        parent,
+        referenced,
+        matching,
+        on_update,
+        on_delete,
+        set_columns,
+        has_period: false,
+        refers_to_period,
+    })
 }
 
 /// A referential action, and the columns that SET NULL or SET DEFAULT lists.

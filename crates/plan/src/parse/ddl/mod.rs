@@ -6,7 +6,7 @@
 
 mod alter_table;
 mod column;
-mod constraint;
+pub(super) mod constraint;
 mod create_table;
 mod drop;
 mod index;

@@ -148,15 +148,21 @@ pub(crate) struct ColumnDef {
 #[derive(Clone, Debug)]
 pub(crate) enum ColumnOption {
     Null,
-    NotNull,
+    NotNull {
+        name: Option<String>,
+        no_inherit: bool,
+    },
     Default(Box<Expr>),
     Collation(TableName),
     Merge(crate::parse::RuleSyntax),
     /// `STORAGE` or `COMPRESSION`
     Hint(Hint, Option<String>),
     Identity(Identity, SequenceOptions),
-    /// `GENERATED ALWAYS AS (expression) STORED`
-    Generated(Box<Expr>),
+    /// `GENERATED ALWAYS AS (expression) [STORED | VIRTUAL]`
+    Generated {
+        value: Box<Expr>,
+        is_virtual: bool,
+    },
     /// A column constraint, as the equivalent table constraint on that column.
     Constraint(Constraint),
 }
@@ -166,6 +172,8 @@ pub(crate) struct Constraint {
     pub(crate) name: Option<String>,
     pub(crate) kind: ConstraintKind,
     pub(crate) timing: Timing,
+    /// `false` for `NOT ENFORCED`, which only a check or a foreign key can be.
+    pub(crate) enforced: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -183,6 +191,10 @@ pub(crate) enum ConstraintKind {
     },
     ForeignKey(ForeignKey),
     Exclude(Exclude),
+    NotNull {
+        column: Ident,
+        no_inherit: bool,
+    },
 }
 
 #[derive(Clone, Debug)]
@@ -193,6 +205,8 @@ pub(crate) struct UniqueKey {
     pub(crate) nulls_equal: bool,
     /// The bucket count of `USING HASH`; 0 without that clause.
     pub(crate) buckets: u32,
+    /// The last column says `WITHOUT OVERLAPS`.
+    pub(crate) is_temporal: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -206,6 +220,10 @@ pub(crate) struct ForeignKey {
     pub(crate) on_delete: KeyAction,
     /// The list in `ON DELETE SET NULL (a, b)`; empty for all columns of the key.
     pub(crate) set_columns: Vec<Ident>,
+    /// The last of `columns` says `PERIOD`.
+    pub(crate) has_period: bool,
+    /// The last of `referenced` says `PERIOD`.
+    pub(crate) refers_to_period: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -283,6 +301,18 @@ pub(crate) enum TableAction {
     ValidateConstraint {
         name: String,
     },
+    /// A property that is `None` stays as it is.
+    AlterConstraint {
+        name: String,
+        timing: Option<Timing>,
+        enforced: Option<bool>,
+        inherits: Option<bool>,
+    },
+    /// Made by the binder of the other actions that turn out to concern a NOT NULL constraint.
+    NotNull {
+        column: Ident,
+        change: NotNullChange,
+    },
     RenameTable {
         to: String,
     },
@@ -309,11 +339,30 @@ pub(crate) enum TableAction {
 }
 
 #[derive(Clone, Debug)]
+pub(crate) enum NotNullChange {
+    /// `ADD [CONSTRAINT name] NOT NULL column`
+    Add {
+        name: Option<String>,
+        no_inherit: bool,
+        not_valid: bool,
+    },
+    /// `SET NOT NULL`. With `is_only`, the statement leaves out the table's heirs.
+    Set {
+        is_only: bool,
+    },
+    Drop,
+    Validate,
+    Rename(String),
+    SetInherit(bool),
+}
+
+#[derive(Clone, Debug)]
 pub(crate) enum ColumnChange {
     SetNotNull,
     DropNotNull,
     SetDefault(Box<Expr>),
     DropDefault,
+    SetExpression(Box<Expr>),
     SetType { data_type: DataType, collation: Option<TableName>, using: Option<Box<Expr>> },
     AddIdentity(Identity, SequenceOptions),
     Identity(IdentityChange),

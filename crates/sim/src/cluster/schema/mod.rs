@@ -112,6 +112,8 @@ impl Record {
             ty: DataType::Text,
             nullable: false,
             refuses_null: false,
+            not_null: None,
+            is_virtual: false,
             default: None,
             identity: None,
             generated: false,

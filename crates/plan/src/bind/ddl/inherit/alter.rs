@@ -48,25 +48,33 @@ impl DdlBinder<'_> {
         is_only: bool,
     ) -> Result<Ddl> {
         let snapshot = self.ctx.snapshot;
-        let mut own = Vec::with_capacity(operations.len());
+        let (mut own, mut enforced) = (Vec::with_capacity(operations.len()), Vec::new());
         for op in operations {
             own.push(match effect_of(op).filter(|(_, part)| snapshot.times_inherited(&table, part) > 0) {
                 Some((Effect::Drop | Effect::Redefine, part)) => return Err(inherited(op, &part, &table)),
                 Some((Effect::Add, part @ NamedPart::Check(_)))
                     if table.hint(&part, Hint::Inherited).is_some() =>
                 {
-                    self.merge_check(&table, op)?;
+                    if self.merge_check(&table, op)?
+                        && let NamedPart::Check(name) = &part
+                    {
+                        // The enforced check replaces the inherited one, in the descendants too.
+                        enforced.push(name.clone());
+                    }
                     TableAction::Hint(part, Hint::Inherited, None)
                 }
                 _ => op.clone(),
             });
         }
-        let actions = self.alter_actions(&table, &own)?;
+        let mut actions = self.alter_actions(&table, &own)?;
         let mut passed = descending(&table, &own, &actions)?;
+        actions.extend(self.enforce_checks(&table, &enforced)?);
         let mut changes = Vec::new();
         for child in parents_first(snapshot, table.id) {
             let ops = self.follow(child, &mut passed, &actions, is_only)?;
-            changes.push((child.clone(), self.alter_actions(child, &ops)?));
+            let mut own = self.alter_actions(child, &ops)?;
+            own.extend(self.enforce_checks(child, &enforced)?);
+            changes.push((child.clone(), own));
         }
         changes.insert(0, (table, actions));
         changes.retain(|(_, actions)| !actions.is_empty());
@@ -74,6 +82,24 @@ impl DdlBinder<'_> {
         let mut changes: Vec<Ddl> =
             changes.into_iter().map(|(table, actions)| Ddl::AlterTable { table, actions }).collect();
         Ok(if changes.len() > 1 { Ddl::Several(changes) } else { changes.pop().unwrap_or(Ddl::Nothing) })
+    }
+
+    /// Replaces the checks of these names that are not enforced by enforced ones.
+    fn enforce_checks(&mut self, table: &TableRef, names: &[String]) -> Result<Vec<AlterAction>> {
+        let mut actions = Vec::new();
+        for check in table.checks.iter().filter(|check| !check.enforced && names.contains(&check.name)) {
+            let (name, expr, ast) = (check.name.clone(), check.expr.clone(), parse_expression(&check.expr)?);
+            let condition = self.with_binder(|b| b.table_condition(table, &ast))?;
+            actions.push(AlterAction::DropCheck { name: name.clone() });
+            actions.push(AlterAction::AddCheck(crate::ddl::NewCheck {
+                name,
+                expr,
+                condition,
+                enforced: true,
+                not_valid: false,
+            }));
+        }
+        Ok(actions)
     }
 
     /// The actions with which a child follows its parents. `actions` are those of the named table.
@@ -109,7 +135,11 @@ impl DdlBinder<'_> {
                     if child.part_named(part).is_some() && !dropped.contains(part) {
                         match column {
                             Some(column) => self.merge_column(child, column)?,
-                            None => self.merge_check(child, op)?,
+                            None if self.merge_check(child, op)? => {
+                                let name = if let NamedPart::Check(name) = part { name.as_str() } else { "" };
+                                return Err(conflicting_check(name, "NOT ENFORCED", &child.name));
+                            }
+                            None => {}
                         }
                         continue;
                     }
@@ -133,14 +163,18 @@ impl DdlBinder<'_> {
     fn merge_column(&mut self, child: &TableRef, new: &NewColumn) -> Result<()> {
         for own in new_columns(child).iter().filter(|own| own.name == new.name) {
             check_alike("child column", own, new)?;
+            if self.may_redefine(new, own) {
+                crate::bind::ddl::generated::check_generated_alike(new, own)?;
+            }
         }
         self.effects.notices.push(merging(&NamedPart::Column(new.name.clone()), child));
         Ok(())
     }
 
     /// Accepts a table's check in place of the one of that name which `op` adds.
-    fn merge_check(&mut self, table: &TableRef, op: &TableAction) -> Result<()> {
-        let TableAction::AddConstraint { constraint, not_valid } = op else { return Ok(()) };
+    /// Returns `true` if the table's check is not enforced, and the new one is.
+    fn merge_check(&mut self, table: &TableRef, op: &TableAction) -> Result<bool> {
+        let TableAction::AddConstraint { constraint, not_valid } = op else { return Ok(false) };
         let mut d = definition_of(self.ctx.snapshot, table);
         d.constraints.clear();
         self.constraint(constraint, *not_valid, &mut d)?;
@@ -151,13 +185,14 @@ impl DdlBinder<'_> {
         let conflicts = [
             (!table.passes_on(&part), "non-inherited"),
             (d.hint(&part, Hint::NoInherit).is_some(), "inherited"),
-            (!own.validated && !not_valid, "NOT VALID"),
+            (own.enforced && !own.validated && !new.not_valid, "NOT VALID"),
+            (!own.enforced && new.enforced && table.hint(&part, Hint::Inherited).is_none(), "NOT ENFORCED"),
         ];
         if let Some((_, kind)) = conflicts.iter().find(|(holds, _)| *holds) {
             return Err(conflicting_check(&new.name, kind, &table.name));
         }
         self.effects.notices.push(merging(&part, table));
-        Ok(())
+        Ok(new.enforced && !own.enforced)
     }
 }
 
@@ -202,7 +237,12 @@ fn descending(
         let mut op = op.clone();
         let is_passed = match &mut op {
             TableAction::AddColumn { column, .. } => {
-                column.options.retain(|option| !matches!(option, ColumnOption::Constraint(_)));
+                column.options.retain(|option| {
+                    !matches!(
+                        option,
+                        ColumnOption::Constraint(_) | ColumnOption::NotNull { no_inherit: true, .. }
+                    )
+                });
                 added_column(actions, &part).is_some()
             }
             TableAction::AddConstraint { .. } => false,
@@ -239,8 +279,12 @@ fn descending(
                         condition: Box::new(parse_expression(&check.expr)?),
                         no_inherit: false,
                     };
-                    let constraint =
-                        Constraint { name: Some(check.name.clone()), kind, timing: Timing::Immediate };
+                    let constraint = Constraint {
+                        name: Some(check.name.clone()),
+                        kind,
+                        timing: Timing::Immediate,
+                        enforced: check.enforced,
+                    };
                     ops.push(TableAction::AddConstraint { constraint, not_valid: check.not_valid });
                 }
             }
@@ -270,7 +314,7 @@ fn added_column<'a>(actions: &'a [AlterAction], part: &NamedPart) -> Option<&'a 
 }
 
 /// The descendants of a table, each after all of its parents.
-fn parents_first(snapshot: &CatalogSnapshot, root: TableId) -> Vec<&TableRef> {
+pub(in crate::bind::ddl) fn parents_first(snapshot: &CatalogSnapshot, root: TableId) -> Vec<&TableRef> {
     let (mut left, mut sorted) = (snapshot.descendants(root), Vec::new());
     loop {
         let waiting: BTreeSet<TableId> = left.iter().map(|table| table.id).collect();

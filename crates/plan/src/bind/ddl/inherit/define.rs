@@ -44,6 +44,8 @@ impl DdlBinder<'_> {
             let parent = self.new_parent(name, d)?;
             for mut new in new_columns(&parent).into_iter().filter(|c| !c.hidden) {
                 meridian_datum::tick(64);
+                // NOT NULL constraints are inherited when the definition ends.
+                (new.nullable, new.not_null) = (true, None);
                 if new.identity.take().is_some() {
                     new.default = None;
                 }
@@ -54,12 +56,12 @@ impl DdlBinder<'_> {
                         .push(format!("merging multiple inherited definitions of column \"{name}\""));
                     let known = &mut d.columns[ordinal];
                     check_alike("inherited column", known, &new)?;
-                    if known.generated != new.generated {
+                    if (known.generated, known.is_virtual) != (new.generated, new.is_virtual) {
                         return Err(mismatch(format!(
                             "inherited column \"{name}\" has a generation conflict"
                         )));
                     }
-                    known.nullable &= new.nullable;
+
                     if known.default.is_none() {
                         known.default = new.default;
                     } else if new.default.is_some() && new.default != known.default {
@@ -93,7 +95,11 @@ impl DdlBinder<'_> {
         let others = std::mem::take(&mut d.columns);
         self.column_def(column, &own, d)?;
         let mut new = std::mem::replace(&mut d.columns, others).remove(0);
-        new.generated = column.options.iter().any(|o| matches!(o, ColumnOption::Generated(_)));
+        for option in &column.options {
+            if let ColumnOption::Generated { is_virtual, .. } = option {
+                (new.generated, new.is_virtual) = (true, *is_virtual);
+            }
+        }
         // DEFAULT NULL stores no text, but overrides the parents' defaults.
         if own.iter().any(|o| matches!(o, ColumnOption::Default(_))) && !d.columns[ordinal].generated {
             d.columns[ordinal].default = None;
@@ -114,10 +120,15 @@ impl DdlBinder<'_> {
         let known = &mut d.columns[ordinal];
         self.effects.notices.push(format!("merging column \"{}\" with inherited definition", new.name));
         check_alike("column", known, &new)?;
+        let may_redefine = self.may_redefine(known, &new);
+        if may_redefine {
+            crate::bind::ddl::generated::check_redeclared(known, &new)?;
+        }
         new.nullable &= known.nullable;
         if new.default.is_none() && !new.generated {
-            (new.default, new.generated) = (known.default.take(), known.generated);
-        } else if known.generated {
+            (new.default, new.generated, new.is_virtual) =
+                (known.default.take(), known.generated, known.is_virtual);
+        } else if known.generated && !may_redefine {
             let message =
                 format!("column \"{}\" inherits from generated column but specifies a value", new.name);
             return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message));
@@ -135,10 +146,14 @@ impl DdlBinder<'_> {
         d: &mut Definition,
     ) -> Result<()> {
         if let Some(ordinal) = heritage.disputed.first() {
-            let message =
-                format!("column \"{}\" inherits conflicting default values", d.columns[*ordinal].name);
+            let column = &d.columns[*ordinal];
+            let (all, one) = match column.generated {
+                true => ("generation expressions", "a generation expression"),
+                false => ("default values", "a default"),
+            };
+            let message = format!("column \"{}\" inherits conflicting {all}", column.name);
             return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
-                .with_hint("To resolve the conflict, specify a default explicitly."));
+                .with_hint(format!("To resolve the conflict, specify {one} explicitly.")));
         }
         let mut seen = BTreeSet::new();
         for check in heritage.parents.iter().flat_map(|parent| parent.inheritable_checks()) {
@@ -152,13 +167,22 @@ impl DdlBinder<'_> {
                     name: name.clone(),
                     expr: check.expr.clone(),
                     condition,
-                    not_valid: false,
+                    enforced: check.enforced,
+                    not_valid: !check.enforced,
                 });
                 d.hints.push((part, Hint::Inherited, String::new()));
             } else if !d.checks.iter().any(|own| own.name == *name && own.expr == check.expr) {
                 return Err(duplicate_check(name, &d.table));
             } else if d.hint(&part, Hint::NoInherit).is_some() {
                 return Err(conflicting_check(name, "inherited", &d.table));
+            } else if let Some(own) =
+                d.checks.iter().position(|own| own.name == *name && !own.enforced).filter(|_| check.enforced)
+            {
+                if d.hint(&part, Hint::Inherited).is_none() {
+                    return Err(conflicting_check(name, "NOT ENFORCED", &d.table));
+                }
+                // One parent that enforces the check is enough.
+                (d.checks[own].enforced, d.checks[own].not_valid) = (true, false);
             } else if is_first {
                 self.effects.notices.push(format!("merging constraint \"{name}\" with inherited definition"));
             }

@@ -61,7 +61,7 @@ impl DdlBinder<'_> {
             );
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        check_columns(&parent, d)?;
+        check_columns(self, &parent, d)?;
         check_checks(&parent, table, out)?;
         out.push(AlterAction::SetLineage(d.lineage.clone()));
         Ok(())
@@ -108,16 +108,16 @@ fn refuse_fixed_lineage(table: &TableRef, d: &Definition) -> Result<()> {
     found.map_or(Ok(()), |(_, kind)| Err(wrong_kind(format!("cannot change inheritance of {kind}"))))
 }
 
-fn check_columns(parent: &TableRef, d: &Definition) -> Result<()> {
+fn check_columns(binder: &DdlBinder<'_>, parent: &TableRef, d: &Definition) -> Result<()> {
     for column in new_columns(parent).iter().filter(|c| !c.hidden) {
         let name = &column.name;
         let own = d.columns.iter().find(|c| c.name == *name && !c.hidden);
         let own = own.ok_or_else(|| mismatch(format!("child table is missing column \"{name}\"")))?;
         check_alike("child column", column, own)?;
-        if own.nullable && !column.nullable {
-            return Err(mismatch(format!("column \"{name}\" in child table must be marked NOT NULL")));
-        }
-        if column.generated && (!own.generated || own.default != column.default) {
+        crate::bind::ddl::not_null::check_child_column(column, own, &d.table)?;
+        if binder.may_redefine(column, own) {
+            crate::bind::ddl::generated::check_generated_alike(column, own)?;
+        } else if column.generated && (!own.generated || own.default != column.default) {
             return Err(mismatch(format!(
                 "column \"{name}\" in child table must be generated like its parent's"
             )));
@@ -131,11 +131,15 @@ fn check_checks(parent: &TableRef, table: &TableRef, earlier: &[AlterAction]) ->
     for check in parent.inheritable_checks() {
         let name = &check.name;
         let added = earlier.iter().find_map(|action| match action {
-            AlterAction::AddCheck(new) if new.name == *name => Some((&new.expr, !new.not_valid)),
+            AlterAction::AddCheck(new) if new.name == *name => {
+                Some((&new.expr, !new.not_valid, new.enforced))
+            }
             _ => None,
         });
         let kept = table.check_named(name).filter(|_| !earlier.iter().any(|action| action.drops_check(name)));
-        let Some((expr, validated)) = added.or(kept.map(|own| (&own.expr, own.validated))) else {
+        let Some((expr, validated, enforced)) =
+            added.or(kept.map(|own| (&own.expr, own.validated, own.enforced)))
+        else {
             return Err(mismatch(format!("child table is missing constraint \"{name}\"")));
         };
         if *expr != check.expr {
@@ -146,6 +150,9 @@ fn check_checks(parent: &TableRef, table: &TableRef, earlier: &[AlterAction]) ->
         }
         if kept.is_some() && !table.passes_on(&NamedPart::Check(name.clone())) {
             return Err(conflicting_check(name, "non-inherited", &table.name));
+        }
+        if check.enforced && !enforced {
+            return Err(conflicting_check(name, "NOT ENFORCED", &table.name));
         }
         if check.validated && !validated {
             return Err(conflicting_check(name, "NOT VALID", &table.name));

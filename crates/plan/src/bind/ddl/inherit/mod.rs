@@ -12,6 +12,7 @@ mod link;
 
 use meridian_datum::{SqlError, SqlState};
 
+pub(super) use alter::parents_first;
 pub(super) use define::{Heritage, copy_hint, merge_hint};
 
 pub(super) fn mismatch(message: String) -> SqlError {

@@ -7,7 +7,7 @@ use meridian_catalog::{Hint, IndexId, TableRef};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
-use super::define::check_unique;
+use super::define::{check_exclusion, check_unique};
 use crate::bind::ddl::DdlBinder;
 use crate::bind::name_of;
 use crate::ddl::{AlterAction, Ddl, NewIndex, NewPartitioning};
@@ -41,6 +41,7 @@ impl DdlBinder<'_> {
         let below: Vec<TableRef> = snapshot.partition_tree(table.id).into_iter().cloned().collect();
         if is_only && !below.is_empty() {
             operations.iter().try_for_each(refuse_only)?;
+            operations.iter().try_for_each(|op| self.refuse_identity(op, "only the partitioned table"))?;
         }
         let actions = self.alter_actions(&table, operations)?;
         self.check_new_keys(&table, &actions)?;
@@ -49,7 +50,7 @@ impl DdlBinder<'_> {
             for partition in &below {
                 operations.iter().try_for_each(|op| refuse_key(partition, op))?;
                 let reaching = self.reaching(&table, partition, operations, &actions)?;
-                let mut own = self.alter_actions(partition, &reaching)?;
+                let mut own = self.alter_own_part(partition, &reaching)?;
                 copy_constraint_names(&actions, &mut own);
                 if !own.is_empty() {
                     changes.push(Ddl::AlterTable { table: partition.clone(), actions: own });
@@ -57,7 +58,11 @@ impl DdlBinder<'_> {
             }
         }
         if !actions.is_empty() {
-            changes.push(Ddl::AlterTable { table, actions });
+            // Partitions fill a new column from the sequence of the table above, which must exist by then.
+            let has_sequence = actions
+                .iter()
+                .any(|a| matches!(a, AlterAction::AddColumn { column, .. } if column.sequence.is_some()));
+            changes.insert(if has_sequence { 0 } else { changes.len() }, Ddl::AlterTable { table, actions });
         }
         let actions = changes.iter_mut().filter_map(|change| match change {
             Ddl::AlterTable { actions, .. } => Some(actions),
@@ -67,9 +72,23 @@ impl DdlBinder<'_> {
         Ok(if changes.is_empty() { Ddl::Nothing } else { Ddl::Several(changes) })
     }
 
+    /// Since PostgreSQL 17, a partitioned table and its partitions have one identity. `tables` names those that it is asked of.
+    fn refuse_identity(&self, op: &TableAction, tables: &str) -> Result<()> {
+        let TableAction::AlterColumn { change, .. } = op else { return Ok(()) };
+        let what = match change {
+            _ if !self.postgres_version().is_18() => return Ok(()),
+            ColumnChange::AddIdentity(..) => "add identity to a column of",
+            ColumnChange::Identity(IdentityChange::Set { .. }) => "change identity column of",
+            ColumnChange::Identity(IdentityChange::Drop { .. }) => "drop identity from a column of",
+            _ => return Ok(()),
+        };
+        Err(wrong_definition(format!("cannot {what} {tables}")))
+    }
+
     /// Refuses to change an inherited column or constraint on the partition alone.
     fn refuse_inherited(&self, table: &TableRef, op: &TableAction) -> Result<()> {
         let Some(parent) = self.ctx.snapshot.partitioned_parent(table) else { return Ok(()) };
+        self.refuse_identity(op, "a partition")?;
         let inherited = |verb: &str, name: &ast::Ident| {
             let name = name_of(name);
             match parent.column_by_name(&name) {
@@ -95,11 +114,21 @@ impl DdlBinder<'_> {
             TableAction::AlterColumn { column, change: ColumnChange::DropNotNull } => {
                 let name = name_of(column);
                 match parent.column_by_name(&name) {
-                    Some((_, c)) if !c.nullable => {
+                    Some((_, c)) if c.has_not_null() => {
                         Err(wrong_definition(format!("column \"{name}\" is marked NOT NULL in parent table")))
                     }
                     _ => Ok(()),
                 }
+            }
+            TableAction::AlterConstraint { name, enforced: Some(_), .. }
+                if parent
+                    .foreign_keys
+                    .iter()
+                    .any(|key| own_key(parent, table, &key.name).as_ref() == Some(name)) =>
+            {
+                let message = format!("cannot alter constraint \"{name}\" on relation \"{}\"", table.name);
+                Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("You may alter the constraint it derives from instead."))
             }
             TableAction::DropConstraint { name, .. } => {
                 let name = name.as_str();
@@ -117,6 +146,31 @@ impl DdlBinder<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Binds a parent's actions for a partition. An exclusion constraint that the partition has already is left out.
+    fn alter_own_part(
+        &mut self,
+        partition: &TableRef,
+        operations: &[TableAction],
+    ) -> Result<Vec<AlterAction>> {
+        let mut own = Vec::with_capacity(operations.len());
+        for op in operations {
+            let mut is_there = false;
+            if let TableAction::AddConstraint { constraint, .. } = op
+                && partition.indexes.iter().any(|index| index.excluded.is_some())
+            {
+                let mut d = crate::bind::definition::definition_of(self.ctx.snapshot, partition);
+                d.temporal_keys.clear();
+                // A constraint that needs the statement's other actions is a new one.
+                is_there = self.constraint(constraint, false, &mut d).is_ok()
+                    && d.indexes
+                        .last()
+                        .is_some_and(|new| new.excluded.is_some() && has_equivalent(partition, new));
+            }
+            own.extend((!is_there).then(|| op.clone()));
+        }
+        self.alter_actions(partition, &own)
     }
 
     /// Refuses unique keys without the partition key.
@@ -140,8 +194,12 @@ impl DdlBinder<'_> {
         let Some(partitioning) = &table.partitioning else { return Ok(()) };
         let names = NewPartitioning::names_of(partitioning, table);
         let columns = index.columns.iter().filter_map(|(o, _)| Some(table.columns.get(*o)?.name.as_str()));
-        check_unique(&table.name, kind, &columns.collect::<Vec<_>>(), &names)?;
+        let named: Vec<&str> = columns.collect();
         let columns = crate::bind::definition::new_columns(table);
+        match index.excluded {
+            Some(_) => check_exclusion(&table.name, index, &columns, &names)?,
+            None => check_unique(&table.name, kind, &named, &names)?,
+        }
         crate::bind::ddl::collated_key::check_partitioned(index, &columns, &names, &partitioning.collations)
     }
 
@@ -163,6 +221,14 @@ impl DdlBinder<'_> {
             let mut op = op.clone();
             let reaches = match &mut op {
                 TableAction::AddConstraint { constraint, .. } => match &constraint.kind {
+                    ConstraintKind::Exclude(_) => {
+                        constraint.name = None;
+                        true
+                    }
+                    ConstraintKind::PrimaryKey(key) | ConstraintKind::Unique(key) if key.is_temporal => {
+                        constraint.name = None;
+                        true
+                    }
                     ConstraintKind::PrimaryKey(_) => {
                         constraint.name = None;
                         partition.primary.constraint_oid.is_none()
@@ -180,7 +246,7 @@ impl DdlBinder<'_> {
                         let own = partition.all_indexes().filter(|i| i.constraint_oid.is_some());
                         !own.into_iter().any(|i| i.id != IndexId::PRIMARY && names(i) == columns)
                     }
-                    ConstraintKind::Exclude(_) => return Err(super::define::no_exclusion()),
+
                     ConstraintKind::Check { .. } => {
                         let name = constraint.name.as_deref();
                         name.is_none_or(|name| partition.checks.iter().all(|own| own.name != name))
@@ -202,10 +268,15 @@ impl DdlBinder<'_> {
                     partition.checks.iter().any(|c| c.name == *from)
                 }
                 TableAction::ValidateConstraint { name } => {
+                    *name = own_key(root, partition, name).unwrap_or_else(|| name.clone());
                     let name = name.as_str();
                     partition.checks.iter().any(|c| c.name == name)
                         || partition.foreign_keys.iter().any(|k| k.name == name)
                 }
+                TableAction::AlterConstraint { name, .. } => {
+                    own_key(root, partition, name).map(|own| *name = own).is_some()
+                }
+                TableAction::NotNull { .. } => false,
                 TableAction::RenameTable { .. } | TableAction::Parameters(..) | TableAction::OfType(_) => {
                     false
                 }
@@ -304,6 +375,19 @@ impl DdlBinder<'_> {
     }
 }
 
+/// The name that a foreign key of `root` has in a partition, which may have had the key before it was attached.
+fn own_key(root: &TableRef, partition: &TableRef, name: &str) -> Option<String> {
+    let key = root.foreign_keys.iter().find(|key| key.name == name)?;
+    let columns = |table: &TableRef, key: &meridian_catalog::ForeignKeyDesc| -> Vec<String> {
+        key.columns.iter().map(|id| table.part_name(table.ordinal(*id))).collect()
+    };
+    let alike = partition
+        .foreign_keys
+        .iter()
+        .filter(|own| own.parent == key.parent && columns(partition, own) == columns(root, key));
+    alike.min_by_key(|own| own.name != name).map(|own| own.name.clone())
+}
+
 /// `true` if the partition has an index equivalent to the new one.
 fn has_equivalent(table: &TableRef, new: &NewIndex) -> bool {
     let expressions: Vec<&str> = new.expressions.iter().map(|e| e.text.as_str()).collect();
@@ -326,7 +410,8 @@ fn has_equivalent(table: &TableRef, new: &NewIndex) -> bool {
             && i.unique == new.unique
             && i.method == new.method
             && i.predicate == new.predicate
-            && i.constraint_oid.is_none()
+            && i.constraint_oid.is_some() == new.is_constraint
+            && i.excluded == new.excluded
             && i.id != IndexId::PRIMARY
     })
 }

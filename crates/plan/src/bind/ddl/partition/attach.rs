@@ -6,9 +6,10 @@ use meridian_datum::{Result, SqlError, SqlState};
 use super::{invalid, not_partitioned};
 use crate::bind::ddl::DdlBinder;
 use crate::bind::ddl::trigger::taken;
-use crate::bind::definition::definition_of;
+use crate::bind::ddl::{generated, not_null};
+use crate::bind::definition::{definition_of, new_columns};
 use crate::bind::{At, undefined_table};
-use crate::ddl::{AlterAction, Ddl, NewForeignKey};
+use crate::ddl::{AlterAction, Ddl};
 use crate::expr::Expr;
 use crate::parse::{BoundSyntax, PartitionAction, TableName};
 use crate::partition::PARTITION_CHECK;
@@ -124,6 +125,17 @@ impl DdlBinder<'_> {
                 .with_detail("The new partition may contain only the columns present in parent."));
         }
         let bound = self.bound(parent, &table.name, written)?;
+        // Since PostgreSQL 17, a partition has the identity of its parent.
+        if let Some(own) =
+            table.columns.iter().find(|c| c.identity.is_some() && self.postgres_version().is_18())
+        {
+            let message = format!(
+                "table \"{}\" being attached contains an identity column \"{}\"",
+                table.name, own.name
+            );
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_detail("The new partition may not contain an identity column."));
+        }
         check_columns(parent, table)?;
         let mut changes = Vec::new();
         let mut actions = self.needed_of(parent, table, &mut changes)?;
@@ -180,6 +192,12 @@ impl DdlBinder<'_> {
                     );
                     return Err(differs(message));
                 }
+                Some(own) if check.enforced && !own.enforced => {
+                    return Err(invalid(format!(
+                        "constraint \"{}\" conflicts with NOT ENFORCED constraint on child table \"{}\"",
+                        own.name, table.name
+                    )));
+                }
                 Some(_) => {}
             }
         }
@@ -207,15 +225,26 @@ impl DdlBinder<'_> {
             let (more, if_not_exists) = (Vec::new(), false);
             changes.push(Ddl::CreateIndex { table: table.clone(), index, more, if_not_exists });
         }
-        let has = |new: &NewForeignKey| {
-            let parent = new.parent.as_ref().map(|p| p.id);
-            table.foreign_keys.iter().any(|own| {
+        for new in self.inherited_keys(parent, &d.columns) {
+            let own = table.foreign_keys.iter().find(|own| {
                 let columns = own.columns.iter().map(|id| table.ordinal(*id));
-                Some(own.parent) == parent && columns.eq(new.columns.iter().copied())
-            })
-        };
-        let keys = self.inherited_keys(parent, &d.columns);
-        actions.extend(keys.into_iter().filter(|k| !has(k)).map(AlterAction::AddForeignKey));
+                Some(own.parent) == new.parent.as_ref().map(|p| p.id)
+                    && columns.eq(new.columns.iter().copied())
+            });
+            match own {
+                None => actions.push(AlterAction::AddForeignKey(new)),
+                Some(own) if own.enforced != new.enforced => {
+                    return Err(invalid(format!(
+                        "constraint \"{}\" enforceability conflicts with constraint \"{}\" on relation \"{}\"",
+                        new.name, own.name, table.name
+                    )));
+                }
+                Some(own) if !own.validated && !new.not_valid => {
+                    actions.push(AlterAction::ValidateForeignKey { name: own.name.clone() })
+                }
+                Some(_) => {}
+            }
+        }
         actions.extend(d.primary.take().map(|index| AlterAction::AddPrimaryKey { index }));
         Ok(actions)
     }
@@ -279,8 +308,9 @@ fn looked_at(condition: Expr, text: &str) -> AlterAction {
 
 /// Refuses a table that has not all columns of its parent to be.
 fn check_columns(parent: &TableDesc, table: &TableDesc) -> Result<()> {
-    for column in parent.columns.iter().filter(|c| !c.hidden) {
-        let Some((_, own)) = table.column_by_name(&column.name).filter(|(_, own)| !own.hidden) else {
+    let columns = new_columns(table);
+    for (column, above) in parent.columns.iter().zip(new_columns(parent)).filter(|(c, _)| !c.hidden) {
+        let Some((ordinal, own)) = table.column_by_name(&column.name).filter(|(_, own)| !own.hidden) else {
             return Err(differs(format!("child table is missing column \"{}\"", column.name)));
         };
         if own.ty != column.ty {
@@ -295,19 +325,8 @@ fn check_columns(parent: &TableDesc, table: &TableDesc) -> Result<()> {
             );
             return Err(SqlError::new(SqlState::COLLATION_MISMATCH, message));
         }
-        if own.nullable && !column.nullable {
-            return Err(differs(format!(
-                "column \"{}\" in child table must be marked NOT NULL",
-                column.name
-            )));
-        }
-        if own.generated != column.generated {
-            let must = if column.generated { "must" } else { "must not" };
-            return Err(differs(format!(
-                "column \"{}\" in child table {must} be a generated column",
-                column.name
-            )));
-        }
+        not_null::check_child_column(&above, &columns[ordinal], &table.name)?;
+        generated::check_generated_alike(&above, &columns[ordinal])?;
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! `PARTITION BY` and `PARTITION OF`.
 
-use meridian_catalog::{Bound, Edge, PartitionMap, Reader, Strategy, TableRef, ValueBound, is_empty_range};
+use meridian_catalog::{
+    Bound, Edge, Excluded, PartitionMap, Reader, Strategy, TableRef, ValueBound, is_empty_range,
+};
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, cast, has_partition_hash, to_text};
 use meridian_types::Gate;
 use sqlparser::ast;
@@ -9,12 +11,13 @@ use super::invalid;
 use crate::bind::ddl::DdlBinder;
 use crate::bind::ddl::collated_key;
 use crate::bind::ddl::constraint::key_type;
+use crate::bind::ddl::generated::check_redeclared;
 use crate::bind::definition::Definition;
 use crate::bind::expr::{Clause, Cx, position, strip_nested};
 use crate::bind::scope::Scope;
 use crate::bind::stored::bind_text;
 use crate::bind::{At, name_of, pos};
-use crate::ddl::{AlterAction, Ddl, NewColumn, NewForeignKey, NewPartitionKey, NewPartitioning};
+use crate::ddl::{AlterAction, Ddl, NewColumn, NewForeignKey, NewIndex, NewPartitionKey, NewPartitioning};
 use crate::expr::Expr;
 use crate::parse::ddl::{ColumnOption, Constraint, ConstraintKind, PartitionOf};
 use crate::parse::{BoundSyntax, KeySyntax, TableName};
@@ -57,10 +60,34 @@ pub(in crate::bind::ddl) fn refuse_no_inherit<'c>(
     Err(wrong_definition(message))
 }
 
-/// An exclusion constraint would have to compare rows across partitions.
-pub(super) fn no_exclusion() -> SqlError {
-    let message = "exclusion constraints are not supported on partitioned tables";
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+/// Refuses an exclusion constraint that would have to compare rows across partitions.
+pub(super) fn check_exclusion(
+    table: &str,
+    index: &NewIndex,
+    columns: &[NewColumn],
+    key: &[Option<String>],
+) -> Result<()> {
+    let Some(excluded) = index.excluded else { return Ok(()) };
+    let kind = match excluded {
+        Excluded::Temporal { is_primary: true, .. } => "PRIMARY KEY",
+        Excluded::Temporal { .. } | Excluded::Duplicate(_) => "UNIQUE",
+        _ => "EXCLUDE",
+    };
+    let parts = index.columns.iter().enumerate();
+    let parts = parts.filter_map(|(at, (o, _))| {
+        Some((columns.get(*o)?.name.as_str(), excluded.operator(at, index.columns.len())))
+    });
+    let parts: Vec<(&str, &str)> = parts.collect();
+    check_unique(table, kind, &parts.iter().map(|(name, _)| *name).collect::<Vec<_>>(), key)?;
+    for name in key.iter().flatten().filter(|name| !parts.contains(&(name.as_str(), "="))) {
+        if let Some((_, operator)) = parts.iter().find(|(own, _)| *own == name.as_str()) {
+            let message = format!(
+                "cannot match partition key to index on column \"{name}\" using non-equal operator \"{operator}\""
+            );
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+    }
+    Ok(())
 }
 
 impl DdlBinder<'_> {
@@ -85,15 +112,10 @@ impl DdlBinder<'_> {
             ));
         }
 
-        if d.indexes
-            .iter()
-            .any(|index| matches!(index.excluded, Some(meridian_catalog::Excluded::Duplicate(_))))
-        {
+        if d.indexes.iter().any(|index| matches!(index.excluded, Some(Excluded::Duplicate(_)))) {
             return Err(SqlError::unsupported("a deferrable unique constraint of a partitioned table"));
         }
-        if d.indexes.iter().any(|index| index.excluded.is_some()) {
-            return Err(no_exclusion());
-        }
+
         let mut keys = Vec::with_capacity(k.keys.len());
         for e in &k.keys {
             let (part, ty) = self.key_part(e, d)?;
@@ -112,6 +134,10 @@ impl DdlBinder<'_> {
         for (index, kind) in unique {
             let columns = index.columns.iter().filter_map(|(o, _)| Some(d.columns.get(*o)?.name.as_str()));
             check_unique(&d.table, kind, &columns.collect::<Vec<_>>(), &names)?;
+            collated_key::check_partitioned(index, &d.columns, &names, &partitioning.collations)?;
+        }
+        for index in d.indexes.iter().filter(|index| index.excluded.is_some()) {
+            check_exclusion(&d.table, index, &d.columns, &names)?;
             collated_key::check_partitioned(index, &d.columns, &names, &partitioning.collations)?;
         }
         Ok(partitioning)
@@ -134,6 +160,17 @@ impl DdlBinder<'_> {
             }
             (NewPartitionKey::Column(column), d.columns[column].ty.clone())
         } else {
+            let read = self
+                .with_binder(|b| b.bind_stored(plain, d, Clause::Generated))
+                .map(|e| e.cols())
+                .unwrap_or_default();
+            if let Some((_, column)) =
+                d.columns.iter().enumerate().find(|(at, c)| c.generated && read.contains(*at))
+            {
+                return Err(invalid("cannot use generated column in partition key".to_owned())
+                    .with_detail(format!("Column \"{}\" is a generated column.", column.name))
+                    .at(position(e)));
+            }
             let expression = self.index_expression(plain, d).map_err(|error| {
                 let message = error.message.replace("index expression", "partition key expression");
                 SqlError::new(error.state, message).at(position(e))
@@ -189,10 +226,10 @@ impl DdlBinder<'_> {
                 crate::bind::ddl::inherit::copy_hint(parent, &column.name, hint, d)?;
             }
             d.columns.push(NewColumn {
-                nullable: column.nullable,
-                // Only inserts through the parent generate identity values.
+                // The parent keeps its identity: see `with_shared_identity`.
                 default: column.default.clone().filter(|_| column.identity.is_none()),
                 generated: column.generated,
+                is_virtual: column.is_virtual,
                 collation: parent.collation(column.id),
                 ..NewColumn::plain(column.name.clone(), column.ty.clone())
             });
@@ -206,10 +243,25 @@ impl DdlBinder<'_> {
             };
             for option in options {
                 match option {
+                    ColumnOption::Default(_) if d.columns[ordinal].generated => {
+                        let own = NewColumn { generated: false, ..d.columns[ordinal].clone() };
+                        check_redeclared(&d.columns[ordinal], &own)?;
+                    }
                     ColumnOption::Default(_) => d.columns[ordinal].default = None,
+                    ColumnOption::Generated { is_virtual, .. }
+                        if *is_virtual || self.may_redefine(&d.columns[ordinal], &d.columns[ordinal]) =>
+                    {
+                        let own = NewColumn {
+                            generated: true,
+                            is_virtual: *is_virtual,
+                            ..d.columns[ordinal].clone()
+                        };
+                        check_redeclared(&d.columns[ordinal], &own)?;
+                        d.columns[ordinal].default = None;
+                    }
                     // As in PostgreSQL, a partition has the collations of its parent.
                     ColumnOption::Collation(_) => continue,
-                    ColumnOption::Generated(_) | ColumnOption::Identity(..) => {
+                    ColumnOption::Generated { .. } | ColumnOption::Identity(..) => {
                         return Err(SqlError::unsupported("a generated column of a partition alone"));
                     }
                     _ => {}
@@ -225,14 +277,20 @@ impl DdlBinder<'_> {
             self.constraint(constraint, false, d)?;
         }
         for check in &parent.checks {
-            if d.checks.iter().any(|own| own.name == check.name) {
+            if let Some(own) = d.checks.iter().find(|own| own.name == check.name) {
+                if check.enforced && !own.enforced {
+                    return Err(invalid(format!(
+                        "constraint \"{}\" conflicts with NOT ENFORCED constraint on relation \"{}\"",
+                        own.name, d.table
+                    )));
+                }
                 self.effects
                     .notices
                     .push(format!("merging constraint \"{}\" with inherited definition", check.name));
                 continue;
             }
             let ast = crate::parse::parse_expression(&check.expr)?;
-            self.check(Some(check.name.clone()), &ast, false, d)?;
+            self.check(Some(check.name.clone()), &ast, false, check.enforced, d)?;
         }
         for index in parent.all_indexes().filter(|i| parent.is_named(i)) {
             self.like_index((parent, index), &places, d)?;
@@ -246,27 +304,7 @@ impl DdlBinder<'_> {
 
     /// Copies the parent's foreign keys for a partition with these columns.
     pub(super) fn inherited_keys(&self, parent: &TableRef, columns: &[NewColumn]) -> Vec<NewForeignKey> {
-        let snapshot = self.ctx.snapshot;
-        let own = |id| {
-            let name = &parent.columns[parent.ordinal(id)].name;
-            columns.iter().position(|c| c.name == *name && !c.hidden)
-        };
-        let key = |k: &meridian_catalog::ForeignKeyDesc| {
-            let referenced = snapshot.table(k.parent)?;
-            Some(NewForeignKey {
-                name: k.name.clone(),
-                columns: k.columns.iter().filter_map(|id| own(*id)).collect(),
-                referenced: k.referenced.iter().map(|id| referenced.ordinal(*id)).collect(),
-                parent: Some(referenced.clone()),
-                matching: k.matching,
-                on_update: k.on_update,
-                on_delete: k.on_delete,
-                set_columns: k.set_columns.iter().filter_map(|id| own(*id)).collect(),
-                timing: k.timing,
-                not_valid: false,
-            })
-        };
-        parent.foreign_keys.iter().filter_map(key).collect()
+        parent.foreign_keys.iter().filter_map(|key| self.copy_of_key(parent, key, columns)).collect()
     }
 
     /// Binds the bound of a new partition, and checks that it overlaps no other partition.
@@ -444,9 +482,9 @@ impl DdlBinder<'_> {
         Ok(checks)
     }
 
-    /// Refuses to add a serial or identity column to a table with partitions.
+    /// Refuses to add a serial or identity column to a table with partitions, as long as these do not share identities.
     pub(super) fn refuse_new_sequence(&self, column: &NewColumn) -> Result<()> {
-        if column.identity.is_some() || column.sequence.is_some() {
+        if !self.postgres_version().is_18() && (column.identity.is_some() || column.sequence.is_some()) {
             let what = "adding a column with a sequence to a table that has partitions";
             return Err(SqlError::unsupported(what)
                 .with_hint("Add the column without it, and set its default afterwards."));
