@@ -1,7 +1,7 @@
 //! How an index keeps its entries.
 
 use meridian_datum::inverted::{Class, Method};
-use meridian_datum::plain::near::{Distance, Lists};
+use meridian_datum::plain::near::Lists;
 
 use crate::descriptor::{IndexDesc, TableDesc};
 
@@ -82,11 +82,6 @@ impl AccessMethod {
             _ => None,
         }
     }
-}
-
-/// The oid of the operator class by which an index finds what is near by a distance.
-pub fn near_class(distance: Distance) -> u32 {
-    16_225 + Distance::ALL.iter().position(|d| *d == distance).expect("all are listed") as u32
 }
 
 /// What an index of vectors knows of them.

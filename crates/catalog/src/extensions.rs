@@ -44,6 +44,8 @@ pub const EXTENSIONS: &[Extension] = &[
     extension("btree_gin", "1.3", 16_300, "support for indexing common datatypes in GIN"),
     extension("btree_gist", "1.7", 16_310, "support for indexing common datatypes in GiST"),
     extension("citext", "1.6", 16_200, "data type for case-insensitive character strings"),
+    extension("cube", "1.5", 16_050, "data type for multidimensional cubes"),
+    extension("earthdistance", "1.2", 16_060, "calculate great-circle distances on the surface of the Earth"),
     extension("fuzzystrmatch", "1.1", 16_250, "determine similarities and distance between strings"),
     extension("hstore", "1.8", 16_210, "data type for storing sets of (key, value) pairs"),
     extension(
@@ -112,7 +114,8 @@ pub fn describe_extension(id: ObjectId) -> Option<String> {
 
 /// The extension that a reference leads to, or to a type of it, if that is of no use before it is made.
 pub fn needed_extension(to: ObjectId) -> Option<&'static Extension> {
-    EXTENSIONS.iter().find(|e| e.object == to.0 / 10 * 10 && e.functions.is_empty())
+    let object = meridian_datum::extension_with(to.0)?;
+    EXTENSIONS.iter().find(|e| e.object == object && e.functions.is_empty())
 }
 
 impl CatalogSnapshot {
@@ -138,6 +141,11 @@ pub(crate) fn extensions_in(text: &str) -> impl Iterator<Item = ObjectId> + '_ {
 pub(crate) const EXTENSION_MARK: &str = "/*extension:";
 
 impl Extension {
+    /// The extension that must be made before it.
+    pub fn requires(&self) -> Option<&'static str> {
+        (self.name == "earthdistance").then_some("cube")
+    }
+
     /// One of its infix operators or set-returning functions in stored SQL.
     pub fn marked(&self, name: &str) -> String {
         format!("{EXTENSION_MARK}{}*/{name}", self.name)

@@ -81,7 +81,7 @@ mod ttl;
 pub mod types;
 mod virtual_table;
 
-pub use access_method::{AccessMethod, NearDesc, near_class};
+pub use access_method::{AccessMethod, NearDesc};
 pub use available::{
     ChangeRecord, Copies, MergeRule, Quorums, ROW_STAMPS, SiblingRecord, StampRecord, StampsRecord,
     WriteQuorum,

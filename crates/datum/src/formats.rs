@@ -86,6 +86,10 @@ pub struct Formats {
     pub near_lists: Option<usize>,
     /// `hnsw.ef_search`: of how many vectors it computes the distance, at least.
     pub near_rows: usize,
+    /// `ivfflat.max_probes` under `ivfflat.iterative_scan`: the most lists that a search reads.
+    pub near_lists_max: Option<usize>,
+    /// `hnsw.max_scan_tuples` under `hnsw.iterative_scan`: after so many rows, a search gives no more.
+    pub near_rows_max: Option<usize>,
     /// `client_encoding`, where it is not the database's.
     pub page: Option<&'static crate::CodePage>,
 }
@@ -102,6 +106,8 @@ impl Default for Formats {
             similarity: Thresholds::default(),
             near_lists: None,
             near_rows: 40,
+            near_lists_max: None,
+            near_rows_max: None,
             page: None,
             text_search: Config::named("english").expect("there is English"),
         }

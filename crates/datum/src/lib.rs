@@ -72,5 +72,5 @@ pub use state::SqlState;
 pub use timezone::{Abbreviations, TimeZone, zone_release};
 pub use types::{
     DataType, EnumLabel, EnumValue, Field, IntervalField, IntervalFields, NumericMod, Polymorphic, TimeType,
-    TypeCategory, TypeInfo, UserKind, UserType, first_places, place_between,
+    TypeCategory, TypeInfo, UserKind, UserType, extension_with, first_places, place_between,
 };

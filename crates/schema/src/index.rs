@@ -48,7 +48,7 @@ async fn add(
     let id = IndexId(desc.next_index);
     desc.next_index += 1;
     let mut index = create::index(services, new, id, &ids, state).await?;
-    index.near = near::learn(services, desc, new).await?;
+    index.near = near::learn(services, desc, &index).await?;
     desc.indexes.push(index);
     desc.set_index_parameters(id, &new.parameters);
     Ok(Some(id))

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, IndexDesc, IndexId, IndexState, Job, JobWish, JobWork, NearDesc, Part,
-    TableDesc, TableId,
+    CatalogChange, CatalogSnapshot, ColumnId, IndexDesc, IndexId, IndexState, Job, JobWish, JobWork,
+    NearDesc, Part, TableDesc, TableId,
 };
-use meridian_datum::plain::near::{Distance, LISTS_MAX, Lists};
+use meridian_datum::plain::near::{LISTS_MAX, Lists};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
 use meridian_exec::outdated_plan;
-use meridian_plan::ddl::NewIndex;
+use meridian_exec::table::IndexWriter;
 use meridian_types::Gate;
 
 use crate::{DdlServices, placeholder};
@@ -42,21 +42,42 @@ fn improves(count: usize, old: &Lists) -> bool {
     !old.is_learnt() || count >= 2 * old.count()
 }
 
+/// The number of a table's rows, and the vectors that one of its indexes has for a sample of them.
+async fn vectors_of(
+    services: &DdlServices,
+    table: &TableDesc,
+    index: &IndexDesc,
+) -> Result<(u64, Vec<Datum>)> {
+    let statement = services.reading(&Arc::new(placeholder())).await?;
+    // A table of the same transaction has no rows that others see. A column or a function of it gives no values.
+    let known =
+        statement.catalog.table(table.id).zip(IndexWriter::new(&statement.catalog, table, index).ok());
+    let Some((stored, writer)) = known else { return Ok((0, Vec::new())) };
+    let reads = writer.vector_reads(table);
+    let place = |at: &usize| stored.columns.iter().position(|c| c.id == table.columns[*at].id);
+    let Some(places) = reads.iter().map(place).collect::<Option<Vec<usize>>>() else {
+        return Ok((0, Vec::new()));
+    };
+    let (rows, sample) = services.column_sample(&statement, stored, &places, SAMPLE_MAX).await?;
+    let (mut row, mut vectors) = (vec![Datum::Null; table.columns.len()], Vec::new());
+    for values in sample {
+        reads.iter().zip(values).for_each(|(at, value)| row[*at] = value);
+        // The backfill reports a row that the index cannot take.
+        vectors.extend(writer.vector_of(&row).ok().filter(|vector| !vector.is_null()));
+    }
+    Ok((rows, vectors))
+}
+
+/// New lists for an index of the table, in place of `old`.
 async fn lists_of(
     services: &DdlServices,
-    (table, column): (&TableDesc, usize),
-    (distance, dimensions): (Distance, usize),
-    said: Option<u32>,
+    table: &TableDesc,
+    index: &IndexDesc,
+    old: &NearDesc,
 ) -> Result<NearDesc> {
-    let statement = services.reading(&Arc::new(placeholder())).await?;
-    // A table of the same transaction has no rows that others see, and a column of the same transaction no values.
-    let id = table.columns[column].id;
-    let stored = statement.catalog.table(table.id);
-    let (rows, sample) = match stored.and_then(|t| Some((t, t.columns.iter().position(|c| c.id == id)?))) {
-        Some((table, column)) => services.column_sample(&statement, table, column, SAMPLE_MAX).await?,
-        None => (0, Vec::new()),
-    };
-    let sample: Vec<Datum> = sample.into_iter().filter(|vector| !vector.is_null()).collect();
+    let dimensions = table.part_type(table.ordinal(index.columns[0].column)).type_modifier() as usize;
+    let (distance, said) = (old.lists.distance(), old.said);
+    let (rows, sample) = vectors_of(services, table, index).await?;
     let count = count_for(said, rows as usize, sample.len());
     // Some seconds of work for many lists.
     let learnt = tokio::task::spawn_blocking(move || Lists::of(distance, dimensions, count, &sample));
@@ -68,12 +89,13 @@ async fn lists_of(
 pub(crate) async fn learn(
     services: &DdlServices,
     table: &TableDesc,
-    new: &NewIndex,
+    index: &IndexDesc,
 ) -> Result<Option<NearDesc>> {
-    let Some(near) = &new.near else { return Ok(None) };
-    lists_of(services, (table, new.columns[0].0), (near.distance, near.dimensions), near.lists)
-        .await
-        .map(Some)
+    let Some(drawn) = &index.near else { return Ok(None) };
+    let mut table = table.clone();
+    let index = IndexDesc { memo: Default::default(), ..index.clone() };
+    table.indexes.push(index.clone());
+    lists_of(services, &table, &index, drawn).await.map(Some)
 }
 
 /// The indexes of a table whose lists do not suit the number of rows that ANALYZE has found.
@@ -157,14 +179,21 @@ impl DdlServices {
             }
             let (mut desc, mut names) = (table.next(), Vec::new());
             for (old, known) in outgrown {
-                let column = table.ordinal(old.columns[0].column);
-                let space = (known.lists.distance(), table.columns[column].ty.type_modifier() as usize);
-                let near = lists_of(self, (&table, column), space, known.said).await?;
+                let near = lists_of(self, &table, old, known).await?;
                 // The column may be mostly NULL.
                 if !near.lists.is_learnt() || !improves(near.lists.count(), &known.lists) {
                     continue;
                 }
+                // The replacement has the same expression under an id of its own.
+                let (mut columns, mut expressions) = (old.columns.clone(), old.expressions.clone());
+                if let [expression] = expressions.as_mut_slice() {
+                    expression.id = ColumnId(desc.next_column);
+                    columns[0].column = expression.id;
+                    desc.next_column += 1;
+                }
                 desc.indexes.push(IndexDesc {
+                    columns,
+                    expressions,
                     id: IndexId(desc.next_index),
                     oid: self.allocate().await?,
                     near: Some(near),

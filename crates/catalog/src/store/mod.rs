@@ -32,6 +32,7 @@ mod error;
 mod gated;
 mod gated_rights;
 mod gated_tables;
+mod gated_values;
 mod history;
 mod prefetch;
 mod scope;
@@ -448,6 +449,7 @@ impl CatalogStore {
         if stored.cluster < meridian_types::Gate::Sql4.version() {
             gated_rights::refuse_newer_rights(&changes)?;
             gated_tables::refuse_later_tables(&changes)?;
+            gated_values::refuse_newer_values(&changes)?;
         }
         if stored.cluster < meridian_types::Gate::Regions4.version() {
             gated::refuse_regional_layout(&changes)?;

@@ -189,8 +189,10 @@ fn unary(name: &str, arg: &DataType) -> Option<(Kind, DataType, DataType)> {
         ("avg", D::Numeric(_)) => (Kind::AvgNumeric, arg.clone(), D::Numeric(None)),
         ("avg", D::Interval) => (Kind::AvgInterval, plain, D::Interval),
         ("sum", D::Plain(t)) if t.is_vector() => (Kind::SumVector, plain.clone(), plain),
-        ("avg", D::Plain(t)) if t.is_vector() => (Kind::AvgVector, plain.clone(), plain),
-        ("sum", D::Plain(t)) if t.info().name == "money" => (Kind::Fold("+"), plain.clone(), plain),
+        ("avg", D::Plain(t)) if t.is_vector() || t.is_halfvec() => (Kind::AvgVector, plain.clone(), plain),
+        ("sum", D::Plain(t)) if t.info().name == "money" || t.is_halfvec() => {
+            (Kind::Fold("+"), plain.clone(), plain)
+        }
         ("bit_and" | "bit_or" | "bit_xor", D::Plain(t)) if t.info().category == TypeCategory::BitString => {
             let symbol = match name {
                 "bit_and" => "&",

@@ -479,7 +479,11 @@ impl AggregateFn {
             }),
             State::Vectors { count, sum } => {
                 let count = if self.kind == Kind::AvgVector { *count } else { 1 };
-                crate::plain::vector::divided(sum, count as f64)?
+                let vector = crate::plain::vector::divided(sum, count as f64)?;
+                match self.result_type {
+                    DataType::Plain(ty) if ty.is_halfvec() => crate::plain::vector::half::narrowed(&vector)?,
+                    _ => vector,
+                }
             }
             State::Pairs(pairs) => match self.kind {
                 Kind::Pairs(wanted) => pairs.statistic(wanted),

@@ -6,7 +6,8 @@ use crate::types::DataType;
 
 /// Names that 15 does not have at all.
 const NAMES: &str = "\
-    any_value any_value_transfn array_reverse array_sample array_shuffle array_sort bytea_larger bytea_smaller casefold \
+    any_value any_value_transfn array_reverse array_sample array_shuffle array_sort binary_quantize hamming_distance jaccard_distance \
+    bytea_larger bytea_smaller casefold \
     crc32 crc32c date_add date_subtract erf erfc gamma hashbool hashboolextended hashbytea hashbyteaextended hashcid \
     hashcidextended hashdate hashdateextended hashxid hashxid8 hashxid8extended hashxidextended icu_unicode_version \
     lgamma pg_basetype pg_column_toast_chunk_id pg_input_error_info pg_input_is_valid random_normal record_larger \

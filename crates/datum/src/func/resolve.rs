@@ -68,9 +68,6 @@ fn list(types: &[DataType]) -> String {
 /// The function that a call means. Untyped literals have [`DataType::Unknown`].
 pub fn lookup_function(name: &str, args: &[DataType]) -> Result<ResolvedFunction> {
     let all = candidates(functions(), name, args);
-    if all.is_empty() {
-        crate::plain::refuse_absent_of_pgvector("function", name)?;
-    }
     match select(&all, args) {
         Selection::One(def) => resolve_comparable(def, args),
         Selection::None => Err(SqlError::new(
@@ -118,7 +115,6 @@ pub fn lookup_operator(symbol: &str, left: Option<&DataType>, right: &DataType) 
     match select(&all, &args) {
         Selection::One(def) => resolve_comparable(def, &args),
         Selection::None => {
-            crate::plain::refuse_absent_of_pgvector("operator", symbol)?;
             Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {}", shown()))
                 .with_hint(if args.len() == 2 {
                     "No operator matches the given name and argument types. You might need to add explicit type casts."

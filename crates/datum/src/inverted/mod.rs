@@ -12,6 +12,7 @@
 
 mod array;
 mod cells;
+mod cubes;
 mod hstore;
 mod json;
 mod lexemes;
@@ -107,8 +108,10 @@ static LATER: [&Class; 13] = [
 ];
 
 /// The operator classes that all nodes know.
-static CLASSES: [&Class; 19] = [
+static CLASSES: [&Class; 21] = [
     &array::ARRAY,
+    &cubes::CUBES,
+    &cubes::PLACES,
     &hstore::PAIRS,
     &json::DOCUMENT,
     &json::PATHS,

@@ -8,6 +8,7 @@ mod bits;
 pub(crate) mod citext;
 pub(crate) mod collated;
 mod cstring;
+pub(crate) mod cube;
 pub(crate) mod formula;
 pub(crate) mod geometry;
 mod hstore;
@@ -45,7 +46,6 @@ pub(crate) use search::{DICTIONARY, check_unaccent};
 pub use search::{config_oid, dictionary_oid};
 pub(crate) use search::{document as text_document, query as text_query};
 pub use tid::check_binary_tids;
-pub use vector::refuse_absent as refuse_absent_of_pgvector;
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -130,6 +130,10 @@ const ALL: &[&[&PlainType]] = &[
         &citext::CITEXT,
         &hstore::HSTORE,
         &vector::VECTOR,
+        &vector::half::HALFVEC,
+        &vector::sparse::SPARSEVEC,
+        &cube::CUBE,
+        &cube::earth::EARTH,
         &intarray::QUERY_INT,
         &ltree::LTREE,
         &ltree::LQUERY,
@@ -158,6 +162,9 @@ const CASTS: &[&[Cast]] = &[
     geometry::CASTS,
     hstore::CASTS,
     vector::CASTS,
+    vector::half::CASTS,
+    vector::sparse::CASTS,
+    cube::earth::CASTS,
     inet::CASTS,
     lo::CASTS,
     mac::CASTS,
@@ -179,6 +186,10 @@ pub(crate) const FUNCTIONS: &[&[FunctionDef]] = &[
     geometry::FUNCTIONS,
     hstore::FUNCTIONS,
     vector::FUNCTIONS,
+    vector::half::FUNCTIONS,
+    vector::sparse::FUNCTIONS,
+    cube::FUNCTIONS,
+    cube::earth::FUNCTIONS,
     inet::FUNCTIONS,
     intarray::FUNCTIONS,
     lo::FUNCTIONS,
@@ -208,6 +219,11 @@ pub(crate) const OPERATORS: &[&[FunctionDef]] = &[
     geometry::CIRCLE_OPERATORS,
     hstore::OPERATORS,
     vector::OPERATORS,
+    vector::half::OPERATORS,
+    vector::sparse::OPERATORS,
+    cube::OPERATORS,
+    cube::earth::OPERATORS,
+    cube::COMPARISONS,
     citext::COMPARISONS,
     hstore::COMPARISONS,
     vector::COMPARISONS,
@@ -284,6 +300,11 @@ impl Plain {
         std::ptr::eq(self.of, &vector::VECTOR)
     }
 
+    /// Whether it is the type `halfvec`.
+    pub(crate) fn is_halfvec(self) -> bool {
+        std::ptr::eq(self.of, &vector::half::HALFVEC)
+    }
+
     /// What `value[0]` is.
     pub(crate) fn part(self) -> Option<DataType> {
         geometry::part_type(self.of)
@@ -307,17 +328,16 @@ impl Plain {
     /// Whether a number may stand in parentheses behind the name, and the modifier that it makes.
     pub fn modifier_of(self, number: i64) -> Result<Plain> {
         let name = self.of.info.name;
-        if self.of.family.is_some() || !matches!(name, "bit" | "varbit" | "timetz" | "vector") {
+        if let Some(checked) = vector::check_modifier(self.of, number) {
+            return checked.map(|()| self.with_modifier(number as i32));
+        }
+        if self.of.family.is_some() || !matches!(name, "bit" | "varbit" | "timetz") {
             return Err(SqlError::new(
                 crate::SqlState::SYNTAX_ERROR,
                 format!("type modifier is not allowed for type \"{name}\""),
             ));
         }
         let modifier = i32::try_from(number).ok().filter(|n| *n >= i32::from(name != "timetz"));
-        if name == "vector" && modifier.is_some_and(|n| n as usize > vector::DIMENSIONS_MAX) {
-            let message = format!("dimensions for type vector cannot exceed {}", vector::DIMENSIONS_MAX);
-            return Err(SqlError::invalid_parameter(message));
-        }
         let modifier = modifier.ok_or_else(|| {
             SqlError::invalid_parameter(format!("length for type {name} must be at least 1"))
         })?;

@@ -10,7 +10,8 @@
 use std::sync::Arc;
 
 use super::plain;
-use super::vector::numbers;
+use super::vector::sparse::{SPARSEVEC, Sparse};
+use super::vector::{dense, jaccard};
 use crate::datum::Datum;
 
 /// Numbers of a projected vector, where it has more of its own.
@@ -31,11 +32,18 @@ pub enum Distance {
     Cosine,
     /// `<#>`: the negative inner product.
     InnerProduct,
+    /// `<+>`
+    Taxicab,
+    /// `<~>` of bits.
+    Hamming,
+    /// `<%>` of bits.
+    Jaccard,
 }
 
 impl Distance {
-    /// All of them.
-    pub const ALL: [Distance; 3] = [Distance::Euclidean, Distance::Cosine, Distance::InnerProduct];
+    /// All of them. Descriptors store the place in this list.
+    pub const ALL: [Distance; 6] =
+        [Self::Euclidean, Self::Cosine, Self::InnerProduct, Self::Taxicab, Self::Hamming, Self::Jaccard];
 
     /// The operator.
     pub fn operator(self) -> &'static str {
@@ -43,16 +51,62 @@ impl Distance {
             Distance::Euclidean => "<->",
             Distance::Cosine => "<=>",
             Distance::InnerProduct => "<#>",
+            Distance::Taxicab => "<+>",
+            Distance::Hamming => "<~>",
+            Distance::Jaccard => "<%>",
         }
     }
+}
 
-    /// The operator class.
-    pub fn class(self) -> &'static str {
-        match self {
-            Distance::Euclidean => "vector_l2_ops",
-            Distance::Cosine => "vector_cosine_ops",
-            Distance::InnerProduct => "vector_ip_ops",
+/// An operator class of `hnsw`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NearClass {
+    /// Its number, which descriptors store.
+    pub oid: u32,
+    /// Its name, which begins with that of its type.
+    pub name: &'static str,
+    /// The distance that it finds the nearest by.
+    pub distance: Distance,
+}
+
+impl NearClass {
+    /// All of them. The first is the default of `ivfflat`, and the release before knows the first three.
+    pub const ALL: [NearClass; 14] = {
+        use Distance::{Cosine, Euclidean, Hamming, InnerProduct, Jaccard, Taxicab};
+        const fn class(oid: u32, name: &'static str, distance: Distance) -> NearClass {
+            NearClass { oid, name, distance }
         }
+        [
+            class(16_225, "vector_l2_ops", Euclidean),
+            class(16_226, "vector_cosine_ops", Cosine),
+            class(16_227, "vector_ip_ops", InnerProduct),
+            class(16_228, "vector_l1_ops", Taxicab),
+            class(16_010, "halfvec_l2_ops", Euclidean),
+            class(16_011, "halfvec_cosine_ops", Cosine),
+            class(16_012, "halfvec_ip_ops", InnerProduct),
+            class(16_013, "halfvec_l1_ops", Taxicab),
+            class(16_014, "sparsevec_l2_ops", Euclidean),
+            class(16_015, "sparsevec_cosine_ops", Cosine),
+            class(16_016, "sparsevec_ip_ops", InnerProduct),
+            class(16_017, "sparsevec_l1_ops", Taxicab),
+            class(16_018, "bit_hamming_ops", Hamming),
+            class(16_019, "bit_jaccard_ops", Jaccard),
+        ]
+    };
+
+    /// The class with this number.
+    pub fn by_oid(oid: u32) -> Option<NearClass> {
+        Self::ALL.into_iter().find(|class| class.oid == oid)
+    }
+
+    /// `true` for the type whose values it indexes.
+    pub fn takes(self, ty: &crate::DataType) -> bool {
+        self.name.split('_').next() == Some(ty.info().name)
+    }
+
+    /// `true` if `ivfflat` has it too.
+    pub fn is_of_ivfflat(self) -> bool {
+        !matches!(self.distance, Distance::Taxicab | Distance::Jaccard) && !self.name.starts_with("sparsevec")
     }
 }
 
@@ -87,20 +141,27 @@ fn width_of(dimensions: usize) -> usize {
 }
 
 /// A vector as lists see it: of length 1 where only its direction counts, and with few numbers.
-fn projected(values: &[f32], distance: Distance) -> Vec<f32> {
+fn projected(vector: &Datum, distance: Distance) -> Vec<f32> {
+    let sparse = plain(vector).is_of(&SPARSEVEC).then(|| Sparse::of(plain(vector).bytes()));
+    let (indexes, values): (Vec<u32>, Vec<f32>) = match sparse {
+        Some(sparse) if sparse.dimensions > PROJECTED => sparse.entries.into_iter().unzip(),
+        _ => (Vec::new(), values(vector)),
+    };
     let factor = match distance {
-        Distance::Euclidean => 1.0,
-        Distance::Cosine | Distance::InnerProduct => {
+        Distance::Euclidean | Distance::Taxicab | Distance::Hamming => 1.0,
+        Distance::Cosine | Distance::InnerProduct | Distance::Jaccard => {
             let length = values.iter().map(|x| x * x).sum::<f32>().sqrt();
             if length > 0.0 { 1.0 / length } else { 0.0 }
         }
     };
-    if values.len() <= PROJECTED {
+    // A sparse vector of zeros has neither indexes nor values.
+    if indexes.is_empty() && (1..=PROJECTED).contains(&values.len()) {
         return values.iter().map(|x| x * factor).collect();
     }
     let mut out = vec![0.0_f32; PROJECTED];
     for (at, x) in values.iter().enumerate() {
-        let (signs, bits) = (signs(at), (x * factor).to_bits());
+        let (signs, bits) =
+            (signs(indexes.get(at).map_or(at, |index| *index as usize)), (x * factor).to_bits());
         for (j, sum) in out.iter_mut().enumerate() {
             let sign = ((signs >> j) as u32 & 1) << 31;
             *sum += f32::from_bits(bits ^ sign);
@@ -111,15 +172,32 @@ fn projected(values: &[f32], distance: Distance) -> Vec<f32> {
     out
 }
 
+fn is_bits(vector: &Datum) -> bool {
+    plain(vector).0.of.info.category == crate::TypeCategory::BitString
+}
+
+/// All numbers of a vector that has few enough.
 fn values(vector: &Datum) -> Vec<f32> {
-    numbers(plain(vector).bytes()).collect()
+    match is_bits(vector) {
+        true => plain(vector).bytes().iter().map(|digit| f32::from(digit & 1)).collect(),
+        false => dense(vector).unwrap_or_default(),
+    }
+}
+
+/// Eight bits in each byte.
+fn packed(bits: &Datum) -> Vec<u8> {
+    plain(bits)
+        .bytes()
+        .chunks(8)
+        .map(|digits| digits.iter().fold(0, |byte, d| (byte << 1) | (d & 1)))
+        .collect()
 }
 
 impl Lists {
     /// Lists around the vectors of a sample, `count` of them at most. A sample of none, or too small, leaves directions at random.
     pub fn of(distance: Distance, dimensions: usize, count: usize, sample: &[Datum]) -> Lists {
         let width = width_of(dimensions);
-        let points: Vec<Vec<f32>> = sample.iter().map(|v| projected(&values(v), distance)).collect();
+        let points: Vec<Vec<f32>> = sample.iter().map(|v| projected(v, distance)).collect();
         let points: Vec<Vec<f32>> = points.into_iter().filter(|p| p.len() == width).collect();
         let count = count.clamp(1, LISTS_MAX);
         if points.len() < 8 * count.min(LISTS_DRAWN) {
@@ -203,12 +281,12 @@ impl Lists {
 
     /// The list that a vector belongs to.
     pub fn list_of(&self, vector: &Datum) -> u16 {
-        self.nearest(&projected(&values(vector), self.distance)) as u16
+        self.nearest(&projected(vector, self.distance)) as u16
     }
 
     /// All lists, those first that are likely to have what is nearest to a vector.
     pub fn from_nearest(&self, vector: &Datum) -> Vec<u16> {
-        let distances = self.distances(&projected(&values(vector), self.distance));
+        let distances = self.distances(&projected(vector, self.distance));
         let mut order: Vec<u16> = (0..self.count() as u16).collect();
         order.sort_by(|a, b| distances[usize::from(*a)].total_cmp(&distances[usize::from(*b)]));
         order
@@ -247,8 +325,15 @@ fn drawn(at: usize, width: usize) -> Vec<f32> {
 
 /// What an entry tells of its vector: each number as a byte, which is enough to see which vectors are worth a look.
 ///
-/// The bytes are the length of a step, the sum of the squares, both as `f32`, and the numbers in steps.
+/// The bytes are the length of a step, the sum of the squares, both as `f32`, and the numbers in steps. Bits and sparse
+/// vectors are small already, so they are their own sketches.
 pub fn sketch(vector: &Datum) -> Vec<u8> {
+    if is_bits(vector) {
+        return packed(vector);
+    }
+    if plain(vector).is_of(&SPARSEVEC) {
+        return plain(vector).bytes().to_vec();
+    }
     let values = values(vector);
     let (step, steps) = in_steps(&values);
     let mut out = Vec::with_capacity(8 + steps.len());
@@ -295,12 +380,56 @@ pub struct Query {
     values: Vec<f32>,
     /// The most that rounding to steps of size 1 changes a distance.
     rounding: f32,
+    /// The vector itself, where sketches are exact.
+    exact: Option<Exact>,
+}
+
+#[derive(Debug)]
+enum Exact {
+    Bits(Vec<u8>),
+    Sparse(Sparse),
+}
+
+impl Exact {
+    /// The distance of a sketch, and its squared length.
+    fn measure(&self, distance: Distance, sketch: &[u8]) -> (f64, f64) {
+        match self {
+            Exact::Bits(own) => {
+                let ones = |join: fn(u8, u8) -> u8| -> usize {
+                    own.iter().zip(sketch).map(|(x, y)| join(*x, *y).count_ones() as usize).sum()
+                };
+                let one = ones(|x, y| x ^ y);
+                (
+                    if distance == Distance::Jaccard {
+                        jaccard((ones(|x, y| x & y), one))
+                    } else {
+                        one as f64
+                    },
+                    0.0,
+                )
+            }
+            Exact::Sparse(own) => {
+                let other = Sparse::of(sketch);
+                let apart = match distance {
+                    Distance::Cosine => own.cosine_distance(&other),
+                    Distance::InnerProduct => -own.sum(&other, |x, y| x * y),
+                    Distance::Taxicab => own.sum(&other, |x, y| (x - y).abs()),
+                    _ => own.sum(&other, |x, y| (x - y) * (x - y)).sqrt(),
+                };
+                (apart, other.squares())
+            }
+        }
+    }
 }
 
 impl Query {
     /// What is searched for.
     pub fn new(distance: Distance, vector: &Datum) -> Query {
-        let mut values = values(vector);
+        let exact = match plain(vector).is_of(&SPARSEVEC) {
+            true => Some(Exact::Sparse(Sparse::of(plain(vector).bytes()))),
+            false => is_bits(vector).then(|| Exact::Bits(packed(vector))),
+        };
+        let mut values = if exact.is_some() { Vec::new() } else { values(vector) };
         let length = values.iter().map(|x| f64::from(*x).powi(2)).sum::<f64>().sqrt();
         if distance == Distance::Cosine && length > 0.0 {
             values.iter_mut().for_each(|x| *x = (f64::from(*x) / length) as f32);
@@ -308,14 +437,24 @@ impl Query {
         let reach = match distance {
             Distance::Euclidean | Distance::Cosine => (values.len() as f32).sqrt(),
             Distance::InnerProduct => values.iter().map(|x| x.abs()).sum(),
+            Distance::Taxicab | Distance::Hamming | Distance::Jaccard => values.len() as f32,
         };
         // Each number is off by half a step at most. The excess covers the rounding of the sums.
-        Query { distance, values, rounding: 0.51 * reach }
+        Query { distance, values, rounding: 0.51 * reach, exact }
     }
 
     /// Compares the query with a sketch. One that tells nothing, as after an overflow, gets an infinite error.
     pub fn estimate(&self, sketch: &[u8]) -> Estimate {
         let unknown = Estimate { distance: 0.0, error: f32::INFINITY, squares: 0.0 };
+        if let Some(exact) = &self.exact {
+            let (distance, squares) = exact.measure(self.distance, sketch);
+            let (distance, squares) = (distance as f32, squares as f32);
+            return if distance.is_finite() {
+                Estimate { distance, error: 1e-5 * distance.abs(), squares }
+            } else {
+                unknown
+            };
+        }
         let sketch = sketch.split_first_chunk::<8>().filter(|(_, steps)| steps.len() == self.values.len());
         let Some((head, steps)) = sketch else { return unknown };
         let float = |at: usize| f32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
@@ -323,6 +462,7 @@ impl Query {
         let step = if self.distance == Distance::Cosine { step / squares.sqrt() } else { step };
         let distance = match self.distance {
             Distance::InnerProduct => -step * self.sum(steps, |own, other| own * other),
+            Distance::Taxicab => self.sum(steps, |own, other| (own - step * other).abs()),
             _ => self.sum(steps, |own, other| (own - step * other) * (own - step * other)).sqrt(),
         };
         if !distance.is_finite() {
@@ -375,6 +515,7 @@ mod tests {
             Distance::Euclidean => dot(a, a) + dot(b, b) - 2.0 * dot(a, b),
             Distance::Cosine => -dot(a, b) / (dot(a, a) * dot(b, b)).sqrt(),
             Distance::InnerProduct => -dot(a, b),
+            _ => a.iter().zip(b).map(|(a, b)| (a - b).abs()).sum(),
         }
     }
 
@@ -384,6 +525,7 @@ mod tests {
             (300, Distance::Euclidean),
             (300, Distance::Cosine),
             (300, Distance::InnerProduct),
+            (300, Distance::Taxicab),
             (3, Distance::Euclidean),
         ] {
             let all = clustered(2_000, dimensions);
@@ -409,7 +551,7 @@ mod tests {
     #[test]
     fn sketches_order_vectors_nearly_as_their_distances_do() {
         let all = clustered(500, 100);
-        for distance in Distance::ALL {
+        for distance in Distance::ALL.into_iter().take(4) {
             let query = Query::new(distance, &vector(&all[3]));
             let mut order: Vec<usize> = (0..all.len()).collect();
             order.sort_by(|a, b| {

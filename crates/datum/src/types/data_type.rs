@@ -137,10 +137,15 @@ pub enum DataType {
 }
 
 /// The numbers of extensions that bring types, and of their types: ten for each.
-const EXTENSIONS: std::ops::Range<u32> = 16_200..16_384;
+const EXTENSIONS: std::ops::Range<u32> = 16_050..16_384;
+/// More numbers of the extension `vector`, and its own.
+const OF_VECTORS: (std::ops::Range<u32>, u32) = (16_000..16_050, 16_220);
 
 /// The number of the extension that something of this number comes with.
-pub(crate) fn extension_with(oid: u32) -> Option<u32> {
+pub fn extension_with(oid: u32) -> Option<u32> {
+    if OF_VECTORS.0.contains(&oid) {
+        return Some(OF_VECTORS.1);
+    }
     EXTENSIONS.contains(&oid).then_some(oid / 10 * 10)
 }
 
@@ -261,6 +266,11 @@ impl DataType {
             DataType::Array(e) => e.extension(),
             _ => None,
         }
+    }
+
+    /// `true` for the types of pgvector that the release before lacks, and for their arrays.
+    pub fn is_newer_vector(&self) -> bool {
+        self.extension().is_some() && OF_VECTORS.0.contains(&self.oid())
     }
 
     /// Whether COLLATE may stand behind its values.

@@ -8,8 +8,7 @@ mod polymorphic;
 mod user;
 
 pub use catalog::{TypeCategory, TypeInfo};
-pub(crate) use data_type::extension_with;
-pub use data_type::{DataType, NumericMod, TimeType};
+pub use data_type::{DataType, NumericMod, TimeType, extension_with};
 pub use interval_fields::{IntervalField, IntervalFields};
 pub use polymorphic::Polymorphic;
 pub use user::{EnumLabel, EnumValue, Field, UserKind, UserType, first_places, place_between};

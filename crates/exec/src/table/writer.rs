@@ -151,6 +151,23 @@ impl IndexWriter {
         }
     }
 
+    /// The ordinals of the table's columns that [`Self::vector_of`] reads, ascending.
+    pub fn vector_reads(&self, table: &TableDesc) -> Vec<usize> {
+        let is_read = |o: &usize| self.own_columns().chain(self.stored_reads()).any(|read| read == *o);
+        (0..table.columns.len()).filter(is_read).collect()
+    }
+
+    /// The vector that a vector index has for a row; NULL if it has none.
+    ///
+    /// # Errors
+    /// The index's condition or its expression raises an error.
+    pub fn vector_of(&self, row: &[Datum]) -> Result<Datum> {
+        match &self.lists {
+            Some((ordinal, _)) if self.covers(row)? => Ok(self.full(row)?[*ordinal].clone()),
+            _ => Ok(Datum::Null),
+        }
+    }
+
     /// Whether it is the table's own primary index, not the one of its successor.
     pub fn is_table_primary(&self) -> bool {
         self.is_primary && self.converter.is_none()

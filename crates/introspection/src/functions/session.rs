@@ -256,7 +256,6 @@ fn current_setting(args: &[Datum], session: &dyn SessionInfo) -> Result<Datum> {
         Some(value) => Ok(Datum::from(value)),
         None if missing_ok => Ok(Datum::Null),
         None => {
-            meridian_datum::plain::refuse_absent_of_pgvector("setting", name)?;
             let message = format!("unrecognized configuration parameter \"{name}\"");
             Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
         }

@@ -3,9 +3,9 @@
 use std::sync::LazyLock;
 
 use meridian_catalog::extensions::types_of;
-use meridian_catalog::{AccessMethod, Extension, VirtualTable, near_class};
+use meridian_catalog::{AccessMethod, Extension, VirtualTable};
 use meridian_datum::inverted::Class;
-use meridian_datum::plain::near::Distance;
+use meridian_datum::plain::near::NearClass;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, TypeCategory};
 
 use super::maker::{Maker, flag, int, oid, text};
@@ -68,7 +68,7 @@ pub(super) fn output_functions(ty: &DataType) -> [u32; 2] {
 /// The operator class that a column of this type has in an index that names none, 0 where there is none.
 pub(crate) fn opclass_of(method: AccessMethod, ty: &DataType) -> u32 {
     if method == AccessMethod::Ivfflat {
-        return near_class(Distance::Euclidean);
+        return NearClass::ALL[0].oid;
     }
     if method == AccessMethod::Brin
         && let Some(row) = brin_classes(ty).find(|r| r.is_default)
@@ -119,14 +119,18 @@ pub fn operator_class(method: AccessMethod, name: &str, ty: &DataType) -> Result
         return Class::named(method, name, ty).map(|class| (!class.is_default).then_some(class.oid));
     }
     if matches!(method, AccessMethod::Hnsw | AccessMethod::Ivfflat) {
-        let Some(distance) = Distance::ALL.into_iter().find(|distance| distance.class() == name) else {
-            meridian_datum::plain::refuse_absent_of_pgvector("operator class", name)?;
+        let is_named =
+            |class: &NearClass| class.name == name && (method == AccessMethod::Hnsw || class.is_of_ivfflat());
+        let Some(class) = NearClass::ALL.into_iter().find(is_named) else {
             let message =
                 format!("operator class \"{name}\" does not exist for access method \"{}\"", method.name());
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
         };
-        let is_usual = method == AccessMethod::Ivfflat && distance == Distance::Euclidean;
-        return Ok((!is_usual).then(|| near_class(distance)));
+        if !class.takes(ty) {
+            return Err(not_accepted(name, ty));
+        }
+        let is_usual = method == AccessMethod::Ivfflat && class == NearClass::ALL[0];
+        return Ok((!is_usual).then_some(class.oid));
     }
     if method == AccessMethod::Brin && classes_of(method).any(|r| r.name == name) {
         let row = brin_classes(ty).find(|r| r.name == name).ok_or_else(|| not_accepted(name, ty))?;
@@ -138,6 +142,9 @@ pub fn operator_class(method: AccessMethod, name: &str, ty: &DataType) -> Result
         ("hstore", "btree_hstore_ops"),
         ("ltree", "ltree_ops"),
         ("vector", "vector_ops"),
+        ("halfvec", "halfvec_ops"),
+        ("sparsevec", "sparsevec_ops"),
+        ("cube", "cube_ops"),
     ];
     if usual.contains(&(ty.base().info().name, name)) {
         return Ok(None);
@@ -170,8 +177,7 @@ fn not_accepted(name: &str, ty: &DataType) -> SqlError {
 /// The name of an operator class.
 pub fn opclass_name(oid: u32) -> &'static str {
     let ordered = CLASSES.line(oid).map(|line| line.text("opcname"));
-    let near =
-        || Distance::ALL.into_iter().find(|distance| near_class(*distance) == oid).map(Distance::class);
+    let near = || NearClass::by_oid(oid).map(|class| class.name);
     ordered.or_else(|| Class::by_oid(oid).map(|class| class.name)).or_else(near).unwrap_or_default()
 }
 

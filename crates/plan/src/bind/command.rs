@@ -23,14 +23,6 @@ impl Binder<'_> {
                 if matches!(s, SessionStatement::SetCluster { .. } | SessionStatement::Job { .. }) {
                     self.effects.needs.push(Need::Superuser("the cluster"));
                 }
-                // Release 0.3 accepted these as custom settings.
-                if let SessionStatement::Set { name, value: Some(_), .. } = s
-                    && !name.ends_with(".iterative_scan")
-                    && meridian_datum::plain::refuse_absent_of_pgvector("setting", name).is_err()
-                {
-                    let notice = format!("{name} changes nothing: a search reads until it has enough rows");
-                    self.effects.notices.push(notice);
-                }
                 with_snapshot(s.clone(), as_of)
             }
             Command::Maintenance { command, analyze, tables } => {

@@ -40,6 +40,9 @@ impl Binder<'_> {
             return Ok(());
         }
         let from = value.ty();
+        if to.is_newer_vector() {
+            return Err(during_upgrade(&format!("type {to}")));
+        }
         if from.is_integer() && *to == DataType::Bytea || from == DataType::Bytea && to.is_integer() {
             return Err(during_upgrade("a cast between an integer and bytea"));
         }

@@ -410,9 +410,7 @@ impl Resolver<'_> {
         let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());
         let missing = || {
             let message = format!("type \"{}\" does not exist", parts.join("."));
-            let absent = meridian_datum::plain::refuse_absent_of_pgvector("type", last).err();
-            let absent =
-                absent.or_else(|| meridian_introspection::refuse_absent_type(last).err().filter(|_| builtin));
+            let absent = meridian_introspection::refuse_absent_type(last).err().filter(|_| builtin);
             absent
                 .unwrap_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, message))
                 .at(super::position_of(name))

@@ -121,6 +121,12 @@ fn turned(operator: &str) -> Option<&'static str> {
 /// The expression under casts that change no value, of arrays, too.
 fn without_relabelling(e: &Expr) -> &Expr {
     match strip_relabel(e) {
+        // A place on the earth is a cube.
+        Expr::Cast { input, from, to, .. }
+            if (from.info().name, to.info().name) == ("earth", "cube") && from.extension().is_some() =>
+        {
+            input
+        }
         Expr::Cast { input, from, to, .. } => match (from.element(), to.element()) {
             (Some(from), Some(to)) if is_relabelled(&from, &to) => without_relabelling(input),
             _ => e,

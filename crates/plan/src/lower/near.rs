@@ -3,7 +3,7 @@
 //! The index yields rows about in the order wanted, and none that has no vector. They are read until enough meet the
 //! conditions, and sorted by their exact distances above.
 
-use meridian_catalog::{IndexDesc, IndexState, near_class};
+use meridian_catalog::{CatalogSnapshot, IndexDesc, IndexState};
 use meridian_datum::plain::near::Distance;
 use meridian_datum::{Datum, Result};
 
@@ -12,14 +12,16 @@ use super::partial::{self, Row, all_implied};
 use super::spans::{IndexSpans, is_value};
 use super::{Demand, Lowered, Lowerer, plan};
 use crate::expr::Expr;
-use crate::logical::{ColId, ColSet, Get, Order};
+use crate::logical::{ColSet, Get, Order};
 use crate::optimize::{cost, strip_relabel};
 use crate::physical::{InvertedScan, Operator, Scan, Sought, Spans};
+use crate::same::same_expr;
 
 /// The rows that are wanted: those nearest to something.
 #[derive(Clone, Debug)]
 pub(super) struct Near {
-    column: ColId,
+    /// A column, or an expression that an index may have.
+    vector: Expr,
     distance: Distance,
     pub(super) query: Expr,
     limit: Expr,
@@ -38,24 +40,35 @@ impl Near {
         let Expr::Call { function, args } = key else { return None };
         let distance = Distance::ALL.into_iter().find(|d| d.operator() == function.def.name)?;
         let [a, b] = args.as_slice() else { return None };
-        let side = |column: &Expr, query: &Expr| match strip_relabel(column) {
-            Expr::Column { index, .. } if is_value(query) => {
-                Some(Near { column: *index, distance, query: query.clone(), limit: limit.clone() })
-            }
-            _ => None,
+        let near = |(vector, query): (&Expr, &Expr)| Near {
+            vector: vector.clone(),
+            distance,
+            query: query.clone(),
+            limit: limit.clone(),
         };
-        side(a, b).or_else(|| side(b, a))
+        let mut sides = [(a, b), (b, a)]
+            .into_iter()
+            .filter(|(vector, query)| is_value(query) && !vector.cols().is_empty());
+        let of_column =
+            sides.clone().find(|(vector, _)| matches!(strip_relabel(vector), Expr::Column { .. }));
+        of_column.or_else(|| sides.next()).map(near)
     }
 
     /// Whether an index finds them.
-    fn is_found_by(&self, get: &Get, index: &IndexDesc) -> bool {
-        let Some(near) = &index.near else { return false };
+    fn is_found_by(&self, snapshot: &CatalogSnapshot, get: &Get, index: &IndexDesc) -> Result<bool> {
+        let may_serve = index.state == IndexState::Public
+            && index.near.as_ref().is_some_and(|near| near.lists.distance() == self.distance)
+            && !self.query.cols().intersects(&ColSet::from_cols(get.cols.iter().copied()));
+        if !may_serve {
+            return Ok(false);
+        }
         let column = get.table.ordinal(index.columns[0].column);
-        index.state == IndexState::Public
-            && near.lists.distance() == self.distance
-            && get.ordinal(self.column) == Some(column)
-            && !self.query.cols().intersects(&ColSet::from_cols(get.cols.iter().copied()))
-            && index.columns[0].class.is_none_or(|class| class == near_class(self.distance))
+        Ok(match partial::expressions(snapshot, Row::of(get), index)?.first() {
+            Some(indexed) => same_expr(indexed, &self.vector),
+            None => {
+                matches!(strip_relabel(&self.vector), Expr::Column { index, .. } if get.ordinal(*index) == Some(column))
+            }
+        })
     }
 }
 
@@ -69,7 +82,10 @@ impl Lowerer<'_> {
         best_cost: f64,
     ) -> Result<Option<Lowered>> {
         let Some(near) = demand.near.as_deref().filter(|_| !get.for_update) else { return Ok(None) };
-        for index in get.table.indexes.iter().filter(|index| near.is_found_by(get, index)) {
+        for index in &get.table.indexes {
+            if !near.is_found_by(self.snapshot, get, index)? {
+                continue;
+            }
             let predicate = partial::predicate(self.snapshot, Row::of(get), index)?;
             if !all_implied(Row::of(get), conds, &predicate) {
                 continue;

@@ -28,7 +28,7 @@ const TYPES_OF_STRINGS: [&str; 16] = [
 ];
 
 /// Types whose numbers in parentheses are modifiers.
-const TYPES_WITH_MODIFIERS: [&str; 17] = [
+const TYPES_WITH_MODIFIERS: [&str; 19] = [
     "varchar",
     "char",
     "character",
@@ -45,6 +45,8 @@ const TYPES_WITH_MODIFIERS: [&str; 17] = [
     "timestamptz",
     "interval",
     "vector",
+    "halfvec",
+    "sparsevec",
     "current_timestamp",
 ];
 

@@ -168,20 +168,21 @@ impl DdlServices {
         Ok((!is_known).then_some(CatalogChange::SetStatistics(id, found)))
     }
 
-    /// How many rows a table has, and the values of a column in so many of them.
+    /// How many rows a table has, and the values of some columns in so many of them.
     pub(crate) async fn column_sample(
         &self,
         statement: &Statement,
         table: &TableDesc,
-        column: usize,
+        columns: &[usize],
         size: usize,
-    ) -> Result<(u64, Vec<Datum>)> {
+    ) -> Result<(u64, Vec<Vec<Datum>>)> {
         let (rows, sampled) = self.sample(statement, table, size).await?.finish();
-        let mut values = read(statement, table, &[column], &sampled)?;
+        let mut values = read(statement, table, columns, &sampled)?;
+        let columns: Vec<_> = columns.iter().map(|at| table.columns[*at].clone()).collect();
         for row in &mut values {
-            load_row(statement, &table.columns[column..=column], row).await?;
+            load_row(statement, &columns, row).await?;
         }
-        Ok((rows, values.into_iter().map(|mut row| row.remove(0)).collect()))
+        Ok((rows, values))
     }
 
     /// Counts the rows of a table and draws some.

@@ -141,9 +141,6 @@ pub(crate) struct Effective {
 }
 
 fn unknown(name: &str) -> SqlError {
-    if let Err(absent) = meridian_datum::plain::refuse_absent_of_pgvector("setting", name) {
-        return absent;
-    }
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
 }
 

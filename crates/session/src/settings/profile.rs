@@ -115,6 +115,16 @@ impl Settings {
             page: Encoding::named(&self.value("client_encoding")).and_then(|e| e.page()),
             near_lists: self.value("ivfflat.probes").parse().ok().filter(|lists| *lists > 0),
             near_rows: self.value("hnsw.ef_search").parse().unwrap_or(40),
+            near_lists_max: self
+                .value("ivfflat.max_probes")
+                .parse()
+                .ok()
+                .filter(|_| &*self.value("ivfflat.iterative_scan") != "off"),
+            near_rows_max: self
+                .value("hnsw.max_scan_tuples")
+                .parse()
+                .ok()
+                .filter(|_| &*self.value("hnsw.iterative_scan") != "off"),
             similarity: Thresholds::new(shares.map(|name| self.value(name).parse().unwrap_or(0.5))),
             text_search: Config::named(text_search.trim_start_matches("pg_catalog."))
                 .unwrap_or_else(|| Formats::default().text_search),

@@ -250,6 +250,9 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("hash_mem_multiplier", "2", Kind::Real { min: 1.0, max: 1000.0 }),
     user("hedged_reads", "on", B),
     user("hnsw.ef_search", "40", number(1, 1_000)),
+    user("hnsw.iterative_scan", "off", Kind::Enum(&["off", "relaxed_order", "strict_order"])),
+    user("hnsw.max_scan_tuples", "20000", number(1, 2_147_483_647)),
+    user("hnsw.scan_mem_multiplier", "1", Kind::Real { min: 1.0, max: 1_000.0 }),
     user("idle_in_transaction_session_timeout", "0", milliseconds(0)),
     user("idle_session_timeout", "0", milliseconds(0)),
     guarded("ignore_checksum_failure", "off", B),
@@ -262,6 +265,8 @@ pub(crate) static SETTINGS: &[Setting] = &[
     ),
     internal_reported("is_superuser", "on"),
     // 0: as many as are worth it.
+    user("ivfflat.iterative_scan", "off", Kind::Enum(&["off", "relaxed_order"])),
+    user("ivfflat.max_probes", "32768", number(1, 32_768)),
     user("ivfflat.probes", "0", number(0, 32_768)),
     user("jit", "off", B),
     user("jit_above_cost", "100000", JIT_COST),

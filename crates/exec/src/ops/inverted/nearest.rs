@@ -58,6 +58,8 @@ pub(super) struct Nearest {
     wanted: usize,
     /// It also has so many by their estimates. Invariant: no fewer than `wanted`.
     depth: usize,
+    /// How many more rows `hnsw.max_scan_tuples` allows. The batch that reaches it is given whole.
+    rows_left: usize,
     memory: Reservation,
 }
 
@@ -84,10 +86,11 @@ impl Nearest {
             (true, false) => lists.count(),
             (false, _) => lists.searched(settings.near_lists),
         };
+        let lists_max = settings.near_lists_max.map_or(usize::MAX, |most| most.max(first_lists));
         Ok(Some(Nearest {
             query: Query::new(lists.distance(), &query),
             distance: lists.distance(),
-            lists: lists.from_nearest(&query).into(),
+            lists: lists.from_nearest(&query).into_iter().take(lists_max).collect(),
             lists_read: 0,
             first_lists,
             adapts,
@@ -95,6 +98,7 @@ impl Nearest {
             last_round: 0,
             wanted,
             depth: wanted.saturating_mul(FACTOR).saturating_add(MORE).max(settings.near_rows),
+            rows_left: settings.near_rows_max.unwrap_or(usize::MAX),
             memory: ctx.stmt.memory.reservation(),
         }))
     }
@@ -106,7 +110,7 @@ impl Nearest {
         starts: &[KeyBuilder],
         reader: &IndexReader,
     ) -> Result<Option<Batch>> {
-        loop {
+        while self.rows_left > 0 {
             while !self.lists.is_empty() && !self.has_read_enough() {
                 // Empty or short lists prove nothing, so such a round goes on.
                 if self.is_round_whole() {
@@ -127,9 +131,11 @@ impl Nearest {
             }
             (self.wanted, self.depth) = (self.depth, self.depth.saturating_mul(2));
             if !batch.is_empty() {
+                self.rows_left = self.rows_left.saturating_sub(batch.len());
                 return Ok(Some(batch));
             }
         }
+        Ok(None)
     }
 
     /// A distance that the `wanted` nearest entries certainly do not exceed, and the estimate of the one at `depth`.

@@ -46,7 +46,17 @@ impl DdlBinder<'_> {
             schema => schema.clone(),
         };
         self.may_change_cron(&name)?;
-        made.insert(name, self.extension_schema(schema.as_ref())?);
+        let schema = self.extension_schema(schema.as_ref())?;
+        if let Some(required) = extension.requires().filter(|required| !made.contains_key(*required)) {
+            if !c.cascade {
+                let message = format!("required extension \"{required}\" is not installed");
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+                    .with_hint("Use CREATE EXTENSION ... CASCADE to install required extensions too."));
+            }
+            self.effects.notices.push(format!("installing required extension \"{required}\""));
+            made.insert(required.to_owned(), schema);
+        }
+        made.insert(name, schema);
         self.have_extensions(made)
     }
 
@@ -160,6 +170,20 @@ impl DdlBinder<'_> {
                 return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
             }
             self.effects.notices.push(format!("{message}, skipping"));
+        }
+        for user in EXTENSIONS {
+            let lacking =
+                user.requires().filter(|name| made.contains_key(user.name) && !made.contains_key(*name));
+            let Some(required) = lacking else { continue };
+            if !d.cascade {
+                let message = format!("cannot drop extension {required} because other objects depend on it");
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_detail(format!("extension {} depends on extension {required}", user.name))
+                    .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+            }
+            self.effects.notices.push(format!("drop cascades to extension {}", user.name));
+            made.remove(user.name);
+            gone.push(ObjectId(user.object));
         }
         if let Err(error) = self.with_users(&gone, false) {
             let message = "DROP EXTENSION ... CASCADE of what other objects depend on";

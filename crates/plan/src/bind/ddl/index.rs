@@ -56,7 +56,7 @@ impl DdlBinder<'_> {
             self.check_class(method, part.class, ty)?;
             check_key_type(method, part.class, ty)?;
         }
-        let near = self.near(method, (&parts, &types), &expressions, &c.parameters)?;
+        let near = self.near(method, (&parts, &types), &c.parameters)?;
         let storing = plain_columns(&c.include, &d)?;
         let name = match &c.name {
             Some(n) => n.clone(),

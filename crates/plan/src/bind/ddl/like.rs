@@ -176,10 +176,8 @@ impl DdlBinder<'_> {
             ty: e.ty.clone(),
             is_call: e.is_call,
         });
-        let dimensions = columns
-            .first()
-            .and_then(|(o, _)| d.columns.get(*o))
-            .map_or(0, |c| c.ty.type_modifier().max(0) as usize);
+        let dimensions =
+            table.part_type(table.ordinal(index.columns[0].column)).type_modifier().max(0) as usize;
         d.indexes.push(NewIndex {
             name,
             method: index.method,

@@ -1,12 +1,12 @@
 //! `CREATE INDEX ... USING hnsw` and `ivfflat`: indexes of vectors.
 
-use meridian_catalog::{AccessMethod, near_class};
-use meridian_datum::plain::near::{Distance, LISTS_MAX};
+use meridian_catalog::AccessMethod;
+use meridian_datum::plain::near::{LISTS_MAX, NearClass};
 use meridian_datum::{DataType, Result, SqlError, SqlState};
 
 use super::DdlBinder;
 use crate::bind::At;
-use crate::ddl::{KeyPart, NewExpression, NewNear};
+use crate::ddl::{KeyPart, NewNear};
 use crate::parse::ddl::Parameter;
 
 impl DdlBinder<'_> {
@@ -15,7 +15,6 @@ impl DdlBinder<'_> {
         &mut self,
         method: AccessMethod,
         (parts, types): (&[KeyPart], &[DataType]),
-        expressions: &[NewExpression],
         with: &[Parameter],
     ) -> Result<Option<NewNear>> {
         if !matches!(method, AccessMethod::Hnsw | AccessMethod::Ivfflat) {
@@ -25,23 +24,16 @@ impl DdlBinder<'_> {
             let message = format!("access method \"{}\" does not support multicolumn indexes", method.name());
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         };
-        if !expressions.is_empty() {
-            return Err(SqlError::unsupported(format!("an expression in an index USING {}", method.name())));
-        }
-        if ty.info().name != "vector" {
+        let usual =
+            Some(NearClass::ALL[0]).filter(|class| method == AccessMethod::Ivfflat && class.takes(ty));
+        let Some(NearClass { distance, .. }) = part.class.map_or(usual, NearClass::by_oid) else {
             return Err(no_class(method, ty));
-        }
+        };
         if ty.type_modifier() < 1 {
             let message = "column does not have dimensions";
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
                 .with_hint("Give it a type such as vector(1536)."));
         }
-        let named = Distance::ALL.into_iter().find(|distance| part.class == Some(near_class(*distance)));
-        let distance = match (named, method) {
-            (Some(distance), _) => distance,
-            (None, AccessMethod::Ivfflat) => Distance::Euclidean,
-            (None, _) => return Err(no_class(method, ty)),
-        };
         let mut lists = None;
         let mut unused = Vec::new();
         for parameter in with {
