@@ -118,7 +118,7 @@ fn database(c: &mut Cursor<'_>) -> Result<Command> {
 }
 
 /// The options of CREATE DATABASE whose values the binder checks.
-const BOUND_OPTIONS: [&str; 9] = [
+const BOUND_OPTIONS: [&str; 10] = [
     "is_template",
     "template",
     "locale",
