@@ -62,6 +62,8 @@ PUBLICATIONS = [
     "FOR ALL TABLES WITH (publish_via_partition_root)",
     "FOR TABLE marks, heap WHERE (n % 2 = 0), parent (id, n) WHERE (id < 20), child WHERE (id % 3 > 0), high",
 ]
+if os.environ.get("POSTGRES_VERSION") == "18":
+    PUBLICATIONS.append("FOR ALL TABLES WITH (publish_generated_columns = stored)")
 # Types of spare columns, each with a value that depends on the row.
 TYPES = {
     "mood": "enum_last(NULL::mood)",

@@ -155,10 +155,14 @@ CREATE PUBLICATION {+publication} FOR TABLE {table} ({table.id}, {table.s}) WHER
 CREATE PUBLICATION {+publication} FOR TABLES IN SCHEMA {schema} WITH (publish = 'insert', publish_via_partition_root)
 CREATE PUBLICATION {+publication} FOR ALL TABLES WITH (publish = 'insert, truncate')
 ALTER PUBLICATION {publication} ADD TABLE {parted}
+@18 ALTER PUBLICATION {publication} SET (publish_generated_columns = stored)
 
 -- Privileges, owners and comments
 GRANT {SELECT|INSERT, DELETE}, UPDATE ({table.n}) ON {table} TO {role} {|WITH GRANT OPTION}
 GRANT SELECT ({view.s}) ON {view} TO PUBLIC
+@18 GRANT {MAINTAIN|ALL} ON {table} TO {role} {|WITH GRANT OPTION}
+@18 REVOKE {MAINTAIN|TRIGGER} ON {table} FROM CURRENT_USER
+@18 ALTER DEFAULT PRIVILEGES FOR ROLE {role} GRANT SELECT ON LARGE OBJECTS TO PUBLIC
 GRANT USAGE ON SEQUENCE {sequence} TO {role}; GRANT ALL ON SCHEMA {schema} TO {role}
 REVOKE ALL ON FUNCTION {handler} FROM PUBLIC; REVOKE ALL ON TYPE {range} FROM PUBLIC
 ALTER DEFAULT PRIVILEGES IN SCHEMA {schema} GRANT ALL ON {TABLES|SEQUENCES|FUNCTIONS|TYPES} TO {role}

@@ -236,8 +236,9 @@ impl Session {
         after: &[S],
         name_and_value: fn(&S) -> (&str, &str),
     ) -> Result<(), SqlError> {
+        let is_open = self.snapshot().has(meridian_types::Gate::Sql4);
         for (name, value) in after.iter().map(name_and_value) {
-            self.settings.lock().check_stored(name, value, &self.shared.server.cluster)?;
+            self.settings.lock().check_stored(name, value, is_open)?;
         }
         let mut changed = before.iter().chain(after).filter(|s| !(before.contains(s) && after.contains(s)));
         self.as_setter(|setter| changed.try_for_each(|s| setter.check_superuser_setting(name_and_value(s).0)))

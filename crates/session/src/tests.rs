@@ -63,6 +63,7 @@ mod streams;
 mod tokens;
 mod unfinished;
 mod usage;
+mod versions;
 mod walks;
 mod watching;
 

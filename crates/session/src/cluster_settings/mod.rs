@@ -443,7 +443,7 @@ impl ClusterSettings {
             return self.raise(kv, target).await;
         }
         if let Some(Value::Release(version)) = parsed {
-            crate::settings::check_version_is_open(version, self)?;
+            crate::settings::check_version_is_open(version, self.has(Gate::Sql4))?;
         }
         let row = |value: &str| Change::Put(self.stored(value));
         let becomes = value.map_or(Change::Delete, row);

@@ -1,11 +1,9 @@
 //! The setting `postgres_version`, which is fixed at login and decides which other settings exist.
 
 use meridian_datum::{PostgresVersion, SqlError};
-use meridian_types::Gate;
 
 use super::table::{self, POSTGRES_VERSION};
 use super::{Layer, Settings};
-use crate::cluster_settings::ClusterSettings;
 
 /// The version among a session's defaults.
 pub(super) fn version_in(defaults: &Layer) -> PostgresVersion {
@@ -25,12 +23,9 @@ pub(super) fn version_at_login<'a>(
     given.rev().find_map(|(name, value)| version_given(name, value)).unwrap_or_default()
 }
 
-/// Refuses version 18 while nodes of an earlier release may get the session's work.
-pub(crate) fn check_version_is_open(
-    version: PostgresVersion,
-    cluster: &ClusterSettings,
-) -> Result<(), SqlError> {
-    if version.is_18() && !cluster.has(Gate::Sql4) {
+/// Refuses version 18 while nodes of an earlier release may get the session's work, that is until `Gate::Sql4` is open.
+pub(crate) fn check_version_is_open(version: PostgresVersion, is_open: bool) -> Result<(), SqlError> {
+    if version.is_18() && !is_open {
         return Err(SqlError::unsupported("postgres_version = 18 before the cluster's upgrade is complete"));
     }
     Ok(())
@@ -38,13 +33,8 @@ pub(crate) fn check_version_is_open(
 
 impl Settings {
     /// Checks a value that a database or a role is to store. Their sessions may have either version.
-    pub(crate) fn check_stored(
-        &self,
-        name: &str,
-        value: &str,
-        cluster: &ClusterSettings,
-    ) -> Result<(), SqlError> {
-        check_version_is_open(version_given(name, value).unwrap_or_default(), cluster)?;
+    pub(crate) fn check_stored(&self, name: &str, value: &str, is_open: bool) -> Result<(), SqlError> {
+        check_version_is_open(version_given(name, value).unwrap_or_default(), is_open)?;
         let own = version_in(&self.defaults);
         let has_it = |version: &PostgresVersion| table::find_in(name, *version).is_some();
         let version = [own].into_iter().chain(PostgresVersion::ALL).find(has_it).unwrap_or(own);

@@ -215,7 +215,7 @@ impl Session {
 
     /// Refuses options that nodes of an earlier release would drop.
     fn check_options_are_open(&self, options: SubscriptionOptions) -> Result<()> {
-        if options != SubscriptionOptions::default() && !self.shared.server.cluster.has(Gate::Sql4) {
+        if options != SubscriptionOptions::default() && !self.snapshot().has(Gate::Sql4) {
             return Err(SqlError::unsupported(
                 "this subscription parameter before the cluster's upgrade is complete",
             ));
