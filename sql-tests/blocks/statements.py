@@ -1,5 +1,6 @@
 """The tables, the statements of migrations, and those of the application."""
 
+import os
 import re
 from random import Random
 
@@ -62,6 +63,15 @@ CHANGES = [
     "UPDATE t SET a = 4 WHERE id = {3|7}",
     "INSERT INTO t (id, a, b, u, p) VALUES ({903|907}, 1, '1', {903|907}, 1)",
 ]
+if os.environ.get("POSTGRES_VERSION") == "18":
+    CHANGES += [
+        "ALTER TABLE t ADD {x|y} int GENERATED ALWAYS AS (u * 2){| NOT NULL| CHECK (a >= 0)}",
+        "ALTER TABLE t ADD x int GENERATED ALWAYS AS (u) STORED; ALTER TABLE t ALTER x SET EXPRESSION AS (a + 1)",
+        "ALTER TABLE t ALTER {x|y} SET EXPRESSION AS (id + 1)",
+        "ALTER TABLE t ADD CONSTRAINT {m|n} NOT NULL {a|u|x}{| NOT VALID}",
+        "ALTER TABLE t ADD CONSTRAINT {m|n} {CHECK (a > 3)|FOREIGN KEY (p) REFERENCES p} NOT ENFORCED",
+        "ALTER TABLE t ALTER CONSTRAINT {m|n} {|NOT }ENFORCED",
+    ]
 # Only a migration can make a write break one of these.
 NEW_CONSTRAINTS = {"i", "j", "m", "n"}
 # Marks the writes that may not fit the constraints that migrations add.

@@ -119,12 +119,18 @@ def migration(r: random.Random, unused: Iterator[int]) -> list[str]:
     kind, value = r.choice(list(TYPES.items()))
     alter, fill = f"ALTER TABLE {table}", f"UPDATE {table} SET {column} = {value} WHERE id % 3 > 0"
     drop = f"{alter} DROP IF EXISTS {column}"
+    generated = f"{alter} ADD {column} int GENERATED ALWAYS AS (id * 2)"
+    of_18 = [
+        [drop, f"{generated} VIRTUAL NOT NULL"],
+        [drop, f"{generated} STORED", f"{alter} ALTER {column} SET EXPRESSION AS (id + 1)"],
+    ]
     return r.choice([
+        *(of_18 if os.environ.get("POSTGRES_VERSION") == "18" else []),
         [drop, f"{alter} ADD {column} {kind}", fill],
         [drop, f"{alter} ADD {column} {kind}", fill],
         [drop, f"{alter} ADD {column} {kind}", fill, f"{alter} ALTER {column} TYPE text"],
         [drop, f"{alter} ADD {column} int DEFAULT {r.choice(['7', 'floor(random())'])}"],
-        [drop, f"{alter} ADD {column} int GENERATED ALWAYS AS (id * 2) STORED"],
+        [drop, f"{generated} STORED"],
         [drop, f"{alter} RENAME {r.choice(SPARE)} TO {column}"],
         [f"{alter} ALTER n TYPE {r.choice(['int', 'bigint', 'numeric'])}"],
         [f"ALTER TABLE child REPLICA IDENTITY {r.choice(['FULL', 'DEFAULT', 'NOTHING', 'USING INDEX child_pkey'])}"],

@@ -60,6 +60,17 @@ ALTER TABLE {table} ADD CONSTRAINT {+constraint} CHECK ({table.value} > -1) {|NO
 ALTER TABLE {table} ADD UNIQUE ({table.n}, {table.id}) {|DEFERRABLE|DEFERRABLE INITIALLY DEFERRED}
 ALTER TABLE {table} ADD UNIQUE {|NULLS NOT DISTINCT} ({table.id}) INCLUDE ({table.s})
 ALTER TABLE {table} ADD EXCLUDE USING gist (int4range({table.id}, {table.id} + 1) WITH &&) WHERE ({table.value} > 0)
+@18 ALTER TABLE {table} ADD {name} int GENERATED ALWAYS AS ({table.n} + {digit}) {|VIRTUAL}
+@18 ALTER TABLE {table} ADD CONSTRAINT {+constraint} NOT NULL {table.n} {NOT VALID|NO INHERIT NOT VALID};
+    COMMENT ON CONSTRAINT {+constraint} ON {table} IS {text}
+@18 ALTER TABLE {table} ADD CHECK ({table.value} < 0) NOT ENFORCED
+@18 ALTER TABLE {table} ADD FOREIGN KEY ({table.n}) REFERENCES {table2} ({table2.id}) NOT ENFORCED
+@18 CREATE TABLE {+other} (a int CONSTRAINT {name} NOT NULL, b int GENERATED ALWAYS AS (a * 2) NOT NULL, NOT NULL c NO INHERIT,
+    c int); CREATE TABLE {name} (a int NOT NULL, b int GENERATED ALWAYS AS (a * 3)) INHERITS ({+other})
+@18 CREATE TABLE {+other} (id int4range, up int4range, at daterange, {PRIMARY KEY|UNIQUE} (id, at WITHOUT OVERLAPS),
+    FOREIGN KEY (up, PERIOD at) REFERENCES {+other} (id, PERIOD at));
+    INSERT INTO {+other} VALUES ('[1,2)', NULL, '[2030-01-01,)'), ('[2,3)', '[1,2)', '[2031-01-01,2032-01-01)')
+@18 CREATE DOMAIN {+other} AS int CONSTRAINT {name} NOT NULL
 ALTER TABLE {table} ADD FOREIGN KEY ({table.n}) REFERENCES {table2} ({table2.id}) {|MATCH FULL}
     {|ON DELETE CASCADE|ON UPDATE SET NULL} {|DEFERRABLE} {|NOT VALID}
 CREATE INDEX {name} ON {table} (({table.value}) {|DESC|NULLS FIRST}, lower({table.s})) WHERE {table.value} > 0

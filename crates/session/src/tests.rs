@@ -25,6 +25,7 @@ mod gates;
 mod guards;
 mod jobs;
 mod large_values;
+mod later_tables;
 mod logins;
 mod meet;
 mod merging;

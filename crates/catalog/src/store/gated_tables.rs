@@ -4,7 +4,7 @@
 //! [`Gate::Sql4`]: meridian_types::Gate::Sql4
 
 use super::{CatalogChange, CatalogError, Descriptor};
-use crate::{Object, Source, TableDesc};
+use crate::{Object, TableDesc};
 
 pub(super) fn refuse_later_tables(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let feature = |change: &CatalogChange| {
@@ -25,7 +25,6 @@ pub(super) fn refuse_later_tables(changes: &[CatalogChange]) -> Result<(), Catal
 const NAMED_NOT_NULL: &str = "NOT NULL as a constraint of its own";
 
 fn in_table(table: &TableDesc) -> Option<&'static str> {
-    let successor = table.successor.as_deref();
     let features = [
         (table.has_virtual_columns(), "a virtual generated column"),
         (table.columns.iter().any(|c| c.not_null.is_some()), NAMED_NOT_NULL),
@@ -42,8 +41,7 @@ fn in_table(table: &TableDesc) -> Option<&'static str> {
                 && table.indexes.iter().any(|i| i.excluded.is_some() && !i.is_shown_unique()),
             "EXCLUDE on a partitioned table",
         ),
-        (successor.is_some_and(|next| next.sources.contains(&Source::Generated)), "SET EXPRESSION"),
     ];
     let own = features.into_iter().find_map(|(is_there, feature)| is_there.then_some(feature));
-    own.or_else(|| in_table(&successor?.table))
+    own.or_else(|| in_table(&table.successor.as_ref()?.table))
 }

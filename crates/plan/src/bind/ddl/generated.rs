@@ -88,6 +88,10 @@ impl DdlBinder<'_> {
                 format!("column \"{name}\" of relation \"{}\" is not a generated column", table.name);
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
+        // Older nodes could not compute the new rows.
+        if !self.ctx.snapshot.has(meridian_types::Gate::Sql4) {
+            return Err(SqlError::unsupported("SET EXPRESSION before the cluster's upgrade is complete"));
+        }
         self.refuse_new_expression(table, column)?;
         d.columns[column].default = None;
         self.generate(column, e, is_virtual, d)?;
