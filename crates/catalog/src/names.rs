@@ -75,7 +75,7 @@ impl CatalogSnapshot {
         }
     }
 
-    /// The name of the type whose array has this name under either version, so that stored SQL means the same under both.
+    /// The type whose array has this name under either version, so that stored SQL means the same under both.
     pub fn array_element_name<'n>(&self, schema: SchemaId, array: &'n str) -> Option<&'n str> {
         [PostgresVersion::V15, PostgresVersion::V18].into_iter().find_map(|version| {
             element_names(array).find(|name| {

@@ -1,17 +1,18 @@
 //! ALTER TABLE: computes the new descriptor and the work on existing rows, and chooses how to run the change.
 
 mod layout;
+mod names;
 
 use std::sync::Arc;
 
 use meridian_catalog::{
-    CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexDesc, IndexId,
-    IndexState, Part, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
+    CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ForeignKeyDesc, IndexId, IndexState,
+    Part, PartitionOf, SequenceDesc, Source, Successor, TableDesc, TableId, TableRef,
 };
 use meridian_datum::{Batch, Column, DataType, Datum, Result, SqlError};
 use meridian_exec::{Ctx, Statement};
 use meridian_plan::ddl::{
-    AlterAction, Dropped, NewColumn, RenamedText, needs_transaction, only_unique, relabelled, writers_wait,
+    AlterAction, Dropped, NewColumn, needs_transaction, only_unique, relabelled, writers_wait,
 };
 use meridian_plan::{Expr, PlannedStatement};
 
@@ -577,78 +578,6 @@ impl Alteration {
         if !new.nullable && may_be_null {
             self.not_null.push(self.slots.len() - 1);
         }
-    }
-
-    fn rename_in_index(&mut self, renamed: &RenamedText) {
-        for index in &mut self.table.indexes {
-            match renamed {
-                RenamedText::Predicate(id, text) if index.id == *id => index.predicate = Some(text.clone()),
-                RenamedText::Predicate(..) => {}
-                RenamedText::Expression(id, text) => {
-                    let named = index.expressions.iter_mut().filter(|e| e.id == *id);
-                    named.for_each(|e| e.text.clone_from(text));
-                }
-            }
-        }
-    }
-
-    /// Applies the actions that change only the descriptor: names, defaults and parameters.
-    fn rename(&mut self, action: &AlterAction) -> Result<()> {
-        match action {
-            AlterAction::RenameTable { name } => self.table.name = name.clone(),
-            AlterAction::DropParts(parts) => {
-                parts.iter().for_each(|part| self.table.remove(*part));
-                // Invalidates cached plans, which were built with the dropped parts.
-                self.table.notes.revocations += 1;
-            }
-            AlterAction::RenameColumn { column, name, generated, checks, indexes, triggers } => {
-                for trigger in &mut self.table.notes.triggers {
-                    if let Some((_, text)) = triggers.iter().find(|(oid, _)| *oid == trigger.oid) {
-                        trigger.condition = Some(text.clone());
-                    }
-                }
-                self.column_mut(*column)?.name = name.clone();
-                for (column, text) in generated {
-                    self.column_mut(*column)?.default = Some(text.clone());
-                }
-                for (check, text) in checks {
-                    self.table
-                        .checks
-                        .iter_mut()
-                        .filter(|c| c.name == *check)
-                        .for_each(|c| c.expr = text.clone());
-                }
-                for renamed in indexes {
-                    self.rename_in_index(renamed);
-                }
-            }
-            AlterAction::RenameConstraint { from, to } => {
-                let indexes = std::iter::once(&mut self.table.primary).chain(&mut self.table.indexes);
-                let is_of_constraint = |i: &IndexDesc| i.constraint_oid.is_some() || i.is_internal;
-                let indexes = indexes.filter(|i| i.name == *from && is_of_constraint(i));
-                indexes.for_each(|i| i.name = to.clone());
-                let mut keys = self.table.foreign_keys.iter_mut();
-                if let Some(key) = keys.find(|k| k.name == *from) {
-                    key.name = to.clone();
-                }
-                self.table.checks.iter_mut().filter(|c| c.name == *from).for_each(|c| c.name = to.clone());
-            }
-            AlterAction::DropExpression { column } => {
-                let column = self.column_mut(*column)?;
-                (column.generated, column.default) = (false, None);
-            }
-            AlterAction::SetDefault { column, default } => {
-                self.column_mut(*column)?.default = default.clone()
-            }
-            AlterAction::SetStorageParameters(parameters) => {
-                for (name, value) in parameters {
-                    self.table.storage_parameters.retain(|(n, _)| n != name);
-                    self.table.storage_parameters.extend(value.iter().map(|v| (name.clone(), v.clone())));
-                }
-            }
-            other => return Err(SqlError::internal(format!("{other:?} is not a change of names"))),
-        }
-        Ok(())
     }
 }
 

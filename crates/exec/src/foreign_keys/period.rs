@@ -6,7 +6,7 @@
 //!   a row is written           the entity's parents are read under a shared lock
 //!   a parent loses its period  the entity's parents are locked exclusively; then its children are read
 //! ```
-//! The locks cover gaps. The exclusive one comes first, so that writers of one entity wait in line instead of deadlocking.
+//! The locks cover gaps. The exclusive one comes first, so that writers of one entity wait and do not deadlock.
 
 use std::collections::BTreeMap;
 

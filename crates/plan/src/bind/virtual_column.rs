@@ -86,7 +86,7 @@ impl VirtualColumns {
 }
 
 impl Binder<'_> {
-    /// Adds the values of the virtual columns to a table's rows. Returns the rows, and `cols` with the ids of those values.
+    /// Adds the values of the virtual columns to a table's rows. Also returns `cols` with the ids of those values.
     pub(super) fn with_virtual_columns(
         &mut self,
         table: &TableDesc,

@@ -171,8 +171,8 @@ struct IndexRecord {
     method: u32,
     #[prost(uint32, tag = "13")]
     buckets: u32,
-    /// 0 nothing, 1 equal rows, 2 rows whose last columns overlap. From 320, a key WITHOUT OVERLAPS: plus 1 for the primary
-    /// key, plus 2 for multiranges.
+    /// 0 nothing, 1 equal rows, 2 rows whose last columns overlap. From 320, a key WITHOUT OVERLAPS:
+    /// plus 1 for the primary key, plus 2 for multiranges.
     #[prost(uint32, tag = "14")]
     excluded: u32,
     /// The operator of each column, where `excluded` is 135.

@@ -72,7 +72,7 @@ impl DdlBinder<'_> {
         Ok(if changes.is_empty() { Ddl::Nothing } else { Ddl::Several(changes) })
     }
 
-    /// Since PostgreSQL 17, a partitioned table and its partitions have one identity. `tables` names those that it is asked of.
+    /// Since PostgreSQL 17, a partitioned table and its partitions have one identity. `tables` is for the error.
     fn refuse_identity(&self, op: &TableAction, tables: &str) -> Result<()> {
         let TableAction::AlterColumn { change, .. } = op else { return Ok(()) };
         let what = match change {
