@@ -80,15 +80,17 @@ pub(super) fn create_extension(c: &mut Cursor<'_>) -> Result<CreateExtension> {
     let if_not_exists = c.phrase("IF NOT EXISTS");
     let name = identifier(c)?;
     c.word("WITH");
-    let mut schema = None;
-    // Each built-in extension has one version and needs no other extension, so VERSION and CASCADE choose nothing.
+    let (mut schema, mut cascade) = (None, false);
+    // Each built-in extension has one version, so VERSION chooses nothing.
     loop {
         if schema.is_none() && c.word("SCHEMA") {
             schema = Some(identifier(c)?);
         } else if c.word("VERSION") {
             identifier(c)?;
-        } else if !c.word("CASCADE") {
-            return Ok(CreateExtension { name, if_not_exists, schema });
+        } else if c.word("CASCADE") {
+            cascade = true;
+        } else {
+            return Ok(CreateExtension { name, if_not_exists, schema, cascade });
         }
     }
 }
@@ -102,7 +104,7 @@ pub(super) fn create_language(c: &mut Cursor<'_>) -> Result<Option<CreateExtensi
     if c.word("LANGUAGE") && c.is_word("PLPGSQL") {
         let name = identifier(c)?;
         if c.expect_end().is_ok() {
-            return Ok(Some(CreateExtension { name, if_not_exists, schema: None }));
+            return Ok(Some(CreateExtension { name, if_not_exists, schema: None, cascade: false }));
         }
     }
     c.at = start;

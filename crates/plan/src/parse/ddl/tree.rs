@@ -373,6 +373,7 @@ pub(crate) struct CreateExtension {
     pub(crate) name: Ident,
     pub(crate) if_not_exists: bool,
     pub(crate) schema: Option<Ident>,
+    pub(crate) cascade: bool,
 }
 
 #[derive(Debug)]
