@@ -223,7 +223,13 @@ fn plan_explainable(
         Syntax::Command(Command::Declare { query, .. }) => plan(ctx, query),
         Syntax::Command(Command::Refused(error)) => Err(error.clone()),
         // These may read or rewrite rows.
-        Syntax::Command(c @ (Command::Domain(_) | Command::Type(_) | Command::Partition { .. })) => {
+        Syntax::Command(
+            c @ (Command::Domain(_)
+            | Command::Type(_)
+            | Command::Partition { .. }
+            | Command::CreateMaterialized(_)
+            | Command::Refresh(_)),
+        ) => {
             let plain = ctx.snapshot.without_scaffolds();
             let ctx = &PlanContext { snapshot: plain.as_deref().unwrap_or(ctx.snapshot), ..ctx.clone() };
             let mut binder = DdlBinder::new(ctx, parsed);

@@ -507,6 +507,12 @@ mod tests {
     }
 
     #[test]
+    fn since_18_the_end_mark_is_data_in_csv() {
+        let strict = CopyFormat { has_strict_end: true, ..format(CopyKind::Csv) };
+        assert_eq!(records(&strict, "a\n\\.\nb\n", 1), expect(&[&[Some("a")], &[Some("\\.")], &[Some("b")]]));
+    }
+
+    #[test]
     fn the_first_line_tells_how_lines_end() {
         let all = ["a", "b", "c"].map(str::to_owned).to_vec();
         for size in [1, 2, 100] {

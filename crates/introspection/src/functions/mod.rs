@@ -26,6 +26,7 @@ mod size;
 #[cfg(test)]
 mod tests;
 pub(crate) mod trigger;
+mod unqualified;
 mod view;
 mod visible;
 

@@ -44,7 +44,7 @@ fn rule_def(view: &ViewDesc, scope: Scope<'_>, is_pretty: bool) -> String {
 /// The query of a view.
 pub(crate) fn view_def(view: &ViewDesc, scope: Scope<'_>, is_pretty: bool) -> String {
     let columns: Vec<String> = view.columns.iter().map(|c| quote_ident(&c.name)).collect();
-    format!("{};", shown(&view.query, &columns, scope, is_pretty))
+    query_def(&view.query, &columns, scope, is_pretty)
 }
 
 /// The query of a materialized view.
@@ -55,7 +55,15 @@ pub(crate) fn materialized_def(
     is_pretty: bool,
 ) -> String {
     let columns: Vec<String> = table.columns.iter().map(|c| quote_ident(&c.name)).collect();
-    format!("{};", shown(&view.query, &columns, scope, is_pretty))
+    query_def(&view.query, &columns, scope, is_pretty)
+}
+
+fn query_def(query: &Sql, columns: &[String], scope: Scope<'_>, is_pretty: bool) -> String {
+    let text = shown(query, columns, scope, is_pretty);
+    format!(
+        "{};",
+        if scope.session.postgres_version().is_18() { super::unqualified::unqualified(&text) } else { text }
+    )
 }
 
 /// A stored text without marks. `own` are the quoted names of its view's columns, or of its routine's parameters.

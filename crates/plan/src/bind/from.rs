@@ -449,6 +449,10 @@ impl Binder<'_> {
         if let Some(alias) = alias {
             return named(bound.rel, columns, None, alias);
         }
+        // A view stores its query with an alias, but a body may be stored as it was written.
+        if self.findings.is_none() {
+            self.check_stored_syntax("a subquery without an alias")?;
+        }
         // No qualified name can refer to an empty alias.
         let table =
             ScopeTable { alias: "".into(), schema: None, columns, invisible: false, is_optional: false };

@@ -283,6 +283,9 @@ impl Binder<'_> {
                     findings.keys.insert(table.id);
                 }
             }
+            if sets.is_some() && !more.is_empty() {
+                self.check_stored_syntax("a column that depends on a key of all grouping sets")?;
+            }
             sets.iter_mut().flatten().for_each(|set| set.extend(keys.len()..keys.len() + more.len()));
             keys.extend(more);
         }

@@ -107,7 +107,7 @@ impl Binder<'_> {
             )
         };
         if m.output.is_some() || is_view || self.written.is_some() || m.clauses.iter().any(says_by) {
-            self.require_sql4("this form of MERGE")?;
+            self.check_stored_syntax("this form of MERGE")?;
         }
         let routed = self.is_routed(&table, name)?;
         let alias = target_alias(name, alias.as_ref().map(|a| &a.name));

@@ -26,6 +26,11 @@ impl Binder<'_> {
         if self.resolver.has_older_nodes() { Err(during_upgrade(what)) } else { Ok(()) }
     }
 
+    /// Like [`Self::check_upgraded`], for syntax that other nodes see only if the statement is stored.
+    pub(super) fn check_stored_syntax(&self, what: &str) -> Result<()> {
+        if self.only_defines { self.check_upgraded(what) } else { Ok(()) }
+    }
+
     /// Refuses a function that older nodes lack.
     pub(super) fn check_newer_function(&self, name: &str, args: &[DataType]) -> Result<()> {
         match self.resolver.has_older_nodes() && is_newer_than_15(name, args) {

@@ -68,6 +68,13 @@ impl Binder<'_> {
             }
             self.check_operator_schema(schema, &symbol, [&l.ty(), &r.ty()]).at(at)?;
         }
+        if symbol.starts_with('*')
+            && symbol.len() > 1
+            && self.user_operator(None, &symbol, &[l.ty(), r.ty()]).at(at)?.is_none()
+            && (l.ty().is_composite() || l.ty() == DataType::Record)
+        {
+            self.check_upgraded("a comparison of record images")?;
+        }
         if symbol == "#=" {
             return self.populated(&l, r, at);
         }

@@ -369,7 +369,7 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, message).at(pos(cte.alias.name.span)));
             }
             if matches!(&*cte.query.body, SetExpr::Merge(_)) {
-                self.require_sql4("MERGE in WITH")?;
+                self.check_stored_syntax("MERGE in WITH")?;
             }
             let own = if with.recursive { count_relations(&cte.query).get(&name).copied() } else { None };
             let bound = match own {

@@ -5,7 +5,6 @@
 
 use meridian_catalog::TableRef;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
-use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::expr::Cx;
@@ -108,17 +107,9 @@ impl Binder<'_> {
         if self.only_defines
             && (!aliases.is_empty() || names.iter().flatten().any(|name| mentions(items, name)))
         {
-            self.require_sql4("OLD and NEW in RETURNING")?;
+            self.check_stored_syntax("OLD and NEW in RETURNING")?;
         }
         Ok(Returning { exprs: Some(exprs), change, columns })
-    }
-
-    /// Refuses syntax in a stored body that nodes below cluster version 4 cannot read.
-    pub(super) fn require_sql4(&self, feature: &str) -> Result<()> {
-        if self.only_defines && !self.ctx.snapshot.has(Gate::Sql4) {
-            return Err(SqlError::unsupported(format!("{feature} in stored SQL before cluster version 4")));
-        }
-        Ok(())
     }
 
     /// The names of the old and the new row. A row has none if its default name means something else.

@@ -55,7 +55,7 @@ impl Binder<'_> {
             }
             let (plain, names) = without_collations(own.as_ref());
             if own.is_some() {
-                self.require_sql4("a column definition list in ROWS FROM")?;
+                self.check_stored_syntax("a column definition list in ROWS FROM")?;
                 collations.resize(all_outputs.len(), Vec::new());
                 collations.extend(names);
             }
@@ -64,7 +64,7 @@ impl Binder<'_> {
                 self.function_columns(&call.name, (&call.args, &call.names), list, cx, call.position)?;
             let (function, args) = match function {
                 SetFunction::Scalar(value) => {
-                    self.require_sql4("a function that yields no rows in ROWS FROM")?;
+                    self.check_stored_syntax("a function that yields no rows in ROWS FROM")?;
                     (SetFunction::Given(Arc::from([value.ty()])), vec![Expr::Row(vec![value])])
                 }
                 other => (other, args),
@@ -125,7 +125,7 @@ impl Binder<'_> {
                 return Err(refused(message, at));
             }
         };
-        self.require_sql4("a column definition list for this function")?;
+        self.check_stored_syntax("a column definition list for this function")?;
         records.push(Expr::bool(true));
         let mut columns = Vec::with_capacity(list.columns.len());
         for column in &list.columns {

@@ -160,3 +160,64 @@ id,name,born
 ----
 COPY IN 3
 ERROR 22007: invalid input syntax for type date: "soon"
+
+create domain positive as int check (value > 0)
+----
+CREATE DOMAIN
+
+create table lenient (a positive, b text default 'none', c int[])
+----
+CREATE TABLE
+
+copy lenient from stdin with (format csv, default 'auto', on_error ignore, log_verbosity silent, force_null *)
+\copy
+1,auto,{1}
+x,auto,{2}
+-3,auto,{3}
+4,"auto",{
+5,"auto",""
+----
+COPY IN 3
+COPY 2
+
+select * from lenient order by a
+----
+[a | b | c]
+1 | none | {1}
+5 | auto | NULL
+SELECT 2
+
+copy lenient from stdin with (format csv, on_error ignore, reject_limit 1)
+\copy
+x,,
+y,,
+----
+COPY IN 3
+ERROR 22P02: skipped more than REJECT_LIMIT (1) rows due to data type incompatibility
+
+create view doubled as select a::int * 2 as twice from lenient
+----
+CREATE VIEW
+
+create function halve() returns trigger language plpgsql as 'begin insert into lenient values (new.twice / 2); return new; end'
+----
+CREATE FUNCTION
+
+create trigger halve instead of insert on doubled for each row execute function halve()
+----
+CREATE TRIGGER
+
+copy doubled from stdin
+\copy
+14
+----
+COPY IN 1
+COPY 1
+
+select * from doubled order by 1
+----
+[twice]
+2
+10
+14
+SELECT 3
