@@ -84,6 +84,23 @@ new_database() {
     set_isolation
 }
 
+# Has Meridian report 18 for the database. PostgreSQL must be of that version itself.
+as_postgresql_18() {
+    [ "$(sql -c 'SHOW server_version_num')" -ge 180000 ] || sql -c "ALTER DATABASE $PGDATABASE SET postgres_version = 18"
+}
+
+# A new database with the schema of harbour.sql.
+new_harbour() {
+    new_database
+    sql -f "$tools/harbour.sql"
+}
+
+# expect_text FILE TEXT...
+expect_text() {
+    local text
+    for text in "${@:2}"; do grep -rqF -- "$text" "$1" || fail "$1 lacks: $text"; done
+}
+
 # Sends later connections through relay.py, so that an error fails the script even if the program swallows it.
 watch_errors() {
     daemon errors python3 "$tools/relay.py" $((APP_PORT + 9)) "$PGHOST" "$PGPORT"
