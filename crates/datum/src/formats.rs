@@ -70,6 +70,10 @@ pub struct Formats {
     pub interval_style: IntervalStyle,
     /// `bytea_output` is `escape`.
     pub escapes_bytea: bool,
+    /// `xmloption` is `document`.
+    pub xml_is_document: bool,
+    /// `xmlbinary` is `hex`.
+    pub xml_is_hex: bool,
     /// `extra_float_digits`; from 1 on floats are written in the fewest digits that read back as the same value.
     pub extra_float_digits: i8,
     /// `array_nulls`: an element `NULL` without quotes is one.
@@ -99,6 +103,8 @@ impl Default for Formats {
         Formats {
             interval_style: IntervalStyle::default(),
             escapes_bytea: false,
+            xml_is_document: false,
+            xml_is_hex: false,
             extra_float_digits: 1,
             array_nulls: true,
             quotes_all_identifiers: false,

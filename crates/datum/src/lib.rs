@@ -32,9 +32,11 @@ mod record;
 mod regex;
 pub mod row;
 pub mod row_id;
+pub mod sql_json;
 mod state;
 mod timezone;
 mod types;
+pub mod xml;
 
 pub(crate) use meridian_text::characters;
 

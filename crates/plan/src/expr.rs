@@ -212,6 +212,8 @@ pub struct DomainRules {
     pub checks: Vec<(String, Expr)>,
     /// Of a composite type: what is asked of its fields, by their places.
     pub fields: Vec<(usize, DomainRules)>,
+    /// A value that breaks a constraint becomes NULL instead of an error.
+    pub is_test: bool,
 }
 
 /// A subquery in an expression.

@@ -8,6 +8,7 @@ use crate::plain::multirange_of;
 use crate::plain::signature::BITS;
 use crate::state::SqlState;
 use crate::types::{DataType, TypeCategory};
+use crate::xml;
 
 /// The algorithm of an aggregate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,6 +49,7 @@ pub(super) enum Kind {
     },
     /// An array or object of JSON, whose parts are JSON already.
     JsonAgg(JsonAgg),
+    XmlAgg,
     /// Variance or deviation of floats.
     FloatMoment(Moment),
     /// Variance or deviation of integers and numerics.
@@ -69,6 +71,12 @@ pub(super) struct JsonAgg {
     pub(super) is_binary: bool,
     /// Arrays and rows stand in lines of their own.
     pub(super) has_lines: bool,
+    /// Values that are NULL are left out.
+    pub(super) skips_nulls: bool,
+    /// A key that comes twice is an error.
+    pub(super) is_unique: bool,
+    /// A NULL as a key has the SQLSTATE of PostgreSQL 15, which `jsonb` has kept.
+    pub(super) has_old_errors: bool,
 }
 
 /// Which moment.
@@ -100,6 +108,15 @@ impl AggregateFn {
         if self.order.is_empty() { 0 } else { self.arg_types.len() - self.order.len() }
     }
 
+    /// The aggregate as a version of PostgreSQL has it.
+    #[must_use]
+    pub fn in_version(mut self, version: crate::PostgresVersion) -> AggregateFn {
+        if let Kind::JsonAgg(how) = &mut self.kind {
+            how.has_old_errors &= how.is_binary || !version.is_18();
+        }
+        self
+    }
+
     /// Whether its states are small, and give the same digits in whichever groups its rows are merged.
     pub fn is_associative(&self) -> bool {
         use Kind as K;
@@ -113,7 +130,12 @@ impl AggregateFn {
     pub fn collects(&self) -> bool {
         matches!(
             self.kind,
-            Kind::StringAgg | Kind::ByteaAgg | Kind::ArrayAgg | Kind::RangeAgg | Kind::JsonAgg(_)
+            Kind::StringAgg
+                | Kind::ByteaAgg
+                | Kind::ArrayAgg
+                | Kind::RangeAgg
+                | Kind::JsonAgg(_)
+                | Kind::XmlAgg
         )
     }
 }
@@ -137,6 +159,15 @@ const NAMES: &[&str] = &[
     "jsonb_agg",
     "json_object_agg",
     "jsonb_object_agg",
+    "json_agg_strict",
+    "jsonb_agg_strict",
+    "json_object_agg_strict",
+    "jsonb_object_agg_strict",
+    "json_object_agg_unique",
+    "jsonb_object_agg_unique",
+    "json_object_agg_unique_strict",
+    "jsonb_object_agg_unique_strict",
+    "xmlagg",
     "range_agg",
     "range_intersect_agg",
     "variance",
@@ -226,6 +257,9 @@ fn unary(name: &str, arg: &DataType) -> Option<(Kind, DataType, DataType)> {
             let of_many = multirange_of(arg)? == *arg;
             (Kind::RangeIntersectAgg { of_many }, plain.clone(), plain)
         }
+        ("xmlagg", _) if *arg == D::Unknown || *arg == xml::data_type() => {
+            (Kind::XmlAgg, xml::data_type(), xml::data_type())
+        }
         ("array_agg", D::Unknown) => (Kind::ArrayAgg, D::Text, D::array(D::Text)),
         ("array_agg", D::Array(_)) => (Kind::ArrayAgg, plain.clone(), plain),
         ("array_agg", _) => (Kind::ArrayAgg, plain.clone(), D::array(plain)),
@@ -253,7 +287,16 @@ pub fn lookup_aggregate(name: &str, args: &[DataType]) -> Result<AggregateFn> {
     let json = |is_object: bool, has_lines: bool| {
         let is_binary = name.starts_with("jsonb");
         let result = if is_binary { DataType::Jsonb } else { DataType::Json };
-        let kind = Kind::JsonAgg(JsonAgg { is_object, is_binary, has_lines });
+        let (skips_nulls, is_unique) = (name.ends_with("_strict"), name.contains("_unique"));
+        let has_old_errors = is_binary || !(skips_nulls || is_unique);
+        let kind = Kind::JsonAgg(JsonAgg {
+            is_object,
+            is_binary,
+            has_lines,
+            skips_nulls,
+            is_unique,
+            has_old_errors,
+        });
         made(kind, vec![DataType::Json; args.len()], result)
     };
     if let Some((_, wanted)) = statistic {
@@ -264,10 +307,10 @@ pub fn lookup_aggregate(name: &str, args: &[DataType]) -> Result<AggregateFn> {
         return made(Kind::Pairs(wanted), vec![DataType::Float8; 2], result);
     }
     match args {
-        [arg] if matches!(name, "json_agg" | "jsonb_agg") => {
+        [arg] if name.starts_with("json") && !name.contains("_object_") => {
             json(false, arg.is_array() || arg.is_composite() || *arg == DataType::Record)
         }
-        [_, _] if matches!(name, "json_object_agg" | "jsonb_object_agg") => json(true, false),
+        [_, _] if name.contains("_object_agg") => json(true, false),
         [] if name == "count" => made(Kind::CountRows, Vec::new(), DataType::Int8),
         [arg] => match unary(name, arg) {
             Some((kind, taken, result)) => made(kind, vec![taken], result),

@@ -49,7 +49,11 @@ impl AggregateFn {
             Kind::BoolAnd | Kind::BoolOr => vec![D::Bool],
             Kind::StringAgg | Kind::ByteaAgg => vec![D::Bytea, D::Int8],
             Kind::OrderedSet(_) => Vec::new(),
-            Kind::ArrayAgg | Kind::RangeAgg | Kind::RangeIntersectAgg { .. } | Kind::JsonAgg(_) => {
+            Kind::ArrayAgg
+            | Kind::RangeAgg
+            | Kind::RangeIntersectAgg { .. }
+            | Kind::JsonAgg(_)
+            | Kind::XmlAgg => {
                 vec![D::array(self.arg_types[0].clone())]
             }
         }

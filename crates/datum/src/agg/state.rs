@@ -17,6 +17,7 @@ use crate::func::{ScalarFn, add_spans, divided, lookup_operator};
 use crate::interval::Interval;
 use crate::jsonb::Jsonb;
 use crate::plain::{common, united};
+use crate::sql_json::{check_distinct, key_text, null_key};
 use crate::state::SqlState;
 use crate::types::DataType;
 
@@ -260,9 +261,11 @@ impl AggregateFn {
             Kind::BitOr => State::BitOr(None),
             Kind::BitXor => State::BitXor(None),
             Kind::StringAgg | Kind::ByteaAgg => State::Bytes(None),
-            Kind::ArrayAgg | Kind::RangeAgg | Kind::RangeIntersectAgg { .. } | Kind::JsonAgg(_) => {
-                State::Values(Vec::new())
-            }
+            Kind::ArrayAgg
+            | Kind::RangeAgg
+            | Kind::RangeIntersectAgg { .. }
+            | Kind::JsonAgg(_)
+            | Kind::XmlAgg => State::Values(Vec::new()),
             Kind::OrderedSet(set) => Self::ordered_state(set),
         })
     }
@@ -292,9 +295,11 @@ impl AggregateFn {
                 if self.arg_types[0].is_array() {
                     check_nested(v.first(), first)?;
                 }
-                if matches!(self.kind, Kind::JsonAgg(JsonAgg { is_object: true, .. })) && first.is_null() {
-                    let message = "field name must not be null";
-                    return Err(SqlError::invalid_parameter(message));
+                if let Kind::JsonAgg(JsonAgg { is_object: true, has_old_errors, .. }) = self.kind
+                    && first.is_null()
+                {
+                    let old = || SqlError::invalid_parameter("field name must not be null");
+                    return Err(if has_old_errors { old() } else { null_key() });
                 }
                 v.extend_from_slice(args);
                 return Ok(());
@@ -505,8 +510,12 @@ impl AggregateFn {
             State::Values(v) => match self.kind {
                 Kind::OrderedSet(set) => pick(set, v, self.arg_types.last().expect("a set has values"))?,
                 Kind::RangeAgg => united(v),
+                Kind::XmlAgg => crate::xml::concatenated(v),
                 Kind::RangeIntersectAgg { of_many } => common(v, of_many),
                 Kind::JsonAgg(how) => {
+                    if how.is_unique {
+                        check_distinct(v, how.is_binary)?;
+                    }
                     let text = json_of(v, how);
                     if how.is_binary { Datum::Jsonb(Jsonb::parse(&text)?) } else { Datum::from(text) }
                 }
@@ -574,17 +583,14 @@ fn check_nested(first: Option<&Datum>, next: &Datum) -> Result<()> {
 /// The JSON of parts that are JSON, with blanks where PostgreSQL has them.
 fn json_of(parts: &[Datum], how: JsonAgg) -> String {
     let part = |d: &Datum| d.as_str().unwrap_or("null").to_owned();
+    let is_kept = |value: &Datum| !(how.skips_nulls && value.is_null());
     if how.is_object {
-        let members = parts.chunks_exact(2).map(|pair| {
-            let key = part(&pair[0]);
-            // A key of another type than text is its text.
-            let key = if key.starts_with('"') { key } else { format!("\"{key}\"") };
-            format!("{key} : {}", part(&pair[1]))
-        });
+        let members = parts.chunks_exact(2).filter(|pair| is_kept(&pair[1]));
+        let members = members.map(|pair| format!("{} : {}", key_text(&part(&pair[0])), part(&pair[1])));
         return format!("{{ {} }}", members.collect::<Vec<_>>().join(", "));
     }
     let mut out = String::from("[");
-    for (i, value) in parts.iter().enumerate() {
+    for (i, value) in parts.iter().filter(|value| is_kept(value)).enumerate() {
         out.push_str(match i {
             0 => "",
             _ if how.has_lines && !value.is_null() => ", \n ",

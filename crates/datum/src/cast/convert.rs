@@ -128,6 +128,8 @@ fn from_jsonb(ctx: &EvalContext, document: &Jsonb, to: &DataType) -> Result<Datu
     let node = document.root();
     match (node.kind(), to) {
         (Kind::Bool(v), DataType::Bool) => Ok(Datum::Bool(v)),
+        // Before PostgreSQL 18 this is an error.
+        (Kind::Null, _) if ctx.postgres_version().is_18() => Ok(Datum::Null),
         (Kind::Number, t) if t.is_number() => {
             let number = Datum::Numeric(node.number().expect("a number"));
             cast(ctx, number, &DataType::Numeric(None), t, CastContext::Explicit)

@@ -9,6 +9,7 @@ use crate::error::{Result, SqlError};
 use crate::format::{natural_type, write_json};
 use crate::func::registry::Ty::{Any, AnyElement, Json};
 use crate::func::registry::{FunctionDef, def};
+use crate::sql_json::{key_text, null_key};
 
 fn to_json(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let mut out = String::new();
@@ -41,18 +42,14 @@ fn build_object(ctx: &EvalContext, args: &[Datum]) -> Result<Datum> {
             out.push_str(", ");
         }
         if pair[0].is_null() {
+            // PostgreSQL 16 has changed the SQLSTATE.
+            if ctx.postgres_version().is_18() {
+                return Err(null_key());
+            }
             let message = format!("argument {} cannot be null", 2 * i + 1);
             return Err(SqlError::invalid_parameter(message).with_hint("Object keys should be text."));
         }
-        let key = json_text(ctx, &pair[0]);
-        // A key of another type than text is its text.
-        if key.starts_with('"') {
-            out.push_str(&key);
-        } else {
-            out.push('"');
-            out.push_str(&key);
-            out.push('"');
-        }
+        out.push_str(&key_text(&json_text(ctx, &pair[0])));
         out.push_str(" : ");
         out.push_str(&json_text(ctx, &pair[1]));
     }

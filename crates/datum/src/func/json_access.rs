@@ -4,10 +4,11 @@ use std::borrow::Cow;
 
 use crate::column::kernels::Kernel;
 use crate::column::{Column, TextVector};
+use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::format::quote_json;
-use crate::func::registry::Ty::{Int4, Json, Jsonb, Text, TextArray};
+use crate::func::registry::Ty::{Bool, Int4, Json, Jsonb, Text, TextArray};
 use crate::func::registry::{FunctionDef, def};
 use crate::jsonb::parse::{Written, unescaped};
 use crate::jsonb::{Kind, Node, Value};
@@ -195,8 +196,8 @@ fn array_length<'a, D: Document<'a>>(document: D) -> Result<Datum> {
     }
 }
 
-/// The text of a `json` without the members that are null.
-fn strip_written(document: Written<'_>, out: &mut String) -> Result<()> {
+/// The text of a `json` without the members that are null; with `in_arrays`, also without such elements.
+fn strip_written(document: Written<'_>, in_arrays: bool, out: &mut String) -> Result<()> {
     match document.kind() {
         Kind::Object => {
             out.push('{');
@@ -205,15 +206,16 @@ fn strip_written(document: Written<'_>, out: &mut String) -> Result<()> {
                 out.push_str(if i > 0 { "," } else { "" });
                 quote_json(key, out);
                 out.push(':');
-                strip_written(*value, out)?;
+                strip_written(*value, in_arrays, out)?;
             }
             out.push('}');
         }
         Kind::Array => {
             out.push('[');
-            for (i, item) in document.items().into_iter().enumerate() {
+            let kept = document.items().into_iter().filter(|item| !in_arrays || item.kind() != Kind::Null);
+            for (i, item) in kept.enumerate() {
                 out.push_str(if i > 0 { "," } else { "" });
-                strip_written(item, out)?;
+                strip_written(item, in_arrays, out)?;
             }
             out.push(']');
         }
@@ -223,15 +225,28 @@ fn strip_written(document: Written<'_>, out: &mut String) -> Result<()> {
     Ok(())
 }
 
-fn strip(document: Node<'_>) -> Value<'_> {
+fn strip(document: Node<'_>, in_arrays: bool) -> Value<'_> {
     match document.kind() {
         Kind::Object => {
             let members = document.members().filter(|(_, value)| value.kind() != Kind::Null);
-            Value::Object(members.map(|(key, value)| (Cow::Borrowed(key), strip(value))).collect())
+            Value::Object(members.map(|(key, value)| (Cow::Borrowed(key), strip(value, in_arrays))).collect())
         }
-        Kind::Array => Value::Array(document.items().map(strip).collect()),
+        Kind::Array => {
+            let kept = document.items().filter(|item| !in_arrays || item.kind() != Kind::Null);
+            Value::Array(kept.map(|item| strip(item, in_arrays)).collect())
+        }
         _ => Value::Node(document),
     }
+}
+
+fn json_strip_nulls(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+    let mut out = String::new();
+    strip_written(Document::of(&a[0]), a.get(1) == Some(&Datum::Bool(true)), &mut out)?;
+    Ok(Datum::from(out))
+}
+
+fn jsonb_strip_nulls(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
+    strip(Document::of(&a[0]), a.get(1) == Some(&Datum::Bool(true))).finish().map(Datum::Jsonb)
 }
 
 pub(super) const OPERATORS: &[FunctionDef] = &[
@@ -257,16 +272,14 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
         .variadic(),
     def("json_array_length", &[Json], Int4, |_, a| array_length(Written::of(&a[0]))),
     def("json_typeof", &[Json], Text, |_, a| Ok(Datum::from(Written::kind(Document::of(&a[0])).name()))),
-    def("json_strip_nulls", &[Json], Json, |_, a| {
-        let mut out = String::new();
-        strip_written(Document::of(&a[0]), &mut out)?;
-        Ok(Datum::from(out))
-    }),
+    def("json_strip_nulls", &[Json], Json, json_strip_nulls),
+    def("json_strip_nulls", &[Json, Bool], Json, json_strip_nulls),
     def("jsonb_extract_path", &[Jsonb, Text], Jsonb, |_, a| value(follow(Node::of(&a[0]), &a[1..])?))
         .variadic(),
     def("jsonb_extract_path_text", &[Jsonb, Text], Text, |_, a| text(follow(Node::of(&a[0]), &a[1..])?))
         .variadic(),
     def("jsonb_array_length", &[Jsonb], Int4, |_, a| array_length(Node::of(&a[0]))),
     def("jsonb_typeof", &[Jsonb], Text, |_, a| Ok(Datum::from(Node::kind(Document::of(&a[0])).name()))),
-    def("jsonb_strip_nulls", &[Jsonb], Jsonb, |_, a| Ok(Datum::Jsonb(strip(Document::of(&a[0])).finish()?))),
+    def("jsonb_strip_nulls", &[Jsonb], Jsonb, jsonb_strip_nulls),
+    def("jsonb_strip_nulls", &[Jsonb, Bool], Jsonb, jsonb_strip_nulls),
 ];

@@ -1,8 +1,6 @@
 //! What `jsonb` has beyond `json`: containment, changes, paths.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
-use std::rc::Rc;
 
 use crate::context::EvalContext;
 use crate::datum::Datum;
@@ -311,25 +309,9 @@ pub(super) fn path_items(session: Option<&EvalContext>, a: &[Datum]) -> Result<V
     reached(session, a)?.or_stop(flag(a, 3, false))
 }
 
-/// Parses a path, unless it is the thread's last one: a scan runs one path on many documents.
-fn parsed_path(text: &str) -> Result<Rc<Path>> {
-    const KEPT_BYTES_MAX: usize = 1024;
-    thread_local!(static LAST: RefCell<Option<(String, Rc<Path>)>> = const { RefCell::new(None) });
-    let known = LAST
-        .with_borrow(|last| last.as_ref().filter(|(known, _)| known == text).map(|(_, path)| path.clone()));
-    if let Some(path) = known {
-        return Ok(path);
-    }
-    let path = Rc::new(text.parse::<Path>()?);
-    if text.len() <= KEPT_BYTES_MAX {
-        LAST.set(Some((text.to_owned(), path.clone())));
-    }
-    Ok(path)
-}
-
 fn reached(session: Option<&EvalContext>, a: &[Datum]) -> Result<Reached> {
     let Datum::Jsonb(document) = &a[0] else { panic!("a jsonb was expected") };
-    let path = parsed_path(a[1].as_str().unwrap_or_default())?;
+    let path = Path::cached(a[1].as_str().unwrap_or_default())?;
     let variables = a.get(2).map(|v| match v {
         Datum::Jsonb(v) => v,
         other => panic!("a jsonb was expected, found {other:?}"),

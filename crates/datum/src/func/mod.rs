@@ -71,6 +71,7 @@ pub(crate) use json_strings::{EachString, Leaves, changed_strings, each_string, 
 pub use newer::is_newer_than_15;
 pub(crate) use pattern::LikePattern;
 pub use populate::json_records;
+pub(crate) use populate::populated;
 pub(crate) use regexp::{operator_regex, regex_with};
 pub(crate) use registry::def;
 pub use registry::{FunctionDef, Operand, ResolvedFunction, ScalarFn, Ty, Volatility};

@@ -10,6 +10,8 @@ const NAMES: &str = "\
     bytea_larger bytea_smaller casefold \
     crc32 crc32c date_add date_subtract erf erfc gamma hashbool hashboolextended hashbytea hashbyteaextended hashcid \
     hashcidextended hashdate hashdateextended hashxid hashxid8 hashxid8extended hashxidextended icu_unicode_version \
+    json_agg_strict json_object_agg_strict json_object_agg_unique json_object_agg_unique_strict jsonb_agg_strict \
+    jsonb_object_agg_strict jsonb_object_agg_unique jsonb_object_agg_unique_strict jsonb_populate_record_valid xmltext \
     lgamma pg_basetype pg_column_toast_chunk_id pg_input_error_info pg_input_is_valid random_normal record_larger \
     record_smaller timestamptz_hash timestamptz_hash_extended to_bin to_oct to_regtypemod unicode_assigned \
     unicode_version uuid_extract_timestamp uuid_extract_version uuidv4 uuidv7";
@@ -27,6 +29,7 @@ pub fn is_newer_than_15(name: &str, args: &[DataType]) -> bool {
     match (name, args) {
         ("random", [_, _]) | ("timezone", [_]) | ("generate_series", [_, _, _, _]) => true,
         ("reverse" | "min" | "max", [DataType::Bytea]) | ("min" | "max", [DataType::Record]) => true,
+        ("json_strip_nulls" | "jsonb_strip_nulls", [_, _]) => true,
         _ => NAMES.split(' ').chain(ADDED.split(' ')).any(|newer| newer == name),
     }
 }

@@ -10,7 +10,7 @@ use crate::error::{Result, SqlError};
 use crate::func::json_access::Document;
 use crate::func::sets::SetRows;
 use crate::jsonb::parse::Written;
-use crate::jsonb::{Jsonb, Kind};
+use crate::jsonb::{Jsonb, Kind, Node};
 use crate::state::SqlState;
 use crate::types::{DataType, Field};
 
@@ -34,6 +34,11 @@ pub fn json_records(
         Datum::Jsonb(document) => rows(ctx, name, document.root(), &base, fields, is_set),
         text => rows::<Written<'_>>(ctx, name, Document::of(text), &base, fields, is_set),
     }
+}
+
+/// A part of a document as a value of a type. The fields that an object lacks come from `base`.
+pub(crate) fn populated(ctx: &EvalContext, found: Node<'_>, ty: &DataType, base: &Datum) -> Result<Datum> {
+    value(ctx, found, ty, base)
 }
 
 /// The values of a row, with NULL for those that it lacks.

@@ -31,6 +31,7 @@ pub(crate) mod tid;
 mod time_tz;
 pub(crate) mod vector;
 mod xid;
+pub(crate) mod xml;
 
 pub(crate) use geometry::bounds as shape_bounds;
 pub(crate) use hstore::{entries as hstore_entries, hstore_json};
@@ -144,6 +145,7 @@ const ALL: &[&[&PlainType]] = &[
         &xid::XID8,
         &xid::PG_SNAPSHOT,
         &xid::TXID_SNAPSHOT,
+        &xml::XML,
     ],
     geometry::TYPES,
     range::TYPES,
@@ -174,6 +176,7 @@ const CASTS: &[&[Cast]] = &[
     tid::CASTS,
     time_tz::CASTS,
     xid::CASTS,
+    xml::CASTS,
 ];
 
 /// Their functions that return rows.
@@ -203,6 +206,7 @@ pub(crate) const FUNCTIONS: &[&[FunctionDef]] = &[
     search::QUERY_FUNCTIONS,
     time_tz::FUNCTIONS,
     xid::FUNCTIONS,
+    crate::xml::FUNCTIONS,
 ];
 
 /// Their operators.
@@ -288,6 +292,7 @@ impl Plain {
             && ![
                 &xid::PG_SNAPSHOT,
                 &xid::TXID_SNAPSHOT,
+                &xml::XML,
                 &ltree::LQUERY,
                 &ltree::LTXTQUERY,
                 &intarray::QUERY_INT,

@@ -198,8 +198,8 @@ fn walk<'f>(
                     && is_call(e)
                 {
                     let value = ctx.scope_with(answers).datum(input, row)?;
-                    Box::pin(domain::check(ctx, &value, rules)).await?;
-                    answers.add(e, row, rows, value);
+                    let checked = Box::pin(domain::check(ctx, &value, rules)).await;
+                    answers.add(e, row, rows, domain::outcome(checked, value, rules)?);
                 }
                 Ok(())
             }

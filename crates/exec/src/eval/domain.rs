@@ -63,6 +63,14 @@ pub(super) async fn check(ctx: Ctx<'_>, value: &Datum, rules: &DomainRules) -> R
     Ok(())
 }
 
+/// The value that has been checked, or NULL if it has failed a mere test.
+pub(super) fn outcome(checked: Result<()>, value: Datum, rules: &DomainRules) -> Result<Datum> {
+    match checked {
+        Err(error) if rules.is_test && error.state.class() == "23" => Ok(Datum::Null),
+        checked => checked.map(|()| value),
+    }
+}
+
 /// Whether `holds` is true of a check, at any depth.
 pub(super) fn any_check(rules: &DomainRules, holds: fn(&meridian_plan::Expr) -> bool) -> bool {
     rules.checks.iter().any(|(_, condition)| holds(condition))

@@ -103,8 +103,7 @@ impl Scope<'_> {
                     return value;
                 }
                 let value = self.scalar(input, row)?;
-                self.check_domain(&value, rules)?;
-                Ok(value)
+                super::domain::outcome(self.check_domain(&value, rules), value, rules)
             }
             Expr::Shared { input, .. } => {
                 self.answer(super::subquery::address(e), row).unwrap_or_else(|| self.datum(input, row))

@@ -105,7 +105,14 @@ impl Binder<'_> {
         }
         let types: Vec<DataType> = args.iter().map(|(a, _)| a.ty()).collect();
         self.check_newer_function(&call.name, &types).at(call.position)?;
-        let function = lookup_aggregate(&call.name, &types).at(call.position)?;
+        let name = match call.follows_jsonb && types.contains(&DataType::Jsonb) {
+            true => call.name.replacen("json", "jsonb", 1),
+            false => call.name.clone(),
+        };
+        let function = lookup_aggregate(&name, &types).at(call.position)?.in_version(self.postgres_version());
+        if name.contains("_object_agg") {
+            super::json::check_key(&types[0]).at(call.position)?;
+        }
         let mut cast = Vec::with_capacity(args.len());
         for ((a, p), t) in args.into_iter().zip(&function.arg_types) {
             cast.push(if makes_json(&call.name) {
@@ -218,7 +225,7 @@ impl Binder<'_> {
 
 /// Whether an aggregate's value depends on the order of its rows.
 fn heeds_order(name: &str) -> bool {
-    name.ends_with("_agg")
+    name.contains("_agg")
 }
 
 /// Replaces the outermost parts of an expression that equal a group key.
@@ -246,8 +253,8 @@ fn same_call(a: &AggregateCall, b: &AggregateCall) -> bool {
     };
     let same_function = match (&a.function, &b.function) {
         // A hypothetical rank has the directions of WITHIN GROUP in its function, and not in `order_by`.
-        (Aggregation::BuiltIn(f), Aggregation::BuiltIn(_)) => {
-            a.name == b.name && (f.direct_arguments() == 0 || !a.order_by.is_empty())
+        (Aggregation::BuiltIn(f), Aggregation::BuiltIn(g)) => {
+            f.name == g.name && (f.direct_arguments() == 0 || !a.order_by.is_empty())
         }
         (Aggregation::Defined(f), Aggregation::Defined(g)) => f.aggregate == g.aggregate,
         _ => false,

@@ -66,6 +66,13 @@ const PARAMETERS: &[(&str, &[&str], &[Or])] = {
         ("jsonb_path_query", PATH.0, PATH.1),
         ("jsonb_path_query_array", PATH.0, PATH.1),
         ("jsonb_path_query_first", PATH.0, PATH.1),
+        ("json_strip_nulls", &["target", "strip_in_arrays"], &[E, Or::False]),
+        ("jsonb_strip_nulls", &["target", "strip_in_arrays"], &[E, Or::False]),
+        ("jsonb_path_exists_tz", PATH.0, PATH.1),
+        ("jsonb_path_match_tz", PATH.0, PATH.1),
+        ("jsonb_path_query_tz", PATH.0, PATH.1),
+        ("jsonb_path_query_array_tz", PATH.0, PATH.1),
+        ("jsonb_path_query_first_tz", PATH.0, PATH.1),
         ("jsonb_set", &["jsonb_in", "path", "replacement", "create_if_missing"], &[E, E, E, Or::True]),
         ("jsonb_insert", &["jsonb_in", "path", "replacement", "insert_after"], &[E, E, E, Or::False]),
         (

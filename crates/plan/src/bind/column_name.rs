@@ -3,6 +3,7 @@
 use sqlparser::ast::{self, SelectItem};
 
 use super::{function_names, name_of, names_of};
+use crate::parse::constructs::Construct;
 use crate::parse::markers::is_whole_row;
 
 /// The name that PostgreSQL gives an unnamed column (`FigureColname`).
@@ -46,6 +47,7 @@ fn strong_name(e: &ast::Expr) -> Option<String> {
                 _ => return column_name(root),
             }
         }
+        A::Function(f) if Construct::of(f) == Some(Construct::IsDocument) => return None,
         A::Function(f) => {
             let names = function_names(&f.name).ok()?;
             names.last()?.clone()

@@ -132,6 +132,18 @@ impl Writer<'_> {
             {
                 return self.call(&function.result_type.stored_name(), args.split_last()?.1);
             }
+            Expr::Call { function, args } if super::constructs::holds_text(function) => {
+                for pair in args.chunks(2) {
+                    self.text(pair[0].as_const()?.as_str()?);
+                    match pair.get(1) {
+                        Some(Expr::Const(Datum::Text(text), DataType::Unknown)) => {
+                            self.out.extend(["'", &text.replace('\'', "''"), "'"]);
+                        }
+                        Some(operand) => self.write(operand)?,
+                        None => {}
+                    }
+                }
+            }
             Expr::Call { function, args } => return self.function(function.def.name, args),
             Expr::Cast { input, to, .. } => {
                 self.text("(");

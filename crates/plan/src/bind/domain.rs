@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use meridian_catalog::{DomainCheck, Object, ObjectId};
-use meridian_datum::{CastContext, DataType, Result, SqlError, UserType};
+use meridian_datum::{CastContext, DataType, Field, Result, SqlError, UserType};
 use sqlparser::ast;
 
 use super::collation::{marked_like, unmarked};
@@ -27,8 +27,13 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let input = self.coerce(expr, &to.base(), context, at)?;
         let of = to.user_type().expect("a domain is a user's type");
-        let mut rules =
-            DomainRules { ty: to.clone(), not_null: false, checks: Vec::new(), fields: Vec::new() };
+        let mut rules = DomainRules {
+            ty: to.clone(),
+            not_null: false,
+            checks: Vec::new(),
+            fields: Vec::new(),
+            is_test: false,
+        };
         self.add_rules(of, &mut rules)?;
         if !rules.not_null && rules.checks.is_empty() {
             return Ok(input);
@@ -55,8 +60,22 @@ impl Binder<'_> {
         if fields.is_empty() {
             return Ok(value);
         }
-        let rules = DomainRules { ty: ty.clone(), not_null: false, checks: Vec::new(), fields };
+        let rules =
+            DomainRules { ty: ty.clone(), not_null: false, checks: Vec::new(), fields, is_test: false };
         Ok(Expr::Domain { input: Box::new(value), rules: Arc::new(rules) })
+    }
+
+    /// A condition that holds if a value meets the constraints of a type and of its fields; `None` if there are none.
+    pub(super) fn satisfies(&mut self, value: Expr, ty: &DataType) -> Result<Option<Expr>> {
+        // In a row of its own, a value that is NULL is not taken for one that was refused.
+        let fields = self.field_rules(&DataType::record_of(vec![Field::new("", ty.clone())]))?;
+        if fields.is_empty() {
+            return Ok(None);
+        }
+        let rules =
+            DomainRules { ty: DataType::Record, not_null: false, checks: Vec::new(), fields, is_test: true };
+        let row = Expr::Domain { input: Box::new(Expr::Row(vec![value])), rules: Arc::new(rules) };
+        Ok(Some(super::constructs::is_present(row)))
     }
 
     fn field_rules(&mut self, ty: &DataType) -> Result<Vec<(usize, DomainRules)>> {
@@ -65,7 +84,13 @@ impl Binder<'_> {
         let mut all = Vec::new();
         for (at, field) in row.fields().iter().enumerate() {
             let fields = self.field_rules(&field.ty)?;
-            let mut rules = DomainRules { ty: field.ty.clone(), not_null: false, checks: Vec::new(), fields };
+            let mut rules = DomainRules {
+                ty: field.ty.clone(),
+                not_null: false,
+                checks: Vec::new(),
+                fields,
+                is_test: false,
+            };
             if let Some(of) = field.ty.user_type().filter(|_| field.ty.is_domain()) {
                 self.add_rules(of, &mut rules)?;
             }

@@ -193,9 +193,8 @@ impl Binder<'_> {
                 let operand = self.expr(value, cx)?;
                 self.prefix_operator(&prefix.value, operand, pos(prefix.span))
             }
-            A::JsonAccess { .. } | A::IsJson { .. } => {
-                Err(SqlError::unsupported(format!("expression {e}")).at(position(e)))
-            }
+            A::IsJson { .. } => self.is_json(e, cx),
+            A::JsonAccess { .. } => Err(SqlError::unsupported(format!("expression {e}")).at(position(e))),
             A::GroupingSets(_) | A::Cube(_) | A::Rollup(_) => {
                 let message = "grouping sets are allowed only in GROUP BY";
                 Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position(e)))

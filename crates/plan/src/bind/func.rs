@@ -42,6 +42,8 @@ pub(super) struct CallSyntax<'f> {
     /// The last argument is an array of further ones.
     pub(super) variadic: bool,
     pub(super) distinct: bool,
+    /// An aggregate that makes `json` makes `jsonb` instead if an argument is one.
+    pub(super) follows_jsonb: bool,
     pub(super) order_by: &'f [ast::OrderByExpr],
     pub(super) within_group: &'f [ast::OrderByExpr],
     pub(super) filter: Option<&'f ast::Expr>,
@@ -117,6 +119,9 @@ impl Binder<'_> {
                 return self.array_subquery(q, cx);
             }
             return Err(SqlError::unsupported("a query as the argument of a function").at(at));
+        }
+        if let Some(construct) = self.construct(f, cx)? {
+            return Ok(construct);
         }
         if let Some(plain) = marked_rows(f) {
             return self.function(&plain, cx);
@@ -252,6 +257,12 @@ impl Binder<'_> {
         }
         if let Some(size) = super::builtin::fixed_size(name, &args) {
             return Ok(size);
+        }
+        if let Some(call) = self.populate_test(name, &args, at)? {
+            return Ok(call);
+        }
+        if let Some(call) = self.row_to_xml(name, &args, at)? {
+            return Ok(call);
         }
         if let Some(call) = self.hstore_call(name, &args, at)? {
             return Ok(call);
@@ -506,6 +517,7 @@ fn call_with_names<'f>(f: &'f ast::Function, is_users: &dyn Fn() -> bool) -> Res
         star: false,
         variadic: false,
         distinct: false,
+        follows_jsonb: false,
         order_by: &[],
         within_group: &f.within_group,
         filter: f.filter.as_deref(),

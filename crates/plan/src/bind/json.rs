@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
+use meridian_datum::sql_json::BuildOptions;
 use meridian_datum::{
     CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
-    Volatility, lookup_function,
+    Volatility, is_aggregate, lookup_function,
 };
 use sqlparser::ast;
 
@@ -28,11 +29,16 @@ pub(super) fn makes_json(name: &str) -> bool {
             | "jsonb_build_object"
             | "json_build_array"
             | "jsonb_build_array"
-            | "json_agg"
-            | "jsonb_agg"
-            | "json_object_agg"
-            | "jsonb_object_agg"
-    )
+    ) || name.starts_with("json") && is_aggregate(name)
+}
+
+/// Refuses a type whose values can't be the keys of an object.
+pub(super) fn check_key(ty: &DataType) -> Result<()> {
+    if ty.is_array() || ty.is_composite() || matches!(ty, DataType::Record | DataType::Json | DataType::Jsonb)
+    {
+        return Err(SqlError::invalid_parameter("key value must be scalar, not array, composite, or json"));
+    }
+    Ok(())
 }
 
 /// A function that makes rows of JSON.
@@ -113,16 +119,23 @@ impl Binder<'_> {
         }
         let mut json = Vec::with_capacity(args.len());
         for (i, a) in args.into_iter().enumerate() {
-            let from = a.ty();
-            let is_key = name.ends_with("build_object") && i % 2 == 0;
-            let has_parts = from.is_array()
-                || from.is_composite()
-                || matches!(from, DataType::Record | DataType::Json | DataType::Jsonb);
-            if is_key && has_parts {
-                let message = "key value must be scalar, not array, composite, or json";
-                return Err(SqlError::invalid_parameter(message).at(at));
+            if name.ends_with("build_object") && i % 2 == 0 {
+                check_key(&a.ty()).at(at)?;
             }
             json.push(self.json_of(a, at)?);
+        }
+        // Since PostgreSQL 16, a NULL as a key has another SQLSTATE in a `json` than in a `jsonb`.
+        if name == "jsonb_build_object"
+            && json.len() % 2 == 0
+            && self.postgres_version().is_18()
+            && !self.verbatim
+        {
+            let made = self.built_json(
+                true,
+                BuildOptions { skips_nulls: false, is_unique: false, is_binary },
+                json,
+            )?;
+            return self.jsonb_of(made, at);
         }
         let plain = name.replacen("jsonb", "json", 1);
         let function = lookup_function(&plain, &vec![DataType::Json; json.len()]).at(at)?;
@@ -192,7 +205,15 @@ impl Binder<'_> {
         let json = self.coerce(json, &ty, CastContext::Implicit, p)?;
         let base = match args.pop() {
             Some((row @ Expr::Row(_), at)) => {
-                self.cast_row(row, &super::row::anonymous(fields.clone()), CastContext::Implicit, at)?
+                let differs = |error: SqlError| match error.state == SqlState::CANNOT_COERCE {
+                    true => {
+                        let message = "function return row and query-specified return row do not match";
+                        SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at)
+                    }
+                    false => error,
+                };
+                self.cast_row(row, &super::row::anonymous(fields.clone()), CastContext::Implicit, at)
+                    .map_err(differs)?
             }
             base => base.map_or_else(|| Expr::null(DataType::Record), |(base, _)| base),
         };

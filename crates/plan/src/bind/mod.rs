@@ -36,6 +36,7 @@ mod collation;
 mod column_name;
 mod command;
 mod composite;
+mod constructs;
 mod copy;
 mod current_of;
 mod ddl;

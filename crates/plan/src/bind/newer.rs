@@ -1,6 +1,7 @@
 //! Functions and values that PostgreSQL 15 and the release before lack.
 
 use meridian_datum::func::is_newer_than_15;
+use meridian_datum::xml::is_xml_function;
 use meridian_datum::{DataType, Datum, Result, SqlError};
 use meridian_types::Gate;
 
@@ -33,7 +34,7 @@ impl Binder<'_> {
 
     /// Refuses a function that older nodes lack.
     pub(super) fn check_newer_function(&self, name: &str, args: &[DataType]) -> Result<()> {
-        match self.resolver.has_older_nodes() && is_newer_than_15(name, args) {
+        match self.resolver.has_older_nodes() && (is_newer_than_15(name, args) || is_xml_function(name)) {
             true => Err(during_upgrade(&format!("function {name}"))),
             false => Ok(()),
         }

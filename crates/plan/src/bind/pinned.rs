@@ -5,6 +5,7 @@ use meridian_catalog::{Callee, FUNCTION_MARK, extension_of};
 use meridian_datum::{DataType, Result};
 use sqlparser::ast::{self, VisitMut};
 
+use super::constructs::Spelling;
 use super::func::marked_rows;
 use super::{Binder, Resolver, function_names};
 use crate::parse::{dotted, parse_type};
@@ -48,6 +49,16 @@ impl Binder<'_> {
             }
             _ => {}
         });
+        // The tree of a construct has markers, which are no SQL. An identifier without quotes prints as it is.
+        try_rewrite_exprs(&mut copy, |e| -> Result<()> {
+            if let ast::Expr::Function(f) = &*e
+                && let Some((construct, phrase)) = self.construct_of(f)
+            {
+                let text = Spelling::of_construct(self, construct, &phrase, None)?.written();
+                *e = ast::Expr::Identifier(ast::Ident::new(text));
+            }
+            Ok(())
+        })?;
         Ok(copy.to_string())
     }
 

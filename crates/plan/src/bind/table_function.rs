@@ -98,6 +98,9 @@ impl Binder<'_> {
         left: &FromScope,
         parent: &Scope<'_>,
     ) -> Result<FromItem> {
+        if let Some(table) = crate::parse::constructs::Phrase::of_table(args) {
+            return self.table_construct(&table, ordinality, alias, left, parent);
+        }
         let parts = names_of(name)?;
         let at = position_of(name);
         let function =

@@ -433,8 +433,8 @@ impl Resolver<'_> {
                 DataType::from_name(last).ok_or_else(missing)?.without_modifier()
             }
             "char" if builtin && (quoted || parts.len() > 1) => DataType::InternalChar,
-            "xml" if builtin => {
-                return Err(SqlError::unsupported(format!("type {last}")));
+            "xml" if builtin && self.has_older_nodes() => {
+                return Err(super::newer::during_upgrade("type xml"));
             }
             _ if !builtin => match of_extension() {
                 Some(ty) => ty,

@@ -427,8 +427,10 @@ impl Calls {
                 Step::Expr(ast::Expr::Function(f)) if depth == 0 => {
                     let name = function_names(&f.name).ok().and_then(|mut n| n.pop()).unwrap_or_default();
                     calls.windows |= f.over.is_some();
+                    let is_json =
+                        crate::parse::constructs::Construct::of(f).is_some_and(|c| c.is_aggregate());
                     calls.aggregates |=
-                        f.over.is_none() && (is_aggregate(&name) || !f.within_group.is_empty());
+                        f.over.is_none() && (is_aggregate(&name) || is_json || !f.within_group.is_empty());
                     calls.sets |= is_set_returning(&name);
                 }
                 _ => {}

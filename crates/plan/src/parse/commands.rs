@@ -421,6 +421,10 @@ fn set(c: &mut Cursor<'_>) -> Result<SessionStatement> {
     if c.words(&["TIME", "ZONE"]) {
         return Ok(SessionStatement::Set { name: "timezone".into(), value: zone_value(c)?, local });
     }
+    if c.words(&["XML", "OPTION"]) {
+        let value = c.choice(&[("DOCUMENT", "document"), ("CONTENT", "content")])?;
+        return Ok(SessionStatement::Set { name: "xmloption".into(), value: Some(value.into()), local });
+    }
     if c.word("NAMES") {
         return Ok(SessionStatement::Set { name: "client_encoding".into(), value: setting_value(c)?, local });
     }

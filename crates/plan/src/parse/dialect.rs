@@ -9,6 +9,7 @@
 //!   was written, so that a stored constraint can be parsed again;
 //! - any operator, LIKE and ILIKE before ANY, SOME and ALL;
 //! - `(VALUES ...)` and `((SELECT ...) UNION ...)` as subqueries; `VARIADIC x`; `type 'string'` for any type;
+//! - the constructs of SQL/JSON and SQL/XML ([`super::constructs`]);
 //! - which key words may be names and labels ([`super::keywords`]).
 //!
 //! All other methods delegate to [`PostgreSqlDialect`]. The wrapper also reports that dialect's type id, because
@@ -98,12 +99,12 @@ impl Dialect for Postgres {
 
     /// A label without AS.
     fn is_column_alias(&self, _: &Keyword, parser: &mut Parser) -> bool {
-        current_key_word(parser).is_none_or(|k| k.is_bare_label)
+        current_key_word(parser).is_none_or(|k| k.is_bare_label) && !super::constructs::is_at_format(parser)
     }
 
     fn is_table_factor_alias(&self, is_explicit: bool, keyword: &Keyword, parser: &mut Parser) -> bool {
         // In `UPDATE t SET`, SET is not an alias.
-        (is_explicit || *keyword != Keyword::SET)
+        (is_explicit || *keyword != Keyword::SET && !super::constructs::is_at_format(parser))
             && current_key_word(parser).is_none_or(|k| names_columns(k.category))
     }
 
@@ -183,6 +184,9 @@ impl Dialect for Postgres {
 
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
         meridian_datum::tick(64);
+        if let Some(construct) = super::constructs::prefix(self, parser) {
+            return Some(construct);
+        }
         let [first, second] = parser.peek_tokens_ref();
         match &first.token {
             Token::Plus | Token::Minus => {
@@ -272,6 +276,11 @@ impl Dialect for Postgres {
         left: &Expr,
         precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
+        if precedence == IS
+            && let Some(test) = super::constructs::predicate(parser, left)
+        {
+            return Some(test);
+        }
         let [a, b, c, d] = parser.peek_tokens_ref();
         if !self.is_lenient && !may_follow(left, precedence) {
             let found = a.clone();

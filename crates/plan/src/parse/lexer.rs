@@ -247,7 +247,10 @@ impl Lexer<'_> {
             self.at += 1;
         }
         let text = &self.sql[start..self.at];
-        if key_word(text).is_some() || ACCESS_METHODS.iter().any(|m| text.eq_ignore_ascii_case(m)) {
+        // The dialect reads the arguments of XMLTABLE, so sqlparser must take it for a function.
+        if key_word(text).is_some_and(|k| k.word != "xmltable")
+            || ACCESS_METHODS.iter().any(|m| text.eq_ignore_ascii_case(m))
+        {
             return Token::make_word(text, None);
         }
         Token::Word(Word { value: text.to_owned(), quote_style: None, keyword: Keyword::NoKeyword })

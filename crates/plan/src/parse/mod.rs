@@ -17,6 +17,7 @@ mod available;
 mod backups;
 mod commands;
 mod comment;
+pub(crate) mod constructs;
 mod copy;
 mod copy_options;
 mod cursor;
@@ -347,7 +348,7 @@ pub(crate) fn parser(tokens: Vec<TokenWithSpan>) -> Parser<'static> {
     parser_of(&DIALECT, tokens)
 }
 
-fn parser_of(dialect: &'static dialect::Postgres, tokens: Vec<TokenWithSpan>) -> Parser<'static> {
+fn parser_of(dialect: &dialect::Postgres, tokens: Vec<TokenWithSpan>) -> Parser<'_> {
     Parser::new(dialect)
         .with_options(ParserOptions::new().with_trailing_commas(false))
         .with_recursion_limit(limits::RECURSION_MAX)

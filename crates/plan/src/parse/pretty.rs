@@ -140,6 +140,7 @@ fn enclosed(parent: &Expr) -> Vec<&Expr> {
         | E::InList { expr, .. }
         | E::InSubquery { expr, .. }
         | E::IsNormalized { expr, .. }
+        | E::IsJson { expr, .. }
         | E::IsNull(expr)
         | E::IsNotNull(expr)
         | E::IsTrue(expr)

@@ -14,7 +14,7 @@ use super::{Settings, list, table, value};
 use crate::custom::Choice;
 
 /// Built-in settings that a job's statement or its values depend on. Three more have their own fields in the record.
-const OF_JOBS: [&str; 11] = [
+const OF_JOBS: [&str; 13] = [
     "IntervalStyle",
     "array_nulls",
     "bytea_output",
@@ -26,6 +26,8 @@ const OF_JOBS: [&str; 11] = [
     "row_security",
     "serial_values",
     "timezone_abbreviations",
+    "xmlbinary",
+    "xmloption",
 ];
 
 impl Settings {
@@ -108,6 +110,8 @@ impl Settings {
         Formats {
             interval_style: IntervalStyle::named(&self.value("IntervalStyle")).unwrap_or_default(),
             escapes_bytea: &*self.value("bytea_output") == "escape",
+            xml_is_document: &*self.value("xmloption") == "document",
+            xml_is_hex: &*self.value("xmlbinary") == "hex",
             extra_float_digits: self.value("extra_float_digits").parse().unwrap_or(1),
             array_nulls: is_on("array_nulls"),
             quotes_all_identifiers: is_on("quote_all_identifiers"),

@@ -6,13 +6,19 @@
 //!                     +--run over a document--> items
 //! ```
 
+mod convert;
 mod moment;
 mod parse;
 mod print;
 mod run;
 mod search;
+mod zones;
 
-pub(crate) use run::{Run, is_about_document};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use moment::MomentType;
+pub(crate) use run::{Item, Run, is_about_document};
 pub(crate) use search::Shape;
 
 use crate::datum::Datum;
@@ -33,6 +39,30 @@ pub(crate) struct Path {
     /// Arrays are opened and single values wrapped where a step needs it, and what is not there is no error.
     is_lax: bool,
     root: Expr,
+}
+
+impl Path {
+    /// Parses a path, unless it is among the thread's last ones: a scan runs a few paths on many documents.
+    pub(crate) fn cached(text: &str) -> Result<Rc<Path>> {
+        const KEPT_MAX: usize = 16;
+        const KEPT_BYTES_MAX: usize = 1024;
+        thread_local!(static KEPT: RefCell<Vec<(String, Rc<Path>)>> = const { RefCell::new(Vec::new()) });
+        let known =
+            KEPT.with_borrow(|kept| kept.iter().rfind(|(own, _)| own == text).map(|(_, path)| path.clone()));
+        if let Some(path) = known {
+            return Ok(path);
+        }
+        let path = Rc::new(text.parse::<Path>()?);
+        if text.len() <= KEPT_BYTES_MAX {
+            KEPT.with_borrow_mut(|kept| {
+                if kept.len() == KEPT_MAX {
+                    kept.remove(0);
+                }
+                kept.push((text.to_owned(), path.clone()));
+            });
+        }
+        Ok(path)
+    }
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -93,6 +123,8 @@ struct Flags {
     /// A dot stands for the end of a line, too.
     dot_all: bool,
     multi_line: bool,
+    /// Allowed only with `is_literal`, which leaves it no effect.
+    is_expanded: bool,
     is_literal: bool,
 }
 
@@ -114,6 +146,10 @@ enum Step {
     Method(Method),
     /// `.datetime("template")`
     DateTime(Option<String>),
+    /// `.date()`, `.time(precision)` and their kin.
+    Moment(MomentType, Option<Decimal>),
+    /// `.decimal(precision, scale)`, with up to two integers.
+    Decimal(Vec<Decimal>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -125,6 +161,11 @@ enum Method {
     Floor,
     Abs,
     KeyValue,
+    Bigint,
+    Integer,
+    Number,
+    Boolean,
+    String,
 }
 
 impl Flags {
@@ -146,7 +187,7 @@ impl Flags {
 }
 
 impl Method {
-    const ALL: [(&'static str, Method); 7] = [
+    const ALL: [(&'static str, Method); 12] = [
         ("type", Method::Type),
         ("size", Method::Size),
         ("double", Method::Double),
@@ -154,6 +195,11 @@ impl Method {
         ("floor", Method::Floor),
         ("abs", Method::Abs),
         ("keyvalue", Method::KeyValue),
+        ("bigint", Method::Bigint),
+        ("integer", Method::Integer),
+        ("number", Method::Number),
+        ("boolean", Method::Boolean),
+        ("string", Method::String),
     ];
 
     fn name(self) -> &'static str {

@@ -5,10 +5,43 @@ use std::cmp::Ordering;
 use crate::calendar::{US_PER_DAY, US_PER_HOUR, US_PER_MINUTE, US_PER_SECOND, check_date, check_timestamp};
 use crate::context::EvalContext;
 use crate::datum::Datum;
+use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
-use crate::format::{natural_type, write_json};
+use crate::format::{natural_type, parse_text, to_text, write_json};
 use crate::func::read_exactly;
 use crate::state::SqlState;
+use crate::types::DataType;
+
+/// The type that an item method converts to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum MomentType {
+    Date,
+    Time,
+    TimeTz,
+    Timestamp,
+    TimestampTz,
+}
+
+impl MomentType {
+    pub(super) const ALL: [MomentType; 5] =
+        [Self::Date, Self::Time, Self::TimeTz, Self::Timestamp, Self::TimestampTz];
+
+    pub(super) fn method(self) -> &'static str {
+        match self {
+            Self::Date => "date",
+            Self::Time => "time",
+            Self::TimeTz => "time_tz",
+            Self::Timestamp => "timestamp",
+            Self::TimestampTz => "timestamp_tz",
+        }
+    }
+}
+
+fn needs_zone(from: &str, to: &str) -> SqlError {
+    let message = format!("cannot convert value from {from} to {to} without time zone usage");
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_hint("Use *_tz() function for time zone support.")
+}
 
 /// A value of one of SQL's five types of dates and times.
 ///
@@ -29,7 +62,7 @@ impl Moment {
         if let Some(template) = template {
             return Moment::by_template(text, template);
         }
-        let zones = |time: String| ["TZH:TZM", "TZH", ""].map(|zone| format!("{time}{zone}"));
+        let zones = |time: String| ["TZH:TZM", "TZH", "", "TZ"].map(|zone| format!("{time}{zone}"));
         let seconds = |day: &str| ["", ".US"].map(|fraction| format!("{day}HH24:MI:SS{fraction}"));
         let times = ["YYYY-MM-DD\"T\"", "YYYY-MM-DD ", ""].into_iter().flat_map(seconds).flat_map(zones);
         let mut templates = std::iter::once("YYYY-MM-DD".to_owned()).chain(times);
@@ -38,6 +71,107 @@ impl Moment {
             SqlError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
                 .with_hint("Use a datetime template argument to specify the input data format.")
         })
+    }
+
+    /// Reads a string in one of the forms of ISO 8601, converts it, and rounds it to `precision` digits.
+    pub(super) fn read_as(
+        text: &str,
+        to: MomentType,
+        precision: Option<&Decimal>,
+        session: Option<&EvalContext>,
+    ) -> Result<Moment> {
+        use MomentType as T;
+        let method = to.method();
+        let invalid = |message: String| {
+            SqlError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
+        };
+        let unrecognized = || invalid(format!("{method} format is not recognized: \"{text}\""));
+        let digits = precision
+            .map_or(Some(6), Decimal::to_i64)
+            .filter(|n| i32::try_from(*n).is_ok())
+            .ok_or_else(|| {
+                invalid(format!(
+                    "time precision of jsonpath item method .{method}() is out of range for type integer"
+                ))
+            })?;
+        let own = Moment::read(text, None).map_err(|_| unrecognized())?;
+        let fits = match to {
+            T::Date | T::Timestamp | T::TimestampTz => own.day.is_some(),
+            T::Time => own.time.is_some(),
+            T::TimeTz => own.day.is_none() || own.zone.is_some(),
+        };
+        if !fits {
+            return Err(unrecognized());
+        }
+        let lender = || session.ok_or_else(|| needs_zone(own.type_names().1, &method.replace('_', "")));
+        let zoned = match (own.zone, to) {
+            (None, T::TimeTz | T::TimestampTz) => Moment { zone: Some(own.offset_in(lender()?)), ..own },
+            // A function that may not use the session's zone gives the same instant in UTC.
+            (Some(_), T::TimeTz) if own.day.is_some() => own.in_zone_of(session),
+            (Some(_), T::Date | T::Time | T::Timestamp) => {
+                Moment { zone: None, ..own.in_zone_of(Some(lender()?)) }
+            }
+            _ => own,
+        };
+        let unit = 10i64.pow(6 - digits.min(6) as u32);
+        let time = (zoned.time.unwrap_or(0) + unit / 2) / unit * unit;
+        let day = zoned.day.filter(|_| !matches!(to, T::Time | T::TimeTz));
+        if let Some(day) = day.filter(|_| to != T::Date) {
+            check_timestamp(i64::from(day).checked_mul(US_PER_DAY).and_then(|us| us.checked_add(time)))?;
+        }
+        Ok(Moment { day, time: (to != T::Date).then_some(time), zone: zoned.zone })
+    }
+
+    /// A value of one of the five types. A timestamp with a zone is shown in UTC.
+    pub(super) fn of(value: &Datum) -> Result<Moment> {
+        Ok(match value {
+            Datum::Date(day) => Moment { day: Some(*day), time: None, zone: None },
+            Datum::Time(time) => Moment { day: None, time: Some(*time), zone: None },
+            Datum::Timestamp(us) => Moment::at(*us, None),
+            Datum::TimestampTz(us) => Moment::at(*us, Some(0)),
+            zoned => Moment::read(&to_text(&EvalContext::default(), zoned, &natural_type(zoned)), None)?,
+        })
+    }
+
+    fn at(local: i64, zone: Option<i64>) -> Moment {
+        Moment {
+            day: Some(local.div_euclid(US_PER_DAY) as i32),
+            time: Some(local.rem_euclid(US_PER_DAY)),
+            zone,
+        }
+    }
+
+    /// The offset that the session's zone has at this local time, or now for a time of day.
+    fn offset_in(self, ctx: &EvalContext) -> i64 {
+        let seconds = match (self.day, i64::try_from(self.local())) {
+            (Some(_), Ok(local)) => ctx.time_zone.offset_for_local(local),
+            // A date beyond all timestamps is so in every zone.
+            (Some(_), Err(_)) => 0,
+            (None, _) => ctx.time_zone.offset_at(ctx.now()),
+        };
+        i64::from(seconds) * US_PER_SECOND
+    }
+
+    /// The same instant in the session's zone, or in UTC. A time of day stays as it is.
+    fn in_zone_of(self, session: Option<&EvalContext>) -> Moment {
+        let (Some(_), Some(east)) = (self.day, self.zone) else { return self };
+        let utc = self.local() as i64 - east;
+        let east = session.map_or(0, |ctx| i64::from(ctx.time_zone.offset_at(utc)) * US_PER_SECOND);
+        Moment::at(utc + east, Some(east))
+    }
+
+    /// The text that the output function of its type gives.
+    pub(super) fn sql_text(self, ctx: &EvalContext) -> Result<String> {
+        let value = match (self.day, self.time, self.zone) {
+            (Some(day), None, _) => Datum::Date(day),
+            (Some(_), _, None) => Datum::Timestamp(self.local() as i64),
+            (Some(_), _, Some(east)) => Datum::TimestampTz(self.local() as i64 - east),
+            (None, time, None) => Datum::Time(time.unwrap_or(0)),
+            (None, _, Some(_)) => {
+                parse_text(ctx, &self.text(), &DataType::from_name("timetz").expect("a built-in type"))?
+            }
+        };
+        Ok(to_text(ctx, &value, &natural_type(&value)))
     }
 
     fn by_template(text: &str, template: &str) -> Result<Moment> {
@@ -95,21 +229,8 @@ impl Moment {
             let east = match (own.zone, other.zone, session) {
                 (Some(east), ..) => east,
                 (None, None, _) => 0,
-                (None, Some(_), Some(ctx)) => {
-                    let seconds = match (own.day, i64::try_from(own.local())) {
-                        (Some(_), Ok(local)) => ctx.time_zone.offset_for_local(local),
-                        // A date beyond all timestamps is so in every zone.
-                        (Some(_), Err(_)) => 0,
-                        (None, _) => ctx.time_zone.offset_at(ctx.now()),
-                    };
-                    i64::from(seconds) * US_PER_SECOND
-                }
-                (None, Some(_), None) => {
-                    let (from, to) = (own.type_names().1, other.type_names().1);
-                    let message = format!("cannot convert value from {from} to {to} without time zone usage");
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                        .with_hint("Use *_tz() function for time zone support."));
-                }
+                (None, Some(_), Some(ctx)) => own.offset_in(ctx),
+                (None, Some(_), None) => return Err(needs_zone(own.type_names().1, other.type_names().1)),
             };
             // Times of day in different zones are never equal.
             Ok((own.local() - i128::from(east), if own.day.is_none() { -east } else { 0 }))

@@ -1,6 +1,9 @@
 //! Reads paths: tokens, then recursive descent.
 
-use super::{Arithmetic, Comparison, Expr, Flags, Method, Path, Step};
+use num_bigint::BigInt;
+
+use super::{Arithmetic, Comparison, Expr, Flags, Method, MomentType, Path, Step};
+use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
 use crate::func::regex_with;
 use crate::state::SqlState;
@@ -117,30 +120,53 @@ fn follows_value(tokens: &[(Token, String)]) -> bool {
     }
 }
 
+/// The end of the digits that begin at `from`. Single underscores may stand between them.
+fn digits(text: &str, from: usize, radix: u32) -> usize {
+    let is_digit = |at: usize| text.as_bytes().get(at).is_some_and(|b| char::from(*b).is_digit(radix));
+    let mut end = from;
+    while is_digit(end) || end > from && text[end..].starts_with('_') && is_digit(end + 1) {
+        end += 1;
+    }
+    end
+}
+
+/// Reads a number, and gives it in decimal digits without underscores.
 fn number(text: &str) -> Result<(String, &str)> {
     meridian_budget::tick(64);
-    let digits = |from: usize| {
-        from + text[from..].len() - text[from..].trim_start_matches(|c: char| c.is_ascii_digit()).len()
+    let radix = match text.as_bytes() {
+        [b'0', b'x' | b'X', ..] => 16,
+        [b'0', b'o' | b'O', ..] => 8,
+        [b'0', b'b' | b'B', ..] => 2,
+        _ => 10,
     };
-    let mut end = digits(0);
-    let has_leading_zero = end > 1 && text.starts_with('0');
-    if text[end..].starts_with('.') {
-        end = digits(end + 1);
+    let start = if radix == 10 { 0 } else { 2 };
+    let mut end = digits(text, start, radix);
+    let is_malformed = if radix == 10 { end > 1 && text.starts_with('0') } else { end == start };
+    if radix == 10 && text[end..].starts_with('.') {
+        end = digits(text, end + 1, radix);
     }
-    if let Some(exponent) = text[end..].strip_prefix(['e', 'E']) {
+    if let Some(exponent) = text[end..].strip_prefix(['e', 'E']).filter(|_| radix == 10) {
         let sign = usize::from(exponent.starts_with(['+', '-']));
-        let after = digits(end + 1 + sign);
+        let after = digits(text, end + 1 + sign, radix);
         if after > end + 1 + sign {
             end = after;
         }
     }
-    if has_leading_zero || text[end..].starts_with(|c: char| !is_special(c)) {
+    if is_malformed || text[end..].starts_with(|c: char| !is_special(c)) {
         let shown: String = text.chars().take(end + 1).collect();
         return Err(syntax(format!(
             "trailing junk after numeric literal at or near \"{shown}\" of jsonpath input"
         )));
     }
-    Ok((text[..end].to_owned(), &text[end..]))
+    let plain = text[start..end].replace('_', "");
+    if radix == 10 {
+        return Ok((plain, &text[end..]));
+    }
+    // The conversion takes quadratic time, and no longer number fits a numeric.
+    let value =
+        Some(plain).filter(|p| p.len() < 1 << 19).and_then(|p| BigInt::parse_bytes(p.as_bytes(), radix));
+    let overflow = || SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format");
+    Ok((value.ok_or_else(overflow)?.to_string(), &text[end..]))
 }
 
 /// A word, whose special characters may stand behind backslashes.
@@ -210,12 +236,16 @@ fn escape<'t>(text: &'t str, out: &mut String) -> Result<&'t str> {
         }
         'u' => {
             let first = code(rest.get(..4).ok_or_else(invalid)?)?;
+            let unpaired = || {
+                SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, "invalid input syntax for type jsonpath")
+                    .with_detail("Unicode low surrogate must follow a high surrogate.")
+            };
             if !(0xd800..0xdc00).contains(&first) {
-                out.push(char::from_u32(first).ok_or_else(invalid)?);
+                out.push(char::from_u32(first).ok_or_else(unpaired)?);
                 return Ok(&rest[4..]);
             }
-            let second = rest[4..].strip_prefix("\\u").and_then(|r| r.get(..4)).ok_or_else(invalid)?;
-            let second = code(second)?.checked_sub(0xdc00).filter(|low| *low < 0x400).ok_or_else(invalid)?;
+            let second = rest[4..].strip_prefix("\\u").and_then(|r| r.get(..4)).ok_or_else(unpaired)?;
+            let second = code(second)?.checked_sub(0xdc00).filter(|low| *low < 0x400).ok_or_else(unpaired)?;
             out.push(char::from_u32(0x10000 + ((first - 0xd800) << 10) + second).ok_or_else(invalid)?);
             return Ok(&rest[10..]);
         }
@@ -500,6 +530,15 @@ impl Parser {
             self.expect(")")?;
             return Ok(Some(Step::DateTime(template)));
         }
+        if let Some(to) = MomentType::ALL.into_iter().find(|to| key.eq_ignore_ascii_case(to.method())) {
+            let has_precision = to != MomentType::Date && matches!(self.peek(), Token::Number(_));
+            let precision = if has_precision { Some(self.integer()?) } else { None };
+            self.expect(")")?;
+            return Ok(Some(Step::Moment(to, precision)));
+        }
+        if key.eq_ignore_ascii_case("decimal") {
+            return self.modifiers().map(|modifiers| Some(Step::Decimal(modifiers)));
+        }
         let method = Method::ALL.iter().find(|(name, _)| key.eq_ignore_ascii_case(name));
         let Some((_, method)) = method else {
             self.at -= 1;
@@ -507,6 +546,33 @@ impl Parser {
         };
         self.expect(")")?;
         Ok(Some(Step::Method(*method)))
+    }
+
+    fn integer(&mut self) -> Result<Decimal> {
+        let number = match self.peek() {
+            Token::Number(n) if n.bytes().all(|b| b.is_ascii_digit()) => n.parse::<Decimal>()?,
+            _ => return Err(self.unexpected()),
+        };
+        self.next();
+        Ok(number)
+    }
+
+    /// Behind `.decimal(`
+    fn modifiers(&mut self) -> Result<Vec<Decimal>> {
+        let mut all = Vec::new();
+        while !self.symbol(")") {
+            if !all.is_empty() {
+                self.expect(",")?;
+            }
+            let is_negative = !self.symbol("+") && self.symbol("-");
+            let number = self.integer()?;
+            all.push(if is_negative { number.neg() } else { number });
+        }
+        if all.len() > 2 {
+            return Err(syntax("invalid input syntax for type jsonpath")
+                .with_detail(".decimal() can only have an optional precision[,scale]."));
+        }
+        Ok(all)
     }
 
     fn elements(&mut self) -> Result<Vec<(Expr, Option<Expr>)>> {
@@ -568,6 +634,7 @@ fn read_flags(letters: &str) -> Result<Flags> {
             's' => flags.dot_all = true,
             'm' => flags.multi_line = true,
             'q' => flags.is_literal = true,
+            'x' if letters.contains('q') => flags.is_expanded = true,
             'x' => {
                 let message = "XQuery \"x\" flag (expanded regular expressions) is not implemented";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));

@@ -118,8 +118,13 @@ impl Flags {
             return;
         }
         out.push_str(" flag \"");
-        let letters =
-            [(self.ignores_case, 'i'), (self.dot_all, 's'), (self.multi_line, 'm'), (self.is_literal, 'q')];
+        let letters = [
+            (self.ignores_case, 'i'),
+            (self.dot_all, 's'),
+            (self.multi_line, 'm'),
+            (self.is_expanded, 'x'),
+            (self.is_literal, 'q'),
+        ];
         out.extend(letters.iter().filter(|(is_set, _)| *is_set).map(|(_, letter)| *letter));
         out.push('"');
     }
@@ -168,6 +173,14 @@ impl Step {
                     crate::format::quote_json(template, out);
                 }
                 out.push(')');
+            }
+            Step::Moment(to, precision) => {
+                let precision = precision.as_ref().map(ToString::to_string).unwrap_or_default();
+                out.extend([".", to.method(), "(", &precision, ")"]);
+            }
+            Step::Decimal(modifiers) => {
+                let modifiers: Vec<String> = modifiers.iter().map(ToString::to_string).collect();
+                out.extend([".decimal(", &modifiers.join(","), ")"]);
             }
             Step::Method(method) => write!(out, ".{}()", method.name()).expect("a string takes everything"),
         }

@@ -7,8 +7,9 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use super::moment::Moment;
-use super::{Arithmetic, Comparison, Expr, Method, Path, Step};
+use super::{Arithmetic, Comparison, Expr, Method, Path, Step, convert};
 use crate::context::EvalContext;
+use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::error::{Result, SqlError};
 use crate::func::regex_with;
@@ -37,12 +38,30 @@ impl Item<'_> {
     }
 
     /// The string that it is. A time is none.
-    fn string(&self) -> Option<&str> {
+    pub(super) fn string(&self) -> Option<&str> {
         self.node().string().filter(|_| self.moment().is_none())
     }
 
     fn made(value: Value<'_>) -> Result<Item<'static>> {
         value.finish().map(Item::Made)
+    }
+
+    fn time(moment: Moment) -> Result<Item<'static>> {
+        Ok(Item::Time(Value::String(moment.text().into()).finish()?, moment))
+    }
+
+    /// The item of a variable whose value is NULL, a `jsonb`, a date or a time.
+    pub(crate) fn of(value: &Datum) -> Result<Item<'static>> {
+        match value {
+            Datum::Null => Item::made(Value::Null),
+            Datum::Jsonb(document) => Ok(Item::Made(document.clone())),
+            time => Item::time(Moment::of(time)?),
+        }
+    }
+
+    /// The text that SQL has for it, if it is a date or a time.
+    pub(crate) fn sql_text(&self, ctx: &EvalContext) -> Result<Option<String>> {
+        self.moment().map(|moment| moment.sql_text(ctx)).transpose()
     }
 }
 
@@ -52,6 +71,8 @@ pub(crate) struct Run<'a> {
     path: &'a Path,
     document: Node<'a>,
     variables: Option<Node<'a>>,
+    /// The variables of a PASSING clause.
+    passed: &'a [(&'a str, Item<'a>)],
     /// The session, for the functions that may use its time zone.
     session: Option<&'a EvalContext>,
 }
@@ -79,7 +100,7 @@ impl<'a> Run<'a> {
                 "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.",
             ));
         }
-        Ok(Run { path, document: document.root(), variables, session: None })
+        Ok(Run { path, document: document.root(), variables, passed: &[], session: None })
     }
 
     /// The same with a session whose time zone it may use.
@@ -87,12 +108,23 @@ impl<'a> Run<'a> {
         Run { session, ..self }
     }
 
+    /// The same with the variables of a PASSING clause.
+    pub(crate) fn passing(self, passed: &'a [(&'a str, Item<'a>)]) -> Self {
+        Run { passed, ..self }
+    }
+
     /// The items that the path reaches, as far as it gets, and the error that has stopped it.
-    pub(crate) fn items(&self) -> (Vec<Jsonb>, Result<()>) {
+    pub(crate) fn found(&self) -> (Vec<Item<'_>>, Result<()>) {
         let place =
             Place { current: self.document, moment: None, length: 0, ignores_missing: self.path.is_lax };
         let mut items = Vec::new();
         let ended = self.gather(&self.path.root, place, &mut items);
+        (items, ended)
+    }
+
+    /// The same items as documents.
+    pub(crate) fn items(&self) -> (Vec<Jsonb>, Result<()>) {
+        let (items, ended) = self.found();
         (items.into_iter().map(|item| item.node().to_jsonb()).collect(), ended)
     }
 
@@ -138,11 +170,13 @@ impl<'a> Run<'a> {
             Expr::Number(v) => vec![Item::made(Value::Number(v.clone()))?],
             Expr::String(s) => vec![Item::made(Value::String(Cow::Borrowed(s)))?],
             Expr::Variable(name) => {
-                let found = self.variables.and_then(|v| v.member(name));
-                vec![Item::Part(found.ok_or_else(|| {
+                let passed =
+                    self.passed.iter().find(|(own, _)| *own == name.as_str()).map(|(_, item)| item.clone());
+                let found = passed.or_else(|| self.variables?.member(name).map(Item::Part));
+                vec![found.ok_or_else(|| {
                     let message = format!("could not find jsonpath variable \"{name}\"");
                     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-                })?)]
+                })?]
             }
             Expr::Root => vec![Item::Part(self.document)],
             Expr::Current => vec![
@@ -211,7 +245,8 @@ impl<'a> Run<'a> {
         // A lax path opens an array, once, for a step that is not about arrays.
         let opens = self.path.is_lax
             && match step {
-                Step::Key(_) | Step::AnyKey | Step::Filter(_) | Step::DateTime(_) => true,
+                Step::Key(_) | Step::AnyKey | Step::Filter(_) => true,
+                Step::DateTime(_) | Step::Moment(..) | Step::Decimal(_) => true,
                 Step::Method(method) => !matches!(method, Method::Type | Method::Size),
                 _ => false,
             };
@@ -302,12 +337,17 @@ impl<'a> Run<'a> {
                 if holds { self.walk(rest, item, place, out) } else { Ok(()) }
             }
             Step::DateTime(template) => {
-                let text = item.string().ok_or_else(|| {
-                    let message = "jsonpath item method .datetime() can only be applied to a string";
-                    SqlError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
-                })?;
-                let moment = Moment::read(text, template.as_deref())?;
-                self.walk(rest, Item::Time(Value::String(moment.text().into()).finish()?, moment), place, out)
+                let moment = Moment::read(time_text(&item, "datetime")?, template.as_deref())?;
+                self.walk(rest, Item::time(moment)?, place, out)
+            }
+            Step::Moment(to, precision) => {
+                let moment =
+                    Moment::read_as(time_text(&item, to.method())?, *to, precision.as_ref(), self.session)?;
+                self.walk(rest, Item::time(moment)?, place, out)
+            }
+            Step::Decimal(modifiers) => {
+                let number = convert::decimal(&item, "decimal", modifiers)?;
+                self.walk(rest, Item::made(Value::Number(number))?, place, out)
             }
             Step::Method(method) => {
                 let made = self.call(*method, &item, place)?;
@@ -377,7 +417,11 @@ impl<'a> Run<'a> {
                     _ => number.ceil(),
                 })
             }
-            Method::Double => Value::Number(double(item)?),
+            Method::Double => Value::Number(convert::double(item)?),
+            Method::Bigint | Method::Integer => Value::Number(convert::integer(item, method)?),
+            Method::Number => Value::Number(convert::decimal(item, name, &[])?),
+            Method::Boolean => Value::Bool(convert::boolean(item)?),
+            Method::String => convert::string(item)?,
             Method::KeyValue => {
                 if node.kind() != Kind::Object {
                     let message = "jsonpath item method .keyvalue() can only be applied to an object";
@@ -522,24 +566,12 @@ fn compare(
     }))
 }
 
-fn double(item: &Item<'_>) -> Result<Decimal> {
-    let node = item.node();
-    let invalid = |message: &str| SqlError::new(SqlState::NON_NUMERIC_SQL_JSON_ITEM, message.to_owned());
-    let text = match node.kind() {
-        Kind::Number => node.number().map(|n| n.to_string()),
-        Kind::String => item.string().map(str::to_owned),
-        _ => None,
-    };
-    let text = text.ok_or_else(|| {
-        invalid("jsonpath item method .double() can only be applied to a string or numeric value")
-    })?;
-    match text.trim().parse::<f64>() {
-        Ok(double) if double.is_finite() => Ok(Decimal::from_f64(double)),
-        Ok(_) => Err(invalid("NaN or Infinity is not allowed for jsonpath item method .double()")),
-        Err(_) => Err(invalid(
-            "string argument of jsonpath item method .double() is not a valid representation of a double precision number",
-        )),
-    }
+/// The string that a method reads a date or a time from.
+fn time_text<'i>(item: &'i Item<'_>, method: &str) -> Result<&'i str> {
+    item.string().ok_or_else(|| {
+        let message = format!("jsonpath item method .{method}() can only be applied to a string");
+        SqlError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
+    })
 }
 
 /// The elements of an array; `None` for anything else.

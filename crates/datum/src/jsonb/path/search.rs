@@ -73,7 +73,9 @@ fn taken<'p>(step: &'p Step, found: Found<'p>, shape: &dyn Shape) -> Found<'p> {
     let Found { needs, place } = found;
     match (step, place) {
         // What is computed has keys of its own.
-        (_, Place::Made) | (Step::Method(_) | Step::DateTime(_), _) => Found { needs, place: Place::Made },
+        (_, Place::Made) | (Step::Method(_) | Step::DateTime(_) | Step::Moment(..) | Step::Decimal(_), _) => {
+            Found { needs, place: Place::Made }
+        }
         (Step::Key(key), place) => {
             let place = match place {
                 Place::At(mut keys) => {

@@ -83,6 +83,7 @@ mod view;
 mod view_rule;
 
 pub use alter_rename::with_columns_replaced;
+pub(super) use stored::is_immutable;
 
 use std::mem::swap;
 

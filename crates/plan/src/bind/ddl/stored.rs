@@ -174,7 +174,7 @@ fn check_stored(e: &Expr, clause: Clause) -> Result<()> {
 }
 
 /// Whether the value depends on nothing but the row.
-pub(super) fn is_immutable(e: &Expr) -> bool {
+pub(in crate::bind) fn is_immutable(e: &Expr) -> bool {
     !e.any(&mut |e| match e {
         // `text || value` is as immutable as the cast of the value to text.
         Expr::Call { function, args }
@@ -286,6 +286,7 @@ fn to_stored_form(e: &mut ast::Expr, columns: &[NewColumn]) -> Result<()> {
         A::UnaryOp { op: UnaryOperator::Minus | UnaryOperator::Plus, expr }
             if matches!(**expr, A::Value(_)) => {}
         A::UnaryOp { .. }
+        | A::IsJson { .. }
         | A::IsNull(_)
         | A::IsNotNull(_)
         | A::IsTrue(_)

@@ -26,6 +26,9 @@ impl<'q> Writer<'_, 'q> {
         if let ast::FunctionArguments::Subquery(query) = &f.args {
             return Ok(Node::Subquery { left: Vec::new(), words: "ARRAY".to_owned(), query });
         }
+        if let Some(construct) = self.construct(whole, f)? {
+            return Ok(construct);
+        }
         let call = self.b.call_of(f)?;
         if is_row_constructor(f) {
             return self.row(&call.args);
@@ -206,7 +209,7 @@ impl<'q> Writer<'_, 'q> {
         })
     }
 
-    fn order_key(&mut self, key: &'q ast::OrderByExpr) -> Result<Key<'q>> {
+    pub(super) fn order_key(&mut self, key: &'q ast::OrderByExpr) -> Result<Key<'q>> {
         Ok(Key { node: self.settled(&key.expr)?, options: &key.options })
     }
 

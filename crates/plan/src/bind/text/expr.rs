@@ -243,6 +243,7 @@ impl<'q> Writer<'_, 'q> {
                 let test = Node::Test { input, words: is_normalized(*form) };
                 if *negated { Node::Not(Box::new(test)) } else { test }
             }
+            A::IsJson { .. } => return self.is_json(e),
             A::IsNull(x) => return self.test(x, "IS NULL"),
             A::IsNotNull(x) => return self.test(x, "IS NOT NULL"),
             A::IsTrue(x) => return self.test(x, "IS TRUE"),

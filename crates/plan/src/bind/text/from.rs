@@ -170,8 +170,13 @@ impl<'q> Writer<'_, 'q> {
                 ..
             }
             | TableFactor::Function { name, args, with_ordinality, .. } => {
-                self.table_function(name, args, *with_ordinality)?;
-                has_columns = true;
+                if let Some(table) = crate::parse::constructs::Phrase::of_table(args) {
+                    self.table_construct(&table)?;
+                    has_alias = alias.is_some() || shown.as_deref() != Some(table.key);
+                } else {
+                    self.table_function(name, args, *with_ordinality)?;
+                    has_columns = true;
+                }
             }
             TableFactor::UNNEST { array_exprs, with_ordinality, .. } => {
                 let args: Vec<&ast::Expr> = array_exprs.iter().collect();

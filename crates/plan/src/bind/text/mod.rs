@@ -11,6 +11,7 @@ mod access;
 mod body;
 mod calls;
 mod columns;
+mod constructs;
 mod defined;
 mod expr;
 mod findings;

@@ -49,6 +49,10 @@ pub(super) struct Window<'q> {
 pub(super) enum Piece<'q> {
     Text(String),
     Node(Node<'q>),
+    /// Words on a new line, with the changes of the indentation before and after them.
+    Line(&'static str, i32, i32),
+    OrderBy(Vec<Key<'q>>),
+    Window(Box<Window<'q>>),
 }
 
 /// An expression.
@@ -492,6 +496,15 @@ impl<'q> Writer<'_, 'q> {
                 Ok(())
             }
             Piece::Node(node) => self.node(node, false),
+            Piece::Line(words, before, after) => {
+                self.key_word(words, *before, *after, 0);
+                Ok(())
+            }
+            Piece::OrderBy(keys) => {
+                self.text(" ORDER BY ");
+                self.keys(keys)
+            }
+            Piece::Window(window) => self.window(window),
         })
     }
 

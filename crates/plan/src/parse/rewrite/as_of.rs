@@ -114,6 +114,9 @@ impl TimeClauses {
         };
         let outside = walk(&**query, &mut |step| match step {
             Step::Relation(name) if !is_covered(name) && !is_cte(name) => ControlFlow::Break(()),
+            Step::Expr(ast::Expr::Function(call)) if crate::parse::constructs::is_built_in(call) => {
+                ControlFlow::Continue(())
+            }
             Step::Expr(ast::Expr::Function(call)) if !is_covered(&call.name) && !is_built_in(&call.name) => {
                 ControlFlow::Break(())
             }

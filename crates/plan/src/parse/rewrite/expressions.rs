@@ -19,7 +19,10 @@ pub(super) fn bracket_array(tokens: &mut Vec<TokenWithSpan>, at: usize) {
         None => None,
     };
     let is_type = before.and_then(|i| i.checked_sub(1)).is_some_and(|i| names_type(&tokens[i].token));
-    if !is_type {
+    let is_predicate = [&["IS", "JSON"][..], &["IS", "NOT", "JSON"]]
+        .iter()
+        .any(|before| at.checked_sub(before.len()).is_some_and(|from| super::words(tokens, from, before)));
+    if !is_type || is_predicate {
         return;
     }
     let kind = |i: usize| tokens.get(i).map(|t| &t.token);
