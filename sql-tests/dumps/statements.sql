@@ -48,6 +48,9 @@ ALTER SEQUENCE {sequence} OWNED BY {table}.{table.n}
 SELECT setval({sequence.literal}, 2{digit}, {true|false})
 CREATE EXTENSION citext; ALTER TABLE {table} ADD mail citext DEFAULT 'Aa' CHECK (mail IN ('aa', 'b') AND mail = 'AA')
 CREATE EXTENSION hstore; ALTER TABLE {table} ADD tags hstore DEFAULT 'a=>1'; CREATE INDEX ON {table} ((tags -> 'a'));
+@18 ALTER TABLE {table} ADD wait interval DEFAULT 'infinity', ADD made uuid DEFAULT uuidv7('1 day') CHECK (uuid_extract_version(made) = 0b111)
+@18 CREATE EXTENSION earthdistance CASCADE; ALTER TABLE {table} ADD spot earth DEFAULT ll_to_earth(0, 0); CREATE INDEX ON {table} USING gist (spot)
+@18 CREATE EXTENSION vector; ALTER TABLE {table} ADD near vector DEFAULT '[1,2]'; CREATE INDEX ON {table} USING hnsw ((near::halfvec(2)) halfvec_l1_ops)
     CREATE VIEW {+other} AS SELECT akeys(tags), skeys(tags), e.* FROM {table}, each(tags) e WHERE tags ? 'a'
 CREATE EXTENSION pg_trgm; CREATE INDEX ON {table} USING gin ({table.s} gin_trgm_ops);
     CREATE VIEW {+other} AS SELECT similarity({table.s}, 'a') FROM {table} WHERE {table.s} % 'a'

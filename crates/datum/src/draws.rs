@@ -66,3 +66,31 @@ impl Draws {
         state.last_tick
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::Draws;
+    use crate::{Clock, DataType, Datum, EvalContext, TimeZone, lookup_function};
+
+    #[test]
+    fn a_repeated_statement_draws_the_same_and_later_ones_ascend() {
+        let draws = Arc::new(Draws::default());
+        draws.seed(7);
+        let statement = |start: i64, clock: i64| {
+            let mut ctx = EvalContext::new(TimeZone::Utc, start, 1);
+            (ctx.draws, ctx.clock) = (Some(draws.clone()), Some(Clock::new(move || clock)));
+            let none: [DataType; 0] = [];
+            ["uuidv7", "random"].map(|name| lookup_function(name, &none).unwrap().call(&ctx, &[]).unwrap())
+        };
+        let before = draws.begin();
+        let first: [Datum; 2] = statement(5_000_000, 5_000_100);
+        draws.repeat(before);
+        assert_eq!(statement(5_000_000, 9_000_000), first);
+        draws.begin();
+        // The clock has stepped back.
+        let second = statement(1_000_000, 1_000_000);
+        assert!(second[0] > first[0] && second[1] != first[1]);
+    }
+}

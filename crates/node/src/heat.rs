@@ -20,6 +20,8 @@ const SAMPLE_EVERY: u64 = 16;
 /// Samples that are kept, and without how many nothing is said of them.
 const SAMPLES_MAX: usize = 256;
 const SAMPLES_MIN: usize = 64;
+/// Written keys of one index that tell whether they rise. The indexes of a table share the samples.
+const WRITTEN_MIN: usize = 24;
 
 /// So many looks in a row must show a shard hot before it is split.
 pub(crate) const LOOKS: u32 = 5;
@@ -51,6 +53,9 @@ pub(crate) struct Heat {
     rates: (u64, u64),
     requests: u64,
     samples: VecDeque<Key>,
+    /// The same of the writes alone, among which reads cannot hide a rise.
+    write_requests: u64,
+    written: VecDeque<Key>,
     /// Looks in a row that were above the limit.
     hot: u32,
     /// Looks in a row that found the replica's lock busy.
@@ -78,6 +83,22 @@ fn rows(request: &Request, any: u64) -> Option<(u64, bool, &Key)> {
     }
 }
 
+fn keep(samples: &mut VecDeque<Key>, key: &Key) {
+    if samples.len() == SAMPLES_MAX {
+        samples.pop_front();
+    }
+    // The request's own bytes would keep all of its message in memory.
+    samples.push_back(Key::copy_from(key.as_bytes()));
+}
+
+/// The highest of keys in the order of their coming, if most of the later half are above all of the earlier half.
+fn rising(keys: &[&Key]) -> Option<LoadShape> {
+    let (before, after) = keys.split_at(keys.len() / 2);
+    let highest = before.iter().max()?;
+    let above = after.iter().filter(|key| *key > highest).count();
+    after.iter().max().filter(|_| 4 * above >= 3 * after.len()).map(|key| LoadShape::Rising((**key).clone()))
+}
+
 impl Heat {
     /// The load of a leadership that begins at `now` (monotonic).
     pub(crate) fn new(now: Timestamp) -> Self {
@@ -90,11 +111,15 @@ impl Heat {
         let Some((count, is_write, key)) = rows(request, self.requests / SAMPLE_EVERY) else { return };
         *if is_write { &mut self.writes } else { &mut self.reads } += count;
         if self.requests.is_multiple_of(SAMPLE_EVERY) {
-            if self.samples.len() == SAMPLES_MAX {
-                self.samples.pop_front();
+            keep(&mut self.samples, key);
+        }
+        if is_write {
+            self.write_requests += 1;
+            if self.write_requests.is_multiple_of(SAMPLE_EVERY)
+                && let Some((.., key)) = rows(request, self.write_requests / SAMPLE_EVERY)
+            {
+                keep(&mut self.written, key);
             }
-            // The request's own bytes would keep all of its message in memory.
-            self.samples.push_back(Key::copy_from(key.as_bytes()));
         }
     }
 
@@ -107,6 +132,7 @@ impl Heat {
         (self.reads, self.writes, self.looked_at) = (0, 0, now);
         if self.rates == (0, 0) {
             self.samples.clear();
+            self.written.clear();
         }
     }
 
@@ -126,13 +152,31 @@ impl Heat {
         true
     }
 
-    /// The load, and how it lies in the index that has most of it.
+    /// The load, and how it lies in the index that has most of it. Rising writes come first, since no split eases them.
     pub(crate) fn work(&self, shard: &Span, is_shared: bool) -> ShardWork {
         let (reads, writes) = self.rates;
-        let shape = || self.shape(&self.busiest_index(shard)).or_else(|| self.shape(shard));
+        let shape = || {
+            self.rising_writes(shard)
+                .or_else(|| self.shape(&self.busiest_index(shard)))
+                .or_else(|| self.shape(shard))
+        };
         let shape = if reads + writes >= BUSY { shape() } else { None };
         let split_at = if reads + writes >= BUSY { self.split_point(shard) } else { None };
         ShardWork { reads, writes, is_shared, shape, split_at, ..ShardWork::default() }
+    }
+
+    /// The first index whose written keys rise, as those of `uuidv7()` do, whatever is read and whatever other indexes get.
+    fn rising_writes(&self, shard: &Span) -> Option<LoadShape> {
+        if self.rates.1 < BUSY {
+            return None;
+        }
+        let mut by_index: BTreeMap<_, Vec<&Key>> = BTreeMap::new();
+        for key in self.written.iter().filter(|key| shard.contains(key.as_bytes())) {
+            if let Ok(parsed) = IndexKey::parse(key.as_bytes()) {
+                by_index.entry((parsed.table, parsed.index)).or_default().push(key);
+            }
+        }
+        by_index.values().filter(|keys| keys.len() >= WRITTEN_MIN).find_map(|keys| rising(keys))
     }
 
     /// The part of the shard that is of the index with most samples.
@@ -180,11 +224,8 @@ impl Heat {
         if samples.len() < SAMPLES_MIN {
             return None;
         }
-        let (before, after) = samples.split_at(samples.len() / 2);
-        let highest = before.iter().max()?;
-        let above = after.iter().filter(|key| *key > highest).count();
-        if 4 * above >= 3 * after.len() {
-            return after.iter().max().map(|key| LoadShape::Rising((**key).clone()));
+        if let Some(shape) = rising(&samples) {
+            return Some(shape);
         }
         let mut sorted = samples;
         sorted.sort_unstable();
@@ -268,6 +309,27 @@ mod tests {
             heat.split_point(&user_span()),
             Some(index_span(TableId::new(101), IndexId::PRIMARY).start)
         );
+    }
+
+    #[test]
+    fn keys_of_version_7_rise_beside_reads_and_other_indexes() {
+        let entry = |index: u32, uuid: u128| {
+            let mut key = KeyBuilder::index(TableId::new(100), IndexId::new(index));
+            key.push_uuid(uuid, Direction::Ascending);
+            key.finish()
+        };
+        let random = |n: u128| n.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+        // The time leads, and the clocks of the gateways are some milliseconds apart.
+        let of_version_7 = |n: u128| ((1_000 + 4 * n + n * 7 % 5) << 80) | (random(n) >> 48);
+        let shape = |primary: &dyn Fn(u128) -> u128| {
+            let mut heat = Heat { rates: (10 * BUSY, BUSY), ..heat(mixed(500, 1_000)) };
+            for n in 0..64 {
+                heat.written.extend([entry(1, primary(n)), entry(2, random(n)), entry(3, random(n + 64))]);
+            }
+            heat.work(&user_span(), false).shape
+        };
+        assert_eq!(shape(&of_version_7), Some(LoadShape::Rising(entry(1, of_version_7(63)))));
+        assert!(matches!(shape(&random), Some(LoadShape::Spread(_))));
     }
 
     #[test]

@@ -32,6 +32,7 @@ mod merging;
 mod missing_values;
 mod modes;
 mod nearest;
+mod newer_values;
 mod parent_flags;
 mod partitions;
 mod past;

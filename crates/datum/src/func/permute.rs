@@ -54,7 +54,7 @@ fn sort(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let mut all = items(of);
     if all.len() > 1 && !of.element_type().is_comparable() {
         let message = format!("could not identify a comparison function for type {}", of.element_type());
-        return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let descending = a.get(1).and_then(Datum::as_bool).unwrap_or(false);
     // An item of several dimensions is never NULL, and a NULL within it is the greatest value.

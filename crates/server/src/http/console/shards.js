@@ -12,7 +12,7 @@ const hot = most => [
   { name: 'leader', of: range => node(range.leader) },
   { name: 'reads/s', of: range => meter(range.reads / most, count(range.reads)), kind: 'num' },
   { name: 'writes/s', of: range => meter(range.writes / most, count(range.writes)), kind: 'num' },
-  { name: 'pattern', of: range => range.pattern ?? '' },
+  { name: 'pattern', of: range => (range.pattern === 'rising keys' ? h('span', { class: 'bad' }, range.pattern) : range.pattern ?? '') },
   { name: 'key', of: range => key(range.key) },
   { name: 'what helps', of: range => range.statement && statement(range.statement), kind: 'wide' },
 ];
