@@ -40,11 +40,13 @@ const fn extension(
 
 /// All of them, by name.
 pub const EXTENSIONS: &[Extension] = &[
+    extension("adminpack", "2.1", 16_140, "administrative functions for PostgreSQL"),
     extension("bloom", "1.0", 16_280, "bloom access method - signature file based index"),
     extension("btree_gin", "1.3", 16_300, "support for indexing common datatypes in GIN"),
     extension("btree_gist", "1.7", 16_310, "support for indexing common datatypes in GiST"),
     extension("citext", "1.6", 16_200, "data type for case-insensitive character strings"),
     extension("cube", "1.5", 16_050, "data type for multidimensional cubes"),
+    extension("dblink", "1.2", 16_150, "connect to other PostgreSQL databases from within a database"),
     extension("earthdistance", "1.2", 16_060, "calculate great-circle distances on the surface of the Earth"),
     extension("fuzzystrmatch", "1.1", 16_250, "determine similarities and distance between strings"),
     extension("hstore", "1.8", 16_210, "data type for storing sets of (key, value) pairs"),
@@ -57,6 +59,7 @@ pub const EXTENSIONS: &[Extension] = &[
     extension("lo", "1.1", 16_270, "Large Object maintenance"),
     extension("ltree", "1.2", 16_230, "data type for hierarchical tree-like structures"),
     Extension { oid: Some(OWN), ..extension("meridian", "1.0", 16_320, "what the cluster tells of itself") },
+    extension("moddatetime", "1.0", 16_160, "functions for tracking last modification time"),
     extension(crate::cron::PG_CRON, "1.6", 16_190, "Job scheduler for PostgreSQL"),
     extension(
         "pg_stat_statements",
@@ -70,6 +73,7 @@ pub const EXTENSIONS: &[Extension] = &[
         ..extension("pgcrypto", "1.3", 16_340, "cryptographic functions")
     },
     Extension { oid: Some(13_563), ..extension("plpgsql", "1.0", 16_350, "PL/pgSQL procedural language") },
+    extension("tablefunc", "1.0", 16_170, "functions that manipulate whole tables, including crosstab"),
     extension("tsm_system_rows", "1.0", 16_260, "TABLESAMPLE method which accepts number of rows as a limit"),
     extension("unaccent", "1.1", 16_360, "text search dictionary that removes accents"),
     Extension {
@@ -80,6 +84,10 @@ pub const EXTENSIONS: &[Extension] = &[
             "uuid_generate_v4",
             "uuid_generate_v5",
             "uuid_nil",
+            "uuid_ns_dns",
+            "uuid_ns_oid",
+            "uuid_ns_url",
+            "uuid_ns_x500",
         ],
         ..extension("uuid-ossp", "1.1", 16_370, "generate universally unique identifiers (UUIDs)")
     },
@@ -144,6 +152,12 @@ impl Extension {
     /// The extension that must be made before it.
     pub fn requires(&self) -> Option<&'static str> {
         (self.name == "earthdistance").then_some("cube")
+    }
+
+    /// `true` if the extension has a function of this name in PostgreSQL, whether or not it can be called here.
+    pub fn declares(&self, function: &str) -> bool {
+        let mut paragraphs = include_str!("extension_functions.txt").split("\n\n").map(str::split_whitespace);
+        paragraphs.any(|mut words| words.next() == Some(self.name) && words.any(|word| word == function))
     }
 
     /// One of its infix operators or set-returning functions in stored SQL.

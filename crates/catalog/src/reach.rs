@@ -56,6 +56,8 @@ impl CatalogSnapshot {
             if routine.atomic.is_some() {
                 open.extend(object.references().iter().map(|reference| reference.to.0));
             }
+            // The functions of libraries run the queries that they are given.
+            reach.is_dynamic |= routine.symbol().is_some();
             for name in names_in(&routine.body) {
                 reach.is_dynamic |= name == "execute";
                 let entry = of_name(&name);

@@ -72,8 +72,13 @@ impl CatalogSnapshot {
         if let Some(found) = of_all_versions(schema, name) {
             return Some(found);
         }
-        let database = self.database(database)?.id;
-        self.relation_in(self.schema(database, schema)?.id, name)
+        let database = self.database(database)?;
+        let schema = self.schema(database.id, schema)?.id;
+        // The view is in `pg_catalog`, and also where its extension was made.
+        let is_of_extension =
+            name == "pg_stat_statements" && database.notes.extensions.get(name) == Some(&schema);
+        self.relation_in(schema, name)
+            .or_else(|| if is_of_extension { of_all_versions("pg_catalog", name) } else { None })
     }
 
     /// Whether a schema exists, virtual ones included.

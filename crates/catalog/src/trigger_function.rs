@@ -1,5 +1,6 @@
 //! Functions that triggers may call without anybody having written them: two keep a `tsvector` up to date, one skips
-//! updates that change nothing, and `lo_manage` removes the large objects that a column no longer names.
+//! updates that change nothing, `lo_manage` removes the large objects that a column no longer names, and `moddatetime`
+//! stamps a row.
 //!
 //! Each becomes a function in PL/pgSQL whose text has the columns of the trigger's arguments.
 
@@ -11,7 +12,8 @@ use crate::object::{Head, Language, Planning, Returns, RoutineDesc, RoutineVolat
 use crate::trigger::TriggerDesc;
 
 /// Their oids and names.
-const ALL: [(ObjectId, &str); 4] = [
+const ALL: [(ObjectId, &str); 5] = [
+    (MODDATETIME, "moddatetime"),
     (LO_MANAGE, "lo_manage"),
     (SUPPRESS, "suppress_redundant_updates_trigger"),
     (ObjectId(3752), "tsvector_update_trigger"),
@@ -19,7 +21,10 @@ const ALL: [(ObjectId, &str); 4] = [
 ];
 
 /// It comes with the extension `lo`.
-pub const LO_MANAGE: ObjectId = ObjectId(16_273);
+const LO_MANAGE: ObjectId = ObjectId(16_273);
+
+/// It comes with the extension of its name.
+const MODDATETIME: ObjectId = ObjectId(16_163);
 
 const SUPPRESS: ObjectId = ObjectId(1291);
 
@@ -47,7 +52,7 @@ pub fn trigger_function_name(id: ObjectId) -> Option<&'static str> {
 pub fn trigger_arguments_min(function: ObjectId) -> usize {
     match function {
         SUPPRESS => 0,
-        LO_MANAGE => 1,
+        LO_MANAGE | MODDATETIME => 1,
         _ => 3,
     }
 }
@@ -61,6 +66,7 @@ pub fn trigger_function(trigger: &TriggerDesc) -> Option<RoutineDesc> {
     let body = match trigger.function {
         SUPPRESS => SUPPRESS_BODY.to_owned(),
         LO_MANAGE => unlink_body(&quote_ident(&trigger.arguments[0])),
+        MODDATETIME => stamp_body(&quote_ident(&trigger.arguments[0])),
         _ => tsvector_body(trigger),
     };
     let head = Head {
@@ -87,6 +93,22 @@ pub fn trigger_function(trigger: &TriggerDesc) -> Option<RoutineDesc> {
         atomic: None,
         memo: Memo::default(),
     })
+}
+
+fn stamp_body(column: &str) -> String {
+    format!(
+        "BEGIN
+            IF (TG_OP, TG_WHEN, TG_LEVEL) <> ('UPDATE', 'BEFORE', 'ROW') THEN
+                RAISE 'moddatetime: must be fired before update for each row' USING ERRCODE = '39P01';
+            END IF;
+            IF pg_catalog.pg_typeof(NEW.{column}) NOT IN ('timestamp'::regtype, 'timestamptz'::regtype) THEN
+                RAISE 'attribute \"%\" of \"%\" must be type TIMESTAMP or TIMESTAMPTZ', TG_ARGV[0], TG_TABLE_NAME
+                    USING ERRCODE = '09000';
+            END IF;
+            NEW.{column} := pg_catalog.now();
+            RETURN NEW;
+        END"
+    )
 }
 
 fn unlink_body(column: &str) -> String {

@@ -107,7 +107,7 @@ pub use panics::contained;
 pub use point::CompiledPoint;
 pub use run::Execution;
 pub use run_context::{NO_LOGIN, Owner, PlanInputs, RunClock, RunContext, RunProfile};
-pub use session_view::{Rows, SequenceCall, SessionView};
+pub use session_view::{Rows, SequenceCall, SessionView, SlotRead};
 pub use slots::{Slots, lsn_text};
 pub use spill::{Tape, TemporaryFiles};
 pub use subscriptions::Subscriptions;

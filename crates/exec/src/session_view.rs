@@ -12,10 +12,14 @@ use meridian_introspection::{AdvisoryCall, SessionInfo};
 use meridian_keys::AdvisoryKey;
 use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
 use meridian_plan::routine::syntax::Level;
+use meridian_stream::{Lsn, StreamMessage};
 use meridian_types::Duration;
 use tokio::runtime::Handle;
 
 use crate::cancel::CancelHandle;
+use crate::context::Statement;
+use crate::memory::MemoryAccount;
+use crate::routine::{LinkAnswer, LinkRequest};
 use crate::run_context::{Owner, RunProfile};
 
 /// Rows of a virtual table.
@@ -44,6 +48,21 @@ pub enum SequenceCall {
         /// It counts as given.
         is_called: bool,
     },
+}
+
+/// A read of a replication slot by a function.
+#[derive(Clone, Debug)]
+pub struct SlotRead {
+    /// The slot's name.
+    pub slot: String,
+    /// Only the transactions that end at or before this place.
+    pub up_to: Option<Lsn>,
+    /// No further transaction once there are so many messages.
+    pub count: Option<usize>,
+    /// The plugin's options.
+    pub options: Vec<(String, String)>,
+    /// The slot moves past the messages.
+    pub consumes: bool,
 }
 
 /// A session as its statements see it.
@@ -102,6 +121,22 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// The owner in whose place the statement runs, if that is not the session's role.
     fn owner(&self) -> Option<&Owner> {
         None
+    }
+
+    /// The messages that a replication slot has for its subscriber.
+    ///
+    /// # Errors
+    /// Those of `START_REPLICATION`.
+    async fn slot_changes(&self, _: &Statement, _: SlotRead) -> Result<Vec<StreamMessage>> {
+        Err(SqlError::unsupported("reading a replication slot outside a client's session"))
+    }
+
+    /// Carries out a request of `dblink`, whose rows are charged to `memory` while they arrive.
+    ///
+    /// # Errors
+    /// The connection is unknown, or fails.
+    async fn link(&self, _: LinkRequest, _memory: &MemoryAccount) -> Result<LinkAnswer> {
+        Err(SqlError::unsupported("dblink outside a client's session"))
     }
 
     /// For how long old versions of rows are kept.

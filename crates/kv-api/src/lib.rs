@@ -236,6 +236,8 @@ pub struct ReadWriteOptions {
     /// With [`Reads::Proved`], lets the first snapshot be as old as this, so that a nearby replica can serve it. The
     /// commit then validates the reads even if the transaction wrote nothing.
     pub old: Option<Timestamp>,
+    /// With [`Reads::Snapshot`], the snapshot itself, which has passed. It never moves.
+    pub pinned: Option<Timestamp>,
     /// Replicas in this region may serve plain reads of GLOBAL tables, also under [`Reads::Locked`], and vote on them at
     /// the commit. They hold no locks, so a transaction that must not fail again goes without.
     pub takes_votes: bool,

@@ -339,7 +339,7 @@ impl Kv for MemoryKv {
         let first_start = options.retry_of.map_or_else(|| state.now(), |earlier| earlier.first_start);
         let id = TxnId { first_start, node: NODE, seq: state.seq };
         state.open.insert(id, Open::default());
-        Box::new(MemoryTxn::new(Arc::clone(&self.inner), id, options.reads))
+        Box::new(MemoryTxn::new(Arc::clone(&self.inner), id, options))
     }
 
     async fn release_hold(&self, id: TxnId, _spans: Vec<Span>) -> Result<(), KvError> {

@@ -38,6 +38,8 @@ pub struct View {
     start: Option<Timestamp>,
     /// The snapshot is older than the transaction.
     is_old: bool,
+    /// The client has chosen `at`, so it never moves.
+    is_pinned: bool,
     /// The current statement also reads the rows that it will write without locks.
     leaves_locks: bool,
     read_set: SpanSet,
@@ -64,6 +66,21 @@ impl View {
     /// Like [`View::new`], but the first snapshot may be as old as `start`. Only [`Reads::Proved`] uses `start`.
     pub fn starting_at(mode: Reads, start: Option<Timestamp>) -> Self {
         View { start: start.filter(|_| mode == Reads::Proved), ..View::new(mode) }
+    }
+
+    /// See [`ReadWriteOptions::pinned`](crate::ReadWriteOptions::pinned).
+    #[must_use]
+    pub fn pinned_to(self, at: Option<Timestamp>) -> Self {
+        if at.is_none() {
+            return self;
+        }
+        assert_eq!(self.mode, Reads::Snapshot, "only snapshot isolation keeps a snapshot whatever happens");
+        View { at, is_pinned: true, is_fresh: false, ..self }
+    }
+
+    /// True if the snapshot never moves.
+    pub fn is_pinned(&self) -> bool {
+        self.is_pinned
     }
 
     /// Starts a statement. Drops the snapshot unless earlier reads depend on it.
@@ -160,7 +177,7 @@ impl View {
 
     /// Makes the next read take a snapshot of the present. Returns `false` if earlier reads must be compared first.
     pub fn drop_snapshot(&mut self) -> bool {
-        let is_free = self.binding_reads().is_empty();
+        let is_free = self.binding_reads().is_empty() && !self.is_pinned;
         if is_free {
             (self.at, self.start) = (None, None);
         }
@@ -223,7 +240,8 @@ impl View {
     /// snapshot or the read set changed during the comparison.
     #[must_use]
     pub fn advance_snapshot(&mut self, from: Timestamp, to: Timestamp, compared: &SpanSet) -> bool {
-        let is_all = self.at == Some(from) && self.binding_reads().iter().eq(compared.iter());
+        let is_all =
+            !self.is_pinned && self.at == Some(from) && self.binding_reads().iter().eq(compared.iter());
         if is_all {
             self.at = Some(to);
             self.is_old = false;

@@ -176,6 +176,9 @@ impl Txn {
 
     /// Advances the snapshot to the present. Returns `false` if a row in the read set has changed.
     pub(crate) async fn advance_snapshot(&self) -> Result<bool, KvError> {
+        if self.live().state.lock().view.is_pinned() {
+            return Ok(false);
+        }
         loop {
             let latest = self.core().now()?.latest();
             let Some((from, read_set, to)) = self.live().state.lock().view.to_compare(latest) else {

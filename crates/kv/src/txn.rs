@@ -164,7 +164,7 @@ impl Txn {
             buffer: WriteBuffer::new(),
             touched: SmallVec::new(),
             bounds: Bounds::NONE,
-            view: View::starting_at(voting.mode_of(options.reads), options.old),
+            view: View::starting_at(voting.mode_of(options.reads), options.old).pinned_to(options.pinned),
             sent: None,
             load: Load::default(),
             late: Default::default(),

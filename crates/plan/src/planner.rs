@@ -59,6 +59,10 @@ fn plan(ctx: &PlanContext<'_>, statement: &ParsedStatement) -> Result<PlannedSta
         Some(a) => Some(a.resolve(ctx.eval)?),
         None => None,
     };
+    if let Some(command) = statement.template_mark() {
+        let planned = plan_command(ctx, statement, &command, as_of)?;
+        return Ok(PlannedStatement { tag: CommandTag::Plain("UPDATE 1"), ..planned });
+    }
     let planned = match &*statement.syntax {
         Syntax::Command(Command::Declare { name, options, query }) => {
             declare(ctx, name, *options, query, as_of)?

@@ -255,6 +255,8 @@ pub struct TransactionModes {
     pub deferrable: Option<bool>,
     /// `AS OF SYSTEM TIME`
     pub as_of: Option<AsOf>,
+    /// `as_of` comes from `SET TRANSACTION SNAPSHOT`.
+    pub is_imported: bool,
     /// They follow `START TRANSACTION`, not `BEGIN`.
     pub is_start: bool,
 }

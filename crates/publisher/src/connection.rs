@@ -287,6 +287,31 @@ impl Connection {
         Ok(rows)
     }
 
+    /// Runs statements, and passes their rows to `on_row`. Returns the last command tag, or `None` as soon as `on_row`
+    /// returns `false`. The connection is of no use after that.
+    ///
+    /// # Errors
+    /// One fails, or begins a COPY.
+    pub async fn execute(
+        &mut self,
+        sql: &str,
+        mut on_row: impl FnMut(Texts) -> bool,
+    ) -> Result<Option<String>> {
+        self.ask(sql).await?;
+        let (mut last, mut is_stopped) = (String::new(), false);
+        let done = self
+            .finish(|tag, body| {
+                match tag {
+                    b'D' => is_stopped = !on_row(texts(body)?),
+                    b'C' => last = String::from_utf8_lossy(&body).trim_end_matches('\0').to_owned(),
+                    _ => {}
+                }
+                if is_stopped || matches!(tag, b'G' | b'H' | b'W') { Err(unexpected(tag)) } else { Ok(()) }
+            })
+            .await;
+        if is_stopped { Ok(None) } else { done.map(|()| Some(last)) }
+    }
+
     /// Begins `COPY ... TO STDOUT`; the rows are those of [`Connection::copied`].
     ///
     /// # Errors

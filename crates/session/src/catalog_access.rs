@@ -350,6 +350,9 @@ impl Session {
         if parsed.has_past_queries() {
             Box::pin(self.load_moments(parsed)).await?;
         }
+        if self.transaction.as_ref().is_some_and(|t| t.modes.may_begin_writing || t.modes.pinned.is_some()) {
+            Box::pin(crate::imported::before_statement(self, parsed)).await?;
+        }
         let begun = self.transaction.as_ref().filter(|t| t.kv.is_some() && !t.kv_is_spent);
         if let (Some(t), Some(past)) = (begun, &self.past.current) {
             // The first statement has fixed the timestamp of the whole transaction.
@@ -414,7 +417,7 @@ impl Session {
         })
     }
 
-    async fn catalog_at(&mut self, at: Timestamp) -> Result<Arc<CatalogSnapshot>, SqlError> {
+    pub(crate) async fn catalog_at(&mut self, at: Timestamp) -> Result<Arc<CatalogSnapshot>, SqlError> {
         self.cancel.guard(self.shared.catalog.at(at)).await?.map_err(|e| e.into_sql(sql_error))
     }
 

@@ -324,7 +324,8 @@ impl Session {
     }
 
     /// AND CHAIN: begins a block with the modes of the previous one.
-    fn chain(&mut self, modes: Modes) {
+    fn chain(&mut self, mut modes: Modes) {
+        modes.pinned = None;
         self.begin(true);
         let t = self.transaction.as_mut().expect("just begun");
         t.beginning.modes = modes.clone();

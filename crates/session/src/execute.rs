@@ -170,6 +170,7 @@ impl Session {
     pub(crate) fn restart_statement(&self, error: &SqlError, drawn_before: usize) -> bool {
         self.transaction
             .as_ref()
+            .filter(|_| !self.view.has_outside_effects.load(std::sync::atomic::Ordering::Relaxed))
             .is_some_and(|t| t.restart_statement(error, drawn_before, &self.locks, &self.sequences))
     }
 
@@ -253,8 +254,8 @@ impl Session {
                 t.calls.params = params;
             }
             self.adopt_read_only();
-            if crate::schedules::extension::is_concerned(self, ddl) {
-                return crate::schedules::extension::change(self, ddl, plan, sink).await.map(|()| Flow::Done);
+            if crate::extensions::is_concerned(self, ddl) {
+                return crate::extensions::change(self, ddl, plan, sink).await.map(|()| Flow::Done);
             }
             Box::pin(self.run_ddl_with_triggers(ddl, plan, sink)).await?;
             return Ok(Flow::Done);

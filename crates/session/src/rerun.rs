@@ -138,7 +138,8 @@ impl Driver for Rerun<'_> {
     fn txn(&mut self) -> Option<(&mut Txn, RetryContext<'_>)> {
         let session = &mut *self.session;
         let context = RetryContext {
-            is_enabled: session.settings.lock().effective().transparent_retries,
+            is_enabled: session.settings.lock().effective().transparent_retries
+                && !session.view.has_outside_effects.load(std::sync::atomic::Ordering::Relaxed),
             weakest_isolation: session.shared.server.cluster.weakest_isolation(),
             plan: self.work.plan(),
             counters: &session.shared.retries,

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
@@ -11,7 +11,11 @@ use meridian_catalog::{
     VirtualTable,
 };
 use meridian_datum::{ArrayValue, DataType, Datum, PostgresVersion, SqlError};
-use meridian_exec::{CancelHandle, Owner, Rows, RunProfile, SequenceCall, SessionView, sql_error};
+use meridian_exec::routine::{LinkAnswer, LinkRequest};
+use meridian_exec::{
+    CancelHandle, MemoryAccount, Owner, Rows, RunProfile, SequenceCall, SessionView, SlotRead, Statement,
+    sql_error,
+};
 use meridian_introspection::{AdvisoryAction, AdvisoryCall, CursorPlace};
 use meridian_keys::{AdvisoryKey, DescriptorId};
 use meridian_kv_api::{SessionStatus, Signal, Usage, Use};
@@ -40,6 +44,9 @@ pub(crate) struct View {
     temporary_rows: AtomicU64,
     /// Set if the session runs a request of another node's client.
     pub(crate) visit: OnceLock<Arc<crate::sent::Visit>>,
+    links: crate::links::Links,
+    /// The open transaction has consumed changes of a slot, or has used another server. A retry can't undo that.
+    pub(crate) has_outside_effects: AtomicBool,
 }
 
 impl View {
@@ -64,6 +71,8 @@ impl View {
             sequences,
             temporary_rows,
             visit: OnceLock::new(),
+            links: Default::default(),
+            has_outside_effects: AtomicBool::new(false),
         }
     }
 
@@ -442,6 +451,23 @@ impl SessionView for View {
 
     async fn receipt_outcome(&self, receipt: &str) -> Result<&'static str, SqlError> {
         crate::receipts::outcome(receipt, &self.shared).await
+    }
+
+    async fn slot_changes(
+        &self,
+        stmt: &Statement,
+        read: SlotRead,
+    ) -> Result<Vec<meridian_stream::StreamMessage>, SqlError> {
+        self.stay()?;
+        let reader = crate::replication::slot_reader(&self.shared, &self.info.lock());
+        self.has_outside_effects.fetch_or(read.consumes, Ordering::Relaxed);
+        crate::replication::read_slot(&self.shared, stmt, reader, read).await
+    }
+
+    async fn link(&self, request: LinkRequest, memory: &MemoryAccount) -> Result<LinkAnswer, SqlError> {
+        self.stay()?;
+        self.has_outside_effects.store(true, Ordering::Relaxed);
+        self.links.serve(request, memory).await
     }
 
     async fn queue_usage(&self) -> Result<f64, SqlError> {

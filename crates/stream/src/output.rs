@@ -18,6 +18,19 @@ pub struct StreamMessage {
     pub body: Vec<u8>,
 }
 
+impl StreamMessage {
+    /// The transaction's number, if this is a Begin.
+    pub fn begins(&self) -> Option<u32> {
+        let number = self.body.last_chunk().filter(|_| self.body[0] == b'B');
+        number.map(|bytes| u32::from_be_bytes(*bytes))
+    }
+
+    /// `true` for a Commit.
+    pub fn is_commit(&self) -> bool {
+        self.body.first() == Some(&b'C')
+    }
+}
+
 /// Adds Begin, Type and Relation to changes where the protocol needs them. A transaction without changes is not sent.
 ///
 /// Invariant: the changes between two calls of [`Output::commit`] have one timestamp.

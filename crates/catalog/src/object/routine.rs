@@ -107,6 +107,8 @@ pub enum Language {
     Sql = 1,
     /// `plpgsql`
     PlPgSql = 2,
+    /// `c`, for a [built-in symbol](crate::Symbol).
+    C = 3,
 }
 
 /// `pg_proc.provolatile`
@@ -178,6 +180,7 @@ impl Language {
         match self {
             Language::Sql => "sql",
             Language::PlPgSql => "plpgsql",
+            Language::C => "c",
         }
     }
 }
@@ -408,6 +411,7 @@ impl RoutineRecord {
         let language = match self.language {
             1 => Language::Sql,
             2 => Language::PlPgSql,
+            3 => Language::C,
             other => return Err(unknown("language", other)),
         };
         let volatility = match self.volatility {

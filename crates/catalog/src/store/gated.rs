@@ -156,3 +156,21 @@ fn in_notes(notes: &Notes) -> Option<&'static str> {
         | Hint::Parameters => None,
     })
 }
+
+/// Refuses the routines, event triggers and extensions that nodes of release 0.3 can't read or run.
+pub(super) fn refuse_later_routines(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    const LATER: [&str; 4] = ["adminpack", "dblink", "moddatetime", "tablefunc"];
+    let feature = |change: &CatalogChange| match change.descriptor()?.1? {
+        Descriptor::Object(Object::Routine(routine)) => routine.symbol().map(|_| "a function in LANGUAGE C"),
+        Descriptor::Object(Object::EventTrigger(trigger)) => {
+            let is_later =
+                trigger.event == crate::DdlEvent::Login || trigger.tags.iter().any(|tag| tag == "REINDEX");
+            is_later.then_some("an event trigger for a login or for REINDEX")
+        }
+        Descriptor::Database(database) => {
+            LATER.iter().any(|name| database.notes.extensions.contains_key(*name)).then_some("this extension")
+        }
+        _ => None,
+    };
+    changes.iter().find_map(feature).map_or(Ok(()), |feature| Err(CatalogError::Gated { feature }))
+}

@@ -450,6 +450,7 @@ impl CatalogStore {
             gated_rights::refuse_newer_rights(&changes)?;
             gated_tables::refuse_later_tables(&changes)?;
             gated_values::refuse_newer_values(&changes)?;
+            gated::refuse_later_routines(&changes)?;
         }
         if stored.cluster < meridian_types::Gate::Regions4.version() {
             gated::refuse_regional_layout(&changes)?;

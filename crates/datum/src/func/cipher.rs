@@ -149,17 +149,17 @@ fn salt(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {
     Ok(Datum::from(out))
 }
 
-const BLOCK: usize = 16;
+pub(super) const BLOCK: usize = 16;
 
 /// AES with a key of any length: zeros fill it up, and what is beyond the longest one does not count.
-enum Aes {
+pub(super) enum Aes {
     Short(Aes128),
     Middle(Aes192),
     Long(Aes256),
 }
 
 impl Aes {
-    fn new(key: &[u8]) -> Aes {
+    pub(super) fn new(key: &[u8]) -> Aes {
         let mut padded = [0; 32];
         let key = &key[..key.len().min(padded.len())];
         padded[..key.len()].copy_from_slice(key);
@@ -171,7 +171,7 @@ impl Aes {
         }
     }
 
-    fn encrypt(&self, block: [u8; BLOCK]) -> [u8; BLOCK] {
+    pub(super) fn encrypt(&self, block: [u8; BLOCK]) -> [u8; BLOCK] {
         let mut block = Array::from(block);
         match self {
             Aes::Short(key) => key.encrypt_block(&mut block),
@@ -231,7 +231,7 @@ fn vector(a: Option<&Datum>) -> [u8; BLOCK] {
     std::array::from_fn(|i| given.get(i).copied().unwrap_or(0))
 }
 
-fn failed(message: &'static str) -> SqlError {
+pub(super) fn failed(message: &'static str) -> SqlError {
     SqlError::new(SqlState::EXTERNAL_ROUTINE_EXCEPTION, message)
 }
 
@@ -279,13 +279,9 @@ fn decrypted(data: &[u8], key: &[u8], start: [u8; BLOCK], mode: &Mode) -> Result
     Ok(Datum::bytea(out))
 }
 
-const fn own(name: &'static str, args: &'static [Ty], result: Ty, eval: ScalarFn) -> FunctionDef {
+pub(super) const fn own(name: &'static str, args: &'static [Ty], result: Ty, eval: ScalarFn) -> FunctionDef {
     def(name, args, result, eval).of(EXTENSION)
 }
-
-const NO_PGP: ScalarFn = |_, _| {
-    Err(SqlError::unsupported("OpenPGP encryption").with_hint("Use encrypt() and decrypt() with 'aes'."))
-};
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("crypt", &[Text, Text], Text, |_, a| crypt(text(&a[0]), text(&a[1])).map(Datum::from)),
@@ -303,10 +299,4 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     own("decrypt_iv", &[Bytea, Bytea, Bytea, Text], Bytea, |_, a| {
         decrypted(bytes(&a[0]), bytes(&a[1]), vector(Some(&a[2])), &Mode::read(text(&a[3]))?)
     }),
-    own("pgp_sym_encrypt", &[Text, Text], Bytea, NO_PGP).volatile(),
-    own("pgp_sym_encrypt", &[Text, Text, Text], Bytea, NO_PGP).volatile(),
-    own("pgp_sym_decrypt", &[Bytea, Text], Text, NO_PGP),
-    own("pgp_sym_decrypt", &[Bytea, Text, Text], Text, NO_PGP),
-    own("pgp_pub_encrypt", &[Text, Bytea], Bytea, NO_PGP).volatile(),
-    own("pgp_pub_decrypt", &[Bytea, Bytea], Text, NO_PGP),
 ];

@@ -34,6 +34,7 @@ mod normal_form;
 mod number_picture;
 mod number_to_char;
 mod numeric;
+mod openpgp;
 mod order;
 mod partition;
 pub mod parts;
@@ -91,6 +92,7 @@ const FUNCTION_TABLES: &[&[FunctionDef]] = &[
     array::FUNCTIONS,
     bytes::FUNCTIONS,
     cipher::FUNCTIONS,
+    openpgp::FUNCTIONS,
     crypto::FUNCTIONS,
     datetime::FUNCTIONS,
     date_part::FUNCTIONS,

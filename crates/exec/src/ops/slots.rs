@@ -11,6 +11,7 @@ use super::cluster::{text, timestamptz};
 use super::standby::refuse_on_standby;
 use crate::context::Statement;
 use crate::kv_error::sql_error;
+use crate::session_view::SlotRead;
 use crate::slots::{Slots, lsn_text};
 
 type Rows = Vec<Vec<Datum>>;
@@ -123,6 +124,45 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
         }
         other => panic!("{other:?} is not about replication slots"),
     }
+}
+
+/// The rows of `pg_logical_slot_peek_binary_changes`, or of its sibling that `consumes` them.
+pub(super) async fn changes(stmt: &Statement, args: &[Datum], consumes: bool) -> Result<Rows> {
+    check_may_replicate(&stmt.authority())?;
+    refuse_on_standby(&*stmt.kv, "logical replication")?;
+    let null =
+        |what: &str| SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{what} must not be null"));
+    let slot = args[0].as_str().ok_or_else(|| null("slot name"))?.to_owned();
+    let texts = args[3].as_array().ok_or_else(|| null("options array"))?.elements();
+    let texts: Option<Vec<String>> = texts.iter().map(|text| text.as_str().map(str::to_owned)).collect();
+    let texts = texts
+        .ok_or_else(|| SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "array must not contain nulls"))?;
+    if !texts.len().is_multiple_of(2) {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "array must have even number of elements",
+        ));
+    }
+    let up_to = if args[1].is_null() { None } else { Some(Lsn(place(stmt, &args[1])?.as_nanos())) };
+    let read = SlotRead {
+        slot,
+        // As in PostgreSQL, zero sets no limit.
+        up_to: up_to.filter(|place| place.0 > 0),
+        count: args[2].as_int().filter(|count| *count != 0).map(|count| count.max(0) as usize),
+        options: texts.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect(),
+        consumes,
+    };
+    let [_, (_, xid), _] = meridian_plan::physical::SetFunction::change_columns();
+    let (mut rows, mut transaction) = (Vec::new(), 0);
+    for message in stmt.session.slot_changes(stmt, read).await? {
+        transaction = message.begins().unwrap_or(transaction);
+        let (place, number) = (lsn(stmt, Timestamp::from_nanos(message.place.0))?, transaction.to_string());
+        if message.is_commit() {
+            transaction = 0;
+        }
+        rows.push(vec![place, parse_text(&stmt.eval, &number, &xid)?, Datum::bytea(message.body)]);
+    }
+    Ok(rows)
 }
 
 /// The rows of `pg_replication_slots`.

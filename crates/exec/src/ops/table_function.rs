@@ -231,6 +231,9 @@ impl<'a> TableFunctionOp<'a> {
                 return Ok(Rows::Moment(Box::new(MomentRows::start(self.ctx.stmt, query, args)?)));
             }
             SetFunction::DdlReport(report) => crate::ddl_event::rows(self.ctx.stmt, *report)?,
+            SetFunction::SlotChanges { consumes } => {
+                Box::pin(super::slots::changes(self.ctx.stmt, args, *consumes)).await?
+            }
             SetFunction::Counter(id) => vec![sequences::row(self.ctx.stmt, *id).await?],
             SetFunction::Given(columns) => {
                 // A record is a row of its own.

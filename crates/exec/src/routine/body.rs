@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use meridian_catalog::{CatalogSnapshot, Language, RoutineDesc};
+use meridian_catalog::{CatalogSnapshot, Language, RoutineDesc, Symbol};
 use meridian_datum::{Result, SqlError};
 use meridian_plan::routine::syntax::{Block, Kept, Sql};
 use meridian_plan::routine::{BodyRules, parse_body};
@@ -29,6 +29,8 @@ pub(super) struct Body {
 pub(super) enum Code {
     Sql(Vec<Sql>),
     Block(Block),
+    /// A function of a library, and the plans of the queries that it is given.
+    Library(Symbol, Kept),
 }
 
 impl Body {
@@ -52,6 +54,11 @@ impl Body {
         let source = rules.code(desc)?;
         let code = match desc.language {
             Language::PlPgSql => Code::Block(parse_body(&source)?),
+            Language::C => {
+                let (symbol, _) =
+                    desc.symbol().ok_or_else(|| SqlError::internal("a function's symbol is unknown"))?;
+                Code::Library(symbol, Kept::default())
+            }
             Language::Sql => {
                 let statements = meridian_plan::parse(&source).map_err(SqlError::without_position)?;
                 Code::Sql(

@@ -151,6 +151,22 @@ impl SessionView for AsOwner {
         self.session.is_read_only()
     }
 
+    async fn slot_changes(
+        &self,
+        stmt: &crate::Statement,
+        read: crate::SlotRead,
+    ) -> Result<Vec<meridian_stream::StreamMessage>> {
+        self.session.slot_changes(stmt, read).await
+    }
+
+    async fn link(
+        &self,
+        request: super::LinkRequest,
+        memory: &crate::MemoryAccount,
+    ) -> Result<super::LinkAnswer> {
+        self.session.link(request, memory).await
+    }
+
     fn transaction_bytes_max(&self) -> usize {
         self.session.transaction_bytes_max()
     }

@@ -20,6 +20,7 @@ mod errors;
 mod feed;
 mod in_place;
 mod integers;
+mod library;
 mod loops;
 mod meter;
 mod parts;
@@ -28,6 +29,7 @@ mod returns;
 mod sql;
 mod stack;
 mod steps;
+mod tablefunc;
 mod trigger;
 mod variables;
 mod visibility;
@@ -56,6 +58,7 @@ pub(crate) use commands::Enclosing;
 pub use commands::{Command, Commands, Present, Request, SchemaBefore, Served, SessionMark};
 pub use cursors::{Cursor, Cursors, only_forward};
 pub use feed::Rest;
+pub use library::{LinkAnswer, LinkRequest};
 pub use plans::Query;
 pub use stack::grown;
 pub use steps::Run;
@@ -203,10 +206,16 @@ pub async fn call(host: &mut dyn Host, routine: &Arc<Routine>, args: Vec<Datum>)
     meridian_datum::tick(256);
     let body = Body::of(&routine.desc, host.statement())?;
     let mut run = Run::new(host, Some(&**routine), &body.casts);
-    run.parameters(args);
     match &body.code {
-        Code::Sql(statements) => Box::pin(run.sql_function(statements)).await,
-        Code::Block(block) => run.function(block).await,
+        Code::Sql(statements) => {
+            run.parameters(args);
+            Box::pin(run.sql_function(statements)).await
+        }
+        Code::Block(block) => {
+            run.parameters(args);
+            run.function(block).await
+        }
+        Code::Library(symbol, plans) => run.library_function(*symbol, plans, &args).await,
     }
 }
 

@@ -33,7 +33,7 @@ impl Run<'_, '_> {
     }
 
     /// Charges rows of the result to the statement's memory.
-    fn hold(&mut self, rows: &[Vec<Datum>]) -> Result<()> {
+    pub(super) fn hold(&mut self, rows: &[Vec<Datum>]) -> Result<()> {
         let memory = self.memory.get_or_insert_with(|| self.host.statement().memory.reservation());
         memory.grow(rows.iter().flatten().map(|d| d.heap_size() + size_of::<Datum>()).sum())
     }

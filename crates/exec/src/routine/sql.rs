@@ -8,7 +8,7 @@ use meridian_datum::{
     CastContext, DataType, Datum, Result, SqlError, SqlState, can_cast, cast, natural_type, parse_text,
     to_text,
 };
-use meridian_plan::routine::syntax::{Source, Sql};
+use meridian_plan::routine::syntax::{Kept, Source, Sql};
 use meridian_plan::routine::{KEY_COLUMN, Routine, Variable, VariableRow, Variables};
 use meridian_plan::{CommandTag, PlannedStatement};
 
@@ -130,8 +130,7 @@ impl<'h, 'b> Run<'h, 'b> {
             let message = "query string argument of EXECUTE is null";
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
-        self.refresh();
-        let command: Arc<str> = self.profile.body_rules.conforming(&self.text_of(&command, &ty))?.into();
+        let command = self.text_of(&command, &ty);
         let (mut types, mut values) = (Vec::new(), Vec::new());
         for sql in using {
             let (value, ty) = self.value(sql).await?;
@@ -139,8 +138,22 @@ impl<'h, 'b> Run<'h, 'b> {
             values.push(value);
         }
         self.using = values.iter().cloned().zip(types.iter().cloned()).collect();
+        self.run_text(&command, &text.kept, types, values, wanted).await
+    }
+
+    /// Runs the statements of a text. `kept` holds the plans of earlier ones.
+    pub(super) async fn run_text(
+        &mut self,
+        command: &str,
+        kept: &Kept,
+        mut types: Vec<DataType>,
+        mut values: Vec<Datum>,
+        wanted: Wanted,
+    ) -> Result<Rows> {
+        self.refresh();
+        let command: Arc<str> = self.profile.body_rules.conforming(command)?.into();
         let variables = self.transition_tables(&mut types, &mut values);
-        if let Some(known) = self.known_command(&text.kept, &command, &variables, &types) {
+        if let Some(known) = self.known_command(kept, &command, &variables, &types) {
             return self.run(&known.query, values, wanted).await;
         }
         let statements = meridian_plan::parse(&command).map_err(SqlError::without_position)?;
@@ -155,7 +168,7 @@ impl<'h, 'b> Run<'h, 'b> {
             let mut query = self.plan_query(&command, statement, &variables, &types)?;
             query.is_dynamic = true;
             if is_alone {
-                let known = self.keep_command(&text.kept, query, variables, types);
+                let known = self.keep_command(kept, query, variables, types);
                 return self.run(&known.query, values, wanted).await;
             }
             last = Some(self.run(&query, values.clone(), Wanted::All).await?);

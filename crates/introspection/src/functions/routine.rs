@@ -138,7 +138,8 @@ fn definition(r: &RoutineDesc, scope: Scope<'_>) -> String {
         out.push_str(&format!(" SET {name} TO {}\n", quoted(value)));
     }
     let quote = dollars(r);
-    out + &sql_body(r, scope).unwrap_or_else(|| format!("AS {quote}{}{quote}", r.body)) + "\n"
+    let library = r.symbol().map(|(_, library)| format!("'$libdir/{library}', ")).unwrap_or_default();
+    out + &sql_body(r, scope).unwrap_or_else(|| format!("AS {library}{quote}{}{quote}", r.body)) + "\n"
 }
 
 /// A body that is stored by number, under the names of the moment.

@@ -160,6 +160,10 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 .into_iter()
                 .for_each(|(class, own)| belongs_to(id, class, own.0));
         }
+        for own in ctx.scope.snapshot.library_members(ctx.scope.session.database(), extension.name) {
+            let is_type = matches!(ctx.scope.snapshot.object(own), Some(meridian_catalog::Object::Type(_)));
+            belongs_to(id, if is_type { TYPE } else { super::descriptions::PROC }, own.0);
+        }
         types_of(extension).for_each(|ty| belongs_to(id, TYPE, ty.oid()));
         procs::of_extension(Some(extension.object))
             .for_each(|p| belongs_to(id, super::descriptions::PROC, p.oid));

@@ -57,7 +57,7 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         table,
         "oid proname pronamespace proowner prolang procost prorows provariadic prokind prosecdef proleakproof \
          proisstrict proretset provolatile proparallel pronargs pronargdefaults prorettype proargtypes \
-         proallargtypes proargmodes proargnames proargdefaults prosrc prosqlbody proconfig",
+         proallargtypes proargmodes proargnames proargdefaults prosrc probin prosqlbody proconfig",
     );
     let array = |ty: DataType, all: Vec<Datum>| Datum::Array(std::sync::Arc::new(ArrayValue::new(ty, all)));
     for object in ctx.objects() {
@@ -89,6 +89,7 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 _ if r.aggregate.is_some() => INTERNAL,
                 Language::Sql => SQL,
                 Language::PlPgSql => PL_PG_SQL,
+                Language::C => 13,
             }),
             Datum::Float4(cost),
             Datum::Float4(count.unwrap_or(if r.returns_set { 1000.0 } else { 0.0 })),
@@ -124,6 +125,7 @@ pub(super) fn of_users(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             },
             if defaults.is_empty() { Datum::Null } else { text(defaults.join(", ")) },
             text(if r.aggregate.is_some() { "aggregate_dummy" } else { r.source() }),
+            r.symbol().map_or(Datum::Null, |(_, library)| text(format!("$libdir/{library}"))),
             crate::functions::routine::sql_body(r, ctx.scope).map_or(Datum::Null, text),
             match r.settings.is_empty() {
                 true => Datum::Null,

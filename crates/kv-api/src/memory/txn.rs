@@ -41,10 +41,10 @@ enum Attempt {
 }
 
 impl MemoryTxn {
-    pub(super) fn new(inner: Arc<Inner>, id: TxnId, reads: Reads) -> Self {
+    pub(super) fn new(inner: Arc<Inner>, id: TxnId, options: crate::ReadWriteOptions) -> Self {
         let local = Local {
             buffer: WriteBuffer::new(),
-            view: View::new(reads),
+            view: View::new(options.reads).pinned_to(options.pinned),
             min_commit: Timestamp::ZERO,
             max_commit: Timestamp::MAX,
             lock_timeout: None,

@@ -21,6 +21,7 @@ use crate::parse::markers::{is_whole_row, whole_row};
 pub(super) fn extension_with(function: &str) -> Option<&'static str> {
     match function {
         "gen_random_uuid" => Some("pgcrypto"),
+        "pg_stat_statements_reset" => Some("pg_stat_statements"),
         other => extension_of(other).or_else(|| super::extension::extension_of_rows(other)).map(|e| e.name),
     }
 }

@@ -22,6 +22,9 @@ fn query_of(desc: &RoutineDesc) -> Option<String> {
     if desc.language == Language::Sql {
         return Some(desc.code().into_owned());
     }
+    if desc.language == Language::C {
+        return None;
+    }
     let block = parse_body(&desc.body).ok().filter(|b| b.declarations.is_empty() && b.handlers.is_empty())?;
     match block.steps.as_slice() {
         [step] => match &step.action {

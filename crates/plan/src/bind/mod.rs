@@ -100,6 +100,7 @@ mod scope;
 mod select;
 mod set_functions;
 mod size;
+mod slot_changes;
 mod special;
 mod stored;
 mod subquery;

@@ -121,6 +121,7 @@ fn compile(ctx: &PlanContext<'_>, routine: &Routine, calls: usize) -> Option<(Pr
     let op = match desc.language {
         Language::Sql => Op::Return(compiler.query(&desc.code(), Some(&routine.result))?),
         Language::PlPgSql => compiler.block(&parse_body(&desc.body).ok()?)?,
+        Language::C => return None,
     };
     let program = Program { variables: compiler.variables.0[0].values.len(), ops: vec![op] };
     Some((program, compiler.depends_on_mark.get()))

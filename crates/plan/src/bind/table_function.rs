@@ -56,6 +56,7 @@ pub(super) fn is_set_returning(name: &str) -> bool {
     ) || is_set_function(name)
         || Report::named(name).is_some()
         || meridian_introspection::is_defined_set(name)
+        || super::slot_changes::is_named(name)
 }
 
 /// `true` for the alias in a view of release 0.3, where a domain over a composite type was one column in FROM.
@@ -559,6 +560,7 @@ impl Binder<'_> {
                     ["message", "detail", "hint", "sql_error_code"].map(|n| (Arc::from(n), DataType::Text));
                 Ok((SetFunction::Given(vec![DataType::Text; 4].into()), vec![call], outputs.to_vec()))
             }
+            _ if super::slot_changes::is_named(name) && args.len() >= 3 => self.slot_changes(name, args, at),
             "pg_sequence_parameters" => {
                 let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
                 let outputs =

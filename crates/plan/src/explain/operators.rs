@@ -424,6 +424,8 @@ fn function_name(f: &SetFunction) -> String {
         SetFunction::Moment(query) if query.moment.timestamp().is_some() => "past".into(),
         SetFunction::Moment(_) => "present".into(),
         SetFunction::DdlReport(report) => report.name().into(),
+        SetFunction::SlotChanges { consumes: true } => "pg_logical_slot_get_binary_changes".into(),
+        SetFunction::SlotChanges { consumes: false } => "pg_logical_slot_peek_binary_changes".into(),
         SetFunction::Counter(_) => "sequence".into(),
         SetFunction::Given(_) => "given rows".into(),
         SetFunction::BrokenStatements => "broken_statements".into(),

@@ -409,7 +409,8 @@ fn set(c: &mut Cursor<'_>) -> Result<SessionStatement> {
                 let message = format!("invalid snapshot identifier: \"{name}\"");
                 SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
             })?;
-            let modes = TransactionModes { as_of: Some(moment), ..TransactionModes::default() };
+            let modes =
+                TransactionModes { as_of: Some(moment), is_imported: true, ..TransactionModes::default() };
             return Ok(SessionStatement::SetTransaction(modes));
         }
         return Ok(SessionStatement::SetTransaction(modes(c)?));

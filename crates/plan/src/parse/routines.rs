@@ -60,6 +60,8 @@ pub(crate) struct CreateRoutine {
     pub(crate) returns: Option<(ResultType, bool)>,
     pub(crate) language: Option<String>,
     pub(crate) body: Option<String>,
+    /// `AS 'library', 'symbol'`, where the symbol is the body.
+    pub(crate) library: Option<String>,
     /// The body was written without quotes.
     pub(crate) is_atomic: bool,
     /// The body is `RETURN value`.
@@ -256,6 +258,7 @@ fn create(c: &mut Cursor<'_>, is_procedure: bool, or_replace: bool) -> Result<Cr
         returns: None,
         language: None,
         body: None,
+        library: None,
         is_atomic: false,
         is_return: false,
         options: RoutineOptions::default(),
@@ -286,8 +289,8 @@ fn create(c: &mut Cursor<'_>, is_procedure: bool, or_replace: bool) -> Result<Cr
             routine.language = Some(language_name(c)?);
         } else if c.word("AS") {
             routine.body = Some(text(c)?);
-            if c.peek() == Some(&Token::Comma) {
-                return Err(SqlError::unsupported("functions in libraries").with_position(position));
+            if c.token(&Token::Comma) {
+                routine.library = routine.body.replace(text(c)?);
             }
         } else if c.peek().is_some_and(|t| is_word(t, "RETURN") || is_word(t, "BEGIN")) {
             if routine.body.is_some() {

@@ -1,5 +1,9 @@
 //! Properties of a statement that the session needs before planning, derived from its syntax alone.
 
+use sqlparser::ast::{Query, SetExpr, Statement};
+use sqlparser::tokenizer::Token;
+
+use super::cursor::Cursor;
 use super::ddl::{DdlStatement, DropKind, TableBody};
 use super::{Command, ParsedStatement, PartitionAction, Rebuilt, RoutineSyntax, Syntax};
 use crate::session::{Discard, SessionStatement};
@@ -82,6 +86,48 @@ impl ParsedStatement {
                     | Command::Refused(_)
             ),
         }
+    }
+
+    /// `true` if the statement may write, as far as its syntax tells.
+    pub fn may_write(&self) -> bool {
+        match &*self.syntax {
+            Syntax::Ast(Statement::Query(query)) => {
+                let writes = |query: &Query| {
+                    use SetExpr::{Delete, Insert, Merge, Update};
+                    matches!(*query.body, Insert(_) | Update(_) | Delete(_) | Merge(_))
+                };
+                let mut ctes = query.with.iter().flat_map(|with| &with.cte_tables);
+                writes(query) || !query.locks.is_empty() || ctes.any(|cte| writes(&cte.query))
+            }
+            Syntax::Ast(_) | Syntax::Ddl(_) => true,
+            Syntax::Explain { .. } => false,
+            Syntax::Command(Command::Copy(copy)) => copy.from,
+            Syntax::Command(Command::Routine(_) | Command::CreateMaterialized(_)) => true,
+            Syntax::Command(Command::Lock { .. } | Command::SetConstraints { .. } | Command::Refused(_)) => {
+                false
+            }
+            Syntax::Command(_) => self.is_planned_late(),
+        }
+    }
+
+    /// The ALTER DATABASE that means the same as `UPDATE pg_database SET datistemplate = value WHERE datname = 'name'`.
+    /// pg_dumpall writes that before it drops a template. It is the only write of a catalog that is accepted.
+    pub(crate) fn template_mark(&self) -> Option<Command> {
+        if !matches!(&*self.syntax, Syntax::Ast(Statement::Update(_))) || !self.text.contains("datistemplate")
+        {
+            return None;
+        }
+        let tokens = super::lexer::tokens(&self.text).ok()?;
+        let mut c = Cursor::new(&tokens, &self.text);
+        c.expect_word("UPDATE").ok()?;
+        let table = c.dotted().ok()?.join(".");
+        let is_it = matches!(&*table, "pg_database" | "pg_catalog.pg_database")
+            && c.words(&["SET", "DATISTEMPLATE"])
+            && c.token(&Token::Eq);
+        let value = c.one_of(&["TRUE", "FALSE"]).filter(|_| is_it)?.to_ascii_lowercase();
+        (c.words(&["WHERE", "DATNAME"]) && c.token(&Token::Eq)).then_some(())?;
+        let database = super::types::string(&mut c).ok().filter(|_| c.at_end())?;
+        Some(Command::Defined(Box::new(super::DefinedSyntax::MarkTemplate { database, value: Some(value) })))
     }
 
     /// `true` for a schema change with `AT TIMESTAMP`.

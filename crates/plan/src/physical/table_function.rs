@@ -52,6 +52,11 @@ pub enum SetFunction {
     Moment(Box<MomentQuery>),
     /// An event trigger's report of its schema change.
     DdlReport(crate::ddl::events::Report),
+    /// `pg_logical_slot_peek_binary_changes(slot, lsn, count, options)`; with `consumes`, its sibling `get`.
+    SlotChanges {
+        /// The slot moves past the changes.
+        consumes: bool,
+    },
     /// What a query of a sequence yields.
     Counter(ObjectId),
     /// The rows of an array, which have columns of these types. With `true` as a second argument they are untyped
@@ -81,6 +86,12 @@ pub(crate) const ACCESS_COLUMNS: [(&str, DataType); 4] = [
 ];
 
 impl SetFunction {
+    /// The columns of [`SetFunction::SlotChanges`].
+    pub fn change_columns() -> [(&'static str, DataType); 3] {
+        let named = |name| DataType::from_name(name).expect("a built-in type");
+        [("lsn", named("pg_lsn")), ("xid", named("xid")), ("data", DataType::Bytea)]
+    }
+
     /// The columns of `meridian.broken_statements`.
     pub(crate) const BROKEN_COLUMNS: [(&'static str, DataType); 5] = [
         ("statement", DataType::Text),
@@ -139,6 +150,7 @@ impl SetFunction {
                 .collect(),
             SetFunction::Moment(query) => query.plan().types.to_vec(),
             SetFunction::DdlReport(report) => report.columns().into_iter().map(|(_, ty)| ty).collect(),
+            SetFunction::SlotChanges { .. } => Self::change_columns().map(|(_, ty)| ty).to_vec(),
             SetFunction::Counter(_) => SEQUENCE_COLUMNS.map(|(_, ty)| ty).to_vec(),
             SetFunction::Given(types) => types.to_vec(),
             SetFunction::AccessItems => ACCESS_COLUMNS.map(|(_, ty)| ty).to_vec(),

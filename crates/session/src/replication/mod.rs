@@ -10,6 +10,7 @@
 //! session, and nothing is kept for it.
 
 mod command;
+mod functions;
 mod keeper;
 mod upkeep;
 
@@ -19,9 +20,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    Authority, Slot, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
+    Authority, DatabaseId, Slot, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };
-use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
+use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::{ChangeStream, Slots, Wanted, lsn_text, sql_error};
 use meridian_plan::planned::AsOf;
 use meridian_plan::session::{Isolation, TransactionModes};
@@ -29,10 +30,12 @@ use meridian_stream::{Encoder, Lsn, Reply, StreamMessage, keepalive, parse_reply
 use meridian_types::Timestamp;
 
 use crate::api::{CommandTag, Field, Flow, Format, ResultSink, RowDescription};
+use crate::factory::{SessionInfo, Shared};
 use crate::session::Session;
 use crate::settings::list;
 use crate::txn::modes::isolation_of;
 use command::{Command, Snapshot, is_on, two_phase};
+pub(crate) use functions::read_slot;
 use keeper::SlotKeeper;
 
 /// How long a stream rests that has told everything, at least.
@@ -152,6 +155,34 @@ impl PluginOptions {
     }
 }
 
+/// A session as slots know it.
+pub(crate) fn slot_reader(shared: &Shared, info: &SessionInfo) -> SlotReader {
+    let start = Timestamp::from_nanos(info.started.unsigned_abs());
+    SlotReader { node: shared.cluster.local_node(), pid: info.pid, start }
+}
+
+impl PluginOptions {
+    /// The changes of a database after a moment, in the formats of `context`.
+    fn stream(
+        &self,
+        shared: &Shared,
+        (database, regions): (DatabaseId, bool),
+        after: Timestamp,
+        mut context: EvalContext,
+    ) -> ChangeStream {
+        context.clock = None;
+        let encoder = Encoder { is_binary: self.is_binary, context };
+        let wanted = Wanted {
+            database,
+            publications: self.publications.clone(),
+            messages: self.messages,
+            regions,
+            has_near_places: shared.server.cluster.has(meridian_types::Gate::Jobs4),
+        };
+        ChangeStream::new(shared.kv.clone(), shared.catalog.clone(), wanted, after, encoder)
+    }
+}
+
 impl Session {
     /// Carries out a text that is a command of replication; `None` where it is SQL.
     pub(crate) fn run_replication<'a>(
@@ -199,9 +230,7 @@ impl Session {
 
     /// The session as slots know it.
     fn slot_reader(&self) -> SlotReader {
-        let info = self.info.lock();
-        let start = Timestamp::from_nanos(info.started.unsigned_abs());
-        SlotReader { node: self.shared.cluster.local_node(), pid: info.pid, start }
+        slot_reader(&self.shared, &self.info.lock())
     }
 
     /// Refuses a role that may not follow changes.
@@ -382,18 +411,8 @@ impl Session {
         };
         // A subscriber may have more than it had confirmed. It never has less.
         let after = from.seen().max(slot.confirmed);
-        let mut context = self.eval_context();
-        context.clock = None;
-        let encoder = Encoder { is_binary: options.is_binary, context };
-        let wanted = Wanted {
-            database,
-            publications: options.publications.clone(),
-            messages: options.messages,
-            regions: meridian_introspection::shows_regions(&*self.view),
-            has_near_places: self.shared.server.cluster.has(meridian_types::Gate::Jobs4),
-        };
-        let changes =
-            ChangeStream::new(self.shared.kv.clone(), self.shared.catalog.clone(), wanted, after, encoder);
+        let regions = meridian_introspection::shows_regions(&*self.view);
+        let changes = options.stream(&self.shared, (database, regions), after, self.eval_context());
         let reading = Reading {
             changes,
             slot: keeper,

@@ -5,7 +5,6 @@
 
 mod cron;
 mod expiry;
-pub(crate) mod extension;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -105,6 +105,8 @@ pub(crate) enum Lost {
     TooLong,
     /// The block is read-only, and a snapshot never conflicts.
     Snapshot,
+    /// It writes under an imported snapshot.
+    Imported,
     /// A schema change has begun that a rollback does not stop.
     SchemaChange,
     /// A statement has changed the cluster, which a rollback does not undo.
@@ -129,6 +131,9 @@ impl Lost {
             Lost::NoBlock => "It is no transaction block.",
             Lost::Off => "Transparent retries are off.",
             Lost::TooLong => "It is too long to be run again unnoticed (transparent_retry_limit).",
+            Lost::Imported => {
+                "It has imported its snapshot, so a second attempt would meet the same conflict."
+            }
             Lost::Snapshot => "It is read-only and therefore not run again unnoticed.",
             Lost::SchemaChange => {
                 "It has begun a schema change of its own and is therefore not run again unnoticed."

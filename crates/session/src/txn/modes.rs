@@ -19,6 +19,10 @@ pub(crate) struct Modes {
     requested: Option<Isolation>,
     pub(crate) deferrable: bool,
     pub(crate) as_of: Option<AsOf>,
+    /// `as_of` is an imported snapshot, and only that makes the transaction read-only.
+    pub(crate) may_begin_writing: bool,
+    /// The imported snapshot, once the transaction has begun to [write](crate::imported).
+    pub(crate) pinned: Option<meridian_types::Timestamp>,
 }
 
 pub(crate) fn isolation_name(level: Isolation) -> &'static str {
@@ -50,6 +54,8 @@ impl Modes {
             isolation,
             deferrable: effective.default_deferrable,
             as_of: None,
+            may_begin_writing: false,
+            pinned: None,
         }
     }
 
@@ -62,6 +68,7 @@ impl Modes {
     pub(crate) fn apply(&mut self, requested: &TransactionModes) {
         if let Some(v) = requested.read_only {
             self.read_only = v;
+            self.may_begin_writing &= !v;
         }
         if let Some(v) = requested.isolation {
             self.isolation = isolation_name(v).into();
@@ -71,6 +78,7 @@ impl Modes {
             self.deferrable = v;
         }
         if requested.as_of.is_some() {
+            self.may_begin_writing = requested.is_imported && (self.may_begin_writing || !self.read_only);
             self.as_of = requested.as_of;
             self.read_only = true;
         }

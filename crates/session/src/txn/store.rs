@@ -66,7 +66,7 @@ impl Txn {
         past: Option<Timestamp>,
         floors: Floors,
     ) -> Result<Arc<dyn KvTxn>, SqlError> {
-        if past.is_none()
+        if past.or(self.modes.pinned).is_none()
             && let Some(kv) = self.begin_at_base(effective)
         {
             return Ok(kv);
@@ -74,6 +74,7 @@ impl Txn {
         let staleness = effective.staleness;
         let as_of = planned.as_of.or(self.modes.as_of);
         let stays_read_only = self.modes.read_only && self.savepoints.iter().all(|mark| mark.read_only);
+        let stays_read_only = stays_read_only && self.modes.pinned.is_none();
         let only_reads = as_of.is_some() || stays_read_only || (planned.is_read_only && !self.may_write());
         let kv = if only_reads {
             let bound = match past.or(self.frontier()) {
@@ -99,6 +100,7 @@ impl Txn {
             kv
         } else {
             self.reads = match self.modes.reads(cluster.weakest_isolation()) {
+                _ if self.modes.pinned.is_some() => Reads::Snapshot,
                 // A retry takes read locks, so it cannot fail validation again.
                 Reads::Proved if self.retries > 0 => Reads::Locked,
                 Reads::Snapshot | Reads::Statement if self.retries > WEAK_ATTEMPTS_MAX => Reads::Locked,
@@ -120,6 +122,7 @@ impl Txn {
                 retry_of: self.retry_of,
                 reads: self.reads,
                 old,
+                pinned: self.modes.pinned,
                 takes_votes,
             });
             kv.limit_bytes(cluster.transaction_bytes_max());

@@ -40,7 +40,10 @@ impl DdlBinder<'_> {
         }
         let schema = match &c.schema {
             // Its objects lie in the schema `cron` wherever it is made, and newer dumps make it in `pg_catalog`.
-            Some(schema) if name == PG_CRON && name_of(schema) == "pg_catalog" => {
+            // So do dumps with adminpack, which has no objects.
+            Some(schema)
+                if [PG_CRON, "adminpack"].contains(&name.as_str()) && name_of(schema) == "pg_catalog" =>
+            {
                 Some(ast::Ident::new("public"))
             }
             schema => schema.clone(),
@@ -56,6 +59,11 @@ impl DdlBinder<'_> {
             self.effects.notices.push(format!("installing required extension \"{required}\""));
             made.insert(required.to_owned(), schema);
         }
+        if name == "adminpack" {
+            let message =
+                "extension \"adminpack\" has no functions here, because SQL can't reach the files of a node";
+            self.effects.tell(SqlState::WARNING, message.to_owned());
+        }
         made.insert(name, schema);
         self.have_extensions(made)
     }
@@ -69,14 +77,23 @@ impl DdlBinder<'_> {
             .with_hint("Must be superuser to create or drop this extension."))
     }
 
-    /// Refuses to drop an object of pg_cron without the extension.
-    pub(super) fn keep_cron_objects(&self, dropped: &Dropped) -> Result<()> {
+    /// Refuses to drop an object that an extension's script has made, unless the extension goes too.
+    pub(super) fn keep_members(&self, dropped: &Dropped) -> Result<()> {
         let snapshot = self.ctx.snapshot;
         let is_dropped = |id: &ObjectId| {
             dropped.schemas.iter().any(|schema| schema.0 == id.0)
                 || dropped.tables.iter().any(|table| table.id.0 == id.0)
                 || dropped.objects.iter().any(|object| object.id() == *id)
         };
+        for (extension, schema) in self.made_extensions() {
+            let member = snapshot.library_members(self.ctx.database, &extension).into_iter().find(is_dropped);
+            if let Some(id) = member.filter(|_| !dropped.schemas.contains(&schema)) {
+                let member = self.describe((id, meridian_catalog::Part::Whole));
+                let message = format!("cannot drop {member} because extension {extension} requires it");
+                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint(format!("You can drop extension {extension} instead.")));
+            }
+        }
         let member = snapshot.cron(self.ctx.database).and_then(|cron| cron.members().find(is_dropped));
         let Some((kind, name, _)) = member.and_then(|id| snapshot.owned(id)) else { return Ok(()) };
         let schema = if name == "cron" { "" } else { "cron." };

@@ -1,7 +1,8 @@
 //! GRANT, REVOKE and ALTER DEFAULT PRIVILEGES: on what, for whom, and as whom.
 
 use meridian_catalog::{
-    Authority, GrantChange, ObjectId, Part, Privileges, RoleId, SchemaId, Securable, permission_denied,
+    Authority, EXTENSIONS, Extension, GrantChange, ObjectId, Part, Privileges, RoleId, SchemaId, Securable,
+    permission_denied,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 
@@ -101,34 +102,50 @@ impl DdlBinder<'_> {
         }
     }
 
-    /// `true` for a language, and for a function of `pg_catalog` or of an installed extension.
+    /// `true` for a language, for a function of `pg_catalog`, and for a function or a view of an installed extension.
     fn is_built_in(&self, of: &Subject) -> Result<bool> {
         let (name, schema) = of.name.parts.split_last().expect("a name has a part");
-        if of.kind == "LANGUAGE" {
-            return crate::parse::routine_language(name).map(|_| true);
-        }
-        if !matches!(of.kind, "FUNCTION" | "ROUTINE") {
-            return Ok(false);
-        }
         let snapshot = self.ctx.snapshot;
         let is_in = |home: &str| schema.last().is_none_or(|schema| schema == home);
-        let Some(extension) = crate::bind::func::extension_with(name) else {
-            let types =
-                of.arguments.iter().flatten().map(|ty| self.routine_type(ty)).collect::<Result<Vec<_>>>()?;
-            return Ok(is_in("pg_catalog") && meridian_datum::lookup_function(name, &types).is_ok());
+        let is_made_there = |extension: &Extension| {
+            let home = snapshot
+                .extension_schema(self.ctx.database, extension)
+                .and_then(|id| snapshot.schema_by_id(id));
+            home.is_some_and(|home| is_in(&home.name) || extension.name == "adminpack" && is_in("pg_catalog"))
         };
-        let home = snapshot
-            .database(self.ctx.database)
-            .and_then(|d| snapshot.schema_by_id(*d.notes.extensions.get(extension)?));
-        Ok(home.is_some_and(|home| is_in(&home.name)))
+        match of.kind {
+            "LANGUAGE" => crate::parse::routine_language(name).map(|_| true),
+            // The views of pg_stat_statements have the names of its functions.
+            "TABLE" => Ok(EXTENSIONS.iter().any(|e| {
+                e.name == "pg_stat_statements"
+                    && matches!(name.strip_prefix(e.name), Some("" | "_info"))
+                    && is_made_there(e)
+            })),
+            "FUNCTION" | "ROUTINE" => {
+                let own = crate::bind::func::extension_with(name);
+                if EXTENSIONS.iter().any(|e| is_made_there(e) && (own == Some(e.name) || e.declares(name))) {
+                    return Ok(true);
+                }
+                let types = of
+                    .arguments
+                    .iter()
+                    .flatten()
+                    .map(|ty| self.routine_type(ty))
+                    .collect::<Result<Vec<_>>>()?;
+                Ok(own.is_none()
+                    && is_in("pg_catalog")
+                    && meridian_datum::lookup_function(name, &types).is_ok())
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Built-in objects have no access list: PUBLIC may use them. Only a statement that leaves this true is accepted.
     fn grant_built_in(&mut self, g: &GrantSyntax, of: &Subject, to: &[RoleId]) -> Result<()> {
-        let (all, kind) = if of.kind == "LANGUAGE" {
-            (Privileges::USAGE, "language")
-        } else {
-            (Privileges::EXECUTE, "function")
+        let (all, kind) = match of.kind {
+            "LANGUAGE" => (Privileges::USAGE, "language"),
+            "TABLE" => (Securable::Table.all(), "view"),
+            _ => (Privileges::EXECUTE, "function"),
         };
         g.privileges.iter().try_for_each(|p| known(p, all, kind).map(drop))?;
         if g.revoke && to.contains(&RoleId::PUBLIC) {

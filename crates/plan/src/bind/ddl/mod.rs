@@ -132,7 +132,7 @@ impl<'a> DdlBinder<'a> {
     pub(crate) fn finish(self, ddl: &Ddl) -> Result<Byproducts> {
         self.permit(ddl)?;
         if let Ddl::Drop(dropped) | Ddl::DropOwned { dropped, .. } = ddl {
-            self.keep_cron_objects(dropped)?;
+            self.keep_members(dropped)?;
             self.keep_ttl_columns(dropped)?;
         }
         // Older nodes could not bind the stored text.

@@ -223,9 +223,13 @@ impl DdlBinder<'_> {
         let (schema, name) = self.new_routine_name(&new.name)?;
         let invalid = |message: &'static str| SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message);
         let language = match &new.language {
+            Some(language) if language.eq_ignore_ascii_case("c") && names_built_in_symbol(new) => Language::C,
             Some(language) => routine_language(language)?,
             None => return Err(invalid("no language specified")),
         };
+        if new.library.is_some() && language != Language::C {
+            return Err(invalid("only one AS item is needed for this language"));
+        }
         let body = new.body.clone().ok_or_else(|| invalid("no function body specified"))?;
         let parameters = self.parameters(&new.parameters)?;
         let (returns, returns_set) = self.result_of(new, &parameters)?;
@@ -270,6 +274,11 @@ impl DdlBinder<'_> {
             return Err(invalid("trigger functions cannot have declared arguments").with_hint(
                 "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead.",
             ));
+        }
+        if language == Language::C
+            && (desc.is_procedure || matches!(desc.returns, Returns::Trigger | Returns::EventTrigger))
+        {
+            return Err(invalid("this symbol is neither a procedure nor the function of a trigger"));
         }
         if desc.returns == Returns::EventTrigger && language == Language::Sql {
             return Err(invalid("SQL functions cannot return type event_trigger"));
@@ -433,6 +442,14 @@ impl DdlBinder<'_> {
         }
         Ok((Returns::Value(ty), *is_set))
     }
+}
+
+/// `true` for `AS '$libdir/tablefunc', 'crosstab'` and the other symbols that are built in.
+fn names_built_in_symbol(new: &CreateRoutine) -> bool {
+    let known = new.body.as_deref().and_then(meridian_catalog::Symbol::named);
+    known.is_some_and(|(_, library)| {
+        new.library.as_deref().map(|path| path.trim_start_matches("$libdir/")) == Some(library)
+    })
 }
 
 /// `true` if a type is written as this name of `pg_catalog`.

@@ -206,17 +206,17 @@ impl DdlBinder<'_> {
     fn called_by_trigger(&self, new: &CreateTrigger) -> Result<ObjectId> {
         let name = &new.function;
         let snapshot = self.ctx.snapshot;
-        let lo = snapshot
-            .database(self.ctx.database)
-            .and_then(|d| snapshot.schema_by_id(*d.notes.extensions.get("lo")?));
-        let built_in = match name.parts.as_slice() {
-            [schema @ .., name] if name == "lo_manage" => {
-                lo.filter(|lo| schema.iter().all(|s| *s == lo.name)).map(|_| meridian_catalog::LO_MANAGE)
-            }
-            [name] => trigger_function_named(name),
-            [schema, name] if schema == "pg_catalog" => trigger_function_named(name),
-            _ => None,
-        };
+        let (own, schema) = name.parts.split_last().expect("a name has a part");
+        let built_in = trigger_function_named(own).filter(|function| {
+            let home = match meridian_catalog::extensions::needed_extension(*function) {
+                Some(extension) => {
+                    let made = snapshot.extension_schema(self.ctx.database, extension);
+                    made.and_then(|id| snapshot.schema_by_id(id)).map(|home| home.name.as_str())
+                }
+                None => Some("pg_catalog"),
+            };
+            home.is_some_and(|home| schema.iter().all(|written| written == home))
+        });
         if let Some(function) = built_in {
             if new.arguments.len() < trigger_arguments_min(function) {
                 let message = format!("function {} needs more arguments", name.parts.join("."));
