@@ -59,6 +59,9 @@ EXPRESSIONS = {
     "pronamespace": f"CASE pronamespace WHEN 11 THEN 11 ELSE {INFORMATION_SCHEMA} END",
     "typnamespace": f"CASE typnamespace WHEN 11 THEN 11 ELSE {INFORMATION_SCHEMA} END",
 }
+OTHER_VALUES = (
+    "'_aclitem', 'pg_node_tree', 'anyarray', 'xid', 'pg_ndistinct', 'pg_dependencies', 'pg_mcv_list', '_pg_statistic'"
+)
 LEFT_OUT = {"prosqlbody", "proacl", "proconfig", "protrftypes", "typacl", "typdefaultbin", "lanacl"}
 
 
@@ -90,7 +93,7 @@ def write(catalog: str, old: list[Row], new: list[Row]) -> None:
     both = known[0] & known[1]
     lines = [("" if row in both else "15", row) for row in known[0]]
     lines += [("18", row) for row in known[1] - both]
-    lines.sort(key=lambda line: (int(line[1][0]), line[0]))
+    lines.sort(key=lambda line: (int(line[1][0]), line))
     defaults = []
     for at, name in enumerate(names):
         counts = Counter(line[1][at] for line in lines)
@@ -131,6 +134,20 @@ pg_settings_get_flags
 """)
 
 
+def write_system_tables(of_15: Session, of_18: Session) -> None:
+    """The oids of row types, and the columns whose values have another type here."""
+    columns = {"name": "relname", "row": "reltype", "array": "typarray"}
+    source = f"pg_class c JOIN pg_type t ON t.oid = reltype WHERE c.oid < {FIRST_ASSIGNED} ORDER BY relname"
+    lines = ["# Written by sql-tests/census/generate.py: a catalog, its row type, and the array over that."]
+    lines += [" ".join(row.values()) for row in select(of_15, columns, source)]
+    (ROOT / "crates/catalog/src/virtual_table/row_types.txt").write_text("\n".join(lines) + "\n")
+    columns = {name: name for name in ("atttypid", "relname", "attname")}
+    source = f"""pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_type t ON t.oid = atttypid
+        WHERE c.oid < 16384 AND relkind IN ('r', 'v') AND attnum > 0 AND (typtype = 'd' OR typname IN ({OTHER_VALUES}))"""
+    rows = {(row["relname"], row["attname"]): row for s in (of_18, of_15) for row in select(s, columns, source)}
+    write("pg_attribute", list(rows.values()), list(rows.values()))
+
+
 def main() -> None:
     with (
         closing(Session(int(sys.argv[1]), "postgres", "root")) as of_15,
@@ -138,6 +155,7 @@ def main() -> None:
     ):
         catalogs = {catalog: (read(of_15, catalog), read(of_18, catalog)) for catalog in CATALOGS}
         write_definitions([of_15, of_18])
+        write_system_tables(of_15, of_18)
     catalogs["pg_language"][0]["plpgsql"]["oid"] = PL_PG_SQL
     renumbered: dict[tuple[str, str], str] = {}
     for catalog, (old, new) in catalogs.items():

@@ -175,5 +175,5 @@ pub use types::{readable, stored_constant};
 pub use virtual_table::Readers;
 pub use virtual_table::{
     ClusterTable, SessionTable, ShownColumn, VirtualColumn, VirtualKey, VirtualSource, VirtualTable,
-    virtual_table, virtual_tables,
+    system_row_type, virtual_table, virtual_tables,
 };

@@ -22,13 +22,14 @@ mod test_session;
 
 pub use built_in::{
     OperatorFunction, built_in_routines, callable, fixed_type, has_definition, is_defined_set,
-    is_defined_with, listed_type_named, operator_functions, refuse_absent_function, refuse_absent_type,
+    is_defined_with, listed_type_named, named_parameters, operator_functions, refuse_absent_function,
+    refuse_absent_type,
 };
 pub use dumps::{check_dump_of_catalog, check_dump_of_subscriptions, check_dump_of_tables};
 pub use functions::{
     AdvisoryAction, AdvisoryCall, CatalogFunction, CursorPlace, Pretty, SEQUENCE_PARAMETERS, SYSTEM_USER,
-    SessionInfo, access_items, access_list_of, evaluate, has_large_object_privilege, lookup_catalog_function,
-    parse_reg, reg_input, reg_output, reg_text, shows_regions,
+    SessionInfo, access_items, access_list_of, evaluate, has_large_object_privilege, in_version,
+    lookup_catalog_function, parse_reg, reg_input, reg_output, reg_text, shows_regions,
 };
 pub use pg_catalog::constraints::constraint_oid;
 pub use pg_catalog::identity::{Identified, identified};

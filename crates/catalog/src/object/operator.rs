@@ -35,8 +35,32 @@ impl OperatorDesc {
         self.planning.iter().find(|(own, _)| own == name).map(|(_, value)| value.as_str())
     }
 
+    /// The operands of its `commutator` or its `negator`.
+    pub fn related_operands(&self, option: &str) -> Vec<&DataType> {
+        if option == "commutator" {
+            self.operands.iter().rev().collect()
+        } else {
+            self.operands.iter().collect()
+        }
+    }
+
     pub(super) fn references(&self) -> Vec<Reference> {
         needing(self.head.id, self.operands.iter().chain([&self.result]), self.function.routine())
+    }
+}
+
+impl crate::CatalogSnapshot {
+    /// The user's operator that is the `commutator` or the `negator` of another. Either of them may name the other.
+    pub fn related_operator(&self, own: &OperatorDesc, option: &str) -> Option<&OperatorDesc> {
+        let is_named = |other: &OperatorDesc| match own.option(option) {
+            Some(name) => other.head.name == name,
+            None => other.option(option) == Some(own.head.name.as_str()),
+        };
+        self.operators().map(|other| &**other).find(|other| {
+            other.head.schema == own.head.schema
+                && is_named(other)
+                && other.operands.iter().eq(own.related_operands(option))
+        })
     }
 }
 

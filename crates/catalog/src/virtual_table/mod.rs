@@ -6,6 +6,7 @@
 //! session.
 
 mod keys;
+mod row_type;
 mod shape;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use std::sync::{Arc, OnceLock};
 use meridian_datum::{DataType, Datum, PostgresVersion};
 
 pub use self::keys::Key as VirtualKey;
+pub use self::row_type::system_row_type;
 pub use self::shape::ShownColumn;
 
 /// A column of a virtual table.

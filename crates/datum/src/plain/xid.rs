@@ -4,8 +4,9 @@
 
 use super::{Cast, PlainType, comparisons, in_parentheses, keep, malformed, plain};
 use crate::cast::CastContext::{Assignment, Explicit, Implicit};
+use crate::context::EvalContext;
 use crate::datum::Datum;
-use crate::error::SqlError;
+use crate::error::{Result, SqlError};
 use crate::func::{FunctionDef, ScalarFn, SetDef, Ty, def, set_def};
 use crate::types::{TypeCategory, TypeInfo};
 
@@ -34,7 +35,7 @@ pub(crate) static XID: PlainType = PlainType {
     info: info((28, 1011), "xid", "_xid", 4),
     default_modifier: -1,
     has_hidden: false,
-    read: |_, text| Ok((leading_number(text) as u32).to_be_bytes().to_vec()),
+    read: |ctx, text| Ok((read_number(ctx, text, "xid")? as u32).to_be_bytes().to_vec()),
     write: |_, bytes| unsigned(bytes).to_string(),
     receive: |bytes| if bytes.len() == 4 { Ok(bytes.to_vec()) } else { Err(malformed("xid")) },
     send: <[u8]>::to_vec,
@@ -50,7 +51,7 @@ pub(crate) static XID8: PlainType = PlainType {
     info: info((5069, 271), "xid8", "_xid8", 8),
     default_modifier: -1,
     has_hidden: false,
-    read: |_, text| Ok(leading_number(text).to_be_bytes().to_vec()),
+    read: |ctx, text| Ok(read_number(ctx, text, "xid8")?.to_be_bytes().to_vec()),
     write: |_, bytes| unsigned(bytes).to_string(),
     receive: |bytes| if bytes.len() == 8 { Ok(bytes.to_vec()) } else { Err(malformed("xid8")) },
     send: <[u8]>::to_vec,
@@ -90,18 +91,26 @@ const X8: Ty = Ty::Plain(&XID8);
 const S: Ty = Ty::Plain(&PG_SNAPSHOT);
 const OLD: Ty = Ty::Plain(&TXID_SNAPSHOT);
 
-/// The number that a text begins with, as C reads it: in base 8, 10 or 16, and 0 where there is none.
-fn leading_number(text: &str) -> u64 {
-    let text = text.trim_start();
-    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
+/// The number that a text begins with, as C reads it: in base 8, 10 or 16, and 0 where there is none. Since 16, PostgreSQL
+/// refuses a text that is anything more or less than a number of the type.
+fn read_number(ctx: &EvalContext, text: &str, name: &str) -> Result<u64> {
+    let signed = text.trim_ascii();
+    let digits = signed.strip_prefix(['-', '+']).unwrap_or(signed);
     let (digits, base) = match digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
         Some(digits) => (digits, 16),
         None => (digits, if digits.starts_with('0') { 8 } else { 10 }),
     };
-    let mut digits = digits.chars().map_while(|c| c.to_digit(base));
-    match digits.try_fold(0, |n: u64, digit| n.checked_mul(base.into())?.checked_add(digit.into())) {
-        Some(n) if text.starts_with('-') => n.wrapping_neg(),
-        n => n.unwrap_or(u64::MAX),
+    let mut leading = digits.chars().map_while(|c| c.to_digit(base));
+    let size = leading.try_fold(0, |n: u64, digit| n.checked_mul(base.into())?.checked_add(digit.into()));
+    let number = size.map_or(u64::MAX, |n| if signed.starts_with('-') { n.wrapping_neg() } else { n });
+    let fits = size.is_some()
+        && (name == "xid8" || u32::try_from(number).is_ok() || i32::try_from(number as i64).is_ok());
+    match ctx.postgres_version().is_18() {
+        true if digits.is_empty() || !digits.chars().all(|c| c.is_digit(base)) => {
+            Err(SqlError::invalid_text(name, text))
+        }
+        true if !fits => Err(SqlError::literal_out_of_range(text, name)),
+        _ => Ok(number),
     }
 }
 

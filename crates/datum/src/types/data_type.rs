@@ -249,6 +249,7 @@ impl DataType {
     /// zero byte that no client can send.
     pub fn stored_name(&self) -> String {
         match (self, self.user_type()) {
+            _ if self.is_system_row() => self.to_string(),
             (DataType::Array(e), Some(_)) => format!("{}[]", e.stored_name()),
             (_, Some(t)) => format!("\"\0type {}\"", t.oid),
             (DataType::Array(e), None) if self.extension().is_some() => format!("{}[]", e.stored_name()),
@@ -282,9 +283,15 @@ impl DataType {
     pub fn named_oid(&self) -> Option<u32> {
         match self {
             DataType::Array(e) => e.named_oid(),
-            DataType::User(t) => Some(t.oid),
+            DataType::User(t) => Some(t.oid).filter(|_| !self.is_system_row()),
             _ => (self.extension().is_some() || self.user_type().is_some()).then(|| self.info().oid),
         }
+    }
+
+    /// `true` for the row type of a system table, and for an array over one.
+    pub fn is_system_row(&self) -> bool {
+        let is_built_in = |oid: u32| (1..EXTENSIONS.start).contains(&oid) && oid != DataType::Record.oid();
+        self.user_type().is_some_and(|t| is_built_in(t.oid) && matches!(t.kind, UserKind::Composite(_)))
     }
 
     /// Whether nothing but its oid is known.

@@ -76,13 +76,13 @@ pg_get_object_address
             END IF;
         WHEN listing[1] = 'pg_class' THEN
             objid := whole::regclass;
-            found_kind := (pg_identify_object(classid, objid, 0)).type;
+            found_kind := (SELECT o.type FROM pg_identify_object(classid, objid, 0) o);
             IF found_kind <> kind THEN
                 RAISE '"%" is not % %', own, CASE kind WHEN 'index' THEN 'an' ELSE 'a' END, kind USING ERRCODE = '42809';
             END IF;
         WHEN listing[1] = 'pg_proc' THEN
             objid := format('%s(%s)', whole, array_to_string($3, ','))::regprocedure;
-            found_kind := (pg_identify_object(classid, objid, 0)).type;
+            found_kind := (SELECT o.type FROM pg_identify_object(classid, objid, 0) o);
             IF found_kind <> kind AND (kind, found_kind) <> ('function', 'aggregate') THEN
                 RAISE '% is not % %', objid::regprocedure, CASE kind WHEN 'aggregate' THEN 'an' ELSE 'a' END, kind
                     USING ERRCODE = '42809';

@@ -34,6 +34,7 @@ listings! {
     METHODS "pg_am.tsv",
     STRATEGIES "pg_amop.tsv",
     SUPPORT_FUNCTIONS "pg_amproc.tsv",
+    COLUMNS "pg_attribute.tsv",
     CASTS "pg_cast.tsv",
     CONVERSIONS "pg_conversion.tsv",
     LANGUAGES "pg_language.tsv",

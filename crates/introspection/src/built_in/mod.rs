@@ -13,5 +13,6 @@ pub use definitions::{
     built_in_routines, has_definition, is_defined_set, is_defined_with, refuse_absent_function,
 };
 pub use operators::{OperatorFunction, operator_functions};
-pub use procs::callable;
+pub use procs::{callable, named_parameters};
+pub(crate) use types::listed_row_type;
 pub use types::{fixed_type, listed_type_named, refuse_absent_type};

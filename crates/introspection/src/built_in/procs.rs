@@ -248,6 +248,18 @@ fn scalar(def: &'static FunctionDef) -> Proc {
     }
 }
 
+/// The names and defaults of the parameters that callers give.
+pub type NamedParameters = Vec<(&'static str, Option<&'static str>)>;
+
+/// Each of PostgreSQL's functions, in either version, whose arguments can be given by name.
+pub fn named_parameters() -> impl Iterator<Item = (&'static str, NamedParameters)> {
+    all().iter().filter(|p| p.line.is_some_and(|line| line.get("proargnames").is_some())).filter_map(|p| {
+        let inputs = p.parameters().into_iter().filter(|own| own.mode.is_input());
+        let named: NamedParameters = inputs.map(|own| (own.name, own.default)).collect();
+        named.iter().any(|(name, _)| !name.is_empty()).then_some((p.name, named))
+    })
+}
+
 /// The qualified name and the argument types of a function that gives one value.
 pub fn callable(snapshot: &CatalogSnapshot, oid: u32) -> Option<(String, Vec<u32>)> {
     let Some(Object::Routine(routine)) = snapshot.object(ObjectId(oid)) else {

@@ -1,8 +1,8 @@
 //! The built-in types that `pg_type` lists, among them those that have no values of their own here.
 
-use meridian_catalog::quote_ident;
+use meridian_catalog::{quote_ident, virtual_table};
 use meridian_datum::absent::{self, Kind};
-use meridian_datum::{DataType, Result, SqlError};
+use meridian_datum::{DataType, PostgresVersion, Result, SqlError};
 
 use super::listing::{Line, TYPES};
 use crate::pg_catalog::PG_CATALOG;
@@ -55,8 +55,25 @@ pub(super) fn of_values(oid: u32) -> Option<DataType> {
 }
 
 /// The type that a name of `pg_catalog` or `information_schema` means, where [`DataType::from_name`] knows none.
-pub fn listed_type_named(schema: &str, name: &str) -> Option<DataType> {
-    of_values(oid_named(schema, name)?).filter(|ty| ty.pg_name() != name)
+pub fn listed_type_named(schema: &str, name: &str, version: PostgresVersion) -> Option<DataType> {
+    match oid_named(schema, name) {
+        Some(oid) => of_values(oid).filter(|ty| ty.pg_name() != name),
+        None => listed_row_type(schema, name, version, false),
+    }
+}
+
+/// The row type of a system table, or the array over it, which `_name` means too.
+pub(crate) fn listed_row_type(
+    schema: &str,
+    name: &str,
+    version: PostgresVersion,
+    is_array: bool,
+) -> Option<DataType> {
+    match virtual_table(schema, name) {
+        Some(table) if is_array => table.row_type(version).map(DataType::array),
+        Some(table) => table.row_type(version),
+        None => virtual_table(schema, name.strip_prefix('_')?)?.row_type(version).map(DataType::array),
+    }
 }
 
 /// Refuses the name of a type of `pg_catalog` that no statement can use here.

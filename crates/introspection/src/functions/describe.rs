@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use meridian_catalog::objects::RelationRef;
-use meridian_catalog::{Direction, IndexDesc, Object, ObjectId, Part, objects};
+use meridian_catalog::{AccessMethod, Direction, IndexDesc, Object};
 use meridian_datum::{ArrayValue, DataType, Datum, Result};
 
 use super::reg::{builtin_type_text, type_text_in};
 use super::visible::resolve_class;
-use super::{CatalogFunction, Scope, signed};
-use crate::pg_catalog::{CLASS_OID, ROLE, dependencies, descriptions, role_name, schema_name, views};
+use super::{CatalogFunction, Scope};
+use crate::pg_catalog::{addresses, role_name, views};
 
 pub(super) fn array(element: DataType, elements: Vec<Datum>) -> Datum {
     Datum::Array(Arc::new(ArrayValue::new(element, elements)))
@@ -46,7 +46,10 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             }
             relation => matches!(relation, Some(RelationRef::Table(_))),
         }),
-        F::DescribeObject => describe(args, scope),
+        F::DescribeObject => {
+            let address = [0, 1, 2].map(|at: usize| args[at].as_int().unwrap_or_default() as u32);
+            addresses::describe(scope, address.into())?.into()
+        }
         F::IndexColumnProperty => index_column_property(args, scope)?,
         other => panic!("{other:?} describes nothing"),
     })
@@ -71,63 +74,6 @@ fn format_type(args: &[Datum], scope: Scope<'_>) -> Datum {
     Datum::from(text)
 }
 
-fn describe(args: &[Datum], scope: Scope<'_>) -> Datum {
-    let part = |i: usize| args[i].as_int().unwrap_or_default();
-    let (class, oid, column) = (part(0) as u32, part(1) as u32, part(2));
-    if class == CLASS_OID {
-        let Some(object) = objects::relation(scope.snapshot, oid) else { return Datum::Null };
-        let word = match object {
-            RelationRef::Table(t) => t.kind(),
-            RelationRef::Index(..) => "index",
-            RelationRef::Virtual(v) if v.is_view => "view",
-            RelationRef::Virtual(_) => "table",
-            RelationRef::Object(o) => o.kind(),
-        };
-        if column > 0
-            && let RelationRef::Table(t) = object
-            && let Some(c) = t.columns.iter().find(|c| !c.hidden && i64::from(t.attnum(c.id)) == column)
-        {
-            return Datum::from(format!("column {} of {word} {}", c.name, t.name));
-        }
-        return Datum::from(format!("{word} {}", object.name()));
-    }
-    if let Some(part) = dependencies::part(scope.snapshot, class, oid).or_else(|| defined(class, oid, scope))
-    {
-        return Datum::from(part);
-    }
-    if let Some(name) = schema_name(scope.snapshot, oid) {
-        return Datum::from(format!("schema {name}"));
-    }
-    type_text_in(oid, scope).map(|name| format!("type {name}")).into()
-}
-
-/// An object that is no relation, type or schema, in the words of `pg_describe_object`.
-fn defined(class: u32, oid: u32, scope: Scope<'_>) -> Option<String> {
-    let type_text = |ty: &DataType| type_text_in(ty.oid(), scope).unwrap_or_else(|| ty.to_string());
-    Some(match class {
-        // PostgreSQL calls procedures and aggregates functions too.
-        descriptions::PROC => format!("function {}", signed::procedure_text(oid, scope)?),
-        dependencies::EXTENSION => format!("extension {}", dependencies::extension_name(oid)?),
-        ROLE => format!("role {}", role_name(scope, oid)?),
-        _ => {
-            let id = ObjectId(oid);
-            let is_of_class = dependencies::address(scope.snapshot, (id, Part::Whole))?.0 == class;
-            match scope.snapshot.object(id).filter(|_| is_of_class)? {
-                Object::Type(_) => return None,
-                Object::Operator(operator) => {
-                    let left = if operator.operands.len() == 1 { "NONE," } else { "" };
-                    let operands: Vec<String> = operator.operands.iter().map(type_text).collect();
-                    format!("operator {}({left}{})", operator.head.name, operands.join(","))
-                }
-                Object::Cast(cast) => {
-                    format!("cast from {} to {}", type_text(&cast.from), type_text(&cast.to))
-                }
-                other => format!("{} {}", other.kind(), other.head().name),
-            }
-        }
-    })
-}
-
 fn index_column_property(args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
     let Some(RelationRef::Index(_, index)) = resolve_class(&args[0], scope)? else { return Ok(Datum::Null) };
     let number = args[1].as_int().unwrap_or_default();
@@ -145,14 +91,18 @@ fn property_of(index: &IndexDesc, at: usize, property: &str) -> Option<bool> {
             _ => None,
         };
     };
-    let descending = column.direction == Direction::Descending;
+    let (descending, is_ordered) =
+        (column.direction == Direction::Descending, index.method == AccessMethod::Btree);
+    let is_among = |methods: &[AccessMethod]| Some(methods.contains(&index.method));
+    use AccessMethod as M;
     match property {
-        "asc" => Some(!descending),
-        "desc" => Some(descending),
-        "nulls_first" => Some(column.nulls_first()),
-        "nulls_last" => Some(!column.nulls_first()),
-        "orderable" | "returnable" | "search_array" | "search_nulls" => Some(true),
-        "distance_orderable" => Some(false),
+        "asc" => Some(is_ordered && !descending),
+        "desc" => Some(is_ordered && descending),
+        "nulls_first" => Some(is_ordered && column.nulls_first()),
+        "nulls_last" => Some(is_ordered && !column.nulls_first()),
+        "orderable" | "returnable" | "search_array" => Some(is_ordered),
+        "search_nulls" => is_among(&[M::Btree, M::Gist, M::SpGist, M::Brin]),
+        "distance_orderable" => is_among(&[M::Hnsw, M::Ivfflat]),
         _ => None,
     }
 }

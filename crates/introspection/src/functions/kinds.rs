@@ -1,6 +1,6 @@
 //! The properties of catalog functions that decide who evaluates them, and when.
 
-use meridian_datum::DataType;
+use meridian_datum::{DataType, Field};
 
 use super::CatalogFunction;
 use crate::AdvisoryCall;
@@ -8,7 +8,17 @@ use crate::AdvisoryCall;
 impl CatalogFunction {
     /// The type of the result.
     pub fn result_type(self) -> DataType {
-        self.result().data_type()
+        let record = |names: &str, ty: DataType| {
+            let others = names.split(' ').map(|name| Field::new(name, ty.clone()));
+            DataType::record_of(std::iter::once(Field::new("type", DataType::Text)).chain(others).collect())
+        };
+        match self {
+            CatalogFunction::IdentifyObject => record("schema name identity", DataType::Text),
+            CatalogFunction::ObjectAsAddress => {
+                record("object_names object_args", DataType::array(DataType::Text))
+            }
+            _ => self.result().data_type(),
+        }
     }
 
     /// Whether every call may give another value or has an effect.

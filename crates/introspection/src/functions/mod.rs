@@ -38,8 +38,8 @@ pub use describe::SEQUENCE_PARAMETERS;
 use meridian_catalog::CatalogSnapshot;
 use meridian_datum::{DataType, Datum, Result, SqlError};
 pub use privileges::{access_items, access_list_of, has_large_object_privilege};
-pub(crate) use reg::stored_text;
-pub use reg::{parse_reg, reg_input, reg_output, reg_text};
+pub use reg::{in_version, parse_reg, reg_input, reg_output, reg_text};
+pub(crate) use reg::{search_schemas, stored_text};
 pub use registry::CatalogFunction;
 pub(crate) use session::UTF8;
 pub use session::{CursorPlace, SYSTEM_USER, SessionInfo, shows_regions};
@@ -260,7 +260,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         F::BaseType => Ok(reg::base_type(&args[0], scope)),
         F::SequenceParameters => describe::sequence_parameters(&args[0], scope),
         F::IdentifyObject | F::ObjectAsAddress => {
-            crate::pg_catalog::identity::evaluate(function, args, scope.snapshot)
+            crate::pg_catalog::identity::evaluate(function, args, scope)
         }
         F::TypeNames => Ok(describe::type_names(&args[0], scope)),
         F::GetUserbyid
@@ -271,9 +271,11 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::DescribeObject
         | F::IndexColumnProperty => describe::evaluate(function, args, scope),
         F::Summarize | F::Desummarize | F::CleanPendingList => index_upkeep::evaluate(function, args, scope),
-        F::TableIsVisible | F::TypeIsVisible | F::FunctionIsVisible => {
-            visible::evaluate(function, args, scope)
-        }
+        F::TableIsVisible
+        | F::TypeIsVisible
+        | F::FunctionIsVisible
+        | F::OperatorIsVisible
+        | F::StatisticsIsVisible => visible::evaluate(function, args, scope),
         F::AccessDefault
         | F::RowSecurityActive
         | F::TablePrivilege

@@ -225,7 +225,8 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
     };
     let text = || args[0].as_str().unwrap_or_default();
     let input = |ty: &DataType| {
-        let oid = names.parse(text(), ty)?.ok_or_else(|| names.missing(text(), ty))?;
+        let missing = || in_version(names.missing(text(), ty), text(), ty, names.version);
+        let oid = names.parse(text(), ty)?.ok_or_else(missing)?;
         Ok(Datum::Int(i64::from(oid)))
     };
     // Unlike the casts, these take no numbers, and answer NULL for what does not exist.
@@ -236,7 +237,15 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         }
         Ok(names.parse(text, ty)?.map(i64::from).into())
     };
+    let is_malformed = |single: bool| split_name(text()).ok().is_none_or(|parts| single && parts.len() > 1);
     match function {
+        // Since 16 these answer NULL for a text that is no name, too.
+        F::ToRegrole | F::ToRegnamespace | F::ToRegclass | F::ToRegproc | F::ToRegcollation
+            if names.version.is_18()
+                && is_malformed(matches!(function, F::ToRegrole | F::ToRegnamespace)) =>
+        {
+            Ok(Datum::Null)
+        }
         F::ToRegclass => search(&DataType::RegClass),
         F::ToRegtype => search(&DataType::RegType),
         // A name of several functions or operators is nobody's.
@@ -363,7 +372,7 @@ impl Names<'_> {
         match split_name(signed::name_in(text)).as_deref() {
             _ if *to == DataType::RegOperator => undefined(text, to),
             Ok([schema, _]) if schema != "pg_temp" && !self.snapshot.has_schema(self.database, schema) => {
-                undefined(schema, &DataType::RegNamespace)
+                SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))
             }
             _ => undefined(text, to),
         }
@@ -484,7 +493,18 @@ pub(super) fn undefined(text: &str, to: &DataType) -> SqlError {
         DataType::RegRole => (SqlState::UNDEFINED_OBJECT, "role"),
         _ => (SqlState::INVALID_SCHEMA_NAME, "schema"),
     };
-    SqlError::new(state, format!("{what} \"{}\" does not exist", text.trim()))
+    let is_name = matches!(to, DataType::RegClass | DataType::RegRole | DataType::RegNamespace);
+    let name = split_name(text)
+        .ok()
+        .filter(|_| is_name)
+        .map_or_else(|| text.trim().to_owned(), |parts| parts.join("."));
+    SqlError::new(state, format!("{what} \"{name}\" does not exist"))
+}
+
+/// The error of a name that was not found, as a version reports it. Since 16 it is about the object, not its schema.
+pub fn in_version(error: SqlError, text: &str, to: &DataType, version: PostgresVersion) -> SqlError {
+    let is_about_object = version.is_18() && *to != DataType::RegType;
+    if is_about_object && error.state == SqlState::INVALID_SCHEMA_NAME { undefined(text, to) } else { error }
 }
 
 /// The name of a role or a schema, which lies in no schema.
@@ -534,12 +554,11 @@ pub(crate) fn split_name(text: &str) -> Result<Vec<String>> {
 /// A type that `pg_type` lists and that has no values of its own, or the array over one: `anyelement`, `trigger`.
 fn listed_type(text: &str) -> Option<u32> {
     let base = text.strip_suffix("[]").unwrap_or(text);
-    let oid = match split_name(base).ok()?.as_slice() {
-        [name] => built_in::types::oid_named("pg_catalog", name),
-        [schema, name] => built_in::types::oid_named(schema, name),
-        _ => None,
-    };
-    if base == text { oid } else { built_in::types::array_over(oid?) }
+    let mut parts = split_name(base).ok()?;
+    let (name, schema) = (parts.pop()?, parts.pop().unwrap_or_else(|| "pg_catalog".to_owned()));
+    let oid = built_in::types::oid_named(&schema, &name);
+    let oid = if base == text { oid } else { oid.and_then(built_in::types::array_over) };
+    oid.or_else(|| Some(built_in::listed_row_type(&schema, &name, PostgresVersion::V15, base != text)?.oid()))
 }
 
 /// The built-in type of a name with modifiers and brackets: `numeric(10,2)[]`, `pg_catalog.int4`.
@@ -575,7 +594,7 @@ fn parse_type(text: &str) -> Result<Option<DataType>> {
 }
 
 /// The schemas that unqualified names are searched in, `pg_catalog` included.
-pub(super) fn search_schemas(scope: Scope<'_>) -> Vec<String> {
+pub(crate) fn search_schemas(scope: Scope<'_>) -> Vec<String> {
     let mut path = effective_path(scope.snapshot, scope.session);
     if !path.iter().any(|s| s == "pg_catalog") {
         path.insert(0, "pg_catalog".to_owned());

@@ -287,9 +287,13 @@ catalog_functions! {
     TypeIsVisible -> Bool: "pg_type_is_visible"(Oid);
     /// Whether an unqualified name finds the function.
     FunctionIsVisible -> Bool: "pg_function_is_visible"(Oid);
+    /// Whether the search path has the operator's schema.
+    OperatorIsVisible -> Bool: "pg_operator_is_visible"(Oid);
+    /// Whether the search path has the schema of the statistics object.
+    StatisticsIsVisible -> Bool: "pg_statistics_obj_is_visible"(Oid);
     /// All of these lie in `pg_catalog`.
-    IsVisible -> Bool: "pg_operator_is_visible"(Oid), "pg_opclass_is_visible"(Oid), "pg_opfamily_is_visible"(Oid),
-        "pg_conversion_is_visible"(Oid), "pg_statistics_obj_is_visible"(Oid),
+    IsVisible -> Bool: "pg_opclass_is_visible"(Oid), "pg_opfamily_is_visible"(Oid),
+        "pg_conversion_is_visible"(Oid),
         "pg_ts_config_is_visible"(Oid), "pg_ts_dict_is_visible"(Oid), "pg_ts_parser_is_visible"(Oid),
         "pg_ts_template_is_visible"(Oid);
     /// The name of an encoding.

@@ -108,9 +108,11 @@ pub enum CursorPlace {
 /// UTF8 in PostgreSQL's numbering.
 pub(crate) const UTF8: i64 = 6;
 
-/// Encodings by number, as far as clients ask for them.
-const ENCODINGS: &[(i64, &str)] =
-    &[(0, "SQL_ASCII"), (UTF8, "UTF8"), (8, "LATIN1"), (16, "LATIN9"), (24, "WIN1252")];
+/// PostgreSQL's encodings in the order of their numbers.
+const ENCODINGS: &str = "SQL_ASCII EUC_JP EUC_CN EUC_KR EUC_TW EUC_JIS_2004 UTF8 MULE_INTERNAL LATIN1 LATIN2 LATIN3 \
+    LATIN4 LATIN5 LATIN6 LATIN7 LATIN8 LATIN9 LATIN10 WIN1256 WIN1258 WIN866 WIN874 KOI8R WIN1251 WIN1252 ISO_8859_5 \
+    ISO_8859_6 ISO_8859_7 ISO_8859_8 WIN1250 WIN1253 WIN1254 WIN1255 WIN1257 KOI8U SJIS BIG5 GBK UHC GB18030 JOHAB \
+    SHIFT_JIS_2004";
 
 /// The search path with `$user` replaced, without schemas that do not exist.
 pub(crate) fn effective_path(snapshot: &CatalogSnapshot, session: &dyn SessionInfo) -> Vec<String> {
@@ -205,14 +207,14 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         }
         F::CursorKey => cursor_key(args, scope)?,
         F::EncodingToChar => {
-            let number = args[0].as_int();
-            Datum::from(ENCODINGS.iter().find(|(n, _)| Some(*n) == number).map_or("", |(_, name)| *name))
+            let number = args[0].as_int().and_then(|number| usize::try_from(number).ok());
+            Datum::from(number.and_then(|number| ENCODINGS.split(' ').nth(number)).unwrap_or_default())
         }
         F::CharToEncoding => {
             let wanted = args[0].as_str().unwrap_or_default().replace(['-', '_'], "");
             let found =
-                ENCODINGS.iter().find(|(_, name)| name.replace('_', "").eq_ignore_ascii_case(&wanted));
-            Datum::Int(found.map_or(-1, |(n, _)| *n))
+                ENCODINGS.split(' ').position(|name| name.replace('_', "").eq_ignore_ascii_case(&wanted));
+            Datum::Int(found.map_or(-1, |number| number as i64))
         }
         F::DatabaseEncoding => Datum::from("UTF8"),
         F::ClientEncoding => scope.session.setting("client_encoding").into(),

@@ -118,7 +118,7 @@ fn answers() {
         (
             "pg_describe_object",
             vec![n(1259), n(CUSTOMERS.0), Datum::Int(2)],
-            "column email of table customers",
+            "column email of table app.customers",
         ),
         ("pg_describe_object", vec![n(2615), n(APP.0), Datum::Int(0)], "schema app"),
         ("pg_index_column_has_property", vec![n(ORDERS_PLACED_IDX), Datum::Int(1), s("desc")], "true"),

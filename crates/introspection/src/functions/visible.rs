@@ -6,7 +6,7 @@ use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 
 use super::reg::{parse_reg, search_schemas};
 use super::{CatalogFunction, Scope};
-use crate::built_in::procs;
+use crate::built_in::{operators, procs};
 use crate::pg_catalog::type_name;
 
 /// Whether an unqualified name finds the relation: its schema is on the path, and none before has the name.
@@ -147,6 +147,13 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
             None => procs::by_oid(oid(&args[0]), scope.session.postgres_version())
                 .map(|p| search_schemas(scope).iter().any(|schema| schema == p.schema()))
                 .into(),
+        },
+        F::OperatorIsVisible | F::StatisticsIsVisible => match snapshot.object(ObjectId(oid(&args[0]))) {
+            Some(object @ (Object::Operator(_) | Object::Statistics(_))) => {
+                let schema = snapshot.schema_by_id(object.head().schema);
+                schema.map(|schema| search_schemas(scope).contains(&schema.name)).into()
+            }
+            _ => exists(operators::by_oid(oid(&args[0])).is_some()),
         },
         other => panic!("{other:?} is not about visibility"),
     })

@@ -1,11 +1,11 @@
 //! Users' aggregates, operators, casts and event triggers, and the row types of their relations.
 
-use meridian_catalog::{Callee, Object, OperatorDesc, SchemaId, VirtualTable, row_type};
+use meridian_catalog::{Callee, Object, SchemaId, VirtualTable, row_type};
 use meridian_datum::{DataType, Datum};
 
 use super::maker::{Maker, flag, int, oid, text};
 use super::{Context, Rows};
-use crate::built_in::procs;
+use crate::built_in::{operators, procs};
 
 /// `pg_operator` in `pg_class`.
 pub(super) const OPERATOR: u32 = 2617;
@@ -65,18 +65,30 @@ pub(super) fn pg_operator(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
         "oid oprname oprnamespace oprowner oprkind oprcanmerge oprcanhash oprleft oprright oprresult oprcom oprnegate \
-         oprcode",
+         oprcode oprrest oprjoin",
     );
     for object in ctx.objects() {
         let Object::Operator(o) = object else { continue };
         // An operator that an option names may come later, or never.
-        let related = |option: &str, operands: Vec<&DataType>| {
-            let is_it = |other: &OperatorDesc| {
-                Some(other.head.name.as_str()) == o.option(option)
-                    && other.head.schema == o.head.schema
-                    && other.operands.iter().eq(operands.iter().copied())
+        let related = |option: &str| {
+            let built_in = || {
+                let [left, right] = match o.related_operands(option)[..] {
+                    [left, right] => [left.oid(), right.oid()],
+                    ref only => [0, only[0].oid()],
+                };
+                operators::oid_of(o.option(option)?, [left, right])
             };
-            oid(ctx.scope.snapshot.operators().find(|other| is_it(other)).map_or(0, |other| other.head.id.0))
+            oid(ctx
+                .scope
+                .snapshot
+                .related_operator(o, option)
+                .map(|other| other.head.id.0)
+                .or_else(built_in)
+                .unwrap_or(0))
+        };
+        let estimator = |option: &str| {
+            let name = o.option(option).map(|name| name.trim_start_matches("pg_catalog."));
+            oid(name.and_then(|name| procs::by_name(name).next()).map_or(0, |p| p.oid))
         };
         let operands: Vec<&DataType> = o.operands.iter().collect();
         let (right, left) = operands.split_last().expect("an operator has an operand");
@@ -91,9 +103,11 @@ pub(super) fn pg_operator(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             oid(left.first().map_or(0, |ty| ty.oid())),
             oid(right.oid()),
             oid(o.result.oid()),
-            related("commutator", operands.iter().rev().copied().collect()),
-            related("negator", operands.clone()),
+            related("commutator"),
+            related("negator"),
             function(Some(&o.function), &operands),
+            estimator("restrict"),
+            estimator("join"),
         ]);
     }
     rows.finish()
@@ -131,48 +145,56 @@ pub(super) fn pg_cast(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
+/// The columns of `pg_type` that [`push_row_type`] fills.
+pub(super) const ROW_TYPE: &str = "oid typname typnamespace typowner typlen typtype typcategory typisdefined typdelim \
+    typrelid typelem typarray typinput typoutput typreceive typsend typanalyze typsubscript typalign typstorage typtypmod";
+
 /// The row types of tables and views in `pg_type`, each with the array over it.
 pub(super) fn row_types(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(
-        table,
-        "oid typname typnamespace typowner typlen typtype typcategory typisdefined typdelim typrelid typelem typarray \
-         typinput typoutput typreceive typsend typanalyze typsubscript typalign typstorage typtypmod",
-    );
+    let mut rows = Maker::new(table, ROW_TYPE);
     let tables = ctx.tables().map(|(t, _)| (t.id.0, &t.name, t.schema, &t.owner));
     let views = ctx.objects().filter(|o| matches!(o, Object::View(_))).map(Object::head);
     let all = tables.chain(views.map(|head| (head.id.0, &head.name, head.schema, &head.owner)));
     for (id, name, SchemaId(schema), owner) in all {
-        let array = id | row_type::ARRAY;
-        let own = (id, name.clone(), ["c", "C"], [id, 0, array], super::user_types::OF_ROWS);
-        let array_name =
-            ctx.scope.snapshot.array_type_name(SchemaId(schema), name, ctx.scope.session.postgres_version());
-        let over = (array, array_name, ["b", "A"], [0, id, 0], super::user_types::OF_ARRAYS);
-        for (id, name, [kind, category], [relation, element, array], functions) in [own, over] {
-            let [input, output, receive, send, analyze, subscript] = functions.map(oid);
-            rows.push([
-                oid(id),
-                text(name),
-                oid(schema),
-                ctx.role(owner),
-                int(-1),
-                text(kind),
-                text(category),
-                flag(true),
-                text(","),
-                oid(relation),
-                oid(element),
-                oid(array),
-                input,
-                output,
-                receive,
-                send,
-                analyze,
-                subscript,
-                text("d"),
-                text("x"),
-                int(-1),
-            ]);
-        }
+        push_row_type(&mut rows, [id, id, id | row_type::ARRAY], name, schema, &ctx.role(owner));
     }
     rows.finish()
+}
+
+/// Adds the row type of a relation, and the array over it.
+pub(super) fn push_row_type(
+    rows: &mut Maker,
+    [relation, row, array]: [u32; 3],
+    name: &str,
+    schema: u32,
+    owner: &Datum,
+) {
+    let own = (row, name.to_owned(), ["c", "C"], [relation, 0, array], super::user_types::OF_ROWS);
+    let over = (array, format!("_{name}"), ["b", "A"], [0, row, 0], super::user_types::OF_ARRAYS);
+    for (id, name, [kind, category], [relation, element, array], functions) in [own, over] {
+        let [input, output, receive, send, analyze, subscript] = functions.map(oid);
+        rows.push([
+            oid(id),
+            text(name),
+            oid(schema),
+            owner.clone(),
+            int(-1),
+            text(kind),
+            text(category),
+            flag(true),
+            text(","),
+            oid(relation),
+            oid(element),
+            oid(array),
+            input,
+            output,
+            receive,
+            send,
+            analyze,
+            subscript,
+            text("d"),
+            text("x"),
+            int(-1),
+        ]);
+    }
 }

@@ -3,17 +3,14 @@
 use meridian_catalog::extensions::{OWN, types_of};
 use meridian_catalog::{
     CatalogSnapshot, EXTENSIONS, Notes, Object, ObjectId, Part, RoleId, SchemaId, Securable, Space, Sql,
-    TableId, VIRTUAL_SCHEMAS, VirtualTable, default_oid, rule_oid, virtual_tables,
+    TableId, VIRTUAL_SCHEMAS, VirtualTable, default_oid, virtual_tables,
 };
 use meridian_datum::DataType;
 
 use super::databases::{extension_oid, extensions};
 use super::maker::{Maker, int, letter, oid, text};
-use super::relations::columns;
-use super::user_types::domain_check;
-use super::{CLASS_OID, Context, NAMESPACE, ROLE, Rows, constraints};
+use super::{CLASS_OID, Context, NAMESPACE, ROLE, Rows};
 use crate::built_in::procs;
-use crate::functions::as_view;
 
 /// `pg_attrdef`
 pub(crate) const DEFAULT: u32 = 2604;
@@ -81,59 +78,6 @@ pub(crate) fn address(snapshot: &CatalogSnapshot, (id, part): (ObjectId, Part)) 
             Some((class, publication.member_oid(member), 0))
         }
     }
-}
-
-/// The name of the extension with this row of `pg_extension`.
-pub(crate) fn extension_name(oid: u32) -> Option<&'static str> {
-    Some(EXTENSIONS.iter().find(|extension| extension_oid(extension) == oid)?.name)
-}
-
-/// What belongs to a relation, in the words of `pg_describe_object`.
-pub(crate) fn part(snapshot: &CatalogSnapshot, class: u32, id: u32) -> Option<String> {
-    let mut tables = snapshot.tables_with(id);
-    Some(match class {
-        CONSTRAINT => match constraints::by_oid(snapshot, id) {
-            Some((t, _)) => {
-                let all = constraints::of(snapshot, t);
-                let name = all.into_iter().find(|c| c.oid == id).map_or_else(String::new, |c| c.name);
-                format!("constraint {name} on {} {}", t.kind(), t.name)
-            }
-            None => match snapshot.not_null_by_oid(id) {
-                Some((t, own)) => format!("constraint {} on {} {}", own.name, t.kind(), t.name),
-                None => format!(
-                    "constraint {}",
-                    domain_check(snapshot, id)
-                        .map(|check| check.name.clone())
-                        .or_else(|| super::user_types::domain_not_null(snapshot, id))?
-                ),
-            },
-        },
-        DEFAULT => tables.find_map(|t| {
-            let column = columns(t).find(|c| default_oid(t.id.into(), c.id) == id)?;
-            Some(format!("default value for column {} of {} {}", column.name, t.kind(), t.name))
-        })?,
-        POLICY => tables.find_map(|t| {
-            let policy = t.notes.security.policies.iter().find(|p| p.oid == id)?;
-            Some(format!("policy {} on {} {}", policy.name, t.kind(), t.name))
-        })?,
-        TRIGGER => {
-            let of_tables = snapshot.tables().map(|t| (t.kind(), &t.name, &t.notes));
-            let of_views = snapshot.objects().map(|o| (o.kind(), &o.head().name, &o.head().notes));
-            of_tables.chain(of_views).find_map(|(kind, name, notes)| {
-                let trigger = notes.triggers.iter().find(|trigger| trigger.oid == id)?;
-                Some(format!("trigger {} on {kind} {name}", trigger.name))
-            })?
-        }
-        REWRITE => {
-            let view = snapshot.objects_with(id).find(|o| as_view(o).is_some() && rule_oid(o.id()) == id);
-            let name = match view {
-                Some(view) => format!("view {}", view.head().name),
-                None => format!("materialized view {}", tables.find(|t| rule_oid(t.id.into()) == id)?.name),
-            };
-            format!("rule _RETURN on {name}")
-        }
-        _ => return None,
-    })
 }
 
 pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {

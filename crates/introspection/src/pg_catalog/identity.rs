@@ -4,17 +4,14 @@ use meridian_catalog::{
     CatalogSnapshot, ColumnId, DatabaseId, EXTENSIONS, FIRST_USER_OID, Notes, Object, ObjectId, Part,
     SchemaId, TableId, TableRef, quote_ident, row_type, rule_oid,
 };
-use meridian_datum::{DataType, Datum, Result, SqlError};
+use meridian_datum::{DataType, Datum, Result};
 
-use super::constraints;
 use super::databases::extension_oid;
 use super::dependencies::{EXTENSION, REWRITE, TYPE, address};
 use super::maker::texts;
 use super::relations::{columns, listed, shown_default};
-use crate::functions::CatalogFunction;
-
-/// `pg_database`
-const DATABASE: u32 = 1262;
+use super::{addresses, constraints};
+use crate::functions::{CatalogFunction, Scope};
 
 /// Something that has a row in a system catalog.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,7 +35,7 @@ pub struct Identified {
 }
 
 impl Identified {
-    fn named(address: (u32, u32, u32), kind: &str, schema: Option<String>, name: &str) -> Self {
+    pub(super) fn named(address: (u32, u32, u32), kind: &str, schema: Option<String>, name: &str) -> Self {
         let names: Vec<String> = schema.iter().cloned().chain([name.to_owned()]).collect();
         let identity = names.iter().map(|name| quote_ident(name)).collect::<Vec<_>>().join(".");
         let names = if kind == "type" { vec![identity.clone()] } else { names };
@@ -47,12 +44,9 @@ impl Identified {
     }
 }
 
-/// `pg_identify_object` and `pg_identify_object_as_address`. All fields are NULL for what does not exist.
-pub(crate) fn evaluate(
-    function: CatalogFunction,
-    args: &[Datum],
-    snapshot: &CatalogSnapshot,
-) -> Result<Datum> {
+/// `pg_identify_object` and `pg_identify_object_as_address`. All fields but the kind are NULL for what does not exist.
+pub(crate) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>) -> Result<Datum> {
+    let snapshot = scope.snapshot;
     let wanted: (u32, u32, u32) =
         [0, 1, 2].map(|at: usize| args[at].as_int().unwrap_or_default() as u32).into();
     // Only parts with an oid of their own need a search.
@@ -60,50 +54,22 @@ pub(crate) fn evaluate(
         .chain(snapshot.databases().map(|d| d.id.into()))
         .chain(snapshot.tables().map(|t| t.id.into()))
         .chain(snapshot.objects().map(Object::id));
-    let found = owners
+    let described = owners
+        .take_while(|_| wanted.1 >= FIRST_USER_OID)
         .inspect(|_| meridian_datum::tick(256))
         .flat_map(|id| identified(snapshot, id))
-        .find(|found| found.address == wanted)
-        .or_else(|| built_in(snapshot, wanted));
+        .find(|found| found.address == wanted);
+    let found = if described.is_some() { described } else { addresses::identify(scope, wanted)? };
     let quoted = |name: Option<String>| Datum::from(name.as_deref().map(quote_ident));
     let fields = match (found, function == CatalogFunction::IdentifyObject) {
         (Some(it), true) => vec![it.kind.into(), quoted(it.schema), quoted(it.name), it.identity.into()],
         (Some(it), false) => vec![it.kind.into(), texts(it.names), texts(it.args)],
-        (None, _)
-            if (1..FIRST_USER_OID).contains(&wanted.1) || matches!(wanted.0, super::ROLE | DATABASE) =>
-        {
-            return Err(SqlError::unsupported("identifying this kind of object"));
+        (None, is_identity) => {
+            let kind = Datum::from(addresses::kind_of(wanted.0)?);
+            [vec![kind], vec![Datum::Null; 2 + usize::from(is_identity)]].concat()
         }
-        (None, is_identity) => vec![Datum::Null; 3 + usize::from(is_identity)],
     };
     Ok(Datum::Record(fields.into()))
-}
-
-/// A built-in object of the kinds that `pg_depend` names.
-fn built_in(snapshot: &CatalogSnapshot, address: (u32, u32, u32)) -> Option<Identified> {
-    let named = |kind, schema: Option<&str>, name: &str| {
-        Identified::named(address, kind, schema.map(str::to_owned), name)
-    };
-    Some(match address {
-        (super::CLASS_OID, oid, 0) => {
-            let table = meridian_catalog::virtual_tables().find(|table| table.oid == oid)?;
-            named(if table.is_view { "view" } else { "table" }, Some(table.schema), table.name)
-        }
-        (super::NAMESPACE, oid, _) => {
-            named("schema", None, meridian_catalog::VIRTUAL_SCHEMAS.iter().find(|(_, id)| *id == oid)?.0)
-        }
-        (EXTENSION, oid, _) => {
-            named("extension", None, EXTENSIONS.iter().find(|e| extension_oid(e) == oid)?.name)
-        }
-        (TYPE, oid, _) => {
-            let ty = DataType::from_oid(oid, -1)?;
-            Identified {
-                identity: qualified_type(snapshot, &ty),
-                ..named("type", Some("pg_catalog"), &ty.to_string())
-            }
-        }
-        _ => return None,
-    })
 }
 
 /// Lists the parts of one object.
@@ -254,7 +220,7 @@ fn identify(snapshot: &CatalogSnapshot, id: ObjectId) -> Option<Identified> {
 }
 
 /// A type's name with its schema, unless the SQL standard spells it.
-fn qualified_type(snapshot: &CatalogSnapshot, ty: &DataType) -> String {
+pub(super) fn qualified_type(snapshot: &CatalogSnapshot, ty: &DataType) -> String {
     const STANDARD: [&str; 12] = [
         "bigint",
         "bit",

@@ -5,6 +5,7 @@
 //! tables without rows, since clients join them whether or not there is anything.
 
 mod access;
+pub(crate) mod addresses;
 pub(crate) mod collations;
 pub(crate) mod constraints;
 mod databases;
@@ -28,6 +29,7 @@ mod rules;
 pub(crate) mod sequences;
 mod statistics;
 pub(crate) mod system_tables;
+mod system_types;
 #[cfg(test)]
 mod tests;
 mod text_search;
@@ -213,7 +215,10 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             rows
         }
         "pg_type" => {
-            user_types::pg_type(ctx, table).into_iter().chain(defined::row_types(ctx, table)).collect()
+            let mut rows = user_types::pg_type(ctx, table);
+            rows.extend(system_types::row_types(ctx, table));
+            rows.extend(defined::row_types(ctx, table));
+            rows
         }
         "pg_aggregate" => [listed::rows(ctx, table), defined::pg_aggregate(ctx, table)].concat(),
         "pg_enum" => user_types::pg_enum(ctx, table),
@@ -361,7 +366,8 @@ pub(crate) fn type_name(oid: u32) -> Option<String> {
     if let Some(t) = DataType::from_oid(oid, -1) {
         return Some(t.to_string());
     }
-    crate::built_in::types::name_of(oid)
+    let of_table = || meridian_catalog::system_row_type(oid, Default::default()).map(|ty| ty.to_string());
+    crate::built_in::types::name_of(oid).or_else(of_table)
 }
 
 /// The SQL name of a type that exists.

@@ -174,7 +174,8 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             Datum::Null,
         ]);
         let list = texts(system_tables::access_list(ctx, v).texts(ctx.scope.snapshot.roles()));
-        rows.fill(table, "relisshared relacl", [flag(system_tables::is_shared(v)), list]);
+        let row_type = oid(v.row_type_oids().map_or(0, |[row, _]| row));
+        rows.fill(table, "relisshared relacl reltype", [flag(system_tables::is_shared(v)), list, row_type]);
     }
     let mut rows = rows.finish();
     rows.extend(super::views::classes(ctx, table));
@@ -394,6 +395,9 @@ fn virtual_attributes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             let not_null = system_tables::is_not_null(v, c);
             let attribute = Attribute { not_null, ..Attribute::plain(c.name, &c.ty, number) };
             push_attribute(&mut rows, v.oid, &attribute);
+            if let Some(listed) = super::system_types::listed_type(v, c.name) {
+                rows.fill(table, "atttypid atttypmod", [oid(listed), int(-1)]);
+            }
         }
     }
     rows.finish()

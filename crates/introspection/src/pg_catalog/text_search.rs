@@ -70,15 +70,17 @@ pub(super) fn pg_ts_dict(table: &VirtualTable) -> Rows {
 }
 
 pub(super) fn pg_ts_parser(table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "oid prsname prsnamespace");
-    rows.push([oid(PARSER), text("default"), oid(PG_CATALOG)]);
+    let mut rows =
+        Maker::new(table, "oid prsname prsnamespace prsstart prstoken prsend prsheadline prslextype");
+    let [start, token, end, headline, types] = [3717, 3718, 3719, 3720, 3721].map(oid);
+    rows.push([oid(PARSER), text("default"), oid(PG_CATALOG), start, token, end, headline, types]);
     rows.finish()
 }
 
 pub(super) fn pg_ts_template(table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "oid tmplname tmplnamespace");
-    for (id, name) in [(SIMPLE, "simple"), (SNOWBALL, "snowball")] {
-        rows.push([oid(id), text(name), oid(PG_CATALOG)]);
+    let mut rows = Maker::new(table, "oid tmplname tmplnamespace tmplinit tmpllexize");
+    for (id, name, init, lexize) in [(SIMPLE, "simple", 3725, 3726), (SNOWBALL, "snowball", 13_148, 13_149)] {
+        rows.push([oid(id), text(name), oid(PG_CATALOG), oid(init), oid(lexize)]);
     }
     rows.finish()
 }

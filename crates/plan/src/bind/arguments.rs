@@ -6,107 +6,31 @@ use meridian_datum::{
     CastContext, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
     Volatility, lookup_function,
 };
-use sqlparser::ast::{self, Value};
+use sqlparser::ast;
 
 use super::{At, Binder};
 use crate::expr::Expr;
 
-/// What a parameter is where it is left out.
-#[derive(Clone, Copy)]
-enum Or {
-    /// It must be there.
-    Error,
-    Zero,
-    One,
-    True,
-    False,
-    /// `'{}'`
-    NoVariables,
-    /// `'use_json_null'`
-    JsonNull,
+/// A built-in function whose parameters have names.
+struct Overload {
+    name: &'static str,
+    /// Each parameter with its default.
+    parameters: Vec<(&'static str, Option<ast::Expr>)>,
 }
 
-/// The functions that have named parameters.
-const PARAMETERS: &[(&str, &[&str], &[Or])] = {
-    use Or::{Error as E, Zero as Z};
-    const MATCH: &[&str] = &["string", "pattern", "flags"];
-    const PATH: (&[&str], &[Or]) =
-        (&["target", "path", "vars", "silent"], &[E, E, Or::NoVariables, Or::False]);
-    &[
-        ("make_date", &["year", "month", "day"], &[E, E, E]),
-        (
-            "make_interval",
-            &["years", "months", "weeks", "days", "hours", "mins", "secs"],
-            &[Z, Z, Z, Z, Z, Z, Z],
-        ),
-        ("make_time", &["hour", "min", "sec"], &[E, E, E]),
-        ("make_timestamp", &["year", "month", "mday", "hour", "min", "sec"], &[E, E, E, E, E, E]),
-        (
-            "make_timestamptz",
-            &["year", "month", "mday", "hour", "min", "sec", "timezone"],
-            &[E, E, E, E, E, E, E],
-        ),
-        ("array_sort", &["array", "descending", "nulls_first"], &[E; 3]),
-        ("random", &["min", "max"], &[E; 2]),
-        ("random_normal", &["mean", "stddev"], &[Z, Or::One]),
-        ("uuidv7", &["shift"], &[E]),
-        ("pg_input_error_info", &["value", "type_name"], &[E; 2]),
-        ("regexp_count", &["string", "pattern", "start", "flags"], &[E; 4]),
-        ("regexp_instr", &["string", "pattern", "start", "N", "endoption", "flags", "subexpr"], &[E; 7]),
-        ("regexp_like", MATCH, &[E; 3]),
-        ("regexp_match", MATCH, &[E; 3]),
-        ("regexp_matches", MATCH, &[E; 3]),
-        ("regexp_replace", &["string", "pattern", "replacement", "flags"], &[E; 4]),
-        ("regexp_replace", &["string", "pattern", "replacement", "start", "N", "flags"], &[E; 6]),
-        ("regexp_split_to_array", MATCH, &[E; 3]),
-        ("regexp_split_to_table", MATCH, &[E; 3]),
-        ("regexp_substr", &["string", "pattern", "start", "N", "flags", "subexpr"], &[E; 6]),
-        ("jsonb_path_exists", PATH.0, PATH.1),
-        ("jsonb_path_match", PATH.0, PATH.1),
-        ("jsonb_path_query", PATH.0, PATH.1),
-        ("jsonb_path_query_array", PATH.0, PATH.1),
-        ("jsonb_path_query_first", PATH.0, PATH.1),
-        ("json_strip_nulls", &["target", "strip_in_arrays"], &[E, Or::False]),
-        ("jsonb_strip_nulls", &["target", "strip_in_arrays"], &[E, Or::False]),
-        ("jsonb_path_exists_tz", PATH.0, PATH.1),
-        ("jsonb_path_match_tz", PATH.0, PATH.1),
-        ("jsonb_path_query_tz", PATH.0, PATH.1),
-        ("jsonb_path_query_array_tz", PATH.0, PATH.1),
-        ("jsonb_path_query_first_tz", PATH.0, PATH.1),
-        ("jsonb_set", &["jsonb_in", "path", "replacement", "create_if_missing"], &[E, E, E, Or::True]),
-        ("jsonb_insert", &["jsonb_in", "path", "replacement", "insert_after"], &[E, E, E, Or::False]),
-        (
-            "jsonb_set_lax",
-            &["jsonb_in", "path", "replacement", "create_if_missing", "null_value_treatment"],
-            &[E, E, E, Or::True, Or::JsonNull],
-        ),
-    ]
-};
-
-impl Or {
-    fn expr(self) -> Option<&'static ast::Expr> {
-        static EXPRS: LazyLock<[ast::Expr; 6]> = LazyLock::new(|| {
-            [
-                Value::Number("0".to_owned(), false),
-                Value::Boolean(true),
-                Value::Boolean(false),
-                Value::SingleQuotedString("{}".to_owned()),
-                Value::SingleQuotedString("use_json_null".to_owned()),
-                Value::Number("1".to_owned(), false),
-            ]
-            .map(|value| ast::Expr::Value(value.into()))
-        });
-        let at = match self {
-            Or::Error => return None,
-            Or::Zero => 0,
-            Or::True => 1,
-            Or::False => 2,
-            Or::NoVariables => 3,
-            Or::JsonNull => 4,
-            Or::One => 5,
-        };
-        Some(&EXPRS[at])
-    }
+/// The overloads of a name. Only a call with a named argument asks.
+fn overloads(function: &str) -> impl Iterator<Item = &'static Overload> {
+    static ALL: LazyLock<Vec<Overload>> = LazyLock::new(|| {
+        let parsed =
+            |text: &str| crate::parse::parse_expression(text).expect("a listed default is an expression");
+        let all = meridian_introspection::named_parameters();
+        all.map(|(name, own)| Overload {
+            name,
+            parameters: own.into_iter().map(|(name, default)| (name, default.map(parsed))).collect(),
+        })
+        .collect()
+    });
+    ALL.iter().filter(move |overload| overload.name == function)
 }
 
 /// An argument with the name that it was given, and where that stands.
@@ -114,7 +38,7 @@ pub(super) type Named<'f> = (Option<(String, u32)>, &'f ast::Expr);
 
 /// Whether a function that is built in has parameters with names.
 pub(super) fn has_parameters(function: &str) -> bool {
-    PARAMETERS.iter().any(|(name, ..)| *name == function)
+    overloads(function).next().is_some()
 }
 
 /// The arguments in the order of the parameters.
@@ -123,17 +47,19 @@ pub(super) fn in_order<'f>(function: &str, args: Vec<Named<'f>>, at: u32) -> Res
         return Ok(args.into_iter().map(|(_, e)| e).collect());
     }
     let syntax = |message: String, at| Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-    // Of several overloads, the first that has a place for each argument.
-    let overloads = || PARAMETERS.iter().filter(|(name, ..)| *name == function);
-    let has_places = |parameters: &[&str]| {
-        args.len() <= parameters.len()
-            && args
-                .iter()
-                .filter_map(|(name, _)| name.as_ref())
-                .all(|(name, _)| parameters.contains(&name.as_str()))
+    // Of several overloads, the first that has a place for each argument, and a default for each other parameter.
+    let is_given = |place: usize, parameter: &str| {
+        args.iter()
+            .enumerate()
+            .any(|(at, (name, _))| name.as_ref().map_or(at == place, |(name, _)| name == parameter))
     };
-    let known = overloads().find(|(_, parameters, _)| has_places(parameters)).or_else(|| overloads().next());
-    let parameters = known.map_or(&[][..], |(_, parameters, _)| parameters);
+    let fits = |overload: &&Overload| {
+        let places = || overload.parameters.iter().enumerate();
+        places().filter(|(place, (name, _))| is_given(*place, name)).count() == args.len()
+            && places().all(|(place, (name, default))| default.is_some() || is_given(place, name))
+    };
+    let known = overloads(function).find(fits).or_else(|| overloads(function).last());
+    let parameters = known.map_or(&[][..], |overload| &overload.parameters[..]);
     let mut out: Vec<Option<&'f ast::Expr>> = Vec::with_capacity(parameters.len());
     let mut is_named = false;
     for (name, e) in args {
@@ -148,7 +74,7 @@ pub(super) fn in_order<'f>(function: &str, args: Vec<Named<'f>>, at: u32) -> Res
             continue;
         };
         is_named = true;
-        let Some(place) = parameters.iter().position(|p| *p == name) else {
+        let Some(place) = parameters.iter().position(|(own, _)| *own == name) else {
             let message = format!("function {function}({name} => ...) does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
                 .with_hint("No function matches the given name and argument types. You might need to add explicit type casts.")
@@ -161,9 +87,9 @@ pub(super) fn in_order<'f>(function: &str, args: Vec<Named<'f>>, at: u32) -> Res
             return syntax(format!("argument name \"{name}\" used more than once"), at);
         }
     }
-    let defaults = known.map_or(&[][..], |(.., defaults)| defaults);
-    let filled: Option<Vec<_>> =
-        out.into_iter().zip(defaults).map(|(e, default)| e.or_else(|| default.expr())).collect();
+    // Positional arguments beyond the parameters are left for the call to refuse.
+    let defaults = parameters.iter().map(|(_, default)| default.as_ref()).chain(std::iter::repeat(None));
+    let filled: Option<Vec<_>> = out.into_iter().zip(defaults).map(|(e, default)| e.or(default)).collect();
     filled.ok_or_else(|| {
         let message = format!("function {function}() does not exist with these arguments");
         SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(at)

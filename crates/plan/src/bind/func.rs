@@ -421,6 +421,7 @@ impl Resolver<'_> {
             text,
             to,
         )
+        .map_err(|e| meridian_introspection::in_version(e, text, to, self.ctx.postgres_version()))
         .map(|oid| Datum::Int(i64::from(oid)))
     }
 }

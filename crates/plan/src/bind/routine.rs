@@ -405,7 +405,7 @@ impl Resolver<'_> {
         let snapshot = self.ctx.snapshot;
         if let Some(id) = Callee::marked(name) {
             let Some(Object::Routine(routine)) = snapshot.object(id) else { return Vec::new() };
-            return vec![routine.clone()];
+            return vec![self.with_system_rows(routine)];
         }
         let Some(database) = snapshot.database(self.ctx.database) else { return Vec::new() };
         let (schema, name) = dotted::split(name);
@@ -426,7 +426,7 @@ impl Resolver<'_> {
         for schema in schemas.into_iter().filter_map(schema_named) {
             for routine in snapshot.routines_in(schema.id, name) {
                 if !found.iter().any(|other| other.signature() == routine.signature()) {
-                    found.push(routine.clone());
+                    found.push(self.with_system_rows(routine));
                 }
             }
         }

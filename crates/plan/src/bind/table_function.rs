@@ -126,7 +126,7 @@ impl Binder<'_> {
                 _ => return Err(SqlError::unsupported("this form of argument").at(at)),
             }
         }
-        if has_parameters(&function) && self.resolver.routines_named(&function).is_empty() {
+        if names.iter().any(Option::is_some) && self.resolver.routines_named(&function).is_empty() {
             let named = names.drain(..).zip(exprs).map(|(name, e)| (name.map(|name| (name, at)), e));
             exprs = in_order(&function, named.collect(), at)?;
             names.resize(exprs.len(), None);
@@ -542,12 +542,8 @@ impl Binder<'_> {
             }
             "pg_identify_object" | "pg_identify_object_as_address" => {
                 let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
-                let (names, ty) = match name {
-                    "pg_identify_object" => ("schema name identity", DataType::Text),
-                    _ => ("object_names object_args", DataType::array(DataType::Text)),
-                };
-                let mut outputs = vec![(Arc::<str>::from("type"), DataType::Text)];
-                outputs.extend(names.split(' ').map(|name| (name.into(), ty.clone())));
+                let outputs: Vec<(Arc<str>, DataType)> =
+                    call.ty().fields().iter().map(|f| (Arc::from(f.name.as_str()), f.ty.clone())).collect();
                 Ok((
                     SetFunction::Given(outputs.iter().map(|(_, ty)| ty.clone()).collect()),
                     vec![call],

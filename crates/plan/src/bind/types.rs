@@ -421,7 +421,8 @@ impl Resolver<'_> {
         };
         let listed = || {
             let schema = if builtin { "pg_catalog" } else { parts[0].as_str() };
-            meridian_introspection::listed_type_named(schema, last)
+            meridian_introspection::listed_type_named(schema, last, self.ctx.postgres_version())
+                .filter(|ty| !ty.is_system_row() || !self.has_older_nodes())
         };
         if builtin && matches!(last.trim_start_matches('_'), "aclitem" | "cstring") && self.has_older_nodes()
         {

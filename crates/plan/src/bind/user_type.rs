@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_catalog::{Object, ObjectId, Relation};
+use meridian_catalog::{Object, ObjectId, Relation, Returns, RoutineDesc, system_row_type};
 use meridian_datum::{
     ArrayValue, DataType, Datum, EvalContext, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
     Volatility,
@@ -12,6 +12,22 @@ use super::{At, Binder, Resolver};
 use crate::expr::Expr;
 
 impl Resolver<'_> {
+    /// A routine in whose signature the row types of system tables have the columns of the session's version.
+    pub(super) fn with_system_rows(&self, routine: &Arc<RoutineDesc>) -> Arc<RoutineDesc> {
+        let has_some = routine.parameters.iter().any(|p| p.ty.is_system_row())
+            || matches!(&routine.returns, Returns::Value(ty) if ty.is_system_row());
+        if !has_some {
+            return routine.clone();
+        }
+        let mut own = RoutineDesc::clone(routine);
+        for ty in own.types_mut() {
+            if let Some(row) = system_row_type(ty.oid(), self.ctx.postgres_version()) {
+                *ty = row;
+            }
+        }
+        Arc::new(own)
+    }
+
     /// The user's type that a name means, as columns have it.
     pub(super) fn user_type(&self, parts: &[String]) -> Result<Option<DataType>> {
         // In the text of a descriptor a type is written by its oid.

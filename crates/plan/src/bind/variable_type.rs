@@ -120,7 +120,8 @@ impl Resolver<'_> {
             Some(Relation::Table(table)) => Some(table.id.into()),
             Some(Relation::Object(object @ Object::View(_))) => Some(object.id()),
             Some(Relation::Virtual(table)) => {
-                return Ok(table.columns.iter().map(|c| (Arc::from(c.name), c.ty.clone())).collect());
+                let columns = table.shape(self.ctx.postgres_version()).iter();
+                return Ok(columns.map(|c| (Arc::from(c.name), c.ty.clone())).collect());
             }
             _ => None,
         };

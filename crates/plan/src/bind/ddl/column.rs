@@ -231,9 +231,10 @@ impl DdlBinder<'_> {
         }
         // CREATE OR REPLACE VIEW could make a view's rows contain themselves. The last release resolves no row type in a column.
         let snapshot = self.ctx.snapshot;
-        if snapshot
-            .relation_of_type(ty)
-            .is_some_and(|id| snapshot.object(id).is_some() || !snapshot.has(Gate::Catalog3))
+        if ty.is_system_row()
+            || snapshot
+                .relation_of_type(ty)
+                .is_some_and(|id| snapshot.object(id).is_some() || !snapshot.has(Gate::Catalog3))
         {
             return Err(SqlError::unsupported(format!("storing rows of relation {ty} in \"{name}\""))
                 .with_hint("Use a composite type of CREATE TYPE, or to_jsonb()."));

@@ -21,7 +21,7 @@ impl DdlBinder<'_> {
                 (self.create_operator(name, options)?, "CREATE OPERATOR")
             }
             DefinedSyntax::Estimators { what, options } => {
-                (self.set_estimators(what, options)?, "ALTER OPERATOR")
+                (self.alter_operator(what, options)?, "ALTER OPERATOR")
             }
             DefinedSyntax::Cast { types, function, context } => {
                 (self.create_cast(types, function.as_ref(), *context)?, "CREATE CAST")

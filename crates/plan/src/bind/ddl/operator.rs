@@ -1,4 +1,4 @@
-//! CREATE OPERATOR.
+//! CREATE OPERATOR and ALTER OPERATOR.
 
 use std::sync::Arc;
 
@@ -10,6 +10,22 @@ use crate::bind::At;
 use crate::bind::operator::shown;
 use crate::ddl::Ddl;
 use crate::parse::{Setting, Subject, TableName};
+
+/// The options that tell PostgreSQL's planner about an operator.
+const PLANNING: [&str; 6] = ["commutator", "negator", "restrict", "join", "hashes", "merges"];
+
+fn invalid(message: String) -> SqlError {
+    SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
+}
+
+/// The value of such an option; `None` where it turns the option off.
+fn planning_value(option: &Setting) -> Option<String> {
+    match option.name.as_str() {
+        "commutator" | "negator" => Some(option.symbol()),
+        "restrict" | "join" => Some(option.text()).filter(|name| name != "none"),
+        _ => (!matches!(&*option.text(), "false" | "off" | "0")).then(String::new),
+    }
+}
 
 impl DdlBinder<'_> {
     /// The operator that DROP, ALTER and COMMENT name.
@@ -31,26 +47,76 @@ impl DdlBinder<'_> {
             })
     }
 
-    /// `ALTER OPERATOR ... SET (RESTRICT = ..., JOIN = ...)`
-    pub(super) fn set_estimators(&self, what: &Subject, options: &[Setting]) -> Result<Ddl> {
-        let mut operator = Arc::unwrap_or_clone(self.named_operator(what)?);
+    /// `ALTER OPERATOR ... SET (...)`. Only the estimators may change once they are set.
+    pub(super) fn alter_operator(&self, what: &Subject, options: &[Setting]) -> Result<Ddl> {
+        let before = self.named_operator(what)?;
+        let mut operator = OperatorDesc::clone(&before);
         for option in options {
-            if !matches!(&*option.name, "restrict" | "join") {
-                let message = format!("operator attribute \"{}\" cannot be changed", option.name);
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            let name = option.name.as_str();
+            if !PLANNING.contains(&name) {
+                let is_known = matches!(name, "leftarg" | "rightarg" | "function" | "procedure");
+                let fault = if is_known { "cannot be changed" } else { "not recognized" };
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    format!("operator attribute \"{name}\" {fault}"),
+                ));
             }
-            operator.planning.retain(|(name, _)| *name != option.name);
-            if option.text() != "none" {
-                operator.planning.push((option.name.clone(), option.text()));
+            let (old, new) = (self.planned(&before, name), planning_value(option));
+            if !matches!(name, "restrict" | "join") && old.is_some() && old != new {
+                return Err(invalid(format!(
+                    "operator attribute \"{name}\" cannot be changed if it has already been set"
+                )));
+            }
+            operator.planning.retain(|(own, _)| own != name);
+            operator.planning.extend(new.map(|value| (name.to_owned(), value)));
+        }
+        self.check_planning(&operator)?;
+        Ok(Ddl::ReplaceObject(Object::Operator(Arc::new(operator))))
+    }
+
+    /// The value of an option. An operator is also the commutator or the negator of one that names it so.
+    fn planned(&self, operator: &OperatorDesc, option: &str) -> Option<String> {
+        let related = self.ctx.snapshot.related_operator(operator, option);
+        let related = related.filter(|_| matches!(option, "commutator" | "negator"));
+        operator.option(option).or(related.map(|other| other.head.name.as_str())).map(str::to_owned)
+    }
+
+    fn check_planning(&self, operator: &OperatorDesc) -> Result<()> {
+        let symbol = operator.head.name.as_str();
+        for (option, value) in &operator.planning {
+            let option = option.as_str();
+            if operator.operands.len() == 1 && !matches!(option, "negator" | "restrict") {
+                return Err(invalid(format!("only binary operators can have the attribute \"{option}\"")));
+            }
+            if operator.result != DataType::Bool && option != "commutator" {
+                return Err(invalid(format!("only boolean operators can have the attribute \"{option}\"")));
+            }
+            if option == "negator" && value == symbol {
+                return Err(invalid("operator cannot be its own negator".to_owned()));
+            }
+            // Earlier releases took the estimators of extensions, which dumps under 15 may name.
+            if !self.postgres_version().is_18() || matches!(option, "hashes" | "merges") {
+                continue;
+            }
+            if matches!(option, "restrict" | "join") {
+                let last = if option == "join" { "smallint, internal" } else { "integer" };
+                let signature = format!("{value}(internal, oid, internal, {last})");
+                self.resolver.reg_literal(&signature, &DataType::RegProcedure)?;
+            } else if let Some(other) = self.ctx.snapshot.related_operator(operator, option)
+                && let Some(third) = self.planned(other, option).filter(|third| third != symbol)
+            {
+                return Err(invalid(format!(
+                    "{option} operator {value} is already the {option} of operator {third}"
+                )));
             }
         }
-        Ok(Ddl::ReplaceObject(Object::Operator(Arc::new(operator))))
+        Ok(())
     }
 
     pub(super) fn create_operator(&mut self, name: &TableName, options: &[Setting]) -> Result<Ddl> {
         let (schema, symbol) = self.place_of(&name.parts).at(name.position)?;
-        let invalid = |message: String| SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message);
-        let (mut left, mut right, mut function, mut planning) = (None, None, None, Vec::new());
+        let (mut left, mut right, mut function, mut planning) =
+            (None, None, None, Vec::<(String, String)>::new());
         for option in options {
             let ty =
                 || Ok::<_, SqlError>(self.routine_type(&option.data_type(self.source)?)?.without_modifier());
@@ -58,13 +124,15 @@ impl DdlBinder<'_> {
                 "leftarg" => left = Some(ty()?),
                 "rightarg" => right = Some(ty()?),
                 "function" | "procedure" => function = Some(option.function(self.source)?),
-                "commutator" | "negator" => planning.push((option.name.clone(), option.symbol())),
-                "restrict" | "join" | "hashes" | "merges" => {
-                    planning.push((option.name.clone(), option.text()))
+                name if PLANNING.contains(&name) => {
+                    planning.extend(planning_value(option).map(|value| (name.to_owned(), value)));
                 }
+                // Old definitions named the operators of a merge join.
+                "sort1" | "sort2" | "ltcmp" | "gtcmp" => planning.push(("merges".to_owned(), String::new())),
                 other => return Err(invalid(format!("operator attribute \"{other}\" not recognized"))),
             }
         }
+        planning.dedup();
         let function = function.ok_or_else(|| invalid("operator function must be specified".to_owned()))?;
         let right =
             right.ok_or_else(|| invalid("operator right argument type must be specified".to_owned()))?;
@@ -72,6 +140,7 @@ impl DdlBinder<'_> {
         let (function, result) = self.callee(&function, &operands)?;
         let head = super::user_type::new_head(schema, symbol);
         let operator = OperatorDesc { head, operands, result, function, planning };
+        self.check_planning(&operator)?;
         let is_same =
             |o: &Arc<OperatorDesc>| o.head.schema == schema && o.signature() == operator.signature();
         if self.ctx.snapshot.operators().any(is_same) {

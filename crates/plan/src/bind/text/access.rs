@@ -34,7 +34,7 @@ impl<'q> Writer<'_, 'q> {
 
     /// The mark behind a `ROW(...)` of this type, which shows a NULL for each field that the type gets later.
     pub(super) fn later_fields(&mut self, ty: &DataType) -> String {
-        if !self.numbers_fields() {
+        if !self.numbers_fields() || ty.is_system_row() {
             return String::new();
         }
         let id = ObjectId(ty.oid());
