@@ -87,7 +87,7 @@ impl Published<'_> {
         match self.columns {
             // Of the hidden columns, a list can name only the region.
             Some(listed) => listed.contains(&column.id),
-            None => !column.hidden && (!column.generated || self.sends_generated),
+            None => !column.hidden && !column.is_virtual && (!column.generated || self.sends_generated),
         }
     }
 }

@@ -175,6 +175,21 @@ pg_stat_get_activity
 pg_stat_get_subscription
     FROM pg_catalog.pg_stat_subscription WHERE pid IS NOT NULL AND ($1 IS NULL OR subid = $1)
 
+-- A partition is left out if one of the publications sends it as an ancestor.
+pg_get_publication_tables
+    FROM (
+        WITH published AS (
+            SELECT (SELECT p.oid FROM pg_catalog.pg_publication p WHERE p.pubname = n.name) AS pubid, t.*
+            FROM unnest(ARRAY[$1]) n (name), unnest(
+                meridian_published_tables(n.name), meridian_published_columns(n.name), meridian_published_rows(n.name)
+            ) t (relid, attrs, qual)
+        )
+        SELECT * FROM published own WHERE NOT EXISTS (
+            SELECT 1 FROM pg_partition_ancestors(own.relid) a, published other
+            WHERE other.relid = a.relid AND other.relid <> own.relid
+        )
+    ) x
+
 pg_stat_get_subscription_stats
     FROM pg_catalog.pg_stat_subscription_stats WHERE subid = $1
 

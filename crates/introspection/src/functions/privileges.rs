@@ -95,6 +95,10 @@ fn relation(
     let who = authority(role, scope)?;
     let oid = class(of, scope)?;
     let wanted = wanted(text, kind)?;
+    // PostgreSQL 18 no longer knows RULE.
+    if scope.session.postgres_version().is_18() && wanted.iter().any(|(privilege, _)| privilege.is_empty()) {
+        return Err(unrecognized("RULE"));
+    }
     let Some(oid) = oid else { return Ok(Datum::Null) };
     let part = match column {
         None => Part::Whole,

@@ -30,6 +30,14 @@ fn tables(function: CatalogFunction, name: &Datum, scope: Scope<'_>) -> Result<D
                 Some(columns) => {
                     vector(DataType::Int2, columns.iter().map(|column| i64::from(table.attnum(*column))))
                 }
+                // Since PostgreSQL 16 the columns are told without a list too.
+                None if scope.session.postgres_version().is_18() => {
+                    let sent = table.columns.iter().filter(|column| published.sends(column));
+                    let mut numbers: Vec<i64> =
+                        sent.map(|column| i64::from(table.attnum(column.id))).collect();
+                    numbers.sort_unstable();
+                    vector(DataType::Int2, numbers.into_iter())
+                }
                 None => Datum::Null,
             },
             _ => published.filter.map_or(Datum::Null, |filter| text(shown(filter, &[], scope, false))),

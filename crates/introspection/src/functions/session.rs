@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use meridian_catalog::{CatalogSnapshot, SHOW_REGIONS, TableId};
-use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, parse_text};
+use meridian_datum::{DataType, Datum, EvalContext, Result, SqlError, SqlState, absent, parse_text};
 
 use super::{CatalogFunction, Scope, describe};
 
@@ -258,6 +258,7 @@ fn current_setting(args: &[Datum], session: &dyn SessionInfo) -> Result<Datum> {
         Some(value) => Ok(Datum::from(value)),
         None if missing_ok => Ok(Datum::Null),
         None => {
+            absent::refuse(absent::Kind::Setting, &name.to_ascii_lowercase())?;
             let message = format!("unrecognized configuration parameter \"{name}\"");
             Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
         }

@@ -96,7 +96,35 @@ pub(super) fn in_order<'f>(function: &str, args: Vec<Named<'f>>, at: u32) -> Res
     })
 }
 
+/// The arguments of a function in FROM without the word VARIADIC, and whether it stood before the last.
+pub(super) fn without_variadic(mut args: Vec<&ast::Expr>) -> (Vec<&ast::Expr>, bool) {
+    match args.last().copied() {
+        Some(ast::Expr::Prefixed { prefix, value }) if prefix.value == crate::parse::VARIADIC => {
+            args.pop();
+            args.push(&**value);
+            (args, true)
+        }
+        _ => (args, false),
+    }
+}
+
 impl Binder<'_> {
+    /// Like [`Self::variadic_call`] for a built-in function in FROM.
+    pub(super) fn variadic_rows(
+        &mut self,
+        name: &str,
+        args: Vec<Expr>,
+        at: u32,
+    ) -> Result<super::table_function::Rows> {
+        if let Some(rows) = self.rows_defined_in_sql(name, &args, true, at)? {
+            return Ok(rows);
+        }
+        let call = self.variadic_call(name, args, at)?;
+        let call = self.settle(call)?;
+        let outputs = vec![(name.into(), call.ty())];
+        Ok((crate::physical::SetFunction::Scalar(call), Vec::new(), outputs))
+    }
+
     /// A call whose last argument is an array of what comes last.
     pub(super) fn variadic_call(&mut self, name: &str, mut args: Vec<Expr>, at: u32) -> Result<Expr> {
         let array = args.pop().expect("VARIADIC stands before an argument");

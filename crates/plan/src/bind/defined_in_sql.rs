@@ -14,11 +14,17 @@ use crate::routine::Routine;
 
 impl Binder<'_> {
     /// The function that fits the arguments best, and the arguments as it takes them.
-    fn defined_in_sql(&mut self, name: &str, args: &[Expr], at: u32) -> Result<Option<(Routine, Vec<Expr>)>> {
+    fn defined_in_sql(
+        &mut self,
+        name: &str,
+        args: &[Expr],
+        is_variadic: bool,
+        at: u32,
+    ) -> Result<Option<(Routine, Vec<Expr>)>> {
         let given: Vec<(Option<String>, DataType)> = args.iter().map(|arg| (None, arg.ty())).collect();
         let mut fits = Vec::new();
         for desc in built_in_routines(name, self.postgres_version()) {
-            fits.extend(fit(self.ctx.snapshot, desc, (&given[..], &given[..]), false).at(at)?);
+            fits.extend(fit(self.ctx.snapshot, desc, (&given[..], &given[..]), is_variadic).at(at)?);
         }
         // Of equally good ones the first is taken.
         let Some(best) = fits.into_iter().rev().max_by_key(|found| found.score) else { return Ok(None) };
@@ -26,14 +32,14 @@ impl Binder<'_> {
         self.effects.calls_routine = true;
         let routine = Routine::new(best.desc, None);
         let given = args.iter().map(|arg| (None, arg.clone())).collect();
-        let args = self.routine_arguments(&routine, given, false, at)?;
+        let args = self.routine_arguments(&routine, given, is_variadic, at)?;
         let collation = self.collation_of_call(&args)?;
         Ok(Some((Routine { collation, ..routine }, args)))
     }
 
     /// A call that no function with code in Rust takes. `None` if PostgreSQL has no such function either.
     pub(super) fn call_defined_in_sql(&mut self, name: &str, args: &[Expr], at: u32) -> Result<Option<Expr>> {
-        let Some((routine, args)) = self.defined_in_sql(name, args, at)? else {
+        let Some((routine, args)) = self.defined_in_sql(name, args, false, at)? else {
             let types: Vec<DataType> = args.iter().map(Expr::ty).collect();
             return refuse_absent_function(name, &types).at(at).map(|()| None);
         };
@@ -42,8 +48,15 @@ impl Binder<'_> {
     }
 
     /// The same in FROM, for a function that gives rows or a record.
-    pub(super) fn rows_defined_in_sql(&mut self, name: &str, args: &[Expr], at: u32) -> Result<Option<Rows>> {
-        let found = if has_definition(name) { self.defined_in_sql(name, args, at)? } else { None };
+    pub(super) fn rows_defined_in_sql(
+        &mut self,
+        name: &str,
+        args: &[Expr],
+        is_variadic: bool,
+        at: u32,
+    ) -> Result<Option<Rows>> {
+        let found =
+            if has_definition(name) { self.defined_in_sql(name, args, is_variadic, at)? } else { None };
         let Some((routine, args)) = found.filter(|(own, _)| own.desc.returns_set || !own.columns.is_empty())
         else {
             return Ok(None);

@@ -44,7 +44,7 @@ impl Binder<'_> {
                 }
                 let snapshot = self.ctx.snapshot;
                 let schema = snapshot.database(self.ctx.database).and_then(|d| snapshot.schema(d.id, last));
-                if schema.is_some_and(|schema| !self.resolver.authority().is(&schema.owner)) {
+                if schema.is_some_and(|schema| !self.may_rebuild_all_of(&schema.owner)) {
                     return Err(must_be_owner("schema", last));
                 }
             }
@@ -54,7 +54,7 @@ impl Binder<'_> {
             }
             Rebuilt::Database(Some(_)) => {
                 let database = self.ctx.snapshot.database(self.ctx.database);
-                if database.is_some_and(|database| !self.resolver.authority().is(&database.owner)) {
+                if database.is_some_and(|database| !self.may_rebuild_all_of(&database.owner)) {
                     return Err(must_be_owner("database", self.ctx.database));
                 }
             }
@@ -131,6 +131,12 @@ impl Binder<'_> {
     fn may_rebuild(&self, table: &TableRef, kind: &'static str, name: &TableName) -> Result<()> {
         let last = name.parts.last().map_or("", String::as_str);
         if self.may_maintain(table) { Ok(()) } else { Err(must_be_owner(kind, last)) }
+    }
+
+    /// `true` if the role may rebuild a whole schema or database that has this owner.
+    fn may_rebuild_all_of(&self, owner: &str) -> bool {
+        let who = self.resolver.authority();
+        who.is(owner) || who.is_member_of(self.ctx.snapshot, "pg_maintain")
     }
 }
 

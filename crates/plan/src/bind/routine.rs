@@ -294,7 +294,7 @@ impl Binder<'_> {
     pub(super) fn routine_rows(
         &mut self,
         name: &str,
-        (args, names): (&[(Expr, u32)], &[Option<String>]),
+        (args, names, is_variadic): (&[(Expr, u32)], &[Option<String>], bool),
         domains: &[Option<DataType>],
         alias: Option<&ast::TableAlias>,
         at: u32,
@@ -309,7 +309,9 @@ impl Binder<'_> {
                 .unwrap_or_else(|| a.ty())
         };
         let given: Vec<_> = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), declared(i, a))).collect();
-        let Some(mut routine) = self.find_routine(name, &given, false, false, at)? else { return Ok(None) };
+        let Some(mut routine) = self.find_routine(name, &given, is_variadic, false, at)? else {
+            return Ok(None);
+        };
         refuse_aggregate(&routine, at)?;
         if routine.columns.is_empty() && routine.result == DataType::Record {
             let defined = alias.map_or(&[][..], |a| &a.columns);
@@ -319,7 +321,7 @@ impl Binder<'_> {
             }
         }
         let given = args.iter().enumerate().map(|(i, (a, _))| (name_of(i), a.clone()));
-        let args = self.routine_arguments(&routine, given.collect(), false, at)?;
+        let args = self.routine_arguments(&routine, given.collect(), is_variadic, at)?;
         routine.collation = self.collation_of_call(&args)?;
         let short = &*dotted::split(name).1;
         let outputs = match routine.columns.as_slice() {

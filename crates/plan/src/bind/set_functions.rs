@@ -106,8 +106,13 @@ impl Binder<'_> {
             args.push((self.expr(a, cx)?, position(a)));
         }
         let base = args.first().map(|(a, _)| a.ty()).filter(|_| JsonRows::named(&call.name).is_some());
-        let (mut function, args, outputs) =
-            self.function_rows(&call.written, args, (&call.args, &call.names), None, call.position)?;
+        let (mut function, args, outputs) = self.function_rows(
+            &call.written,
+            args,
+            (&call.args, &call.names, call.variadic),
+            None,
+            call.position,
+        )?;
         let mut cols = self.draft.new_cols(outputs.len());
         let mut witness = None;
         if let SetFunction::Routine(routine) = &mut function {

@@ -282,10 +282,13 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         mut args: Vec<(Expr, u32)>,
-        (written, names): (&[&ast::Expr], &[Option<String>]),
+        (written, names, is_variadic): (&[&ast::Expr], &[Option<String>], bool),
         alias: Option<&ast::TableAlias>,
         at: u32,
     ) -> Result<Rows> {
+        if is_variadic {
+            self.check_upgraded("VARIADIC in a call of a function that gives rows").at(at)?;
+        }
         let domains: Vec<_> = written.iter().map(|arg| self.domain_of(arg)).collect();
         let mut names = names.to_vec();
         super::params::drop_out_placeholders(&mut args, &mut names);
@@ -293,8 +296,9 @@ impl Binder<'_> {
         if let Some(rows) = JsonRows::named(name) {
             return self.json_rows(name, rows, args, alias, at);
         }
-        match self.routine_rows(written, (&args, &names), &domains, alias, at)? {
+        match self.routine_rows(written, (&args, &names, is_variadic), &domains, alias, at)? {
             Some(found) => Ok(found),
+            None if is_variadic => self.variadic_rows(name, args.into_iter().map(|(a, _)| a).collect(), at),
             None => {
                 let (function, mut args, outputs) = self.set_function(name, args, at)?;
                 if name.starts_with("regexp_") {
@@ -315,9 +319,10 @@ impl Binder<'_> {
         cx: &mut Cx<'_, '_>,
         at: u32,
     ) -> Result<Rows> {
+        let (args, is_variadic) = super::arguments::without_variadic(args.to_vec());
         let bound = args.iter().map(|a| Ok((self.expr(a, cx)?, position(a)))).collect::<Result<_>>()?;
         let (mut function, mut args, mut outputs) =
-            self.function_rows(name, bound, (args, names), alias, at)?;
+            self.function_rows(name, bound, (&args, names, is_variadic), alias, at)?;
         if let Some(rows) = self.defined_rows(name, (&function, &args[..], &outputs[..]), alias, at)? {
             if let Some(findings) = &mut self.findings {
                 findings.note_result(None, rows.2.len());
@@ -517,7 +522,8 @@ impl Binder<'_> {
                 let call = |(_, function)| Expr::Session { function, args: vec![relation.clone()] };
                 Ok((SetFunction::Unnest, columns.into_iter().map(call).collect(), outputs))
             }
-            "pg_get_publication_tables" => {
+            // Since PostgreSQL 16 it takes several names and has another column. That one is defined in SQL.
+            "pg_get_publication_tables" if !self.postgres_version().is_18() => {
                 use CatalogFunction as F;
                 let [(name, p)] = <[_; 1]>::try_from(args).map_err(|args| undefined(&args))?;
                 let name = self.coerce(name, &DataType::Text, CastContext::Implicit, p)?;
@@ -583,7 +589,7 @@ impl Binder<'_> {
                 Some(short) => self.cluster_function(short, args, at),
                 None => {
                     let exprs: Vec<Expr> = args.into_iter().map(|(a, _)| a).collect();
-                    if let Some(rows) = self.rows_defined_in_sql(name, &exprs, at)? {
+                    if let Some(rows) = self.rows_defined_in_sql(name, &exprs, false, at)? {
                         return Ok(rows);
                     }
                     let call = self.call_named(name, exprs, at)?;

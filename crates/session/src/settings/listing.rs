@@ -3,19 +3,23 @@
 use meridian_datum::{ArrayValue, DataType, Datum, PostgresVersion};
 
 use super::table::{self, Access, Setting};
-use super::value::{Kind, Unit, parse_int, print_real};
+use super::value::{Kind, LONGEST_DELAY, Unit, parse_int, parse_real, print_real};
 use super::{Settings, version_in};
 
 impl Setting {
     fn unit(&self) -> Unit {
         match self.kind {
             Kind::Int { unit, .. } | Kind::Bare { unit, .. } => unit,
+            Kind::Delay { .. } => Unit::Milliseconds,
             _ => Unit::None,
         }
     }
 
     /// A value as `pg_settings` has it: a number is in the base unit, and does not name it.
     fn listed(&self, value: &str) -> Datum {
+        if let (Kind::Delay { .. }, Some(delay)) = (self.kind, parse_real(value, self.unit())) {
+            return Datum::from(print_real(delay));
+        }
         let number = parse_int(value, self.unit()).filter(|_| self.unit() != Unit::None);
         number.map_or_else(|| Datum::from(value), |n| Datum::from(n.to_string()))
     }
@@ -27,6 +31,8 @@ impl Setting {
             Kind::Int { min, max, .. } => ("integer", Some([min, max].map(|n| n.to_string()))),
             Kind::Bare { max, .. } => ("integer", Some([0, max].map(|n| n.to_string()))),
             Kind::Real { min, max } => ("real", Some([min, max].map(print_real))),
+            Kind::Delay { min } => ("real", Some([min, LONGEST_DELAY].map(print_real))),
+            Kind::Mode => ("integer", Some([0, 0o777].map(|n: i32| n.to_string()))),
             Kind::Enum(_) => ("enum", None),
             _ => ("string", None),
         };
@@ -60,7 +66,11 @@ impl Setting {
 }
 
 fn listed(version: PostgresVersion) -> Vec<&'static Setting> {
-    let mut all: Vec<_> = table::all(version).collect();
+    // PostgreSQL shows these only by name. Under 15 they stay listed, as in earlier releases.
+    const UNLISTED: [&str; 5] =
+        ["default_with_oids", "is_superuser", "role", "seed", "session_authorization"];
+    let is_listed = |setting: &&Setting| !version.is_18() || !UNLISTED.contains(&setting.name);
+    let mut all: Vec<_> = table::all(version).filter(is_listed).collect();
     all.sort_by_cached_key(|setting| setting.name.to_ascii_lowercase());
     all
 }

@@ -28,7 +28,7 @@ mod version;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_datum::{PostgresVersion, SqlError, SqlState, zone_release};
+use meridian_datum::{PostgresVersion, SqlError, SqlState, absent, zone_release};
 use meridian_exec::{Owner, RunProfile};
 
 pub(crate) use rights::Setter;
@@ -141,7 +141,9 @@ pub(crate) struct Effective {
 }
 
 fn unknown(name: &str) -> SqlError {
-    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
+    absent::refuse(absent::Kind::Setting, &name.to_ascii_lowercase()).err().unwrap_or_else(|| {
+        SqlError::new(SqlState::UNDEFINED_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
+    })
 }
 
 /// Placeholders: any two-part name may be set, as in PostgreSQL.

@@ -42,6 +42,13 @@ pub(crate) enum Kind {
         /// Largest.
         max: f64,
     },
+    /// Up to 100 milliseconds, with a fraction.
+    Delay {
+        /// Smallest.
+        min: f64,
+    },
+    /// The permissions of a file, in octal. Sessions set none.
+    Mode,
     /// An integer with a unit.
     Int {
         /// Smallest.
@@ -110,6 +117,9 @@ pub(crate) fn parse_bool(value: &str) -> Option<bool> {
         None
     }
 }
+
+/// The largest value of a [`Kind::Delay`].
+pub(super) const LONGEST_DELAY: f64 = 100.0;
 
 const MEMORY_UNITS: &str = "Valid units for this parameter are \"B\", \"kB\", \"MB\", \"GB\", and \"TB\".";
 const TIME_UNITS: &str =
@@ -234,6 +244,11 @@ pub(crate) fn parse_int(value: &str, unit: Unit) -> Option<i64> {
     parse_number(value, unit).ok().map(|n| n.round_ties_even() as i64)
 }
 
+/// A number with an optional unit, in the base unit. For values that were checked.
+pub(super) fn parse_real(value: &str, unit: Unit) -> Option<f64> {
+    parse_number(value, unit).ok()
+}
+
 fn print_int(value: i64, unit: Unit) -> String {
     if value > 0 {
         if let Some((name, factor)) = unit.scale().iter().find(|(_, f)| value % f == 0) {
@@ -283,7 +298,7 @@ impl Kind {
     /// The normal form of a value. `current` is the value in force, which a list need not say again.
     pub(crate) fn normalise(self, name: &str, value: &str, current: &str) -> Result<String, SqlError> {
         match self {
-            Kind::Text => Ok(value.to_owned()),
+            Kind::Text | Kind::Mode => Ok(value.to_owned()),
             Kind::Bool => match parse_bool(value) {
                 Some(true) => Ok("on".to_owned()),
                 Some(false) => Ok("off".to_owned()),
@@ -303,6 +318,18 @@ impl Kind {
                     return Err(out_of_range(name, &v, "", &min, &max));
                 }
                 Ok(print_real(v))
+            }
+            Kind::Delay { min } => {
+                let v = number(name, value, Unit::Milliseconds)?;
+                if !(min..=LONGEST_DELAY).contains(&v) {
+                    let [v, min, max] = [v, min, LONGEST_DELAY].map(print_real);
+                    return Err(out_of_range(name, &v, Unit::Milliseconds.name(), &min, &max));
+                }
+                Ok(match v {
+                    ..=0.0 => print_real(v),
+                    _ if v.fract() == 0.0 => format!("{v}ms"),
+                    _ => format!("{}us", print_real(v * 1000.0)),
+                })
             }
             Kind::Int { min, max, unit } => {
                 let v = number(name, value, unit)?.round_ties_even();

@@ -453,8 +453,9 @@ fn published_columns(
             });
         };
         // Since PostgreSQL 18 a list may name stored ones.
-        if column.generated && !version.is_18() {
-            let message = format!("cannot use generated column \"{name}\" in publication column list");
+        if column.is_virtual || column.generated && !version.is_18() {
+            let kind = if column.is_virtual { "virtual generated" } else { "generated" };
+            let message = format!("cannot use {kind} column \"{name}\" in publication column list");
             return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
         if columns.contains(&column.id) {

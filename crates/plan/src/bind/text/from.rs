@@ -278,6 +278,7 @@ impl<'q> Writer<'_, 'q> {
         };
         let (names, args): (Vec<_>, Vec<_>) =
             args.iter().map(argument).collect::<Result<Vec<_>>>()?.into_iter().unzip();
+        let (args, variadic) = crate::bind::arguments::without_variadic(args);
         self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
         let parts = names_of(name)?;
         let (written, function) =
@@ -296,7 +297,7 @@ impl<'q> Writer<'_, 'q> {
             }
             self.text(")");
         } else {
-            let (name, args) = match self.user_call(&written, &args, &names, false)? {
+            let (name, args) = match self.user_call(&written, &args, &names, variadic)? {
                 Some(found) => found,
                 None => {
                     let name = match parts.as_slice() {
@@ -307,7 +308,7 @@ impl<'q> Writer<'_, 'q> {
                     (name, self.arguments(&args, &argument_types(&function, &types))?)
                 }
             };
-            let call = Node::Call { name, args, variadic: false };
+            let call = Node::Call { name, args, variadic };
             self.node(&call, true)?;
         }
         self.text(if ordinality { " WITH ORDINALITY" } else { "" });
