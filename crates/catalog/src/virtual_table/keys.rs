@@ -79,6 +79,18 @@ impl VirtualTable {
         self.source == VirtualSource::Catalog && self.columns[column].key.is_some()
     }
 
+    /// Whether a column has the name or the oid of a schema.
+    pub fn names_schema(&self, column: usize) -> bool {
+        ["_schema", "schemaname", "namespace"].iter().any(|end| self.columns[column].name.ends_with(end))
+    }
+
+    /// Whether a value of this column stands for one object or few. A kind, a flag or a schema may be that of nearly all.
+    pub fn tells_objects_apart(&self, column: usize) -> bool {
+        let own = &self.columns[column];
+        let is_name = own.ty == meridian_datum::DataType::Name && !own.name.ends_with("_catalog");
+        self.is_key(column) || own.name == "oid" || is_name && !self.names_schema(column)
+    }
+
     /// The number of rows that plans assume.
     pub fn assumed_rows(&self) -> f64 {
         match self.name {

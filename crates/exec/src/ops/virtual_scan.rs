@@ -1,97 +1,77 @@
 //! Scans of virtual tables.
 //!
-//! A scan of the catalog whose condition fixes a key column has only those rows made. Otherwise, and after many such
-//! lookups, the statement makes the whole table once and hashes it by the columns that its scans fix.
+//! A scan of the catalog reads the whole table if an earlier statement has left it. Otherwise a condition that fixes a key
+//! column has only those rows made. Without one, and after many such lookups, the statement makes the whole table once.
 
 mod kept;
+mod whole;
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use meridian_catalog::{VirtualSource, VirtualTable};
+use meridian_catalog::{CatalogSnapshot, VIRTUAL_SCHEMAS, VirtualSource, VirtualTable};
 use meridian_datum::{Batch, Column, Datum, Result, SqlError};
 use meridian_introspection::{Rows, virtual_rows_with};
 use meridian_plan::Expr;
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
+use self::whole::{Extent, Fixed, Whole};
 use super::filter::keep;
 use super::{BATCH_ROWS, Next, Operator, virtual_rows};
 use crate::context::Ctx;
+use crate::large_object;
 
-/// After so many lookups in one table, a statement is probably about the whole schema.
-const LOOKUPS_MAX: usize = 128;
+/// So many lookups cost about as much as making the built-in rows of a table.
+const LOOKUPS_FREE: usize = 32;
+/// A lookup costs about as much as making the rows of so many tables among all.
+const TABLES_PER_LOOKUP: usize = 4;
 /// So many rows cost about as much as the lookup that makes them.
 const ROWS_PER_LOOKUP: usize = 16;
 
-/// Comparing a column with so many values costs about as much as hashing it.
-const SEARCHES_MAX: usize = 8;
-
-/// One statement's cached rows of catalog tables, by their oids.
+/// One statement's cached rows of catalog tables.
 #[derive(Default)]
 pub(crate) struct CatalogRows {
-    tables: Mutex<Vec<(u32, Made)>>,
-    pub(crate) sums: tokio::sync::OnceCell<crate::monitors::Sums>,
+    /// By the oids of the tables.
+    tables: Mutex<Vec<((u32, Extent), Made)>>,
+    /// The number of tables in the snapshot.
+    schema_size: OnceLock<usize>,
+    /// The rows that large objects add to `pg_description`.
+    comments: OnceCell<Rows>,
+    pub(crate) sums: OnceCell<crate::monitors::Sums>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Made {
     lookups: usize,
-    /// The number of values that `all` was searched for.
-    searches: usize,
-    all: Option<Arc<Rows>>,
-    /// Positions in `all`, by columns and by their values.
-    hashed: HashMap<Vec<usize>, HashMap<Vec<Datum>, Vec<usize>>>,
+    all: Option<Arc<Whole>>,
 }
 
 impl CatalogRows {
-    fn with<T>(&self, table: &VirtualTable, work: impl FnOnce(&mut Made) -> T) -> T {
+    fn with<T>(&self, key: (u32, Extent), work: impl FnOnce(&mut Made) -> T) -> T {
         let mut tables = self.tables.lock();
-        let at = tables.iter().position(|(oid, _)| *oid == table.oid).unwrap_or_else(|| {
-            tables.push((table.oid, Made::default()));
+        let at = tables.iter().position(|(known, _)| *known == key).unwrap_or_else(|| {
+            tables.push((key, Made::default()));
             tables.len() - 1
         });
         work(&mut tables[at].1)
     }
+
+    /// Whether so many lookups cost less than making a whole table.
+    fn are_few(&self, lookups: usize, catalog: &CatalogSnapshot) -> bool {
+        let tables = || *self.schema_size.get_or_init(|| catalog.tables().count());
+        lookups <= LOOKUPS_FREE || lookups <= LOOKUPS_FREE + tables() / TABLES_PER_LOOKUP
+    }
 }
 
-/// A column of the table, and the values that the condition allows in it. None of them is NULL.
-type Fixed = (usize, Vec<Datum>);
-
-impl Made {
-    /// The positions of the rows that may meet the condition, ascending.
-    fn matches(&mut self, all: &Rows, fixed: &[Fixed]) -> Vec<usize> {
-        let Some(((first, values), others)) = fixed.split_first() else { return (0..all.len()).collect() };
-        self.searches += values.len().max(1);
-        if self.searches <= SEARCHES_MAX {
-            let has = |own: &Datum| {
-                values.iter().any(|value| match (own, value) {
-                    (Datum::Int(a), Datum::Int(b)) => a == b,
-                    (Datum::Text(a), Datum::Text(b)) => a == b,
-                    _ => false,
-                })
-            };
-            return (0..all.len()).filter(|at| has(&all[*at][*first])).collect();
-        }
-        let single = || others.iter().filter(|(_, values)| values.len() == 1);
-        let columns: Vec<usize> = single().map(|(column, _)| *column).chain([*first]).collect();
-        let hashed = self.hashed.entry(columns).or_insert_with_key(|columns| {
-            let mut hashed: HashMap<Vec<Datum>, Vec<usize>> = HashMap::new();
-            for (at, row) in all.iter().enumerate() {
-                hashed
-                    .entry(columns.iter().map(|column| row[*column].clone()).collect())
-                    .or_default()
-                    .push(at);
-            }
-            hashed
-        });
-        let key = |value: &Datum| -> Vec<Datum> {
-            single().map(|(_, one)| one[0].clone()).chain([value.clone()]).collect()
+/// Whether a condition allows no system schema. Rows about built-in objects name no other.
+fn is_about_users(table: &VirtualTable, (column, values): &Fixed) -> bool {
+    let is_system = |value: &Datum| {
+        let is_it = |(name, oid): &(&str, u32)| {
+            value.as_str() == Some(*name) || value.as_int() == Some(i64::from(*oid))
         };
-        let mut found: Vec<usize> =
-            values.iter().filter_map(|value| hashed.get(&key(value))).flatten().copied().collect();
-        found.sort_unstable();
-        found
-    }
+        VIRTUAL_SCHEMAS.iter().any(is_it)
+    };
+    table.names_schema(*column) && !values.iter().any(is_system)
 }
 
 /// The only text that a pattern matches, if it has no wildcard. `psql` and JDBC name tables so.
@@ -198,6 +178,26 @@ impl<'a> VirtualScanOp<'a> {
         fixed
     }
 
+    /// Which rows of the table the scan needs.
+    async fn extent(&self, fixed: &[Fixed]) -> Result<Extent> {
+        let (stmt, table) = (self.ctx.stmt, self.table);
+        // Counters, fetched statistics and large objects change while the catalog stays the same.
+        let mut changes = table.name.starts_with("pg_stat") || table.name.starts_with("pg_largeobject");
+        if table.name == "pg_description"
+            && fixed.iter().all(|(column, values)| large_object::may_have(table, *column, values))
+        {
+            let comments = stmt.catalog_rows.comments.get_or_try_init(|| large_object::rows(stmt, table));
+            changes = !comments.await?.is_empty();
+        }
+        Ok(if changes {
+            Extent::Changing
+        } else if fixed.iter().any(|fixed| is_about_users(table, fixed)) {
+            Extent::Users
+        } else {
+            Extent::All
+        })
+    }
+
     /// Rows, and the positions of those that may meet the filter.
     async fn candidates(&self) -> Result<(Arc<Rows>, Vec<usize>)> {
         let (stmt, table) = (self.ctx.stmt, self.table);
@@ -211,31 +211,33 @@ impl<'a> VirtualScanOp<'a> {
             return every(virtual_rows(stmt, table).await?);
         }
         let fixed = self.fixed().await;
-        let (lookups, all) = stmt.catalog_rows.with(table, |made| (made.lookups, made.all.clone()));
+        let extent = self.extent(&fixed).await?;
+        let key = (table.oid, extent);
+        let Made { lookups, mut all } = stmt.catalog_rows.with(key, |made| made.clone());
+        if all.is_none() && lookups == 0 {
+            all = kept::find(stmt, table, extent);
+        }
         let look_up = |(column, values): &Fixed| {
-            virtual_rows_with(table, (*column, values), &stmt.catalog, &*stmt.session)
+            let are_few = stmt.catalog_rows.are_few(lookups + values.len(), &stmt.catalog);
+            let wanted = are_few.then_some((*column, values.as_slice()))?;
+            virtual_rows_with(table, wanted, &stmt.catalog, &*stmt.session)
         };
         if all.is_none()
-            && lookups < LOOKUPS_MAX
             && let Some(mut rows) = fixed.iter().find_map(look_up)
         {
-            stmt.catalog_rows.with(table, |made| made.lookups += 1 + rows.len() / ROWS_PER_LOOKUP);
-            crate::monitors::fill(stmt, table, &mut rows).await?;
-            if fixed.iter().all(|(column, values)| crate::large_object::may_have(table, *column, values)) {
-                rows.extend(crate::large_object::rows(stmt, table).await?);
+            stmt.catalog_rows.with(key, |made| made.lookups += 1 + rows.len() / ROWS_PER_LOOKUP);
+            if extent == Extent::Changing {
+                crate::monitors::fill(stmt, table, &mut rows).await?;
+                rows.extend(large_object::rows(stmt, table).await?);
             }
             return every(rows);
         }
         let all = match all {
             Some(all) => all,
-            None => kept::whole(stmt, table).await?,
+            None => kept::make(stmt, table, extent).await?,
         };
-        Ok(stmt.catalog_rows.with(table, |made| {
-            // Another scan may have made the table meanwhile, and positions are about its copy.
-            let all = made.all.get_or_insert(all).clone();
-            let positions = made.matches(&all, &fixed);
-            (all, positions)
-        }))
+        stmt.catalog_rows.with(key, |made| made.all = Some(all.clone()));
+        Ok((all.rows.clone(), all.matches(&fixed)))
     }
 
     fn next_batch(&mut self) -> Result<Option<Batch>> {

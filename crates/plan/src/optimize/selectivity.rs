@@ -93,6 +93,7 @@ impl Estimator<'_> {
     /// The part of the rows for which all conditions are true.
     pub(crate) fn keeps<'e>(&self, conds: impl IntoIterator<Item = &'e Expr>, input: Input<'_>) -> f64 {
         let (mut conds, mut part) = (Vec::from_iter(conds), 1.0);
+        conds.retain(|c| !input.is_about_all_objects(c));
         while let Some(combined) = self.take_combined(&mut conds, input) {
             part *= combined;
         }

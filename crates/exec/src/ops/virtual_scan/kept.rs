@@ -5,11 +5,11 @@ use std::sync::{Arc, Weak};
 
 use meridian_catalog::{CatalogSnapshot, VirtualTable};
 use meridian_datum::Result;
-use meridian_introspection::Rows;
+use meridian_introspection::{users_rows, virtual_rows};
 use parking_lot::Mutex;
 
+use super::whole::{Extent, Whole};
 use crate::Statement;
-use crate::ops::virtual_rows;
 
 /// Values that a process keeps: about 64 MB, and enough for `pg_class` and `pg_type` of 5,000 tables.
 const VALUES_MAX: usize = 1_500_000;
@@ -23,7 +23,7 @@ struct Kept {
     /// Compared by address, because a draft or temporary tables change a snapshot without a stored version.
     catalog: Weak<CatalogSnapshot>,
     view: View,
-    rows: Arc<Rows>,
+    whole: Arc<Whole>,
     values: usize,
 }
 
@@ -31,6 +31,7 @@ struct Kept {
 #[derive(PartialEq, Eq)]
 struct View {
     table: u32,
+    extent: Extent,
     database: String,
     users: [String; 2],
     search_path: Vec<String>,
@@ -38,36 +39,46 @@ struct View {
     version: meridian_datum::PostgresVersion,
 }
 
-/// All rows of a table that is made from the catalog.
-pub(super) async fn whole(stmt: &Statement, table: &VirtualTable) -> Result<Arc<Rows>> {
-    // Counters and large objects change while the catalog stays the same.
-    if ["pg_stat_", "pg_largeobject", "pg_description"].iter().any(|name| table.name.starts_with(name)) {
-        return Ok(Arc::new(virtual_rows(stmt, table).await?));
+impl View {
+    fn of(stmt: &Statement, table: &VirtualTable, extent: Extent) -> View {
+        let session = &stmt.session;
+        View {
+            table: table.oid,
+            extent,
+            database: session.database().to_owned(),
+            users: [session.user().into_owned(), session.session_user().into_owned()],
+            search_path: session.search_path(),
+            shows_regions: meridian_introspection::shows_regions(&**session),
+            version: session.postgres_version(),
+        }
     }
-    let (session, catalog) = (&stmt.session, Arc::downgrade(&stmt.catalog));
-    let view = View {
-        table: table.oid,
-        database: session.database().to_owned(),
-        users: [session.user().into_owned(), session.session_user().into_owned()],
-        search_path: session.search_path(),
-        shows_regions: meridian_introspection::shows_regions(&**session),
-        version: session.postgres_version(),
-    };
-    if let Some(rows) = find(&catalog, &view) {
-        return Ok(rows);
-    }
-    let rows = Arc::new(virtual_rows(stmt, table).await?);
-    keep(Kept { catalog, view, rows: rows.clone(), values: rows.len() * table.columns.len() });
-    Ok(rows)
 }
 
-fn find(catalog: &Weak<CatalogSnapshot>, view: &View) -> Option<Arc<Rows>> {
+/// Makes a whole table, and keeps it if it can serve again.
+pub(super) async fn make(stmt: &Statement, table: &VirtualTable, extent: Extent) -> Result<Arc<Whole>> {
+    let whole = Whole::new(match extent {
+        Extent::Users => users_rows(table, &stmt.catalog, &*stmt.session),
+        Extent::All => virtual_rows(table, &stmt.catalog, &*stmt.session)?,
+        Extent::Changing => return Ok(Whole::new(crate::ops::virtual_rows(stmt, table).await?)),
+    });
+    keep(Kept {
+        catalog: Arc::downgrade(&stmt.catalog),
+        view: View::of(stmt, table, extent),
+        values: whole.rows.len() * table.columns.len(),
+        whole: whole.clone(),
+    });
+    Ok(whole)
+}
+
+/// The table as an earlier statement has made it.
+pub(super) fn find(stmt: &Statement, table: &VirtualTable, extent: Extent) -> Option<Arc<Whole>> {
+    let (catalog, view) = (Arc::downgrade(&stmt.catalog), View::of(stmt, table, extent));
     let mut kept = KEPT.lock();
-    let at = kept.iter().position(|entry| entry.catalog.ptr_eq(catalog) && entry.view == *view)?;
+    let at = kept.iter().position(|entry| entry.catalog.ptr_eq(&catalog) && entry.view == view)?;
     let entry = kept.remove(at)?;
-    let rows = entry.rows.clone();
+    let whole = entry.whole.clone();
     kept.push_front(entry);
-    Some(rows)
+    Some(whole)
 }
 
 fn keep(new: Kept) {
