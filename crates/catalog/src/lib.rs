@@ -118,8 +118,8 @@ pub use object::{
     AggregateDesc, Callee, CastDesc, Changes, CheckOption, CompositeDesc, Counter, CounterSite, DomainCheck,
     DomainDesc, Fold, Head, LabelPosition, Language, Mark, Materialized, Member, Mode, Object, OperatorDesc,
     Parameter, Planning, PublicationDesc, Published, ROUTINE_MARK, Returns, RoutineDesc, RoutineVolatility,
-    Run, STATISTICS_KINDS, SequenceDesc, Side, Space, Sql, StatisticsDesc, StoredCounter, TypeDesc, TypeKind,
-    ViewColumn, ViewDesc, signature,
+    Run, STATISTICS_COLUMNS_MAX, STATISTICS_KINDS, SequenceDesc, Side, Space, Sql, StatisticsDesc,
+    StoredCounter, TypeDesc, TypeKind, ViewColumn, ViewDesc, signature,
 };
 pub use object::{Atomic, ColumnList, DdlEvent, EventTriggerDesc, Listed};
 pub use object::{Piece, pieces, unique_names};
@@ -153,7 +153,7 @@ pub use slot::{
     PGOUTPUT, SLOT_LEASE, Slot, SlotHold, SlotReader, check_may_replicate, check_slot_name, check_slot_plugin,
 };
 pub use snapshot::{CatalogSnapshot, Relation, RelationNames, VIRTUAL_SCHEMAS};
-pub use statistics::{ColumnStatistics, GroupStatistics, TableStatistics};
+pub use statistics::{ColumnStatistics, GroupStatistics, Stated, StatedColumn, StatedSize, TableStatistics};
 pub use store::{AutonomyScope, Footprint, Prefetched, SchemaChange};
 pub use store::{
     CatalogChange, CatalogError, CatalogState, CatalogStore, CatalogVersion, Claims, DEFAULT_DATABASE, Draft,

@@ -476,6 +476,11 @@ impl CatalogSnapshot {
 
     /// What is known of a table's contents.
     pub fn statistics(&self, table: TableId) -> Option<&TableStatistics> {
+        self.stored_statistics(table).filter(|known| known.rows >= 0.0)
+    }
+
+    /// The same even if the number of rows is unknown, without which plans have no use for them.
+    pub fn stored_statistics(&self, table: TableId) -> Option<&TableStatistics> {
         self.statistics.get(&table).map(|known| &**known)
     }
 

@@ -3,6 +3,7 @@
 //! A table has one record, and each of its columns one besides, so that `ANALYZE t (a)` leaves the other columns alone. A
 //! snapshot keeps the columns' records as they are stored. A plan decodes those that it asks for, once.
 
+mod import;
 mod values;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use meridian_datum::{DataType, Datum, decode_values, encode_values};
 use prost::Message;
 
+pub use self::import::{Stated, StatedColumn, StatedSize};
 use crate::descriptor::{ColumnDesc, TableDesc};
 use crate::ids::ColumnId;
 use crate::store::CodecError;
@@ -22,7 +24,7 @@ const SMALL_ROWS: f64 = 100.0;
 /// What is known of a table's contents; guides the planner and nothing else.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct TableStatistics {
-    /// Rows, about.
+    /// Rows, about. It is negative where other things were [stated](Stated), and this was not.
     pub rows: f64,
     /// Distinct values of several columns together, in the order of some index.
     pub groups: Vec<GroupStatistics>,
@@ -31,6 +33,7 @@ pub struct TableStatistics {
     columns: BTreeMap<ColumnId, Kept>,
     /// The most common combinations of each statistics object. Each column has its part of them as its common values.
     combinations: Vec<Vec<(ColumnId, Kept)>>,
+    sizes: Vec<StatedSize>,
 }
 
 /// How many distinct values some columns have together.
@@ -162,6 +165,7 @@ impl TableStatistics {
     pub(crate) fn are_like(&self, other: &TableStatistics) -> bool {
         let (a, b) = (self.rows.max(SMALL_ROWS), other.rows.max(SMALL_ROWS));
         a <= b * 2.0
+            && (self.rows < 0.0) == (other.rows < 0.0)
             && b <= a * 2.0
             && self.columns.is_empty() == other.columns.is_empty()
             && self.combinations.len() == other.combinations.len()
@@ -213,6 +217,8 @@ struct TableRecord {
     groups: Vec<GroupRecord>,
     #[prost(message, repeated, tag = "130")]
     combinations: Vec<CombinationsRecord>,
+    #[prost(message, repeated, tag = "316")]
+    sizes: Vec<StatedSize>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -255,6 +261,8 @@ struct ColumnRecord {
     correlation: Option<f64>,
     #[prost(message, optional, tag = "210")]
     withheld: Option<values::Withheld>,
+    #[prost(message, repeated, tag = "317")]
+    shown: Vec<import::ShownRecord>,
 }
 
 /// The table's record, written by a version of the catalog.
@@ -268,9 +276,15 @@ pub(crate) fn encode_table(s: &TableStatistics, version: u64) -> Bytes {
         let (columns, records) = parts.iter().map(|(id, kept)| (id.0, kept.record.clone())).unzip();
         CombinationsRecord { columns, records }
     });
-    TableRecord { rows: s.rows, revision, groups: groups.collect(), combinations: combinations.collect() }
-        .encode_to_vec()
-        .into()
+    TableRecord {
+        rows: s.rows,
+        revision,
+        groups: groups.collect(),
+        combinations: combinations.collect(),
+        sizes: s.sizes.clone(),
+    }
+    .encode_to_vec()
+    .into()
 }
 
 /// What the table's record says; its columns have theirs.
@@ -285,7 +299,14 @@ pub(crate) fn decode_table(bytes: &[u8]) -> Result<TableStatistics, CodecError> 
         c.columns.into_iter().map(ColumnId).zip(c.records.into_iter().map(Kept::from)).collect()
     };
     let combinations = record.combinations.into_iter().map(parts).collect();
-    Ok(TableStatistics { rows, groups: groups.collect(), revision, columns, combinations })
+    Ok(TableStatistics {
+        rows,
+        groups: groups.collect(),
+        revision,
+        columns,
+        combinations,
+        sizes: record.sizes,
+    })
 }
 
 fn encode_column(ty: &DataType, found: &ColumnStatistics) -> Bytes {
@@ -306,6 +327,7 @@ fn encode_column(ty: &DataType, found: &ColumnStatistics) -> Bytes {
         bound_count: found.bounds.len() as u32,
         correlation: found.correlation,
         withheld: None,
+        shown: Vec::new(),
     };
     record.encode_to_vec().into()
 }

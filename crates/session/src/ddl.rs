@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_catalog::{ColumnId, Draft, TableId, TableRef};
+use meridian_catalog::{ColumnId, Draft, Stated, TableId, TableRef};
 use meridian_datum::{Batch, DataType, Datum, EvalContext, SqlError, SqlState};
 use meridian_exec::Statement;
 use meridian_plan::ddl::{Ddl, needs_transaction};
@@ -454,6 +454,15 @@ impl Session {
                 .note(&self.shared.catalog.latest(), analyzed.into_iter().map(|table| table.id));
         }
         Ok(())
+    }
+
+    /// Stores the statistics that a transaction has restored. It has committed, so a failure is only a warning.
+    pub(crate) async fn store_statistics(&mut self, stated: Vec<(TableId, Arc<Stated>)>) {
+        let services = self.ddl_services();
+        if let Err(error) = services.state_statistics(stated).await {
+            let warning = SqlError::new(SqlState::WARNING, "the restored statistics were not stored");
+            self.locks.warn(warning.with_detail(error.message.to_string()));
+        }
     }
 
     /// Splits newly created and truncated tables. A failure is only logged, since the table works unsplit.

@@ -175,6 +175,7 @@ impl Session {
         meridian_kv_api::trips::allow();
         let new_tables =
             self.transaction.as_mut().map(|t| std::mem::take(&mut t.new_tables)).unwrap_or_default();
+        let stated = self.transaction.as_ref().map(|t| t.deferred.stated_statistics()).unwrap_or_default();
         self.transaction = None;
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
@@ -189,6 +190,9 @@ impl Session {
         if !new_tables.is_empty() {
             // Boxed, so that the future of every other commit stays small.
             Box::pin(self.split_new_tables(new_tables)).await;
+        }
+        if !stated.is_empty() {
+            Box::pin(self.store_statistics(stated)).await;
         }
         Ok(())
     }

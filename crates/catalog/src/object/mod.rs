@@ -41,7 +41,7 @@ pub use routine::{
     Atomic, Language, Mode, Parameter, Planning, Returns, RoutineDesc, RoutineVolatility, signature,
 };
 pub use sequence::SequenceDesc;
-pub use statistics::{STATISTICS_KINDS, StatisticsDesc};
+pub use statistics::{STATISTICS_COLUMNS_MAX, STATISTICS_KINDS, StatisticsDesc};
 pub use text::{Mark, Side};
 pub use text::{Piece, pieces};
 pub use user_type::{CompositeDesc, DomainCheck, DomainDesc, LabelPosition, TypeDesc, TypeKind};
@@ -398,7 +398,7 @@ impl ObjectRecord {
             self.publication.map(|r| r.desc(head.clone()).map(|d| Object::Publication(Arc::new(d)))),
             self.operator.map(|r| r.desc(head.clone()).map(|d| Object::Operator(Arc::new(d)))),
             self.cast.map(|r| r.desc(head.clone()).map(|d| Object::Cast(Arc::new(d)))),
-            self.statistics.map(|r| Ok(Object::Statistics(Arc::new(r.desc(head.clone()))))),
+            self.statistics.map(|r| Ok(Object::Statistics(Arc::new(r.desc(head.clone())?)))),
         ];
         let mut kinds = kinds.into_iter().flatten();
         match (kinds.next(), kinds.next()) {

@@ -96,7 +96,7 @@ impl TableStatistics {
         let combined =
             lists.flat_map(|(parts, list)| parts.iter_mut().map(move |(id, kept)| ((list, *id), kept)));
         let mut writes = Vec::new();
-        for (slot, kept) in own.chain(combined) {
+        for (slot, kept) in own.chain(combined).filter(|(_, kept)| !kept.record.is_empty()) {
             let ordinal = table.ordinal(slot.1);
             let ty = &table.columns[ordinal].ty;
             let ColumnStatistics { common, bounds, null_fraction, width, distinct, correlation } =
@@ -154,7 +154,8 @@ impl CatalogSnapshot {
         kv: &dyn Kv,
         table: &TableDesc,
     ) -> std::result::Result<bool, KvError> {
-        let (Some(known), Some(schema)) = (self.statistics(table.id), self.schema_by_id(table.schema)) else {
+        let (Some(known), Some(schema)) = (self.stored_statistics(table.id), self.schema_by_id(table.schema))
+        else {
             return Ok(true);
         };
         let (absent, mut keys) = (known.absent(), Vec::new());

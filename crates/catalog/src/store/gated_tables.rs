@@ -13,6 +13,9 @@ pub(super) fn refuse_later_tables(changes: &[CatalogChange]) -> Result<(), Catal
         }
         match change.descriptor()?.1? {
             Descriptor::Table(table) => in_table(&table),
+            Descriptor::Object(Object::Statistics(s)) => {
+                (s.target.is_some() || !s.expressions.is_empty()).then_some("this statistics object")
+            }
             Descriptor::Object(Object::Type(ty)) => {
                 ty.domain()?.not_null_name.as_ref().map(|_| NAMED_NOT_NULL)
             }

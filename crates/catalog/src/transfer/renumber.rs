@@ -371,7 +371,8 @@ impl Renumber<'_> {
             Object::Statistics(s) => {
                 let s = Arc::unwrap_or_clone(s);
                 let (head, table) = (self.head(s.head), self.of_table(s.table));
-                Object::Statistics(Arc::new(crate::object::StatisticsDesc { head, table, ..s }))
+                let expressions = s.expressions.into_iter().map(|sql| self.sql(sql)).collect();
+                Object::Statistics(Arc::new(crate::object::StatisticsDesc { head, table, expressions, ..s }))
             }
             Object::Cast(c) => {
                 let CastDesc { head, from, to, context, function } = Arc::unwrap_or_clone(c);

@@ -12,6 +12,7 @@ mod inputs;
 mod membership;
 mod program;
 mod scalar;
+mod stated;
 mod subquery;
 mod type_input;
 mod vector;

@@ -6,7 +6,7 @@ use meridian_types::Key;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-use meridian_catalog::{CatalogSnapshot, ObjectId, TableDesc, TableId, Timing};
+use meridian_catalog::{CatalogSnapshot, ObjectId, Stated, TableDesc, TableId, Timing};
 use meridian_datum::{Datum, Result};
 use meridian_plan::session::Listening;
 use parking_lot::Mutex;
@@ -87,6 +87,7 @@ struct State {
     firing: Option<Arc<Firing>>,
     descriptors: Descriptors,
     written: WrittenTables,
+    statistics: Vec<(TableId, Arc<Stated>)>,
 }
 
 /// A deferrable constraint that an index keeps: its table, its oid, and when it is checked.
@@ -241,6 +242,16 @@ impl Deferred {
     /// 22023 for a channel or a payload that is none, 54000 for too much at once.
     pub fn notify(&self, channel: &str, payload: &str) -> Result<()> {
         Arc::make_mut(&mut self.0.state.lock()).notifications.notify(channel, payload)
+    }
+
+    /// Changes the statistics of a table, once the transaction has committed.
+    pub(crate) fn state_statistics(&self, table: TableId, stated: Stated) {
+        Arc::make_mut(&mut self.0.state.lock()).statistics.push((table, Arc::new(stated)));
+    }
+
+    /// Those changes, in their order.
+    pub fn stated_statistics(&self) -> Vec<(TableId, Arc<Stated>)> {
+        self.0.state.lock().statistics.clone()
     }
 
     /// Changes to what the session listens, once the transaction has committed.

@@ -302,9 +302,6 @@ pg_filenode_relation
 pg_tablespace_databases
     SELECT oid FROM pg_catalog.pg_database WHERE dattablespace = $1
 
-pg_get_statisticsobjdef_expressions
-    SELECT ARRAY[stxexprs::text] FROM pg_catalog.pg_statistic_ext WHERE oid = $1 AND stxexprs IS NOT NULL
-
 -- What indexes can do.
 pg_indexam_has_property
     SELECT CASE lower($2)

@@ -38,6 +38,7 @@ impl CatalogFunction {
             || matches!(self, F::InputIsValid | F::InputErrorInfo | F::ToRegtypemod)
             || self.is_about_slots()
             || self.is_about_counts()
+            || self.states_statistics()
             || self.is_about_large_objects()
             || AdvisoryCall::of(self).is_some()
     }
@@ -47,6 +48,13 @@ impl CatalogFunction {
         use CatalogFunction as F;
         matches!(self, F::CreateSlot | F::DropSlot | F::AdvanceSlot | F::CurrentLsn | F::EmitMessage)
             || matches!(self, F::StandbyLsn | F::StandbyTime | F::AdvanceOrigin)
+    }
+
+    /// Whether it restores or clears the statistics that plans go by.
+    pub fn states_statistics(self) -> bool {
+        use CatalogFunction as F;
+        matches!(self, F::RestoreRelationStats | F::RestoreAttributeStats)
+            || matches!(self, F::ClearRelationStats | F::ClearAttributeStats)
     }
 
     /// Whether it changes a large object.

@@ -173,6 +173,10 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::Rollbacks
         | F::ResetCounts
         | F::ResetRelationCounts
+        | F::RestoreRelationStats
+        | F::RestoreAttributeStats
+        | F::ClearRelationStats
+        | F::ClearAttributeStats
         | F::ResetSharedCounts
         | F::ResetStatementCounts
         | F::EmitMessage
@@ -241,6 +245,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::GetArgumentDefault
         | F::GetStatisticsDef
         | F::GetStatisticsColumns
+        | F::GetStatisticsExpressions
         | F::GetTriggerDef => Ok(routine::evaluate(function, args, scope, pretty)),
         F::CheckSchedule => {
             meridian_catalog::Times::parse(args[0].as_str().unwrap_or_default()).map(|_| Datum::Bool(true))

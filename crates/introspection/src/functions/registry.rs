@@ -189,6 +189,14 @@ catalog_functions! {
     ResetCounts -> Void: "pg_stat_reset"();
     /// Resets those of a table or an index.
     ResetRelationCounts -> Void: "pg_stat_reset_single_table_counters"(Oid);
+    /// Sets the numbers of a table or an index in `pg_class`.
+    RestoreRelationStats -> Bool: "pg_restore_relation_stats"(Many);
+    /// Sets a column's row of `pg_stats`.
+    RestoreAttributeStats -> Bool: "pg_restore_attribute_stats"(Many);
+    /// Makes the numbers of a table or an index those of a new one.
+    ClearRelationStats -> Void: "pg_clear_relation_stats"(Text, Text);
+    /// Removes a column's row of `pg_stats`.
+    ClearAttributeStats -> Void: "pg_clear_attribute_stats"(Text, Text, Text, Bool);
     /// Resets those of a view about the whole cluster.
     ResetSharedCounts -> Void: "pg_stat_reset_shared"(Text);
     /// Resets `pg_stat_statements`.
@@ -277,6 +285,8 @@ catalog_functions! {
     GetStatisticsDef -> Text: "pg_get_statisticsobjdef"(Oid);
     /// Its columns.
     GetStatisticsColumns -> Text: "pg_get_statisticsobjdef_columns"(Oid);
+    /// Its expressions.
+    GetStatisticsExpressions -> TextArray: "pg_get_statisticsobjdef_expressions"(Oid);
     /// The statement that makes a function.
     GetFunctionDef -> Text: "pg_get_functiondef"(Oid);
     /// A type's name in SQL.

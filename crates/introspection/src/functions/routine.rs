@@ -153,11 +153,32 @@ pub(crate) fn sql_body(r: &RoutineDesc, scope: Scope<'_>) -> Option<String> {
     Some(super::shown(sql, &names.collect::<Vec<_>>(), scope, false))
 }
 
+/// Whether an expression is one call of a function, which needs no parentheses around it.
+fn is_call(text: &str) -> bool {
+    let arguments = text.trim_start_matches(|c: char| c.is_alphanumeric() || c == '_' || c == '.');
+    let (mut depth, mut quote) = (0, None::<char>);
+    let end = arguments.find(|c: char| {
+        match (quote, c) {
+            (Some(open), _) => quote = Some(open).filter(|open| *open != c),
+            (None, '\'' | '"') => quote = Some(c),
+            (None, '(') => depth += 1,
+            (None, ')') => depth -= 1,
+            _ => {}
+        }
+        depth == 0
+    });
+    arguments.len() < text.len() && end.is_some_and(|end| end > 0 && end + 1 == arguments.len())
+}
+
 /// The columns of a statistics object, alone or within the statement that makes it.
 fn statistics(oid: u32, is_whole: bool, scope: Scope<'_>) -> Option<String> {
     let Object::Statistics(s) = scope.snapshot.object(ObjectId(oid))? else { return None };
     let names = s.columns.iter().filter_map(|c| scope.snapshot.column_name(s.table.into(), *c));
-    let columns = names.map(quote_ident).collect::<Vec<_>>().join(", ");
+    let expressions = s.expressions.iter().map(|sql| {
+        let text = super::shown(sql, &[], scope, true);
+        if is_call(&text) { text } else { format!("({text})") }
+    });
+    let columns = names.map(quote_ident).chain(expressions).collect::<Vec<_>>().join(", ");
     if !is_whole {
         return Some(columns);
     }
@@ -166,7 +187,7 @@ fn statistics(oid: u32, is_whole: bool, scope: Scope<'_>) -> Option<String> {
         .filter(|(_, letter)| s.kinds.contains(*letter))
         .map(|(name, _)| *name)
         .collect();
-    let kinds = if kinds.len() < meridian_catalog::STATISTICS_KINDS.len() {
+    let kinds = if (1..meridian_catalog::STATISTICS_KINDS.len()).contains(&kinds.len()) {
         format!(" ({})", kinds.join(", "))
     } else {
         String::new()
@@ -182,6 +203,14 @@ fn statistics(oid: u32, is_whole: bool, scope: Scope<'_>) -> Option<String> {
 pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pretty: Pretty) -> Datum {
     use CatalogFunction as F;
     let oid = args[0].as_int().unwrap_or_default() as u32;
+    if function == F::GetStatisticsExpressions {
+        return match scope.snapshot.object(ObjectId(oid)) {
+            Some(Object::Statistics(s)) if !s.expressions.is_empty() => {
+                crate::pg_catalog::maker::texts(crate::pg_catalog::statistics::expressions(s, scope))
+            }
+            _ => Datum::Null,
+        };
+    }
     if matches!(function, F::GetStatisticsDef | F::GetStatisticsColumns) {
         return statistics(oid, function == F::GetStatisticsDef, scope).into();
     }

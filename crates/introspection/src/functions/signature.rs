@@ -26,6 +26,8 @@ pub(super) enum A {
     RegType,
     /// An object by name or by oid, whichever the caller has.
     Object,
+    /// One or more arguments of any types, and no others.
+    Many,
 }
 
 impl A {
@@ -51,6 +53,7 @@ impl A {
             A::Class => DataType::RegClass,
             A::Object if actual.is_string() => DataType::Text,
             A::Object => DataType::Oid,
+            A::Many => DataType::Unknown,
         }
     }
 
@@ -67,7 +70,7 @@ impl A {
             A::Lsn => *actual == lsn_type(),
             A::Text | A::Name => actual.is_string(),
             A::Oid | A::Class | A::RegType => actual.is_oid_like(),
-            A::Object | A::OidVector | A::Int4Array => true,
+            A::Object | A::Many | A::OidVector | A::Int4Array => true,
         }
     }
 }
@@ -161,15 +164,15 @@ pub(super) struct Signature {
 /// The function that a call means, with the types that its arguments are to be cast to; `None` where no catalog
 /// function has this name and number of arguments.
 pub fn lookup_catalog_function(name: &str, args: &[DataType]) -> Option<(CatalogFunction, Vec<DataType>)> {
-    let mut candidates: Vec<&Signature> =
-        SIGNATURES.iter().filter(|s| s.name == name && s.args.len() == args.len()).collect();
+    let takes = |s: &Signature| s.args.len() == args.len() || matches!(s.args, [A::Many]) && !args.is_empty();
+    let mut candidates: Vec<&Signature> = SIGNATURES.iter().filter(|s| s.name == name && takes(s)).collect();
     if candidates.len() > 1 {
         let fit = |s: &Signature| s.args.iter().zip(args).filter(|(f, t)| f.prefers(t)).count();
         // The first of the best: the table lists the usual one first.
         candidates.sort_by_key(|s| std::cmp::Reverse(fit(s)));
     }
     let signature = candidates.first()?;
-    let types = signature.args.iter().zip(args).map(|(f, t)| f.data_type(t)).collect();
+    let types = signature.args.iter().cycle().zip(args).map(|(f, t)| f.data_type(t)).collect();
     Some((signature.function, types))
 }
 

@@ -14,6 +14,8 @@ use super::{CatalogFunction, Scope};
 const VARIABLE_WIDTH: i64 = 32;
 /// Key prefix and timestamp of one version.
 const ROW_OVERHEAD: i64 = 24;
+/// Restored statistics may state any width, and the product with the rows must not overflow.
+const ROW_BYTES_MAX: i64 = 1 << 20;
 
 fn width(ty: &DataType) -> i64 {
     let len = i64::from(ty.len());
@@ -30,7 +32,7 @@ fn table_bytes(table: &TableDesc, scope: Scope<'_>) -> i64 {
         Some(found) => (found.width * (1.0 - found.null_fraction)).ceil() as i64,
         None => width(&column.ty),
     });
-    rows(table, scope) * (ROW_OVERHEAD + widths.sum::<i64>())
+    rows(table, scope) * (ROW_OVERHEAD + widths.sum::<i64>()).clamp(0, ROW_BYTES_MAX)
 }
 
 fn index_bytes(table: &TableDesc, index: &IndexDesc, scope: Scope<'_>) -> i64 {

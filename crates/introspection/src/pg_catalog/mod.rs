@@ -27,7 +27,7 @@ mod roles;
 mod routines;
 mod rules;
 pub(crate) mod sequences;
-mod statistics;
+pub(crate) mod statistics;
 pub(crate) mod system_tables;
 mod system_types;
 #[cfg(test)]
@@ -189,6 +189,9 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_index" => relations::pg_index(ctx, table),
         "pg_indexes" => relations::pg_indexes(ctx, table),
         "pg_stats" => statistics::pg_stats(ctx, table),
+        "pg_statistic" => statistics::pg_statistic(ctx, table),
+        "pg_stats_ext" => statistics::pg_stats_ext(ctx, table),
+        "pg_statistic_ext_data" => statistics::pg_statistic_ext_data(ctx, table),
         "pg_statistic_ext" => statistics::pg_statistic_ext(ctx, table),
         "pg_tables" => relations::pg_tables(ctx, table),
         "pg_matviews" => views::pg_matviews(ctx, table),
@@ -289,6 +292,9 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let rows = partitions::with_partitions(ctx, table, rows);
     let rows = inheritance::with_lineage(ctx.scope.snapshot, table, rows);
     let mut rows = access::with_lists(ctx, table, rows);
+    if table.name == "pg_class" {
+        return statistics::with_sizes(ctx, table, rows);
+    }
     // System columns are the same in every table, whatever it inherits or grants.
     if table.name == "pg_attribute" {
         rows.extend(system_tables::system_columns(ctx, table));

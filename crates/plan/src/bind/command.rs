@@ -35,9 +35,12 @@ impl Binder<'_> {
                     }
                     let (table, some) = self.maintained_table(t)?;
                     columns.extend((!some.is_empty()).then_some((table.id, some)));
-                    named.push(table);
+                    for table in self.maintained_tree(table, t.only, verb) {
+                        if named.iter().all(|known: &TableRef| known.id != table.id) {
+                            named.push(table);
+                        }
+                    }
                 }
-                let named = self.resolver.with_partitions(named);
                 let own = self.maintained(named, verb);
                 // No table at all means every one.
                 let has_work = own.is_empty() == tables.is_empty();
@@ -154,6 +157,23 @@ impl Binder<'_> {
             ),
         }
         Ok(true)
+    }
+
+    /// The tables that a name in VACUUM or ANALYZE stands for.
+    fn maintained_tree(&mut self, table: TableRef, only: bool, verb: &str) -> Vec<TableRef> {
+        if only && table.partitioning.is_some() && verb == "vacuum" {
+            let message = format!("VACUUM ONLY of partitioned table \"{}\" has no effect", table.name);
+            self.effects.tell(SqlState::WARNING, message);
+        }
+        if only {
+            return vec![table];
+        }
+        let mut all = vec![table.clone()];
+        // Children are included since PostgreSQL 18.
+        if self.postgres_version().is_18() {
+            all.extend(self.ctx.snapshot.descendants(table.id).into_iter().cloned());
+        }
+        self.resolver.with_partitions(all)
     }
 
     /// The table, and its columns that are named.

@@ -14,7 +14,7 @@ use crate::session::SessionStatement;
 impl Binder<'_> {
     pub(super) fn rebuild(&mut self, what: &Rebuilt) -> Result<SessionStatement> {
         let command = match what {
-            Rebuilt::Order { .. } | Rebuilt::Database(None) => "CLUSTER",
+            Rebuilt::Order { .. } | Rebuilt::AllOrders => "CLUSTER",
             _ => "REINDEX",
         };
         let mut tables = Vec::new();
@@ -48,17 +48,19 @@ impl Binder<'_> {
                     return Err(must_be_owner("schema", last));
                 }
             }
-            Rebuilt::Database(Some(name)) if name.parts != [self.ctx.database] => {
+            Rebuilt::Database(Some(name)) | Rebuilt::System(Some(name))
+                if name.parts != [self.ctx.database] =>
+            {
                 let message = "can only reindex the currently open database";
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            Rebuilt::Database(Some(_)) => {
+            Rebuilt::Database(_) | Rebuilt::System(_) => {
                 let database = self.ctx.snapshot.database(self.ctx.database);
                 if database.is_some_and(|database| !self.may_rebuild_all_of(&database.owner)) {
                     return Err(must_be_owner("database", self.ctx.database));
                 }
             }
-            Rebuilt::Database(None) => {}
+            Rebuilt::AllOrders => {}
             Rebuilt::Order { table: name, index } => {
                 let table = self.rebuilt_table(name)?;
                 self.may_rebuild(&table, "table", name)?;
@@ -83,7 +85,7 @@ impl Binder<'_> {
         let (schema, relation) = match what {
             Rebuilt::Index(name) | Rebuilt::Table(name) => (None, self.resolver.find_relation(&name.parts)?),
             Rebuilt::Schema(name) => (name.parts.last(), None),
-            Rebuilt::Database(Some(_)) => (None, None),
+            Rebuilt::Database(_) => (None, None),
             _ => return Ok(Vec::new()),
         };
         let (mut tables, only): (Vec<&TableRef>, _) = match &relation {

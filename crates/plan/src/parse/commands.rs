@@ -154,6 +154,8 @@ impl TableName {
 #[derive(Clone, Debug)]
 pub(crate) struct MaintainedTable {
     pub(crate) name: TableName,
+    /// Without its partitions and children.
+    pub(crate) only: bool,
     pub(crate) columns: Vec<(String, u32)>,
 }
 

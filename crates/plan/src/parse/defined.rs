@@ -32,11 +32,18 @@ pub(crate) enum DefinedSyntax {
         context: CastContext,
     },
     Statistics {
-        name: TableName,
+        name: Option<TableName>,
         if_not_exists: bool,
         kinds: Vec<String>,
-        columns: Vec<(String, u32)>,
+        /// Names of columns, and expressions.
+        parts: Vec<ast::Expr>,
         table: TableName,
+    },
+    /// `ALTER STATISTICS ... SET STATISTICS`, where -1 is the default.
+    StatisticsTarget {
+        name: TableName,
+        if_exists: bool,
+        target: i32,
     },
     Collation {
         name: TableName,
@@ -165,8 +172,13 @@ pub(super) fn read(verb: &str, c: &mut Cursor<'_>) -> Result<Option<Command>> {
         ("CREATE", Some("CAST")) if !or_replace => cast(c)?,
         ("CREATE", Some("STATISTICS")) if !or_replace => statistics(c)?,
         ("ALTER", Some(kind @ ("OPERATOR" | "STATISTICS" | "COLLATION"))) => {
+            let if_exists = kind == "STATISTICS" && c.words(&["IF", "EXISTS"]);
             let what = subject::named(kind, c)?;
-            if kind == "COLLATION" && c.words(&["REFRESH", "VERSION"]) {
+            if kind == "STATISTICS" && c.words(&["SET", "STATISTICS"]) {
+                DefinedSyntax::StatisticsTarget { name: what.name, if_exists, target: statistics_target(c)? }
+            } else if if_exists {
+                return Err(c.error());
+            } else if kind == "COLLATION" && c.words(&["REFRESH", "VERSION"]) {
                 DefinedSyntax::RefreshCollation(what.name)
             } else if kind != "OPERATOR" && c.words(&["RENAME", "TO"]) {
                 DefinedSyntax::Rename { what, name: c.ident()? }
@@ -215,7 +227,8 @@ fn aggregate(c: &mut Cursor<'_>, or_replace: bool) -> Result<DefinedSyntax> {
 
 fn statistics(c: &mut Cursor<'_>) -> Result<DefinedSyntax> {
     let if_not_exists = c.words(&["IF", "NOT", "EXISTS"]);
-    let name = table_name(c)?;
+    let has_name = if_not_exists || !c.is(&Token::LParen) && !c.is_word("ON");
+    let name = has_name.then(|| table_name(c)).transpose()?;
     let mut kinds = Vec::new();
     if c.token(&Token::LParen) {
         while kinds.is_empty() || c.token(&Token::Comma) {
@@ -224,20 +237,48 @@ fn statistics(c: &mut Cursor<'_>) -> Result<DefinedSyntax> {
         c.expect(&Token::RParen)?;
     }
     c.expect_word("ON")?;
-    let mut columns = Vec::new();
-    while columns.is_empty() || c.token(&Token::Comma) {
-        let position = c.position();
+    let parts = c.list(|c| {
+        let start = c.at;
         let mut e = with_parser(c, Parser::parse_expr)?;
+        let is_bare = matches!(
+            e,
+            ast::Expr::BinaryOp { .. }
+                | ast::Expr::UnaryOp { .. }
+                | ast::Expr::Tuple(_)
+                | ast::Expr::Value(_)
+        );
+        if is_bare {
+            c.at = start + 1;
+            return Err(c.error());
+        }
         while let ast::Expr::Nested(inner) = e {
             e = *inner;
         }
-        let ast::Expr::Identifier(column) = e else {
-            return Err(SqlError::unsupported("statistics on expressions").with_position(position));
-        };
-        columns.push((crate::bind::name_of(&column), position));
-    }
+        Ok(e)
+    })?;
     c.expect_word("FROM")?;
-    Ok(DefinedSyntax::Statistics { name, if_not_exists, kinds, columns, table: table_name(c)? })
+    let table = (!c.at_end() && !c.is(&Token::LParen)).then(|| table_name(c)).transpose()?;
+    match table {
+        Some(table) if c.at_end() => {
+            Ok(DefinedSyntax::Statistics { name, if_not_exists, kinds, parts, table })
+        }
+        None if c.at_end() => Err(c.error()),
+        _ => {
+            let message = "only a single relation is allowed in CREATE STATISTICS";
+            Err(SqlError::new(meridian_datum::SqlState::FEATURE_NOT_SUPPORTED, message))
+        }
+    }
+}
+
+fn statistics_target(c: &mut Cursor<'_>) -> Result<i32> {
+    if c.word("DEFAULT") {
+        return Ok(-1);
+    }
+    let sign = if c.token(&Token::Minus) { -1 } else { 1 };
+    let Some(Token::Number(digits, _)) = c.peek() else { return Err(c.error()) };
+    let number: i32 = digits.parse().map_err(|_| c.error())?;
+    c.at += 1;
+    Ok(sign * number)
 }
 
 fn cast(c: &mut Cursor<'_>) -> Result<DefinedSyntax> {

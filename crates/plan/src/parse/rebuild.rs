@@ -12,8 +12,12 @@ pub(crate) enum Rebuilt {
     Index(TableName),
     Table(TableName),
     Schema(TableName),
-    /// The current one, by its name; `None` is CLUSTER without a table.
+    /// The current one, which may be named.
     Database(Option<TableName>),
+    /// Its system catalogs.
+    System(Option<TableName>),
+    /// CLUSTER without a table.
+    AllOrders,
     /// `CLUSTER t USING i`
     Order {
         table: TableName,
@@ -21,24 +25,13 @@ pub(crate) enum Rebuilt {
     },
 }
 
-fn options(command: &str, known: &[&str], c: &mut Cursor<'_>) -> Result<()> {
-    if !c.token(&Token::LParen) {
-        return Ok(());
+/// Reads the options in parentheses, and says whether CONCURRENTLY is among them.
+fn options(command: &str, known: &[&str], c: &mut Cursor<'_>) -> Result<bool> {
+    if !c.is(&Token::LParen) {
+        return Ok(false);
     }
-    loop {
-        let position = c.position();
-        let name = c.ident()?;
-        if !known.contains(&name.as_str()) {
-            let message = format!("unrecognized {command} option \"{name}\"");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(position));
-        }
-        if !matches!(c.peek(), Some(Token::Comma | Token::RParen)) {
-            c.at += 1;
-        }
-        if !c.token(&Token::Comma) {
-            return c.expect(&Token::RParen);
-        }
-    }
+    let given = c.list_in_parentheses(|c| super::maintenance::option(command, known, c))?;
+    Ok(given.iter().any(|(name, is_on)| name == "concurrently" && *is_on))
 }
 
 /// The first word is read.
@@ -47,7 +40,7 @@ pub(super) fn read(word: &str, c: &mut Cursor<'_>) -> Result<Command> {
         options("CLUSTER", &["verbose"], c)?;
         let _ = c.word("VERBOSE");
         if c.at_end() {
-            return Ok(Command::Rebuild { what: Rebuilt::Database(None), alone: true });
+            return Ok(Command::Rebuild { what: Rebuilt::AllOrders, alone: true });
         }
         let first = table_name(c)?;
         let (table, index) = if c.word("USING") {
@@ -60,18 +53,23 @@ pub(super) fn read(word: &str, c: &mut Cursor<'_>) -> Result<Command> {
         c.expect_end()?;
         return Ok(Command::Rebuild { what: Rebuilt::Order { table, index }, alone: false });
     }
-    options("REINDEX", &["concurrently", "tablespace", "verbose"], c)?;
+    let is_asked = options("REINDEX", &["concurrently", "tablespace", "verbose"], c)?;
     let kinds = ["INDEX", "TABLE", "SCHEMA", "DATABASE", "SYSTEM"];
     let Some(kind) = kinds.iter().find(|kind| c.word(kind)) else { return Err(c.error()) };
-    let concurrently = c.word("CONCURRENTLY");
-    let name = table_name(c)?;
-    c.expect_end()?;
-    let alone = concurrently || !matches!(*kind, "INDEX" | "TABLE");
+    let concurrently = c.word("CONCURRENTLY") || is_asked;
     let what = match *kind {
-        "INDEX" => Rebuilt::Index(name),
-        "TABLE" => Rebuilt::Table(name),
-        "SCHEMA" => Rebuilt::Schema(name),
-        _ => Rebuilt::Database(Some(name)),
+        "INDEX" => Rebuilt::Index(table_name(c)?),
+        "TABLE" => Rebuilt::Table(table_name(c)?),
+        "SCHEMA" => Rebuilt::Schema(table_name(c)?),
+        "DATABASE" => Rebuilt::Database((!c.at_end()).then(|| table_name(c)).transpose()?),
+        _ => Rebuilt::System((!c.at_end()).then(|| table_name(c)).transpose()?),
     };
-    Ok(Command::Rebuild { what, alone })
+    c.expect_end()?;
+    if concurrently && *kind == "SYSTEM" {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot reindex system catalogs concurrently",
+        ));
+    }
+    Ok(Command::Rebuild { what, alone: concurrently || !matches!(*kind, "INDEX" | "TABLE") })
 }

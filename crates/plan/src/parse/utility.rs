@@ -15,7 +15,8 @@ impl ParsedStatement {
             Syntax::Command(Command::CreateDatabase { .. }) => Some("CREATE DATABASE"),
             Syntax::Command(Command::Maintenance { command: "VACUUM", .. }) => Some("VACUUM"),
             Syntax::Command(Command::Rebuild { what, alone: true }) => Some(match what {
-                Rebuilt::Database(None) => "CLUSTER",
+                Rebuilt::AllOrders => "CLUSTER",
+                Rebuilt::System(_) => "REINDEX SYSTEM",
                 Rebuilt::Schema(_) => "REINDEX SCHEMA",
                 Rebuilt::Database(_) => "REINDEX DATABASE",
                 _ => "REINDEX CONCURRENTLY",

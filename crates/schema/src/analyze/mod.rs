@@ -8,12 +8,13 @@ mod home;
 mod sample;
 mod summary;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use meridian_catalog::{
-    CatalogChange, CatalogStore, ColumnId, GroupStatistics, Hint, IndexState, Part, TableDesc, TableId,
-    TableRef, TableStatistics,
+    CatalogChange, CatalogStore, ColumnId, GroupStatistics, Hint, IndexState, Part, Stated, TableDesc,
+    TableId, TableRef, TableStatistics,
 };
 use meridian_datum::large::StandIn;
 use meridian_datum::{Datum, Result, SqlError};
@@ -32,8 +33,9 @@ const TARGET: usize = 100;
 const ROWS_PER_TARGET: usize = 300;
 /// Columns of an index whose distinct values are counted together.
 const GROUP_COLUMNS_MAX: usize = 4;
-/// Lists of common combinations, and the bytes of one combination. They lie in the table's one record.
+/// Lists of common combinations, the length of one, and the bytes of one combination. They lie in the table's one record.
 const COMBINED_MAX: usize = 8;
+const COMBINATIONS_MAX: usize = 250;
 const COMBINATION_BYTES_MAX: usize = 512;
 
 impl DdlServices {
@@ -55,18 +57,50 @@ impl DdlServices {
                     columns.iter().find(|(table, _)| *table == id).map(|(_, columns)| columns.as_slice());
                 found.extend(self.explored(id, wanted).await?);
             }
-            if !found.is_empty() {
-                self.change(found).await?;
-            }
-            // The session's next statement is to see the values. Other nodes fetch them in the background.
-            let catalog = self.catalog.latest();
-            for id in tables {
-                if let Some(table) = catalog.table(id) {
-                    let _fetched = self.cancel.guard(catalog.fetch_statistics(&*self.kv, table)).await?;
-                }
-            }
-            Ok(())
+            self.store_statistics(found, tables).await
         })
+    }
+
+    /// Stores the statistics that a committed transaction has stated. A table that is dropped meanwhile is left out.
+    ///
+    /// # Errors
+    /// They cannot be written down.
+    pub fn state_statistics(&self, stated: Vec<(TableId, Arc<Stated>)>) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let mut tables: BTreeMap<TableId, Vec<Arc<Stated>>> = BTreeMap::new();
+            for (table, one) in stated {
+                tables.entry(table).or_default().push(one);
+            }
+            let statement = self.reading(&Arc::new(placeholder())).await?;
+            let (mut changes, mut values) = (Vec::new(), Vec::new());
+            for (id, all) in &tables {
+                let Some(table) = statement.catalog.table(*id) else { continue };
+                let known = statement.catalog.stored_statistics(*id);
+                let mut next = TableStatistics::stated(known, table, all.iter().map(Arc::as_ref));
+                if next.has_columns() {
+                    values.extend(self.withhold_values(&statement, table, &[], &mut next)?);
+                }
+                changes.push(CatalogChange::SetStatistics(*id, next));
+            }
+            if !values.is_empty() {
+                self.store_values(values).await?;
+            }
+            self.store_statistics(changes, tables.into_keys().collect()).await
+        })
+    }
+
+    async fn store_statistics(&self, changes: Vec<CatalogChange>, tables: Vec<TableId>) -> Result<()> {
+        if !changes.is_empty() {
+            self.change(changes).await?;
+        }
+        // The session's next statement is to see the values. Other nodes fetch them in the background.
+        let catalog = self.catalog.latest();
+        for id in tables {
+            if let Some(table) = catalog.table(id) {
+                let _fetched = self.cancel.guard(catalog.fetch_statistics(&*self.kv, table)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Finds out about a table in which so many rows were written on this node, if those of all nodes are enough. Returns
@@ -150,9 +184,10 @@ impl DdlServices {
             let columns = columns.iter().map(|ordinal| table.columns[*ordinal].id).collect();
             found.groups.push(GroupStatistics { columns, distinct });
         }
-        for ordinals in combined(&statement.catalog, &table) {
+        for (ordinals, target) in combined(&statement.catalog, &table) {
             statement.checkpoint().await?;
-            let common = common_combinations(comparable(read(&statement, &table, &ordinals, &sampled)?));
+            let common =
+                common_combinations(comparable(read(&statement, &table, &ordinals, &sampled)?), target);
             if !common.is_empty() {
                 found.add_combinations(
                     &ordinals.iter().map(|at| &table.columns[*at]).collect::<Vec<_>>(),
@@ -247,27 +282,32 @@ fn groups(catalog: &meridian_catalog::CatalogSnapshot, table: &TableDesc) -> Vec
     groups
 }
 
-/// The columns of the statistics objects that ask for more than the number of distinct values.
-fn combined(catalog: &meridian_catalog::CatalogSnapshot, table: &TableDesc) -> Vec<Vec<usize>> {
-    let mut all: Vec<Vec<usize>> = Vec::new();
+/// The columns of the statistics objects that ask for more than the number of distinct values, each with how many
+/// combinations to keep.
+fn combined(catalog: &meridian_catalog::CatalogSnapshot, table: &TableDesc) -> Vec<(Vec<usize>, usize)> {
+    let mut all: Vec<(Vec<usize>, usize)> = Vec::new();
     for user in catalog.users(table.id.into()) {
         let Some(meridian_catalog::Object::Statistics(asked)) = catalog.object(user.from.0) else { continue };
         let ordinals: Option<Vec<usize>> =
-            asked.columns.iter().map(|id| table.columns.iter().position(|c| c.id == *id)).collect();
-        all.extend(ordinals.filter(|ordinals| asked.kinds != "d" && !all.contains(ordinals)));
+            asked.counted_columns().iter().map(|id| table.columns.iter().position(|c| c.id == *id)).collect();
+        let is_new =
+            |ordinals: &Vec<usize>| ordinals.len() > 1 && all.iter().all(|(known, _)| known != ordinals);
+        if let Some(ordinals) = ordinals.filter(is_new).filter(|_| asked.kinds != "d") {
+            all.push((ordinals, asked.target.map_or(TARGET, |target| COMBINATIONS_MAX.min(target as usize))));
+        }
     }
     all.truncate(COMBINED_MAX);
     all
 }
 
 /// The rows that a sample has most often, with their frequencies.
-fn common_combinations(mut rows: Vec<Vec<Datum>>) -> Vec<(Vec<Datum>, f64)> {
+fn common_combinations(mut rows: Vec<Vec<Datum>>, target: usize) -> Vec<(Vec<Datum>, f64)> {
     rows.sort_unstable();
     let is_small = |row: &[Datum]| row.iter().map(Datum::heap_size).sum::<usize>() <= COMBINATION_BYTES_MAX;
     let mut runs: Vec<_> =
         rows.chunk_by(|a, b| a == b).filter(|run| run.len() > 1 && is_small(&run[0])).collect();
     runs.sort_by_key(|run| std::cmp::Reverse(run.len()));
-    runs.iter().take(TARGET).map(|run| (run[0].clone(), run.len() as f64 / rows.len() as f64)).collect()
+    runs.iter().take(target).map(|run| (run[0].clone(), run.len() as f64 / rows.len() as f64)).collect()
 }
 
 /// Some columns of the sampled rows. Their large values are not read.

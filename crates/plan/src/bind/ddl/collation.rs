@@ -211,7 +211,9 @@ impl DdlBinder<'_> {
                 _ => Vec::new(),
             },
             Rebuilt::Schema(name) => within(Some(name.last())),
-            Rebuilt::Database(Some(name)) if name.last() == self.ctx.database => within(None),
+            Rebuilt::Database(name) if name.as_ref().is_none_or(|name| name.last() == self.ctx.database) => {
+                within(None)
+            }
             _ => Vec::new(),
         };
         let outdated = tables.into_iter().filter(|table| table.check_collators().is_err());

@@ -26,8 +26,12 @@ impl DdlBinder<'_> {
             DefinedSyntax::Cast { types, function, context } => {
                 (self.create_cast(types, function.as_ref(), *context)?, "CREATE CAST")
             }
-            DefinedSyntax::Statistics { name, if_not_exists, kinds, columns, table } => {
-                (self.create_statistics(name, *if_not_exists, kinds, columns, table)?, "CREATE STATISTICS")
+            DefinedSyntax::Statistics { name, if_not_exists, kinds, parts, table } => (
+                self.create_statistics(name.as_ref(), *if_not_exists, kinds, parts, table)?,
+                "CREATE STATISTICS",
+            ),
+            DefinedSyntax::StatisticsTarget { name, if_exists, target } => {
+                (self.set_statistics_target(name, *if_exists, *target)?, "ALTER STATISTICS")
             }
             DefinedSyntax::Collation { name, if_not_exists, source } => {
                 (self.create_collation(name, *if_not_exists, source)?, "CREATE COLLATION")

@@ -55,6 +55,7 @@ pub(super) fn check_parameter(name: &str, value: Option<&str>) -> Result<()> {
         "fillfactor" => ("integer", 10.0..=100.0),
         "parallel_workers" => ("integer", 0.0..=1024.0),
         "toast_tuple_target" => ("integer", 128.0..=8160.0),
+        "vacuum_max_eager_freeze_failure_rate" => ("floating point", 0.0..=1.0),
         "log_autovacuum_min_duration" => ("integer", -1.0..=most),
         _ if !own.starts_with("autovacuum_") => return Err(unrecognized(name)),
         _ if own.ends_with("_scale_factor") || own.ends_with("_cost_delay") => {

@@ -138,7 +138,9 @@ impl DdlBinder<'_> {
         let scope = Scope { from: row.clone(), ..Scope::default() };
         let (bound, findings) =
             self.with_findings(|b| b.defining().condition(e, &mut Cx::new(&scope, clause)))?;
-        let sql = self.with_binder(|b| b.condition_text(e, &findings, table.id.into(), &row.tables[0]))?;
+        let sql = self.with_binder(|b| {
+            b.text_over_row((e, &meridian_datum::DataType::Bool), &findings, table.id.into(), &row.tables[0])
+        })?;
         // It has to read back before anything depends on it.
         self.with_binder(|b| b.defining().kept_condition(&sql, table, &cols))
             .map_err(SqlError::without_position)?;

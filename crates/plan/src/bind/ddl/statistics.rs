@@ -1,17 +1,58 @@
-//! CREATE STATISTICS.
+//! CREATE and ALTER STATISTICS.
 
 use std::sync::Arc;
 
-use meridian_catalog::{Object, ObjectId, STATISTICS_KINDS, SchemaId, StatisticsDesc};
+use meridian_catalog::{
+    ColumnId, Object, ObjectId, STATISTICS_COLUMNS_MAX, STATISTICS_KINDS, SchemaId, Sql, StatisticsDesc,
+    TableRef, choose_name,
+};
 use meridian_datum::{Result, SqlError, SqlState};
+use sqlparser::ast;
 
 use super::DdlBinder;
-use crate::bind::At;
+use crate::bind::expr::{Clause, Cx, position};
+use crate::bind::scope::Scope;
+use crate::bind::system_column::is_system_column;
+use crate::bind::{At, name_of};
 use crate::ddl::Ddl;
 use crate::parse::TableName;
 
-/// Columns of one object, as in PostgreSQL.
-const COLUMNS_MAX: usize = 8;
+/// The largest target of SET STATISTICS, as in PostgreSQL.
+const TARGET_MAX: u32 = 10_000;
+
+fn refused(what: &str) -> SqlError {
+    SqlError::unsupported(format!("statistics creation on {what}"))
+}
+
+/// The column that a part of CREATE STATISTICS names.
+fn named_column(table: &TableRef, name: &str) -> Result<ColumnId> {
+    match table.column_by_name(name).filter(|(_, c)| !c.hidden) {
+        Some((_, column)) if column.is_virtual => Err(refused("virtual generated columns")),
+        Some((_, column)) if !column.ty.is_comparable() => {
+            Err(refused(&format!("a column of type {}", column.ty)))
+        }
+        Some((_, column)) => Ok(column.id),
+        None if is_system_column(name) => Err(refused("system columns")),
+        None => Err(SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))),
+    }
+}
+
+/// The letters of the kinds that an object of so many parts has.
+fn kind_letters(kinds: &[String], parts: usize) -> Result<String> {
+    if let Some(kind) = kinds.iter().find(|kind| STATISTICS_KINDS.iter().all(|(known, _)| known != kind)) {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("unrecognized statistics kind \"{kind}\""),
+        ));
+    }
+    if parts == 1 && !kinds.is_empty() {
+        let message =
+            "when building statistics on a single expression, statistics kinds may not be specified";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    let is_asked = |name: &str| parts > 1 && kinds.is_empty() || kinds.iter().any(|kind| kind == name);
+    Ok(STATISTICS_KINDS.iter().filter(|(name, _)| is_asked(name)).map(|(_, letter)| *letter).collect())
+}
 
 impl DdlBinder<'_> {
     fn statistics_in(&self, schema: SchemaId, name: &str) -> Option<ObjectId> {
@@ -34,12 +75,30 @@ impl DdlBinder<'_> {
         })
     }
 
+    /// An expression of a statistics object, as it is stored.
+    fn statistics_expression(&mut self, e: &ast::Expr, table: &TableRef) -> Result<Sql> {
+        let cols = self.draft.new_cols(table.columns.len());
+        let row = self.with_binder(|b| b.target_scope(table, None, &cols));
+        let scope = Scope { from: row.clone(), ..Scope::default() };
+        let (bound, findings) = self
+            .with_findings(|b| b.defining().typed_expr(e, &mut Cx::new(&scope, Clause::IndexExpression)))?;
+        for col in bound.cols().iter() {
+            match cols.iter().position(|own| *own == col).map(|at| &table.columns[at]) {
+                Some(column) if column.is_virtual => return Err(refused("virtual generated columns")),
+                Some(column) if !column.hidden => {}
+                _ => return Err(refused("system columns")),
+            }
+        }
+        let ty = bound.ty();
+        self.with_binder(|b| b.text_over_row((e, &ty), &findings, table.id.into(), &row.tables[0]))
+    }
+
     pub(super) fn create_statistics(
         &mut self,
-        name: &TableName,
+        name: Option<&TableName>,
         if_not_exists: bool,
         kinds: &[String],
-        columns: &[(String, u32)],
+        parts: &[ast::Expr],
         table: &TableName,
     ) -> Result<Ddl> {
         let table = self.with_binder(|b| b.command_table(table))?;
@@ -47,7 +106,17 @@ impl DdlBinder<'_> {
         if table.schema == SchemaId::TEMPORARY || table.partitioning.is_some() {
             return Err(SqlError::unsupported("statistics on a temporary or a partitioned table"));
         }
-        let (schema, own) = self.place_of(&name.parts).at(name.position)?;
+        let column_name =
+            |e: &ast::Expr| if let ast::Expr::Identifier(name) = e { Some(name_of(name)) } else { None };
+        let (schema, own) = match name {
+            Some(name) => self.place_of(&name.parts).at(name.position)?,
+            None => {
+                let names: Vec<String> =
+                    parts.iter().map(|e| column_name(e).unwrap_or_else(|| "expr".into())).collect();
+                let is_taken = |name: &str| self.statistics_in(table.schema, name).is_some();
+                (table.schema, choose_name(&table.name, &names, "stat", &is_taken))
+            }
+        };
         if self.statistics_in(schema, &own).is_some() {
             let message = format!("statistics object \"{own}\" already exists");
             if !if_not_exists {
@@ -56,45 +125,64 @@ impl DdlBinder<'_> {
             self.effects.tell(SqlState::DUPLICATE_OBJECT, format!("{message}, skipping"));
             return Ok(Ddl::Nothing);
         }
-        if columns.len() > COLUMNS_MAX {
-            let message = format!("cannot have more than {COLUMNS_MAX} columns in statistics");
+        if parts.len() > STATISTICS_COLUMNS_MAX {
+            let message = format!("cannot have more than {STATISTICS_COLUMNS_MAX} columns in statistics");
             return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
         }
-        let mut ids = Vec::with_capacity(columns.len());
-        for (name, at) in columns {
-            let Some((_, column)) = table.column_by_name(name).filter(|(_, c)| !c.hidden) else {
-                let message = format!("column \"{name}\" does not exist");
-                return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(*at));
-            };
-            if !column.ty.is_comparable() {
-                return Err(
-                    SqlError::unsupported(format!("statistics on a column of type {}", column.ty)).at(*at)
-                );
+        let (mut columns, mut expressions) = (Vec::new(), Vec::new());
+        for part in parts {
+            match column_name(part) {
+                Some(name) => columns.push(named_column(&table, &name).at(position(part))?),
+                None => expressions.push(self.statistics_expression(part, &table)?),
             }
-            if ids.contains(&column.id) {
-                let message = "duplicate column name in statistics definition";
-                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
-            }
-            ids.push(column.id);
         }
-        if ids.len() < 2 {
+        let duplicate = |what: &str| {
+            Err(SqlError::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("duplicate {what} in statistics definition"),
+            ))
+        };
+        columns.sort_unstable();
+        if columns.windows(2).any(|pair| pair[0] == pair[1]) {
+            return duplicate("column name");
+        }
+        if (1..expressions.len()).any(|at| expressions[..at].contains(&expressions[at])) {
+            return duplicate("expression");
+        }
+        if parts.len() == 1 && expressions.is_empty() {
             let message = "extended statistics require at least 2 columns";
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
-        if let Some(kind) = kinds.iter().find(|kind| STATISTICS_KINDS.iter().all(|(known, _)| known != kind))
-        {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                format!("unrecognized statistics kind \"{kind}\""),
-            ));
-        }
-        ids.sort_unstable();
-        let asked = STATISTICS_KINDS
-            .iter()
-            .filter(|(name, _)| kinds.is_empty() || kinds.iter().any(|kind| kind == name));
-        let (head, kinds) =
-            (super::user_type::new_head(schema, own), asked.map(|(_, letter)| *letter).collect());
-        let desc = StatisticsDesc { head, table: table.id, columns: ids, kinds };
+        let (head, kinds) = (super::user_type::new_head(schema, own), kind_letters(kinds, parts.len())?);
+        let desc = StatisticsDesc { head, table: table.id, columns, expressions, target: None, kinds };
         Ok(Ddl::CreateObject(Object::Statistics(Arc::new(desc))))
+    }
+
+    /// `ALTER STATISTICS ... SET STATISTICS`
+    pub(super) fn set_statistics_target(
+        &mut self,
+        name: &TableName,
+        if_exists: bool,
+        target: i32,
+    ) -> Result<Ddl> {
+        if target < -1 {
+            return Err(SqlError::invalid_parameter(format!("statistics target {target} is too low")));
+        }
+        let id = match self.named_statistics(name) {
+            Err(error) if if_exists => {
+                self.effects.notices.push(format!("{}, skipping", error.message));
+                return Ok(Ddl::Nothing);
+            }
+            found => found?,
+        };
+        self.owner_of(id)?;
+        let Some(Object::Statistics(known)) = self.ctx.snapshot.object(id) else { return Ok(Ddl::Nothing) };
+        let target = u32::try_from(target).ok();
+        if target.is_some_and(|target| target > TARGET_MAX) {
+            self.effects.tell(SqlState::WARNING, format!("lowering statistics target to {TARGET_MAX}"));
+        }
+        let desc =
+            StatisticsDesc { target: target.map(|n| n.min(TARGET_MAX)), ..StatisticsDesc::clone(known) };
+        Ok(Ddl::ReplaceObject(Object::Statistics(Arc::new(desc))))
     }
 }

@@ -98,10 +98,10 @@ impl Binder<'_> {
         Ok(sql)
     }
 
-    /// The text of a condition over a row of a table, which was bound with these findings.
-    pub(super) fn condition_text(
+    /// The text of an expression of a type over a row of a table, which was bound with these findings.
+    pub(super) fn text_over_row(
         &self,
-        e: &ast::Expr,
+        (e, ty): (&ast::Expr, &DataType),
         findings: &Findings,
         id: ObjectId,
         row: &ScopeTable,
@@ -109,7 +109,7 @@ impl Binder<'_> {
         let mut writer = Writer::new(self, findings);
         let level = writer.level_of_row(id, row);
         writer.levels.push(level);
-        let node = writer.coerced(e, &DataType::Bool)?;
+        let node = writer.coerced(e, ty)?;
         writer.node(&node, false)?;
         Ok(writer.finish())
     }
