@@ -103,6 +103,16 @@ class Catalogs:
         self.targets |= {(table, "oid"): table for table in NAMES}
 
     def read(self, session: Session) -> dict[str, Counter[Row]]:
+        """Leaves out the thousands of rows that are plainly about built-in objects."""
+        rows = {}
+        for table, columns in self.columns.items():
+            schema = next((column for column in columns if column.endswith("_schema")), None)
+            own = "oid >= 16384" if "oid" in columns else f"{schema} IN ('public', 'shop')" if schema else "true"
+            shown = [TREES.get(column, f't."{column}"') for column in columns]
+            rows[table] = Counter(query(session, shown, f"FROM {table} AS t WHERE {own}"))
+        return rows
+
+    def with_names(self, session: Session, rows: dict[str, Counter[Row]]) -> dict[str, Counter[Row]]:
         names = {
             (table, oid): name for table, of in NAMES.items() for oid, name in query(session, ["oid", of], f"FROM {table}")
         }
@@ -122,12 +132,11 @@ class Catalogs:
                 return re.sub(r"_\d{4,}|^\d{4,}", "_oid", text)
             return text
 
-        rows = {}
-        for table, columns in self.columns.items():
-            found = query(session, [TREES.get(column, f't."{column}"') for column in columns], f"FROM {table} AS t")
-            by_name = (dict(zip(columns, row, strict=True)) for row in found)
-            rows[table] = Counter(tuple(cell(table, column, row) for column in columns) for row in by_name)
-        return rows
+        def cells(table: str, row: Row) -> Row:
+            by_name = dict(zip(self.columns[table], row, strict=True))
+            return tuple(cell(table, column, by_name) for column in by_name)
+
+        return {table: Counter(cells(table, row) for row in own.elements()) for table, own in rows.items()}
 
 
 class Known:
@@ -141,8 +150,8 @@ class Known:
     def rest(self, table: str, columns: list[str], rows: Counter[Row]) -> Counter[Row]:
         patterns = [pattern for of, pattern in self.rows if re.fullmatch(of, table)]
         excused = [any(re.fullmatch(line, f"{table}.{column}") for line in self.columns) for column in columns]
-        kept = (row for row in rows.elements() if not any(re.search(pattern, "|".join(row)) for pattern in patterns))
-        return Counter(tuple("" if no else text for text, no in zip(row, excused, strict=True)) for row in kept)
+        kept = (tuple("" if no else text for text, no in zip(row, excused, strict=True)) for row in rows.elements())
+        return Counter(row for row in kept if not any(re.search(pattern, "|".join(row)) for pattern in patterns))
 
 
 def added(port: int, catalogs: Catalogs) -> dict[str, Counter[Row]]:
@@ -155,7 +164,8 @@ def added(port: int, catalogs: Catalogs) -> dict[str, Counter[Row]]:
                 before = catalogs.read(session)
                 for statement in (HERE / "schema.sql").read_text().split(";\n")[:-1]:
                     session.require(statement)
-                return {table: rows - before[table] for table, rows in catalogs.read(session).items()}
+                after = catalogs.read(session)
+                return catalogs.with_names(session, {table: after[table] - before[table] for table in after})
         finally:
             admin.require(f"DROP DATABASE {DATABASE} WITH (FORCE)")
             admin.require(f"DROP ROLE IF EXISTS {', '.join(ROLES)}")

@@ -118,6 +118,8 @@ CREATE TRIGGER instead INSTEAD OF INSERT ON shop.sales FOR EACH ROW EXECUTE FUNC
 ALTER TABLE shop.orders ENABLE ROW LEVEL SECURITY;
 CREATE POLICY own ON shop.orders FOR SELECT TO catalogs_reader USING (customer IN (SELECT id FROM shop.customers));
 CREATE STATISTICS shop.together ON customer, placed FROM shop.orders;
+CREATE STATISTICS shop.derived ON customer, (id + 1), abs(id) FROM shop.orders;
+ALTER STATISTICS shop.derived SET STATISTICS 7;
 CREATE PUBLICATION catalogs_some FOR TABLE shop.orders (id, customer) WHERE (id > 0), shop.customers;
 CREATE PUBLICATION catalogs_shop FOR TABLES IN SCHEMA public;
 

@@ -84,6 +84,8 @@ CREATE UNIQUE INDEX {+index} ON {table} ({table.id});
     ALTER TABLE {table} {REPLICA IDENTITY USING INDEX|CLUSTER ON} {+index};
     COMMENT ON INDEX {table.schema}.{+index} IS {text}
 CREATE STATISTICS {+statistics} {|(ndistinct)} ON {table.n}, {table.s} FROM {table}
+@18 CREATE STATISTICS {+statistics} ON {table.n}, lower({table.s}), ({table.n} + 1) FROM {table}
+@18 ALTER STATISTICS {statistics} SET STATISTICS {0|20|DEFAULT}
 
 -- Partitions
 CREATE TABLE {+parted} ({+parted.id} {int|serial} PRIMARY KEY, {+parted.n} {domain} CHECK ({+parted.n} < 99),

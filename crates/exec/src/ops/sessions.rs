@@ -282,7 +282,26 @@ pub(super) async fn lock_rows(stmt: &Statement) -> Result<Rows> {
         ]);
         rows.push(row);
     }
+    rows.push(own_lock(stmt, &all));
     Ok(rows)
+}
+
+/// In PostgreSQL the reader of `pg_locks` has a lock on that view, and monitors take a result without it for a failure.
+fn own_lock(stmt: &Statement, all: &[SessionStatus]) -> Vec<Datum> {
+    let pid = stmt.session.backend_pid();
+    let database = stmt.catalog.database(stmt.session.database()).map(|d| Datum::Int(d.id.0.into()));
+    let view = meridian_catalog::virtual_table("pg_catalog", "pg_locks").map(|v| Datum::Int(v.oid.into()));
+    let mut row = vec![text("relation"), database.unwrap_or_default(), view.unwrap_or_default()];
+    row.extend(std::iter::repeat_n(Datum::Null, 7));
+    row.extend([
+        all.iter().find(|s| s.pid == pid).map_or(Datum::Null, |s| text(format!("{}/{}", s.node.get(), s.id))),
+        Datum::Int(pid.into()),
+        text("AccessShareLock"),
+        Datum::Bool(true),
+        Datum::Bool(true),
+        Datum::Null,
+    ]);
+    row
 }
 
 /// The table whose rows a lock is about. System keys have none.

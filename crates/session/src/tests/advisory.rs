@@ -28,7 +28,9 @@ async fn does(session: &mut Session, call: &str) -> bool {
 }
 
 async fn shown(session: &mut Session) -> String {
-    run(session, "select classid, objid, objsubid, mode, granted from pg_locks order by 1, 2, 3, 4, 5").await
+    let sql = "select classid, objid, objsubid, mode, granted from pg_locks where mode <> 'AccessShareLock' \
+               order by 1, 2, 3, 4, 5";
+    run(session, sql).await
 }
 
 #[tokio::test]

@@ -14,6 +14,8 @@ const GATED: &[&str] = &[
     "CREATE INDEX ON t USING hnsw (v vector_l1_ops)",
     "CREATE EXTENSION cube",
     "CREATE COLLATION tailored (provider = icu, locale = 'und', rules = '&a < g')",
+    "CREATE STATISTICS sums ON (id + 1) FROM t",
+    "SELECT pg_clear_relation_stats('public', 't')",
     "SELECT 'a' COLLATE pg_unicode_fast",
 ];
 

@@ -58,7 +58,7 @@ const STATEMENTS: &[&str] = &[
     "create trigger w{b} before insert on t{a} for each row execute function w{b}()",
     "create policy y{b} on t{a} to clerk using (n > f{b}(0))",
     "alter table t{a} enable row level security",
-    "create statistics {s}.x{a} on n, m from t{b}",
+    "create statistics {s}.x{a} on n, m, (n + 1) from t{b}",
     "create collation {s}.l{a} (provider = icu, locale = 'und-u-ks-level2', deterministic = false)",
     "alter table t{a} add w{b} text collate l{b} unique",
     "create index on t{a} ((n::text) collate l{b})",
