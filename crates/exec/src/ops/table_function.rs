@@ -237,11 +237,11 @@ impl<'a> TableFunctionOp<'a> {
             SetFunction::Counter(id) => vec![sequences::row(self.ctx.stmt, *id).await?],
             SetFunction::Given(columns) => {
                 // A record is a row of its own.
-                let rows = args.iter().flat_map(|rows| match rows {
+                let is_untyped = matches!(types, [_, DataType::Bool]);
+                let rows = args[..args.len() - usize::from(is_untyped)].iter().flat_map(|rows| match rows {
                     Datum::Record(_) => std::slice::from_ref(rows),
                     rows => rows.as_array().map_or(&[][..], |rows| rows.elements()),
                 });
-                let is_untyped = matches!(types, [_, DataType::Bool]);
                 let values = |row: &Datum| match row {
                     Datum::Record(values) if is_untyped => {
                         check_fields(values, values.type_within(&DataType::Record), columns)

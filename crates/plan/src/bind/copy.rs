@@ -90,6 +90,15 @@ impl Binder<'_> {
             }
         };
         let o = &c.options;
+        if let CopySource::Table { name, .. } = &c.source {
+            // A name that the table lacks has another error than one that the column list leaves out.
+            let table = self.copied_table(name, c.from)?;
+            for option in [&o.force_quote, &o.force_not_null, &o.force_null] {
+                if let Some(ForcedColumns::Named(named)) = option {
+                    self.copy_columns(&table, named)?;
+                }
+            }
+        }
         let format = CopyFormat {
             force_quote: forced("FORCE_QUOTE", o.force_quote.as_ref(), &names)?,
             force_not_null: forced("FORCE_NOT_NULL", o.force_not_null.as_ref(), &names)?,

@@ -19,7 +19,10 @@ impl Explainer<'_> {
     pub(super) fn plan(&self, p: &Plan) -> Node {
         let first = self.subplans.borrow().len();
         let mut node = self.operator(p);
-        if let Some(stats) = self.run.and_then(|(stats, _)| stats.of(p)) {
+        if let Some(stats) = self.run.and_then(|(stats, _)| stats.of(p))
+            // PostgreSQL shows no space for an aggregate without groups.
+            && (self.form.has_native_names() || !matches!(&p.op, Operator::Aggregate(a) if a.group_by.is_empty()))
+        {
             node.properties.extend(stats.spent(&p.op).map(|spent| spent.property()));
         }
         let last = self.subplans.borrow().len();

@@ -89,6 +89,9 @@ pub(super) struct Lexer<'a> {
 /// Names of kinds of indexes, by which sqlparser knows them.
 const ACCESS_METHODS: [&str; 6] = ["btree", "hash", "gin", "gist", "spgist", "brin"];
 
+/// The words after `NOT MATCHED BY`, which sqlparser finds only as key words.
+const MERGE_SIDES: [&str; 2] = ["source", "target"];
+
 const JUNK: &str = "trailing junk after numeric literal";
 
 fn begins_name(b: u8) -> bool {
@@ -249,7 +252,7 @@ impl Lexer<'_> {
         let text = &self.sql[start..self.at];
         // The dialect reads the arguments of XMLTABLE, so sqlparser must take it for a function.
         if key_word(text).is_some_and(|k| k.word != "xmltable")
-            || ACCESS_METHODS.iter().any(|m| text.eq_ignore_ascii_case(m))
+            || ACCESS_METHODS.iter().chain(&MERGE_SIDES).any(|m| text.eq_ignore_ascii_case(m))
         {
             return Token::make_word(text, None);
         }
