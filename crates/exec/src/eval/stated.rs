@@ -105,7 +105,7 @@ impl<'a> Call<'a> {
                 .with_hint("Provide an even number of variadic arguments that can be divided into pairs."));
         }
         for at in (0..args.len()).step_by(2) {
-            let Some(name) = args[at].as_str().filter(|_| types[at] == DataType::Text) else {
+            let Some(name) = (types[at] == DataType::Text).then(|| args[at].as_str()).flatten() else {
                 let fault = match args[at].is_null() {
                     true => "is null".to_owned(),
                     false => format!("has type {}, expected type text", types[at]),
@@ -316,7 +316,8 @@ impl<'a> Call<'a> {
     /// An argument that is a number or an array of numbers.
     fn numbers(&mut self, name: &str) -> Option<Vec<f32>> {
         let value = self.get(name)?;
-        let elements = value.as_array().map_or(std::slice::from_ref(value), |array| array.elements());
+        let elements =
+            if let Datum::Array(array) = value { array.elements() } else { std::slice::from_ref(value) };
         let numbers: Option<Vec<f32>> =
             elements.iter().map(|n| number(n).filter(|n| n.is_finite())).collect();
         if numbers.is_none() {

@@ -65,11 +65,10 @@ impl CatalogRows {
 
 /// Whether a condition allows no system schema. Rows about built-in objects name no other.
 fn is_about_users(table: &VirtualTable, (column, values): &Fixed) -> bool {
-    let is_system = |value: &Datum| {
-        let is_it = |(name, oid): &(&str, u32)| {
-            value.as_str() == Some(*name) || value.as_int() == Some(i64::from(*oid))
-        };
-        VIRTUAL_SCHEMAS.iter().any(is_it)
+    let is_system = |value: &Datum| match value {
+        Datum::Int(own) => VIRTUAL_SCHEMAS.iter().any(|(_, oid)| i64::from(*oid) == *own),
+        Datum::Text(own) => VIRTUAL_SCHEMAS.iter().any(|(name, _)| *name == &**own),
+        _ => true,
     };
     table.names_schema(*column) && !values.iter().any(is_system)
 }

@@ -1,6 +1,7 @@
 //! Estimates for columns of system tables.
 
 use meridian_catalog::VirtualSource;
+use meridian_datum::Datum;
 
 use super::selectivity::Input;
 use crate::expr::Expr;
@@ -21,7 +22,7 @@ impl Input<'_> {
         let Input::Rels([Rel::Virtual { table, cols }]) = self else { return false };
         let ordinal = |e: &Expr| cols.iter().position(|col| Some(*col) == e.unchanged_column());
         let is_name = |e: &Expr| ordinal(e).is_some_and(|at| table.tells_objects_apart(at));
-        let is_wildcard = |e: &Expr| e.as_const().and_then(|pattern| pattern.as_str()) == Some("%");
+        let is_wildcard = |e: &Expr| matches!(e.as_const(), Some(Datum::Text(pattern)) if &**pattern == "%");
         let mut names_objects = |e: &Expr| match e {
             Expr::InSet { input, negated: false, .. } => is_name(input),
             Expr::AnyAll { all: false, left, .. } => is_name(left),
