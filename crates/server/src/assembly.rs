@@ -50,6 +50,8 @@ pub(crate) struct Parts {
     pub(crate) clock: Arc<NodeClock>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) pg: PgServer,
+    /// If given, SQL clients wait in the port's queue until it is cancelled.
+    pub(crate) held_until: Option<CancellationToken>,
     /// Set once strict transactions are served.
     pub(crate) ready: Arc<AtomicBool>,
     /// Set once clients are admitted.
@@ -145,6 +147,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         clock,
         transport,
         pg,
+        held_until,
         ready,
         sessions: served,
         shards_per_table,
@@ -222,7 +225,11 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     let storing = tokio::spawn(StatementStore::new(&sessions).run(idle.clone().cancelled_owned()));
     let serving = pg.serve(sessions, elsewhere, closing.clone());
     let done = served.clone().drop_guard();
+    let ending = closing.clone();
     tokio::spawn(async move {
+        if let Some(opening) = held_until {
+            ending.run_until_cancelled(opening.cancelled()).await;
+        }
         serving.await;
         idle.cancel();
         // A panic of the task has been logged.

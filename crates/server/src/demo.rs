@@ -144,6 +144,9 @@ async fn run(
     let (admins, hosts): (Vec<_>, Vec<_>) =
         nodes.iter().map(|(node, _)| (node.admin.clone(), node.site.clone())).unzip();
     let mut guards = Vec::new();
+    // A session keeps the version with which it logs in, so none may begin before that is set.
+    let has_defaults = CancellationToken::new();
+    let held_until = options.postgres_version.as_ref().map(|_| has_defaults.clone());
     let starting = nodes.into_iter().enumerate().map(|(i, (prepared, network))| {
         let oscillator = Oscillator::beside_time_of_day(0, DRIFTS_PPM[i % DRIFTS_PPM.len()]);
         let (disciplined, guard) = {
@@ -157,6 +160,7 @@ async fn run(
             disciplined,
             (options.shards_per_table, options.turns),
             runtimes.clone(),
+            held_until.clone(),
             (stop.clone(), shutdown.clone()),
         )
     });
@@ -190,6 +194,7 @@ async fn run(
             meridian_rpc::admin::AdminHandler::set_postgres_version(&*admin, version).await?;
         }
     }
+    has_defaults.cancel();
     println!(
         "ready: postgresql://root@127.0.0.1:{}/defaultdb console: http://127.0.0.1:{}",
         options.pg_port, options.http_port
@@ -358,6 +363,7 @@ async fn start_one(
     clock: Arc<meridian_node::NodeClock>,
     (shards_per_table, turns): (u32, Option<usize>),
     runtimes: Runtimes,
+    held_until: Option<CancellationToken>,
     (stop, shutdown): (CancellationToken, CancellationToken),
 ) -> Result<Member, ServerError> {
     let membership = prepared.admin.member().await;
@@ -370,6 +376,7 @@ async fn start_one(
         clock,
         transport,
         pg: prepared.pg,
+        held_until,
         ready: prepared.ready,
         sessions: prepared.sessions,
         shards_per_table,

@@ -227,6 +227,7 @@ async fn run(
         clock,
         transport,
         pg,
+        held_until: None,
         ready,
         sessions,
         shards_per_table: options.shards_per_table,

@@ -98,7 +98,9 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
     if function.writes_large_objects() && (stmt.txn.id().is_none() || stmt.session.is_read_only()) {
         return Err(read_only());
     }
-    let (objects, oid) = (Objects::of(stmt)?, int(args, 0) as u32);
+    // `has_largeobject_privilege` may have a role in front of the object.
+    let first = if function == F::LoPrivilege { args.len() - 2 } else { 0 };
+    let (objects, oid) = (Objects::of(stmt)?, int(args, first) as u32);
     Ok(match function {
         F::LoCreateAny => Datum::Int(objects.create(0).await?.into()),
         F::LoCreate => Datum::Int(objects.create(oid).await?.into()),
@@ -133,8 +135,7 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
             comment.map_or(Datum::Null, |bytes| Datum::text(&*String::from_utf8_lossy(&bytes)))
         }
         F::LoPrivilege => {
-            let head =
-                objects.find(int(args, args.len() - 2) as u32).await?.map(|head| (head.owner, head.list()));
+            let head = objects.find(oid).await?.map(|head| (head.owner, head.list()));
             let object = head.as_ref().map(|(owner, list)| (*owner, list));
             has_large_object_privilege(args, object, &stmt.catalog, &*stmt.session)?
         }

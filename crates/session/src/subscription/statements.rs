@@ -554,11 +554,12 @@ fn changed(known: &Subscription, change: PublicationChange, names: &[String]) ->
         PublicationChange::Drop => {
             if let Some(name) = names.iter().find(|name| !publications.contains(name)) {
                 let message = format!("publication \"{name}\" is not in subscription \"{}\"", known.name);
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+                return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
             }
             publications.retain(|name| !names.contains(name));
             if publications.is_empty() {
-                return Err(syntax("cannot drop all the publications from a subscription".to_owned()));
+                let message = "cannot drop all the publications from a subscription";
+                return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
             }
         }
     }
