@@ -63,6 +63,7 @@ TREES = {
     "prosqlbody": "prosqlbody IS NULL",
     "prqual": "pg_get_expr(prqual, prrelid)",
     "relpartbound": "pg_get_expr(relpartbound, oid)",
+    "stxexprs": "pg_get_statisticsobjdef_expressions(oid)",
     "tgqual": "tgqual IS NULL",
     "typdefaultbin": "pg_get_expr(typdefaultbin, 0)",
 }
@@ -114,7 +115,9 @@ class Catalogs:
 
     def with_names(self, session: Session, rows: dict[str, Counter[Row]]) -> dict[str, Counter[Row]]:
         names = {
-            (table, oid): name for table, of in NAMES.items() for oid, name in query(session, ["oid", of], f"FROM {table}")
+            (table, oid): name
+            for table, of in NAMES.items()
+            for oid, name in query(session, ["oid", of], f"FROM {table}")
         }
 
         def named(catalog: str, text: str) -> str:
@@ -140,7 +143,7 @@ class Catalogs:
 
 
 class Known:
-    """A line `table.column` excuses a column, and a line `table pattern` the rows that match. A table may be a pattern."""
+    """A line `table.column` excuses a column, and `table pattern` the rows that match. Names may be patterns."""
 
     def __init__(self) -> None:
         lines = [line for line in (HERE / "known").read_text().splitlines() if line and not line.startswith("#")]

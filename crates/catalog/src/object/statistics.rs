@@ -64,7 +64,11 @@ impl StatisticsDesc {
         let own = |part: Part| Reference { from, to: (self.table.into(), part), bond: Bond::Auto };
         let mut all: Vec<Reference> = self.columns.iter().map(|column| own(Part::Column(*column))).collect();
         for used in self.expressions.iter().flat_map(|sql| sql.references(from)) {
-            all.push(if used.to.0.0 == self.table.0 { own(used.to.1) } else { used });
+            match used.to {
+                (id, _) if id.0 != self.table.0 => all.push(used),
+                (_, Part::Whole) => {}
+                (_, part) => all.push(own(part)),
+            }
         }
         all.extend(self.columns.is_empty().then(|| own(Part::Whole)));
         all

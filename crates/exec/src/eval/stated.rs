@@ -99,6 +99,11 @@ impl<'a> Call<'a> {
         self.warn(SqlError::invalid_parameter(message));
     }
 
+    /// PostgreSQL's warning about an argument that it can't use has no code of its own.
+    fn pass_over(&mut self, message: String) {
+        self.warn(SqlError::new(SqlState::WARNING, message));
+    }
+
     fn read_pairs(&mut self, function: CatalogFunction, args: &'a [Datum], types: &[DataType]) -> Result<()> {
         if args.len() % 2 == 1 {
             return Err(SqlError::invalid_parameter("variadic arguments must be name/value pairs")
@@ -119,9 +124,9 @@ impl<'a> Call<'a> {
             match declared(function, name) {
                 // The release of PostgreSQL that the numbers are from. They mean the same in all.
                 _ if value.is_null() || name == "version" => {}
-                None => self.complain(format!("unrecognized argument name: \"{name}\"")),
+                None => self.pass_over(format!("unrecognized argument name: \"{name}\"")),
                 Some(wanted) if wanted != *ty => {
-                    self.complain(format!("argument \"{name}\" has type {ty}, expected type {wanted}"));
+                    self.pass_over(format!("argument \"{name}\" has type {ty}, expected type {wanted}"));
                 }
                 Some(_) if number(value).is_some_and(|n| n.is_nan() || n.abs() > ROWS_MAX) => {
                     self.complain(format!("argument \"{name}\" is out of range"));
@@ -283,7 +288,12 @@ impl<'a> Call<'a> {
             }
             let Some(of) = of else {
                 let name = if values.is_empty() { numbers } else { values };
-                self.complain(format!("column \"{}\" of type {ty} can have no \"{name}\"", column.name));
+                let message = format!("column \"{}\" of type {ty} can have no \"{name}\"", column.name);
+                if name.starts_with("range_") {
+                    self.complain(message)
+                } else {
+                    self.pass_over(message)
+                }
                 continue;
             };
             let eval = self.stmt.present_eval();

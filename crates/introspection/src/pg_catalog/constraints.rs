@@ -241,7 +241,11 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 text(delete),
                 text(matching),
                 flag(true),
-                flag(!matches!(c.kind, Kind::Check(_))),
+                flag(match c.kind {
+                    Kind::Check(_) => false,
+                    Kind::Foreign { .. } => t.partitioning.is_none(),
+                    _ => true,
+                }),
                 numbers(t, &c.kind.columns(t)),
                 referenced,
                 between,

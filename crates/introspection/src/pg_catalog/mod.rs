@@ -191,6 +191,7 @@ fn rows_of(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         "pg_stats" => statistics::pg_stats(ctx, table),
         "pg_statistic" => statistics::pg_statistic(ctx, table),
         "pg_stats_ext" => statistics::pg_stats_ext(ctx, table),
+        "pg_stats_ext_exprs" => statistics::pg_stats_ext_exprs(ctx, table),
         "pg_statistic_ext_data" => statistics::pg_statistic_ext_data(ctx, table),
         "pg_statistic_ext" => statistics::pg_statistic_ext(ctx, table),
         "pg_tables" => relations::pg_tables(ctx, table),

@@ -247,28 +247,47 @@ fn combinations(asked: &StatisticsDesc, table: &TableDesc, known: &TableStatisti
     ])
 }
 
+/// The columns that the views about statistics objects begin with.
+const OBJECT_NAMES: &str = "schemaname tablename statistics_schemaname statistics_name statistics_owner";
+
+fn object_names(ctx: Context<'_>, asked: &StatisticsDesc, table: &TableDesc) -> [Datum; 5] {
+    let snapshot = ctx.scope.snapshot;
+    [
+        text(snapshot.schema_name(table)),
+        text(&*table.name),
+        snapshot.schema_by_id(asked.head.schema).map(|schema| schema.name.as_str()).into(),
+        text(&*asked.head.name),
+        text(&*asked.head.owner),
+    ]
+}
+
 pub(super) fn pg_stats_ext(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let names = "schemaname tablename statistics_schemaname statistics_name statistics_owner attnames kinds inherited \
-                 n_distinct";
-    let (snapshot, who, mut rows) = (ctx.scope.snapshot, authority(ctx), Maker::new(table, names));
+    let (who, mut rows) = (authority(ctx), Maker::new(table, OBJECT_NAMES));
     for (asked, t, known) in analyzed(ctx).filter(|(_, t, _)| who.is(&t.owner) && !who.is_policed_in(t)) {
-        rows.push([
-            text(snapshot.schema_name(t)),
-            text(&*t.name),
-            snapshot.schema_by_id(asked.head.schema).map(|schema| schema.name.as_str()).into(),
-            text(&*asked.head.name),
-            text(&*asked.head.owner),
-            list(DataType::Name, asked.columns.iter().map(|id| text(&*t.columns[t.ordinal(*id)].name))),
-            kinds(asked),
-            flag(false),
-            distinct_text(asked, t, known),
-        ]);
+        rows.push(object_names(ctx, asked, t));
+        let names =
+            list(DataType::Name, asked.columns.iter().map(|id| text(&*t.columns[t.ordinal(*id)].name)));
+        let values = [names, kinds(asked), flag(false), distinct_text(asked, t, known)];
+        rows.fill(table, "attnames kinds inherited n_distinct", values);
         if let Some(common) = combinations(asked, t, known) {
             rows.fill(
                 table,
                 "most_common_vals most_common_val_nulls most_common_freqs most_common_base_freqs",
                 common,
             );
+        }
+    }
+    rows.finish()
+}
+
+/// An expression has no statistics of its own, so only its names are filled in.
+pub(super) fn pg_stats_ext_exprs(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let (snapshot, who) = (ctx.scope.snapshot, authority(ctx));
+    let mut rows = Maker::new(table, &format!("{OBJECT_NAMES} expr"));
+    for asked in objects(ctx) {
+        let Some(t) = snapshot.table(asked.table).filter(|t| who.is(&t.owner)) else { continue };
+        for expression in expressions(asked, ctx.scope) {
+            rows.push_all(object_names(ctx, asked, t).into_iter().chain([text(expression)]));
         }
     }
     rows.finish()

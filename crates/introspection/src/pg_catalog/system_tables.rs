@@ -61,6 +61,7 @@ pub(super) fn system_columns(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for ((name, ty), place) in SYSTEM_COLUMNS.iter().zip(1i64..) {
         let attribute = Attribute { not_null: true, ..Attribute::plain(name, ty, -place) };
         push_attribute(&mut pattern, 0, &attribute);
+        pattern.fill(table, "attstattarget", [Datum::Int(0)]);
     }
     let (pattern, relation) = (pattern.finish(), position(table, "attrelid"));
     let stored = ctx.tables().map(|(t, _)| t.id.0).chain(ctx.sequences().map(|(s, _)| s.head.id.0));
