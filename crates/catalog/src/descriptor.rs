@@ -233,6 +233,8 @@ pub enum Excluded {
     /// All columns of the key, by a UNIQUE constraint that is deferrable. Equal rows may be there for a while, so its index
     /// is not unique.
     Duplicate(Timing),
+    /// The same by a primary key that is deferrable. Rows lie by a hidden id.
+    DuplicateKey(Timing),
     /// All columns of the key: `a WITH =, b WITH =`.
     Equal(Timing),
     /// All columns but the last, which are ranges that overlap: `a WITH =, b WITH &&`.
@@ -258,7 +260,7 @@ impl IndexDesc {
 
     /// Whether clients are told that it is unique.
     pub fn is_shown_unique(&self) -> bool {
-        self.unique || matches!(self.excluded, Some(Excluded::Duplicate(_) | Excluded::Temporal { .. }))
+        self.unique || self.is_temporal() || self.excluded.is_some_and(Excluded::is_duplicate)
     }
 
     /// `true` for the index of a key WITHOUT OVERLAPS.
@@ -271,11 +273,22 @@ impl Excluded {
     /// When the constraint is checked.
     pub fn timing(self) -> Timing {
         let (Excluded::Duplicate(timing)
+        | Excluded::DuplicateKey(timing)
         | Excluded::Equal(timing)
         | Excluded::Overlapping(timing)
         | Excluded::Operators(timing, _)
         | Excluded::Temporal { timing, .. }) = self;
         timing
+    }
+
+    /// `true` for a deferrable unique constraint or primary key.
+    pub fn is_duplicate(self) -> bool {
+        matches!(self, Excluded::Duplicate(_) | Excluded::DuplicateKey(_))
+    }
+
+    /// `true` if users know the constraint as the table's primary key.
+    pub fn is_primary(self) -> bool {
+        matches!(self, Excluded::DuplicateKey(_) | Excluded::Temporal { is_primary: true, .. })
     }
 
     /// Whether the last column is one of ranges that may not overlap.
@@ -556,9 +569,9 @@ impl TableDesc {
         self.key_index().is_some_and(|key| key.id == index.id)
     }
 
-    /// Like [`Self::is_key`], but also `true` for a primary key WITHOUT OVERLAPS.
+    /// Like [`Self::is_key`], but also `true` for a primary key that is deferrable or WITHOUT OVERLAPS.
     pub fn is_primary_key(&self, index: &IndexDesc) -> bool {
-        self.is_key(index) || matches!(index.excluded, Some(Excluded::Temporal { is_primary: true, .. }))
+        self.is_key(index) || index.excluded.is_some_and(Excluded::is_primary)
     }
 
     /// `true` if a column is computed when it is read.

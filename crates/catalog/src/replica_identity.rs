@@ -28,9 +28,11 @@ impl TableDesc {
         let key = self
             .key_index()
             .or_else(|| {
-                self.indexes
-                    .iter()
-                    .find(|index| index.state == crate::IndexState::Public && self.is_primary_key(index))
+                self.indexes.iter().find(|index| {
+                    index.state == crate::IndexState::Public
+                        && self.is_primary_key(index)
+                        && index.timing() == crate::Timing::Immediate
+                })
             })
             .map_or(ReplicaIdentity::Nothing, ReplicaIdentity::Index);
         if let Some(index) = self.all_indexes().find(chosen) {

@@ -341,24 +341,25 @@ impl Exclusion {
             if is_shown { format!(" ({})=({})", names.join(", "), values.join(", ")) } else { String::new() }
         };
         let (name, one, other) = (&self.writer.name, text(one), text(other));
-        let (message, detail) = match (self.excluded, is_new) {
-            (Excluded::Duplicate(_), true) => {
+        let is_unique = self.excluded.is_duplicate();
+        let (message, detail) = match (is_unique, is_new) {
+            (true, true) => {
                 (format!("could not create unique index \"{name}\""), format!("Key{one} is duplicated."))
             }
-            (Excluded::Duplicate(_), false) => (
+            (true, false) => (
                 format!("duplicate key value violates unique constraint \"{name}\""),
                 format!("Key{one} already exists."),
             ),
-            (_, true) => (
+            (false, true) => (
                 format!("could not create exclusion constraint \"{name}\""),
                 format!("Key{one} conflicts with key{other}."),
             ),
-            (_, false) => (
+            (false, false) => (
                 format!("conflicting key value violates exclusion constraint \"{name}\""),
                 format!("Key{one} conflicts with existing key{other}."),
             ),
         };
-        let is_unique = matches!(self.excluded, Excluded::Duplicate(_));
+
         let error = SqlError::new(
             if is_unique { SqlState::UNIQUE_VIOLATION } else { SqlState::EXCLUSION_VIOLATION },
             message,

@@ -2,8 +2,8 @@
 
 use meridian_catalog::{
     CatalogChange, CatalogSnapshot, CheckDesc, ColumnDesc, ColumnId, ExpressionDesc, ForeignKeyDesc, Hint,
-    IndexColumn, IndexDesc, IndexId, IndexState, Interleave, NearDesc, Notes, Part, PartitionKey,
-    PartitionOf, Partitioning, TableDesc,
+    IndexColumn, IndexDesc, IndexId, IndexState, Interleave, NamedPart, NearDesc, NotNullConstraint, Notes,
+    Part, PartitionKey, PartitionOf, Partitioning, TableDesc,
 };
 use meridian_datum::plain::near::Lists;
 use meridian_datum::{DataType, Datum, Result};
@@ -113,9 +113,7 @@ pub(crate) async fn table(
     }
     let mut notes =
         Notes { lineage: new.lineage.clone(), locality: new.locality.clone(), ..Notes::default() };
-    for (column, text) in &new.comments {
-        notes.comment(Part::Column(ids[*column]), Some(text.clone()));
-    }
+
     if new.unlogged {
         notes.hints.insert((Part::Whole, Hint::Unlogged), String::new());
     }
@@ -175,6 +173,13 @@ pub(crate) async fn table(
     }
     for (part, hint, value) in &new.hints {
         table.set_hint(part, *hint, Some(value.clone()));
+    }
+    for (named, text) in &new.comments {
+        let is_named =
+            |own: &NotNullConstraint<'_>| matches!(named, NamedPart::Check(name) if *name == own.name);
+        let not_null = || table.not_nulls().into_iter().find(is_named).map(|own| Part::Constraint(own.oid));
+        let part = table.part_named(named).or_else(not_null);
+        table.notes.comments.extend(part.map(|part| (part, text.clone())));
     }
     foreign_key::add_finders(services, &mut table).await?;
     // Its indexes may be copies of older ones.

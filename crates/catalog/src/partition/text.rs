@@ -19,7 +19,11 @@ pub enum Reader {
 
 /// A constant; where the text is bound again, with its type.
 fn constant(value: &Datum, ty: &DataType, is_typed: bool) -> String {
-    let text = to_text(&EvalContext::default(), &meridian_datum::collation::text_of(value, ty), ty);
+    constant_in(&EvalContext::default(), value, ty, is_typed)
+}
+
+fn constant_in(eval: &EvalContext, value: &Datum, ty: &DataType, is_typed: bool) -> String {
+    let text = to_text(eval, &meridian_datum::collation::text_of(value, ty), ty);
     let is_plain = match ty {
         _ if value.is_null() => return "NULL".to_owned(),
         DataType::Bool => return if value.as_bool() == Some(true) { "true" } else { "false" }.to_owned(),
@@ -38,11 +42,11 @@ fn constant(value: &Datum, ty: &DataType, is_typed: bool) -> String {
 }
 
 /// `FOR VALUES FROM (1) TO (10)`
-pub fn bound_text(bound: &ValueBound, types: &[DataType]) -> String {
+pub fn bound_text(eval: &EvalContext, bound: &ValueBound, types: &[DataType]) -> String {
     let edges = |edges: &[Edge<Datum>]| {
         let edge = |(edge, ty): (&Edge<Datum>, &DataType)| match edge {
             Edge::Min => "MINVALUE".to_owned(),
-            Edge::Value(value) => constant(value, ty, false),
+            Edge::Value(value) => constant_in(eval, value, ty, false),
             Edge::Max => "MAXVALUE".to_owned(),
         };
         edges.iter().zip(types).map(edge).collect::<Vec<_>>().join(", ")
@@ -50,7 +54,7 @@ pub fn bound_text(bound: &ValueBound, types: &[DataType]) -> String {
     match bound {
         Bound::Default => "DEFAULT".to_owned(),
         Bound::List(values) => {
-            let values: Vec<String> = values.iter().map(|v| constant(v, &types[0], false)).collect();
+            let values: Vec<String> = values.iter().map(|v| constant_in(eval, v, &types[0], false)).collect();
             format!("FOR VALUES IN ({})", values.join(", "))
         }
         Bound::Range(from, to) => format!("FOR VALUES FROM ({}) TO ({})", edges(from), edges(to)),

@@ -4,7 +4,7 @@
 //! [`Gate::Sql4`]: meridian_types::Gate::Sql4
 
 use super::{CatalogChange, CatalogError, Descriptor};
-use crate::{Object, TableDesc};
+use crate::{Excluded, Object, TableDesc};
 
 pub(super) fn refuse_later_tables(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     let feature = |change: &CatalogChange| {
@@ -30,6 +30,10 @@ const NAMED_NOT_NULL: &str = "NOT NULL as a constraint of its own";
 fn in_table(table: &TableDesc) -> Option<&'static str> {
     let features = [
         (table.has_virtual_columns(), "a virtual generated column"),
+        (
+            table.indexes.iter().any(|i| matches!(i.excluded, Some(Excluded::DuplicateKey(_)))),
+            "a deferrable primary key",
+        ),
         (table.columns.iter().any(|c| c.not_null.is_some()), NAMED_NOT_NULL),
         (
             table.checks.iter().any(|c| !c.enforced) || table.foreign_keys.iter().any(|k| !k.enforced),

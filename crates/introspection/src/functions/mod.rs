@@ -230,7 +230,14 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
             Ok(descriptions::evaluate(function, args, scope))
         }
         F::GetExpr => {
-            let text = shown_text(args[0].as_str().unwrap_or_default(), scope.snapshot, scope.session);
+            let stored = args[0].as_str().unwrap_or_default();
+            if stored.starts_with("FOR VALUES")
+                && let Some(bound) =
+                    crate::pg_catalog::partitions::bound_for(args.get(1), scope.snapshot, scope.session)
+            {
+                return Ok(Datum::from(bound));
+            }
+            let text = shown_text(stored, scope.snapshot, scope.session);
             let is_pretty = args.get(2).and_then(Datum::as_bool).unwrap_or(false);
             Ok(Datum::from(in_form(&text, is_pretty.then_some(pretty))))
         }

@@ -190,9 +190,7 @@ pub(super) fn pg_constraint(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             match &c.kind {
                 Kind::Primary(i) | Kind::Unique(i) | Kind::Exclusion(i, _) => {
                     (index, has_period) = (i.oid, i.is_temporal());
-                    if let Some(excluded) =
-                        i.excluded.filter(|excluded| !matches!(excluded, Excluded::Duplicate(_)))
-                    {
+                    if let Some(excluded) = i.excluded.filter(|excluded| !excluded.is_duplicate()) {
                         let types = i.columns.iter().map(|c| t.part_type(t.ordinal(c.column)));
                         let operator = |(at, ty)| operator_of(excluded.operator(at, i.columns.len()), ty, ty);
                         exclusive = ints(DataType::Oid, types.enumerate().map(operator));

@@ -19,7 +19,7 @@ mod inheritance;
 pub(crate) mod key_triggers;
 mod listed;
 pub(crate) mod maker;
-mod partitions;
+pub(crate) mod partitions;
 mod policies;
 mod publications;
 pub(crate) mod relations;

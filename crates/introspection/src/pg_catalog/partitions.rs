@@ -3,22 +3,36 @@
 use std::collections::{HashMap, HashSet};
 
 use meridian_catalog::{
-    AccessMethod, ColumnId, PartitionKey, Strategy, TableDesc, TableRef, VirtualTable, bound_text,
+    AccessMethod, CatalogSnapshot, ColumnId, PartitionKey, Strategy, TableDesc, TableId, TableRef,
+    VirtualTable, bound_text,
 };
-use meridian_datum::{DataType, Datum};
+use meridian_datum::{DataType, DateStyle, Datum, EvalContext, TimeZone};
 
 use super::constraints::{self, Constraint, Kind};
 use super::maker::{Maker, int, oid, text, vector};
 use super::relations::listed;
 use super::types::{collation_of, opclass_of};
 use super::{Context, Rows};
+use crate::functions::SessionInfo;
 
 /// The bound of a partition, as it is written.
-fn bound_of(ctx: Context<'_>, table: &TableDesc) -> Option<String> {
-    let parent = ctx.scope.snapshot.partitioned_parent(table)?;
+fn bound_of(snapshot: &CatalogSnapshot, eval: &EvalContext, table: &TableDesc) -> Option<String> {
+    let parent = snapshot.partitioned_parent(table)?;
     let types = parent.partitioning.as_ref()?.types(parent);
     let bound = table.partition.as_ref()?.values(parent).ok()?;
-    Some(bound_text(&bound, &types))
+    Some(bound_text(eval, &bound, &types))
+}
+
+/// The bound of the partition with this oid, in the session's time zone and date style.
+pub(crate) fn bound_for(
+    oid: Option<&Datum>,
+    snapshot: &CatalogSnapshot,
+    session: &dyn SessionInfo,
+) -> Option<String> {
+    let table = snapshot.table(TableId(u32::try_from(oid?.as_int()?).ok()?))?;
+    let mut eval = EvalContext::new(TimeZone::parse(&session.setting("TimeZone")?).ok()?, 0, 0);
+    *eval.date_style = DateStyle::parse(&session.setting("DateStyle")?, DateStyle::default())?;
+    bound_of(snapshot, &eval, table)
 }
 
 pub(super) fn pg_inherits(ctx: Context<'_>, table: &VirtualTable) -> Rows {
@@ -128,7 +142,7 @@ fn classes(ctx: Context<'_>) -> Changes {
                 ("relhassubclass", Datum::Bool(!snapshot.partitions(t.id).is_empty())),
             ]);
         }
-        if let Some(bound) = bound_of(ctx, t) {
+        if let Some(bound) = bound_of(snapshot, &EvalContext::default(), t) {
             own.extend([("relispartition", Datum::Bool(true)), ("relpartbound", text(bound))]);
         }
         if own.is_empty() {

@@ -53,7 +53,7 @@ pub(super) fn pg_stats(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let reads = |part| who.may(snapshot, t.id.into(), part).has(Privileges::SELECT);
         let reads_all = reads(Part::Whole);
         for column in columns(t).filter(|column| reads_all || reads(Part::Column(column.id))) {
-            let Some(found) = known.column(column) else { continue };
+            let Some(found) = known.column(column).filter(|_| !column.is_virtual) else { continue };
             rows.push([
                 text(&*schema.name),
                 text(&*t.name),
@@ -87,7 +87,7 @@ pub(super) fn pg_statistic(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (t, _) in ctx.tables() {
         let Some(known) = snapshot.stored_statistics(t.id) else { continue };
         for column in columns(t) {
-            let Some(found) = known.column(column) else { continue };
+            let Some(found) = known.column(column).filter(|_| !column.is_virtual) else { continue };
             rows.push([
                 oid(t.id.0),
                 int(t.attnum(column.id)),

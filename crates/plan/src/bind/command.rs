@@ -218,7 +218,19 @@ impl Resolver<'_> {
                     _ => snapshot.schema(database?, schema)?.id,
                 };
                 let tables = snapshot.tables().filter(|t| t.schema == schema);
-                let of = |t: &TableRef| constraints_of(t, name);
+                // The indexes of partitions have names of their own.
+                let of = |t: &TableRef| {
+                    let mut own = constraints_of(t, name);
+                    for index in
+                        t.indexes.iter().filter(|i| i.name == name && i.timing() != Timing::Immediate)
+                    {
+                        let below = |p: &TableRef| {
+                            Some((p.index(snapshot.index_below(t, index.id, p)?)?.constraint_oid?, true))
+                        };
+                        own.extend(snapshot.partition_tree(t.id).into_iter().filter_map(below));
+                    }
+                    own
+                };
                 let constraints: Vec<(u32, bool)> = tables.flat_map(of).collect();
                 (!constraints.is_empty()).then_some(constraints)
             };

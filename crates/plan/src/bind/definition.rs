@@ -29,8 +29,8 @@ pub(super) struct Definition {
     /// The unique keys so far, the primary one first, to which foreign keys of the table itself can refer.
     pub(super) keys: Vec<Vec<usize>>,
     pub(super) has_primary: bool,
-    /// The keys WITHOUT OVERLAPS so far.
-    pub(super) temporal_keys: Vec<TemporalKey>,
+    /// The keys so far that have no unique index.
+    pub(super) exclusion_keys: Vec<ExclusionKey>,
     pub(super) is_temporary: bool,
     /// The default collation of the table's database.
     pub(super) collation: Option<meridian_catalog::collation::Collation>,
@@ -38,19 +38,21 @@ pub(super) struct Definition {
     pub(super) taken: Taken,
     /// Names of constraints that are taken.
     pub(super) constraints: Vec<String>,
-    /// Column comments, by ordinal.
-    pub(super) comments: Vec<(usize, String)>,
+    /// The comments that LIKE copies.
+    pub(super) comments: Vec<(NamedPart, String)>,
     pub(super) lineage: Lineage,
     /// Hints about new columns and checks.
     pub(super) hints: Vec<(NamedPart, Hint, String)>,
 }
 
-/// A primary key or unique constraint WITHOUT OVERLAPS.
+/// A key that an exclusion constraint keeps: one WITHOUT OVERLAPS, or a deferrable primary key.
 #[derive(Clone, Debug)]
-pub(super) struct TemporalKey {
+pub(super) struct ExclusionKey {
     pub(super) name: String,
-    /// Ordinals. The last is the period.
+    /// Ordinals.
     pub(super) columns: Vec<usize>,
+    /// The last column is a period.
+    pub(super) has_period: bool,
     pub(super) is_primary: bool,
     pub(super) is_deferrable: bool,
 }
@@ -68,7 +70,7 @@ impl Definition {
     /// Frees the name of a dropped index or constraint for later actions of the statement.
     pub(super) fn free_relation(&mut self, name: &str) {
         self.taken.free(name);
-        self.temporal_keys.retain(|key| key.name != name);
+        self.exclusion_keys.retain(|key| key.name != name);
         self.constraints.retain(|taken| taken != name);
     }
 }
@@ -207,7 +209,7 @@ pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> De
         constraints,
         keys,
         has_primary,
-        temporal_keys: temporal_keys(table),
+        exclusion_keys: exclusion_keys(table),
         is_temporary: table.id.is_temporary(),
         lineage: table.notes.lineage.clone(),
         collation: snapshot.default_collation(table.schema),
@@ -227,14 +229,17 @@ pub(super) fn unique_keys(table: &TableDesc) -> (Vec<Vec<usize>>, bool) {
     (keys, key.is_some_and(|key| key.constraint_oid.is_some()))
 }
 
-pub(super) fn temporal_keys(table: &TableDesc) -> Vec<TemporalKey> {
-    let key = |index: &IndexDesc| TemporalKey {
+pub(super) fn exclusion_keys(table: &TableDesc) -> Vec<ExclusionKey> {
+    let key = |index: &IndexDesc| ExclusionKey {
         name: index.name.clone(),
         columns: table.index_ordinals(index),
+        has_period: index.is_temporal(),
         is_primary: table.is_primary_key(index),
         is_deferrable: index.timing() != meridian_catalog::Timing::Immediate,
     };
-    let is_ready =
-        |index: &&IndexDesc| index.is_temporal() && index.state == meridian_catalog::IndexState::Public;
+    let is_ready = |index: &&IndexDesc| {
+        (index.is_temporal() || index.excluded.is_some_and(meridian_catalog::Excluded::is_primary))
+            && index.state == meridian_catalog::IndexState::Public
+    };
     table.indexes.iter().filter(is_ready).map(key).collect()
 }

@@ -109,6 +109,10 @@ impl Binder<'_> {
         let id = ObjectId(of.oid);
         self.effects.note_use(id);
         let Some(Object::Type(desc)) = self.ctx.snapshot.object(id).cloned() else {
+            // The row type of a table has no rules.
+            if self.ctx.snapshot.table(meridian_catalog::TableId(of.oid)).is_some() {
+                return Ok(());
+            }
             return Err(SqlError::internal("a domain is in its catalog"));
         };
         let Some(domain) = desc.domain() else { return Ok(()) };

@@ -270,6 +270,9 @@ impl Binder<'_> {
         let cols = get.cols.clone();
         let rel = self.guarded(table, Rel::Get(Box::new(get)), &cols)?;
         let (rel, cols) = self.with_virtual_columns(table, rel, &cols)?;
+        if table.has_virtual_columns() {
+            self.partitioned.push((table.clone(), cols.clone()));
+        }
         let mut columns = table_columns(table, &cols);
         let key = table.key_ordinals();
         let witness = key.first().map(|o| columns[*o].expr.clone());

@@ -180,7 +180,8 @@ pub(crate) struct Binder<'a> {
     /// The query is stored and not run, so it may name unpopulated materialized views, and need indexes and triggers
     /// that a dump creates later.
     only_defines: bool,
-    /// The partitioned tables in FROM and their columns. GROUP BY needs their keys, but the plan has only partitions.
+    /// The tables in FROM that have partitions or virtual columns, with their columns. GROUP BY needs their keys, but
+    /// the plan has only partitions or a projection.
     partitioned: Vec<(TableRef, Vec<ColId>)>,
     /// The statement calls `GROUPING()`.
     calls_grouping: bool,

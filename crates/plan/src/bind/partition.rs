@@ -56,9 +56,10 @@ impl Binder<'_> {
         };
         self.reach_table(table, &cols);
         self.note_collations(table, &cols);
-        self.partitioned.push((table.clone(), cols.clone()));
+
         let rel = self.guarded(table, rel, &cols)?;
         let (rel, cols) = self.with_virtual_columns(table, rel, &cols)?;
+        self.partitioned.push((table.clone(), cols.clone()));
         let mut columns = table_columns(table, &cols);
         columns.push(tableoid_column(Expr::column(cols[table.columns.len()], DataType::Oid)));
 

@@ -188,8 +188,8 @@ pub struct CreateTable {
     pub checks: Vec<NewCheck>,
     /// Foreign keys.
     pub foreign_keys: Vec<NewForeignKey>,
-    /// What is said of columns, by ordinal.
-    pub comments: Vec<(usize, String)>,
+    /// Comments on its parts. [`NamedPart::Check`] may also name a NOT NULL constraint.
+    pub comments: Vec<(NamedPart, String)>,
     /// `INTERLEAVE IN PARENT`
     pub interleave: Option<NewInterleave>,
     /// `WITH (...)`

@@ -172,7 +172,7 @@ struct IndexRecord {
     #[prost(uint32, tag = "13")]
     buckets: u32,
     /// 0 nothing, 1 equal rows, 2 rows whose last columns overlap. From 320, a key WITHOUT OVERLAPS:
-    /// plus 1 for the primary key, plus 2 for multiranges.
+    /// plus 1 for the primary key, plus 2 for multiranges. 324 a deferrable primary key.
     #[prost(uint32, tag = "14")]
     excluded: u32,
     /// The operator of each column, where `excluded` is 135.
@@ -429,6 +429,7 @@ fn index_record(i: &IndexDesc) -> IndexRecord {
             Some(Excluded::Equal(_)) => 1,
             Some(Excluded::Overlapping(_)) => 2,
             Some(Excluded::Duplicate(_)) => 3,
+            Some(Excluded::DuplicateKey(_)) => 324,
             Some(Excluded::Operators(..)) => 135,
             Some(Excluded::Temporal { is_primary, is_multirange, .. }) => {
                 320 + u32::from(is_primary) + 2 * u32::from(is_multirange)
@@ -580,6 +581,7 @@ fn index_desc(i: IndexRecord) -> Result<IndexDesc, CodecError> {
         1 => Some(Excluded::Equal(timing)),
         2 => Some(Excluded::Overlapping(timing)),
         3 => Some(Excluded::Duplicate(timing)),
+        324 => Some(Excluded::DuplicateKey(timing)),
         kind @ 320..=323 => {
             Some(Excluded::Temporal { timing, is_primary: kind & 1 != 0, is_multirange: kind & 2 != 0 })
         }

@@ -301,7 +301,7 @@ impl DdlBinder<'_> {
         out: &mut Vec<AlterAction>,
     ) -> Result<()> {
         if let ConstraintKind::PrimaryKey(key) = &constraint.kind {
-            self.prepare_primary_key(key, d, out)?;
+            self.prepare_primary_key(key, constraint.timing, d, out)?;
         }
         let ConstraintKind::UsingIndex { index, is_primary } = &constraint.kind else {
             self.constraint(constraint, not_valid, d)?;
@@ -392,6 +392,13 @@ impl DdlBinder<'_> {
                 .with_detail(readers.iter().map(needs).collect::<Vec<_>>().join("\n"))
                 .with_hint(super::drop::CASCADE_HINT));
         }
+        self.effects.notices.extend(match readers.as_slice() {
+            [] => None,
+            [(_, reader)] => {
+                Some(format!("drop cascades to column {reader} of table {}", quote_ident(&table.name)))
+            }
+            all => Some(format!("drop cascades to {} other objects", all.len())),
+        });
         for (_, reader) in readers {
             self.drop_users(table, &plain_ident(&reader), true, out)?;
             self.drop_column(table, &plain_ident(&reader), false, true, d, out)?;
@@ -575,7 +582,8 @@ impl DdlBinder<'_> {
                 ));
             }
             ColumnChange::SetType { data_type, collation, using } => {
-                out.push(self.set_type(table, column, data_type, using.as_deref(), d)?);
+                let action = self.set_type(table, column, (data_type, using.as_deref()), d, out)?;
+                out.push(action);
                 let part = NamedPart::Column(name_of(ident));
                 let of_old_type = [Hint::Storage, Hint::Compression]
                     .into_iter()

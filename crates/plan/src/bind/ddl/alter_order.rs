@@ -9,7 +9,8 @@ use crate::parse::ddl::{ColumnChange, ColumnOption, ConstraintKind, NotNullChang
 /// Actions of one pass keep their written order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Pass {
-    /// An old default goes before a type change would try to cast it.
+    /// An old default goes before a type change would try to cast it. So do generated columns and foreign keys, which
+    /// would prevent it.
     DropDefaults,
     /// All later actions see the new types.
     Types,
@@ -35,6 +36,9 @@ fn holds_columns_in_place(op: &TableAction) -> bool {
 }
 
 fn pass_of(op: &TableAction, all: &[TableAction], table: &TableDesc) -> Pass {
+    let has_new_type = all
+        .iter()
+        .any(|op| matches!(op, TableAction::AlterColumn { change: ColumnChange::SetType { .. }, .. }));
     let is_old = |column| table.column_by_name(&name_of(column)).is_some();
     let is_added = |name| {
         all.iter().any(|op| matches!(op, TableAction::AddColumn { column, .. } if name_of(&column.name) == name_of(name)))
@@ -52,6 +56,16 @@ fn pass_of(op: &TableAction, all: &[TableAction], table: &TableDesc) -> Pass {
             }
             _ => Pass::Rest,
         },
+        TableAction::DropConstraint { name, .. }
+            if has_new_type && table.foreign_keys.iter().any(|key| key.name == *name) =>
+        {
+            Pass::DropDefaults
+        }
+        TableAction::DropColumn { column, .. }
+            if has_new_type && table.visible_column(&name_of(column)).is_some_and(|c| c.generated) =>
+        {
+            Pass::DropDefaults
+        }
         TableAction::DropConstraint { .. } => Pass::DropConstraints,
         TableAction::DropColumn { .. } => Pass::OtherDrops,
         TableAction::NotNull { column, change: NotNullChange::Drop }

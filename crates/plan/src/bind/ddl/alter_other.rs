@@ -11,7 +11,7 @@ use super::constraint::refuse_deferrable;
 use crate::bind::definition::Definition;
 use crate::bind::{At, name_of, pos, undefined_table};
 use crate::ddl::{AlterAction, Ddl};
-use crate::parse::ddl::{ColumnChange, Constraint, TableAction};
+use crate::parse::ddl::{AlterTable, ColumnChange, Constraint, TableAction, TargetTable};
 use crate::parse::{AlterSyntax, AlterView, SequenceChange, TableName, ViewAction};
 
 impl DdlBinder<'_> {
@@ -133,7 +133,15 @@ impl DdlBinder<'_> {
                     .push(format!("relation \"{}\" does not exist, skipping", parts.join(".")));
                 return Ok(Ddl::Nothing);
             }
-            _ => return Err(undefined_table(parts).at(name.position)),
+            // As in PostgreSQL, ALTER INDEX renames any relation.
+            Some(_) => {
+                let (table, actions) = (
+                    TargetTable { name: name.clone(), only: false },
+                    vec![TableAction::RenameTable { to: to.to_owned() }],
+                );
+                return self.alter_table(&AlterTable { table, if_exists, actions });
+            }
+            None => return Err(undefined_table(parts).at(name.position)),
         };
         self.rename_index(table, index, to.to_owned())
     }

@@ -24,9 +24,9 @@ impl DdlBinder<'_> {
         &mut self,
         table: &TableRef,
         column: usize,
-        data_type: &ast::DataType,
-        using: Option<&ast::Expr>,
+        (data_type, using): (&ast::DataType, Option<&ast::Expr>),
         d: &mut Definition,
+        earlier: &[AlterAction],
     ) -> Result<AlterAction> {
         let ty = self.resolver.data_type(data_type)?;
         self.check_storable(&ty.to_string(), &ty)?;
@@ -45,9 +45,10 @@ impl DdlBinder<'_> {
         let value = using.unwrap_or(&own);
         let bound = self.with_binder(|b| b.transformed(table, value, &ty));
         let is_relabel = bound.as_ref().is_ok_and(|bound| self.only_relabels(table, column, bound, &ty));
-        self.keep_keys(table, desc, &ty, using.is_some() && !is_relabel)?;
+        self.keep_keys(table, desc, &ty, using.is_some() && !is_relabel, earlier)?;
         self.refuse_new_type(table, desc)?;
-        if let Some((_, reader)) = generated_over(self.ctx.snapshot, table, &desc.name)?.first() {
+        let readers = generated_over(self.ctx.snapshot, table, &desc.name)?;
+        if let Some((_, reader)) = readers.iter().find(|(ordinal, _)| !d.columns[*ordinal].hidden) {
             let message = "cannot alter type of a column used by a generated column";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_detail(format!("Column \"{}\" is used by generated column \"{reader}\".", desc.name)));

@@ -262,3 +262,25 @@ pub(super) fn refuse_system_name(name: &str) -> Result<()> {
     let message = format!("column name \"{name}\" conflicts with a system column name");
     Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message))
 }
+
+/// The first name in an expression for which `is_wanted` holds, and which is no column of the definition.
+pub(super) fn other_name_in(
+    e: &ast::Expr,
+    d: &Definition,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let mut found = None;
+    crate::walk::any_expr(e, |e| {
+        if let ast::Expr::Identifier(ident) = e {
+            found = Some(name_of(ident))
+                .filter(|name| is_wanted(name) && d.columns.iter().all(|c| c.name != *name));
+        }
+        found.is_some()
+    });
+    found
+}
+
+/// The first system column in an expression whose value is not known before the row is written.
+pub(super) fn system_column_in(e: &ast::Expr, d: &Definition) -> Option<String> {
+    other_name_in(e, d, |name| matches!(name, "ctid" | "xmin" | "cmin" | "xmax" | "cmax"))
+}

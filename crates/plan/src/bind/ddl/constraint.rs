@@ -27,8 +27,18 @@ impl DdlBinder<'_> {
                 let ordinal = not_null_column(column, d)?;
                 declare_not_null(&mut d.columns[ordinal], name.as_deref(), *no_inherit)
             }
+            // Rows cannot lie by a key that they may share for a while.
+            ConstraintKind::PrimaryKey(key) if c.timing != Timing::Immediate => {
+                let columns = key_columns(key, "primary key", d)?;
+                let name = name.unwrap_or_else(|| super::temporal::key_name(&[], true, d));
+                self.unique(Some(name), &columns, &plain_columns(&key.include, d)?, d)?;
+                d.keys.pop();
+                let index = d.indexes.last_mut().expect("it was just defined");
+                (index.buckets, index.unique, index.excluded) =
+                    (key.buckets, false, Some(Excluded::DuplicateKey(c.timing)));
+                super::temporal::note_exclusion_key(d)
+            }
             ConstraintKind::PrimaryKey(key) => {
-                refuse_deferrable(c.timing)?;
                 let columns = key_columns(key, "primary key", d)?;
                 self.primary_key(name, &columns, &plain_columns(&key.include, d)?, d)?;
                 d.primary.as_mut().expect("it was just defined").buckets = key.buckets;
@@ -49,6 +59,11 @@ impl DdlBinder<'_> {
                 Ok(())
             }
             ConstraintKind::Check { condition, no_inherit } => {
+                if let Some(name) = super::column::system_column_in(condition, d) {
+                    let message =
+                        format!("system column \"{name}\" reference in check constraint is invalid");
+                    return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+                }
                 let condition = self.with_cases(condition, |b| b.row_condition(condition, d))?;
                 self.check(name, &condition, not_valid, c.enforced, d)?;
                 // Nodes of the last release accept the clause, but could not read the hint.
@@ -78,7 +93,7 @@ impl DdlBinder<'_> {
         storing: &[usize],
         d: &mut Definition,
     ) -> Result<()> {
-        if d.primary.is_some() || d.temporal_keys.iter().any(|key| key.is_primary) {
+        if d.primary.is_some() || d.exclusion_keys.iter().any(|key| key.is_primary) {
             return Err(multiple_primary_keys(&d.table));
         }
         for (o, _) in columns {
@@ -262,5 +277,5 @@ pub(super) fn refuse_deferrable(timing: Timing) -> Result<()> {
     if timing == Timing::Immediate {
         return Ok(());
     }
-    Err(SqlError::unsupported("DEFERRABLE of a primary key or with USING INDEX"))
+    Err(SqlError::unsupported("DEFERRABLE with USING INDEX"))
 }

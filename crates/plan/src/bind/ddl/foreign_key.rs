@@ -12,7 +12,7 @@ use super::DdlBinder;
 use super::constraint::key_type;
 use super::name::choose_name;
 use super::temporal::referenced_period;
-use crate::bind::definition::{Definition, temporal_keys, unique_keys};
+use crate::bind::definition::{Definition, exclusion_keys, unique_keys};
 use crate::bind::stored::not_on_virtual;
 use crate::bind::{At, name_of, undefined_table};
 use crate::ddl::{AlterAction, NewColumn, NewForeignKey};
@@ -60,8 +60,8 @@ impl DdlBinder<'_> {
             return Err(invalid("foreign key referenced-columns list must not contain duplicates"));
         }
         let temporal = match &parent {
-            Parent::Itself => d.temporal_keys.clone(),
-            Parent::Other(table) => temporal_keys(table),
+            Parent::Itself => d.exclusion_keys.clone(),
+            Parent::Other(table) => exclusion_keys(table),
         };
         let referenced = match referenced_period(k, &named, &temporal, &parent_name)? {
             Some(referenced) => referenced,
@@ -311,10 +311,16 @@ impl DdlBinder<'_> {
         column: &ColumnDesc,
         ty: &DataType,
         is_converted: bool,
+        earlier: &[AlterAction],
     ) -> Result<()> {
-        let refers = table.foreign_keys.iter().any(|k| k.columns.contains(&column.id));
+        let stays = |k: &ForeignKeyDesc| {
+            !earlier
+                .iter()
+                .any(|action| matches!(action, AlterAction::DropForeignKey { oid, .. } if *oid == k.oid))
+        };
+        let refers = table.foreign_keys.iter().any(|k| k.columns.contains(&column.id) && stays(k));
         let keys = self.ctx.snapshot.keys_to(table.id);
-        let is_used = refers || keys.iter().any(|(_, k)| k.referenced.contains(&column.id));
+        let is_used = refers || keys.iter().any(|(_, k)| k.referenced.contains(&column.id) && stays(k));
         let are_kept = column.ty.same_type(ty)
             || column.ty.is_integer() && ty.is_integer()
             || column.ty.is_string() && ty.is_string();
@@ -326,7 +332,7 @@ impl DdlBinder<'_> {
     }
 
     fn drop_keys(
-        &self,
+        &mut self,
         table: &TableRef,
         what: &str,
         needed: &str,
@@ -349,6 +355,15 @@ impl DdlBinder<'_> {
                 .with_detail(users.collect::<Vec<_>>().join("\n"))
                 .with_hint(super::drop::CASCADE_HINT));
         }
+        let notice = match keys.as_slice() {
+            [] => None,
+            [(child, key)] => Some(format!(
+                "drop cascades to {}",
+                self.describe((child.id.into(), Part::Constraint(key.oid)))
+            )),
+            all => Some(format!("drop cascades to {} other objects", all.len())),
+        };
+        self.effects.notices.extend(notice);
         out.extend(keys.iter().map(|(t, key)| AlterAction::DropForeignKey { table: t.id, oid: key.oid }));
         Ok(())
     }
@@ -358,6 +373,12 @@ fn ordinals(names: &[ast::Ident], columns: &[NewColumn]) -> Result<Vec<usize>> {
     let ordinal = |i: &ast::Ident| {
         let name = name_of(i);
         columns.iter().position(|c| c.name == name && !c.hidden).ok_or_else(|| {
+            if super::column::refuse_system_name(&name).is_err() {
+                return SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "system columns cannot be used in foreign keys",
+                );
+            }
             let message = format!("column \"{name}\" referenced in foreign key constraint does not exist");
             SqlError::new(SqlState::UNDEFINED_COLUMN, message)
         })

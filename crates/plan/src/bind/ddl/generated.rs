@@ -5,9 +5,10 @@ use meridian_datum::{DataType, Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::DdlBinder;
+use super::column::{other_name_in, system_column_in};
 use crate::bind::At;
 use crate::bind::definition::Definition;
-use crate::bind::expr::{Clause, position};
+use crate::bind::expr::{Clause, position, strip_nested};
 use crate::ddl::{AlterAction, NewColumn};
 use crate::expr::Expr;
 use crate::parse::parse_expression;
@@ -33,6 +34,23 @@ impl DdlBinder<'_> {
             let message = format!("{what} specified for column \"{name}\" of table \"{table}\"");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
+        if let Some(name) = system_column_in(e, d) {
+            let message = format!("cannot use system column \"{name}\" in column generation expression");
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(position(e)));
+        }
+        if other_name_in(e, d, |name| name == table).is_some() {
+            let message = "cannot use whole-row variable in column generation expression";
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+                .with_detail("This would cause the generated column to depend on its own value.")
+                .at(position(e)));
+        }
+        // A literal has the type of its column.
+        let is_untyped = matches!(strip_nested(e), ast::Expr::Value(v) if matches!(v.value, ast::Value::Null | ast::Value::SingleQuotedString(_)));
+        let typed = match is_untyped && !column.ty.is_string() && column.ty.user_type().is_none() {
+            true => Some(parse_expression(&format!("CAST({e} AS {})", column.ty))?),
+            false => None,
+        };
+        let e = typed.as_ref().unwrap_or(e);
         if is_virtual {
             check_virtual_type(name, &column.ty)?;
             self.refuse_users_objects(e, d)?;
@@ -55,7 +73,11 @@ impl DdlBinder<'_> {
         let bound = self.with_verbatim_binder(|b| b.bind_stored(e, d, Clause::Generated))?;
         let kind = if bound.any(&mut |e| matches!(e, Expr::Routine { .. })) {
             "function"
-        } else if bound.any(&mut |e| e.ty().user_type().is_some()) {
+        } else if bound.any(&mut |e| match e {
+            // An expression has a column's values, and not its domain.
+            Expr::Column { index, .. } => d.columns[*index].ty.user_type().is_some(),
+            _ => e.ty().user_type().is_some(),
+        }) {
             "type"
         } else {
             return Ok(());

@@ -84,6 +84,13 @@ impl DdlBinder<'_> {
             return Err(must_be_owner("table", &table.name));
         }
         check_hint(&table, &definition_of(self.ctx.snapshot, &table), &s.part, s.hint, s.value.as_deref())?;
+        // Since PostgreSQL 18.
+        if s.hint == Hint::Unlogged && table.partitioning.is_some() && self.postgres_version().is_18() {
+            let action = if s.value.is_some() { "SET UNLOGGED" } else { "SET LOGGED" };
+            let message = format!("ALTER action {action} cannot be performed on relation \"{}\"", table.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_detail("This operation is not supported for partitioned tables."));
+        }
         if crate::ddl::guards::stops_writers(s.hint) {
             self.guard(&table);
         }
@@ -158,7 +165,9 @@ pub(super) fn column_options(
 /// Refuses an index by whose columns rows can't be told apart.
 fn check_identity(table: &TableDesc, index: &IndexDesc) -> Result<()> {
     let name = &index.name;
-    let (state, message) = if !index.unique {
+    let (state, message) = if !index.unique
+        && !(index.is_temporal() && index.timing() == meridian_catalog::Timing::Immediate)
+    {
         (SqlState::WRONG_OBJECT_TYPE, format!("cannot use non-unique index \"{name}\" as replica identity"))
     } else if !index.expressions.is_empty() {
         (

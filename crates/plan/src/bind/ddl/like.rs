@@ -30,40 +30,78 @@ impl DdlBinder<'_> {
         clause: &LikeClause,
         heritage: &mut Heritage,
         d: &mut Definition,
-    ) -> Result<LikeSource> {
-        let table = match self.resolver.find_relation(&clause.table.parts)? {
+    ) -> Result<Option<LikeSource>> {
+        let relation = self.resolver.find_relation(&clause.table.parts)?;
+        if let Some(columns) = self.plain_source(clause, relation.as_ref())? {
+            for new in columns {
+                let merged = place_for(&new.name, heritage, d)?;
+                self.add_copy(merged, new, heritage, d)?;
+            }
+            return Ok(None);
+        }
+        let table = match relation {
             Some(Relation::Object(Object::View(view))) => Arc::new(view.as_table()),
             _ => self.resolver.stored_table(&clause.table.parts, clause.table.position)?,
         };
+        let table = self.with_binder(|b| b.with_shared_identity(table));
 
         if !self.resolver.authority().is(&table.owner) {
             self.may_use(table.id.into(), meridian_catalog::Privileges::SELECT)?;
         }
         let mut places = Vec::new();
         for column in table.columns.iter().filter(|c| !c.hidden) {
-            let merged = heritage.claim(&column.name, d);
+            let merged = place_for(&column.name, heritage, d)?;
             let ordinal = merged.unwrap_or(d.columns.len());
-            if merged.is_none() && d.columns.iter().any(|known| known.name == column.name) {
-                let message = format!("column \"{}\" specified more than once", column.name);
-                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
-            }
-            room_for_column(d.columns.len())?;
             let new = self.like_column(clause, &table, column, d)?;
             places.push((column.id, ordinal));
             if let Some(text) = table.notes.comments.get(&Part::Column(column.id)).filter(|_| clause.comments)
             {
-                d.comments.push((ordinal, text.clone()));
+                d.comments.push((NamedPart::Column(column.name.clone()), text.clone()));
             }
             let wanted = [(Hint::Storage, clause.storage), (Hint::Compression, clause.compression)];
             for (hint, _) in wanted.into_iter().filter(|(_, is_wanted)| *is_wanted) {
                 super::inherit::copy_hint(&table, &column.name, hint, d)?;
             }
-            match merged {
-                Some(ordinal) => self.merge_declared(ordinal, new, heritage, d)?,
-                None => d.columns.push(new),
-            }
+            self.add_copy(merged, new, heritage, d)?;
         }
-        Ok(LikeSource { clause: clause.clone(), table, places })
+        Ok(Some(LikeSource { clause: clause.clone(), table, places }))
+    }
+
+    /// The columns of a source that has nothing else to copy: a composite type or a system table.
+    fn plain_source(
+        &self,
+        clause: &LikeClause,
+        relation: Option<&Relation>,
+    ) -> Result<Option<Vec<NewColumn>>> {
+        if let Some(Relation::Virtual(table)) = relation {
+            let shape = table.shape(self.postgres_version());
+            return Ok(Some(
+                shape.iter().map(|c| NewColumn::plain(c.name.to_string(), c.ty.clone())).collect(),
+            ));
+        }
+        let found = if relation.is_none() { self.resolver.find_type(&clause.table.parts)? } else { None };
+        let Some(Object::Type(ty)) = found else { return Ok(None) };
+        self.may_use(ty.head.id, meridian_catalog::Privileges::USAGE)?;
+        let column = |(at, field): (usize, &meridian_datum::Field)| NewColumn {
+            collation: ty.head.field_collation(at),
+            ..NewColumn::plain(field.name.clone(), field.ty.clone())
+        };
+        Ok(ty.relation().map(|_| ty.fields().iter().enumerate().map(column).collect()))
+    }
+
+    /// Adds a copied column, or merges it into the inherited one at `merged`.
+    fn add_copy(
+        &mut self,
+        merged: Option<usize>,
+        new: NewColumn,
+        heritage: &mut Heritage,
+        d: &mut Definition,
+    ) -> Result<()> {
+        match merged {
+            Some(ordinal) => self.merge_declared(ordinal, new, heritage, d)?,
+            None => d.columns.push(new),
+        }
+        Ok(())
     }
 
     fn like_column(
@@ -93,7 +131,11 @@ impl DdlBinder<'_> {
             collation: table.collation(column.id),
             sequence: None,
         };
-        let own = self.ctx.snapshot.sequences_of(table.id, column.id).next();
+        let snapshot = self.ctx.snapshot;
+        // The sequence of a partition's identity belongs to a table above.
+        let mut owners = std::iter::once(table).chain(snapshot.partition_ancestors(table));
+        let own = owners
+            .find_map(|owner| snapshot.sequences_of(owner.id, owner.visible_column(&column.name)?.id).next());
         if let Some(own) = own.filter(|_| new.identity.is_some()) {
             let own = Arc::clone(own);
             let mut sequence = self.column_sequence(&new.name, &new.ty, Bond::Internal, &Vec::new(), d)?;
@@ -109,16 +151,25 @@ impl DdlBinder<'_> {
     /// Copies the checks and indexes.
     pub(super) fn like_rest(&mut self, like_source: &LikeSource, d: &mut Definition) -> Result<()> {
         let LikeSource { clause, table, places } = like_source;
+        let comment = |part: Part| table.notes.comments.get(&part).filter(|_| clause.comments).cloned();
+        for own in table.not_nulls() {
+            d.comments
+                .extend(comment(Part::Constraint(own.oid)).map(|text| (NamedPart::Check(own.name), text)));
+        }
         for check in table.checks.iter().filter(|_| clause.constraints) {
             let ast = crate::parse::parse_expression(&check.expr)?;
             self.check(Some(check.name.clone()), &ast, false, check.enforced, d)?;
             let part = NamedPart::Check(check.name.clone());
+            d.comments.extend(comment(Part::Constraint(check.oid)).map(|text| (part.clone(), text)));
             d.set_hint(&part, Hint::NoInherit, table.hint(&part, Hint::NoInherit).cloned());
         }
         let is_stored = self.ctx.snapshot.table(table.id).is_some();
         let indexes = table.all_indexes().filter(|i| is_stored && table.is_named(i));
         for index in indexes.filter(|_| clause.indexes) {
             self.like_index((table, index), places, d)?;
+            let copy = if table.is_key(index) { d.primary.as_ref() } else { d.indexes.last() };
+            let named = copy.map(|copy| NamedPart::Index(copy.name.clone()));
+            d.comments.extend(named.zip(comment(Part::Index(index.id))));
         }
         Ok(())
     }
@@ -162,8 +213,8 @@ impl DdlBinder<'_> {
         let is_constraint = index.excluded.is_some();
         let name = if is_constraint {
             let own = index
-                .is_temporal()
-                .then(|| super::temporal::temporal_name(&names, table.is_primary_key(index), d));
+                .is_shown_unique()
+                .then(|| super::temporal::key_name(&names, table.is_primary_key(index), d));
             self.constraint_name(own, &names, "excl", d)?
         } else {
             let name = choose_name(&d.table, &names, "idx", &|n| d.taken.contains(n));
@@ -203,6 +254,16 @@ impl DdlBinder<'_> {
                 lists: near.said,
             }),
         });
-        super::temporal::note_temporal_key(d)
+        super::temporal::note_exclusion_key(d)
     }
+}
+
+/// The ordinal of the inherited column into which a copied one is merged. `None` if there is room for a new one.
+fn place_for(name: &str, heritage: &Heritage, d: &mut Definition) -> Result<Option<usize>> {
+    let merged = heritage.claim(name, d);
+    if merged.is_none() && d.columns.iter().any(|known| known.name == name) {
+        let message = format!("column \"{name}\" specified more than once");
+        return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+    }
+    room_for_column(d.columns.len()).map(|()| merged)
 }

@@ -202,7 +202,7 @@ impl DdlBinder<'_> {
         let (mut constraints, mut generated, mut sources) = (Vec::new(), Vec::new(), Vec::new());
         for element in elements {
             match element {
-                TableElement::Like(clause) => sources.push(self.like_columns(clause, &mut heritage, d)?),
+                TableElement::Like(clause) => sources.extend(self.like_columns(clause, &mut heritage, d)?),
                 TableElement::Constraint(k) => constraints.push((Pass::of_table_constraint(k), k)),
                 TableElement::Column(column) => {
                     let mut now = Vec::new();

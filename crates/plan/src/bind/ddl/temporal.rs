@@ -11,7 +11,7 @@ use super::DdlBinder;
 use super::constraint::{key_columns, multiple_primary_keys, plain_columns};
 use super::name::choose_name;
 use super::not_null::imply_not_null;
-use crate::bind::definition::{Definition, TemporalKey};
+use crate::bind::definition::{Definition, ExclusionKey};
 use crate::parse::ddl::{Constraint, Exclude, ForeignKey, IndexElement, UniqueKey};
 
 impl DdlBinder<'_> {
@@ -61,37 +61,42 @@ impl DdlBinder<'_> {
         };
         let named = columns.iter().map(|(o, _)| *o).chain(plain_columns(&key.include, d)?);
         let names: Vec<String> = named.map(|o| d.columns[o].name.clone()).collect();
-        let name = c.name.clone().unwrap_or_else(|| temporal_name(&names, is_primary, d));
+        let name = c.name.clone().unwrap_or_else(|| key_name(&names, is_primary, d));
         self.exclusion(&exclude, Some(name), c.timing, d)?;
         self.check_excluded(&exclude.elements, d)?;
         let excluded =
             Excluded::Temporal { timing: c.timing, is_primary, is_multirange: range_in(&ty).is_some() };
         d.indexes.last_mut().expect("it was just defined").excluded = Some(excluded);
-        note_temporal_key(d)
+        note_exclusion_key(d)
     }
 }
 
 /// PostgreSQL's name for a key of these columns.
-pub(super) fn temporal_name(columns: &[String], is_primary: bool, d: &Definition) -> String {
+pub(super) fn key_name(columns: &[String], is_primary: bool, d: &Definition) -> String {
     let (columns, label) = if is_primary { (&columns[..0], "pkey") } else { (columns, "key") };
     choose_name(&d.table, columns, label, &|name| d.taken.contains(name))
 }
 
-/// Notes the definition's last index if it is a temporal key, so that foreign keys can refer to it.
-pub(super) fn note_temporal_key(d: &mut Definition) -> Result<()> {
+/// Notes the definition's last index if it is an [`ExclusionKey`], for later constraints.
+pub(super) fn note_exclusion_key(d: &mut Definition) -> Result<()> {
     let Some(index) = d.indexes.last() else { return Ok(()) };
-    let Some(Excluded::Temporal { timing, is_primary, .. }) = index.excluded else { return Ok(()) };
+    let has_period = matches!(index.excluded, Some(Excluded::Temporal { .. }));
+    let Some(excluded) = index.excluded.filter(|excluded| has_period || excluded.is_primary()) else {
+        return Ok(());
+    };
+    let (timing, is_primary) = (excluded.timing(), excluded.is_primary());
     let columns: Vec<usize> = index.columns.iter().map(|(ordinal, _)| *ordinal).collect();
     let name = index.name.clone();
     if is_primary {
-        if d.has_primary || d.temporal_keys.iter().any(|key| key.is_primary) {
+        if d.has_primary || d.exclusion_keys.iter().any(|key| key.is_primary) {
             return Err(multiple_primary_keys(&d.table));
         }
         columns.iter().try_for_each(|ordinal| imply_not_null(&mut d.columns[*ordinal]))?;
     }
-    d.temporal_keys.push(TemporalKey {
+    d.exclusion_keys.push(ExclusionKey {
         name,
         columns,
+        has_period,
         is_primary,
         is_deferrable: timing != Timing::Immediate,
     });
@@ -99,19 +104,24 @@ pub(super) fn note_temporal_key(d: &mut Definition) -> Result<()> {
 }
 
 /// The parent's columns to which a foreign key refers, if it has a period. `named` are those that it lists, and `keys`
-/// the parent's temporal keys.
+/// those of the parent.
 pub(super) fn referenced_period(
     k: &ForeignKey,
     named: &[usize],
-    keys: &[TemporalKey],
+    keys: &[ExclusionKey],
     parent: &str,
 ) -> Result<Option<Vec<usize>>> {
     let invalid = |message: String| Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
-    let is_named = |key: &&TemporalKey| match named {
+    let is_named = |key: &&ExclusionKey| match named {
         [] => key.is_primary,
         _ => key.columns.len() == named.len() && key.columns.iter().all(|o| named.contains(o)),
     };
-    let mut found: Vec<&TemporalKey> = keys.iter().filter(is_named).collect();
+    let mut found: Vec<&ExclusionKey> = keys.iter().filter(is_named).collect();
+    if named.is_empty() && found.iter().any(|key| !key.has_period) {
+        let message = format!("cannot use a deferrable primary key for referenced table \"{parent}\"");
+        return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+    }
+    found.retain(|key| key.has_period);
     let refers_to_period = if named.is_empty() { !found.is_empty() } else { k.refers_to_period };
     let (with, without) = match (k.has_period, refers_to_period) {
         (true, false) => ("referencing", "referenced"),
@@ -129,7 +139,7 @@ pub(super) fn referenced_period(
     invalid(format!("foreign key uses PERIOD on the {with} table but not the {without} table"))
 }
 
-fn usable_key(k: &ForeignKey, named: &[usize], found: &[&TemporalKey], parent: &str) -> Result<Vec<usize>> {
+fn usable_key(k: &ForeignKey, named: &[usize], found: &[&ExclusionKey], parent: &str) -> Result<Vec<usize>> {
     for (event, action) in [("UPDATE", k.on_update), ("DELETE", k.on_delete)] {
         if action != KeyAction::NoAction {
             let message = format!("unsupported ON {event} action for foreign key constraint using PERIOD");

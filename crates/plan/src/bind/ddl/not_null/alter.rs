@@ -1,6 +1,6 @@
 //! The actions of ALTER TABLE on a NOT NULL constraint of the named table.
 
-use meridian_catalog::{NotNull, TableRef, not_null_check};
+use meridian_catalog::{NotNull, TableRef, Timing, not_null_check};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -206,10 +206,12 @@ impl DdlBinder<'_> {
         Ok(())
     }
 
-    /// Checks the constraints that the columns of a new primary key have. A temporal key also makes the missing ones.
+    /// Checks the constraints that the columns of a new primary key have. A key that moves no row also makes
+    /// the missing ones.
     pub(in crate::bind::ddl) fn prepare_primary_key(
         &mut self,
         key: &UniqueKey,
+        timing: Timing,
         d: &mut Definition,
         out: &mut Vec<AlterAction>,
     ) -> Result<()> {
@@ -227,7 +229,7 @@ impl DdlBinder<'_> {
                     ))
                     .with_hint(hint));
             }
-            if key.is_temporal && d.columns[column].nullable {
+            if (key.is_temporal || timing != Timing::Immediate) && d.columns[column].nullable {
                 self.refuse_null(column, d, out)?;
             }
         }
@@ -254,7 +256,7 @@ pub(super) fn is_in_primary_key(
     });
     match added {
         Some(index) => index.columns.iter().any(|(ordinal, _)| *ordinal == column),
-        None if d.temporal_keys.iter().any(|key| key.is_primary && key.columns.contains(&column)) => true,
+        None if d.exclusion_keys.iter().any(|key| key.is_primary && key.columns.contains(&column)) => true,
         None if actions.iter().any(|action| action.drops_index(table.primary.id)) => false,
         None => table.key_ordinals().contains(&column),
     }

@@ -3,7 +3,7 @@
 //! The statement is bound once for each table, against that table's columns. Checks and foreign keys get the same names
 //! as in the parent. All changes take effect together.
 
-use meridian_catalog::{Hint, IndexId, TableRef};
+use meridian_catalog::{ColumnId, ForeignKeyDesc, Hint, IndexId, TableRef, Timing};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -12,7 +12,7 @@ use crate::bind::ddl::DdlBinder;
 use crate::bind::name_of;
 use crate::ddl::{AlterAction, Ddl, NewIndex, NewPartitioning};
 use crate::parse::IdentityChange;
-use crate::parse::ddl::{ColumnChange, Constraint, ConstraintKind, CreateIndex, TableAction};
+use crate::parse::ddl::{ColumnChange, Constraint, ConstraintKind, CreateIndex, NotNullChange, TableAction};
 
 fn wrong_definition(message: String) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
@@ -89,6 +89,17 @@ impl DdlBinder<'_> {
     fn refuse_inherited(&self, table: &TableRef, op: &TableAction) -> Result<()> {
         let Some(parent) = self.ctx.snapshot.partitioned_parent(table) else { return Ok(()) };
         self.refuse_identity(op, "a partition")?;
+        let shared =
+            self.postgres_version().is_18().then(|| self.ctx.snapshot.with_shared_identity(table)).flatten();
+        let is_identity = |column: &ast::Ident| {
+            shared
+                .as_ref()
+                .and_then(|table| table.visible_column(&name_of(column)))
+                .is_some_and(|c| c.identity.is_some())
+        };
+        let is_parents_key = |name: &str| {
+            parent.foreign_keys.iter().any(|key| own_key(parent, table, &key.name).as_deref() == Some(name))
+        };
         let inherited = |verb: &str, name: &ast::Ident| {
             let name = name_of(name);
             match parent.column_by_name(&name) {
@@ -120,11 +131,22 @@ impl DdlBinder<'_> {
                     _ => Ok(()),
                 }
             }
-            TableAction::AlterConstraint { name, enforced: Some(_), .. }
-                if parent
-                    .foreign_keys
-                    .iter()
-                    .any(|key| own_key(parent, table, &key.name).as_ref() == Some(name)) =>
+            TableAction::AlterColumn {
+                column,
+                change: ColumnChange::SetDefault(_) | ColumnChange::DropDefault,
+            }
+            | TableAction::NotNull { column, change: NotNullChange::Drop }
+                if is_identity(column) =>
+            {
+                let message = format!(
+                    "column \"{}\" of relation \"{}\" is an identity column",
+                    name_of(column),
+                    table.name
+                );
+                Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
+            }
+            TableAction::AlterConstraint { name, enforced, .. }
+                if (enforced.is_some() || self.postgres_version().is_18()) && is_parents_key(name) =>
             {
                 let message = format!("cannot alter constraint \"{name}\" on relation \"{}\"", table.name);
                 Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
@@ -136,7 +158,7 @@ impl DdlBinder<'_> {
                 let of_parent = index
                     .is_some_and(|i| self.ctx.snapshot.index_of_parent(table, i.id).is_some())
                     || parent.checks.iter().any(|c| c.name == name)
-                    || parent.foreign_keys.iter().any(|k| k.name == name);
+                    || is_parents_key(name);
                 if of_parent {
                     let message =
                         format!("cannot drop inherited constraint \"{name}\" of relation \"{}\"", table.name);
@@ -161,7 +183,7 @@ impl DdlBinder<'_> {
                 && partition.indexes.iter().any(|index| index.excluded.is_some())
             {
                 let mut d = crate::bind::definition::definition_of(self.ctx.snapshot, partition);
-                d.temporal_keys.clear();
+                d.exclusion_keys.clear();
                 // A constraint that needs the statement's other actions is a new one.
                 is_there = self.constraint(constraint, false, &mut d).is_ok()
                     && d.indexes
@@ -225,7 +247,9 @@ impl DdlBinder<'_> {
                         constraint.name = None;
                         true
                     }
-                    ConstraintKind::PrimaryKey(key) | ConstraintKind::Unique(key) if key.is_temporal => {
+                    ConstraintKind::PrimaryKey(key) | ConstraintKind::Unique(key)
+                        if key.is_temporal || constraint.timing != Timing::Immediate =>
+                    {
                         constraint.name = None;
                         true
                     }
@@ -302,9 +326,8 @@ impl DdlBinder<'_> {
     fn own_constraint(&self, root: &TableRef, partition: &TableRef, name: &str) -> Option<String> {
         let index = root.all_indexes().find(|i| i.name == name && i.constraint_oid.is_some());
         let Some(index) = index else {
-            let has = partition.checks.iter().any(|c| c.name == name)
-                || partition.foreign_keys.iter().any(|k| k.name == name);
-            return has.then(|| name.to_owned());
+            return own_key(root, partition, name)
+                .or_else(|| partition.check_named(name).map(|check| check.name.clone()));
         };
         self.index_below(root, index.id, partition).and_then(|id| Some(partition.index(id)?.name.clone()))
     }
@@ -378,14 +401,24 @@ impl DdlBinder<'_> {
 /// The name that a foreign key of `root` has in a partition, which may have had the key before it was attached.
 fn own_key(root: &TableRef, partition: &TableRef, name: &str) -> Option<String> {
     let key = root.foreign_keys.iter().find(|key| key.name == name)?;
-    let columns = |table: &TableRef, key: &meridian_catalog::ForeignKeyDesc| -> Vec<String> {
-        key.columns.iter().map(|id| table.part_name(table.ordinal(*id))).collect()
+    let named = || partition.foreign_keys.iter().find(|own| own.name == name);
+    alike_key(root, key, partition).or_else(named).map(|own| own.name.clone())
+}
+
+/// The foreign key of a partition that asks and does the same as one of `root`.
+pub(super) fn alike_key<'t>(
+    root: &TableRef,
+    key: &ForeignKeyDesc,
+    partition: &'t TableRef,
+) -> Option<&'t ForeignKeyDesc> {
+    let meaning = |table: &TableRef, key: &ForeignKeyDesc| {
+        let names =
+            |ids: &[ColumnId]| ids.iter().map(|id| table.part_name(table.ordinal(*id))).collect::<Vec<_>>();
+        let rules = (key.matching, key.on_update, key.on_delete, key.timing, key.has_period);
+        (names(&key.columns), names(&key.set_columns), key.parent, key.referenced.clone(), rules)
     };
-    let alike = partition
-        .foreign_keys
-        .iter()
-        .filter(|own| own.parent == key.parent && columns(partition, own) == columns(root, key));
-    alike.min_by_key(|own| own.name != name).map(|own| own.name.clone())
+    let alike = partition.foreign_keys.iter().filter(|own| meaning(partition, own) == meaning(root, key));
+    alike.min_by_key(|own| own.name != key.name)
 }
 
 /// `true` if the partition has an index equivalent to the new one.
@@ -463,6 +496,16 @@ fn mentions(text: &str, name: &str) -> bool {
 fn refuse_only(op: &TableAction) -> Result<()> {
     let message = match op {
         TableAction::AddColumn { .. } => "column must be added to child tables too",
+        // The partitions have the rows, so the key would hold for none.
+        TableAction::AddConstraint {
+            constraint: Constraint { kind: ConstraintKind::ForeignKey(_), .. },
+            ..
+        } => {
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "cannot use ONLY for foreign key on partitioned table",
+            ));
+        }
         TableAction::DropColumn { .. } => {
             "cannot drop column from only the partitioned table when partitions exist"
         }

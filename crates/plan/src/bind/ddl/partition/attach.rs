@@ -9,7 +9,7 @@ use crate::bind::ddl::trigger::taken;
 use crate::bind::ddl::{generated, not_null};
 use crate::bind::definition::{definition_of, new_columns};
 use crate::bind::{At, undefined_table};
-use crate::ddl::{AlterAction, Ddl};
+use crate::ddl::{AlterAction, Ddl, NewForeignKey};
 use crate::expr::Expr;
 use crate::parse::{BoundSyntax, PartitionAction, TableName};
 use crate::partition::PARTITION_CHECK;
@@ -29,7 +29,14 @@ impl DdlBinder<'_> {
             return Ok(Ddl::Nothing);
         };
         if parent.partitioning.is_none() {
-            return Err(not_partitioned(&parent));
+            // PostgreSQL 18 has another SQLSTATE.
+            let error = not_partitioned(&parent);
+            let is_18 = self.postgres_version().is_18();
+            return Err(if is_18 {
+                SqlError::new(SqlState::WRONG_OBJECT_TYPE, error.message.clone())
+            } else {
+                error
+            });
         }
         let other = match action {
             PartitionAction::Attach { partition, .. } | PartitionAction::Detach { partition, .. } => {
@@ -225,14 +232,19 @@ impl DdlBinder<'_> {
             let (more, if_not_exists) = (Vec::new(), false);
             changes.push(Ddl::CreateIndex { table: table.clone(), index, more, if_not_exists });
         }
-        for new in self.inherited_keys(parent, &d.columns) {
-            let own = table.foreign_keys.iter().find(|own| {
-                let columns = own.columns.iter().map(|id| table.ordinal(*id));
-                Some(own.parent) == new.parent.as_ref().map(|p| p.id)
-                    && columns.eq(new.columns.iter().copied())
-            });
-            match own {
-                None => actions.push(AlterAction::AddForeignKey(new)),
+        for key in &parent.foreign_keys {
+            let Some(new) = self.copy_of_key(parent, key, &d.columns) else { continue };
+            match super::alter::alike_key(parent, key, table) {
+                None => {
+                    let numbered = (1u32..).map(|number| format!("{}_{number}", key.name));
+                    let name = std::iter::once(key.name.clone())
+                        .chain(numbered)
+                        .find(|name| !d.constraints.contains(name));
+                    actions.push(AlterAction::AddForeignKey(NewForeignKey {
+                        name: name.unwrap_or_default(),
+                        ..new
+                    }));
+                }
                 Some(own) if own.enforced != new.enforced => {
                     return Err(invalid(format!(
                         "constraint \"{}\" enforceability conflicts with constraint \"{}\" on relation \"{}\"",

@@ -69,7 +69,7 @@ pub(super) fn check_exclusion(
 ) -> Result<()> {
     let Some(excluded) = index.excluded else { return Ok(()) };
     let kind = match excluded {
-        Excluded::Temporal { is_primary: true, .. } => "PRIMARY KEY",
+        _ if excluded.is_primary() => "PRIMARY KEY",
         Excluded::Temporal { .. } | Excluded::Duplicate(_) => "UNIQUE",
         _ => "EXCLUDE",
     };
@@ -112,10 +112,6 @@ impl DdlBinder<'_> {
             ));
         }
 
-        if d.indexes.iter().any(|index| matches!(index.excluded, Some(Excluded::Duplicate(_)))) {
-            return Err(SqlError::unsupported("a deferrable unique constraint of a partitioned table"));
-        }
-
         let mut keys = Vec::with_capacity(k.keys.len());
         for e in &k.keys {
             let (part, ty) = self.key_part(e, d)?;
@@ -145,6 +141,11 @@ impl DdlBinder<'_> {
 
     fn key_part(&mut self, e: &ast::Expr, d: &Definition) -> Result<(NewPartitionKey, DataType)> {
         let (plain, _) = collated_key::split(e);
+        if let Some(name) = crate::bind::ddl::column::system_column_in(plain, d) {
+            return Err(
+                invalid(format!("cannot use system column \"{name}\" in partition key")).at(position(e))
+            );
+        }
         let (part, ty) = if let ast::Expr::Identifier(i) = strip_nested(plain) {
             let name = name_of(i);
             let found = d.columns.iter().position(|c| c.name == name && !c.hidden);
