@@ -190,6 +190,18 @@ pg_get_publication_tables
         )
     ) x
 
+-- pg_dump calls it for all sequences, so one that the caller cannot read gives NULL.
+pg_get_sequence_data
+    BEGIN
+        IF (
+            SELECT CASE WHEN relkind = 'S' AND NOT pg_is_other_temp_schema(relnamespace)
+                THEN has_sequence_privilege(c.oid, 'SELECT') AND has_schema_privilege(relnamespace, 'USAGE') END
+            FROM pg_catalog.pg_class c WHERE c.oid = $1::oid
+        ) THEN
+            EXECUTE format('SELECT last_value, is_called FROM %s', $1) INTO last_value, is_called;
+        END IF;
+    END
+
 pg_stat_get_subscription_stats
     FROM pg_catalog.pg_stat_subscription_stats WHERE subid = $1
 

@@ -64,14 +64,18 @@ fn options(parameters: &[(String, String)]) -> Datum {
 
 /// Whether a table refers to others, or is referred to. PostgreSQL has triggers then, and `psql` asks for keys only where there
 /// are some.
-fn has_foreign_keys(snapshot: &CatalogSnapshot, table: &TableDesc) -> bool {
+fn has_foreign_keys(scope: crate::functions::Scope<'_>, table: &TableDesc) -> bool {
+    let snapshot = scope.snapshot;
     let is_key = |r: &Reference| {
         let is_interleaved = |child: &TableRef| child.interleave.is_some_and(|i| i.parent == table.id);
         snapshot.table(TableId(r.from.0.0)).is_some_and(|child| {
             is_interleaved(child) || child.enforced_keys().any(|key| r.from.1 == Part::Constraint(key.oid))
         })
     };
-    table.enforced_keys().next().is_some()
+    // A key that is NOT ENFORCED has no triggers, but under 15 `pg_dump` would then leave it out.
+    let needs_flag = !scope.session.postgres_version().is_18() && !table.foreign_keys.is_empty();
+    needs_flag
+        || table.enforced_keys().next().is_some()
         || table.interleave.is_some()
         || snapshot.users(table.id.into()).iter().any(is_key)
 }
@@ -99,7 +103,7 @@ pub(super) fn pg_class(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             // Numbers of dropped columns count, as in PostgreSQL: attnum goes up to relnatts.
             int(last_attnum(ctx, t)),
             int(t.checks.len()),
-            flag(has_foreign_keys(ctx.scope.snapshot, t) || !ctx.scope.snapshot.triggers(t).is_empty()),
+            flag(has_foreign_keys(ctx.scope, t) || !ctx.scope.snapshot.triggers(t).is_empty()),
             flag(t.materialized.as_ref().is_none_or(|m| m.is_populated)),
             text("d"),
             options(&t.storage_parameters),
@@ -501,8 +505,7 @@ pub(super) fn pg_tables(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (t, schema) in ctx.tables().filter(|(t, _)| t.materialized.is_none()) {
         let has_index = flag(listed(t).next().is_some());
         let secured = flag(t.notes.security.enabled);
-        let triggers =
-            flag(has_foreign_keys(ctx.scope.snapshot, t) || !ctx.scope.snapshot.triggers(t).is_empty());
+        let triggers = flag(has_foreign_keys(ctx.scope, t) || !ctx.scope.snapshot.triggers(t).is_empty());
         rows.push([text(&*schema.name), text(&*t.name), text(&*t.owner), has_index, no(), triggers, secured]);
     }
     for v in ctx.virtual_tables().filter(|v| !v.is_view) {
