@@ -185,7 +185,7 @@ pg_get_publication_tables
             ) t (relid, attrs, qual)
         )
         SELECT * FROM published own WHERE NOT EXISTS (
-            SELECT 1 FROM pg_partition_ancestors(own.relid) a, published other
+            SELECT 1 FROM pg_partition_ancestors(own.relid) a (relid), published other
             WHERE other.relid = a.relid AND other.relid <> own.relid
         )
     ) x
