@@ -272,7 +272,7 @@ mod tests {
             ("UTF-8", Some(Encoding::Utf8)),
             ("unicode", Some(Encoding::Utf8)),
             ("sql_ascii", Some(Encoding::SqlAscii)),
-            ("EUC_JP", Some(Encoding::Other)),
+            ("EUC_TW", Some(Encoding::Other)),
             ("nonsense", None),
         ] {
             assert_eq!(Encoding::named(name), encoding, "{name}");

@@ -32,7 +32,14 @@ impl Euc {
     }
 
     fn character(&self, bytes: &[u8]) -> Option<char> {
-        let table = if self.is_japanese { encoding_rs::EUC_JP } else { encoding_rs::EUC_KR };
+        let table = match (self.is_japanese, bytes) {
+            // The rows behind JIS X 0208 are the users' own. The library has Windows' characters there.
+            (true, [0xf5.., _]) => return None,
+            (true, _) => encoding_rs::EUC_JP,
+            // KS X 1001 added this sign in 2002.
+            (false, [0xa2, 0xe8]) => return Some('\u{327e}'),
+            (false, _) => encoding_rs::EUC_KR,
+        };
         table.decode_without_bom_handling_and_without_replacement(bytes)?.chars().next()
     }
 

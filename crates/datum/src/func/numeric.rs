@@ -109,8 +109,12 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("ceil", &[Numeric], Numeric, |_, a| unary(a, Decimal::ceil)),
     def("ceiling", &[Numeric], Numeric, |_, a| unary(a, Decimal::ceil)),
     def("floor", &[Numeric], Numeric, |_, a| unary(a, Decimal::floor)),
-    def("round", &[Numeric], Numeric, |_, a| unary(a, |v| v.round(0))),
-    def("round", &[Numeric, Int4], Numeric, |_, a| unary(a, |v| v.round(scale(&a[1])))),
+    def("round", &[Numeric], Numeric, |_, a| num(&a[0]).round(0).checked().map(Datum::Numeric)),
+    def("round", &[Numeric, Int4], Numeric, |_, a| match scale(&a[1]) {
+        // Half a unit of this place is more than any number.
+        ..-131_072 => unary(a, |v| v.trunc(i32::MIN)),
+        scale => num(&a[0]).round(scale).checked().map(Datum::Numeric),
+    }),
     def("trunc", &[Numeric], Numeric, |_, a| unary(a, |v| v.trunc(0))),
     def("trunc", &[Numeric, Int4], Numeric, |_, a| unary(a, |v| v.trunc(scale(&a[1])))),
     def("sign", &[Numeric], Numeric, |_, a| unary(a, sign)),

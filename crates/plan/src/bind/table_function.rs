@@ -300,7 +300,13 @@ impl Binder<'_> {
             Some(found) => Ok(found),
             None if is_variadic => self.variadic_rows(name, args.into_iter().map(|(a, _)| a).collect(), at),
             None => {
-                let (function, mut args, outputs) = self.set_function(name, args, at)?;
+                let (mut function, mut args, outputs) = self.set_function(name, args, at)?;
+                if let ("string_to_table", SetFunction::UnnestCall(split)) = (name, &mut function)
+                    && !self.verbatim
+                {
+                    let derived = self.common_collation(&args)?;
+                    self.collate_search(Arc::make_mut(split), &mut args, derived)?;
+                }
                 if name.starts_with("regexp_") {
                     let derived = self.common_collation(&args)?;
                     self.collate_pattern(name, &mut args, derived);

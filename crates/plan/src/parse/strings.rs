@@ -96,8 +96,25 @@ fn escape(lexer: &mut Lexer<'_>, value: &mut Vec<u8>, start: usize) -> Result<()
                 };
                 Some((2, length))
             };
-            let (c, used) = character(&lexer.sql[lexer.at..], &escapes)
-                .ok_or_else(|| invalid_escape(lexer, "Unicode escapes must be \\uXXXX or \\UXXXXXXXX."))?;
+            let Some((c, used)) = character(&lexer.sql[lexer.at..], &escapes) else {
+                let (from, end) = (lexer.at, lexer.at + if b == b'u' { 6 } else { 10 });
+                if !lexer
+                    .bytes
+                    .get(from + 2..end)
+                    .is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
+                {
+                    return Err(invalid_escape(lexer, "Unicode escapes must be \\uXXXX or \\UXXXXXXXX."));
+                }
+                lexer.at = end;
+                let is_surrogate =
+                    u32::from_str_radix(&lexer.sql[from + 2..end], 16).is_ok_and(|n| n >> 11 == 0x1b);
+                let what = if is_surrogate {
+                    "invalid Unicode surrogate pair"
+                } else {
+                    "invalid Unicode escape value"
+                };
+                return Err(lexer.error(what, from));
+            };
             lexer.at += used;
             value.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
             return Ok(());

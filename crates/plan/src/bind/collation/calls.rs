@@ -162,17 +162,30 @@ impl Binder<'_> {
         derived: Derived,
     ) -> Result<Expr> {
         let name = function.def.name;
-        if let Some(def) = collated_search(name).filter(|_| function.def.extension.is_empty())
+        if !self.collate_search(&mut function, &mut args, derived)? {
+            self.check_search(name, derived)?;
+            self.collate_pattern(name, &mut args, derived);
+        }
+        Ok(self.folded(function, args))
+    }
+
+    /// Makes a search compare by a nondeterministic collation. `false` if the call is no such search.
+    pub(in crate::bind) fn collate_search(
+        &self,
+        function: &mut ResolvedFunction,
+        args: &mut Vec<Expr>,
+        derived: Derived,
+    ) -> Result<bool> {
+        if let Some(def) = collated_search(function.def.name).filter(|_| function.def.extension.is_empty())
             && let Some(collator) = self.collator(derived, Need::Equality)?
         {
             self.check_upgraded("a search under a nondeterministic collation")?;
             args.push(Expr::Const(Datum::text(collator.name()), DataType::Text));
             function.arg_types.push(DataType::Text);
-            return Ok(self.folded(ResolvedFunction { def, ..function }, args));
+            function.def = def;
+            return Ok(true);
         }
-        self.check_search(name, derived)?;
-        self.collate_pattern(name, &mut args, derived);
-        Ok(self.folded(function, args))
+        Ok(false)
     }
 
     /// How a function or an operator makes keys of its operands, if it compares them and a collation changes that.
