@@ -72,6 +72,13 @@ eventually() {
     done
 }
 
+# Drops the database's replication slots. Fails while one is in use.
+drop_slots() {
+    local slots="FROM pg_replication_slots WHERE database = '$PGDATABASE'"
+    sql -d postgres -c "SELECT pg_drop_replication_slot(slot_name) $slots AND NOT active" >/dev/null
+    [ "$(sql -d postgres -c "SELECT count(*) $slots")" = 0 ]
+}
+
 drop_database() {
     sql -d postgres -c 'SET client_min_messages = warning' -c "DROP DATABASE IF EXISTS $PGDATABASE WITH (FORCE)"
 }

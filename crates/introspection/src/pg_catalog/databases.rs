@@ -16,7 +16,7 @@ pub(super) fn pg_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
         "oid datname datdba encoding datlocprovider datallowconn datconnlimit dattablespace datcollate datctype \
-         daticulocale daticurules datcollversion datistemplate",
+         daticulocale daticurules datcollversion datistemplate dathasloginevt",
     );
     for d in ctx.scope.snapshot.databases() {
         let locale = d.locale();
@@ -35,6 +35,7 @@ pub(super) fn pg_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             locale.icu_rules.into(),
             locale.version.into(),
             flag(d.is_template()),
+            flag(ctx.scope.snapshot.event_triggers(&d.name).any(|t| t.event == meridian_catalog::DdlEvent::Login)),
         ]);
     }
     rows.finish()
