@@ -178,7 +178,8 @@ pub(crate) fn after_activation<'a>(
         let t = session.transaction.as_mut()?;
         let was_late = late_before.is_some() && late_before == t.carry.late_on;
         let is_worth_it = t.carry.refused != newest.snapshot().version() && can_carry(t, &newest, was_late);
-        let is_worth_it = is_worth_it && !has(Bug::StatementIsNotUndone);
+        let is_worth_it =
+            is_worth_it && !has(Bug::StatementIsNotUndone) && !session.view.has_outside_effects();
         if !is_worth_it || t.calls.has_effects || mark.kv.is_large() || !sink.rewind(start) {
             return None;
         }

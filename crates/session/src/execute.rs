@@ -170,7 +170,7 @@ impl Session {
     pub(crate) fn restart_statement(&self, error: &SqlError, drawn_before: usize) -> bool {
         self.transaction
             .as_ref()
-            .filter(|_| !self.view.has_outside_effects.load(std::sync::atomic::Ordering::Relaxed))
+            .filter(|_| !self.view.has_outside_effects())
             .is_some_and(|t| t.restart_statement(error, drawn_before, &self.locks, &self.sequences))
     }
 

@@ -51,6 +51,9 @@ impl Session {
         if t.kv_read_only && t.is_explicit {
             t.journal.lose(Lost::Snapshot);
         }
+        if self.view.has_outside_effects() {
+            t.journal.lose(Lost::Outside);
+        }
         t.journal.push(step, limit);
     }
 

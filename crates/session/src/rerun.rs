@@ -137,9 +137,12 @@ struct Rerun<'a> {
 impl Driver for Rerun<'_> {
     fn txn(&mut self) -> Option<(&mut Txn, RetryContext<'_>)> {
         let session = &mut *self.session;
+        if session.view.has_outside_effects() {
+            session.lose_journal(crate::txn::journal::Lost::Outside);
+        }
         let context = RetryContext {
             is_enabled: session.settings.lock().effective().transparent_retries
-                && !session.view.has_outside_effects.load(std::sync::atomic::Ordering::Relaxed),
+                && !session.view.has_outside_effects(),
             weakest_isolation: session.shared.server.cluster.weakest_isolation(),
             plan: self.work.plan(),
             counters: &session.shared.retries,

@@ -228,7 +228,8 @@ impl Host for TopLevel<'_> {
             });
         }
         session.view.stay()?;
-        let follows_commit = t.follows_commit || commits;
+        // What has reached another server lasts like a commit.
+        let follows_commit = t.follows_commit || commits || session.view.has_outside_effects();
         let modes = chain.then(|| t.modes.clone());
         let (age, retries) = (session.attempt_id(), t.retries());
         if commits {

@@ -27,7 +27,7 @@ impl Session {
         info.modes = Some(modes.clone());
         info.transaction_started = Some(self.clock.started);
         drop(info);
-        self.view.has_outside_effects.store(false, std::sync::atomic::Ordering::Relaxed);
+        self.view.forget_outside_effects();
         let temporary = self.temporary_mark();
         self.transaction = Some(Txn::new(modes, mark, temporary, self.clock.started, is_explicit));
     }

@@ -46,7 +46,7 @@ pub(crate) struct View {
     pub(crate) visit: OnceLock<Arc<crate::sent::Visit>>,
     links: crate::links::Links,
     /// The open transaction has consumed changes of a slot, or has used another server. A retry can't undo that.
-    pub(crate) has_outside_effects: AtomicBool,
+    has_outside_effects: AtomicBool,
 }
 
 impl View {
@@ -79,6 +79,16 @@ impl View {
     /// Precedes a use of state that only the client's own session or node has. A visit ends here.
     pub(crate) fn stay(&self) -> Result<(), SqlError> {
         self.visit.get().map_or(Ok(()), |visit| Err(visit.needs_session()))
+    }
+
+    /// `true` if no part of the open transaction may run again.
+    pub(crate) fn has_outside_effects(&self) -> bool {
+        self.has_outside_effects.load(Ordering::Relaxed)
+    }
+
+    /// A transaction begins.
+    pub(crate) fn forget_outside_effects(&self) {
+        self.has_outside_effects.store(false, Ordering::Relaxed);
     }
 
     /// Sets a mode of the transaction from within a query, when it can only become read-only. `None` for other settings.

@@ -37,6 +37,11 @@ pub struct LinkAnswer {
     pub error: Option<SqlError>,
 }
 
+/// The text of an argument, if it is one.
+pub(super) fn text_in(argument: &Datum) -> Option<&str> {
+    if matches!(argument, Datum::Text(_)) { argument.as_str() } else { None }
+}
+
 pub(super) fn wrong_arguments() -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, "the function's arguments do not suit its symbol")
 }
@@ -94,8 +99,8 @@ impl Run<'_, '_> {
                 .with_hint("Call it in a SECURITY DEFINER function of a superuser."));
         }
         stmt.eval.note(Input::Session);
-        let fails = args.last().and_then(Datum::as_bool).unwrap_or(true);
-        let mut texts: Vec<String> = args.iter().filter_map(Datum::as_str).map(str::to_owned).collect();
+        let fails = !matches!(args.last(), Some(Datum::Bool(false)));
+        let mut texts: Vec<String> = args.iter().filter_map(text_in).map(str::to_owned).collect();
         let (last, first) = (texts.pop().unwrap_or_default(), texts.pop().unwrap_or_default());
         let request = match symbol {
             Symbol::LinkConnect => LinkRequest::Connect(first, last),

@@ -6,7 +6,7 @@ use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
 use meridian_plan::routine::syntax::Kept;
 
 use super::Wanted;
-use super::library::{Texts, mismatch, wrong_arguments};
+use super::library::{Texts, mismatch, text_in, wrong_arguments};
 use super::sql::{Rows, is_name};
 use super::steps::Run;
 
@@ -14,7 +14,7 @@ const CROSSTAB_RESULT: &str = "invalid crosstab return type";
 const CONNECTBY_RESULT: &str = "invalid connectby return type";
 
 fn text_at(args: &[Datum], at: usize) -> Result<&str> {
-    args.get(at).and_then(Datum::as_str).ok_or_else(wrong_arguments)
+    args.get(at).and_then(text_in).ok_or_else(wrong_arguments)
 }
 
 fn invalid_query(message: &'static str, detail: &'static str) -> SqlError {
@@ -163,8 +163,8 @@ impl Run<'_, '_> {
         let (table, key, parent) = (text_at(args, 0)?, text_at(args, 1)?, text_at(args, 2)?);
         let order = if is_ordered { format!("ORDER BY {}", text_at(args, 3)?) } else { String::new() };
         let first = 3 + usize::from(is_ordered);
-        let depth_max = args.get(first + 1).and_then(Datum::as_int).ok_or_else(wrong_arguments)?;
-        let delimiter = args.get(first + 2).and_then(Datum::as_str);
+        let Some(&Datum::Int(depth_max)) = args.get(first + 1) else { return Err(wrong_arguments()) };
+        let delimiter = args.get(first + 2).and_then(text_in);
         let mut wanted = vec![DataType::Int4];
         wanted.extend(delimiter.map(|_| DataType::Text));
         wanted.extend(is_ordered.then_some(DataType::Int4));

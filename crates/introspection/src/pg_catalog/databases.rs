@@ -35,7 +35,12 @@ pub(super) fn pg_database(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             locale.icu_rules.into(),
             locale.version.into(),
             flag(d.is_template()),
-            flag(ctx.scope.snapshot.event_triggers(&d.name).any(|t| t.event == meridian_catalog::DdlEvent::Login)),
+            flag(
+                ctx.scope
+                    .snapshot
+                    .event_triggers(&d.name)
+                    .any(|t| t.event == meridian_catalog::DdlEvent::Login),
+            ),
         ]);
     }
     rows.finish()

@@ -10,8 +10,9 @@ use super::lexer;
 const READ_BYTES_MAX: usize = 1 << 20;
 
 /// Parts of the words that stand beside passwords and keys. `crypt` is also in `encrypt` and `pgp_sym_decrypt`, and the
-/// connection string of a subscription can spell its password in many ways.
-const NEAR_PASSWORDS: [&str; 7] = ["passw", "passphrase", "crypt", "hmac", "armor", "pgp_", "connection"];
+/// connection string of a subscription or of `dblink` can spell its password in many ways.
+const NEAR_PASSWORDS: [&str; 8] =
+    ["passw", "passphrase", "crypt", "hmac", "armor", "pgp_", "connection", "dblink"];
 
 /// A text with `_` for each string and number, and without comments. `None` if it is not SQL, or very long.
 pub fn masked(sql: &str) -> Option<String> {
@@ -80,6 +81,7 @@ mod tests {
             ("select hmac(a, 'x', b)", "select hmac(a, _, b)"),
             ("insert into ring values (dearmor('x'))", "insert into ring values (dearmor(_))"),
             ("alter subscription s connection 'postgres://ann:x y@b'", "alter subscription s connection _"),
+            ("select dblink_connect('postgres://ann:x y@b')", "select dblink_connect(_)"),
             ("backup into 's3://b/c?key=x'", "backup into _"),
             ("alter role ann password 'x", "<a statement that may hold a password>"),
         ];

@@ -21,6 +21,9 @@ const LATER: &[&str] = &[
     "CREATE EXTENSION ltree",
     "ALTER DATABASE defaultdb SET AVAILABLE",
     "SELECT lo_create(0)",
+    "CREATE EXTENSION tablefunc",
+    "CREATE EXTENSION moddatetime",
+    "CREATE FUNCTION pivot(text) RETURNS SETOF pair LANGUAGE C AS '$libdir/tablefunc', 'crosstab'",
 ];
 
 #[tokio::test(start_paused = true)]

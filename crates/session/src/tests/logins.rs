@@ -229,3 +229,24 @@ async fn a_dumped_role_with_an_md5_password_keeps_its_attributes() {
     let told = run_block(&mut root, &format!("alter role old password {hash}")).await;
     assert!(told.starts_with("ERROR 0A000") && told.contains("\"old\""), "{told}");
 }
+
+#[tokio::test]
+async fn a_login_trigger_writes_or_refuses_the_login() {
+    let (world, mut root) = world().await;
+    let function = "create function greet() returns event_trigger language plpgsql security definer as $$ begin \
+        insert into t values (2); end $$";
+    let made =
+        last(&mut root, &[function, "create event trigger greet on login execute function greet()"]).await;
+    assert_eq!(made, "CREATE EVENT TRIGGER\n");
+    let log_in = async || {
+        let mut ann = open(&world, "ann").await.unwrap();
+        let mut sink = super::TextSink::default();
+        let fired = crate::fire_login_triggers(&mut ann, &mut sink).await;
+        fired.map_err(|e| e.state.code().to_owned())
+    };
+    assert_eq!(log_in().await, Ok(()));
+    assert_eq!(last(&mut root, &[COUNT]).await, "[n]\n2\nSELECT 1\n");
+    assert_eq!(log_in().await, Err("23505".to_owned()));
+    last(&mut root, &["alter event trigger greet disable"]).await;
+    assert_eq!(log_in().await, Ok(()));
+}

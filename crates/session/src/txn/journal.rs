@@ -107,6 +107,8 @@ pub(crate) enum Lost {
     Snapshot,
     /// It writes under an imported snapshot.
     Imported,
+    /// It has used another server, or consumed the changes of a slot.
+    Outside,
     /// A schema change has begun that a rollback does not stop.
     SchemaChange,
     /// A statement has changed the cluster, which a rollback does not undo.
@@ -134,6 +136,7 @@ impl Lost {
             Lost::Imported => {
                 "It has imported its snapshot, so a second attempt would meet the same conflict."
             }
+            Lost::Outside => "It has used dblink or consumed changes of a slot, which must not happen twice.",
             Lost::Snapshot => "It is read-only and therefore not run again unnoticed.",
             Lost::SchemaChange => {
                 "It has begun a schema change of its own and is therefore not run again unnoticed."

@@ -12,7 +12,7 @@ OPTIONS = {"publication_names": "ships", "proto_version": "1"}
 
 def connect(**options):
     connection = psycopg2.connect(URL, **options)
-    if not connection.autocommit:
+    if not options:
         connection.autocommit = True
     return connection.cursor()
 
