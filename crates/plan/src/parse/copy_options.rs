@@ -234,7 +234,7 @@ fn flag(c: &mut Cursor<'_>) -> Result<bool> {
 fn encoding(name: &str) -> Result<Encoding> {
     match Encoding::named(name) {
         Some(Encoding::Other) => Err(SqlError::unsupported(format!("COPY ENCODING '{name}'")).with_hint(
-            "The encodings are UTF8 and those with one byte for each character, such as LATIN1 and WIN1252.",
+            "The encodings are UTF8, EUC_JP, EUC_KR and those with one byte for each character, such as LATIN1 and WIN1252.",
         )),
         Some(encoding) => Ok(encoding),
         None => {
