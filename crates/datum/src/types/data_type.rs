@@ -256,8 +256,20 @@ impl DataType {
             (DataType::Plain(t), None) if self.extension().is_some() => {
                 format!("\"\0type {}\"{}", t.info().oid, t.suffix())
             }
-            (_, None) => self.to_string(),
+            (_, None) => self.name_in_cast(),
         }
+    }
+
+    /// The name that a cast reads as this type. SQL's `character` and `bit` would have a length of 1.
+    pub fn name_in_cast(&self) -> String {
+        match self.to_string().as_str() {
+            "character" => "bpchar",
+            "character[]" => "bpchar[]",
+            "bit" => "\"bit\"",
+            "bit[]" => "\"bit\"[]",
+            name => name,
+        }
+        .to_owned()
     }
 
     /// The number of the extension that it comes with. Its types have the numbers behind that.

@@ -196,15 +196,7 @@ impl<'q> Writer<'_, 'q> {
             self.reference(ObjectId(oid), Part::Whole);
             return ty.stored_name();
         }
-        // SQL's `character` and `bit` have a length of 1.
-        match ty.to_string().as_str() {
-            "character" => "bpchar",
-            "character[]" => "bpchar[]",
-            "bit" => "\"bit\"",
-            "bit[]" => "\"bit\"[]",
-            name => name,
-        }
-        .to_owned()
+        ty.name_in_cast()
     }
 
     /// A key word on a line of its own, as `appendContextKeyword` has it.
