@@ -55,5 +55,6 @@ fn in_table(table: &TableDesc) -> Option<&'static str> {
 }
 
 fn in_types<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<&'static str> {
-    types.into_iter().any(DataType::is_newer_vector).then_some("storing this type")
+    let is_xml = |ty: &DataType| *ty.element().as_ref().unwrap_or(ty) == meridian_datum::xml::data_type();
+    types.into_iter().any(|ty| ty.is_newer_vector() || is_xml(ty)).then_some("storing this type")
 }

@@ -28,6 +28,10 @@ pub static FOREST: FunctionDef = def("XMLFOREST", &[], X, forest).on_null();
 /// The lines of a row in `query_to_xml`: of whether NULLs are shown, and then names and contents in turn.
 pub static ROW_FIELDS: FunctionDef = def("XMLROW", &[], Ty::Text, row_fields).on_null();
 
+/// The name of a table or a schema as that of an element.
+pub static NAME: FunctionDef =
+    def("XMLNAME", &[], Ty::Text, |_, a| Ok(Datum::from(xml_name(text(&a[0]), true))));
+
 /// `XMLCONCAT`
 pub static CONCAT: FunctionDef = def("XMLCONCAT", &[], X, |_, a| Ok(concatenated(a))).on_null();
 

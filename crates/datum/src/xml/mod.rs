@@ -13,7 +13,7 @@ mod tree;
 mod write;
 
 pub(crate) use build::concatenated;
-pub use build::{CONCAT, ELEMENT, FOREST, INSTRUCTION, ROOT, ROW_FIELDS, VALUES, xml_name};
+pub use build::{CONCAT, ELEMENT, FOREST, INSTRUCTION, NAME, ROOT, ROW_FIELDS, VALUES, xml_name};
 pub(crate) use declaration::shown;
 pub use path::{NOT_NULL, TABLE_ROWS};
 

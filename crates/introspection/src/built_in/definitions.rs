@@ -27,8 +27,12 @@ struct Definition {
     body: &'static str,
 }
 
-const TEXTS: [&str; 3] =
-    [include_str!("definitions.sql"), include_str!("addresses.sql"), include_str!("generated.sql")];
+const TEXTS: [&str; 4] = [
+    include_str!("definitions.sql"),
+    include_str!("addresses.sql"),
+    include_str!("generated.sql"),
+    include_str!("xml.sql"),
+];
 
 static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
     let mut all = Vec::new();
@@ -143,6 +147,7 @@ fn declared(oid: u32) -> Option<DataType> {
 fn routine(name: &str, function: &Proc) -> Option<RoutineDesc> {
     let body = body_of(name, function)?;
     let is_procedural = body.starts_with("BEGIN") || body.starts_with("DECLARE");
+    let moves_cursor = body.contains("FETCH ");
     let parameter = |p: procs::Parameter| {
         let ty = declared(p.ty)?;
         Some(Parameter { name: p.name.to_owned(), ty, mode: p.mode, default: p.default.map(str::to_owned) })
@@ -164,8 +169,8 @@ fn routine(name: &str, function: &Proc) -> Option<RoutineDesc> {
         returns_set: function.returns_set(),
         language: if is_procedural { Language::PlPgSql } else { Language::Sql },
         body,
-        // PostgreSQL calls some of them volatile, but all only read.
-        volatility: RoutineVolatility::Stable,
+        // PostgreSQL calls more of them volatile, but these only read.
+        volatility: if moves_cursor { RoutineVolatility::Volatile } else { RoutineVolatility::Stable },
         is_strict: function.strict,
         is_definer: false,
         settings: Vec::new(),

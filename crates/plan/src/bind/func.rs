@@ -262,7 +262,7 @@ impl Binder<'_> {
         if let Some(call) = self.populate_test(name, &args, at)? {
             return Ok(call);
         }
-        if let Some(call) = self.row_to_xml(name, &args, at)? {
+        if let Some(call) = self.xml_helper(name, &args, at)? {
             return Ok(call);
         }
         if let Some(call) = self.hstore_call(name, &args, at)? {

@@ -171,8 +171,14 @@ impl Binder<'_> {
         Ok((self.coerce(serialized, &to, CastContext::Assignment, phrase.at)?, Some(to)))
     }
 
-    /// `meridian.row_to_xml(row, nulls)`, the lines of a row in `query_to_xml` and its kin; `None` for other calls.
-    pub(in crate::bind) fn row_to_xml(&mut self, name: &str, args: &[Expr], at: u32) -> Result<Option<Expr>> {
+    /// The helpers of `query_to_xml` and its kin: `meridian.xml_name(name)`, and `meridian.row_to_xml(row, nulls)` for the
+    /// lines of a row. `None` for other calls.
+    pub(in crate::bind) fn xml_helper(&mut self, name: &str, args: &[Expr], at: u32) -> Result<Option<Expr>> {
+        if let ("meridian.xml_name", [given]) = (name, args) {
+            self.check_construct(name, at)?;
+            let given = self.coerce(given.clone(), &DataType::Text, CastContext::Implicit, at)?;
+            return self.call_internal(&xml::NAME, vec![given], DataType::Text).map(Some);
+        }
         let ("meridian.row_to_xml", [row, nulls]) = (name, args) else { return Ok(None) };
         self.check_construct(name, at)?;
         if !row.ty().is_composite() {
