@@ -1,6 +1,5 @@
 """The kinds of built-in objects: how they are listed, which properties are compared, and how one is used."""
 
-import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -21,9 +20,9 @@ class Kind:
     key: str
     name: str
     properties: dict[str, str]
-    # A statement that plans a use, and one that shows the type of its result. Either may be empty.
+    # A statement that binds a use, or an empty one; and whether its answer is the type of a result.
     use: Callable[[Row], str] = no_statement
-    result: Callable[[Row], str] = no_statement
+    shows_type: bool = False
 
 
 def columns(names: str, oids: str = "") -> dict[str, str]:
@@ -55,22 +54,52 @@ def value(type_name: str) -> str:
     return "NULL" if type_name == "internal" else f"NULL::{CONCRETE.get(type_name, type_name)}"
 
 
-def planned(expression: str, more: str = "") -> str:
-    return f"PREPARE census AS SELECT {expression} FROM (SELECT ROW(1, 2) AS r) census {more}; DEALLOCATE census"
+# A text of each type whose values are not written `1`.
+SAMPLES = {
+    "date": "2020-02-03",
+    "timestamp without time zone": "2020-02-03 04:05",
+    "timestamp with time zone": "2020-02-03 04:05",
+    "time without time zone": "04:05",
+    "time with time zone": "04:05+02",
+    "int4range": "[1,4)",
+    "int4multirange": "{[1,4)}",
+    "census_enum": "a",
+    "point": "(1,2)",
+    "box": "(1,2),(3,4)",
+    "inet": "10.0.0.1",
+    "cidr": "10.0.0.0/8",
+    "regclass": "pg_class",
+    "regtype": "text",
+}
 
 
-def type_of(expression: str) -> str:
+def sample(type_name: str) -> str:
+    if type_name == "record":
+        return "ROW(1, 2)"
+    concrete = CONCRETE.get(type_name, type_name)
+    return f"'{SAMPLES.get(concrete, '{1}' if concrete.endswith('[]') else '1')}'::{concrete}"
+
+
+def type_of(expression: str, more: str = "") -> str:
     """Shows the type of an expression, and does not evaluate it."""
-    return f"SELECT pg_typeof((SELECT {expression} FROM (SELECT ROW(1, 2) AS r) census LIMIT 0))"
+    return f"SELECT pg_typeof((SELECT {expression} FROM (SELECT ROW(1, 2) AS r) census {more} LIMIT 0))"
 
 
-def call(row: Row) -> str:
+def qualified(row: Row) -> str:
     schema, _, name = row["name"].rpartition(".")
+    return f'{schema or "pg_catalog"}."{name}"'
+
+
+def call(row: Row, value: Callable[[str], str] = value) -> str:
     types = [name for name in row["key"].partition("(")[2][:-1].split(",") if name]
     arguments = [value(name) for name in types]
+    if "_populate_record" in row["name"]:
+        arguments[0] = value("census_row")
+    if row["name"] == "pg_collation_for":
+        arguments[0] = value("text")
     if row["provariadic"] != "0" and types[-1].endswith("[]"):
         arguments[-1] = value(types[-1].removesuffix("[]"))
-    function = f'{schema or "pg_catalog"}."{name}"'
+    function = qualified(row)
     if row["direct"] != "NULL":
         # An aggregate over a hypothetical row has as many direct arguments as sorted ones.
         direct = arguments if types == ['"any"'] else arguments[: int(row["direct"])]
@@ -80,9 +109,9 @@ def call(row: Row) -> str:
 
 
 def use_function(row: Row) -> str:
-    if row["prorettype"] == "2249" and row["proallargtypes"] == "NULL" and re.search("_to_record", row["name"]):
-        return planned("1", f", {call(row)} AS f (a integer)")
-    return planned(call(row))
+    if row["prorettype"] == "2249" and row["proallargtypes"] == "NULL" and "_to_record" in row["name"]:
+        return type_of("a", f", {call(row)} AS f (a integer)")
+    return type_of(call(row))
 
 
 def operation(row: Row) -> str:
@@ -133,7 +162,7 @@ KINDS = [
         | {"oid": FIXED_OID.format("p.oid"), "direct": "aggnumdirectargs"}
         | {"arguments": "pg_get_function_arguments(p.oid)", "result": "pg_get_function_result(p.oid)"},
         use_function,
-        lambda row: type_of(call(row)),
+        shows_type=True,
     ),
     Kind(
         "operator",
@@ -143,8 +172,8 @@ KINDS = [
         f"|| {type_name('oprright')} || ')'",
         "oprname",
         columns("oid oprkind oprresult oprcom oprnegate oprcanhash oprcanmerge", "oprcode oprrest oprjoin"),
-        lambda row: planned(operation(row)),
         lambda row: type_of(operation(row)),
+        shows_type=True,
     ),
     Kind(
         "type",
@@ -159,7 +188,7 @@ KINDS = [
         )
         | {"oid": FIXED_OID.format("oid"), "relation": "typrelid::regclass"}
         | {"element": type_name("typelem"), "array": type_name("typarray")},
-        lambda row: planned('NULL::{}."{}"'.format(*([["pg_catalog"], []]["." in row["name"]] + row["name"].split(".")))),
+        lambda row: type_of(f"NULL::{qualified(row)}"),
     ),
     Kind(
         "cast",
@@ -168,7 +197,7 @@ KINDS = [
         f"{type_name('castsource')} || '::' || {type_name('casttarget')}",
         f"{type_name('castsource')} || '::' || {type_name('casttarget')}",
         columns("castcontext castmethod") | {"castfunc": "castfunc::regprocedure"},
-        lambda row: planned(cast(row)),
+        lambda row: type_of(cast(row)),
     ),
     Kind(
         "column",
@@ -202,6 +231,6 @@ KINDS = [
         "amproc",
     ),
     part("range", "pg_range", "rngtypid::regtype", "rngsubtype rngmultitypid rngsubopc", "rngcanonical rngsubdiff"),
-    part("language", "pg_language", "lanname", "lanispl lanpltrusted") ,
+    part("language", "pg_language", "lanname", "lanispl lanpltrusted"),
     part("conversion", "pg_conversion", "conname", "oid conforencoding contoencoding condefault", "conproc"),
 ]

@@ -18,12 +18,26 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "sql-tests/random-scripts"))
 
 from client import SUCCESS, Answer, Session  # noqa: E402
-from objects import KINDS, Kind, Row  # noqa: E402
+from objects import KINDS, Kind, Row, call, sample  # noqa: E402
 
-DATABASE = "census"
+DATABASE = "census_of_built_ins"
 NOT_SUPPORTED = "0A000"
 # The errors of a use that finds no such object. Other errors come from the object, which is given NULL.
 NOT_FOUND = {NOT_SUPPORTED, "42883", "42704", "42703", "42P01", "42846", "42725", "42601", "42809", "XX000"}
+
+# The functions that serve types, which one body in SQL serves by their role.
+OF_TYPES = r"(in|out|send|cmp|_cmp_.*|^in_range)$"
+DEFINED = {
+    word
+    for file in (ROOT / "crates/introspection/src/built_in").glob("*.sql")
+    for line in file.read_text().splitlines()
+    if not line.startswith((" ", "--"))
+    for word in re.findall(r"(?:^| )([\w.]+)", line)
+}
+
+
+def is_defined_in_sql(row: Row) -> bool:
+    return row["name"] in DEFINED or row["prokind"] == "f" and re.search(OF_TYPES, row["name"]) is not None
 
 
 @dataclass
@@ -103,24 +117,38 @@ class Census:
         if answer is None:
             return
         if answer.state not in NOT_FOUND:
-            self.check_result(kind, row)
+            self.check_result(kind, row, answer)
+            if kind.word == "function" and is_defined_in_sql(row):
+                self.check_call(row)
         elif answer.state == NOT_SUPPORTED and self.classes.has("support", row["name"], row["key"]):
             self.check_refusal(kind, row, answer)
         # Arguments of a polymorphic type do not suit every function that declares it.
         elif self.oracle.run(kind.use(row)).state != answer.state:
             self.report(f"{kind.word} {row['key']}: listed, but {answer.state} {answer.error[:120]}")
 
-    def check_result(self, kind: Kind, row: Row) -> None:
+    def check_result(self, kind: Kind, row: Row, ours: Answer) -> None:
         """A call must be of the type that PostgreSQL gives it."""
-        if statement := kind.result(row):
-            theirs, ours = self.oracle.run(statement), self.subject.run(statement)
-            is_wrong = theirs.state == SUCCESS and theirs.lines != ours.lines
-            if is_wrong and not self.classes.has("different", row["name"], row["key"]):
-                self.report(f"{kind.word} {row['key']}: gives {ours.lines[:1] or ours.error}, not {theirs.lines[:1]}")
+        if not kind.shows_type:
+            return
+        theirs = self.oracle.run(kind.use(row))
+        is_wrong = theirs.state == SUCCESS and theirs.lines != ours.lines
+        if is_wrong and not self.classes.has("different", row["name"], row["key"]):
+            self.report(f"{kind.word} {row['key']}: gives {ours.error or ours.lines[0]}, not {theirs.lines[0]}")
+
+    def check_call(self, row: Row) -> None:
+        """A body in SQL is bound only when it runs. An immutable one must give PostgreSQL's answer."""
+        statement = f"SELECT ({call(row, sample)})::text"
+        theirs, ours = self.oracle.run(statement), self.subject.run(statement)
+        is_comparable = row["provolatile"] == "i" or re.search(OF_TYPES, row["name"])
+        differs = (theirs.state, theirs.lines) != (ours.state, ours.lines)
+        if differs and (ours.state in NOT_FOUND or is_comparable and theirs.state == SUCCESS):
+            self.report(f"function {row['key']}: {statement} gives {ours}, not {theirs}")
 
     def check_refusal(self, kind: Kind, row: Row, answer: Answer) -> None:
-        name = re.split(r"[.]", row["name"])[-1]
-        if answer.state != NOT_SUPPORTED or name.lower() not in answer.error.lower():
+        name = row["name"].rpartition(".")[2]
+        # A function or a cast over a type that no statement can name is refused by that name.
+        refused = answer.error.partition(" is not supported")[0].rpartition(" ")[2]
+        if answer.state != NOT_SUPPORTED or not (name.lower() in answer.error.lower() or refused in row["key"]):
             self.report(f"{kind.word} {row['key']}: in a class, but {answer.state} {answer.error[:120]}")
 
 
@@ -143,7 +171,7 @@ def main() -> int:
             if versions[0] != versions[1]:
                 faults.append(f"PostgreSQL is of version {versions[0]}, and Meridian reports {versions[1]}")
             for session in oracle, subject:
-                session.require("CREATE TYPE census_enum AS ENUM ('a')")
+                session.require("CREATE TYPE census_enum AS ENUM ('a'); CREATE TYPE census_row AS (a integer)")
             census = Census(oracle, subject, Classes.read(versions[0]), faults.append)
             for kind in KINDS:
                 if not wanted or kind.word in wanted:

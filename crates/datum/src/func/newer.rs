@@ -22,7 +22,7 @@ const ADDED: &str = "\
     hash_multirange hash_multirange_extended hash_range hash_range_extended hash_record hash_record_extended hashenum \
     hashenumextended hashoidvector hashoidvectorextended hashtid hashtidextended int2vectorsend jsonb_hash \
     jsonb_hash_extended line_send lseg_send multirange_send oidvectorsend path_send pg_snapshot_send point_send \
-    poly_send range_send record_send satisfies_hash_partition txid_snapshot_send \
+    poly_send range_send satisfies_hash_partition txid_snapshot_send \
     armor dearmor pgp_sym_decrypt_bytea pgp_sym_encrypt_bytea";
 
 /// `true` if a call with these arguments can only mean a function that came with PostgreSQL 16 or later.

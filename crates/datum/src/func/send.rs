@@ -32,7 +32,7 @@ pub(super) const FUNCTIONS: &[FunctionDef] = senders![
     "varbit_send" VARBITS, "cash_send" MONEY, "inet_send" INET, "cidr_send" CIDR, "macaddr_send" MACADDR,
     "macaddr8_send" MACADDR8, "pg_lsn_send" LSN, "tsvectorsend" TSVECTOR, "tsquerysend" TSQUERY, "xidsend" XID,
     "xid8send" XID8, "array_send" AnyArray, "enum_send" AnyEnum, "tidsend" TID,
-    "record_send" Record, "int2vectorsend" Int2Vector, "oidvectorsend" OidVector, "cstring_send" CSTRING,
+    "int2vectorsend" Int2Vector, "oidvectorsend" OidVector, "cstring_send" CSTRING,
     "anyarray_send" AnyArray, "anycompatiblearray_send" AnyArray, "range_send" AnyNonArray,
     "multirange_send" AnyNonArray, "point_send" Plain(&POINT), "lseg_send" Plain(&LSEG), "path_send" Plain(&PATH),
     "box_send" Plain(&BOX), "poly_send" Plain(&POLYGON), "line_send" Plain(&LINE), "circle_send" Plain(&CIRCLE),

@@ -91,8 +91,10 @@ fn role_of(function: &Proc) -> Option<(&'static str, u32)> {
         ("typmodout", "@modifier_output"),
     ];
     let of_type = of_types.into_iter().find_map(|(column, role)| {
-        // The first type with the function is the one that it was written for.
-        TYPES.lines().find(|line| line.number(column) == oid).map(|line| (role, line.number("oid")))
+        // Arrays share some functions with their elements.
+        let own = || TYPES.lines().filter(|line| line.number(column) == oid);
+        let found = own().find(|line| !line.text("typname").starts_with('_')).or_else(|| own().next());
+        found.map(|line| (role, line.number("oid")))
     });
     let of_cast = || {
         let cast = CASTS.lines().find(|line| line.number("castfunc") == oid && function.args.len() > 1)?;

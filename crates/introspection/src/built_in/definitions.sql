@@ -12,14 +12,14 @@
 @input/3
     SELECT {}($1::text::{}, $3, false)
 
-@output
+@output enum_out
     SELECT format('%s', $1)::cstring
 
 @modifier_input
     SELECT to_regtypemod(format('{}(%s)', array_to_string($1, ',')))
 
 @modifier_output
-    SELECT coalesce(substring(format_type('{}'::regtype, $1) FROM '[( ].*'), '')::cstring
+    SELECT regexp_replace(format_type('{}'::regtype, $1), '^"?\w+"?( varying)?', '')::cstring
 
 @modifier_cast/2
     DECLARE fitted {};
@@ -52,6 +52,9 @@
 numeric_in="numeric" interval_in="interval" time_in="time" timetz_in=timetz timestamp_in="timestamp"
 timestamptz_in=timestamptz
     SELECT pg_catalog.{}($1::text::pg_catalog.{}, $3)
+
+int2vectorout oidvectorout
+    SELECT $1::text::cstring
 
 bttext_pattern_cmp btbpchar_pattern_cmp
     SELECT ($1 ~>~ $2)::integer - ($1 ~<~ $2)::integer
@@ -379,11 +382,12 @@ has_parameter_privilege/2
 has_parameter_privilege/3
     DECLARE
         wanted text[] := regexp_split_to_array(upper(trim($3)), '\s*,\s*');
-        asker oid := CASE WHEN pg_typeof($1) = 'name'::regtype THEN quote_ident($1::text) ELSE $1::text END::regrole;
+        asker oid;
     BEGIN
         IF EXISTS (SELECT FROM unnest(wanted) word WHERE word !~ '^(SET|ALTER SYSTEM)( WITH GRANT OPTION)?$') THEN
             RAISE 'unrecognized privilege type: "%"', $3 USING ERRCODE = '22023';
         END IF;
+        asker := CASE WHEN pg_typeof($1) = 'name'::regtype THEN quote_ident($1::text) ELSE $1::text END::regrole;
         RETURN EXISTS (SELECT FROM pg_catalog.pg_roles r WHERE r.oid = asker AND rolsuper) OR EXISTS (
             SELECT FROM pg_catalog.pg_parameter_acl, aclexplode(paracl)
             WHERE parname = lower($2) AND (grantee = 0 OR pg_has_role(asker, grantee, 'USAGE'))

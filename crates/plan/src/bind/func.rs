@@ -354,7 +354,9 @@ impl Binder<'_> {
                     return self.field(row.clone(), name, at);
                 }
                 // `int4(x)` and `text(x)` are casts.
-                let to = DataType::from_name(name).filter(|ty| self.resolver.has_type(ty, None));
+                // As the name of a function, `char` is not the key word.
+                let to = DataType::from_name(if name == "char" { "\"char\"" } else { name });
+                let to = to.filter(|ty| self.resolver.has_type(ty, None));
                 let of_user = || {
                     self.resolver.user_type(&[name.to_owned()]).ok().flatten().filter(|ty| !ty.is_composite())
                 };

@@ -157,6 +157,12 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
         at: u32,
     ) -> Result<(SetFunction, Vec<Expr>, Vec<(Arc<str>, DataType)>)> {
+        // `use_json_as_text`, which PostgreSQL takes and has not read since 9.4.
+        if name.starts_with("json_populate_record")
+            && matches!(&args[..], [_, _, (last, _)] if last.ty() == DataType::Bool)
+        {
+            args.pop();
+        }
         let fields: Vec<Field> = if rows.has_definitions {
             let columns = alias.map_or(&[][..], |a| &a.columns);
             let field = |c: &ast::TableAliasColumnDef| match &c.data_type {
