@@ -188,7 +188,7 @@ KINDS = [
         )
         | {"oid": FIXED_OID.format("oid"), "relation": "typrelid::regclass"}
         | {"element": type_name("typelem"), "array": type_name("typarray")},
-        lambda row: type_of(f"NULL::{qualified(row)}"),
+        lambda row: type_of(f"{value(row['name']) if row['name'] in CONCRETE else 'NULL'}::{qualified(row)}"),
     ),
     Kind(
         "cast",

@@ -56,6 +56,10 @@ fn hash(value: &Datum, ty: &DataType, seed: u64) -> Result<u64> {
             seeded_bytes(&[&wire[..2], &wire[4..]].concat(), seed)
         }
         _ if has_partition_hash(&ty.of_values()) => seeded_hash(value, seed),
+        _ if !ty.is_comparable() || ty.category() == TypeCategory::BitString => {
+            let message = format!("could not identify a hash function for type {ty}");
+            return Err(SqlError::new(crate::SqlState::UNDEFINED_FUNCTION, message));
+        }
         _ => return Err(SqlError::unsupported(format!("a hash of type {ty}"))),
     })
 }

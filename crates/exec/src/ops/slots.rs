@@ -92,6 +92,9 @@ pub(crate) async fn call(stmt: &Statement, function: CatalogFunction, args: &[Da
             if is_said(3) {
                 return Err(SqlError::unsupported("a replication slot with two-phase decoding"));
             }
+            if is_said(4) {
+                return Err(SqlError::unsupported("a replication slot with failover"));
+            }
             let database = stmt.catalog.database(stmt.session.database()).map(|d| d.id).unwrap_or_default();
             stmt.cancel.guard(slots.await_prepared(database)).await??;
             let now = current(stmt)?;

@@ -97,7 +97,8 @@ pg_get_object_address
         WHEN kind = 'domain constraint' THEN
             SELECT c.oid INTO objid FROM pg_catalog.pg_constraint c WHERE contypid = own::regtype AND conname = $3[1];
         WHEN kind = 'large object' THEN
-            SELECT m.oid INTO objid FROM pg_catalog.pg_largeobject_metadata m WHERE m.oid = own::oid;
+            objid := own::oid;
+            objid := (SELECT m.oid FROM pg_catalog.pg_largeobject_metadata m WHERE m.oid = objid);
         WHEN kind = 'default acl' THEN
             SELECT d.oid INTO objid FROM pg_catalog.pg_default_acl d
             WHERE defaclrole = quote_ident(names[1])::regrole AND defaclobjtype::text = $3[1]

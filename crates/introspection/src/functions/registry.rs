@@ -211,15 +211,17 @@ catalog_functions! {
     /// Makes a replication slot.
     CreateSlot -> Record: "pg_create_logical_replication_slot"(Name, Name),
         "pg_create_logical_replication_slot"(Name, Name, Bool),
-        "pg_create_logical_replication_slot"(Name, Name, Bool, Bool);
+        "pg_create_logical_replication_slot"(Name, Name, Bool, Bool),
+        "pg_create_logical_replication_slot"(Name, Name, Bool, Bool, Bool);
     /// Drops one.
     DropSlot -> Void: "pg_drop_replication_slot"(Name);
     /// Passes over changes that a slot's subscriber has not read.
     AdvanceSlot -> Record: "pg_replication_slot_advance"(Name, Lsn);
     /// Moves a subscription's own place.
     AdvanceOrigin -> Void: "pg_replication_origin_advance"(Text, Lsn);
-    /// Writes a message for subscribers into the change log.
-    EmitMessage -> Lsn: "pg_logical_emit_message"(Bool, Text, Text), "pg_logical_emit_message"(Bool, Text, Bytea);
+    /// Writes a message for subscribers into the change log. It is durable without the last argument, `flush`, too.
+    EmitMessage -> Lsn: "pg_logical_emit_message"(Bool, Text, Text), "pg_logical_emit_message"(Bool, Text, Bytea),
+        "pg_logical_emit_message"(Bool, Text, Text, Bool), "pg_logical_emit_message"(Bool, Text, Bytea, Bool);
     /// How a table is partitioned.
     GetPartkeydef -> Text: "pg_get_partkeydef"(Oid);
     /// What the rows of a partition have in common.

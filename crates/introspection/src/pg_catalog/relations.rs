@@ -399,9 +399,7 @@ fn virtual_attributes(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             let not_null = system_tables::is_not_null(v, c);
             let attribute = Attribute { not_null, ..Attribute::plain(c.name, &c.ty, number) };
             push_attribute(&mut rows, v.oid, &attribute);
-            if let Some(listed) = super::system_types::listed_type(v, c.name) {
-                rows.fill(table, "atttypid atttypmod", [oid(listed), int(-1)]);
-            }
+            super::system_types::list_type(ctx, &mut rows, table, (v, c.name));
         }
     }
     rows.finish()

@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 use meridian_catalog::{VirtualTable, virtual_tables};
 
 use super::defined::{ROW_TYPE, push_row_type};
-use super::maker::{Maker, oid};
+use super::maker::{Maker, flag, int, oid, text};
 use super::{Context, ROOT_OID, Rows};
-use crate::built_in::listing::COLUMNS;
+use crate::built_in::listing::{COLUMNS, TYPES};
 
 /// The rows of `pg_type` for the row types of system tables.
 pub(super) fn row_types(ctx: Context<'_>, table: &VirtualTable) -> Rows {
@@ -25,11 +25,29 @@ pub(super) fn row_types(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 
 /// PostgreSQL's type of a column whose values have another one here: a domain's base type, or `text` for an `aclitem` and
 /// a `pg_node_tree`.
-pub(super) fn listed_type(table: &VirtualTable, column: &str) -> Option<u32> {
-    static TYPES: LazyLock<HashMap<(&str, &str), u32>> = LazyLock::new(|| {
+fn listed_type(table: &VirtualTable, column: &str) -> Option<u32> {
+    static LISTED: LazyLock<HashMap<(&str, &str), u32>> = LazyLock::new(|| {
         let entries = COLUMNS.lines();
         entries.map(|line| ((line.text("relname"), line.text("attname")), line.number("atttypid"))).collect()
     });
-    let types: &HashMap<(&str, &str), u32> = &TYPES;
+    let types: &HashMap<(&str, &str), u32> = &LISTED;
     types.get(&(table.name, column)).copied().filter(|_| table.schema != "meridian")
+}
+
+/// Gives the last row of `pg_attribute` the listed type of its column, if that has one.
+pub(super) fn list_type(
+    ctx: Context<'_>,
+    rows: &mut Maker,
+    table: &VirtualTable,
+    (of, column): (&VirtualTable, &str),
+) {
+    let Some(listed) = listed_type(of, column) else { return };
+    rows.fill(table, "atttypid atttypmod", [oid(listed), int(-1)]);
+    // The domains of `information_schema` are stored as their base types are.
+    let version = ctx.scope.session.postgres_version();
+    let mut lines = TYPES.lines().take_while(|_| of.schema == "pg_catalog");
+    if let Some(ty) = lines.find(|line| line.number("oid") == listed && line.exists_in(version)) {
+        let (align, storage) = (text(ty.text("typalign")), text(ty.text("typstorage")));
+        rows.fill(table, "attbyval attalign attstorage", [flag(ty.flag("typbyval")), align, storage]);
+    }
 }

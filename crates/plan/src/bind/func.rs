@@ -242,6 +242,11 @@ impl Binder<'_> {
         if call.variadic {
             return self.variadic_call(&call.name, args.into_iter().map(|(a, _)| a).collect(), at);
         }
+        // The error of a cast such as `regclass('x')` is about the literal.
+        let at = match args.as_slice() {
+            [(Expr::Const(_, DataType::Unknown), own)] if DataType::from_name(&call.name).is_some() => *own,
+            _ => at,
+        };
         self.call_named(&call.name, args.into_iter().map(|(a, _)| a).collect(), at)
     }
 

@@ -331,6 +331,12 @@ pub(super) fn operand_types(c: &mut Cursor<'_>) -> Result<Vec<ast::DataType>> {
     c.expect(&Token::LParen)?;
     let left = if c.word("NONE") { None } else { Some(with_parser(c, Parser::parse_data_type)?) };
     c.expect(&Token::Comma)?;
+    if c.word("NONE") {
+        return Err(SqlError::new(
+            meridian_datum::SqlState::SYNTAX_ERROR,
+            "postfix operators are not supported",
+        ));
+    }
     let right = with_parser(c, Parser::parse_data_type)?;
     c.expect(&Token::RParen)?;
     Ok(left.into_iter().chain([right]).collect())

@@ -94,15 +94,9 @@ impl DdlBinder<'_> {
             if option == "negator" && value == symbol {
                 return Err(invalid("operator cannot be its own negator".to_owned()));
             }
-            // Earlier releases took the estimators of extensions, which dumps under 15 may name.
-            if !self.postgres_version().is_18() || matches!(option, "hashes" | "merges") {
-                continue;
-            }
-            if matches!(option, "restrict" | "join") {
-                let last = if option == "join" { "smallint, internal" } else { "integer" };
-                let signature = format!("{value}(internal, oid, internal, {last})");
-                self.resolver.reg_literal(&signature, &DataType::RegProcedure)?;
-            } else if let Some(other) = self.ctx.snapshot.related_operator(operator, option)
+            // The estimators are not looked up: those of a dump may be C functions, which could not be restored.
+            if matches!(option, "commutator" | "negator")
+                && let Some(other) = self.ctx.snapshot.related_operator(operator, option)
                 && let Some(third) = self.planned(other, option).filter(|third| third != symbol)
             {
                 return Err(invalid(format!(
