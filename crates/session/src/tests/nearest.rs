@@ -162,6 +162,53 @@ async fn an_index_that_precedes_its_rows_finds_them() {
     check("noise", "<->", NOISE, 200).await;
 }
 
+#[tokio::test]
+async fn indexes_of_other_types_learn_from_their_expressions_and_find_the_nearest() {
+    const KINDS: [(&str, &str, &str); 5] = [
+        ("@::halfvec(160)", "halfvec_cosine_ops", "<=>"),
+        ("@::vector(160)", "vector_l1_ops", "<+>"),
+        ("@::sparsevec(160)", "sparsevec_l2_ops", "<->"),
+        ("binary_quantize(@)::bit(160)", "bit_hamming_ops", "<~>"),
+        ("binary_quantize(@)::bit(160)", "bit_jaccard_ops", "<%>"),
+    ];
+    let mut rng = StdRng::seed_from_u64(62);
+    let mut vector = || -> Vec<f32> {
+        clustered(&mut rng, 160, 30, 0.7).into_iter().map(|x| (x - 0.5).max(0.0)).collect()
+    };
+    let world = World::new().await;
+    let mut s = world.session().await;
+    run(&mut s, "create extension vector; create table t (id int primary key, v vector)").await;
+    for (form, class, _) in KINDS {
+        run(&mut s, &format!("create index on t using hnsw (({}) {class})", form.replace('@', "v"))).await;
+    }
+    let lines: String = (0..1_200).map(|id| format!("{id}\t{:?}\n", vector())).collect();
+    run(&mut s, &format!("copy t from stdin\n\\copy\n{lines}")).await;
+    run(&mut s, "analyze t").await;
+    learn(&world).await.unwrap();
+    assert!(
+        table(&world, "t").await.indexes.iter().all(|index| index.near.as_ref().unwrap().lists.is_learnt())
+    );
+    for (form, class, operator) in KINDS {
+        let mut found = 0;
+        for _ in 0..QUERIES / 2 {
+            let query = form.replace('@', &format!("'{:?}'::vector", vector()));
+            let apart = format!("{} {operator} {query}", form.replace('@', "v"));
+            let sql = |order: &str| format!("select {apart} from t order by {order} limit {NEAREST}");
+            assert!(
+                run(&mut s, &format!("explain {}", sql(&apart))).await.contains("Nearest Index Scan"),
+                "{class}"
+            );
+            let numbers =
+                |out: String| out.lines().filter_map(|line| line.parse().ok()).collect::<Vec<f64>>();
+            // No index has the order of a sum.
+            let exact = numbers(run(&mut s, &sql(&format!("({apart}) + 1"))).await);
+            found +=
+                numbers(run(&mut s, &sql(&apart)).await).iter().filter(|d| **d <= exact[NEAREST - 1]).count();
+        }
+        assert!(100 * found >= 95 * NEAREST * QUERIES / 2, "{class}: {found}");
+    }
+}
+
 /// A table whose index was created before its rows, and a session on it.
 async fn outgrown(world: &World) -> Session {
     let mut s = world.session().await;

@@ -122,13 +122,12 @@ impl DdlBinder<'_> {
 
     /// The spelling of an ICU locale in the catalog. Since PostgreSQL 16 that is its language tag.
     fn kept_locale(&mut self, name: String) -> Result<String> {
-        if !self.postgres_version().is_18() {
+        let is_tag = !name.is_empty() && !name.contains(['@', '_', '.']);
+        if is_tag || !self.postgres_version().is_18() {
             return Ok(name);
         }
         let tag = meridian_datum::collation::standard_form(&name)?;
-        if tag != name {
-            self.effects.notices.push(format!("using standard form \"{tag}\" for ICU locale \"{name}\""));
-        }
+        self.effects.notices.push(format!("using standard form \"{tag}\" for ICU locale \"{name}\""));
         Ok(tag)
     }
 
