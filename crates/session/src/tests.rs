@@ -34,6 +34,7 @@ mod merging;
 mod missing_values;
 mod modes;
 mod nearest;
+mod newer_statements;
 mod newer_values;
 mod parent_flags;
 mod partitions;
