@@ -200,6 +200,9 @@ impl Binder<'_> {
             let function = ResolvedFunction { def: &parts::SLICE, arg_types, result_type };
             return Ok(Expr::Call { function: Arc::new(function), args: vec![array, bounds] });
         }
+        if chain.iter().any(is_slice) && array.ty().part().is_some() {
+            return Err(SqlError::unsupported(format!("a slice of a {}", array.ty())).at(position(root)));
+        }
         let mut subscripts = Vec::with_capacity(chain.len());
         for access in chain {
             let ast::AccessExpr::Subscript(ast::Subscript::Index { index }) = access else {

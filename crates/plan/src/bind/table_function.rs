@@ -564,8 +564,7 @@ impl Binder<'_> {
             }
             "pg_input_error_info" => {
                 let call = self.call_named(name, args.into_iter().map(|(a, _)| a).collect(), at)?;
-                let outputs =
-                    ["message", "detail", "hint", "sql_error_code"].map(|n| (Arc::from(n), DataType::Text));
+                let outputs = super::input::ERROR_FIELDS.map(|n| (Arc::from(n), DataType::Text));
                 Ok((SetFunction::Given(vec![DataType::Text; 4].into()), vec![call], outputs.to_vec()))
             }
             _ if super::slot_changes::is_named(name) && args.len() >= 3 => self.slot_changes(name, args, at),
