@@ -24,13 +24,18 @@ pub(crate) struct Restricted {
 }
 
 impl Restricted {
-    pub(crate) fn begin(caller: &Statement, owner: &str) -> Restricted {
-        Restricted {
+    pub(crate) fn begin(caller: &Statement, owner: &str) -> Result<Restricted> {
+        let settings = caller.session.mark_settings();
+        // Since PostgreSQL 17 the caller's search path cannot choose what the owner's functions call.
+        if caller.eval.postgres_version().is_18() {
+            caller.session.set_setting_as(None, "search_path", Some("pg_catalog, pg_temp"), true)?;
+        }
+        Ok(Restricted {
             statement: caller.as_owner(Owner { role: owner.into(), is_restricted: true }),
-            settings: caller.session.mark_settings(),
+            settings,
             deferred: caller.deferred.mark(),
             cursors: caller.deferred.cursors(std::mem::take),
-        }
+        })
     }
 
     /// Ends an operation that has succeeded.

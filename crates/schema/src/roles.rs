@@ -170,7 +170,7 @@ fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()
         }
         GrantList::ToCome(role, kind) => {
             let is_database = catalog.securable(g.object) == Some(Securable::Database);
-            let default = if is_database { kind.default_list(role) } else { AccessList::default() };
+            let default = initial_defaults(role, kind, is_database);
             let mut list = notes.defaults.remove(&(role, kind)).unwrap_or_else(|| default.clone());
             change(&mut list, g, role).map_err(dependents)?;
             if list != default {
@@ -179,6 +179,11 @@ fn apply(catalog: &CatalogSnapshot, notes: &mut Notes, g: &Granted) -> Result<()
         }
     }
     Ok(())
+}
+
+/// The default privileges that need no record. Those of a schema only add to those of its database.
+fn initial_defaults(role: RoleId, kind: Securable, is_database: bool) -> AccessList {
+    if is_database { kind.default_list(role) } else { AccessList::default() }
 }
 
 /// Takes roles out of all access lists of a database and its objects, but for those that go.
@@ -201,6 +206,8 @@ pub(crate) fn forget_roles(
             return None;
         }
         roles.iter().for_each(|role| notes.forget(*role));
+        let is_database = catalog.securable(id) == Some(Securable::Database);
+        notes.defaults.retain(|(of, kind), list| *list != initial_defaults(*of, *kind, is_database));
         notes.revocations += 1;
         catalog.annotated(id, notes)
     });

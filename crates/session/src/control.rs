@@ -378,6 +378,7 @@ impl Session {
         local: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<&'static str, SqlError> {
+        self.settings.lock().check_reset(name, value)?;
         let modes = TransactionModes::default();
         match name.to_ascii_lowercase().as_str() {
             "transaction_isolation" => {

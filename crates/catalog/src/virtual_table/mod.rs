@@ -168,6 +168,8 @@ pub enum Readers {
     All,
     /// Superusers and members of `pg_monitor`.
     Monitors,
+    /// Superusers and members of `pg_read_all_stats`.
+    Statistics,
     /// Superusers.
     Superusers,
 }
@@ -178,6 +180,7 @@ impl Readers {
         match self {
             Readers::All => true,
             Readers::Monitors => who.is_member_of(snapshot, "pg_monitor"),
+            Readers::Statistics => who.is_member_of(snapshot, "pg_read_all_stats"),
             Readers::Superusers => who.is_superuser(),
         }
     }
@@ -186,6 +189,7 @@ impl Readers {
         match word {
             Some("all") => Readers::All,
             Some("monitors") => Readers::Monitors,
+            Some("statistics") => Readers::Statistics,
             Some("superusers") => Readers::Superusers,
             None if schema != "meridian" => Readers::All,
             _ => panic!("a table of {schema} declares who may read it"),

@@ -28,7 +28,7 @@ pub fn fill_table<'a>(
         if table.materialized.is_none() {
             return fill_from(statement, statement, &catalog, table, query).await;
         }
-        let operation = Restricted::begin(statement, &table.owner);
+        let operation = Restricted::begin(statement, &table.owner)?;
         let rows = fill_from(&operation.statement, &operation.statement, &catalog, table, query).await?;
         operation.end().map(|()| rows)
     })
@@ -47,7 +47,7 @@ pub fn refill_table<'a>(
             return fill_table(statement, catalog, table, query).await;
         }
         let table = made_table(&catalog, table)?;
-        let operation = Restricted::begin(statement, &table.owner);
+        let operation = Restricted::begin(statement, &table.owner)?;
         let owner = &operation.statement;
         let bound = owner.txn.read_timestamp().map_or(ReadBound::Strong, ReadBound::At);
         let txn = owner.kv.begin_read_only(ReadOnlyOptions { bound, single_operation: false }).into();

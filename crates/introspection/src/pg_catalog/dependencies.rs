@@ -130,6 +130,7 @@ fn default_list(schema: u32, (role, kind): &(RoleId, Securable)) -> Address {
 /// the role that there always is.
 pub(super) fn pg_shdepend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     const DATABASE: u32 = 1262;
+    const MEMBERSHIP: u32 = 1261;
     let snapshot = ctx.scope.snapshot;
     let here = snapshot.database(ctx.scope.session.database()).map_or(0, |d| d.id.0);
     let mut rows = Maker::new(table, "dbid classid objid objsubid refclassid refobjid deptype");
@@ -191,6 +192,12 @@ pub(super) fn pg_shdepend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             let own = default_list(schema, key);
             push(here, own, key.0, "o");
             list.0.iter().filter(|grant| grant.to != key.0).for_each(|grant| push(here, own, grant.to, "a"));
+        }
+    }
+    // Since PostgreSQL 16 a membership depends on its grantor.
+    if ctx.scope.session.postgres_version().is_18() {
+        for (id, grant) in super::roles::memberships(ctx) {
+            push(0, (MEMBERSHIP, id, 0), grant.membership.by, "a");
         }
     }
     rows.finish()

@@ -117,17 +117,25 @@ pub(super) fn pg_group(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     rows.finish()
 }
 
-pub(super) fn pg_auth_members(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let mut rows = Maker::new(table, "oid roleid member grantor admin_option inherit_option set_option");
+/// The memberships as the session's version has them, each with its oid.
+pub(super) fn memberships(ctx: Context<'_>) -> Vec<(u32, RoleGrant)> {
     let roles = ctx.scope.snapshot.roles();
     let granted: BTreeSet<RoleId> = roles.iter().flat_map(|role| &role.memberships).map(|m| m.of).collect();
     let is_18 = ctx.scope.session.postgres_version().is_18();
     let of = |role: RoleId| if is_18 { roles.grants_of(role).0 } else { roles.stored_grants_of(role).0 };
     let mut all: Vec<RoleGrant> = granted.into_iter().flat_map(of).collect();
     all.sort_by_key(|grant| grant.to);
-    for RoleGrant { to, membership: m } in all {
-        let parts = [m.of, to, m.by].map(|role| role.0.to_be_bytes());
-        let id = derived_oid("membership", &parts.each_ref().map(|part| &part[..]));
+    let numbered = |grant: RoleGrant| {
+        let parts = [grant.membership.of, grant.to, grant.membership.by].map(|role| role.0.to_be_bytes());
+        (derived_oid("membership", &parts.each_ref().map(|part| &part[..])), grant)
+    };
+    all.into_iter().map(numbered).collect()
+}
+
+pub(super) fn pg_auth_members(ctx: Context<'_>, table: &VirtualTable) -> Rows {
+    let mut rows = Maker::new(table, "oid roleid member grantor admin_option inherit_option set_option");
+    let roles = ctx.scope.snapshot.roles();
+    for (id, RoleGrant { to, membership: m }) in memberships(ctx) {
         let inherits = roles.get(to).is_some_and(|member| m.is_inherited_by(member.attributes));
         rows.push([
             oid(id),

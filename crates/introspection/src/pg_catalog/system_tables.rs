@@ -47,6 +47,7 @@ pub(crate) fn access_list(ctx: Context<'_>, table: &VirtualTable) -> AccessList 
     let reader = match table.readers {
         Readers::All => Some(RoleId::PUBLIC),
         Readers::Monitors => Some(ctx.scope.snapshot.roles().id_of("pg_monitor")),
+        Readers::Statistics => Some(ctx.scope.snapshot.roles().id_of("pg_read_all_stats")),
         Readers::Superusers => None,
     };
     let grant =

@@ -55,15 +55,18 @@ impl Binder<'_> {
                 }
             }
             Command::Rebuild { what, .. } => self.rebuild(what)?,
-            Command::Lock { tables, exclusive, nowait, enough } => {
+            Command::Lock { tables, exclusive, nowait, enough, inherited } => {
+                // Since PostgreSQL 16 a privilege that allows a mode also allows the weaker ones.
+                let enough = if self.postgres_version().is_18() { enough.and(*inherited) } else { *enough };
+                let enough = enough.and(meridian_catalog::Privileges::MAINTAIN);
                 let mut all = Vec::new();
                 for name in tables {
-                    if let Some(tables) = self.tables_to_lock(name, *enough)? {
+                    if let Some(tables) = self.tables_to_lock(name, enough)? {
                         all.extend(tables);
                         continue;
                     }
                     let table = self.command_table(name)?;
-                    self.may_lock(&table, *enough)?;
+                    self.may_lock(&table, enough)?;
                     all.push(table.clone());
                     if !self.is_only(name.position) {
                         all.extend(self.ctx.snapshot.descendants(table.id).into_iter().cloned());

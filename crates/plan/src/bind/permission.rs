@@ -190,13 +190,6 @@ impl Binder<'_> {
     /// Refuses LOCK TABLE unless the role has one of the privileges that are `enough`.
     pub(super) fn may_lock(&self, table: &TableRef, enough: Privileges) -> Result<()> {
         let may = self.resolver.authority().may(self.ctx.snapshot, table.id.into(), Part::Whole);
-        let mut enough = enough.and(Privileges::MAINTAIN);
-        // Since PostgreSQL 16 a privilege that allows a mode also allows the weaker ones.
-        if self.postgres_version().is_18() && enough.has(Privileges::SELECT) {
-            enough = meridian_catalog::Securable::Table
-                .all()
-                .without(Privileges::REFERENCES.and(Privileges::TRIGGER));
-        }
         if may.common(enough).is_empty() { Err(permission_denied("table", &table.name)) } else { Ok(()) }
     }
 

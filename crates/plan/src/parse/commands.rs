@@ -31,8 +31,8 @@ pub(crate) enum Command {
     Maintenance { command: &'static str, analyze: bool, tables: Vec<MaintainedTable> },
     /// `REINDEX`, `CLUSTER`; `alone`: not in a transaction block.
     Rebuild { what: Rebuilt, alone: bool },
-    /// `LOCK TABLE`
-    Lock { tables: Vec<TableName>, exclusive: bool, nowait: bool, enough: Privileges },
+    /// `LOCK TABLE`; each privilege of `enough` allows the mode, and each of `inherited` allows a stronger one.
+    Lock { tables: Vec<TableName>, exclusive: bool, nowait: bool, enough: Privileges, inherited: Privileges },
     /// `ATTACH PARTITION`, `DETACH PARTITION`
     Partition { table: TableName, if_exists: bool, action: Box<PartitionAction> },
     /// `ALTER INDEX ... ATTACH PARTITION`

@@ -20,6 +20,7 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
     }
     let mut exclusive = true;
     let mut enough = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
+    let mut inherited = Privileges::NONE;
     if c.word("IN") {
         let shared = [
             &["ACCESS", "SHARE"][..],
@@ -32,7 +33,10 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
         if let Some(words) = shared.iter().find(|w| c.words(w)) {
             exclusive = words.len() == 3;
             match words {
-                ["ACCESS", "SHARE"] => enough = Privileges::SELECT,
+                ["ACCESS", "SHARE"] => {
+                    (enough, inherited) = (Privileges::SELECT, enough.and(Privileges::INSERT))
+                }
+                ["ROW", "SHARE"] => inherited = Privileges::INSERT,
                 ["ROW", "EXCLUSIVE"] => enough = enough.and(Privileges::INSERT),
                 _ => {}
             }
@@ -43,5 +47,5 @@ pub(super) fn lock(c: &mut Cursor<'_>) -> Result<Command> {
     }
     let nowait = c.word("NOWAIT");
     c.expect_end()?;
-    Ok(Command::Lock { tables, exclusive, nowait, enough })
+    Ok(Command::Lock { tables, exclusive, nowait, enough, inherited })
 }

@@ -1,10 +1,28 @@
 //! The rows of `pg_settings`.
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
 use meridian_datum::{ArrayValue, DataType, Datum, PostgresVersion};
 
 use super::table::{self, Access, Setting};
 use super::value::{Kind, LONGEST_DELAY, Unit, parse_int, parse_real, print_real};
 use super::{Settings, version_in};
+
+/// The category of one of PostgreSQL's settings.
+fn category(name: &str) -> Option<&'static str> {
+    static BY_NAME: LazyLock<BTreeMap<&'static str, &'static str>> = LazyLock::new(|| {
+        let (mut all, mut category) = (BTreeMap::new(), "");
+        for line in include_str!("categories.txt").lines() {
+            match line.strip_prefix("  ") {
+                Some(names) => all.extend(names.split(' ').map(|name| (name, category))),
+                None => category = line,
+            }
+        }
+        all
+    });
+    BY_NAME.get(name).copied()
+}
 
 impl Setting {
     fn unit(&self) -> Unit {
@@ -25,7 +43,7 @@ impl Setting {
     }
 
     /// The columns that do not depend on the session.
-    fn definition(&self) -> Vec<(&'static str, Datum)> {
+    fn definition(&self, version: PostgresVersion) -> Vec<(&'static str, Datum)> {
         let (ty, bounds) = match self.kind {
             Kind::Bool => ("bool", None),
             Kind::Int { min, max, .. } => ("integer", Some([min, max].map(|n| n.to_string()))),
@@ -48,7 +66,7 @@ impl Setting {
         };
         let texts = [
             ("name", self.name),
-            ("category", "Meridian"),
+            ("category", category(self.name).filter(|_| version.is_18()).unwrap_or("Meridian")),
             ("short_desc", description),
             ("context", context),
             ("vartype", ty),
@@ -97,7 +115,7 @@ impl Settings {
                 None => "default",
             };
             let value = mode.as_deref().or(self.lookup(setting.name).map(|value| &**value));
-            let mut row = setting.definition();
+            let mut row = setting.definition(version_in(&self.defaults));
             row.extend([
                 ("setting", setting.listed(value.unwrap_or(setting.default))),
                 ("reset_val", setting.listed(at_login.map_or(setting.default, |value| &**value))),

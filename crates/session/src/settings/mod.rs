@@ -311,6 +311,7 @@ impl Settings {
     /// `SET [LOCAL] name = value`; `None` is `TO DEFAULT`, which is RESET. A name that comes from a client passes
     /// [`Setter::check`] first.
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), SqlError> {
+        self.check_reset(name, value)?;
         let (key, normal) = match self.find(name) {
             Some(s) if !s.can_be_set() => return Err(refuse(s)),
             Some(s) => {
@@ -327,6 +328,12 @@ impl Settings {
                     Arc::make_mut(&mut self.defaults).insert(key.clone(), "".into());
                 }
                 (key, value.map(str::to_owned))
+            }
+            None if name.contains('.') => {
+                let message = format!("invalid configuration parameter name \"{name}\"");
+                return Err(SqlError::new(SqlState::INVALID_NAME, message).with_detail(
+                    "A custom name consists of two or more simple identifiers with dots between them.",
+                ));
             }
             None => return Err(unknown(name)),
         };

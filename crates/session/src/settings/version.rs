@@ -1,6 +1,6 @@
 //! The setting `postgres_version`, which is fixed at login and decides which other settings exist.
 
-use meridian_datum::{PostgresVersion, SqlError};
+use meridian_datum::{PostgresVersion, SqlError, SqlState};
 
 use super::table::{self, POSTGRES_VERSION};
 use super::{Layer, Settings};
@@ -32,6 +32,17 @@ pub(crate) fn check_version_is_open(version: PostgresVersion, is_open: bool) -> 
 }
 
 impl Settings {
+    /// Refuses to set a mode of the transaction back to its default, as PostgreSQL does since 16.
+    pub(crate) fn check_reset(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
+        const MODES: [&str; 3] = ["transaction_isolation", "transaction_read_only", "transaction_deferrable"];
+        let is_mode = || MODES.iter().any(|mode| mode.eq_ignore_ascii_case(name));
+        if value.is_none() && is_mode() && version_in(&self.defaults).is_18() {
+            let message = format!("parameter \"{name}\" cannot be reset");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(())
+    }
+
     /// Checks a value that a database or a role is to store. Their sessions may have either version.
     pub(crate) fn check_stored(&self, name: &str, value: &str, is_open: bool) -> Result<(), SqlError> {
         check_version_is_open(version_given(name, value).unwrap_or_default(), is_open)?;
