@@ -21,9 +21,9 @@ mod pg_catalog;
 mod test_session;
 
 pub use built_in::{
-    OperatorFunction, built_in_routines, callable, fixed_type, has_definition, is_defined_set,
-    is_defined_with, listed_type_named, named_parameters, operator_functions, refuse_absent_function,
-    refuse_absent_type,
+    OperatorFunction, built_in_routines, callable, fixed_type, has_definition, is_built_in_object,
+    is_defined_set, is_defined_with, listed_type_named, named_parameters, operator_functions,
+    refuse_absent_function, refuse_absent_type,
 };
 pub use dumps::{check_dump_of_catalog, check_dump_of_subscriptions, check_dump_of_tables};
 pub use functions::{

@@ -6,6 +6,7 @@
 mod definitions;
 pub(crate) mod listing;
 pub(crate) mod operators;
+mod others;
 pub(crate) mod procs;
 pub(crate) mod types;
 
@@ -13,6 +14,7 @@ pub use definitions::{
     built_in_routines, has_definition, is_defined_set, is_defined_with, refuse_absent_function,
 };
 pub use operators::{OperatorFunction, operator_functions};
+pub use others::is_built_in_object;
 pub use procs::{callable, named_parameters};
 pub(crate) use types::listed_row_type;
 pub use types::{fixed_type, listed_type_named, refuse_absent_type};

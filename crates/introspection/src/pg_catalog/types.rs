@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use meridian_catalog::extensions::types_of;
+use meridian_catalog::objects::derived_oid;
 use meridian_catalog::{AccessMethod, Extension, VirtualTable};
 use meridian_datum::inverted::Class;
 use meridian_datum::plain::near::NearClass;
@@ -12,6 +13,17 @@ use super::maker::{Maker, flag, int, oid, text};
 use super::{PG_CATALOG, ROOT_OID, Rows};
 use crate::built_in::listing::{CLASSES, Line, TYPES};
 use crate::functions::UTF8;
+
+/// The types of extensions that have an order, each with its class of btree.
+pub(crate) const OF_EXTENSIONS: &[(&str, &str)] = &[
+    ("citext", "citext_ops"),
+    ("hstore", "btree_hstore_ops"),
+    ("ltree", "ltree_ops"),
+    ("vector", "vector_ops"),
+    ("halfvec", "halfvec_ops"),
+    ("sparsevec", "sparsevec_ops"),
+    ("cube", "cube_ops"),
+];
 
 struct OpclassRow {
     oid: u32,
@@ -79,6 +91,11 @@ pub(crate) fn opclass_of(method: AccessMethod, ty: &DataType) -> u32 {
     if let Some(class) = method.inverted().and_then(|method| Class::default_of(method, ty)) {
         return class.oid;
     }
+    if let Some((_, name)) =
+        OF_EXTENSIONS.iter().find(|(own, _)| ty.extension().is_some() && *own == ty.pg_name())
+    {
+        return derived_class(name);
+    }
     const ANY_ARRAY: u32 = 2277;
     const ANY_ENUM: u32 = 3500;
     const TEXT: u32 = 25;
@@ -103,6 +120,11 @@ pub(crate) fn opclass_of(method: AccessMethod, ty: &DataType) -> u32 {
         .chain(classes_of(AccessMethod::Btree))
         .find(|r| r.is_default && r.ty == wanted)
         .map_or(0, |r| r.oid)
+}
+
+/// The oid of an extension's class of btree, and of its family.
+fn derived_class(name: &str) -> u32 {
+    derived_oid("operator class", &[name.as_bytes()])
 }
 
 /// The type that the tokens of a column's values are listed with.
@@ -136,17 +158,7 @@ pub fn operator_class(method: AccessMethod, name: &str, ty: &DataType) -> Result
         let row = brin_classes(ty).find(|r| r.name == name).ok_or_else(|| not_accepted(name, ty))?;
         return Ok((!row.is_default).then_some(row.oid));
     }
-    // The usual ones of types of extensions.
-    let usual = [
-        ("citext", "citext_ops"),
-        ("hstore", "btree_hstore_ops"),
-        ("ltree", "ltree_ops"),
-        ("vector", "vector_ops"),
-        ("halfvec", "halfvec_ops"),
-        ("sparsevec", "sparsevec_ops"),
-        ("cube", "cube_ops"),
-    ];
-    if usual.contains(&(ty.base().info().name, name)) {
+    if OF_EXTENSIONS.contains(&(ty.base().info().name, name)) {
         return Ok(None);
     }
     let Some(row) = classes_of(AccessMethod::Btree).find(|r| r.name == name) else {
@@ -225,16 +237,59 @@ pub(super) fn of_extension(table: &VirtualTable, extension: &'static Extension, 
     rows.finish()
 }
 
+/// An operator class that comes with an extension.
+struct ExtensionClass {
+    oid: u32,
+    name: &'static str,
+    method: AccessMethod,
+    family: (u32, &'static str),
+    input: u32,
+    is_default: bool,
+    key: u32,
+}
+
+/// The classes of the extensions that the session's database has.
+fn extensions_classes(ctx: super::Context<'_>) -> Vec<ExtensionClass> {
+    let mut all = Vec::new();
+    for (extension, ..) in super::databases::extensions(ctx) {
+        for class in Class::all().filter(|class| class.extension() == Some(extension.object)) {
+            let &Class { oid, name, family, input, is_default, key, .. } = class;
+            all.push(ExtensionClass { oid, name, method: method_of(class), family, input, is_default, key });
+        }
+        for ty in types_of(extension) {
+            let class = |oid: u32, name: &'static str, method: AccessMethod| ExtensionClass {
+                oid,
+                name,
+                method,
+                family: (oid, name),
+                input: ty.oid(),
+                is_default: method == AccessMethod::Btree,
+                key: 0,
+            };
+            let ordered = OF_EXTENSIONS.iter().filter(|(own, _)| *own == ty.info().name);
+            all.extend(ordered.map(|&(_, name)| class(derived_class(name), name, AccessMethod::Btree)));
+            let near = NearClass::ALL.into_iter().filter(|near| near.takes(ty));
+            all.extend(near.map(|near| class(near.oid, near.name, AccessMethod::Hnsw)));
+        }
+    }
+    all
+}
+
+fn method_of(class: &Class) -> AccessMethod {
+    let mut methods = AccessMethod::ALL.into_iter().chain([AccessMethod::Bloom]);
+    methods.find(|method| method.inverted() == Some(class.method)).expect("every class belongs to a method")
+}
+
+/// The classes of extensions are listed in `pg_catalog`, which keeps them out of dumps.
 pub(super) fn pg_opclass(ctx: super::Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(
         table,
         "oid opcmethod opcname opcnamespace opcowner opcfamily opcintype opcdefault opckeytype",
     );
-    // The types of extensions are listed in `pg_catalog` too, which keeps them out of dumps.
     for class in extensions_classes(ctx) {
         rows.push([
             oid(class.oid),
-            oid(method_of(class)),
+            oid(class.method.oid()),
             text(class.name),
             oid(PG_CATALOG),
             oid(ROOT_OID),
@@ -247,30 +302,16 @@ pub(super) fn pg_opclass(ctx: super::Context<'_>, table: &VirtualTable) -> Rows 
     [super::listed::rows(ctx, table), rows.finish()].concat()
 }
 
-fn method_of(class: &Class) -> u32 {
-    let method = AccessMethod::ALL
-        .into_iter()
-        .chain([AccessMethod::Bloom])
-        .find(|method| method.inverted() == Some(class.method));
-    method.expect("every class belongs to a method").oid()
-}
-
 pub(super) fn pg_opfamily(ctx: super::Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "oid opfmethod opfname opfnamespace opfowner");
     let mut families: Vec<_> =
-        extensions_classes(ctx).map(|class| (class.family, method_of(class))).collect();
+        extensions_classes(ctx).iter().map(|class| (class.family, class.method.oid())).collect();
     families.sort_unstable();
     families.dedup();
     for ((id, name), method) in families {
         rows.push([oid(id), oid(method), text(name), oid(PG_CATALOG), oid(ROOT_OID)]);
     }
     [super::listed::rows(ctx, table), rows.finish()].concat()
-}
-
-/// The classes of the extensions that the session's database has.
-fn extensions_classes(ctx: super::Context<'_>) -> impl Iterator<Item = &'static Class> {
-    let is_made = move |number: u32| super::databases::extensions(ctx).any(|(e, ..)| e.object == number);
-    Class::all().filter(move |class| class.extension().is_some_and(is_made))
 }
 
 /// The encoding of every database.

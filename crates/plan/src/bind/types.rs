@@ -409,6 +409,13 @@ impl Resolver<'_> {
         let builtin = parts.len() == 1 || parts[0] == "pg_catalog";
         let quoted = name.0.last().and_then(|p| p.as_ident()).is_some_and(|i| i.quote_style.is_some());
         let missing = || {
+            if let [schema, _] = parts.as_slice()
+                && schema != "pg_temp"
+                && !self.ctx.snapshot.has_schema(self.ctx.database, schema)
+            {
+                let message = format!("schema \"{schema}\" does not exist");
+                return SqlError::new(SqlState::INVALID_SCHEMA_NAME, message).at(super::position_of(name));
+            }
             let message = format!("type \"{}\" does not exist", parts.join("."));
             let absent = meridian_introspection::refuse_absent_type(last).err().filter(|_| builtin);
             absent

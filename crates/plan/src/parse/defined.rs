@@ -79,6 +79,7 @@ pub(crate) enum DefinedSyntax {
         what: Subject,
         schema: String,
     },
+    DropAbsent(super::absent::DropAbsent),
     /// `DROP` of all but aggregates
     Drop {
         what: Vec<Subject>,

@@ -10,6 +10,7 @@
 //! sqlparser lacks parts of PostgreSQL's syntax. [`dialect`] adds them where sqlparser has a hook, and [`rewrite`]
 //! changes the tokens where it has none.
 
+mod absent;
 mod as_execute;
 mod as_of;
 mod at_local;
@@ -77,6 +78,7 @@ use sqlparser::ast::Statement;
 use sqlparser::parser::{Parser, ParserOptions};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+pub(crate) use absent::DropAbsent;
 pub(crate) use available::{AvailableSyntax, RuleSyntax};
 pub(crate) use commands::{AlterSyntax, Command, MaintainedTable, TableName};
 pub(crate) use copy::{CopySource, CopySyntax};

@@ -12,23 +12,23 @@ use super::cursor::Cursor;
 
 /// Kinds of objects, each with the verbs of the statements that are refused.
 const MISSING: &[(&str, &[&str])] = &[
-    ("ACCESS METHOD", &["CREATE", "DROP"]),
-    ("CONVERSION", &["CREATE", "ALTER", "DROP"]),
+    ("ACCESS METHOD", &["CREATE"]),
+    ("CONVERSION", &["CREATE", "ALTER"]),
     ("DATABASE", &["ALTER"]),
     ("DOMAIN", &["ALTER"]),
-    ("FOREIGN DATA WRAPPER", &["CREATE", "ALTER", "DROP"]),
-    ("FOREIGN TABLE", &["CREATE", "ALTER", "DROP"]),
-    ("LANGUAGE", &["CREATE", "ALTER", "DROP"]),
-    ("OPERATOR CLASS", &["CREATE", "ALTER", "DROP"]),
-    ("OPERATOR FAMILY", &["CREATE", "ALTER", "DROP"]),
-    ("RULE", &["CREATE", "ALTER", "DROP"]),
-    ("SERVER", &["CREATE", "ALTER", "DROP"]),
+    ("FOREIGN DATA WRAPPER", &["CREATE", "ALTER"]),
+    ("FOREIGN TABLE", &["CREATE", "ALTER"]),
+    ("LANGUAGE", &["CREATE", "ALTER"]),
+    ("OPERATOR CLASS", &["CREATE", "ALTER"]),
+    ("OPERATOR FAMILY", &["CREATE", "ALTER"]),
+    ("RULE", &["CREATE", "ALTER"]),
+    ("SERVER", &["CREATE", "ALTER"]),
     ("SYSTEM", &["ALTER"]),
-    ("TABLESPACE", &["CREATE", "ALTER", "DROP"]),
-    ("TEXT SEARCH", &["CREATE", "ALTER", "DROP"]),
-    ("TRANSFORM", &["CREATE", "DROP"]),
+    ("TABLESPACE", &["CREATE", "ALTER"]),
+    ("TEXT SEARCH", &["CREATE", "ALTER"]),
+    ("TRANSFORM", &["CREATE"]),
     ("TYPE", &["CREATE", "ALTER"]),
-    ("USER MAPPING", &["CREATE", "ALTER", "DROP"]),
+    ("USER MAPPING", &["CREATE", "ALTER"]),
 ];
 
 /// Reads a CREATE, ALTER or DROP that is not table DDL, after its verb.
@@ -49,6 +49,11 @@ pub(super) fn read(verb: &'static str, c: &mut Cursor<'_>) -> Result<Option<Comm
         return Ok(Some(command));
     }
     if let Some(command) = super::routines::read(verb, c)? {
+        return Ok(Some(command));
+    }
+    if verb == "DROP"
+        && let Some(command) = super::absent::read(c)?
+    {
         return Ok(Some(command));
     }
     if c.phrase("EVENT TRIGGER") {

@@ -54,6 +54,7 @@ impl DdlBinder<'_> {
                 object.head_mut().schema = self.place_of(&[schema.clone(), String::new()])?.0;
                 (Ddl::ReplaceObject(object), alter_tag(what))
             }
+            DefinedSyntax::DropAbsent(s) => (self.drop_absent(s)?, s.tag),
             DefinedSyntax::Drop { what, if_exists, cascade } => {
                 let tag = match what[0].kind {
                     "CAST" => "DROP CAST",

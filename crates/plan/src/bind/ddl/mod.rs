@@ -9,6 +9,7 @@
 //! | [`drop`], [`users`] | find dependent objects, for RESTRICT and CASCADE |
 //! | [`subject`], [`comment`], [`owner`], [`grant`] | COMMENT ON, OWNER TO, GRANT and REVOKE |
 
+mod absent;
 mod access_method;
 mod aggregate;
 mod alter;
