@@ -34,7 +34,7 @@ impl Euc {
     fn character(&self, bytes: &[u8]) -> Option<char> {
         let table = match (self.is_japanese, bytes) {
             // The rows behind JIS X 0208 are the users' own. The library has Windows' characters there.
-            (true, [0xf5.., _]) => return None,
+            (true, [0xf5..=0xff, _]) => return None,
             (true, _) => encoding_rs::EUC_JP,
             // KS X 1001 added this sign in 2002.
             (false, [0xa2, 0xe8]) => return Some('\u{327e}'),
