@@ -17,7 +17,7 @@ from client import Session  # noqa: E402
 
 FOLDER = ROOT / "crates/introspection/src/built_in"
 NULL = "\\N"
-# `initdb` assigns the oids from here on, so they differ between releases. Those of 15 are kept, since indexes store some.
+# `initdb` assigns the oids from here on, so they differ between releases. Those of 15 are kept: indexes store some.
 FIRST_ASSIGNED = 10_000
 # What only 18 has is numbered from here.
 FIRST_OF_18 = 11_500
@@ -97,7 +97,8 @@ def write(catalog: str, old: list[Row], new: list[Row]) -> None:
     defaults = []
     for at, name in enumerate(names):
         counts = Counter(line[1][at] for line in lines)
-        defaults.append("@proname" if name == "prosrc" else "" if "" in counts or at == 0 else counts.most_common(1)[0][0])
+        commonest = "" if "" in counts or at == 0 else counts.most_common(1)[0][0]
+        defaults.append("@proname" if name == "prosrc" else commonest)
     text = ["# Written by sql-tests/census/generate.py.", "\t".join(map("=".join, zip(names, defaults, strict=True)))]
     for version, row in lines:
         usual = [row[names.index(default[1:])] if default == "@proname" else default for default in defaults]
@@ -143,7 +144,8 @@ def write_system_tables(of_15: Session, of_18: Session) -> None:
     (ROOT / "crates/catalog/src/virtual_table/row_types.txt").write_text("\n".join(lines) + "\n")
     columns = {name: name for name in ("atttypid", "relname", "attname")}
     source = f"""pg_attribute JOIN pg_class c ON c.oid = attrelid JOIN pg_type t ON t.oid = atttypid
-        WHERE c.oid < 16384 AND relkind IN ('r', 'v') AND attnum > 0 AND (typtype = 'd' OR typname IN ({OTHER_VALUES}))"""
+        WHERE c.oid < 16384 AND relkind IN ('r', 'v') AND attnum > 0
+        AND (typtype = 'd' OR typname IN ({OTHER_VALUES}))"""
     rows = {(row["relname"], row["attname"]): row for s in (of_18, of_15) for row in select(s, columns, source)}
     write("pg_attribute", list(rows.values()), list(rows.values()))
 

@@ -218,7 +218,9 @@ KINDS = [
         columns("vartype unit context"),
         lambda row: f'SHOW "{row["name"]}"',
     ),
-    part("aggregate", "pg_aggregate", "aggfnoid::regprocedure", "aggkind aggsortop aggtranstype agginitval", "aggtransfn"),
+    part(
+        "aggregate", "pg_aggregate", "aggfnoid::regprocedure", "aggkind aggsortop aggtranstype agginitval", "aggtransfn"
+    ),
     part("method", "pg_am", "amname", "oid amtype", "amhandler"),
     part("family", "pg_opfamily", "opfmethod || ' ' || opfname", "oid"),
     part("class", "pg_opclass", "opcmethod || ' ' || opcname", "opcfamily opcintype opcdefault opckeytype"),

@@ -66,7 +66,8 @@ class Classes:
         return False
 
     def unused(self) -> list[str]:
-        return [f"{kind} {p}" for kind, patterns in self.patterns.items() for p in patterns if (kind, p) not in self.used]
+        listed = [(kind, pattern) for kind, patterns in self.patterns.items() for pattern in patterns]
+        return [f"{kind} {pattern}" for kind, pattern in listed if (kind, pattern) not in self.used]
 
 
 def listed(session: Session, kind: Kind) -> dict[str, Row]:

@@ -143,11 +143,6 @@ impl Class {
         LATER.iter().any(|class| class.oid == self.oid)
     }
 
-    /// Those that every database has, whatever extensions were made.
-    pub fn built_in() -> impl Iterator<Item = &'static Class> {
-        Class::all().filter(|class| class.extension().is_none())
-    }
-
     /// The number of the extension that it comes with.
     pub fn extension(&self) -> Option<u32> {
         extension_with(self.oid)

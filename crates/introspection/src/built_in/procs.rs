@@ -249,7 +249,7 @@ fn scalar(def: &'static FunctionDef) -> Proc {
 }
 
 /// The names and defaults of the parameters that callers give.
-pub type NamedParameters = Vec<(&'static str, Option<&'static str>)>;
+type NamedParameters = Vec<(&'static str, Option<&'static str>)>;
 
 /// Each of PostgreSQL's functions, in either version, whose arguments can be given by name.
 pub fn named_parameters() -> impl Iterator<Item = (&'static str, NamedParameters)> {
