@@ -116,6 +116,9 @@ pub fn describe_extension(id: ObjectId) -> Option<String> {
     if let Some(extension) = EXTENSIONS.iter().find(|e| e.object == id.0) {
         return Some(format!("extension {}", extension.name));
     }
+    if let Some(name) = crate::trigger_function_name(id) {
+        return Some(format!("function {name}()"));
+    }
     let ty = DataType::from_oid(id.0, -1).filter(|ty| ty.extension().is_some())?;
     Some(format!("type {ty}"))
 }
@@ -152,6 +155,11 @@ impl Extension {
     /// The extension that must be made before it.
     pub fn requires(&self) -> Option<&'static str> {
         (self.name == "earthdistance").then_some("cube")
+    }
+
+    /// Its built-in function for triggers.
+    pub fn trigger_function(&self) -> Option<ObjectId> {
+        crate::trigger_function_named(if self.name == "lo" { "lo_manage" } else { self.name })
     }
 
     /// `true` if the extension has a function of this name in PostgreSQL, whether or not it can be called here.

@@ -180,6 +180,7 @@ impl DdlBinder<'_> {
                 self.may_change_cron(&name)?;
                 let extension = EXTENSIONS.iter().find(|e| e.name == name);
                 gone.extend(extension.map(|e| ObjectId(e.object)));
+                gone.extend(extension.and_then(Extension::trigger_function));
                 continue;
             }
             let message = format!("extension \"{name}\" does not exist");
