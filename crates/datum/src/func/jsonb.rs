@@ -304,27 +304,40 @@ impl Reached {
     }
 }
 
-/// The items of a path. The arguments are the document, the path, variables, and whether to be silent.
-pub(super) fn path_items(session: Option<&EvalContext>, a: &[Datum]) -> Result<Vec<Doc>> {
-    reached(session, a)?.or_stop(flag(a, 3, false))
+/// The kind of function that runs a path.
+#[derive(Clone, Copy)]
+pub(super) enum Caller<'a> {
+    /// It is immutable, so it may not use the session's time zone.
+    Plain(&'a EvalContext),
+    /// Its name ends with `_tz`.
+    Zoned(&'a EvalContext),
 }
 
-fn reached(session: Option<&EvalContext>, a: &[Datum]) -> Result<Reached> {
+/// The items of a path. The arguments are the document, the path, variables, and whether to be silent.
+pub(super) fn path_items(caller: Caller<'_>, a: &[Datum]) -> Result<Vec<Doc>> {
+    reached(caller, a)?.or_stop(flag(a, 3, false))
+}
+
+fn reached(caller: Caller<'_>, a: &[Datum]) -> Result<Reached> {
     let Datum::Jsonb(document) = &a[0] else { panic!("a jsonb was expected") };
     let path = Path::cached(a[1].as_str().unwrap_or_default())?;
     let variables = a.get(2).map(|v| match v {
         Datum::Jsonb(v) => v,
         other => panic!("a jsonb was expected, found {other:?}"),
     });
-    let run = Run::new(&path, document, variables)?.in_session(session);
+    let (session, version) = match caller {
+        Caller::Plain(ctx) => (None, ctx.postgres_version()),
+        Caller::Zoned(ctx) => (Some(ctx), ctx.postgres_version()),
+    };
+    let run = Run::new(&path, document, variables)?.in_session(session).in_version(version);
     match run.items() {
         (_, Err(e)) if !is_about_document(&e) => Err(e),
         (items, ended) => Ok(Reached { items, stop: ended.err(), is_lax: run.is_lax() }),
     }
 }
 
-fn path_exists(session: Option<&EvalContext>, a: &[Datum], is_silent: bool) -> Result<Datum> {
-    let Reached { items, stop, is_lax } = reached(session, a)?;
+fn path_exists(caller: Caller<'_>, a: &[Datum], is_silent: bool) -> Result<Datum> {
+    let Reached { items, stop, is_lax } = reached(caller, a)?;
     match stop {
         Some(_) if is_lax && !items.is_empty() => Ok(Datum::Bool(true)),
         Some(_) if is_silent || flag(a, 3, false) => Ok(Datum::Null),
@@ -333,9 +346,9 @@ fn path_exists(session: Option<&EvalContext>, a: &[Datum], is_silent: bool) -> R
     }
 }
 
-fn path_match(session: Option<&EvalContext>, a: &[Datum], is_silent: bool) -> Result<Datum> {
+fn path_match(caller: Caller<'_>, a: &[Datum], is_silent: bool) -> Result<Datum> {
     let is_silent = is_silent || flag(a, 3, false);
-    let items = reached(session, a)?.or_stop(is_silent)?;
+    let items = reached(caller, a)?.or_stop(is_silent)?;
     if let [only] = items.as_slice() {
         match only.root().kind() {
             Kind::Bool(v) => return Ok(Datum::Bool(v)),
@@ -349,13 +362,13 @@ fn path_match(session: Option<&EvalContext>, a: &[Datum], is_silent: bool) -> Re
     Err(SqlError::new(SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected"))
 }
 
-fn path_array(session: Option<&EvalContext>, a: &[Datum]) -> Result<Datum> {
-    let items = path_items(session, a)?;
+fn path_array(caller: Caller<'_>, a: &[Datum]) -> Result<Datum> {
+    let items = path_items(caller, a)?;
     finished(Value::Array(items.iter().map(|item| Value::Node(item.root())).collect()))
 }
 
-fn path_first(session: Option<&EvalContext>, a: &[Datum]) -> Result<Datum> {
-    let first = path_items(session, a)?.into_iter().next();
+fn path_first(caller: Caller<'_>, a: &[Datum]) -> Result<Datum> {
+    let first = path_items(caller, a)?.into_iter().next();
     Ok(first.map_or(Datum::Null, Datum::Jsonb))
 }
 
@@ -387,8 +400,8 @@ pub(super) const OPERATORS: &[FunctionDef] = &[
     def("-", &[Jsonb, Int4], Jsonb, |_, a| without_element(node(&a[0]), a[1].as_int().unwrap_or_default())),
     def("-", &[Jsonb, TextArray], Jsonb, |_, a| without(node(&a[0]), &texts(&a[1]).collect::<Vec<_>>())),
     def("#-", &[Jsonb, TextArray], Jsonb, |_, a| change(a, Change::Delete)),
-    def("@?", &[Jsonb, JsonPath], Bool, |_, a| path_exists(None, a, true)),
-    def("@@", &[Jsonb, JsonPath], Bool, |_, a| path_match(None, a, true)),
+    def("@?", &[Jsonb, JsonPath], Bool, |ctx, a| path_exists(Caller::Plain(ctx), a, true)),
+    def("@@", &[Jsonb, JsonPath], Bool, |ctx, a| path_match(Caller::Plain(ctx), a, true)),
 ];
 
 const TARGET: &[crate::func::registry::Ty] = &[Jsonb, JsonPath];
@@ -399,12 +412,12 @@ macro_rules! path_functions {
     ($($name:literal $zoned:literal $result:ident $eval:ident $($silent:literal)?;)+) => {
         /// Functions that run a path. Those that end with `_tz` may use the session's time zone.
         pub(super) const PATH_FUNCTIONS: &[FunctionDef] = &[$(
-            def($name, TARGET, $result, |_, a| $eval(None, a $(, $silent)?)),
-            def($name, WITH_VARIABLES, $result, |_, a| $eval(None, a $(, $silent)?)),
-            def($name, SILENT, $result, |_, a| $eval(None, a $(, $silent)?)),
-            def($zoned, TARGET, $result, |ctx, a| $eval(Some(ctx), a $(, $silent)?)).stable(),
-            def($zoned, WITH_VARIABLES, $result, |ctx, a| $eval(Some(ctx), a $(, $silent)?)).stable(),
-            def($zoned, SILENT, $result, |ctx, a| $eval(Some(ctx), a $(, $silent)?)).stable(),
+            def($name, TARGET, $result, |ctx, a| $eval(Caller::Plain(ctx), a $(, $silent)?)),
+            def($name, WITH_VARIABLES, $result, |ctx, a| $eval(Caller::Plain(ctx), a $(, $silent)?)),
+            def($name, SILENT, $result, |ctx, a| $eval(Caller::Plain(ctx), a $(, $silent)?)),
+            def($zoned, TARGET, $result, |ctx, a| $eval(Caller::Zoned(ctx), a $(, $silent)?)).stable(),
+            def($zoned, WITH_VARIABLES, $result, |ctx, a| $eval(Caller::Zoned(ctx), a $(, $silent)?)).stable(),
+            def($zoned, SILENT, $result, |ctx, a| $eval(Caller::Zoned(ctx), a $(, $silent)?)).stable(),
         )+];
     };
 }

@@ -5,7 +5,7 @@ use crate::context::EvalContext;
 use crate::datum::Datum;
 use crate::error::{Result, SqlError};
 use crate::func::json_access::Document;
-use crate::func::jsonb::path_items;
+use crate::func::jsonb::{Caller, path_items};
 use crate::func::regexp::regexp_matches;
 use crate::func::registry::Ty;
 use crate::jsonb::parse::Written;
@@ -112,8 +112,8 @@ fn keys<'a, D: Document<'a>>(name: &str, a: &'a [Datum]) -> Result<SetRows> {
     }
 }
 
-fn path_query(session: Option<&EvalContext>, a: &[Datum]) -> Result<SetRows> {
-    let items = path_items(session, a)?;
+fn path_query(caller: Caller<'_>, a: &[Datum]) -> Result<SetRows> {
+    let items = path_items(caller, a)?;
     Ok(items.into_iter().map(|item| vec![Datum::Jsonb(item)]).collect())
 }
 
@@ -173,10 +173,12 @@ const FUNCTIONS: &[SetDef] = &[
     def("jsonb_object_keys", &[Ty::Jsonb], &[("jsonb_object_keys", Ty::Text)], |_, a| {
         keys::<Node<'_>>("jsonb_object_keys", a)
     }),
-    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath], PATH, |_, a| path_query(None, a)),
-    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb], PATH, |_, a| path_query(None, a)),
-    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb, Ty::Bool], PATH, |_, a| {
-        path_query(None, a)
+    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath], PATH, |ctx, a| path_query(Caller::Plain(ctx), a)),
+    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb], PATH, |ctx, a| {
+        path_query(Caller::Plain(ctx), a)
+    }),
+    def("jsonb_path_query", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb, Ty::Bool], PATH, |ctx, a| {
+        path_query(Caller::Plain(ctx), a)
     }),
     def(
         "pg_options_to_table",
@@ -184,11 +186,13 @@ const FUNCTIONS: &[SetDef] = &[
         &[("option_name", Ty::Text), ("option_value", Ty::Text)],
         options,
     ),
-    def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath], PATH_TZ, |ctx, a| path_query(Some(ctx), a)),
+    def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath], PATH_TZ, |ctx, a| {
+        path_query(Caller::Zoned(ctx), a)
+    }),
     def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb], PATH_TZ, |ctx, a| {
-        path_query(Some(ctx), a)
+        path_query(Caller::Zoned(ctx), a)
     }),
     def("jsonb_path_query_tz", &[Ty::Jsonb, Ty::JsonPath, Ty::Jsonb, Ty::Bool], PATH_TZ, |ctx, a| {
-        path_query(Some(ctx), a)
+        path_query(Caller::Zoned(ctx), a)
     }),
 ];

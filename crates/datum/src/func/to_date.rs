@@ -607,15 +607,14 @@ fn mismatch(message: String) -> SqlError {
 }
 
 /// Day, time of day and zone of a text that follows its template to the letter, as far as the template names them.
-pub(crate) fn read_exactly(input: &str, template: &str) -> Result<[Option<i64>; 3]> {
+/// The abbreviations of zones are the default ones, so that the result depends on no setting.
+pub(crate) fn read_exactly(input: &str, template: &str, reads_zone_names: bool) -> Result<[Option<i64>; 3]> {
     use Field as F;
-    let (mut has_day, mut has_time) = (false, false);
+    let (mut has_day, mut has_time, mut ctx) = (false, false, None);
     for node in parse(template) {
         match node {
-            Node::Field {
-                field: F::ZoneHours | F::ZoneMinutes | F::ZoneName(_) | F::ZoneOffset | F::Exact,
-                ..
-            } => {}
+            Node::Field { field: F::ZoneName(_), .. } => ctx = reads_zone_names.then(EvalContext::default),
+            Node::Field { field: F::ZoneHours | F::ZoneMinutes | F::ZoneOffset | F::Exact, .. } => {}
             Node::Field {
                 field: F::Hour12 | F::Hour24 | F::Minute | F::Second | F::SecondOfDay | F::Meridiem(..),
                 ..
@@ -629,7 +628,7 @@ pub(crate) fn read_exactly(input: &str, template: &str) -> Result<[Option<i64>; 
         }
     }
     let reader = Reader {
-        ctx: None,
+        ctx: ctx.as_ref(),
         rest: input,
         exact: true,
         is_standard: true,
@@ -641,7 +640,14 @@ pub(crate) fn read_exactly(input: &str, template: &str) -> Result<[Option<i64>; 
     let (time, day) = (read.time(input)?, read.day(input)?);
     let unit = 10i64.pow(6 - read.precision.unwrap_or(6));
     let time = (time + unit / 2) / unit * unit;
-    Ok([has_day.then_some(day), has_time.then_some(time), read.zone(input)?])
+    let local = day.saturating_mul(US_PER_DAY).saturating_add(time);
+    let named = match &read.named_zone {
+        // A time of day has no date at which to ask for the offset, so it takes that of the year 2000.
+        Some(zone) => Some(zone.offset_for_local(if has_day { check_timestamp(Some(local))? } else { time })),
+        None => None,
+    };
+    let zone = read.zone(input)?.or(named.map(|seconds| i64::from(seconds) * US_PER_SECOND));
+    Ok([has_day.then_some(day), has_time.then_some(time), zone])
 }
 
 fn to_date(ctx: &EvalContext, a: &[Datum]) -> Result<Datum> {

@@ -109,7 +109,16 @@ fn element(_: &EvalContext, args: &[Datum]) -> Result<Datum> {
     let (attributes, content) = args[2..].split_at(2 * count);
     let mut out = format!("<{name}");
     for pair in attributes.chunks_exact(2).filter(|pair| !pair[1].is_null()) {
-        out.extend([" ", text(&pair[0]), "=\"", &escaped(text(&pair[1]), IN_ATTRIBUTE), "\""]);
+        out.extend([" ", text(&pair[0]), "=\""]);
+        // As in PostgreSQL, these attributes are written in ASCII.
+        for c in escaped(text(&pair[1]), IN_ATTRIBUTE).chars() {
+            if c.is_ascii() {
+                out.push(c);
+            } else {
+                out.push_str(&format!("&#x{:X};", u32::from(c)));
+            }
+        }
+        out.push('"');
     }
     if content.iter().all(Datum::is_null) {
         out.push_str("/>");

@@ -287,6 +287,10 @@ impl Reader {
         else {
             return Err(self.malformed(format!("The reference &{name}; is not defined.")));
         };
+        // A chain of references that is longer than the list of entities names one of them twice.
+        if level >= self.entities.len() && self.entities.contains_key(name) {
+            return Err(self.malformed(format!("The entity &{name}; refers to itself.")));
+        }
         let exceeded = |detail: String| {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "XML entities expand too far").with_detail(detail)
         };

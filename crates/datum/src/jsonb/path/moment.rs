@@ -58,19 +58,21 @@ pub(crate) struct Moment {
 
 impl Moment {
     /// Reads a string by a template, or in one of the forms of ISO 8601.
-    pub(super) fn read(text: &str, template: Option<&str>) -> Result<Moment> {
+    pub(super) fn read(text: &str, template: Option<&str>, reads_zone_names: bool) -> Result<Moment> {
         if let Some(template) = template {
-            return Moment::by_template(text, template);
+            return Moment::by_template(text, template, reads_zone_names);
         }
         let zones = |time: String| ["TZH:TZM", "TZH", "", "TZ"].map(|zone| format!("{time}{zone}"));
         let seconds = |day: &str| ["", ".US"].map(|fraction| format!("{day}HH24:MI:SS{fraction}"));
         let times = ["YYYY-MM-DD\"T\"", "YYYY-MM-DD ", ""].into_iter().flat_map(seconds).flat_map(zones);
         let mut templates = std::iter::once("YYYY-MM-DD".to_owned()).chain(times);
-        templates.find_map(|template| Moment::by_template(text, &template).ok()).ok_or_else(|| {
-            let message = format!("datetime format is not recognized: \"{text}\"");
-            SqlError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
-                .with_hint("Use a datetime template argument to specify the input data format.")
-        })
+        templates.find_map(|template| Moment::by_template(text, &template, reads_zone_names).ok()).ok_or_else(
+            || {
+                let message = format!("datetime format is not recognized: \"{text}\"");
+                SqlError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
+                    .with_hint("Use a datetime template argument to specify the input data format.")
+            },
+        )
     }
 
     /// Reads a string in one of the forms of ISO 8601, converts it, and rounds it to `precision` digits.
@@ -94,7 +96,7 @@ impl Moment {
                     "time precision of jsonpath item method .{method}() is out of range for type integer"
                 ))
             })?;
-        let own = Moment::read(text, None).map_err(|_| unrecognized())?;
+        let own = Moment::read(text, None, true).map_err(|_| unrecognized())?;
         let fits = match to {
             T::Date | T::Timestamp | T::TimestampTz => own.day.is_some(),
             T::Time => own.time.is_some(),
@@ -129,7 +131,9 @@ impl Moment {
             Datum::Time(time) => Moment { day: None, time: Some(*time), zone: None },
             Datum::Timestamp(us) => Moment::at(*us, None),
             Datum::TimestampTz(us) => Moment::at(*us, Some(0)),
-            zoned => Moment::read(&to_text(&EvalContext::default(), zoned, &natural_type(zoned)), None)?,
+            zoned => {
+                Moment::read(&to_text(&EvalContext::default(), zoned, &natural_type(zoned)), None, false)?
+            }
         })
     }
 
@@ -174,8 +178,8 @@ impl Moment {
         Ok(to_text(ctx, &value, &natural_type(&value)))
     }
 
-    fn by_template(text: &str, template: &str) -> Result<Moment> {
-        let [day, time, zone] = read_exactly(text, template)?;
+    fn by_template(text: &str, template: &str, reads_zone_names: bool) -> Result<Moment> {
+        let [day, time, zone] = read_exactly(text, template, reads_zone_names)?;
         let wrong = |message| Err(SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message));
         match (day, time, zone) {
             (None, None, _) => return wrong("datetime format is not dated and not timed"),

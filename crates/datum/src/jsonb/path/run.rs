@@ -75,6 +75,8 @@ pub(crate) struct Run<'a> {
     passed: &'a [(&'a str, Item<'a>)],
     /// The session, for the functions that may use its time zone.
     session: Option<&'a EvalContext>,
+    /// Since PostgreSQL 17, `.datetime()` reads abbreviations of zones, such as `Z`.
+    reads_zone_names: bool,
 }
 
 /// Where a path has got to.
@@ -100,12 +102,24 @@ impl<'a> Run<'a> {
                 "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.",
             ));
         }
-        Ok(Run { path, document: document.root(), variables, passed: &[], session: None })
+        Ok(Run {
+            path,
+            document: document.root(),
+            variables,
+            passed: &[],
+            session: None,
+            reads_zone_names: true,
+        })
     }
 
     /// The same with a session whose time zone it may use.
     pub(crate) fn in_session(self, session: Option<&'a EvalContext>) -> Self {
         Run { session, ..self }
+    }
+
+    /// The same in a function that PostgreSQL 15 has, too.
+    pub(crate) fn in_version(self, version: crate::PostgresVersion) -> Self {
+        Run { reads_zone_names: version.is_18(), ..self }
     }
 
     /// The same with the variables of a PASSING clause.
@@ -337,7 +351,8 @@ impl<'a> Run<'a> {
                 if holds { self.walk(rest, item, place, out) } else { Ok(()) }
             }
             Step::DateTime(template) => {
-                let moment = Moment::read(time_text(&item, "datetime")?, template.as_deref())?;
+                let moment =
+                    Moment::read(time_text(&item, "datetime")?, template.as_deref(), self.reads_zone_names)?;
                 self.walk(rest, Item::time(moment)?, place, out)
             }
             Step::Moment(to, precision) => {

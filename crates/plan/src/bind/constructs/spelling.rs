@@ -146,7 +146,14 @@ impl<'q> Speller<'_, '_, 'q> {
         for (i, member) in phrase.all("member").iter().enumerate() {
             let [key, value] = operands(member)?;
             self.text(&[if i > 0 { ", " } else { "" }]);
-            self.operand(key, DataType::Text);
+            match key {
+                ast::Expr::Value(ast::ValueWithSpan {
+                    value: ast::Value::SingleQuotedString(key), ..
+                }) => {
+                    self.text(&[&literal(key)]);
+                }
+                _ => self.operand(key, DataType::Text),
+            }
             self.text(&[" : "]);
             self.operand(value, DataType::Text);
         }
