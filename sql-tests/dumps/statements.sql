@@ -48,6 +48,9 @@ ALTER SEQUENCE {sequence} OWNED BY {table}.{table.n}
 SELECT setval({sequence.literal}, 2{digit}, {true|false})
 CREATE EXTENSION citext; ALTER TABLE {table} ADD mail citext DEFAULT 'Aa' CHECK (mail IN ('aa', 'b') AND mail = 'AA')
 CREATE EXTENSION hstore; ALTER TABLE {table} ADD tags hstore DEFAULT 'a=>1'; CREATE INDEX ON {table} ((tags -> 'a'));
+@18 ALTER TABLE {table} ADD doc jsonb DEFAULT JSON_OBJECT('a': {text} RETURNING jsonb) CHECK (JSON_EXISTS(doc, '$.a'));
+    CREATE INDEX ON {table} (JSON_VALUE(doc, '$.a' {|RETURNING int DEFAULT 0 ON ERROR}))
+@18 ALTER TABLE {table} ADD page xml DEFAULT XMLELEMENT(NAME p, {text}) CHECK (page IS DOCUMENT)
 @18 ALTER TABLE {table} ADD wait interval DEFAULT 'infinity', ADD made uuid DEFAULT uuidv7('1 day') CHECK (uuid_extract_version(made) = 0b111)
 @18 CREATE EXTENSION earthdistance CASCADE; ALTER TABLE {table} ADD spot earth DEFAULT ll_to_earth(0, 0); CREATE INDEX ON {table} USING gist (spot)
 @18 CREATE EXTENSION vector; ALTER TABLE {table} ADD near vector DEFAULT '[1,2]'; CREATE INDEX ON {table} USING hnsw ((near::halfvec(2)) halfvec_l1_ops)
@@ -129,6 +132,12 @@ CREATE FUNCTION {+other}({table}) RETURNS int LANGUAGE sql AS 'SELECT 1';
     ALTER TABLE {table} ALTER {table.n} SET DEFAULT {+other}(NULL)
 
 -- Views
+@18 CREATE VIEW {+other} AS SELECT JSON_OBJECTAGG({table.id}: {table.s} {|ABSENT ON NULL} {|WITH UNIQUE KEYS}) AS a,
+    JSON_ARRAY(SELECT {view.n} FROM {view}) AS b FROM {table} WHERE {table.s} IS {|NOT} JSON {|ARRAY}
+@18 CREATE VIEW {+other} AS SELECT j.* FROM {table} t, JSON_TABLE(t.{table.s}, '$[*]' PASSING {text} AS x
+    COLUMNS (a {domain} DEFAULT {digit} ON EMPTY, NESTED '$.b' COLUMNS (b text {EXISTS|FORMAT JSON} PATH '$ ? (@ == $x)'))) j
+@18 CREATE VIEW {+other} AS SELECT XMLELEMENT(NAME {name}, XMLATTRIBUTES(x.a), XMLFOREST(t.{table.s})) AS b
+    FROM {table} t, XMLTABLE('/a' PASSING XMLPARSE(DOCUMENT t.{table.s}) COLUMNS a int PATH '@a' DEFAULT {digit}) x
 CREATE VIEW {+view} ({+view.columns}) {|WITH (security_barrier)|WITH (security_invoker = true)} AS
     SELECT {table.id}, {table.value}, {table.s} FROM {table} WHERE {table.s} <> {text} {|WITH LOCAL CHECK OPTION}
 CREATE VIEW {+view} ({+view.columns}) AS SELECT a.{table.id}, {aggregate}(b.{view.n}), a.{table.s}
