@@ -82,6 +82,15 @@ impl Writer<'_> {
 
     /// What a function or an operator takes.
     fn argument(&mut self, e: &Expr) -> Option<()> {
+        if let Expr::Call { function, args } = e
+            && super::constructs::holds_text(function)
+            && args.last()?.as_const()?.as_str() == Some(super::constructs::IS_DOCUMENT)
+        {
+            self.text("(");
+            self.write(e)?;
+            self.text(")");
+            return Some(());
+        }
         let declared = match e {
             Expr::Column { index, .. } => self.columns.iter().find(|c| c.col == *index).map(|c| &c.ty),
             Expr::Domain { rules, .. } => Some(&rules.ty),

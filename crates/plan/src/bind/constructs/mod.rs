@@ -19,7 +19,7 @@ use meridian_datum::{
 use sqlparser::ast;
 
 pub(super) use json_build::predicate_words;
-pub(super) use spelling::{Spelled, Spelling};
+pub(super) use spelling::{IS_DOCUMENT, Spelled, Spelling};
 
 use super::expr::{Clause, Cx, position};
 use super::from::{FromItem, named};

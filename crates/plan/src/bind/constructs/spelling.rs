@@ -82,6 +82,9 @@ struct Speller<'s, 'b, 'q> {
     unnamed_paths: usize,
 }
 
+/// The end of the only construct whose text has no parentheses around it.
+pub(in crate::bind) const IS_DOCUMENT: &str = " IS DOCUMENT";
+
 fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
@@ -287,9 +290,8 @@ impl<'q> Speller<'_, '_, 'q> {
         use Construct as C;
         let (xml, values) = (meridian_datum::xml::data_type(), phrase.operands());
         if construct == C::IsDocument {
-            self.text(&["("]);
             self.list(values, &xml);
-            self.text(&[" IS DOCUMENT)"]);
+            self.text(&[IS_DOCUMENT]);
             return Ok(());
         }
         self.text(&[construct.name(), "("]);
