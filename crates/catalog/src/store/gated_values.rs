@@ -56,5 +56,10 @@ fn in_table(table: &TableDesc) -> Option<&'static str> {
 
 fn in_types<'t>(types: impl IntoIterator<Item = &'t DataType>) -> Option<&'static str> {
     let is_xml = |ty: &DataType| *ty.element().as_ref().unwrap_or(ty) == meridian_datum::xml::data_type();
-    types.into_iter().any(|ty| ty.is_newer_vector() || is_xml(ty)).then_some("storing this type")
+    let is_of_catalogs = |ty: &DataType| {
+        let ty = ty.element().unwrap_or_else(|| ty.clone());
+        ty.is_system_row() || ty.user_type().is_none() && matches!(ty.info().name, "aclitem" | "cstring")
+    };
+    let is_newer = |ty: &DataType| ty.is_newer_vector() || is_xml(ty) || is_of_catalogs(ty);
+    types.into_iter().any(is_newer).then_some("storing this type")
 }

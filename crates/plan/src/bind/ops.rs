@@ -248,7 +248,12 @@ impl Binder<'_> {
             // Text of a value of any type: only the catalog knows the names behind `regclass` and its like.
             let formal = function.def.args.get(i).or(function.def.args.last());
             let takes_any = matches!(formal, Some(Ty::Any | Ty::AnyNonArray));
-            if is_text && takes_any && a.ty().is_oid_like() && a.ty() != DataType::Oid {
+            // Only its type tells a vector from an array.
+            let needs_type = |ty: DataType| {
+                ty.is_oid_like() && ty != DataType::Oid
+                    || matches!(ty, DataType::Int2Vector | DataType::OidVector)
+            };
+            if is_text && takes_any && needs_type(a.ty()) {
                 *t = DataType::Text;
                 cast.push(self.coerce(a, t, CastContext::Explicit, at)?);
                 continue;
