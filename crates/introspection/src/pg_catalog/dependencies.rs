@@ -90,6 +90,8 @@ pub(super) fn pg_depend(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     for (extension, id, schema) in extensions(ctx) {
         all.extend(types_of(extension).map(|ty| ((TYPE, ty.info().array_oid, 0), (TYPE, ty.oid(), 0), 'i')));
         all.extend(extension.oid.is_none().then_some(((EXTENSION, id, 0), (NAMESPACE, schema, 0), 'n')));
+        let required = EXTENSIONS.iter().find(|other| Some(other.name) == extension.requires());
+        all.extend(required.map(|other| ((EXTENSION, id, 0), (EXTENSION, extension_oid(other), 0), 'n')));
     }
     for (from, to, kind) in all {
         rows.push([oid(from.0), oid(from.1), int(from.2), oid(to.0), oid(to.1), int(to.2), letter(kind)]);
