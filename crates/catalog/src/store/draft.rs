@@ -108,9 +108,7 @@ impl Draft {
             super::gated::refuse_numbered_definitions(&changes)?;
         }
         if !self.catalog.has(Gate::Sql4) {
-            super::gated_rights::refuse_newer_rights(&changes)?;
-            super::gated_tables::refuse_later_tables(&changes)?;
-            super::gated::refuse_later_routines(&changes)?;
+            super::gated::refuse_newer_sql(&changes)?;
         }
         if !self.catalog.has(Gate::Regions4) {
             super::gated::refuse_regional_layout(&changes)?;

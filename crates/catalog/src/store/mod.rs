@@ -30,9 +30,6 @@ mod codec;
 mod draft;
 mod error;
 mod gated;
-mod gated_rights;
-mod gated_tables;
-mod gated_values;
 mod history;
 mod prefetch;
 mod scope;
@@ -447,10 +444,7 @@ impl CatalogStore {
             gated::refuse_numbered_definitions(&changes)?;
         }
         if stored.cluster < meridian_types::Gate::Sql4.version() {
-            gated_rights::refuse_newer_rights(&changes)?;
-            gated_tables::refuse_later_tables(&changes)?;
-            gated_values::refuse_newer_values(&changes)?;
-            gated::refuse_later_routines(&changes)?;
+            gated::refuse_newer_sql(&changes)?;
         }
         if stored.cluster < meridian_types::Gate::Regions4.version() {
             gated::refuse_regional_layout(&changes)?;

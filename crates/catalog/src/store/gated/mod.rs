@@ -5,6 +5,10 @@
 //!
 //! [`Gate::Catalog3`]: meridian_types::Gate::Catalog3
 
+mod rights;
+mod tables;
+mod values;
+
 use meridian_datum::DataType;
 
 use super::{CatalogChange, CatalogError, Descriptor};
@@ -157,8 +161,16 @@ fn in_notes(notes: &Notes) -> Option<&'static str> {
     })
 }
 
+/// Refuses the descriptors that wait for [`Gate::Sql4`](meridian_types::Gate::Sql4).
+pub(super) fn refuse_newer_sql(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+    rights::refuse_newer_rights(changes)?;
+    tables::refuse_later_tables(changes)?;
+    values::refuse_newer_values(changes)?;
+    refuse_later_routines(changes)
+}
+
 /// Refuses the routines, event triggers and extensions that nodes of release 0.3 can't read or run.
-pub(super) fn refuse_later_routines(changes: &[CatalogChange]) -> Result<(), CatalogError> {
+fn refuse_later_routines(changes: &[CatalogChange]) -> Result<(), CatalogError> {
     const LATER: [&str; 4] = ["adminpack", "dblink", "moddatetime", "tablefunc"];
     let feature = |change: &CatalogChange| match change.descriptor()?.1? {
         Descriptor::Object(Object::Routine(routine)) => routine.symbol().map(|_| "a function in LANGUAGE C"),
