@@ -127,15 +127,15 @@ pub(super) fn check_hint(
     }
 }
 
-/// Refuses compression for a type of fixed length, as PostgreSQL would when it loads the dump.
+/// A type of fixed length has no compression and only PLAIN storage. PostgreSQL would not load the dump otherwise.
 pub(super) fn check_for_type(hint: Hint, value: Option<&str>, ty: &DataType) -> Result<()> {
-    if hint != Hint::Compression || value.is_none() || ty.len() < 0 {
-        return Ok(());
-    }
-    Err(SqlError::new(
-        SqlState::FEATURE_NOT_SUPPORTED,
-        format!("column data type {ty} does not support compression"),
-    ))
+    let refusal = match (hint, value) {
+        _ if ty.len() < 0 => return Ok(()),
+        (Hint::Compression, Some(_)) => "does not support compression",
+        (Hint::Storage, Some(storage)) if storage != "p" => "can only have storage PLAIN",
+        _ => return Ok(()),
+    };
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("column data type {ty} {refusal}")))
 }
 
 /// `ALTER COLUMN ... SET (...)` and `RESET (...)`, after the statement's `earlier` actions.
