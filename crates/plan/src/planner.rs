@@ -262,7 +262,10 @@ fn plan_ast(ctx: &PlanContext<'_>, parsed: &ParsedStatement, s: &Statement) -> R
                     (binder.query_for(consumer, q, &scope)?, query_tag(q))
                 }
                 Statement::Insert(_) => (binder.write(s, &scope)?, CommandTag::Insert),
-                Statement::Update(_) => (binder.write(s, &scope)?, CommandTag::Update),
+                Statement::Update(u) => match binder.update_sizes(u, &scope)? {
+                    Some(bound) => (bound, CommandTag::Update),
+                    None => (binder.write(s, &scope)?, CommandTag::Update),
+                },
                 Statement::Merge(_) => (binder.write(s, &scope)?, CommandTag::Merge),
                 _ => (binder.write(s, &scope)?, CommandTag::Delete),
             };

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use meridian_catalog::{
-    ColumnDesc, IndexId, Part, Privileges, Relation, Stated, StatedColumn, StatedSize, TableRef,
+    ColumnDesc, IndexId, Part, Privileges, Relation, Stated, StatedColumn, StatedSize, TableId, TableRef,
     permission_denied,
 };
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState, cast, to_text};
@@ -63,6 +63,9 @@ pub(super) fn call(
     if !stmt.catalog.has(Gate::Sql4) {
         return Err(meridian_plan::during_upgrade("restoring statistics"));
     }
+    if function == CatalogFunction::UpdateSizes {
+        return update_sizes(stmt, args, types).map(|()| Datum::Bool(false));
+    }
     let mut call = Call { stmt, args: BTreeMap::new(), is_whole: true };
     let clears =
         matches!(function, CatalogFunction::ClearRelationStats | CatalogFunction::ClearAttributeStats);
@@ -79,6 +82,30 @@ pub(super) fn call(
         _ => call.state_column(clears)?,
     }
     Ok(if clears { Datum::from("") } else { Datum::Bool(call.is_whole) })
+}
+
+/// Handles a row of an UPDATE of `pg_class`. The arguments are its oid, and pairs of columns and values.
+fn update_sizes(stmt: &Statement, args: &[Datum], types: &[DataType]) -> Result<()> {
+    let oid = args.first().and_then(Datum::as_int).unwrap_or_default() as u32;
+    let index = stmt.catalog.index_by_oid(oid).map(|(table, index)| (table, &index.name));
+    let Some((table, name)) = index.or_else(|| stmt.catalog.table(TableId(oid)).map(|t| (t, &t.name))) else {
+        let message = format!("cannot modify statistics for relation with OID {oid}");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    };
+    if let Some([column, _]) = args[1..].chunks(2).find(|pair| pair.iter().any(Datum::is_null)) {
+        let column = column.as_str().unwrap_or_default();
+        let message = format!(
+            "null value in column \"{column}\" of relation \"pg_class\" violates not-null constraint"
+        );
+        return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message));
+    }
+    let (schema, name) = (Datum::from(stmt.catalog.schema_name(table)), Datum::from(name.as_str()));
+    let named = BTreeMap::from([("schemaname", &schema), ("relname", &name)]);
+    let mut call = Call { stmt, args: named, is_whole: true };
+    call.read_pairs(CatalogFunction::RestoreRelationStats, &args[1..], &types[1..])?;
+    call.state_size(false)?;
+    stmt.add_affected(1);
+    Ok(())
 }
 
 struct Call<'a> {

@@ -53,7 +53,7 @@ impl CatalogFunction {
     /// Whether it restores or clears the statistics that plans go by.
     pub fn states_statistics(self) -> bool {
         use CatalogFunction as F;
-        matches!(self, F::RestoreRelationStats | F::RestoreAttributeStats)
+        matches!(self, F::RestoreRelationStats | F::RestoreAttributeStats | F::UpdateSizes)
             || matches!(self, F::ClearRelationStats | F::ClearAttributeStats)
     }
 

@@ -174,6 +174,7 @@ fn evaluate_in(function: CatalogFunction, args: &[Datum], scope: Scope<'_>, pret
         | F::ResetCounts
         | F::ResetRelationCounts
         | F::RestoreRelationStats
+        | F::UpdateSizes
         | F::RestoreAttributeStats
         | F::ClearRelationStats
         | F::ClearAttributeStats

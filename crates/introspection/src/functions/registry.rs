@@ -191,6 +191,8 @@ catalog_functions! {
     ResetRelationCounts -> Void: "pg_stat_reset_single_table_counters"(Oid);
     /// Sets the numbers of a table or an index in `pg_class`.
     RestoreRelationStats -> Bool: "pg_restore_relation_stats"(Many);
+    /// Sets them for a row of an UPDATE of `pg_class`: an oid, and pairs of columns and values.
+    UpdateSizes -> Bool: "meridian_update_sizes"(Many);
     /// Sets a column's row of `pg_stats`.
     RestoreAttributeStats -> Bool: "pg_restore_attribute_stats"(Many);
     /// Makes the numbers of a table or an index those of a new one.

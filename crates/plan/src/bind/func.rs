@@ -156,6 +156,19 @@ impl Binder<'_> {
             let message = format!("window function {} requires an OVER clause", call.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
         }
+        if call.distinct || call.filter.is_some() {
+            // A function that does not exist is reported as that.
+            let mut plain = ast::Function { filter: None, ..f.clone() };
+            if let FunctionArguments::List(list) = &mut plain.args {
+                list.duplicate_treatment = None;
+                list.clauses.clear();
+            }
+            if let Err(error) = self.function(&plain, cx)
+                && error.state == SqlState::UNDEFINED_FUNCTION
+            {
+                return Err(error);
+            }
+        }
         if call.distinct {
             let message = format!("DISTINCT specified, but {} is not an aggregate function", call.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));

@@ -112,7 +112,7 @@ impl ParsedStatement {
     }
 
     /// The ALTER DATABASE that means the same as `UPDATE pg_database SET datistemplate = value WHERE datname = 'name'`.
-    /// pg_dumpall writes that before it drops a template. It is the only write of a catalog that is accepted.
+    /// pg_dumpall writes that before it drops a template.
     pub(crate) fn template_mark(&self) -> Option<Command> {
         if !matches!(&*self.syntax, Syntax::Ast(Statement::Update(_))) || !self.text.contains("datistemplate")
         {

@@ -189,9 +189,14 @@ impl Session {
             if let SessionStatement::Fetch { name, is_move: false, .. } = &**statement {
                 outcome.prepared = self.cursor_query(name)?;
             }
-            if let SessionStatement::Execute { name, explain: None, .. } = &**statement {
+            if let SessionStatement::Execute { name, explain, .. } = &**statement {
                 let prepared = self.statements.find(name)?;
-                outcome.prepared = Some(self.current_plan(&prepared)?.planned.clone());
+                let mut planned = self.current_plan(&prepared)?.planned.clone();
+                if let Some((explain, parsed)) = explain.as_deref().zip(prepared.parsed.as_ref()) {
+                    planned =
+                        self.plan(&Arc::new(explain.of(parsed)?), &planned.param_types)?.planned.clone();
+                }
+                outcome.prepared = Some(planned);
             }
         }
         let (catalog, private) = (self.snapshot(), self.private_catalog());
