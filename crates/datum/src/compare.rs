@@ -57,7 +57,7 @@ impl Datum {
         if self.is_null() || other.is_null() { None } else { Some(self.cmp(other)) }
     }
 
-    fn rank(&self) -> u8 {
+    pub(crate) fn rank(&self) -> u8 {
         match self {
             Datum::Bool(_) => 0,
             Datum::Int(_) => 1,

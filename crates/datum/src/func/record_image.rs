@@ -19,8 +19,10 @@ pub(super) static OPERATORS: &[FunctionDef] = &[
 /// A total order in which only identical values are equal. As in PostgreSQL, NULL comes last and numbers of a fixed
 /// size compare as unsigned bits.
 fn order(a: &Datum, b: &Datum) -> Ordering {
+    // Where no items differ, the ordinary comparison tells shapes apart, and reports records of different types.
     let of_lists = |x: &[Datum], y: &[Datum]| {
-        x.iter().zip(y).map(|(p, q)| order(p, q)).find(|o| o.is_ne()).unwrap_or(x.len().cmp(&y.len()))
+        let alike = x.iter().zip(y).take_while(|(p, q)| p.is_null() || q.is_null() || p.rank() == q.rank());
+        alike.map(|(p, q)| order(p, q)).find(|o| o.is_ne()).unwrap_or_else(|| a.cmp(b))
     };
     match (a, b) {
         (Datum::Null, _) | (_, Datum::Null) => a.is_null().cmp(&b.is_null()),
@@ -31,7 +33,7 @@ fn order(a: &Datum, b: &Datum) -> Ordering {
         (Datum::Char(x), Datum::Char(y)) => x.as_bytes().cmp(y.as_bytes()),
         (Datum::Interval(x), Datum::Interval(y)) => (x.months, x.days, x.us).cmp(&(y.months, y.days, y.us)),
         (Datum::Record(x), Datum::Record(y)) => of_lists(x, y),
-        (Datum::Array(x), Datum::Array(y)) => of_lists(x.elements(), y.elements()).then_with(|| a.cmp(b)),
+        (Datum::Array(x), Datum::Array(y)) => of_lists(x.elements(), y.elements()),
         (Datum::Plain(x), Datum::Plain(y)) => x.bytes().cmp(y.bytes()),
         // Equal documents may differ in the scale of their numbers.
         (Datum::Jsonb(x), Datum::Jsonb(y)) => a.cmp(b).then_with(|| format!("{x:?}").cmp(&format!("{y:?}"))),
