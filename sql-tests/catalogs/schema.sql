@@ -120,6 +120,8 @@ CREATE POLICY own ON shop.orders FOR SELECT TO catalogs_reader USING (customer I
 CREATE STATISTICS shop.together ON customer, placed FROM shop.orders;
 CREATE STATISTICS shop.derived ON customer, (id + 1), abs(id) FROM shop.orders;
 ALTER STATISTICS shop.derived SET STATISTICS 7;
+CREATE INDEX orders_twice ON shop.orders (customer, (id * 2));
+ALTER INDEX shop.orders_twice ALTER COLUMN 2 SET STATISTICS 9;
 CREATE PUBLICATION catalogs_some FOR TABLE shop.orders (id, customer) WHERE (id > 0), shop.customers;
 CREATE PUBLICATION catalogs_shop FOR TABLES IN SCHEMA public;
 

@@ -10,7 +10,8 @@ use crate::store::CodecError;
 /// A kind of hint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Hint {
-    /// `SET STATISTICS`: how much to find out about a column.
+    /// `SET STATISTICS`: how much to find out about a column. Of an index: by the numbers of its expressions, in the
+    /// form of the settings.
     Statistics = 1,
     /// `SET STORAGE`: its letter in `pg_attribute`.
     Storage = 2,

@@ -297,6 +297,8 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             let ids = i.columns.iter().map(|c| c.column).chain(i.storing.iter().copied());
             let tokens: Vec<DataType> =
                 i.token_classes(t).into_iter().map(|(o, class)| token_type(class, t.part_type(o))).collect();
+            let targets =
+                meridian_catalog::hint_pairs(t.notes.hints.get(&(Part::Index(i.id), Hint::Statistics)));
             for (at, id) in ids.enumerate() {
                 let number = at as i64 + 1;
                 let (name, ty) = match i.expressions.iter().find(|e| e.id == id) {
@@ -315,6 +317,10 @@ pub(super) fn pg_attribute(ctx: Context<'_>, table: &VirtualTable) -> Rows {
                 push_attribute(&mut rows, i.oid, &Attribute::plain(name, ty, number));
                 let collation = i.columns.get(at).map_or(0, |c| index_collation(ctx.scope.snapshot, t, c));
                 rows.fill(table, "attcollation", [oid(collation)]);
+                let target = targets.iter().find(|(of, _)| *of == number.to_string());
+                if let Some(target) = target.and_then(|(_, target)| target.parse::<i64>().ok()) {
+                    rows.fill(table, "attstattarget attstattarget_18", [int(target), int(target)]);
+                }
                 if let Some(storage) =
                     t.notes.hints.get(&(Part::Column(id), Hint::Storage)).filter(|_| ty.len() < 0)
                 {

@@ -406,7 +406,7 @@ fn why_not_written(query: &ast::Query) -> Option<&'static str> {
 }
 
 fn is_plain_table(factor: &ast::TableFactor) -> bool {
-    matches!(factor, ast::TableFactor::Table { args: None, .. })
+    matches!(factor, ast::TableFactor::Table { args: None, sample: None, .. })
 }
 
 /// Which kinds of calls a select list has, subqueries aside.

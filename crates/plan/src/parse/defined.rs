@@ -39,6 +39,13 @@ pub(crate) enum DefinedSyntax {
         parts: Vec<ast::Expr>,
         table: TableName,
     },
+    /// `ALTER INDEX ... ALTER COLUMN number SET STATISTICS`
+    IndexTarget {
+        index: TableName,
+        if_exists: bool,
+        column: usize,
+        target: i32,
+    },
     /// `ALTER STATISTICS ... SET STATISTICS`, where -1 is the default.
     StatisticsTarget {
         name: TableName,
@@ -269,6 +276,21 @@ fn statistics(c: &mut Cursor<'_>) -> Result<DefinedSyntax> {
             Err(SqlError::new(meridian_datum::SqlState::FEATURE_NOT_SUPPORTED, message))
         }
     }
+}
+
+/// Reads what follows `ALTER INDEX name ALTER`.
+pub(super) fn index_target(c: &mut Cursor<'_>, index: TableName, if_exists: bool) -> Result<Command> {
+    let _ = c.word("COLUMN");
+    let Some(Token::Number(digits, _)) = c.peek() else {
+        return Err(c.unsupported("this form of ALTER INDEX"));
+    };
+    let Some(column) = digits.parse::<usize>().ok().filter(|number| (1..=32_767).contains(number)) else {
+        return Err(SqlError::invalid_parameter("column number must be in range from 1 to 32767"));
+    };
+    c.at += 1;
+    c.expect_words(&["SET", "STATISTICS"])?;
+    let target = statistics_target(c)?;
+    Ok(Command::Defined(Box::new(DefinedSyntax::IndexTarget { index, if_exists, column, target })))
 }
 
 fn statistics_target(c: &mut Cursor<'_>) -> Result<i32> {

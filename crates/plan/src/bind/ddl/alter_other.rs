@@ -167,6 +167,9 @@ fn unfit(index: &IndexDesc) -> Option<String> {
     if index.predicate.is_some() {
         return Some(format!("\"{name}\" is a partial index"));
     }
-    let at = index.columns.iter().position(|c| c.direction == Direction::Descending)?;
+    let at = index
+        .columns
+        .iter()
+        .position(|c| c.direction == Direction::Descending || c.nulls_apart || c.class.is_some())?;
     Some(format!("index \"{name}\" column number {} does not have default sorting behavior", at + 1))
 }

@@ -30,6 +30,9 @@ impl DdlBinder<'_> {
                 self.create_statistics(name.as_ref(), *if_not_exists, kinds, parts, table)?,
                 "CREATE STATISTICS",
             ),
+            DefinedSyntax::IndexTarget { index, if_exists, column, target } => {
+                (self.set_index_target(index, *if_exists, *column, *target)?, "ALTER INDEX")
+            }
             DefinedSyntax::StatisticsTarget { name, if_exists, target } => {
                 (self.set_statistics_target(name, *if_exists, *target)?, "ALTER STATISTICS")
             }

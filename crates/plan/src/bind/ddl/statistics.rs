@@ -1,10 +1,10 @@
-//! CREATE and ALTER STATISTICS.
+//! CREATE and ALTER STATISTICS, and the targets of indexes.
 
 use std::sync::Arc;
 
 use meridian_catalog::{
-    ColumnId, Object, ObjectId, STATISTICS_COLUMNS_MAX, STATISTICS_KINDS, SchemaId, Sql, StatisticsDesc,
-    TableRef, choose_name,
+    ColumnId, Hint, Object, ObjectId, Part, Relation, STATISTICS_COLUMNS_MAX, STATISTICS_KINDS, SchemaId,
+    Sql, StatisticsDesc, TableRef, choose_name, hint_pairs, index_parameters_text,
 };
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
@@ -13,7 +13,7 @@ use super::DdlBinder;
 use crate::bind::expr::{Clause, Cx, position};
 use crate::bind::scope::Scope;
 use crate::bind::system_column::is_system_column;
-use crate::bind::{At, name_of};
+use crate::bind::{At, name_of, undefined_table};
 use crate::ddl::Ddl;
 use crate::parse::TableName;
 
@@ -158,6 +158,60 @@ impl DdlBinder<'_> {
         Ok(Ddl::CreateObject(Object::Statistics(Arc::new(desc))))
     }
 
+    /// The target to store for a number of SET STATISTICS. `None` is the default.
+    fn statistics_target(&mut self, number: i32) -> Result<Option<u32>> {
+        if number < -1 {
+            return Err(SqlError::invalid_parameter(format!("statistics target {number} is too low")));
+        }
+        let target = u32::try_from(number).ok();
+        if target.is_some_and(|target| target > TARGET_MAX) {
+            self.effects.tell(SqlState::WARNING, format!("lowering statistics target to {TARGET_MAX}"));
+        }
+        Ok(target.map(|target| target.min(TARGET_MAX)))
+    }
+
+    /// `ALTER INDEX ... ALTER COLUMN ... SET STATISTICS`. Expressions have no statistics, so it is stored for dumps alone.
+    pub(super) fn set_index_target(
+        &mut self,
+        name: &TableName,
+        if_exists: bool,
+        column: usize,
+        target: i32,
+    ) -> Result<Ddl> {
+        let (table, id) = match self.resolver.find_relation(&name.parts)? {
+            Some(Relation::Index(table, id)) => (table, id),
+            Some(_) => {
+                let message = format!("\"{}\" is not an index", name.last());
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            None if if_exists => {
+                self.effects.notices.push(format!("relation \"{}\" does not exist, skipping", name.last()));
+                return Ok(Ddl::Nothing);
+            }
+            None => return Err(undefined_table(&name.parts).at(name.position)),
+        };
+        self.owner_of(table.id.into())?;
+        let index = table.index(id).expect("a relation's index is its table's");
+        if column > index.columns.len() + index.storing.len() {
+            let message = format!("column number {column} of relation \"{}\" does not exist", index.name);
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+        }
+        let part = index.columns.get(column - 1);
+        if !index.expressions.iter().any(|e| part.is_some_and(|part| part.column == e.id)) {
+            let message =
+                format!("cannot alter statistics on non-expression column of index \"{}\"", index.name);
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Alter statistics on table column instead."));
+        }
+        let (mut hints, key, number) =
+            (table.notes.hints.clone(), (Part::Index(id), Hint::Statistics), column.to_string());
+        let mut targets = hint_pairs(hints.remove(&key).as_ref());
+        targets.retain(|(other, _)| *other != number);
+        targets.extend(self.statistics_target(target)?.map(|target| (number, target.to_string())));
+        hints.extend(index_parameters_text(&targets).map(|text| (key, text)));
+        Ok(Ddl::Hint { table: table.id.into(), hints })
+    }
+
     /// `ALTER STATISTICS ... SET STATISTICS`
     pub(super) fn set_statistics_target(
         &mut self,
@@ -165,9 +219,7 @@ impl DdlBinder<'_> {
         if_exists: bool,
         target: i32,
     ) -> Result<Ddl> {
-        if target < -1 {
-            return Err(SqlError::invalid_parameter(format!("statistics target {target} is too low")));
-        }
+        let target = self.statistics_target(target)?;
         let id = match self.named_statistics(name) {
             Err(error) if if_exists => {
                 self.effects.notices.push(format!("{}, skipping", error.message));
@@ -177,12 +229,7 @@ impl DdlBinder<'_> {
         };
         self.owner_of(id)?;
         let Some(Object::Statistics(known)) = self.ctx.snapshot.object(id) else { return Ok(Ddl::Nothing) };
-        let target = u32::try_from(target).ok();
-        if target.is_some_and(|target| target > TARGET_MAX) {
-            self.effects.tell(SqlState::WARNING, format!("lowering statistics target to {TARGET_MAX}"));
-        }
-        let desc =
-            StatisticsDesc { target: target.map(|n| n.min(TARGET_MAX)), ..StatisticsDesc::clone(known) };
+        let desc = StatisticsDesc { target, ..StatisticsDesc::clone(known) };
         Ok(Ddl::ReplaceObject(Object::Statistics(Arc::new(desc))))
     }
 }

@@ -1,6 +1,6 @@
 //! The actions of ALTER TABLE on a NOT NULL constraint of the named table.
 
-use meridian_catalog::{NotNull, TableRef, Timing, not_null_check};
+use meridian_catalog::{Hint, NotNull, Part, TableRef, Timing, not_null_check};
 use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -181,6 +181,10 @@ impl DdlBinder<'_> {
             let message = format!("column \"{name}\" is in a primary key");
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
+        if is_in_replica_identity(table, column, out) {
+            let message = format!("column \"{name}\" is in index used as replica identity");
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
         (d.columns[column].nullable, d.columns[column].not_null) = (true, None);
         out.push(AlterAction::SetNullable { column, nullable: true, is_proven: false });
         Ok(())
@@ -275,4 +279,16 @@ pub(super) fn other_inheritance(name: &str, table: &str) -> SqlError {
 pub(super) fn not_valid_yet(name: &str, table: &str) -> SqlError {
     not_in_state(format!("incompatible NOT VALID constraint \"{name}\" on relation \"{table}\""))
         .with_hint(VALIDATE)
+}
+
+/// Whether subscribers find rows by an index with this column, after the statement's earlier `actions`.
+fn is_in_replica_identity(table: &TableRef, column: usize, actions: &[AlterAction]) -> bool {
+    let is_replaced =
+        actions.iter().any(|action| matches!(action, AlterAction::SetHint(_, Hint::Identity, _)));
+    table.all_indexes().any(|index| {
+        table.notes.hints.contains_key(&(Part::Index(index.id), Hint::Identity))
+            && !is_replaced
+            && !actions.iter().any(|action| action.drops_index(index.id))
+            && table.index_ordinals(index).contains(&column)
+    })
 }
