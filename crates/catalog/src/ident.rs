@@ -1,7 +1,8 @@
 //! Names as SQL text.
 
 #[rustfmt::skip]
-/// Words that `quote_ident` quotes: PostgreSQL 15's keywords but for the unreserved ones, sorted.
+/// Words that `quote_ident` quotes: PostgreSQL 15's keywords but for the unreserved ones, sorted. PostgreSQL 16
+/// has reserved `system_user`, so a definition with that bare name would not restore there.
 const KEYWORDS: &[&str] = &[
     "all", "analyse", "analyze", "and", "any", "array", "as", "asc", "asymmetric", "authorization", "between",
     "bigint", "binary", "bit", "boolean", "both", "case", "cast", "char", "character", "check", "coalesce",
@@ -14,7 +15,7 @@ const KEYWORDS: &[&str] = &[
     "limit", "localtime", "localtimestamp", "national", "natural", "nchar", "none", "normalize", "not",
     "notnull", "null", "nullif", "numeric", "offset", "on", "only", "or", "order", "out", "outer", "overlaps",
     "overlay", "placing", "position", "precision", "primary", "real", "references", "returning", "right",
-    "row", "select", "session_user", "setof", "similar", "smallint", "some", "substring", "symmetric",
+    "row", "select", "session_user", "setof", "similar", "smallint", "some", "substring", "symmetric", "system_user",
     "table", "tablesample", "then", "time", "timestamp", "to", "trailing", "treat", "trim", "true", "union",
     "unique", "user", "using", "values", "varchar", "variadic", "verbose", "when", "where", "window", "with",
     "xmlattributes", "xmlconcat", "xmlelement", "xmlexists", "xmlforest", "xmlnamespaces", "xmlparse",

@@ -27,7 +27,7 @@ impl Restricted {
     pub(crate) fn begin(caller: &Statement, owner: &str) -> Result<Restricted> {
         let settings = caller.session.mark_settings();
         // Since PostgreSQL 17 the caller's search path cannot choose what the owner's functions call.
-        if caller.eval.postgres_version().is_18() {
+        if caller.session.profile().rights_version.is_18() {
             caller.session.set_setting_as(None, "search_path", Some("pg_catalog, pg_temp"), true)?;
         }
         Ok(Restricted {

@@ -98,6 +98,8 @@ pub struct RunProfile {
     pub row_security: bool,
     /// `createrole_self_grant`
     pub self_grant: meridian_plan::role::SelfGrant,
+    /// The version whose limits on rights apply: the later of `postgres_version` and the cluster's default.
+    pub rights_version: PostgresVersion,
     /// `check_function_bodies`
     pub checks_bodies: bool,
     /// How the bodies of routines are read.
@@ -131,6 +133,7 @@ impl Default for RunProfile {
             search_path: Arc::new([]),
             row_security: true,
             self_grant: Default::default(),
+            rights_version: PostgresVersion::default(),
             checks_bodies: true,
             body_rules: BodyRules::default(),
             random_serials: false,
@@ -172,6 +175,7 @@ impl RunProfile {
             search_path,
             row_security,
             self_grant,
+            rights_version,
             checks_bodies,
             body_rules,
             random_serials,
@@ -188,6 +192,7 @@ impl RunProfile {
             && self.search_path == *search_path
             && self.row_security == *row_security
             && self.self_grant == *self_grant
+            && self.rights_version == *rights_version
             && self.checks_bodies == *checks_bodies
             && self.body_rules == *body_rules
             && self.random_serials == *random_serials
@@ -291,6 +296,7 @@ impl RunContext {
             session_user: &Observed::new(&*profile.session_user),
             row_security: profile.row_security,
             self_grant: profile.self_grant,
+            rights_version: profile.rights_version,
             search_path: &profile.open_path(catalog, database),
             param_types: &[],
             eval: &self.eval(0),

@@ -99,6 +99,8 @@ pub struct PlanContext<'a> {
     pub row_security: bool,
     /// `createrole_self_grant`
     pub self_grant: role::SelfGrant,
+    /// The version whose limits on rights apply. It may be later than the session's, which its client chooses.
+    pub rights_version: meridian_datum::PostgresVersion,
     /// The schemas that unqualified names are looked for in, in order.
     pub search_path: &'a [String],
     /// Parameter types that the client declared; [`DataType::Unknown`] or absent ones are inferred.
@@ -137,6 +139,7 @@ impl<'a> PlanContext<'a> {
             session_user: &NO_LOGIN,
             row_security: true,
             self_grant: role::SelfGrant::default(),
+            rights_version: Default::default(),
             search_path: &[],
             param_types: &[],
             eval,

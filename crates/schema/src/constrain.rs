@@ -281,6 +281,7 @@ impl<'a> Conditions<'a> {
             session_user: &meridian_datum::Observed::new(&*services.job_session.user),
             row_security: true,
             self_grant: Default::default(),
+            rights_version: Default::default(),
             search_path: &services.session.search_path(),
             param_types: &[],
             eval: &statement.eval,

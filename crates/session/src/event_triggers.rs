@@ -33,7 +33,7 @@ const LOGIN_ATTEMPTS_MAX: u32 = 100;
 fn fires(session: &Session, trigger: &EventTriggerDesc, tag: &str) -> bool {
     let effective = session.settings.lock().effective().clone();
     // REINDEX calls triggers since PostgreSQL 17. Under 15 it calls only those that name it.
-    let is_known = tag != "REINDEX" || effective.postgres_version.is_18() || !trigger.tags.is_empty();
+    let is_known = tag != "REINDEX" || effective.rights_version.is_18() || !trigger.tags.is_empty();
     effective.fires_event_triggers && is_known && trigger.fires(tag, session.view.is_replica())
 }
 

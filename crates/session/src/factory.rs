@@ -389,6 +389,7 @@ impl SessionFactory {
         let at_login = Setter::at_login(&catalog, &params.user, login.is_unlisted);
         let setter = Setter { geography: Some(self.shared.kv.geography()), ..at_login };
         let mut settings = Settings::at_login(setter, defaults, &login.settings, &params.settings)?;
+        settings.limit_rights(version);
         let is_open = catalog.has(meridian_types::Gate::Sql4)
             || self.shared.server.cluster.has(meridian_types::Gate::Sql4);
         crate::settings::check_version_is_open(settings.effective().postgres_version, is_open)?;

@@ -176,6 +176,7 @@ impl SessionFactory {
         let (user, database): (Arc<str>, Arc<str>) = (job.user.as_str().into(), job.database.as_str().into());
         let setter = Setter::at_login(&catalog, &user, !job.is_listed);
         let mut settings = Settings::at_login(setter, &shared.server.defaults, &settings_of(job), &[])?;
+        settings.limit_rights(shared.server.cluster.default_postgres_version());
         settings.set_owner(Some(Owner { role: user.clone(), is_restricted: true }));
         let memory = shared.memory_limits(settings.effective());
         let clock = shared.clock.clone();

@@ -280,12 +280,20 @@ pub(super) fn quote_identifier(ctx: &EvalContext, s: &str) -> String {
     let mut chars = s.chars();
     let safe_start = chars.next().is_some_and(|c| c.is_ascii_lowercase() || c == '_');
     let safe = safe_start && chars.all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
-    if safe && !RESERVED.contains(&s) && !ctx.formats.quotes_all_identifiers {
+    let is_key_word = RESERVED.contains(&s) || RESERVED_IN_18.contains(&s) && ctx.postgres_version().is_18();
+    if safe && !is_key_word && !ctx.formats.quotes_all_identifiers {
         s.to_owned()
     } else {
         format!("\"{}\"", s.replace('"', "\"\""))
     }
 }
+
+/// The words that PostgreSQL 16 to 18 have added to [`RESERVED`].
+#[rustfmt::skip]
+const RESERVED_IN_18: &[&str] = &[
+    "json", "json_array", "json_arrayagg", "json_exists", "json_object", "json_objectagg", "json_query", "json_scalar",
+    "json_serialize", "json_table", "json_value", "merge_action", "system_user",
+];
 
 /// Words that `quote_ident` must quote: PostgreSQL's keywords but for the unreserved ones.
 const RESERVED: &[&str] = &[

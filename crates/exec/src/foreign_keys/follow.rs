@@ -262,6 +262,7 @@ pub(crate) fn with_context<T>(stmt: &Statement, f: impl FnOnce(&PlanContext<'_>)
         session_user: &meridian_datum::Observed::new(&*stmt.session.user()),
         row_security: true,
         self_grant: Default::default(),
+        rights_version: Default::default(),
         search_path: &stmt.session.search_path(),
         param_types: &[],
         eval: &stmt.eval,

@@ -382,7 +382,7 @@ impl Binder<'_> {
     /// `pg_get_keywords()`, by which drivers learn what to quote.
     fn key_words(&mut self, alias: Option<&ast::TableAlias>) -> Result<FromItem> {
         let text = |s: &str| Expr::Const(Datum::text(s), DataType::Text);
-        let rows = crate::parse::key_words().iter().map(|k| {
+        let rows = crate::parse::key_words(self.postgres_version()).into_iter().map(|k| {
             let (code, description) = match k.category {
                 Category::Unreserved => ("U", "unreserved"),
                 Category::ColumnName => ("C", "unreserved (cannot be function or type name)"),

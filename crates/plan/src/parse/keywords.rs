@@ -5,6 +5,8 @@
 
 use std::sync::LazyLock;
 
+use meridian_datum::PostgresVersion;
+
 /// Where a key word may stand as a name. A word behind AS in a select list, or behind a dot, is always one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Category {
@@ -107,20 +109,46 @@ pub(crate) fn key_word(word: &str) -> Option<&'static KeyWord> {
     Some(&KEY_WORDS[at])
 }
 
-/// All key words, sorted.
-pub(crate) fn all() -> &'static [KeyWord] {
-    &KEY_WORDS
+/// The words that PostgreSQL 16 to 18 have added. They are only listed: here they stay names wherever they were.
+const ADDED: [(&str, Category); 3] = [
+    (
+        "absent conditional empty enforced error format indent keep keys nested objects omit path period plan quotes \
+         scalar source string target unconditional virtual",
+        Category::Unreserved,
+    ),
+    (
+        "json json_array json_arrayagg json_exists json_object json_objectagg json_query json_scalar json_serialize \
+         json_table json_value merge_action",
+        Category::ColumnName,
+    ),
+    ("system_user", Category::Reserved),
+];
+
+/// All key words of a version, sorted.
+pub(crate) fn all(version: PostgresVersion) -> Vec<KeyWord> {
+    let mut all = KEY_WORDS.to_vec();
+    if version.is_18() {
+        all.retain(|k| k.word != "recheck");
+        for (words, category) in ADDED {
+            all.extend(words.split(' ').map(|word| KeyWord { word, category, is_bare_label: true }));
+        }
+        all.sort_unstable_by_key(|k| k.word);
+    }
+    all
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Category, LONGEST, all, key_word};
+    use super::{Category, LONGEST, PostgresVersion, all, key_word};
 
     #[test]
     fn words_are_found_in_any_case() {
-        assert_eq!(all().len(), 460);
-        assert!(all().is_sorted_by(|a, b| a.word < b.word));
-        assert_eq!(all().iter().map(|k| k.word.len()).max(), Some(LONGEST));
+        for (version, count) in [(PostgresVersion::V15, 460), (PostgresVersion::V18, 494)] {
+            let words = all(version);
+            assert_eq!(words.len(), count);
+            assert!(words.is_sorted_by(|a, b| a.word < b.word));
+            assert_eq!(words.iter().map(|k| k.word.len()).max(), Some(LONGEST));
+        }
         let word = key_word("SeLeCt").unwrap();
         assert_eq!((word.category, word.is_bare_label), (Category::Reserved, true));
         assert!(!key_word("day").unwrap().is_bare_label);

@@ -343,6 +343,7 @@ impl Fixture {
             session_user: &LOGIN,
             row_security: true,
             self_grant: Default::default(),
+            rights_version: Default::default(),
             search_path: &self.path,
             param_types: &[],
             eval: &self.eval,

@@ -58,6 +58,8 @@ pub(crate) struct Settings {
     unlisted: Option<Arc<str>>,
     /// Counts changes.
     generation: u64,
+    /// The cluster's default of `postgres_version` at login. No client gets the wider rights of an earlier one.
+    cluster_version: PostgresVersion,
     /// Values that the client was last told.
     told: BTreeMap<&'static str, Arc<str>>,
     /// The generation at which it was told.
@@ -233,6 +235,7 @@ impl Settings {
             effective: Arc::new(Effective::initial()),
             owner: None,
             unlisted,
+            cluster_version: PostgresVersion::default(),
             generation: 0,
             told: BTreeMap::new(),
             told_generation: 0,

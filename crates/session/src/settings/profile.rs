@@ -55,6 +55,7 @@ impl Settings {
             session_user,
             role,
             postgres_version: super::version_in(&self.defaults),
+            rights_version: super::version_in(&self.defaults).max(self.cluster_version),
             time_zone: self.time_zone(),
             date_style: value::date_style(&self.value("DateStyle")),
             formats: self.formats(),

@@ -32,6 +32,14 @@ pub(crate) fn check_version_is_open(version: PostgresVersion, is_open: bool) -> 
 }
 
 impl Settings {
+    /// Binds a new session to the limits on rights that the cluster's default version has.
+    pub(crate) fn limit_rights(&mut self, cluster_version: PostgresVersion) {
+        if cluster_version > self.cluster_version {
+            self.cluster_version = cluster_version;
+            self.recompute();
+        }
+    }
+
     /// Refuses to set a mode of the transaction back to its default, as PostgreSQL does since 16.
     pub(crate) fn check_reset(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
         const MODES: [&str; 3] = ["transaction_isolation", "transaction_read_only", "transaction_deferrable"];

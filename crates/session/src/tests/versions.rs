@@ -20,15 +20,40 @@ async fn expect(session: &mut Session, sql: &str, wanted: &str) {
     assert!(out.contains(wanted) && out.contains("ERROR") == wanted.contains("ERROR"), "{sql}: {out}");
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_nearest_setting_decides_at_login() {
+/// A cluster whose settings can be changed.
+async fn cluster() -> World {
     let version = Arc::new(ClusterVersion::default());
     version.learn(Gate::Sql4.version()).unwrap();
     let settings = ServerSettings {
         cluster: Arc::new(ClusterSettings::new(None, version)),
         ..ServerSettings::default()
     };
-    let world = World::with_settings(World::new().await.kv, settings).await;
+    World::with_settings(World::new().await.kv, settings).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_client_regains_the_rights_of_15_in_a_cluster_of_18() {
+    let world = cluster().await;
+    let mut root = world.session().await;
+    expect(&mut root, "CREATE ROLE maker CREATEROLE; CREATE ROLE other", "").await;
+    for (default, wanted) in [(18, "ERROR 42501"), (15, "")] {
+        expect(&mut root, &format!("SET CLUSTER SETTING postgres_version.default = {default}"), "").await;
+        let mut maker = open(&world, Some("15")).await.unwrap();
+        expect(&mut maker, "SET SESSION AUTHORIZATION maker", "").await;
+        expect(&mut maker, "SHOW server_version_num", "150000").await;
+        for sql in ["ALTER ROLE other LOGIN", "GRANT pg_read_all_data TO maker", "DROP ROLE other"] {
+            expect(&mut maker, sql, wanted).await;
+        }
+        // Its own roles stay within its reach.
+        for sql in ["CREATE ROLE own", "ALTER ROLE own LOGIN", "DROP ROLE own"] {
+            expect(&mut maker, sql, "").await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_nearest_setting_decides_at_login() {
+    let world = cluster().await;
     let mut first = world.session().await;
     for (sql, given, wanted) in [
         ("SET CLUSTER SETTING postgres_version.default = 18", None, "180000"),

@@ -93,16 +93,16 @@ impl DdlBinder<'_> {
         Ok(edited.changes().collect())
     }
 
-    /// The memberships in a role, with the grantors that count in the session's version.
+    /// The memberships in a role, with the grantors that count under the rules in force.
     fn grants_in(&self, role: RoleId) -> RoleGrants {
         let roles = self.ctx.snapshot.roles();
-        if self.postgres_version().is_18() { roles.grants_of(role) } else { roles.stored_grants_of(role) }
+        if self.rights_version().is_18() { roles.grants_of(role) } else { roles.stored_grants_of(role) }
     }
 
     /// The role as which the current one grants or revokes memberships in `role`.
     fn grantor(&self, role: &RoleDesc, named: Option<&RoleDesc>, revoke: bool) -> Result<RoleId> {
         let (who, roles) = (self.resolver.authority(), self.ctx.snapshot.roles());
-        let is_18 = self.postgres_version().is_18();
+        let is_18 = self.rights_version().is_18();
         let Some(by) = named else {
             let found = match who.is_superuser() {
                 _ if !is_18 => Some(who.role),
@@ -144,7 +144,7 @@ impl DdlBinder<'_> {
         options: GrantOptions,
         grants: &mut RoleGrants,
     ) -> Result<()> {
-        let is_18 = self.postgres_version().is_18();
+        let is_18 = self.rights_version().is_18();
         members.iter().try_for_each(|member| self.check_member(role, member))?;
         let ids: Vec<RoleId> = members.iter().map(|member| member.id).collect();
         if is_18 && options.admin == Some(true) && grants.depends_on(by, &ids) {
@@ -189,7 +189,7 @@ impl DdlBinder<'_> {
         m: &Members,
         grants: &mut RoleGrants,
     ) -> Result<()> {
-        let is_18 = self.postgres_version().is_18();
+        let is_18 = self.rights_version().is_18();
         for member in members {
             let is_meant = |g: &RoleGrant| g.to == member.id && (!is_18 || g.membership.by == by);
             if !grants.0.iter().any(is_meant) {
@@ -224,7 +224,7 @@ impl DdlBinder<'_> {
     }
 
     fn check_member(&self, role: &RoleDesc, member: &RoleDesc) -> Result<()> {
-        let state = if self.postgres_version().is_18() {
+        let state = if self.rights_version().is_18() {
             SqlState::FEATURE_NOT_SUPPORTED
         } else {
             SqlState::INTERNAL_ERROR
@@ -273,7 +273,7 @@ impl DdlBinder<'_> {
                 return Err(circle(role, member));
             }
         }
-        let is_18 = self.postgres_version().is_18();
+        let is_18 = self.rights_version().is_18();
         let by = if is_18 && who.is_superuser() { RoleId::ROOT } else { who.role };
         let options = |admin, inherits, may_set| GrantOptions { admin, inherits, may_set };
         let (mut grants, creator) = (RoleGrants::default(), [self.role(&RoleName::Current)?]);
@@ -310,7 +310,7 @@ impl DdlBinder<'_> {
     fn granted_in(&self, by: &[RoleId]) -> BTreeSet<RoleId> {
         let memberships = self.ctx.snapshot.roles().iter().flat_map(|member| &member.memberships);
         let depends =
-            |m: &&Membership| self.postgres_version().is_18() && m.by != RoleId::ROOT && by.contains(&m.by);
+            |m: &&Membership| self.rights_version().is_18() && m.by != RoleId::ROOT && by.contains(&m.by);
         memberships.filter(depends).map(|m| m.of).collect()
     }
 

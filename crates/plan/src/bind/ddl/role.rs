@@ -142,7 +142,7 @@ impl DdlBinder<'_> {
         let mut next = RoleDesc::clone(&role);
         self.apply_options(&mut next, o)?;
         // Since PostgreSQL 16 the attribute is only the default of later memberships.
-        if self.postgres_version().is_18() && next.attributes.inherit != role.attributes.inherit {
+        if self.rights_version().is_18() && next.attributes.inherit != role.attributes.inherit {
             next.memberships.iter_mut().for_each(|m| m.inherits = Some(m.is_inherited_by(role.attributes)));
         }
         if role.id == RoleId::ROOT && next.attributes != role.attributes {

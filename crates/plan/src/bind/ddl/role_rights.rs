@@ -4,7 +4,7 @@
 //! has the ADMIN option, and the holder may pass on the attributes that it has itself.
 
 use meridian_catalog::{Authority, RoleDesc, RoleId};
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{PostgresVersion, Result, SqlError, SqlState};
 
 use super::DdlBinder;
 use crate::role::RoleOptions;
@@ -35,6 +35,11 @@ fn lacked(
 }
 
 impl DdlBinder<'_> {
+    /// The version whose rules of roles and memberships apply.
+    pub(super) fn rights_version(&self) -> PostgresVersion {
+        self.postgres_version().max(self.ctx.rights_version)
+    }
+
     fn is_admin_of(&self, who: &Authority, role: RoleId) -> bool {
         self.ctx.snapshot.roles().admin_for(who.role, role, false).is_some()
     }
@@ -45,7 +50,7 @@ impl DdlBinder<'_> {
         if who.is_superuser() {
             return Ok(());
         }
-        if !self.postgres_version().is_18() {
+        if !self.rights_version().is_18() {
             return refuse_first([
                 (o.superuser == Some(true), "must be superuser to create superusers"),
                 (o.replication == Some(true), "must be superuser to create replication users"),
@@ -73,7 +78,7 @@ impl DdlBinder<'_> {
         if who.is_superuser() {
             return Ok(());
         }
-        if !self.postgres_version().is_18() {
+        if !self.rights_version().is_18() {
             return refuse_first([
                 (
                     role.attributes.superuser || o.superuser.is_some(),
@@ -104,7 +109,7 @@ impl DdlBinder<'_> {
             return Ok(());
         }
         refuse_first([(role.attributes.superuser, of_superuser)])?;
-        if !self.postgres_version().is_18() {
+        if !self.rights_version().is_18() {
             return refuse_first([(!who.attributes.create_role, message)]);
         }
         if who.attributes.create_role && self.is_admin_of(&who, role.id) {
@@ -122,7 +127,7 @@ impl DdlBinder<'_> {
         if who.is_superuser() {
             return Ok(());
         }
-        if !self.postgres_version().is_18() {
+        if !self.rights_version().is_18() {
             let may = who.attributes.create_role || who.may_admit(self.ctx.snapshot, role.id);
             return refuse_first([
                 (role.attributes.superuser, "must be superuser to alter superusers"),
