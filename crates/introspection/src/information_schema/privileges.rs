@@ -292,7 +292,8 @@ pub(crate) fn enabled_roles(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let mut rows = Maker::new(table, "role_name");
     let viewer = Viewer::new(ctx, table);
     for name in crate::pg_catalog::role_names(ctx.scope) {
-        if viewer.who.is(&name) {
+        let since = ctx.scope.snapshot.roles().id_of(&name).since();
+        if since <= ctx.scope.session.postgres_version() && viewer.who.is(&name) {
             rows.push([text(name)]);
         }
     }

@@ -296,11 +296,14 @@ impl Binder<'_> {
         if let Some(rows) = JsonRows::named(name) {
             return self.json_rows(name, rows, args, alias, at);
         }
+        // A view that was made under 15 keeps the columns of 15, which begin with `relid`.
+        let is_stored_by_15 = self.resolver.stored.is_some()
+            && alias.and_then(|alias| alias.columns.first()).is_some_and(|c| name_of(&c.name) == "relid");
         match self.routine_rows(written, (&args, &names, is_variadic), &domains, alias, at)? {
             Some(found) => Ok(found),
             None if is_variadic => self.variadic_rows(name, args.into_iter().map(|(a, _)| a).collect(), at),
             None => {
-                let (mut function, mut args, outputs) = self.set_function(name, args, at)?;
+                let (mut function, mut args, outputs) = self.set_function(name, args, is_stored_by_15, at)?;
                 if let ("string_to_table", SetFunction::UnnestCall(split)) = (name, &mut function)
                     && !self.verbatim
                 {
@@ -418,6 +421,7 @@ impl Binder<'_> {
         &mut self,
         name: &str,
         args: Vec<(Expr, u32)>,
+        is_stored_by_15: bool,
         at: u32,
     ) -> Result<(SetFunction, Vec<Expr>, Vec<(Arc<str>, DataType)>)> {
         let undefined = |args: &[(Expr, u32)]| {
@@ -529,7 +533,7 @@ impl Binder<'_> {
                 Ok((SetFunction::Unnest, columns.into_iter().map(call).collect(), outputs))
             }
             // Since PostgreSQL 16 it takes several names and has another column. That one is defined in SQL.
-            "pg_get_publication_tables" if !self.postgres_version().is_18() => {
+            "pg_get_publication_tables" if is_stored_by_15 || !self.postgres_version().is_18() => {
                 use CatalogFunction as F;
                 let [(name, p)] = <[_; 1]>::try_from(args).map_err(|args| undefined(&args))?;
                 let name = self.coerce(name, &DataType::Text, CastContext::Implicit, p)?;
