@@ -36,7 +36,8 @@ def keep_snapshot(writer):
         copier.execute('CREATE TABLE "public"."_dlt_ship_s" AS SELECT * FROM "public"."ship"')
         key = rows(
             copier,
-            """SELECT a.attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY(i.indkey)
+            """SELECT a.attname FROM pg_index i
+            JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = ANY(i.indkey)
             WHERE i.indrelid = '"public"."ship"'::regclass AND i.indisprimary""",
         )
         assert key == [("id",)], key
@@ -51,11 +52,14 @@ def load():
     [(last,)] = rows(
         admin,
         """SELECT MAX(lsn) - '0/0' AS max_lsn
-        FROM pg_logical_slot_peek_binary_changes('dlt_ships', NULL, NULL, 'publication_names', 'ships', 'proto_version', '1')""",
+        FROM pg_logical_slot_peek_binary_changes(
+            'dlt_ships', NULL, NULL, 'publication_names', 'ships', 'proto_version', '1')""",
     )
     if last is None:
         return ""
-    published = rows(admin, "SELECT pubinsert, pubupdate, pubdelete, pubtruncate FROM pg_publication WHERE pubname = 'ships'")
+    published = rows(
+        admin, "SELECT pubinsert, pubupdate, pubdelete, pubtruncate FROM pg_publication WHERE pubname = 'ships'"
+    )
     assert published == [(True, True, True, False)], published
     stream = connect(connection_factory=LogicalReplicationConnection)
     stream.start_replication("dlt_ships", start_lsn=0, decode=False, options=OPTIONS)
