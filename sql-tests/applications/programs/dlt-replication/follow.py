@@ -2,6 +2,7 @@
 
 import os
 import select
+from typing import Any
 
 import psycopg2
 from psycopg2.extras import LogicalReplicationConnection
@@ -10,19 +11,19 @@ URL = os.environ["DATABASE_URL"]
 OPTIONS = {"publication_names": "ships", "proto_version": "1"}
 
 
-def connect(**options):
+def connect(**options: Any) -> Any:
     connection = psycopg2.connect(URL, **options)
     if not options:
         connection.autocommit = True
     return connection.cursor()
 
 
-def rows(cursor, statement):
+def rows(cursor: Any, statement: str) -> Any:
     cursor.execute(statement)
     return cursor.fetchall()
 
 
-def keep_snapshot(writer):
+def keep_snapshot(writer: Any) -> None:
     """Makes the slot, and copies the table as it was then."""
     admin = connect(connection_factory=LogicalReplicationConnection)
     admin.execute("CREATE PUBLICATION ships WITH (publish = 'insert, update, delete')")
@@ -46,7 +47,7 @@ def keep_snapshot(writer):
     assert kept == [(500, 1, 500)], kept
 
 
-def load():
+def load() -> str:
     """Returns the kinds of the changes that wait, and moves the slot past them."""
     admin = connect(connection_factory=LogicalReplicationConnection)
     [(last,)] = rows(
@@ -80,7 +81,7 @@ def load():
     return "".join(kind for kind in kinds if kind in "IUD")
 
 
-def main():
+def main() -> None:
     writer = connect()
     keep_snapshot(writer)
     batches = [load(), load()]
