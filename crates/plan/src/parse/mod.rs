@@ -110,8 +110,8 @@ pub(crate) use regions::{LocalityClause, NewRegions, RegionChange, RegionName, R
 pub(crate) use rewrite::{ExtraClauses, Overriding, exclusion, markers, without_name};
 pub(crate) use roles::{Members, RoleName, RoleSyntax};
 pub(crate) use routines::{
-    CreateRoutine, ParameterSyntax, ResultType, RoutineChange, RoutineName, RoutineSyntax, TYPE_OF,
-    language as routine_language,
+    CreateRoutine, ParameterSyntax, ResultType, RoutineChange, RoutineName, RoutineOptions, RoutineSyntax,
+    TYPE_OF, language as routine_language,
 };
 pub(crate) use sequences::{IdentityChange, SequenceChange, SequenceOption, SequenceOptions};
 pub(crate) use subject::Subject;

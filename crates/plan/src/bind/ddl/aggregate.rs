@@ -144,6 +144,7 @@ impl DdlBinder<'_> {
             own(name).ok_or_else(|| invalid(format!("aggregate {prefix}{name} must be specified")))
         };
         let state = self.routine_type(&needed("stype")?.data_type(self.source)?)?.without_modifier();
+        check_result(inputs.iter(), std::iter::once(&state))?;
         let all = [std::slice::from_ref(&state), inputs].concat();
         let name = needed("sfunc")?.function(self.source)?;
         let (step, stepped) = self.callee(&name, &all)?;

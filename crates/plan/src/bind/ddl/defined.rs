@@ -101,7 +101,18 @@ impl DdlBinder<'_> {
             Some(same) => Some(same.clone()),
             None if types.iter().any(is_polymorphic) => {
                 let is_like = |r: &&std::sync::Arc<meridian_catalog::RoutineDesc>| {
+                    // A family of polymorphic parameters can't stand for a given type and for any type at once.
+                    let is_mixed = |is_compatible: bool| {
+                        let is_in = |p: &meridian_catalog::Parameter| {
+                            p.ty.polymorphic().is_some_and(|kind| kind.is_compatible() == is_compatible)
+                        };
+                        let mut given =
+                            r.inputs().zip(types).filter(|(p, _)| is_in(p)).map(|(_, ty)| is_polymorphic(ty));
+                        given.next().is_some_and(|first| given.any(|other| other != first))
+                    };
                     r.inputs().count() == types.len()
+                        && !is_mixed(false)
+                        && !is_mixed(true)
                         && r.inputs().zip(types).all(|(p, ty)| is_polymorphic(&p.ty) || p.ty.same_type(ty))
                 };
                 named.iter().find(is_like).cloned()

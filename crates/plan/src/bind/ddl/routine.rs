@@ -14,8 +14,8 @@ use crate::bind::polymorphic::check_result;
 use crate::bind::{At, names_of};
 use crate::ddl::{Ddl, NewColumn};
 use crate::parse::{
-    CreateRoutine, ParameterSyntax, ResultType, RoutineChange, RoutineName, RoutineSyntax, TableName,
-    routine_language,
+    CreateRoutine, ParameterSyntax, ResultType, RoutineChange, RoutineName, RoutineOptions, RoutineSyntax,
+    TableName, routine_language,
 };
 use crate::routine::syntax::TypeName;
 
@@ -92,7 +92,7 @@ impl DdlBinder<'_> {
                 };
                 let mut roots = Vec::new();
                 for name in names {
-                    match self.routine(kind, name) {
+                    match self.routine_to_change(kind, name) {
                         Ok(routine) => roots.push(routine.head.id),
                         Err(e) if *if_exists && super::drop::is_missing(&e) => {
                             self.effects.notices.push(format!("{}, skipping", e.message));
@@ -121,7 +121,24 @@ impl DdlBinder<'_> {
         }))
     }
 
-    /// The one routine that DROP and ALTER name.
+    /// The routine of DROP or ALTER, which tell a routine of another kind from none.
+    fn routine_to_change(&self, kind: &str, name: &RoutineName) -> Result<Arc<RoutineDesc>> {
+        self.routine(kind, name).map_err(|error| {
+            let is_missing = error.state == SqlState::UNDEFINED_FUNCTION && name.arguments.is_some();
+            match self.routine("ROUTINE", name) {
+                Ok(other) if is_missing => {
+                    let types: Vec<String> = other.inputs().map(|p| p.ty.to_string()).collect();
+                    let article = if kind == "AGGREGATE" { "an" } else { "a" };
+                    let (own, kind) = (&other.head.name, kind.to_ascii_lowercase());
+                    let message = format!("{own}({}) is not {article} {kind}", types.join(", "));
+                    SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                }
+                _ => error,
+            }
+        })
+    }
+
+    /// The one routine that a statement names.
     pub(super) fn routine(&self, kind: &str, name: &RoutineName) -> Result<Arc<RoutineDesc>> {
         let full = crate::parse::dotted::join(&name.name.parts);
         let word = kind.to_ascii_lowercase();
@@ -140,7 +157,12 @@ impl DdlBinder<'_> {
             let types = arguments.iter().map(|ty| self.routine_type(ty)).collect::<Result<Vec<_>>>()?;
             let own = name.name.parts.last().map_or("", String::as_str);
             let wanted = signature(own, types.iter());
-            found.retain(|r| r.signature() == wanted);
+            // As the standard has it, a procedure may also be named with the types of all its parameters.
+            let by_inputs = found.iter().any(|r| r.signature() == wanted);
+            found.retain(|r| match by_inputs {
+                true => r.signature() == wanted,
+                false => r.is_procedure && signature(own, r.parameters.iter().map(|p| &p.ty)) == wanted,
+            });
             let types: Vec<String> = types.iter().map(|ty| ty.without_modifier().to_string()).collect();
             shown = format!("{full}({})", types.join(","));
         }
@@ -163,7 +185,7 @@ impl DdlBinder<'_> {
     }
 
     fn alter_routine(&mut self, kind: &str, name: &RoutineName, change: &RoutineChange) -> Result<Ddl> {
-        let old = self.routine(kind, name)?;
+        let old = self.routine_to_change(kind, name)?;
         let mut routine = RoutineDesc::clone(&old);
         match change {
             RoutineChange::Rename(to) => routine.head.name.clone_from(to),
@@ -173,6 +195,7 @@ impl DdlBinder<'_> {
                 routine.head.schema = schema.ok_or_else(|| crate::bind::resolver::undefined_schema(to))?.id;
             }
             RoutineChange::Options(options) => {
+                check_options(options, routine.is_procedure)?;
                 routine.volatility = options.volatility.unwrap_or(routine.volatility);
                 routine.is_strict = options.is_strict.unwrap_or(routine.is_strict);
                 routine.is_definer = options.is_definer.unwrap_or(routine.is_definer);
@@ -231,7 +254,9 @@ impl DdlBinder<'_> {
             return Err(invalid("only one AS item is needed for this language"));
         }
         let body = new.body.clone().ok_or_else(|| invalid("no function body specified"))?;
+        check_options(&new.options, new.is_procedure)?;
         let parameters = self.parameters(&new.parameters)?;
+        check_order(&parameters, new.is_procedure)?;
         let (returns, returns_set) = self.result_of(new, &parameters)?;
         let types = |is_input: bool| {
             let meant = move |p: &&Parameter| if is_input { p.mode.is_input() } else { p.mode.is_output() };
@@ -328,7 +353,10 @@ impl DdlBinder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                 .with_detail(format!("\"{}\" is a {kind}.", old.head.name)));
         }
+        // The names of several outputs are those of the result's fields.
+        let has_fields = old.outputs().count() > 1;
         if (&old.returns, old.returns_set) != (&desc.returns, desc.returns_set)
+            || has_fields && old.outputs().map(|p| &p.name).ne(desc.outputs().map(|p| &p.name))
             || old.outputs().map(|p| &p.ty).ne(desc.outputs().map(|p| &p.ty))
         {
             let message = "cannot change return type of existing function";
@@ -338,6 +366,11 @@ impl DdlBinder<'_> {
         for (before, after) in old.inputs().zip(desc.inputs()) {
             if !before.name.is_empty() && before.name != after.name {
                 let message = format!("cannot change name of input parameter \"{}\"", before.name);
+                return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
+                    .with_hint(format!("Use DROP FUNCTION {} first.", shown())));
+            }
+            if before.default.is_some() && after.default.is_none() {
+                let message = "cannot remove parameter defaults from existing function";
                 return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message)
                     .with_hint(format!("Use DROP FUNCTION {} first.", shown())));
             }
@@ -442,6 +475,44 @@ impl DdlBinder<'_> {
         }
         Ok((Returns::Value(ty), *is_set))
     }
+}
+
+/// Refuses for a procedure the options that only concern calls in queries.
+fn check_options(options: &RoutineOptions, is_procedure: bool) -> Result<()> {
+    let are_for_queries = options.volatility.is_some()
+        || options.is_strict.is_some()
+        || options.is_leakproof.is_some()
+        || options.has_parallel
+        || options.planning.cost.is_some()
+        || options.planning.rows.is_some();
+    if is_procedure && are_for_queries {
+        return Err(SqlError::new(
+            SqlState::INVALID_FUNCTION_DEFINITION,
+            "invalid attribute in procedure definition",
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses parameters that no call could give. CALL has an argument for each output too.
+fn check_order(parameters: &[Parameter], is_procedure: bool) -> Result<()> {
+    let (mut has_variadic, mut has_default) = (false, false);
+    for p in parameters {
+        let is_given = p.mode.is_input() || is_procedure;
+        let message = if p.default.is_some() && !p.mode.is_input() {
+            "only input parameters can have default values"
+        } else if has_variadic && is_given {
+            "VARIADIC parameter must be the last input parameter"
+        } else if has_default && is_given && p.default.is_none() {
+            "procedure OUT parameters cannot appear after one with a default value"
+        } else {
+            has_variadic |= p.mode == Mode::Variadic;
+            has_default |= p.default.is_some();
+            continue;
+        };
+        return Err(SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message));
+    }
+    Ok(())
 }
 
 /// `true` for `AS '$libdir/tablefunc', 'crosstab'` and the other symbols that are built in.
