@@ -307,7 +307,7 @@ impl Reached {
 /// The kind of function that runs a path.
 #[derive(Clone, Copy)]
 pub(super) enum Caller<'a> {
-    /// It is immutable, so it may not use the session's time zone.
+    /// It is immutable, so it may not lend the session's time zone to a time that lacks one.
     Plain(&'a EvalContext),
     /// Its name ends with `_tz`.
     Zoned(&'a EvalContext),
@@ -325,11 +325,11 @@ fn reached(caller: Caller<'_>, a: &[Datum]) -> Result<Reached> {
         Datum::Jsonb(v) => v,
         other => panic!("a jsonb was expected, found {other:?}"),
     });
-    let (session, version) = match caller {
-        Caller::Plain(ctx) => (None, ctx.postgres_version()),
-        Caller::Zoned(ctx) => (Some(ctx), ctx.postgres_version()),
+    let (session, ctx) = match caller {
+        Caller::Plain(ctx) => (None, ctx),
+        Caller::Zoned(ctx) => (Some(ctx), ctx),
     };
-    let run = Run::new(&path, document, variables)?.in_session(session).in_version(version);
+    let run = Run::new(&path, document, variables)?.in_session(session).called_in(ctx);
     match run.items() {
         (_, Err(e)) if !is_about_document(&e) => Err(e),
         (items, ended) => Ok(Reached { items, stop: ended.err(), is_lax: run.is_lax() }),

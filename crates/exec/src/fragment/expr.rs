@@ -92,6 +92,13 @@ pub(super) fn encode(scope: Scope<'_>, e: &Expr) -> Option<wire::Expr> {
     encode_with(scope, e, &mut |_| None)
 }
 
+/// `true` for a JSON path that may have `.time_tz()`, which uses the session's time zone even in an immutable function.
+fn may_show_zone(scope: Scope<'_>, e: &Expr) -> bool {
+    let lacks_it = |path: meridian_datum::Datum| !path.as_str().unwrap_or_default().contains(".time_tz(");
+    e.ty() == DataType::JsonPath
+        && !(e.is_row_independent() && is_self_contained(e) && scope.datum(e, Row::None).is_ok_and(lacks_it))
+}
+
 /// Gets the first chance to encode each subexpression that is no constant.
 type Other<'f, 'e> = &'f mut dyn FnMut(&'e Expr) -> Option<wire::Expr>;
 
@@ -119,6 +126,7 @@ fn encode_within<'e>(
     }
     let mut sent = match e {
         Expr::Column { index, .. } => wire::Expr { number: *index as u32, ..of(Form::Column) },
+        Expr::Call { args, .. } if args.iter().any(|arg| may_show_zone(scope, arg)) => return None,
         Expr::Call { function, .. } => named(Form::Call, function)?,
         Expr::AnyAll { all, function, .. } => wire::Expr { flag: *all, ..named(Form::AnyAll, function)? },
         Expr::Cast { from, to, context, .. } if is_portable(&from.base(), to) => {

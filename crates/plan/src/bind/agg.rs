@@ -111,7 +111,7 @@ impl Binder<'_> {
         };
         let function = lookup_aggregate(&name, &types).at(call.position)?.in_version(self.postgres_version());
         if name.contains("_object_agg") {
-            super::json::check_key(&types[0]).at(call.position)?;
+            self.check_json_key(&types[0]).at(call.position)?;
         }
         let mut cast = Vec::with_capacity(args.len());
         for ((a, p), t) in args.into_iter().zip(&function.arg_types) {

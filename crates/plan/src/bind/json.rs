@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use meridian_catalog::CastDesc;
 use meridian_datum::sql_json::BuildOptions;
 use meridian_datum::{
     CastContext, DataType, Datum, Field, FunctionDef, ResolvedFunction, Result, SqlError, SqlState, Ty,
@@ -32,15 +33,6 @@ pub(super) fn makes_json(name: &str) -> bool {
     ) || name.starts_with("json") && is_aggregate(name)
 }
 
-/// Refuses a type whose values can't be the keys of an object.
-pub(super) fn check_key(ty: &DataType) -> Result<()> {
-    if ty.is_array() || ty.is_composite() || matches!(ty, DataType::Record | DataType::Json | DataType::Jsonb)
-    {
-        return Err(SqlError::invalid_parameter("key value must be scalar, not array, composite, or json"));
-    }
-    Ok(())
-}
-
 /// A function that makes rows of JSON.
 #[derive(Clone, Copy)]
 pub(super) struct JsonRows {
@@ -63,9 +55,65 @@ impl JsonRows {
 }
 
 impl Binder<'_> {
+    /// Refuses a type whose values can't be the keys of an object.
+    pub(super) fn check_json_key(&self, ty: &DataType) -> Result<()> {
+        let is_json = matches!(ty, DataType::Json | DataType::Jsonb) || self.cast_to_json(ty).is_some();
+        if is_json || ty.is_array() || ty.is_composite() || *ty == DataType::Record {
+            return Err(SqlError::invalid_parameter(
+                "key value must be scalar, not array, composite, or json",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The user's cast that makes the JSON of a type's values. As in PostgreSQL, built-in types, arrays and rows have none.
+    fn cast_to_json(&self, ty: &DataType) -> Option<Arc<CastDesc>> {
+        let ty = ty.base();
+        if ty.named_oid().is_none() || ty.is_array() || ty.is_composite() {
+            return None;
+        }
+        self.resolver
+            .user_cast(&ty, &DataType::Json, CastContext::Explicit)
+            .filter(|cast| cast.function.is_some())
+    }
+
+    /// `true` if a type has such a cast, or one of its elements or fields has.
+    fn needs_cast_to_json(&self, ty: &DataType) -> bool {
+        let ty = ty.base();
+        self.cast_to_json(&ty).is_some()
+            || ty.element().is_some_and(|element| self.needs_cast_to_json(&element))
+            || ty.fields().iter().any(|field| self.needs_cast_to_json(&field.ty))
+    }
+
+    /// The JSON of a value of such a type.
+    fn json_by_casts(&mut self, value: Expr, at: u32) -> Result<Expr> {
+        let (ty, value) = (value.ty().base(), self.shared(value));
+        let json = if let Some(cast) = self.cast_to_json(&ty) {
+            self.apply_cast(&cast, value.clone(), &DataType::Json, at)?
+        } else if ty.is_composite() {
+            let (mut fields, mut values) = (Vec::new(), Vec::new());
+            for field in self.fields(&value, at)? {
+                fields.push(Field::new(field.name.to_string(), DataType::Json));
+                values.push(self.json_of(field.expr, at)?);
+            }
+            let from = DataType::record_of(fields);
+            let input = Box::new(super::row::packed(values, from.clone()));
+            Expr::Cast { input, from, to: DataType::Json, context: CastContext::Explicit }
+        } else {
+            return Err(
+                SqlError::unsupported("making JSON of an array whose elements have a cast to json").at(at)
+            );
+        };
+        let branches = vec![(super::constructs::is_present(value), json)];
+        Ok(Expr::Case { branches, otherwise: Box::new(Expr::null(DataType::Json)), ty: DataType::Json })
+    }
+
     /// A value as JSON.
     pub(super) fn json_of(&mut self, value: Expr, at: u32) -> Result<Expr> {
         let value = self.settle(value)?;
+        if self.needs_cast_to_json(&value.ty()) {
+            return self.json_by_casts(value, at);
+        }
         let value = self.with_object_names(value, at)?;
         let from = value.ty();
         let value = if from.is_oid_like() {
@@ -120,7 +168,7 @@ impl Binder<'_> {
         let mut json = Vec::with_capacity(args.len());
         for (i, a) in args.into_iter().enumerate() {
             if name.ends_with("build_object") && i % 2 == 0 {
-                check_key(&a.ty()).at(at)?;
+                self.check_json_key(&a.ty()).at(at)?;
             }
             json.push(self.json_of(a, at)?);
         }

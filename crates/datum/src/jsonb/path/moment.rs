@@ -81,6 +81,7 @@ impl Moment {
         to: MomentType,
         precision: Option<&Decimal>,
         session: Option<&EvalContext>,
+        caller: Option<&EvalContext>,
     ) -> Result<Moment> {
         use MomentType as T;
         let method = to.method();
@@ -108,8 +109,8 @@ impl Moment {
         let lender = || session.ok_or_else(|| needs_zone(own.type_names().1, &method.replace('_', "")));
         let zoned = match (own.zone, to) {
             (None, T::TimeTz | T::TimestampTz) => Moment { zone: Some(own.offset_in(lender()?)), ..own },
-            // A function that may not use the session's zone gives the same instant in UTC.
-            (Some(_), T::TimeTz) if own.day.is_some() => own.in_zone_of(session),
+            // As in PostgreSQL, even a function that lends no zone shows this instant in that of the session.
+            (Some(_), T::TimeTz) if own.day.is_some() => own.in_zone_of(session.or(caller)),
             (Some(_), T::Date | T::Time | T::Timestamp) => {
                 Moment { zone: None, ..own.in_zone_of(Some(lender()?)) }
             }

@@ -75,8 +75,8 @@ pub(crate) struct Run<'a> {
     passed: &'a [(&'a str, Item<'a>)],
     /// The session, for the functions that may use its time zone.
     session: Option<&'a EvalContext>,
-    /// Since PostgreSQL 17, `.datetime()` reads abbreviations of zones, such as `Z`.
-    reads_zone_names: bool,
+    /// The context of the `jsonb_path_*` function or operator that runs it. `None` in SQL/JSON.
+    caller: Option<&'a EvalContext>,
 }
 
 /// Where a path has got to.
@@ -102,14 +102,7 @@ impl<'a> Run<'a> {
                 "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.",
             ));
         }
-        Ok(Run {
-            path,
-            document: document.root(),
-            variables,
-            passed: &[],
-            session: None,
-            reads_zone_names: true,
-        })
+        Ok(Run { path, document: document.root(), variables, passed: &[], session: None, caller: None })
     }
 
     /// The same with a session whose time zone it may use.
@@ -118,8 +111,8 @@ impl<'a> Run<'a> {
     }
 
     /// The same in a function that PostgreSQL 15 has, too.
-    pub(crate) fn in_version(self, version: crate::PostgresVersion) -> Self {
-        Run { reads_zone_names: version.is_18(), ..self }
+    pub(crate) fn called_in(self, ctx: &'a EvalContext) -> Self {
+        Run { caller: Some(ctx), ..self }
     }
 
     /// The same with the variables of a PASSING clause.
@@ -351,13 +344,20 @@ impl<'a> Run<'a> {
                 if holds { self.walk(rest, item, place, out) } else { Ok(()) }
             }
             Step::DateTime(template) => {
+                // Since PostgreSQL 17, abbreviations of zones such as `Z` are read.
+                let reads_zone_names = self.caller.is_none_or(|ctx| ctx.postgres_version().is_18());
                 let moment =
-                    Moment::read(time_text(&item, "datetime")?, template.as_deref(), self.reads_zone_names)?;
+                    Moment::read(time_text(&item, "datetime")?, template.as_deref(), reads_zone_names)?;
                 self.walk(rest, Item::time(moment)?, place, out)
             }
             Step::Moment(to, precision) => {
-                let moment =
-                    Moment::read_as(time_text(&item, to.method())?, *to, precision.as_ref(), self.session)?;
+                let moment = Moment::read_as(
+                    time_text(&item, to.method())?,
+                    *to,
+                    precision.as_ref(),
+                    self.session,
+                    self.caller,
+                )?;
                 self.walk(rest, Item::time(moment)?, place, out)
             }
             Step::Decimal(modifiers) => {

@@ -7,7 +7,6 @@ use sqlparser::ast::{self, JsonKeyUniqueness, JsonPredicateType};
 use super::{Spelled, Spelling, mismatch, operands, syntax_error};
 use crate::bind::expr::{Cx, position};
 use crate::bind::func::call_syntax;
-use crate::bind::json::check_key;
 use crate::bind::{At, Binder};
 use crate::expr::Expr;
 use crate::parse::constructs::{Construct, Phrase};
@@ -224,7 +223,7 @@ impl Binder<'_> {
         for (i, operand) in contents(construct, phrase)?.into_iter().enumerate() {
             let (value, at) = (self.typed_expr(operand, cx)?, position(operand));
             if is_object && i % 2 == 0 {
-                check_key(&value.ty()).at(at)?;
+                self.check_json_key(&value.ty()).at(at)?;
             }
             has_jsonb |= value.ty() == DataType::Jsonb;
             args.push(self.json_operand(value, at)?);
