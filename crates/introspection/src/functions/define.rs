@@ -204,7 +204,10 @@ fn closes_at_end(text: &str) -> bool {
 pub(crate) fn check_def(expr: &str, validated: bool, pretty: Option<Pretty>) -> String {
     let valid = if validated { "" } else { " NOT VALID" };
     let expr = &*meridian_catalog::collation::without_cases(expr);
-    match (without_parentheses(expr), is_call(expr) || expr.starts_with("\"\0")) {
+    match (
+        without_parentheses(expr),
+        is_call(expr) || expr.starts_with("\"\0") || expr.ends_with(" IS DOCUMENT"),
+    ) {
         _ if pretty.is_some() => format!("CHECK ({}){valid}", in_form(expr, pretty)),
         (None, false) => format!("CHECK (({expr})){valid}"),
         _ => format!("CHECK ({expr}){valid}"),

@@ -102,7 +102,8 @@ pub(super) fn unqualified(query: &str) -> String {
         // A schema may have the relation's name too: that of a type, a collation or a function.
         let is_qualifier = lexeme.text == relation
             && !from.contains(&at)
-            && !matches!(text(at - 1), "." | ":" | "COLLATE" | "RETURNING")
+            && !matches!(text(at - 1), "." | "COLLATE" | "RETURNING")
+            && !query[..lexeme.start].ends_with("::")
             && text(at + 1) == "."
             && lexemes.get(at + 2).is_some_and(Lexeme::is_name)
             && text(at + 3) != "(";
