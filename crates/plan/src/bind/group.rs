@@ -12,6 +12,7 @@ use super::func::CallSyntax;
 use super::order::ordinal;
 use super::scope::Scope;
 use super::select::{Item, OutputKey, Parts, SortItem};
+use super::set_functions::SetFunctions;
 use super::types::needs_equality;
 use super::{At, Binder, name_of, pos};
 use crate::expr::Expr;
@@ -103,6 +104,14 @@ impl Binder<'_> {
         let mut bits = int(0);
         for (place, arg) in call.args.iter().rev().enumerate() {
             let e = self.typed_expr(arg, cx)?;
+            // A subquery may ask about the groups of an enclosing query in any clause.
+            let mut own = cx.scope.from.tables.iter().flat_map(|table| &table.columns);
+            if matches!(cx.clause, Clause::Where | Clause::JoinOn | Clause::GroupBy)
+                && own.any(|column| column.expr.cols().intersects(&e.cols()))
+            {
+                let message = format!("grouping operations are not allowed in {}", cx.clause.name());
+                return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(call.position));
+            }
             let is_left_out = Expr::IsNull { input: Box::new(marker(&e)), negated: false };
             let otherwise = Box::new(int(0));
             let bit =
@@ -227,6 +236,13 @@ impl Binder<'_> {
                 }
                 return Ok((first.named.expr.clone(), Some(at)));
             }
+        }
+        if let Some(at) = items.iter().position(|item| item.yielding.as_ref() == Some(e)) {
+            // The key is that item. It is bound only so that a view can print it.
+            let (mut unused, mut cx) = (SetFunctions::default(), Cx::new(scope, Clause::GroupBy));
+            cx.functions = Some(&mut unused);
+            self.typed_expr(e, &mut cx)?;
+            return Ok((items[at].named.expr.clone(), Some(at)));
         }
         Ok((self.typed_expr(e, &mut Cx::new(scope, Clause::GroupBy))?, None))
     }

@@ -29,6 +29,22 @@ pub(super) fn untyped_element(symbol: &str, left: &DataType) -> DataType {
     left.clone()
 }
 
+/// `true` if the select list of a query is a single expression.
+fn has_one_item(query: &ast::Query) -> bool {
+    use ast::SelectItem::{ExprWithAlias, UnnamedExpr};
+    let mut body = &*query.body;
+    loop {
+        body = match body {
+            ast::SetExpr::Query(inner) => &*inner.body,
+            ast::SetExpr::SetOperation { left, .. } => &**left,
+            ast::SetExpr::Select(s) => {
+                return matches!(s.projection[..], [UnnamedExpr(_) | ExprWithAlias { .. }]);
+            }
+            _ => return false,
+        };
+    }
+}
+
 impl Binder<'_> {
     pub(super) fn binary(
         &mut self,
@@ -43,7 +59,12 @@ impl Binder<'_> {
         }
         // `(a, b) = (SELECT ...)` compares a row with a subquery's only row.
         if let ast::Expr::Subquery(q) = strip_nested(right)
-            && matches!(strip_nested(left), ast::Expr::Tuple(_))
+            && match strip_nested(left) {
+                ast::Expr::Tuple(_) => true,
+                // The one item of a subquery may be a whole row.
+                ast::Expr::Function(f) => super::func::is_row_constructor(f) && !has_one_item(q),
+                _ => false,
+            }
         {
             return self.row_subquery(left, op, q, cx);
         }
@@ -151,7 +172,9 @@ impl Binder<'_> {
                 if self.user_operator(None, symbol, &[l.ty(), r.ty()]).at(at)?.is_some() {
                     return self.operator(symbol, l, r, at);
                 }
-                let r = self.cast_row(r, &l.ty(), CastContext::Implicit, at)?;
+                let message = format!("cannot compare dissimilar record types {} and {}", l.ty(), r.ty());
+                let r = self.cast_row(r, &l.ty(), CastContext::Implicit, at);
+                let r = r.map_err(|_| SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at))?;
                 self.operator(symbol, l, r, at)
             }
             (l, r) => {
@@ -191,14 +214,17 @@ impl Binder<'_> {
                     a.into_iter().zip(b).map(|(x, y)| self.compare("<>", x, y, at)).collect::<Result<_>>()?;
                 Ok(disjunction(parts))
             }
-            "<" | "<=" | ">" | ">=" => {
+            "<" | "<=" | ">" | ">=" | "~<~" | "~<=~" | "~>~" | "~>=~" => {
+                if symbol.starts_with('~') {
+                    self.check_stored_syntax("a comparison of rows by bytes")?;
+                }
                 // (a, b) < (x, y)  is  a < x OR (a = x AND b < y), with the last field deciding equality.
-                let strict = &symbol[..1];
+                let strict = symbol.replace('=', "");
                 let n = a.len();
                 let mut result = self.compare(symbol, a[n - 1].clone(), b[n - 1].clone(), at)?;
                 for i in (0..n - 1).rev() {
                     let (x, y) = (self.shared(a[i].clone()), self.shared(b[i].clone()));
-                    let less = self.compare(strict, x.clone(), y.clone(), at)?;
+                    let less = self.compare(&strict, x.clone(), y.clone(), at)?;
                     let same = self.compare("=", x, y, at)?;
                     result = disjunction(vec![less, conjunction(vec![same, result])]);
                 }

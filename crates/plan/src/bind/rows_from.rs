@@ -21,6 +21,12 @@ fn has_definitions(alias: Option<&ast::TableAlias>) -> bool {
     alias.is_some_and(|alias| alias.columns.iter().any(|column| column.data_type.is_some()))
 }
 
+/// The name of ROWS FROM without an alias, which is that of the function in its first item.
+pub(super) fn first_name(item: &ast::Expr) -> Option<String> {
+    let ast::Expr::Function(call) = split(item).0 else { return None };
+    call.name.0.last()?.as_ident().map(name_of)
+}
+
 fn refused(message: &'static str, at: u32) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message).at(at)
 }

@@ -34,11 +34,13 @@ pub(super) struct Item {
     untyped: Option<(Expr, u32)>,
     /// The type as it is declared, where a column with the same value may have another domain.
     declared: Option<DataType>,
+    /// Its syntax, if it calls a set-returning function. Two such calls never bind to equal expressions.
+    pub(super) yielding: Option<ast::Expr>,
 }
 
 impl Item {
     pub(super) fn new(expr: Expr, name: String, origin: (u32, i16)) -> Self {
-        Item { named: NamedExpr { expr, name }, origin, untyped: None, declared: None }
+        Item { named: NamedExpr { expr, name }, origin, untyped: None, declared: None, yielding: None }
     }
 }
 
@@ -298,7 +300,9 @@ impl Binder<'_> {
         };
         let origin = origin_of(&expr, scope);
         let declared = Some(self.domain_of(e).unwrap_or_else(|| expr.ty()));
-        Ok(Item { named: NamedExpr { expr, name }, origin, untyped, declared })
+        let yields = !parts.functions.is_empty() && expr.cols().intersects(&parts.functions.cols());
+        let yielding = yields.then(|| e.clone());
+        Ok(Item { named: NamedExpr { expr, name }, origin, untyped, declared, yielding })
     }
 
     /// The expressions of RETURNING.

@@ -15,6 +15,7 @@ use super::collation::without_collations;
 use super::expr::{Clause, Cx, position};
 use super::from::{FromItem, named};
 use super::json::JsonRows;
+use super::rows_from::first_name;
 use super::scope::{FromScope, Scope, ScopeColumn, ScopeTable};
 use super::{At, Binder, name_of, names_of, position_of};
 use crate::ddl::events::Report;
@@ -149,7 +150,8 @@ impl Binder<'_> {
         scope.from = left.clone();
         let mut cx = Cx::new(&scope, Clause::FromFunction);
         let (written, name) = (name, name.trim_start_matches("pg_catalog."));
-        let short = &*crate::parse::dotted::split(name).1;
+        let first = args.first().filter(|_| is_rows_from(name)).and_then(|call| first_name(call));
+        let short = first.unwrap_or_else(|| crate::parse::dotted::split(name).1);
         if name == "pg_get_keywords" && args.is_empty() && !ordinality {
             return self.key_words(alias);
         }

@@ -8,6 +8,7 @@ use sqlparser::ast::{self, SetExpr};
 
 use super::node::STEP;
 use super::{Names, Writer};
+use crate::bind::expr::strip_nested;
 use crate::bind::order::{order_keys, ordinal};
 use crate::bind::{name_of, names_of};
 use crate::parse::markers::is_key_lock;
@@ -121,9 +122,9 @@ impl<'q> Writer<'_, 'q> {
                 return Err(SqlError::unsupported("this form of query in a view"));
             }
         }
-        let limit = if q.has_ties { " FETCH FIRST " } else { " LIMIT " };
+        let limit = if q.has_ties { " FETCH FIRST (" } else { " LIMIT " };
         for (word, count) in [(" OFFSET ", q.offset), (limit, q.limit)] {
-            let Some(count) = count else { continue };
+            let Some(count) = count.map(strip_nested) else { continue };
             self.key_word(word, -STEP, STEP, 0);
             let is_all = matches!(count, ast::Expr::Identifier(i) if i.value.eq_ignore_ascii_case("all"));
             if is_all {
@@ -136,7 +137,7 @@ impl<'q> Writer<'_, 'q> {
                 self.node(&node, false)?;
             }
         }
-        self.text(if q.has_ties { " ROWS WITH TIES" } else { "" });
+        self.text(if q.has_ties { ") ROWS WITH TIES" } else { "" });
         q.locks.iter().try_for_each(|lock| self.lock(lock))?;
         self.levels.pop();
         self.indent = indent;

@@ -96,6 +96,7 @@ pub(super) fn name_empty_list(tokens: &mut Vec<TokenWithSpan>, at: usize) {
                 | Keyword::UNION
                 | Keyword::INTERSECT
                 | Keyword::EXCEPT
+                | Keyword::RETURNING
         ),
         Some(_) => false,
     };
