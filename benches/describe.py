@@ -99,8 +99,8 @@ def main(postgres: str, meridian: str, pattern: str = "") -> None:
             if re.search(pattern, title):
                 base = fastest(theirs, task, is_changed=False)
                 kept, changed = (fastest(ours, own[title], is_changed) for is_changed in (False, True))
-                ours = "".join(f"{taken:10.1f}{taken / base:7.1f}" for taken in (kept, changed))
-                print(f"{title:32}{base:11.1f}{ours}", flush=True)
+                figures = "".join(f"{taken:10.1f}{taken / base:7.1f}" for taken in (kept, changed))
+                print(f"{title:32}{base:11.1f}{figures}", flush=True)
 
 
 if __name__ == "__main__":

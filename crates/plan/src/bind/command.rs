@@ -66,6 +66,11 @@ impl Binder<'_> {
                         continue;
                     }
                     let table = self.command_table(name)?;
+                    if table.materialized.is_some() {
+                        let message = format!("cannot lock relation \"{}\"", table.name);
+                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                            .with_detail("This operation is not supported for materialized views."));
+                    }
                     self.may_lock(&table, enough)?;
                     all.push(table.clone());
                     if !self.is_only(name.position) {

@@ -54,12 +54,20 @@ impl Binder<'_> {
                 ));
             }
             self.reach_locked(rel, of.as_ref())?;
+            let mut materialized = None;
             for_each_get(rel, &mut |get| {
                 if of.as_ref().is_none_or(|cols| get.cols.iter().any(|c| cols.contains(*c))) {
                     strengthen(get, lock, wait);
                     queues.extend((get.locking.wait == LockWait::SkipLocked).then_some(get.table.id));
+                    if get.table.materialized.is_some() {
+                        materialized = Some(get.table.name.clone());
+                    }
                 }
             });
+            if let Some(name) = materialized {
+                let message = format!("cannot lock rows in materialized view \"{name}\"");
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
         }
         if !queues.is_empty() {
             skim(rel, &queues);
