@@ -93,14 +93,25 @@ pub(crate) async fn index(
     })
 }
 
-/// The descriptor of a table to be made, and the sequences that come with it.
+/// The descriptor of a table to be made, and the sequences and statistics objects that come with it.
 pub(crate) async fn table(
     services: &DdlServices,
     new: &CreateTable,
 ) -> Result<(TableDesc, Vec<CatalogChange>)> {
     let id = services.allocate_table(new.schema).await?;
     let mut columns: Vec<ColumnDesc> = new.columns.iter().zip(1..).map(|(c, id)| column(c, id)).collect();
-    let sequences = services.sequences_of(&new.columns, new.schema, id, &mut columns).await?;
+    let mut objects = services.sequences_of(&new.columns, new.schema, id, &mut columns).await?;
+    for statistics in &new.statistics {
+        let mut own = statistics.clone();
+        own.head.id = services.allocate_table(new.schema).await?.into();
+        (own.head.owner, own.table) = (services.owner.to_string(), id);
+        for (object, _) in own.expressions.iter_mut().flat_map(|sql| &mut sql.refs) {
+            if object.0 == 0 {
+                *object = id.into();
+            }
+        }
+        objects.push(CatalogChange::CreateObject(meridian_catalog::Object::Statistics(own.into())));
+    }
     let ids: Vec<ColumnId> = columns.iter().map(|c| c.id).collect();
     let primary = index(services, &new.primary, IndexId::PRIMARY, &ids, IndexState::Public).await?;
     let mut indexes = Vec::with_capacity(new.indexes.len());
@@ -184,7 +195,7 @@ pub(crate) async fn table(
     foreign_key::add_finders(services, &mut table).await?;
     // Its indexes may be copies of older ones.
     table.renew_collators()?;
-    Ok((table, sequences))
+    Ok((table, objects))
 }
 
 fn partitioning(new: &NewPartitioning, ids: &[ColumnId]) -> Partitioning {

@@ -2,9 +2,10 @@
 
 use meridian_catalog::{
     CatalogSnapshot, ColumnDesc, ColumnId, Hint, IndexDesc, Lineage, NamedPart, RelationNames, SchemaId,
-    TableDesc,
+    StatisticsDesc, TableDesc,
 };
-use meridian_datum::{Result, SqlError, SqlState};
+use meridian_datum::{DataType, Datum, Result, SqlError, SqlState};
+use meridian_types::Gate;
 use sqlparser::ast;
 
 use super::expr::{Clause, Cx};
@@ -21,6 +22,8 @@ pub(super) struct Definition {
     /// The schema's name, by which expressions may name columns: `public.t.a`.
     pub(super) schema: String,
     pub(super) table: String,
+    /// The value of `tableoid` in checks. 0 for a new table, which has no rows to check.
+    pub(super) oid: u32,
     pub(super) columns: Vec<NewColumn>,
     pub(super) primary: Option<NewIndex>,
     pub(super) indexes: Vec<NewIndex>,
@@ -40,6 +43,8 @@ pub(super) struct Definition {
     pub(super) constraints: Vec<String>,
     /// The comments that LIKE copies.
     pub(super) comments: Vec<(NamedPart, String)>,
+    /// The statistics objects that LIKE copies, each with the words for its name.
+    pub(super) statistics: Vec<(Vec<String>, StatisticsDesc)>,
     pub(super) lineage: Lineage,
     /// Hints about new columns and checks.
     pub(super) hints: Vec<(NamedPart, Hint, String)>,
@@ -141,7 +146,13 @@ impl Binder<'_> {
     /// A condition over a row of the table, and the ordinals that it reads.
     pub(super) fn row_condition(&mut self, e: &ast::Expr, d: &Definition) -> Result<(Expr, Vec<usize>)> {
         let cols = self.draft.new_cols(d.columns.len());
-        let scope = self.collated_row(d, &cols);
+        let mut scope = self.collated_row(d, &cols);
+        // Older nodes could not bind such a check when they rewrite the table.
+        if self.ctx.snapshot.has(Gate::Sql4) {
+            let oid = super::from::tableoid_column(Expr::Const(Datum::Int(i64::from(d.oid)), DataType::Oid));
+            scope.from.columns.push((oid.clone(), 0));
+            scope.from.tables[0].columns.push(oid);
+        }
         let condition = self.condition(e, &mut Cx::new(&scope, Clause::Check))?;
         let used = condition.cols();
         let ordinals = (0..cols.len()).filter(|i| used.contains(cols[*i])).collect();
@@ -204,6 +215,7 @@ pub(super) fn definition_of(snapshot: &CatalogSnapshot, table: &TableDesc) -> De
     Definition {
         schema,
         table: table.name.clone(),
+        oid: table.id.oid(),
         columns,
         taken: Taken::of(snapshot, table.schema),
         constraints,

@@ -4,7 +4,7 @@ use meridian_catalog::collation::KeyCollation;
 use meridian_catalog::{
     AccessMethod, Bound, ColumnId, Direction, Excluded, Hint, Identity, KeyAction, Lineage, Locality,
     Matching, Materialized, NamedPart, NotNull, OnCommit, PartitionKey, Partitioning, RowRegion, SchemaId,
-    SequenceDesc, Strategy, TableDesc, TableId, TableRef, Timing,
+    SequenceDesc, StatisticsDesc, Strategy, TableDesc, TableId, TableRef, Timing,
 };
 use meridian_datum::DataType;
 use meridian_datum::plain::near::Distance;
@@ -190,6 +190,8 @@ pub struct CreateTable {
     pub foreign_keys: Vec<NewForeignKey>,
     /// Comments on its parts. [`NamedPart::Check`] may also name a NOT NULL constraint.
     pub comments: Vec<(NamedPart, String)>,
+    /// Statistics objects to be made with it. In them the id 0 stands for the table.
+    pub statistics: Vec<StatisticsDesc>,
     /// `INTERLEAVE IN PARENT`
     pub interleave: Option<NewInterleave>,
     /// `WITH (...)`

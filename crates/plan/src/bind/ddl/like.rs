@@ -148,7 +148,7 @@ impl DdlBinder<'_> {
         Ok(new)
     }
 
-    /// Copies the checks and indexes.
+    /// Copies the checks, indexes and statistics objects.
     pub(super) fn like_rest(&mut self, like_source: &LikeSource, d: &mut Definition) -> Result<()> {
         let LikeSource { clause, table, places } = like_source;
         let comment = |part: Part| table.notes.comments.get(&part).filter(|_| clause.comments).cloned();
@@ -162,6 +162,9 @@ impl DdlBinder<'_> {
             let part = NamedPart::Check(check.name.clone());
             d.comments.extend(comment(Part::Constraint(check.oid)).map(|text| (part.clone(), text)));
             d.set_hint(&part, Hint::NoInherit, table.hint(&part, Hint::NoInherit).cloned());
+        }
+        if clause.statistics {
+            self.like_statistics(table, places, clause.comments, d);
         }
         let is_stored = self.ctx.snapshot.table(table.id).is_some();
         let indexes = table.all_indexes().filter(|i| is_stored && table.is_named(i));

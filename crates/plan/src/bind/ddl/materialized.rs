@@ -59,6 +59,7 @@ impl DdlBinder<'_> {
             indexes: Vec::new(),
             checks: Vec::new(),
             comments: Vec::new(),
+            statistics: Vec::new(),
             foreign_keys: Vec::new(),
             interleave: None,
             storage_parameters: v.options.clone(),

@@ -10,6 +10,7 @@ use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::DdlBinder;
+use crate::bind::definition::Definition;
 use crate::bind::expr::{Clause, Cx, position};
 use crate::bind::scope::Scope;
 use crate::bind::system_column::is_system_column;
@@ -156,6 +157,64 @@ impl DdlBinder<'_> {
         let (head, kinds) = (super::user_type::new_head(schema, own), kind_letters(kinds, parts.len())?);
         let desc = StatisticsDesc { head, table: table.id, columns, expressions, target: None, kinds };
         Ok(Ddl::CreateObject(Object::Statistics(Arc::new(desc))))
+    }
+
+    /// Copies the statistics objects of a LIKE clause's table. `places` has the new ordinals of its columns.
+    pub(super) fn like_statistics(
+        &self,
+        table: &TableRef,
+        places: &[(ColumnId, usize)],
+        with_comments: bool,
+        d: &mut Definition,
+    ) {
+        // The columns of a new table are numbered from 1.
+        let moved = |id: ColumnId| {
+            places.iter().find(|(old, _)| *old == id).map_or(id, |(_, at)| ColumnId(*at as u32 + 1))
+        };
+        let copied = |sql: &Sql| {
+            let refs = sql.refs.iter().map(|&(id, part)| match part {
+                _ if id.0 != table.id.0 => (id, part),
+                Part::Column(column) => (ObjectId(0), Part::Column(moved(column))),
+                _ => (ObjectId(0), part),
+            });
+            Sql { text: sql.text.clone(), refs: refs.collect(), ..Sql::default() }
+        };
+        for object in self.ctx.snapshot.objects() {
+            let Object::Statistics(source) = object else { continue };
+            if source.table != table.id {
+                continue;
+            }
+            let names = source.columns.iter().map(|id| table.part_name(table.ordinal(*id)));
+            let words: Vec<String> =
+                names.chain(source.expressions.iter().map(|_| "expr".to_owned())).collect();
+            let mut copy = StatisticsDesc {
+                head: super::user_type::new_head(SchemaId(0), String::new()),
+                table: meridian_catalog::TableId(0),
+                columns: source.columns.iter().map(|id| moved(*id)).collect(),
+                expressions: source.expressions.iter().map(copied).collect(),
+                target: None,
+                kinds: source.kinds.clone(),
+            };
+            copy.columns.sort_unstable();
+            if with_comments {
+                copy.head.notes.comments.clone_from(&source.head.notes.comments);
+            }
+            d.statistics.push((words, copy));
+        }
+    }
+
+    /// Gives the copies of [`Self::like_statistics`] their schema and their names.
+    pub(super) fn name_statistics(&self, schema: SchemaId, d: &mut Definition) -> Vec<StatisticsDesc> {
+        let mut named: Vec<StatisticsDesc> = Vec::new();
+        for (words, mut copy) in std::mem::take(&mut d.statistics) {
+            let is_taken = |name: &str| {
+                self.statistics_in(schema, name).is_some() || named.iter().any(|s| s.head.name == name)
+            };
+            copy.head.name = choose_name(&d.table, &words, "stat", &is_taken);
+            copy.head.schema = schema;
+            named.push(copy);
+        }
+        named
     }
 
     /// The target to store for a number of SET STATISTICS. `None` is the default.

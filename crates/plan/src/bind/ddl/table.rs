@@ -161,6 +161,11 @@ impl DdlBinder<'_> {
         };
         let storage_parameters = storage_parameters(&options.parameters)?;
         super::ttl::check_ttl(self.ctx.snapshot, &d, &storage_parameters)?;
+        // Temporary and partitioned tables have no statistics objects.
+        let statistics = match d.is_temporary || partitioning.is_some() {
+            true => Vec::new(),
+            false => self.name_statistics(schema, &mut d),
+        };
         let table = Box::new(CreateTable {
             schema,
             name,
@@ -170,6 +175,7 @@ impl DdlBinder<'_> {
             checks: d.checks,
             foreign_keys: d.foreign_keys,
             comments: d.comments,
+            statistics,
             lineage: d.lineage,
             hints: d.hints,
             interleave,

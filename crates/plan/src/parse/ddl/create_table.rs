@@ -88,6 +88,7 @@ fn like(c: &mut Cursor<'_>) -> Result<LikeClause> {
         generated: false,
         identity: false,
         indexes: false,
+        statistics: false,
         storage: false,
         compression: false,
     };
@@ -99,11 +100,11 @@ fn like(c: &mut Cursor<'_>) -> Result<LikeClause> {
             ("GENERATED", &mut clause.generated),
             ("IDENTITY", &mut clause.identity),
             ("INDEXES", &mut clause.indexes),
+            ("STATISTICS", &mut clause.statistics),
             ("STORAGE", &mut clause.storage),
             ("COMPRESSION", &mut clause.compression),
         ];
-        // Extended statistics are not copied.
-        let mut is_known = c.is_word("STATISTICS");
+        let mut is_known = false;
         for (word, property) in properties {
             if c.is_word(word) || c.is_word("ALL") {
                 (*property, is_known) = (verb == "INCLUDING", true);

@@ -126,6 +126,7 @@ pub(crate) struct LikeClause {
     pub(crate) generated: bool,
     pub(crate) identity: bool,
     pub(crate) indexes: bool,
+    pub(crate) statistics: bool,
     pub(crate) storage: bool,
     pub(crate) compression: bool,
 }
