@@ -156,7 +156,15 @@ pub(super) fn row_types(ctx: Context<'_>, table: &VirtualTable) -> Rows {
     let views = ctx.objects().filter(|o| matches!(o, Object::View(_))).map(Object::head);
     let all = tables.chain(views.map(|head| (head.id.0, &head.name, head.schema, &head.owner)));
     for (id, name, SchemaId(schema), owner) in all {
-        push_row_type(&mut rows, [id, id, id | row_type::ARRAY], name, schema, &ctx.role(owner));
+        let array =
+            ctx.scope.snapshot.array_type_name(SchemaId(schema), name, ctx.scope.session.postgres_version());
+        push_row_type(
+            &mut rows,
+            [id, id, id | row_type::ARRAY],
+            [name.as_str(), array.as_str()],
+            schema,
+            &ctx.role(owner),
+        );
     }
     rows.finish()
 }
@@ -165,12 +173,12 @@ pub(super) fn row_types(ctx: Context<'_>, table: &VirtualTable) -> Rows {
 pub(super) fn push_row_type(
     rows: &mut Maker,
     [relation, row, array]: [u32; 3],
-    name: &str,
+    [name, array_name]: [&str; 2],
     schema: u32,
     owner: &Datum,
 ) {
     let own = (row, name.to_owned(), ["c", "C"], [relation, 0, array], super::user_types::OF_ROWS);
-    let over = (array, format!("_{name}"), ["b", "A"], [0, row, 0], super::user_types::OF_ARRAYS);
+    let over = (array, array_name.to_owned(), ["b", "A"], [0, row, 0], super::user_types::OF_ARRAYS);
     for (id, name, [kind, category], [relation, element, array], functions) in [own, over] {
         let [input, output, receive, send, analyze, subscript] = functions.map(oid);
         rows.push([

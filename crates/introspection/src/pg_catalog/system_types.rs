@@ -17,7 +17,14 @@ pub(super) fn row_types(ctx: Context<'_>, table: &VirtualTable) -> Rows {
         let mut rows = Maker::new(table, ROW_TYPE);
         for v in virtual_tables().filter(|v| v.exists_in(version)) {
             let Some([row, array]) = v.row_type_oids() else { continue };
-            push_row_type(&mut rows, [v.oid, row, array], v.name, ctx.virtual_schema(v), &oid(ROOT_OID));
+            let array_name = format!("_{}", v.name);
+            push_row_type(
+                &mut rows,
+                [v.oid, row, array],
+                [v.name, array_name.as_str()],
+                ctx.virtual_schema(v),
+                &oid(ROOT_OID),
+            );
         }
         rows.finish()
     })

@@ -236,8 +236,12 @@ impl DdlBinder<'_> {
             });
         }
         let mut later = Vec::new();
-        for (column, options) in &c.columns {
+        for (at, (column, options)) in c.columns.iter().enumerate() {
             let name = name_of(column);
+            if c.columns[..at].iter().any(|(earlier, _)| name_of(earlier) == name) {
+                let message = format!("column \"{name}\" specified more than once");
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+            }
             let Some(ordinal) = d.columns.iter().position(|c| c.name == name) else {
                 let message = format!("column \"{name}\" does not exist");
                 return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
