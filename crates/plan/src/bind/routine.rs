@@ -54,6 +54,22 @@ fn shown_call(name: &str, given: &[(Option<String>, DataType)]) -> String {
     format!("{name}({})", types.join(", "))
 }
 
+/// Named arguments come last, each once.
+fn check_names(given: &[(Option<String>, DataType)]) -> Result<()> {
+    let first = given.iter().position(|(name, _)| name.is_some()).unwrap_or(given.len());
+    for (at, (name, _)) in given.iter().enumerate().skip(first) {
+        let message = match name {
+            None => "positional argument cannot follow named argument".to_owned(),
+            Some(own) if given[..at].iter().any(|(other, _)| other == name) => {
+                format!("argument name \"{own}\" used more than once")
+            }
+            Some(_) => continue,
+        };
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    Ok(())
+}
+
 /// A procedure as CALL sees it: its OUT parameters take arguments, which are matched but not evaluated.
 fn with_placeholders(desc: &Arc<RoutineDesc>) -> Arc<RoutineDesc> {
     if !desc.is_procedure || desc.parameters.iter().all(|p| p.mode != Mode::Out) {
@@ -103,6 +119,9 @@ impl Binder<'_> {
         is_call: bool,
         at: u32,
     ) -> Result<Option<Routine>> {
+        if self.resolver.stored.is_none() {
+            check_names(given).at(at)?;
+        }
         let chosen = match is_call {
             true => self.resolver.chosen_procedure(name, given, is_variadic).transpose(),
             false => None,
@@ -346,6 +365,12 @@ impl Binder<'_> {
         let given: Vec<_> = declared.collect();
         let found = self.find_routine(&call.name, &given, call.variadic, true, call.position)?;
         let Some(routine) = found else {
+            let types: Vec<DataType> = given.iter().map(|(_, ty)| ty.clone()).collect();
+            if lookup_function(&call.name, &types).is_ok() || lookup_aggregate(&call.name, &types).is_ok() {
+                let message = format!("{} is not a procedure", shown_call(&call.name, &given));
+                let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message);
+                return Err(error.with_hint("To call a function, use SELECT.").at(call.position));
+            }
             let types: Vec<String> = given.iter().map(|(_, ty)| ty.without_modifier().to_string()).collect();
             let message = format!("procedure {}({}) does not exist", call.name, types.join(", "));
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
