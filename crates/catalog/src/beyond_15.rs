@@ -7,6 +7,14 @@ use crate::{AccessList, DatabaseDesc, Notes, Object, RoleDesc, Securable, Subscr
 
 const NEWER_LOCALE: &str = "ICU rules or the locale provider builtin";
 
+const NAMED_NOT_NULL: &str = "a NOT NULL constraint whose name is not the default";
+
+/// `true` if PostgreSQL 18 gives a NOT NULL constraint this name by itself, apart from a number at its end.
+fn is_default_name(name: &str, of: &str, column: &[String]) -> bool {
+    name.trim_end_matches(|c: char| c.is_ascii_digit())
+        == crate::names::choose_name(of, column, "not_null", &|_| false)
+}
+
 /// The first feature that is there.
 fn first<const N: usize>(features: [(bool, &'static str); N]) -> Option<&'static str> {
     features.into_iter().find_map(|(is_there, feature)| is_there.then_some(feature))
@@ -15,6 +23,11 @@ fn first<const N: usize>(features: [(bool, &'static str); N]) -> Option<&'static
 impl TableDesc {
     /// A feature that a dump under version 15 would lose.
     pub fn beyond_15(&self) -> Option<&'static str> {
+        let has_own_name = |column: &crate::ColumnDesc| {
+            let own = column.not_null.as_ref().filter(|own| !own.is_only_inherited);
+            let name = own.and_then(|own| own.name.as_deref());
+            name.is_some_and(|name| !is_default_name(name, &self.name, std::slice::from_ref(&column.name)))
+        };
         first([
             // One line for each feature.
             (self.has_virtual_columns(), "a virtual generated column"),
@@ -26,6 +39,7 @@ impl TableDesc {
                     .any(|own| own.not_valid || own.no_inherit),
                 "a NOT NULL constraint that is NOT VALID or NO INHERIT",
             ),
+            (self.columns.iter().any(has_own_name), NAMED_NOT_NULL),
         ])
     }
 }
@@ -33,8 +47,16 @@ impl TableDesc {
 impl Object {
     /// A feature that a dump under version 15 would lose.
     pub fn beyond_15(&self) -> Option<&'static str> {
+        let not_null_name = match self {
+            Object::Type(ty) => ty.domain().and_then(|domain| domain.not_null_name.as_deref()),
+            _ => None,
+        };
         first([
             // One line for each feature.
+            (
+                not_null_name.is_some_and(|name| !is_default_name(name, &self.head().name, &[])),
+                NAMED_NOT_NULL,
+            ),
             (matches!(self, Object::Publication(p) if p.sends_generated), "publish_generated_columns"),
             (matches!(self, Object::Collation(own) if own.locale.is_beyond_15()), NEWER_LOCALE),
         ])

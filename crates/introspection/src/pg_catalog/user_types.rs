@@ -190,7 +190,7 @@ pub(super) fn ranges(ctx: Context<'_>, table: &VirtualTable) -> Rows {
             range.subtype.clone()
         };
         let class = types::opclass_of(meridian_catalog::AccessMethod::Btree, &ordered);
-        let collation = types::collation_of(&range.subtype);
+        let collation = range.collation.unwrap_or_else(|| types::collation_of(&range.subtype));
         rows.push(
             [desc.head.id.oid(), range.subtype.oid(), range.multirange.oid(), collation, class].map(oid),
         );

@@ -56,7 +56,7 @@ impl AdminHandler for NoAdmin {
     async fn drain(&self) -> Result<u64, AdminError> {
         nobody()
     }
-    async fn cancel(&self, _: i32, _: i32) -> Result<(), AdminError> {
+    async fn cancel(&self, _: i32, _: &[u8]) -> Result<(), AdminError> {
         nobody()
     }
     async fn sessions(&self) -> Result<Vec<SessionStatus>, AdminError> {

@@ -96,8 +96,14 @@ async fn a_dump_under_15_fails_where_it_would_lose_something() {
         GRANT ALL ON plain TO ann; GRANT MAINTAIN ON kept TO ann; GRANT staff TO ann WITH SET FALSE;
         CREATE PUBLICATION p WITH (publish_generated_columns = stored)";
     expect(&mut old, setup, "").await;
-    let reads =
-        ["BEGIN; LOCK public.kept IN ACCESS SHARE MODE", "TABLE pg_auth_members", "TABLE pg_publication"];
+    expect(&mut new, "CREATE TABLE named (id int CONSTRAINT given NOT NULL)", "").await;
+    expect(&mut new, "ALTER TABLE plain ALTER id SET NOT NULL", "").await;
+    let reads = [
+        "BEGIN; LOCK public.kept IN ACCESS SHARE MODE",
+        "BEGIN; LOCK public.named IN ACCESS SHARE MODE",
+        "TABLE pg_auth_members",
+        "TABLE pg_publication",
+    ];
     for is_dump in [false, true] {
         for (session, is_refused) in [(&mut old, is_dump), (&mut new, false)] {
             if is_dump {

@@ -50,7 +50,14 @@ impl DdlBinder<'_> {
         if multirange == (schema, own.clone()) {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("type \"{own}\" already exists")));
         }
-        let range = RangeDesc { subtype, multirange: ObjectId(0), new_multirange: Some(multirange) };
+        let named = options.collation.as_ref().map(|name| self.resolver.collation(name)).transpose()?;
+        let snapshot = self.ctx.snapshot;
+        // A user's collation can be dropped, and has the order of C here. Earlier releases accept the option and keep none.
+        let built_in =
+            |oid| if snapshot.object(ObjectId(oid)).is_some() { meridian_catalog::collation::C } else { oid };
+        let collation = named.filter(|_| snapshot.has(meridian_types::Gate::Sql4)).map(built_in);
+        let range =
+            RangeDesc { subtype, collation, multirange: ObjectId(0), new_multirange: Some(multirange) };
         Ok(new_type(schema, own, TypeKind::Range(range)))
     }
 
