@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 
 Row = dict[str, str]
 
@@ -147,12 +148,16 @@ def part(word: str, table: str, key: str, compared: str, oids: str = "") -> Kind
     return Kind(word, word, table, key, key, columns(compared, oids))
 
 
+# The overloads that Meridian lists only because its earlier releases did.
+EARLIER_FILE = Path(__file__).resolve().parents[2] / "crates/introspection/src/built_in/earlier_pg_proc.tsv"
+EARLIER = ", ".join(line.split("\t")[1] for line in EARLIER_FILE.read_text().splitlines()[2:])
+
 KINDS = [
     Kind(
         "function",
         "function",
         "pg_proc p LEFT JOIN pg_aggregate ON aggfnoid = p.oid AND aggkind <> 'n' "
-        f"WHERE pronamespace IN {SYSTEM}",
+        f"WHERE pronamespace IN {SYSTEM} AND p.oid NOT IN ({EARLIER})",
         f"{FUNCTION_NAME} || '(' || replace(oidvectortypes(proargtypes), ', ', ',') || ')'",
         FUNCTION_NAME,
         columns(
@@ -219,7 +224,11 @@ KINDS = [
         lambda row: f'SHOW "{row["name"]}"',
     ),
     part(
-        "aggregate", "pg_aggregate", "aggfnoid::regprocedure", "aggkind aggsortop aggtranstype agginitval", "aggtransfn"
+        "aggregate",
+        f"pg_aggregate WHERE aggfnoid::oid NOT IN ({EARLIER})",
+        "aggfnoid::regprocedure",
+        "aggkind aggsortop aggtranstype agginitval",
+        "aggtransfn",
     ),
     part("method", "pg_am", "amname", "oid amtype", "amhandler"),
     part("family", "pg_opfamily", "opfmethod || ' ' || opfname", "oid"),

@@ -37,6 +37,8 @@ listings! {
     COLUMNS "pg_attribute.tsv",
     CASTS "pg_cast.tsv",
     CONVERSIONS "pg_conversion.tsv",
+    EARLIER_AGGREGATES "earlier_pg_aggregate.tsv",
+    EARLIER_FUNCTIONS "earlier_pg_proc.tsv",
     LANGUAGES "pg_language.tsv",
     CLASSES "pg_opclass.tsv",
     OPERATORS "pg_operator.tsv",

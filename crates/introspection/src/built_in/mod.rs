@@ -1,9 +1,10 @@
 //! PostgreSQL's built-in objects: what the catalogs list of them, and the functions that are defined in SQL.
 //!
-//! The `.tsv` files are generated from the catalogs of PostgreSQL 15 and 18. Each is read when it is first needed, which a
+//! The `pg_*.tsv` files are generated from the catalogs of PostgreSQL 15 and 18. Each is read when it is first needed, which a
 //! statement that only calls functions with code in Rust never does (docs/decisions/0142).
 
 mod definitions;
+pub(crate) mod earlier;
 pub(crate) mod listing;
 pub(crate) mod operators;
 mod others;

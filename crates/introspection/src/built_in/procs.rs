@@ -171,7 +171,7 @@ pub(crate) fn all() -> &'static [Proc] {
     &ALL
 }
 
-fn listed(line: Line) -> Proc {
+pub(super) fn listed(line: Line) -> Proc {
     Proc {
         oid: line.number("oid"),
         name: line.text("proname"),
@@ -280,8 +280,11 @@ pub(crate) fn by_oid(oid: u32, version: PostgresVersion) -> Option<&'static Proc
         by_oid
     });
     // Definitions and rows of earlier releases may hold these.
-    static EARLIER: LazyLock<HashMap<u32, &'static Proc>> =
-        LazyLock::new(|| registered().iter().chain(all()).map(|p| (p.derived_oid(), p)).collect());
+    static OVERLOADS: LazyLock<Vec<Proc>> = LazyLock::new(|| super::earlier::overloads().collect());
+    static EARLIER: LazyLock<HashMap<u32, &'static Proc>> = LazyLock::new(|| {
+        let derived = registered().iter().chain(all()).map(|p| (p.derived_oid(), p));
+        derived.chain(OVERLOADS.iter().map(|p| (p.oid, p))).collect()
+    });
     match BY_OID.get(&oid) {
         Some(found) => found.iter().find(|p| p.exists_in(version)).or(found.first()).copied(),
         None if oid < FIRST_USER_OID => None,

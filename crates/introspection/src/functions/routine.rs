@@ -250,7 +250,9 @@ pub(super) fn evaluate(function: CatalogFunction, args: &[Datum], scope: Scope<'
         return match function {
             F::GetFunctionResult => known.map(procs::Proc::result_text).into(),
             F::GetFunctionArguments => known.map(|p| p.arguments(true)).into(),
-            F::GetFunctionIdentity => known.map(|p| p.arguments(false)).into(),
+            F::GetFunctionIdentity => {
+                known.map(|p| crate::built_in::earlier::identity(p, scope.session.postgres_version())).into()
+            }
             F::GetFunctionDef => known.map(procs::Proc::definition).into(),
             F::GetArgumentDefault => {
                 let at = args[1].as_int().and_then(|number| usize::try_from(number - 1).ok());

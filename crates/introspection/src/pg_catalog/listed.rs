@@ -43,7 +43,23 @@ fn is_here(catalog: &str, line: Line, version: PostgresVersion) -> bool {
 
 /// The built-in rows of a catalog in the session's version.
 pub(super) fn rows(ctx: Context<'_>, table: &VirtualTable) -> Rows {
-    let (listing, names) = listing_of(table.name);
+    let mut rows = rows_of(ctx, table, listing_of(table.name));
+    let earlier: (&'static Listing, _) = match table.name {
+        "pg_proc" => (&*listing::EARLIER_FUNCTIONS, ["earlier pg_proc 15", "earlier pg_proc 18"]),
+        "pg_aggregate" => {
+            (&*listing::EARLIER_AGGREGATES, ["earlier pg_aggregate 15", "earlier pg_aggregate 18"])
+        }
+        _ => return rows,
+    };
+    rows.extend(rows_of(ctx, table, earlier));
+    rows
+}
+
+fn rows_of(
+    ctx: Context<'_>,
+    table: &VirtualTable,
+    (listing, names): (&'static Listing, [&'static str; 2]),
+) -> Rows {
     let version = ctx.scope.session.postgres_version();
     ctx.constant(names[usize::from(version.is_18())], || {
         let mut rows = Maker::new(table, &listing.columns.join(" "));
