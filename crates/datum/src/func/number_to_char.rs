@@ -261,13 +261,15 @@ fn no_digits(template: &Template) -> Datum {
     Datum::from(format!(" {}.{}", "#".repeat(template.pre), "#".repeat(template.post + 4)))
 }
 
-fn of_numeric(format: &str, value: &Decimal) -> Result<Datum> {
+fn of_numeric(ctx: &crate::EvalContext, format: &str, value: &Decimal) -> Result<Datum> {
     if format.is_empty() {
         return Ok(Datum::Null);
     }
     let template = Template::parse(format)?;
     if template.roman {
         let whole = value.round(0).to_i64().and_then(|v| i32::try_from(v).ok());
+        // Since PostgreSQL 18, such a number is shown like others that have no numeral.
+        let whole = whole.or(ctx.postgres_version().is_18().then_some(0));
         let whole = whole.ok_or_else(|| SqlError::out_of_range("integer"))?;
         return Ok(write_roman(&template, whole.into()));
     }
@@ -343,9 +345,11 @@ fn of_float(format: &str, value: f64, significant: usize) -> Result<Datum> {
 }
 
 pub(super) const FUNCTIONS: &[FunctionDef] = &[
-    def("to_char", &[Int4, Text], Text, |_, a| of_numeric(text(&a[1]), &Decimal::from(int(&a[0])))).stable(),
-    def("to_char", &[Int8, Text], Text, |_, a| of_numeric(text(&a[1]), &Decimal::from(int(&a[0])))).stable(),
-    def("to_char", &[Numeric, Text], Text, |_, a| of_numeric(text(&a[1]), num(&a[0]))).stable(),
+    def("to_char", &[Int4, Text], Text, |ctx, a| of_numeric(ctx, text(&a[1]), &Decimal::from(int(&a[0]))))
+        .stable(),
+    def("to_char", &[Int8, Text], Text, |ctx, a| of_numeric(ctx, text(&a[1]), &Decimal::from(int(&a[0]))))
+        .stable(),
+    def("to_char", &[Numeric, Text], Text, |ctx, a| of_numeric(ctx, text(&a[1]), num(&a[0]))).stable(),
     def("to_char", &[Float8, Text], Text, |_, a| of_float(text(&a[1]), f8(&a[0]), 15)).stable(),
     def("to_char", &[Float4, Text], Text, |_, a| of_float(text(&a[1]), f64::from(f4(&a[0])), 6)).stable(),
 ];

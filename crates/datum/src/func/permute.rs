@@ -52,7 +52,10 @@ fn reverse(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
 fn sort(_: &EvalContext, a: &[Datum]) -> Result<Datum> {
     let of = array(&a[0]);
     let mut all = items(of);
-    if all.len() > 1 && !of.element_type().is_comparable() {
+    // The two ids have an equality, but no order.
+    let has_order =
+        of.element_type().is_comparable() && !matches!(of.element_type().info().name, "xid" | "cid");
+    if all.len() > 1 && !has_order {
         let message = format!("could not identify a comparison function for type {}", of.element_type());
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }

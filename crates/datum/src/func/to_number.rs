@@ -145,6 +145,13 @@ fn roman(input: &str, template: &Template) -> Result<i64> {
     if template.nodes.iter().filter(is_roman).count() > 1 {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "cannot use \"RN\" twice"));
     }
+    if template
+        .nodes
+        .iter()
+        .any(|node| !matches!(node, Node::Roman(_) | Node::Literal(_) | Node::Nothing | Node::Nine))
+    {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "\"RN\" is incompatible with other formats"));
+    }
     let before = template.nodes.iter().take_while(|node| !is_roman(node));
     let numeral: String = input
         .chars()

@@ -47,6 +47,7 @@ pub(crate) use search::{DICTIONARY, check_unaccent};
 pub use search::{config_oid, dictionary_oid};
 pub(crate) use search::{document as text_document, query as text_query};
 pub use tid::check_binary_tids;
+pub use time_tz::{TIMETZ_DISTANCE, TIMETZ_PLACE};
 
 use std::cmp::Ordering;
 use std::fmt;

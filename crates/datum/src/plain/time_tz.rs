@@ -136,6 +136,19 @@ pub(super) const CASTS: &[Cast] = &[
     },
 ];
 
+/// A value as a number in the type's order, for frames of windows: its microseconds in UTC, less a fraction for its zone.
+pub static TIMETZ_PLACE: FunctionDef = def("timetz_place", &[Z], Ty::Numeric, |_, a| {
+    let (us, offset) = of(&a[0]);
+    let place = i128::from(us - i64::from(offset) * US_PER_SECOND) * 1_000_000 - i128::from(offset);
+    Ok(Datum::Numeric(crate::Decimal::from_parts(place, 6)))
+});
+
+/// An interval in the same unit. Its months and days do not move a time.
+pub static TIMETZ_DISTANCE: FunctionDef = def("timetz_distance", &[Ty::Interval], Ty::Numeric, |_, a| {
+    let Datum::Interval(by) = &a[0] else { panic!("an interval was expected") };
+    Ok(Datum::Numeric(by.us.into()))
+});
+
 comparisons!(&[Z, Z]);
 
 pub(super) const OPERATORS: &[FunctionDef] = &[

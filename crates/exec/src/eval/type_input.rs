@@ -45,6 +45,10 @@ async fn refusal(stmt: &Statement, text: &Datum, ty: &DataType) -> Result<Option
         cast(stmt.present_eval(), text.clone(), &DataType::Unknown, &ty.base(), CastContext::Assignment);
     let value = match read {
         Ok(value) => value,
+        Err(e) if is_about_input(&e, ty) && ty.is_oid_like() => {
+            let name = text.as_str().unwrap_or_default();
+            return Ok(Some(meridian_introspection::in_version(e, name, ty, stmt.eval.postgres_version())));
+        }
         Err(e) if is_about_input(&e, ty) => return Ok(Some(e)),
         Err(e) => return Err(e),
     };

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
+use meridian_datum::plain::{TIMETZ_DISTANCE, TIMETZ_PLACE};
 use meridian_datum::{CastContext, DataType, Datum, Result, SqlError, SqlState};
 use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits, WindowType};
 
@@ -115,6 +116,7 @@ pub(super) fn range_types(key: &DataType) -> Result<(DataType, DataType)> {
         T::TimestampTz => (T::TimestampTz, T::Interval),
         // As intervals, times do not go round at midnight.
         T::Interval | T::Time => (T::Interval, T::Interval),
+        T::Plain(_) if key.pg_name() == "timetz" => (T::Numeric(None), T::Interval),
         other => {
             let message =
                 format!("RANGE with offset PRECEDING/FOLLOWING is not supported for column type {other}");
@@ -494,12 +496,25 @@ impl Binder<'_> {
             return Err(SqlError::internal("a frame with distances has one order"));
         };
         let (compared, distance_type) = range_types(&key.ty())?;
-        let key = self.coerce(key.clone(), &compared, CastContext::Explicit, 0)?;
+        let is_zoned_time = matches!(key.ty(), DataType::Plain(_));
+        let key = if is_zoned_time {
+            crate::collated::call(&TIMETZ_PLACE, vec![key.clone()], compared.clone())
+        } else {
+            self.coerce(key.clone(), &compared, CastContext::Explicit, 0)?
+        };
         let mut out = vec![key.clone()];
         for (distance, preceding, is_start) in edges {
             let symbol = if preceding == *descending { "+" } else { "-" };
-            let distance = self.coerce(distance.clone(), &distance_type, CastContext::Explicit, 0)?;
+            let mut distance = self.coerce(distance.clone(), &distance_type, CastContext::Explicit, 0)?;
+            // The edge of an infinite key would fail before the executor checks the distance.
+            if matches!(&distance, Expr::Const(Datum::Interval(by), _) if !by.is_finite() && by.us < 0) {
+                let message = "invalid preceding or following size in window function";
+                return Err(SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, message));
+            }
             let is_endless = is_infinite(&distance);
+            if is_zoned_time {
+                distance = crate::collated::call(&TIMETZ_DISTANCE, vec![distance], compared.clone());
+            }
             let edge = self.operator(symbol, key.clone(), distance, 0)?;
             let mut edge = self.coerce(edge, &compared, CastContext::Explicit, 0)?;
             if is_endless {
