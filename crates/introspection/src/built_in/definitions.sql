@@ -149,7 +149,7 @@ pg_get_backend_memory_contexts=pg_backend_memory_contexts pg_get_shmem_allocatio
 pg_get_shmem_allocations_numa=pg_shmem_allocations_numa pg_get_aios=pg_aios pg_get_wait_events=pg_wait_events
 pg_stat_get_archiver=pg_stat_archiver pg_stat_get_wal=pg_stat_wal pg_stat_get_slru=pg_stat_slru pg_stat_get_io=pg_stat_io
 pg_stat_get_wal_senders=pg_stat_replication pg_stat_get_wal_receiver=pg_stat_wal_receiver
-pg_stat_get_recovery_prefetch=pg_stat_recovery_prefetch
+pg_stat_get_recovery_prefetch=pg_stat_recovery_prefetch pg_stat_get_backend_io=pg_stat_io
     FROM pg_catalog.{}
 
 pg_timezone_abbrevs_zone
@@ -295,6 +295,27 @@ pg_stat_get_checkpointer_sync_time=sync_time
 
 pg_stat_get_function_calls=calls pg_stat_get_function_total_time=total_time pg_stat_get_function_self_time=self_time
     SELECT {} FROM pg_catalog.pg_stat_user_functions WHERE funcid = $1
+
+pg_stat_get_xact_function_calls=calls pg_stat_get_xact_function_total_time=total_time
+pg_stat_get_xact_function_self_time=self_time
+    SELECT {} FROM pg_catalog.pg_stat_xact_user_functions WHERE funcid = $1
+
+pg_stat_have_stats
+    BEGIN
+        CASE lower($1)
+        WHEN 'database' THEN
+            RETURN $3::int8 = 0 AND EXISTS (SELECT FROM pg_catalog.pg_database WHERE oid = $2);
+        WHEN 'relation' THEN
+            RETURN EXISTS (SELECT FROM pg_catalog.pg_database WHERE oid = $2 AND datname = current_database())
+                AND EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid = $3::oid AND relkind IN ('r', 'm', 'i'));
+        WHEN 'archiver', 'bgwriter', 'checkpointer', 'io', 'slru', 'wal' THEN
+            RETURN true;
+        WHEN 'backend', 'function', 'replslot', 'subscription' THEN
+            RETURN false;
+        ELSE
+            RAISE 'invalid statistics kind: "%"', $1 USING ERRCODE = '22023';
+        END CASE;
+    END
 
 pg_get_wal_replay_pause_state
     BEGIN

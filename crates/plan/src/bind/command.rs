@@ -54,7 +54,12 @@ impl Binder<'_> {
                     indexes: Vec::new(),
                 }
             }
-            Command::Rebuild { what, .. } => self.rebuild(what)?,
+            Command::Rebuild { what, alone } => {
+                let statement = self.rebuild(what)?;
+                // A table or an index stands alone only with CONCURRENTLY.
+                self.check_reindex(what, *alone)?;
+                statement
+            }
             Command::Lock { tables, exclusive, nowait, enough, inherited } => {
                 // Since PostgreSQL 16 a privilege that allows a mode also allows the weaker ones.
                 let enough = if self.postgres_version().is_18() { enough.and(*inherited) } else { *enough };

@@ -12,6 +12,25 @@ use crate::parse::{Rebuilt, TableName};
 use crate::session::SessionStatement;
 
 impl Binder<'_> {
+    /// Refuses what PostgreSQL cannot do CONCURRENTLY, and tells of a table that has nothing to rebuild.
+    pub(super) fn check_reindex(&mut self, what: &Rebuilt, concurrently: bool) -> Result<()> {
+        let (Rebuilt::Index(name) | Rebuilt::Table(name)) = what else { return Ok(()) };
+        match self.resolver.find_relation(&name.parts)? {
+            Some(Relation::Virtual(table)) if concurrently && !table.is_view => {
+                let message = "cannot reindex system catalogs concurrently";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            Some(Relation::Table(table))
+                if table.partitioning.is_none() && !table.all_indexes().any(|i| table.is_named(i)) =>
+            {
+                let which = if concurrently { "that can be reindexed concurrently" } else { "to reindex" };
+                self.effects.notices.push(format!("table \"{}\" has no indexes {which}", table.name));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     pub(super) fn rebuild(&mut self, what: &Rebuilt) -> Result<SessionStatement> {
         let command = match what {
             Rebuilt::Order { .. } | Rebuilt::AllOrders => "CLUSTER",

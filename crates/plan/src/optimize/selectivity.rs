@@ -342,23 +342,23 @@ impl Estimator<'_> {
         if is_unique(get, ordinals) {
             return rows;
         }
-        let statistics = self.snapshot.statistics(table.id);
-        if let Some(statistics) = statistics.filter(|_| ordinals.len() > 1) {
-            let is_among = |id| ordinals.iter().any(|o| table.columns.get(*o).is_some_and(|c| c.id == id));
-            let group = statistics
-                .groups
-                .iter()
-                .find(|g| g.columns.len() == ordinals.len() && g.columns.iter().all(|id| is_among(*id)));
-            if let Some(group) = group {
-                return group.distinct_of(rows);
-            }
+        // The largest groups among the columns count as one column each.
+        let groups = self.snapshot.statistics(table.id).map_or(&[][..], |known| known.groups.as_slice());
+        let (mut rest, mut together) = (ordinals.to_vec(), 1.0_f64);
+        let id_of = |ordinal: &usize| table.columns.get(*ordinal).map(|column| column.id);
+        while rest.len() > 1 {
+            let is_among = |id: &ColumnId| rest.iter().any(|ordinal| id_of(ordinal) == Some(*id));
+            let among = groups.iter().rev().filter(|g| g.columns.len() > 1 && g.columns.iter().all(is_among));
+            let Some(group) = among.max_by_key(|g| g.columns.len()) else { break };
+            together *= group.distinct_of(rows);
+            rest.retain(|ordinal| id_of(ordinal).is_none_or(|id| !group.columns.contains(&id)));
         }
         let one = |ordinal: &usize| {
             let column = table.columns.get(*ordinal);
             let known = column.and_then(|_| self.known(table, *ordinal)).filter(|k| k.distinct != 0.0);
             known.map_or(DISTINCT, |k| k.distinct_of(rows))
         };
-        ordinals.iter().map(one).product::<f64>().min(rows).max(1.0)
+        (together * rest.iter().map(one).product::<f64>()).min(rows).max(1.0)
     }
 }
 

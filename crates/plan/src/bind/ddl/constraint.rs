@@ -249,6 +249,9 @@ pub(super) fn plain_columns(names: &[ast::Ident], d: &Definition) -> Result<Vec<
 pub(super) fn ordinal_of(i: &ast::Ident, d: &Definition) -> Result<usize> {
     let name = name_of(i);
     let Some(ordinal) = d.columns.iter().position(|c| c.name == name && !c.hidden) else {
+        if crate::bind::system_column::is_system_column(&name) {
+            return Err(SqlError::unsupported("index creation on system columns"));
+        }
         let message = format!("column \"{name}\" named in key does not exist");
         return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos(i.span)));
     };

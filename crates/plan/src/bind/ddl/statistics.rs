@@ -67,6 +67,9 @@ impl DdlBinder<'_> {
         let (own, qualifier) = name.parts.split_last().expect("a name has a part");
         let schemas = qualifier.last().map_or(self.ctx.search_path, std::slice::from_ref);
         let found = schemas.iter().find_map(|schema| {
+            if schema == "pg_temp" {
+                return self.statistics_in(SchemaId::TEMPORARY, own);
+            }
             let schema = if schema == "$user" { self.ctx.user } else { schema };
             self.statistics_in(snapshot.schema(snapshot.database(self.ctx.database)?.id, schema)?.id, own)
         });
