@@ -132,7 +132,11 @@ fn viewer(ctx: Context<'_>) -> Authority {
 
 /// The standard shows a role only what it has to do with.
 fn concerns(ctx: Context<'_>, who: &Authority, id: ObjectId) -> bool {
-    who.owns(ctx.scope.snapshot, id) || !who.may(ctx.scope.snapshot, id, Part::Whole).is_empty()
+    who.owns(ctx.scope.snapshot, id)
+        || !who
+            .may(ctx.scope.snapshot, id, Part::Whole)
+            .without(meridian_catalog::Privileges::MAINTAIN)
+            .is_empty()
 }
 
 /// A view that has some columns of another one, and those of its rows that have values in all of them.

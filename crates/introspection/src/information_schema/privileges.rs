@@ -341,7 +341,7 @@ pub(crate) fn visible(ctx: Context<'_>, table: &VirtualTable, mut rows: Rows) ->
         });
         let some = |privilege| who.may_with_columns(snapshot, id, column.as_slice(), privilege);
         who.owns(snapshot, id)
-            || !who.may(snapshot, id, Part::Whole).is_empty()
+            || !who.may(snapshot, id, Part::Whole).without(Privileges::MAINTAIN).is_empty()
             || Securable::Column.all().each().any(some)
     });
     rows

@@ -165,8 +165,9 @@ impl Applier {
         Ok(())
     }
 
-    /// The same for the table that the publisher knows by this number.
-    fn act_for_remote(&mut self, id: u32) -> Result<()> {
+    /// The same for the tables that the publisher knows by these numbers. One statement has one role, so tables of several
+    /// owners are changed as the subscription's owner, unless that would run their triggers.
+    fn act_for_remote(&mut self, ids: &[u32]) -> Result<()> {
         if !self.subscription.options.runs_as_table_owner {
             return Ok(());
         }
@@ -174,8 +175,20 @@ impl Applier {
         let named = |table: &Table| {
             FollowedTable::named(&catalog, database, (&table.remote.schema, &table.remote.name))
         };
-        let own = self.wanted(id)?.and_then(named);
-        self.act_for(own)
+        let mut own: Vec<TableRef> = Vec::new();
+        for id in ids {
+            own.extend(self.wanted(*id)?.and_then(named));
+        }
+        if own.iter().all(|table| table.owner == own[0].owner) {
+            return self.act_for(own.pop());
+        }
+        let fires = |table: &TableRef| catalog.triggers(table).iter().any(|t| t.enabled.holds_for(true));
+        if own.iter().any(|table| fires(table) || catalog.descendants(table.id).into_iter().any(fires)) {
+            let what = "a replicated TRUNCATE of tables with several owners and with triggers for replicas";
+            return Err(SqlError::unsupported(what)
+                .with_hint("Give the tables one owner, or set run_as_owner = true."));
+        }
+        self.act_for(None)
     }
 
     /// Commits what was applied, with its place.
@@ -320,12 +333,9 @@ impl Applier {
     pub(super) async fn apply(&mut self, change: Change, more: bool) -> Result<()> {
         match &change {
             Change::Insert(id, _) | Change::Update(id, ..) | Change::Delete(id, _) => {
-                self.act_for_remote(*id)?
+                self.act_for_remote(&[*id])?
             }
-            Change::Truncate { tables, .. } => match tables[..] {
-                [id] => self.act_for_remote(id)?,
-                _ => self.act_for(None)?,
-            },
+            Change::Truncate { tables, .. } => self.act_for_remote(tables)?,
             _ => {}
         }
         match change {

@@ -269,7 +269,8 @@ impl DdlBinder<'_> {
                 "must be superuser to drop superusers",
             )?;
             if gone.contains(&role) {
-                if if_exists {
+                // Since PostgreSQL 16 a role may be named twice.
+                if if_exists || self.postgres_version().is_18() {
                     continue;
                 }
                 return Err(undefined(word));
