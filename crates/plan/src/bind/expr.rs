@@ -126,7 +126,12 @@ impl Binder<'_> {
             A::CompoundIdentifier(parts) => {
                 let (last, qualifier) = parts.split_last().expect("a compound identifier has parts");
                 let qualifier: Vec<String> = qualifier.iter().map(name_of).collect();
-                self.qualified_column(cx.scope, &qualifier, &name_of(last), pos(parts[0].span))
+                match self.qualified_column(cx.scope, &qualifier, &name_of(last), pos(parts[0].span)) {
+                    Err(missing) if missing.state == SqlState::UNDEFINED_COLUMN => {
+                        self.set_as_field(parts, cx).ok_or(missing)
+                    }
+                    bound => bound,
+                }
             }
             A::Value(v) => self.literal(v),
             A::TypedString(t) => self.typed_string(t),

@@ -254,6 +254,10 @@ impl Binder<'_> {
             if let Some(row @ Expr::Param { .. }) = self.find_column(scope, table, position)? {
                 return self.field(row, name, position);
             }
+            // A column of the parameter's name does not hide it here.
+            if let Some(row) = scope.variable(table).filter(|row| row.ty().is_composite()) {
+                return self.field(row.clone(), name, position);
+            }
             return Err(missing_table(scope, table).at(position));
         };
         if schema.is_none()

@@ -5,11 +5,12 @@
 //! it, as in PostgreSQL.
 
 use meridian_datum::{DataType, Result, SqlError, SqlState};
+use sqlparser::ast;
 
 use super::expr::{Cx, position};
 use super::func::CallSyntax;
 use super::json::JsonRows;
-use super::{At, Binder, row};
+use super::{At, Binder, name_of, pos, row};
 use crate::expr::Expr;
 use crate::logical::{ColId, ColSet, Rel};
 use crate::physical::{JoinKind, SetFunction};
@@ -160,6 +161,36 @@ impl Binder<'_> {
         let below = functions.0.iter().filter(|c| c.is_among(&used)).map(|c| c.level + 1).max();
         functions.0.push(SetCall { function, args, cols, level: below.unwrap_or(0) });
         Ok(value)
+    }
+
+    /// `t.f` in a select list, as a call of the set-returning function `f(t)`.
+    pub(super) fn set_as_field(&mut self, parts: &[ast::Ident], cx: &mut Cx<'_, '_>) -> Option<Expr> {
+        let [table, function] = parts else { return None };
+        let (name, at) = (name_of(function), pos(table.span));
+        if cx.functions.is_none() || !self.yields_rows(&name) {
+            return None;
+        }
+        // The table's name must stand for its row.
+        if !matches!(self.find_column(cx.scope, &name_of(table), at), Ok(None)) {
+            return None;
+        }
+        let row = ast::Expr::Identifier(table.clone());
+        let call = CallSyntax {
+            written: name.clone(),
+            name,
+            args: vec![&row],
+            star: false,
+            names: vec![None],
+            variadic: false,
+            distinct: false,
+            follows_jsonb: false,
+            order_by: &[],
+            within_group: &[],
+            filter: None,
+            over: None,
+            position: at,
+        };
+        self.set_returning(&call, cx).ok()
     }
 
     /// Binds operands that may not be evaluated for a row, among which no function can add rows.
