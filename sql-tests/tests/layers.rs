@@ -207,7 +207,8 @@ fn only_the_retry_loop_restarts_a_transaction() {
         ("begin_again", "temporary/rows.rs"),
         // A rollback ends a transaction: at ROLLBACK, after an error, with the connection, or after a batch of a walk.
         ("roll_back", "control.rs routines.rs session.rs transaction.rs walk/walker.rs"),
-        ("roll_back_kv", "control/savepoints.rs"),
+        // A routine that sets the modes of its new transaction gives up a store transaction that has done nothing.
+        ("roll_back_kv", "control/savepoints.rs routines.rs"),
     ] {
         let outside: BTreeSet<_> = files(name).into_iter().filter(|file| !file.starts_with("txn/")).collect();
         assert_eq!(outside, words(allowed), "files outside txn/ that name {name}");

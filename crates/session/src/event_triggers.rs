@@ -19,15 +19,13 @@ use meridian_plan::session::LargeObjectChange;
 
 use crate::api::ResultSink;
 use crate::cache::CachedPlan;
+use crate::rerun::Work;
 use crate::routines::Answer;
 use crate::session::{Origin, Session};
 use crate::txn::Txn;
 
 /// How deep triggers may lie in each other, each with a schema change of its own.
 const DEPTH_MAX: u32 = 32;
-
-/// Attempts at the transaction of the login triggers. A retry keeps its age, so it wins soon.
-const LOGIN_ATTEMPTS_MAX: u32 = 100;
 
 /// `true` if a command with this tag calls the trigger in this session.
 fn fires(session: &Session, trigger: &EventTriggerDesc, tag: &str) -> bool {
@@ -55,30 +53,36 @@ pub fn fire_login_triggers<'a>(
         }
         // Notices may overtake the buffer, but must follow AuthenticationOk.
         sink.flush().await.map_err(|e| SqlError::new(SqlState::CONNECTION_FAILURE, e.to_string()))?;
-        let (start, mut age, mut retries) = (sink.position(), None, 0);
-        let done = loop {
-            session.begin_statement("".into());
-            session.begin(false);
-            if retries > 0 {
-                session.open_txn().continue_routine(age, retries);
-            }
-            let attempt = async {
-                session.lease().await?;
-                session.fire(Firing::new(DdlEvent::Login, "LOGIN", 0), &mut *sink).await?;
-                Box::pin(session.commit()).await
-            };
-            let done = meridian_exec::contained(attempt).await;
-            session.send_warnings(sink);
-            age = session.attempt_id().or(age);
-            session.roll_back().await;
-            match done {
-                Err(e) if is_retry(&e) && retries < LOGIN_ATTEMPTS_MAX && sink.rewind(start) => retries += 1,
-                done => break done,
-            }
+        let start = sink.position();
+        session.begin_statement("".into());
+        session.begin(false);
+        let done = match try_login(session, &mut *sink).await {
+            Err(e) if is_retry(&e) => session.retry(e, Work::Login, Some(start), &mut *sink).await.map(drop),
+            done => done,
         };
+        if done.is_err() {
+            session.fail().await;
+        }
         // The greeting reports all settings, with those that a trigger has set.
         session.settings.lock().changed_reports();
         session.note_idle();
+        done
+    })
+}
+
+/// Calls the login triggers in the transaction that was opened for them, and commits. Makes one attempt.
+pub(crate) fn try_login<'a>(
+    session: &'a mut Session,
+    sink: &'a mut dyn ResultSink,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        let attempt = async {
+            session.lease().await?;
+            session.fire(Firing::new(DdlEvent::Login, "LOGIN", 0), &mut *sink).await?;
+            Box::pin(session.commit()).await
+        };
+        let done = meridian_exec::contained(attempt).await;
+        session.send_warnings(sink);
         done
     })
 }

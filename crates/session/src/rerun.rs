@@ -55,12 +55,16 @@ pub(crate) enum Work<'a> {
         rows: &'a mut u64,
     },
     Commit,
+    /// The login triggers, with their commit.
+    Login,
 }
 
 impl Work<'_> {
     fn restart(&self) -> Restart {
         match self {
-            Work::Autocommit(_) | Work::Lone { .. } | Work::Several { .. } => Restart::FromScratch,
+            Work::Autocommit(_) | Work::Lone { .. } | Work::Several { .. } | Work::Login => {
+                Restart::FromScratch
+            }
             Work::Step(_)
             | Work::Fetch { .. }
             | Work::CopyData { .. }
@@ -75,7 +79,7 @@ impl Work<'_> {
             Work::Lone { step, .. } => Some(&step.call.plan),
             Work::Step(Call { plan, .. }) | Work::Fetch { plan, .. } => Some(plan),
             Work::CopyData { kept, .. } | Work::CopyDone { kept, .. } => Some(&kept.call.plan),
-            Work::Several { .. } | Work::Commit => None,
+            Work::Several { .. } | Work::Commit | Work::Login => None,
         }
     }
 
@@ -234,6 +238,7 @@ impl Driver for Rerun<'_> {
                 **rows = session.finish_copy(input).await?;
             }
             Work::Commit => session.commit().await?,
+            Work::Login => crate::event_triggers::try_login(session, sink).await?,
         }
         Ok(Flow::Done)
     }

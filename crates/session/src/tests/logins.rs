@@ -244,6 +244,9 @@ async fn a_login_trigger_writes_or_refuses_the_login() {
         let fired = crate::fire_login_triggers(&mut ann, &mut sink).await;
         fired.map_err(|e| e.state.code().to_owned())
     };
+    world.kv.fail_next_commit(meridian_kv_api::KvError::Retry {
+        reason: meridian_kv_api::RetryReason::LocksLost,
+    });
     assert_eq!(log_in().await, Ok(()));
     assert_eq!(last(&mut root, &[COUNT]).await, "[n]\n2\nSELECT 1\n");
     assert_eq!(log_in().await, Err("23505".to_owned()));
