@@ -8,8 +8,6 @@ const LATER: &[&str] = &[
     "CREATE TABLE nested (p parent)",
     "CREATE TABLE places (t tid[])",
     "CREATE DOMAIN place AS tid",
-    "CREATE TABLE papers (p xml[])",
-    "CREATE VIEW tagged AS SELECT xmlelement(NAME a, name)::text AS a FROM parent",
     "CREATE VIEW spread AS SELECT n FROM JSON_TABLE('[1]', '$[*]' COLUMNS (n int PATH '$')) j",
     "CREATE TABLE checked (c text CHECK (c IS JSON))",
     "CREATE FUNCTION at(tid) RETURNS int LANGUAGE sql AS 'SELECT 1'",
@@ -25,9 +23,6 @@ const LATER: &[&str] = &[
     "CREATE EXTENSION ltree",
     "ALTER DATABASE defaultdb SET AVAILABLE",
     "SELECT lo_create(0)",
-    "CREATE EXTENSION tablefunc",
-    "CREATE EXTENSION moddatetime",
-    "CREATE FUNCTION pivot(text) RETURNS SETOF pair LANGUAGE C AS '$libdir/tablefunc', 'crosstab'",
 ];
 
 #[tokio::test(start_paused = true)]

@@ -37,7 +37,7 @@ async fn a_conflict_after_a_far_statement_reaches_the_client() {
     let world = World::new().await;
     let mut session = world.session().await;
     let connect = format!("select dblink_connect('host=127.0.0.1 port={port} user=far sslmode=disable')");
-    for sql in ["create extension dblink", "create table t (a text)", connect.as_str()] {
+    for sql in ["create extension dblink", "create table t (a text primary key)", connect.as_str()] {
         let out = run_block(&mut session, sql).await;
         assert!(!out.contains("ERROR"), "{sql}: {out}");
     }

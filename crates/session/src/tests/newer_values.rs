@@ -17,6 +17,11 @@ const GATED: &[&str] = &[
     "CREATE STATISTICS sums ON (id + 1) FROM t",
     "SELECT pg_clear_relation_stats('public', 't')",
     "SELECT 'a' COLLATE pg_unicode_fast",
+    "CREATE TABLE papers (p xml[])",
+    "CREATE VIEW tagged AS SELECT xmlelement(NAME a, name)::text AS a FROM t",
+    "CREATE EXTENSION tablefunc",
+    "CREATE EXTENSION moddatetime",
+    "CREATE FUNCTION pivot(text) RETURNS SETOF record LANGUAGE C AS '$libdir/tablefunc', 'crosstab'",
 ];
 
 #[tokio::test(start_paused = true)]
