@@ -136,7 +136,7 @@ CREATE FUNCTION {+other}({table}) RETURNS int LANGUAGE sql AS 'SELECT 1';
     JSON_ARRAYAGG({table.id} ORDER BY {table.s}) AS b FROM {table} WHERE {table.s} IS {|NOT} JSON {|ARRAY}
 @18 CREATE VIEW {+other} AS SELECT j.* FROM {table} t, JSON_TABLE(t.{table.s}, '$[*]' PASSING {text} AS x
     COLUMNS (a {domain}, c int DEFAULT {digit} ON EMPTY, NESTED '$.b' COLUMNS (b text {EXISTS|FORMAT JSON} PATH '$ ? (@ == $x)'))) j
-@18 CREATE VIEW {+other} AS SELECT XMLELEMENT(NAME {name}, XMLATTRIBUTES(x.a), XMLFOREST(t.{table.s})) AS b
+@18 CREATE VIEW {+other} AS SELECT XMLELEMENT(NAME {name}, XMLATTRIBUTES(x.a), XMLFOREST(t.{table.s} AS s)) AS b
     FROM {table} t, XMLTABLE('/a' PASSING XMLPARSE(DOCUMENT t.{table.s}) COLUMNS a int PATH '@a' DEFAULT {digit}) x
 CREATE VIEW {+view} ({+view.columns}) {|WITH (security_barrier)|WITH (security_invoker = true)} AS
     SELECT {table.id}, {table.value}, {table.s} FROM {table} WHERE {table.s} <> {text} {|WITH LOCAL CHECK OPTION}
