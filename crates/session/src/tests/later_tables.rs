@@ -1,5 +1,7 @@
 //! The tables of PostgreSQL 16 to 18 beside other sessions, and before their gate opens.
 
+use meridian_types::Gate;
+
 use super::backups::run;
 use super::{World, run_block};
 
@@ -31,6 +33,7 @@ async fn new_properties_of_tables_wait_for_the_cluster_version() {
         }
     }
     world.factory.begin_change_log().await.unwrap();
+    world.factory.open_gate(Gate::Sql4).await.unwrap();
     for sql in LATER {
         let out = run_block(&mut session, sql).await;
         assert!(!out.contains("ERROR"), "{sql}: {out}");
