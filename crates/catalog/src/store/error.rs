@@ -180,7 +180,7 @@ pub enum CatalogError {
         until: Timestamp,
     },
     /// Nodes of the previous release could not read the result: 0A000.
-    #[error("{feature} is not supported before the cluster has version 3")]
+    #[error("{feature} is not supported before the cluster's upgrade is complete")]
     Gated {
         /// The missing feature.
         feature: &'static str,
