@@ -51,7 +51,7 @@ CREATE EXTENSION hstore; ALTER TABLE {table} ADD tags hstore DEFAULT 'a=>1'; CRE
 @18 ALTER TABLE {table} ADD doc jsonb DEFAULT JSON_OBJECT('a': {text} RETURNING jsonb) CHECK (JSON_EXISTS(doc, '$.a'));
     CREATE INDEX ON {table} (JSON_VALUE(doc, '$.a' {|RETURNING int DEFAULT 0 ON ERROR}))
 @18 ALTER TABLE {table} ADD page xml DEFAULT XMLELEMENT(NAME p, {text}) CHECK (page IS DOCUMENT)
-@18 ALTER TABLE {table} ADD wait interval DEFAULT 'infinity', ADD made uuid DEFAULT uuidv7('1 day') CHECK (uuid_extract_version(made) = 0b111)
+@18 ALTER TABLE {table} ADD wait interval DEFAULT 'infinity', ADD made uuid CHECK (uuid_extract_version(made) = 0b111); ALTER TABLE {table} ADD turned int[] DEFAULT array_sort(ARRAY[2, 1_0], true)
 @18 CREATE EXTENSION earthdistance CASCADE; ALTER TABLE {table} ADD spot earth DEFAULT ll_to_earth(0, 0); CREATE INDEX ON {table} USING gist (spot)
 @18 CREATE EXTENSION vector; ALTER TABLE {table} ADD near vector DEFAULT '[1,2]'; CREATE INDEX ON {table} USING hnsw ((near::halfvec(2)) halfvec_l1_ops)
     CREATE VIEW {+other} AS SELECT akeys(tags), skeys(tags), e.* FROM {table}, each(tags) e WHERE tags ? 'a'

@@ -42,7 +42,7 @@ fn other_spellings_give_the_same_tree() {
             "ALTER TABLE t ADD exclude int, DROP index",
             "ALTER TABLE t ADD COLUMN exclude int, DROP COLUMN index",
         ),
-        ("CREATE EXTENSION e CASCADE VERSION '1' SCHEMA s", "CREATE EXTENSION e WITH SCHEMA s"),
+        ("CREATE EXTENSION e CASCADE VERSION '1' SCHEMA s", "CREATE EXTENSION e WITH SCHEMA s CASCADE"),
         ("DROP INDEX i RESTRICT ON t", "DROP INDEX i"),
         ("DROP DATABASE d (FORCE)", "DROP DATABASE d WITH (FORCE)"),
         ("TRUNCATE t * CONTINUE IDENTITY", "TRUNCATE TABLE t"),
