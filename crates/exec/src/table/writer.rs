@@ -153,7 +153,8 @@ impl IndexWriter {
 
     /// The ordinals of the table's columns that [`Self::vector_of`] reads, ascending.
     pub fn vector_reads(&self, table: &TableDesc) -> Vec<usize> {
-        let is_read = |o: &usize| self.own_columns().chain(self.stored_reads()).any(|read| read == *o);
+        let own = self.lists.as_ref().map(|(ordinal, _)| *ordinal);
+        let is_read = |o: &usize| own == Some(*o) || self.stored_reads().any(|read| read == *o);
         (0..table.columns.len()).filter(is_read).collect()
     }
 
