@@ -6,7 +6,7 @@ use meridian_catalog::TableRef;
 use meridian_datum::{DataType, Datum, Result, SqlError, SqlState, lookup_operator};
 use sqlparser::ast::{self, GroupByExpr};
 
-use super::expr::{Clause, Cx, position};
+use super::expr::{Clause, Cx, position, strip_nested};
 use super::from::conjuncts;
 use super::func::CallSyntax;
 use super::order::ordinal;
@@ -237,7 +237,9 @@ impl Binder<'_> {
                 return Ok((first.named.expr.clone(), Some(at)));
             }
         }
-        if let Some(at) = items.iter().position(|item| item.yielding.as_ref() == Some(e)) {
+        if let Some(at) =
+            items.iter().position(|item| item.yielding.as_ref().map(strip_nested) == Some(strip_nested(e)))
+        {
             // The key is that item. It is bound only so that a view can print it.
             let (mut unused, mut cx) = (SetFunctions::default(), Cx::new(scope, Clause::GroupBy));
             cx.functions = Some(&mut unused);
