@@ -17,6 +17,7 @@ fn fits(value: &Datum, ty: &DataType) -> bool {
         Datum::Text(_) => ty.is_string() && !matches!(ty, DataType::Char(_)),
         Datum::Float4(_) => *ty == DataType::Float4,
         Datum::Float8(_) => *ty == DataType::Float8,
+        Datum::Bytea(_) => *ty == DataType::Bytea,
         Datum::Plain(_) => matches!(ty, DataType::Plain(_)),
         Datum::Array(a) => ty.element().is_some_and(|e| e.same_type(a.element_type())),
         _ => false,
