@@ -18,7 +18,9 @@ class Crate(models.Model):
     id = models.UUIDField(primary_key=True, db_default=UUID7())
     label = models.CharField(max_length=20)
     side = models.IntegerField()
-    volume = models.GeneratedField(expression=F("side") * F("side") * F("side"), output_field=models.IntegerField(), db_persist=False)
+    volume = models.GeneratedField(
+        expression=F("side") * F("side") * F("side"), output_field=models.IntegerField(), db_persist=False
+    )
 
     class Meta:
         app_label = "harbour"
@@ -30,7 +32,8 @@ crates = [Crate.objects.create(label="tea", side=side) for side in (1, 2, 3)]
 assert [crate.id.version for crate in crates] == [7, 7, 7]
 assert [crate.volume for crate in Crate.objects.order_by("id")] == [1, 8, 27]
 
-packed = Crate.objects.filter(volume=8).values_list(JSONObject(label="label", sizes=JSONArray("side", "volume")), flat=True)
+document = JSONObject(label="label", sizes=JSONArray("side", "volume"))
+packed = Crate.objects.filter(volume=8).values_list(document, flat=True)
 assert list(packed) == [{"label": "tea", "sizes": [2, 8]}]
 assert Crate.objects.aggregate(label=AnyValue("label"), n=Count("*")) == {"label": "tea", "n": 3}
 assert "Planning Time" in Crate.objects.filter(side=2).explain(format="json", analyze=True, memory=True)
