@@ -165,9 +165,8 @@ pub(super) fn column_options(
 /// Refuses an index by whose columns rows can't be told apart.
 fn check_identity(table: &TableDesc, index: &IndexDesc) -> Result<()> {
     let name = &index.name;
-    let (state, message) = if !index.unique
-        && !(index.is_temporal() && index.timing() == meridian_catalog::Timing::Immediate)
-    {
+    let is_key = index.unique || index.is_temporal() && index.timing() == meridian_catalog::Timing::Immediate;
+    let (state, message) = if !is_key {
         (SqlState::WRONG_OBJECT_TYPE, format!("cannot use non-unique index \"{name}\" as replica identity"))
     } else if !index.expressions.is_empty() {
         (
