@@ -36,7 +36,7 @@ fn tables(function: CatalogFunction, name: &Datum, scope: Scope<'_>) -> Result<D
                     let mut numbers: Vec<i64> =
                         sent.map(|column| i64::from(table.attnum(column.id))).collect();
                     numbers.sort_unstable();
-                    vector(DataType::Int2, numbers.into_iter())
+                    vector(DataType::Int2, numbers)
                 }
                 None => Datum::Null,
             },
