@@ -128,12 +128,14 @@ fn planning(c: &mut Criterion) {
         session_user: &meridian_datum::Observed::new("root"),
         row_security: true,
         self_grant: Default::default(),
+        rights_version: Default::default(),
         search_path: &path,
         param_types: &[],
         eval: &eval,
         variables: &meridian_plan::NO_VARIABLES,
         random_serials: false,
         checks_bodies: false,
+        body_rules: Default::default(),
         steering: Default::default(),
     };
     let sql = "SELECT abalance FROM accounts WHERE aid = 77";

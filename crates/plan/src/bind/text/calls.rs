@@ -4,7 +4,8 @@ use meridian_datum::{DataType, Datum, Result, SqlError, lookup_aggregate, lookup
 use sqlparser::ast;
 
 use super::Writer;
-use super::expr::{argument_types, is_star, operand_types};
+use super::argument_types::argument_types;
+use super::expr::{is_star, operand_types};
 use super::node::{Key, Node, Over, Piece, Window};
 use crate::bind::func::{CallSyntax, is_row_constructor};
 use crate::bind::name_of;

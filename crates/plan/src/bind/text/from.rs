@@ -5,7 +5,7 @@ use meridian_datum::{DataType, Result, SqlError};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::Writer;
-use super::expr::argument_types;
+use super::argument_types::argument_types;
 use super::names::{factors, fixed_name};
 use super::node::{JOIN, Node, STEP};
 use crate::bind::from::alias_of;

@@ -8,6 +8,7 @@
 //! What can be renamed stands in the text as a mark: see [`meridian_catalog::Sql`].
 
 mod access;
+mod argument_types;
 mod body;
 mod calls;
 mod columns;
