@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+import psycopg
 from application import Application, fill
 from servers.group import row, sql
 from servers.meridian import Meridian
@@ -47,6 +48,21 @@ def tools(python: str) -> dict[str, Callable[[str, int], object]]:
         # `prisma migrate deploy` sends each file as one query string.
         "Prisma": lambda url, n: sql(url, next((HERE / "prisma").glob(f"{n}_*.sql")).read_text()),
     }
+
+
+def past_deadlocks(migrate: Callable[[str, int], object]) -> Callable[[str, int], object]:
+    """PostgreSQL sometimes aborts a migration in a deadlock with the application. An operator would run it again."""
+
+    def repeat(url: str, number: int) -> object:
+        for _ in range(5):
+            try:
+                return migrate(url, number)
+            except (SystemExit, psycopg.Error) as error:
+                if "deadlock detected" not in str(error):
+                    raise
+        return migrate(url, number)
+
+    return repeat
 
 
 def measure(servers: list[str], name: str, migrate: Callable[[str, int], object], rows: int) -> Iterator[Measure]:
@@ -92,7 +108,9 @@ def main() -> int:
         both = [postgres.start_quorum(options.port + 40)], meridian.urls
         row("tool", "migration", "PostgreSQL, s", "Meridian", "PostgreSQL, longest request, ms", "Meridian")
         for tool in options.tools:
-            measures = [list(measure(urls, tool.lower(), tools(options.python)[tool], options.rows)) for urls in both]
+            migrate = tools(options.python)[tool]
+            runs = zip(both, (past_deadlocks(migrate), migrate), strict=True)
+            measures = [list(measure(urls, tool.lower(), run, options.rows)) for urls, run in runs]
             for migration, theirs, ours in zip(MIGRATIONS, *measures, strict=True):
                 waits = (f"{each.longest_request * 1000:,.0f}" for each in (theirs, ours))
                 row(tool, migration, f"{theirs.seconds:.1f}", f"{ours.seconds:.1f}", *waits)
