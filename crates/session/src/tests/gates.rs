@@ -8,8 +8,6 @@ const LATER: &[&str] = &[
     "CREATE TABLE nested (p parent)",
     "CREATE TABLE places (t tid[])",
     "CREATE DOMAIN place AS tid",
-    "CREATE VIEW spread AS SELECT n FROM JSON_TABLE('[1]', '$[*]' COLUMNS (n int PATH '$')) j",
-    "CREATE TABLE checked (c text CHECK (c IS JSON))",
     "CREATE FUNCTION at(tid) RETURNS int LANGUAGE sql AS 'SELECT 1'",
     "CREATE FUNCTION fired() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'",
     "CREATE COLLATION german (provider = icu, locale = 'de')",

@@ -19,6 +19,8 @@ const GATED: &[&str] = &[
     "SELECT 'a' COLLATE pg_unicode_fast",
     "CREATE TABLE papers (p xml[])",
     "CREATE VIEW tagged AS SELECT xmlelement(NAME a, name)::text AS a FROM t",
+    "CREATE VIEW spread AS SELECT n FROM JSON_TABLE('[1]', '$' COLUMNS (n int PATH '$')) j",
+    "CREATE TABLE checked (c text CHECK (c IS JSON))",
     "CREATE EXTENSION tablefunc",
     "CREATE EXTENSION moddatetime",
     "CREATE FUNCTION pivot(text) RETURNS SETOF record LANGUAGE C AS '$libdir/tablefunc', 'crosstab'",
