@@ -75,6 +75,9 @@ pub enum Gate {
     Regions4,
     /// The additions of version 4 to the language: the SQL of PostgreSQL 16 to 18, `xml`, and the types of more extensions.
     Sql4,
+    /// The additions of version 4 for security and operations: new classes of the audit log, encrypted backups, limits of
+    /// roles, and stored charts.
+    Operations4,
     /// Cluster settings are stored with a mark before their value. Only simulated nodes know it: they try out what happens
     /// to nodes that do not, with each step of an upgrade in any order.
     Rehearsal,
@@ -82,7 +85,7 @@ pub enum Gate {
 
 impl Gate {
     /// All gates.
-    pub const ALL: [Gate; 17] = [
+    pub const ALL: [Gate; 18] = [
         Gate::Versions,
         Gate::ChangeLog,
         Gate::Transactions3,
@@ -99,6 +102,7 @@ impl Gate {
         Gate::Machines4,
         Gate::Regions4,
         Gate::Sql4,
+        Gate::Operations4,
         Gate::Rehearsal,
     ];
 
@@ -120,7 +124,8 @@ impl Gate {
             | Gate::Replication4
             | Gate::Machines4
             | Gate::Regions4
-            | Gate::Sql4 => 4,
+            | Gate::Sql4
+            | Gate::Operations4 => 4,
             Gate::Rehearsal => 1_000_000,
         })
     }
@@ -246,7 +251,7 @@ mod tests {
     fn numbers_are_frozen() {
         assert_eq!(
             Gate::ALL.map(|gate| gate.version().get()),
-            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 4, 1_000_000]
+            [2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 4, 4, 4, 4, 4, 4, 1_000_000]
         );
         assert!(Gate::ALL.is_sorted_by_key(|gate| gate.version()), "a new gate comes before the rehearsal");
         assert!(Spoken::BUILD.newest < Gate::Rehearsal.version(), "no real node knows the rehearsal");

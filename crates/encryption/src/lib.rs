@@ -1,0 +1,1 @@
+//! Keys and the ciphers that seal files with them.

@@ -1,0 +1,1 @@
+//! Moves a PostgreSQL database into a cluster, and compares the two.
