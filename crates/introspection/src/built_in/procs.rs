@@ -14,6 +14,9 @@ use super::listing::{AGGREGATES, FUNCTIONS, Line};
 use crate::functions::signatures;
 use crate::pg_catalog::{PG_CATALOG, type_text};
 
+/// The oids of Meridian's own functions. PostgreSQL's releases leave them free, and tools take higher ones for users'.
+const OWN_OIDS: std::ops::Range<u32> = 8000..10_000;
+
 /// A function.
 #[derive(Clone, Debug)]
 pub(crate) struct Proc {
@@ -151,7 +154,7 @@ impl Proc {
         )
     }
 
-    /// The oid that a function without a row of PostgreSQL has, and that all had up to release 0.3.
+    /// The oid that a function of an extension has, and that all had up to release 0.3.
     fn derived_oid(&self) -> u32 {
         let signature: Vec<u8> = self.args.iter().flat_map(|a| a.to_be_bytes()).collect();
         derived_oid("function", &[self.name.as_bytes(), &signature])
@@ -166,6 +169,12 @@ pub(crate) fn all() -> &'static [Proc] {
         // The registries have other overloads of PostgreSQL's names than it has, since they know no defaults.
         all.extend(registered().iter().filter(|p| p.extension.is_some() || !names.contains(p.name)).cloned());
         all.sort_by_key(|p| p.name);
+        let mut taken = HashSet::new();
+        for own in all.iter_mut().filter(|p| p.line.is_none() && p.extension.is_none()) {
+            let wanted = OWN_OIDS.start + own.oid % (OWN_OIDS.end - OWN_OIDS.start);
+            let mut tried = (wanted..OWN_OIDS.end).chain(OWN_OIDS);
+            own.oid = tried.find(|oid| taken.insert(*oid)).expect("there are more oids than functions");
+        }
         all
     });
     &ALL
@@ -274,16 +283,15 @@ pub fn callable(snapshot: &CatalogSnapshot, oid: u32) -> Option<(String, Vec<u32
 /// The function with this oid, as a version has it, or else as the other one has.
 pub(crate) fn by_oid(oid: u32, version: PostgresVersion) -> Option<&'static Proc> {
     type ByOid = HashMap<u32, Vec<&'static Proc>>;
+    static OVERLOADS: LazyLock<Vec<Proc>> = LazyLock::new(|| super::earlier::overloads().collect());
     static BY_OID: LazyLock<ByOid> = LazyLock::new(|| {
         let mut by_oid = ByOid::new();
-        all().iter().for_each(|p| by_oid.entry(p.oid).or_default().push(p));
+        all().iter().chain(OVERLOADS.iter()).for_each(|p| by_oid.entry(p.oid).or_default().push(p));
         by_oid
     });
     // Definitions and rows of earlier releases may hold these.
-    static OVERLOADS: LazyLock<Vec<Proc>> = LazyLock::new(|| super::earlier::overloads().collect());
     static EARLIER: LazyLock<HashMap<u32, &'static Proc>> = LazyLock::new(|| {
-        let derived = registered().iter().chain(all()).map(|p| (p.derived_oid(), p));
-        derived.chain(OVERLOADS.iter().map(|p| (p.oid, p))).collect()
+        registered().iter().chain(all()).chain(OVERLOADS.iter()).map(|p| (p.derived_oid(), p)).collect()
     });
     match BY_OID.get(&oid) {
         Some(found) => found.iter().find(|p| p.exists_in(version)).or(found.first()).copied(),
