@@ -78,11 +78,42 @@ impl Binder<'_> {
             if let SetFunction::Routine(routine) = &function {
                 self.note_unseen_reads(routine);
             }
-            each.push((function, args.len()));
+            match function {
+                SetFunction::Lockstep(several) => each.extend(several),
+                function => each.push((function, args.len())),
+            }
             all_args.extend(args);
             all_outputs.extend(outputs);
         }
         Ok((SetFunction::Lockstep(each), all_args, all_outputs))
+    }
+
+    /// Whether `unnest` of arrays of these types stands for one call each, so that composite elements give their fields.
+    /// A definition is stored with the calls apart. One that has them together is of a release that kept the elements
+    /// whole, and keeps that meaning.
+    pub(super) fn unnests_apart(&self, mut arrays: impl ExactSizeIterator<Item = DataType>) -> bool {
+        arrays.len() > 1
+            && self.resolver.stored.is_none()
+            && arrays.any(|array| array.element().is_some_and(|element| element.is_composite()))
+    }
+
+    /// One `unnest` for each array. `elements` has the name and the type of each array's elements.
+    pub(super) fn unnested_apart(&mut self, arrays: Vec<Expr>, elements: Vec<(Arc<str>, DataType)>) -> Rows {
+        let (mut each, mut outputs) = (Vec::new(), Vec::new());
+        for (name, ty) in elements {
+            if let Some(findings) = &mut self.findings {
+                findings.note_result(ty.is_composite().then(|| ty.clone()), 1);
+            }
+            if ty.is_composite() {
+                let fields = ty.fields();
+                each.push((SetFunction::Given(fields.iter().map(|f| f.ty.of_values()).collect()), 1));
+                outputs.extend(fields.iter().map(|f| (Arc::from(f.name.as_str()), f.ty.of_values())));
+            } else {
+                each.push((SetFunction::Unnest, 1));
+                outputs.push((name, ty));
+            }
+        }
+        (SetFunction::Lockstep(each), arrays, outputs)
     }
 
     /// Checks that a call has a column definition list exactly if it may. Returns the call anew if the list takes the

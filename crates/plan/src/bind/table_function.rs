@@ -340,6 +340,9 @@ impl Binder<'_> {
             }
             return Ok(rows);
         }
+        if matches!(function, SetFunction::Unnest) && self.unnests_apart(args.iter().map(Expr::ty)) {
+            return Ok(self.unnested_apart(args, outputs));
+        }
         if let SetFunction::Routine(routine) = &function
             && self.resolver.stored.is_some()
             && alias.is_some_and(|alias| names_whole_domain(alias, &routine.result))

@@ -181,8 +181,12 @@ impl<'q> Writer<'_, 'q> {
             TableFactor::UNNEST { array_exprs, with_ordinality, .. } => {
                 let args: Vec<&ast::Expr> = array_exprs.iter().collect();
                 self.text(if args.iter().any(|e| self.has_column(e)) { "LATERAL " } else { "" });
-                let call = self.call("unnest", &args)?;
-                self.node(&call, true)?;
+                if self.unnests_apart("unnest", &args) {
+                    self.rows_from_arrays(&args)?;
+                } else {
+                    let call = self.call("unnest", &args)?;
+                    self.node(&call, true)?;
+                }
                 self.text(if *with_ordinality { " WITH ORDINALITY" } else { "" });
                 has_columns = true;
             }
@@ -261,6 +265,27 @@ impl<'q> Writer<'_, 'q> {
         Ok(())
     }
 
+    fn unnests_apart(&self, function: &str, args: &[&'q ast::Expr]) -> bool {
+        function.trim_start_matches("pg_catalog.") == "unnest"
+            && self.b.unnests_apart(args.iter().map(|arg| self.ty(arg)))
+    }
+
+    fn rows_from_arrays(&mut self, arrays: &[&'q ast::Expr]) -> Result<()> {
+        self.text("ROWS FROM(");
+        self.each_unnest(arrays)?;
+        self.text(")");
+        Ok(())
+    }
+
+    fn each_unnest(&mut self, arrays: &[&'q ast::Expr]) -> Result<()> {
+        for (i, array) in arrays.iter().enumerate() {
+            let call = self.call("unnest", &[*array])?;
+            self.text(if i > 0 { ", " } else { "" });
+            self.node(&call, true)?;
+        }
+        Ok(())
+    }
+
     fn table_function(
         &mut self,
         name: &ast::ObjectName,
@@ -287,8 +312,15 @@ impl<'q> Writer<'_, 'q> {
             self.text("ROWS FROM(");
             for (i, item) in args.iter().copied().enumerate() {
                 let (call, list) = crate::parse::definitions::split(item);
-                let call = self.expr(call)?;
                 self.text(if i > 0 { ", " } else { "" });
+                if let ast::Expr::Function(call) = call
+                    && let call = crate::bind::func::call_syntax(call)?
+                    && self.unnests_apart(&call.name, &call.args)
+                {
+                    self.each_unnest(&call.args)?;
+                    continue;
+                }
+                let call = self.expr(call)?;
                 self.node(&call, true)?;
                 if let Some(list) = list {
                     self.text(" AS ");
@@ -296,6 +328,8 @@ impl<'q> Writer<'_, 'q> {
                 }
             }
             self.text(")");
+        } else if self.unnests_apart(&written, &args) {
+            self.rows_from_arrays(&args)?;
         } else {
             let (name, args) = match self.user_call(&written, &args, &names, variadic)? {
                 Some(found) => found,
