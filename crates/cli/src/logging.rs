@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{SecondsFormat, Utc};
-use meridian_server::AUDIT;
+use meridian_server::{AUDIT, AuditLog};
 use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -38,6 +38,7 @@ impl Drop for Log {
 /// and is in JSON whatever the rest is in. It must lose no line, so it passes no queue.
 pub(crate) fn start(cli: &Cli) -> io::Result<Log> {
     let queue = LogQueue::start(io::stderr())?;
+    AuditLog::install(io::stderr())?;
     let filter = EnvFilter::try_new(&cli.log).unwrap_or_else(|error| {
         eprintln!("meridian: log filter '{}' is ignored: {error}", cli.log);
         EnvFilter::new("warn")

@@ -442,6 +442,7 @@ impl Member {
             .collect(),
             address: self.sql,
             cluster: self.settings.clone(),
+            audit: meridian_session::AuditLog::default(),
             long_statements: self.long_statements.clone(),
             temporary: self.temporary.clone(),
             memory: self.memory.clone(),

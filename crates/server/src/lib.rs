@@ -58,7 +58,7 @@ pub use memory::{choose_page_size, limit_memory};
 pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::give_way;
 pub use meridian_rpc::check_address;
-pub use meridian_session::AUDIT;
+pub use meridian_session::{AUDIT, AuditLog};
 pub use otlp::Collector;
 pub use recover::node_recover;
 pub use salvage::salvage;

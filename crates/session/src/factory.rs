@@ -44,6 +44,8 @@ pub struct ServerSettings {
     pub address: Option<std::net::SocketAddr>,
     /// Those of the whole cluster, as this node knows them. Whoever runs the node keeps them fresh.
     pub cluster: Arc<ClusterSettings>,
+    /// Where the lines of the audit log go.
+    pub audit: crate::AuditLog,
     /// Threads for statements that compute for long; `None` for those of the sessions.
     pub long_statements: Option<Handle>,
     /// Where statements put rows that do not fit into memory; without it they fail with 53200.

@@ -3,8 +3,13 @@
 //! The events have the target [`AUDIT`], and whoever runs the node decides where they go. Strings and numbers are left out of
 //! statements, since passwords may be among them. Statements of procedures and DO blocks have events of their own.
 
+mod line;
+mod log;
+mod logins;
+
 use std::sync::Arc;
 
+use meridian_catalog::CatalogSnapshot;
 use meridian_datum::SqlError;
 use meridian_exec::is_retry;
 use meridian_plan::ddl::{CopyDirection, Ddl};
@@ -12,6 +17,8 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan, masked};
 
 use crate::session::Session;
+pub use log::AuditLog;
+pub use logins::{LoginEvent, LoginOutcome, LoginPort};
 
 /// The target of the events.
 pub const AUDIT: &str = "audit";
@@ -29,10 +36,31 @@ enum Class {
     /// It may write or lock rows.
     Write = 4,
     Read = 8,
+    Connect = 16,
 }
 
-const CLASSES: [(&str, Class); 4] =
-    [("ddl", Class::Ddl), ("role", Class::Role), ("write", Class::Write), ("read", Class::Read)];
+impl Class {
+    fn name(self) -> &'static str {
+        CLASSES.iter().find(|(_, class)| *class == self).map_or("", |(name, _)| *name)
+    }
+}
+
+/// The classes that `ALTER ROLE ... SET audit_log` has given a role in a database.
+fn classes_of_role(catalog: &CatalogSnapshot, role: &str, database: &str) -> u8 {
+    let Some(role) = catalog.roles().named(role) else { return 0 };
+    let database = catalog.database(database).map(|database| database.id);
+    let own = role.settings.iter().filter(|s| s.name == "audit_log");
+    let here = own.filter(|s| s.database.is_none() || s.database == database);
+    here.filter_map(|s| parse_classes(&s.value)).fold(0, |all, classes| all | classes)
+}
+
+const CLASSES: [(&str, Class); 5] = [
+    ("connect", Class::Connect),
+    ("ddl", Class::Ddl),
+    ("role", Class::Role),
+    ("write", Class::Write),
+    ("read", Class::Read),
+];
 
 /// A list of classes as a number, in which each is a bit. `None` if one is unknown.
 pub(crate) fn parse_classes(list: &str) -> Option<u8> {
