@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use meridian_http::percent_decoded;
 
-use super::{Folder, invalid, percent_decoded};
+use super::{Folder, invalid};
 use crate::manifest::is_backup_name;
 use crate::{BackupError, Result};
 

@@ -1,10 +1,7 @@
 //! Where backups lie.
 
-mod http;
-mod key_file;
 mod local;
 mod providers;
-mod proxy;
 mod store;
 
 use std::ops::Range;
@@ -55,29 +52,11 @@ pub async fn open(url: &str) -> Result<Arc<dyn Folder>> {
         return Ok(Arc::new(LocalFolder::open(url, rest).await?));
     }
     let provider = Provider::of(scheme).ok_or_else(|| BackupError::Scheme { scheme: scheme.to_owned() })?;
-    Ok(Arc::new(StoreFolder::open(provider, url, rest, &|name: &str| std::env::var(name).ok())?))
+    Ok(Arc::new(StoreFolder::open(provider, url, rest, &meridian_http::process_environment)?))
 }
 
 fn invalid(url: &str, why: &'static str) -> BackupError {
     BackupError::Address { url: url.to_owned(), why }
-}
-
-/// Text with `%20` and the like.
-fn percent_decoded(text: &str) -> Option<String> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, after @ ..] = rest {
-        rest = after;
-        out.push(match first {
-            b'%' => {
-                let (digits, after) = rest.split_at_checked(2)?;
-                rest = after;
-                u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?
-            }
-            other => *other,
-        });
-    }
-    String::from_utf8(out).ok().filter(|text| !text.contains('\0'))
 }
 
 #[cfg(test)]

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
+use meridian_http::{Environment, percent_decoded};
 use object_store::client::{HttpError, HttpErrorKind};
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
 
-use super::providers::{Environment, Provider};
-use super::{Folder, invalid, percent_decoded};
+use super::providers::Provider;
+use super::{Folder, invalid};
 use crate::{BackupError, Result};
 
 /// A folder of objects with a common start of their names.

@@ -2,13 +2,14 @@
 
 use std::sync::atomic::Ordering;
 
+use meridian_http::aws;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::server::{Store, serve};
 use super::*;
 use crate::folder::providers::{
-    AZURE_ACCOUNT, AZURE_ENDPOINT, AZURE_KEY, AZURE_SIGNATURE, AZURE_SIGNATURE_FILE, GOOGLE_ENDPOINT,
-    GOOGLE_KEY_FILE, S3_ENDPOINT, S3_KEY, S3_KEY_FILE, S3_SECRET,
+    AZURE_ACCOUNT, AZURE_AUTHORITY, AZURE_CLIENT, AZURE_ENDPOINT, AZURE_IDENTITY_FILE, AZURE_KEY,
+    AZURE_SIGNATURE, AZURE_SIGNATURE_FILE, AZURE_TENANT, GOOGLE_ENDPOINT, GOOGLE_KEY_FILE, S3_ENDPOINT,
 };
 
 type Variables = Vec<(&'static str, String)>;
@@ -28,7 +29,7 @@ fn logins(address: &str) -> [(&'static str, Variables); 4] {
         pairs.iter().map(|(name, value)| (*name, (*value).to_owned())).collect()
     };
     [
-        ("s3", own(&[(S3_ENDPOINT, address), (S3_KEY, "key"), (S3_SECRET, "secret")])),
+        ("s3", own(&[(S3_ENDPOINT, address), (aws::KEY_ID, "key"), (aws::SECRET, "secret")])),
         ("gs", own(&[(GOOGLE_ENDPOINT, address), (GOOGLE_KEY_FILE, key_file)])),
         ("azure", own(&[(AZURE_ENDPOINT, address), (AZURE_ACCOUNT, "key"), (AZURE_KEY, "c2VjcmV0")])),
         (
@@ -174,7 +175,7 @@ async fn a_store_that_stays_busy_or_hangs_up_is_away() {
             .with_access_key_id("key")
             .with_secret_access_key("secret")
             .with_retry(object_store::RetryConfig { max_retries: 0, ..Default::default() })
-            .with_http_connector(crate::folder::http::Http::default());
+            .with_http_connector(meridian_http::Client::default());
         let store = Arc::new(impatient.build().unwrap());
         let folder = StoreFolder { store, url: "s3://bucket".to_owned(), prefix: Path::default() };
         let put = folder.put("a", Bytes::new()).await;
@@ -193,7 +194,7 @@ async fn an_open_folder_takes_renewed_keys_from_their_file() {
     let profiles =
         "[other]\naws_access_key_id = key\n[default]\naws_access_key_id = ?\naws_secret_access_key=s\n";
     for (url, server, file, content, good) in [
-        ("s3://bucket", S3_ENDPOINT, S3_KEY_FILE, profiles, "key"),
+        ("s3://bucket", S3_ENDPOINT, aws::KEY_FILE, profiles, "key"),
         ("azure://bucket", AZURE_ENDPOINT, AZURE_SIGNATURE_FILE, "sv=1&sig=?\n", "secret"),
     ] {
         let variables = vec![
@@ -247,4 +248,28 @@ async fn tls_goes_through_the_proxy_whose_refusal_is_told() {
     assert!(matches!(open("s3://bucket", &variables), Err(BackupError::NoCredentials { .. })));
     variables.push(("NO_PROXY", "localhost,127.0.0.0/8".to_owned()));
     open("s3://bucket", &variables).unwrap();
+}
+
+#[test]
+fn a_machine_identity_needs_its_server_with_tls() {
+    let (file, secure) = ("Cargo.toml", "https://127.0.0.1:1");
+    let s3 = [(aws::STS_ENDPOINT, secure), (aws::ROLE, "role"), (aws::IDENTITY_FILE, file)];
+    let azure =
+        [(AZURE_AUTHORITY, secure), (AZURE_TENANT, "t"), (AZURE_CLIENT, "c"), (AZURE_IDENTITY_FILE, file)];
+    for (url, identity) in [("s3://bucket", s3.as_slice()), ("azure://bucket", azure.as_slice())] {
+        let stores = [(S3_ENDPOINT, secure), (AZURE_ENDPOINT, secure), (AZURE_ACCOUNT, "key")];
+        let all: Variables =
+            identity.iter().chain(&stores).map(|(name, value)| (*name, (*value).to_owned())).collect();
+        open(url, &all).unwrap();
+        for (at, wrong) in [(0, ""), (0, "http://127.0.0.1:1"), (1, ""), (identity.len() - 1, "no-such-file")]
+        {
+            let mut some = all.clone();
+            some[at].1 = wrong.to_owned();
+            let error = open(url, &some).unwrap_err();
+            assert!(
+                matches!(&error, BackupError::NoCredentials { missing, .. } if missing.ends_with(all[at].0)),
+                "{error:?}"
+            );
+        }
+    }
 }

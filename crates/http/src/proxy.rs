@@ -1,4 +1,4 @@
-//! Tunnels to `https://` stores through the proxy in `HTTPS_PROXY`.
+//! Tunnels to `https://` servers through the proxy in `HTTPS_PROXY`.
 
 use std::io::{Error, ErrorKind};
 use std::net::IpAddr;
@@ -9,14 +9,45 @@ use hyper::Uri;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::percent_decoded;
-use super::providers::Environment;
+use crate::{Environment, percent_decoded};
 
 /// The longest answer to CONNECT, in bytes.
 const ANSWER_MAX: usize = 16 << 10;
 
+/// What the environment says of proxies.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Proxies {
+    /// The inner `None` stands for a malformed address, which matters only once a request needs it.
+    proxy: Option<Option<Proxy>>,
+    /// The list in `NO_PROXY`.
+    exceptions: String,
+}
+
+impl Proxies {
+    pub(crate) fn new(variable: Environment<'_>) -> Proxies {
+        let either = |name: &str| variable(name).or_else(|| variable(&name.to_lowercase()));
+        let proxy = either("HTTPS_PROXY").map(|address| Proxy::parse(&address));
+        Proxies { proxy, exceptions: either("NO_PROXY").unwrap_or_default() }
+    }
+
+    /// The proxy that leads to a server.
+    ///
+    /// # Errors
+    /// The words for what the environment lacks, where the proxy's address is malformed.
+    pub(crate) fn to(&self, server: &Uri) -> Result<Option<Proxy>, String> {
+        let (Some("https"), Some(host), Some(proxy)) = (server.scheme_str(), server.host(), &self.proxy)
+        else {
+            return Ok(None);
+        };
+        if self.exceptions.split(',').any(|entry| covers(entry, host)) {
+            return Ok(None);
+        }
+        proxy.clone().map(Some).ok_or_else(|| "an address with http:// in HTTPS_PROXY".to_owned())
+    }
+}
+
 #[derive(Clone)]
-pub(super) struct Proxy {
+pub(crate) struct Proxy {
     /// `host:port`
     address: String,
     /// The header line with user and password, or nothing.
@@ -31,22 +62,6 @@ impl std::fmt::Debug for Proxy {
 }
 
 impl Proxy {
-    /// The proxy that the environment names for a store's server.
-    ///
-    /// # Errors
-    /// The words for what the environment lacks, where the proxy's address is malformed.
-    pub(super) fn of(server: &str, variable: Environment<'_>) -> Result<Option<Proxy>, String> {
-        let either = |name: &str| variable(name).or_else(|| variable(&name.to_lowercase()));
-        let server = server.parse::<Uri>().ok().filter(|uri| uri.scheme_str() == Some("https"));
-        let (Some(host), Some(proxy)) = (server.as_ref().and_then(Uri::host), either("HTTPS_PROXY")) else {
-            return Ok(None);
-        };
-        if either("NO_PROXY").is_some_and(|list| list.split(',').any(|entry| covers(entry, host))) {
-            return Ok(None);
-        }
-        Proxy::parse(&proxy).map(Some).ok_or_else(|| "an address with http:// in HTTPS_PROXY".to_owned())
-    }
-
     fn parse(text: &str) -> Option<Proxy> {
         let uri = text.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), None | Some("http")))?;
         let login = match uri.authority()?.as_str().rsplit_once('@') {
@@ -62,7 +77,7 @@ impl Proxy {
     ///
     /// # Errors
     /// Of the kind `InvalidData` where another attempt would be refused, too.
-    pub(super) async fn tunnel(&self, host: &str, port: u16) -> std::io::Result<TcpStream> {
+    pub(crate) async fn tunnel(&self, host: &str, port: u16) -> std::io::Result<TcpStream> {
         let named = |kind, what: &str| Error::new(kind, format!("the proxy {}: {what}", self.address));
         let mut stream =
             TcpStream::connect(&self.address).await.map_err(|e| named(e.kind(), &e.to_string()))?;
