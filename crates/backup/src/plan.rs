@@ -185,6 +185,9 @@ pub struct SchedulePlan {
     /// The end of the last successful run; 0 before the first, and below cluster version 4.
     #[prost(fixed64, tag = "89")]
     pub succeeded: u64,
+    /// The end of the last failed run; 0 before the first, and below cluster version 4.
+    #[prost(fixed64, tag = "400")]
+    pub failed: u64,
 }
 
 /// Why the record of a job can't be understood.

@@ -64,6 +64,9 @@ pub struct Subscription {
     pub follower: Option<Follower>,
     /// Why it was not followed the last time.
     pub error: Option<String>,
+    /// The tables have all that the publisher committed before this time. `None` until the first changes arrive, and
+    /// after a node of an earlier release has written the record.
+    pub caught_up: Option<Timestamp>,
     /// The lineage of the cluster that may use the slot; see [`SiteStatus::stamp`].
     pub lineage: Option<u128>,
     /// The options that earlier releases lack.
@@ -198,6 +201,7 @@ impl Subscription {
             version: record.version,
             follower: record.follower.map(follower),
             error: record.error,
+            caught_up: record.caught_up.map(Timestamp::from_nanos),
             lineage: record.lineage.try_into().ok().map(u128::from_be_bytes),
             options: record.options.unwrap_or_default(),
         })
@@ -219,6 +223,7 @@ impl Subscription {
             version: self.version,
             follower: self.follower.map(follower),
             error: self.error.clone(),
+            caught_up: self.caught_up.map(Timestamp::as_nanos),
             lineage: self.lineage.map(|id| id.to_be_bytes().to_vec()).unwrap_or_default(),
             options: Some(self.options).filter(|options| *options != SubscriptionOptions::default()),
         };
@@ -347,6 +352,8 @@ struct SubscriptionRecord {
     lineage: Vec<u8>,
     #[prost(message, optional, tag = "300")]
     options: Option<SubscriptionOptions>,
+    #[prost(fixed64, optional, tag = "400")]
+    caught_up: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -410,6 +417,7 @@ mod tests {
             version: 3,
             follower: Some(Follower { node: NodeId::new(1), token: 5, until }),
             error: Some("e".into()),
+            caught_up: None,
             lineage: None,
             options: SubscriptionOptions::default(),
         };

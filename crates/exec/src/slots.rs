@@ -314,7 +314,7 @@ impl Slots {
     }
 
     /// How far the kept changes reach back from `now`. The retention counts from the trusted time.
-    fn kept_at(&self, now: TtInterval) -> Result<Duration> {
+    pub fn kept_at(&self, now: TtInterval) -> Result<Duration> {
         Ok(self.kept + now.earliest().since(self.kv.trusted_time().map_err(sql_error)?))
     }
 

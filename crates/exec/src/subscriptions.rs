@@ -7,7 +7,7 @@ use meridian_catalog::{DatabaseId, FOLLOW_LEASE, Followed, Follower, Subscriptio
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_keys::{DescriptorId, SystemKey};
 use meridian_kv_api::{Kv, KvTxn, KvWrite, Locking};
-use meridian_types::{Key, NodeId, TtInterval};
+use meridian_types::{Key, NodeId, Timestamp, TtInterval};
 
 use crate::kv_error::sql_error;
 use crate::records;
@@ -204,11 +204,11 @@ impl Subscriptions {
         .await
     }
 
-    /// The node goes on.
+    /// The node goes on, and stores [`Subscription::caught_up`] if it has learnt that time.
     ///
     /// # Errors
     /// 55006 where it shall not, or another statement says how.
-    pub async fn renew(&self, of: &Subscription, token: u64) -> Result<()> {
+    pub async fn renew(&self, of: &Subscription, token: u64, caught_up: Option<Timestamp>) -> Result<()> {
         let now = self.now()?;
         self.held(of, token, |subscription| {
             if subscription.version != of.version || !subscription.is_enabled {
@@ -217,6 +217,8 @@ impl Subscriptions {
             subscription.follower =
                 subscription.follower.map(|f| Follower { until: now.latest() + FOLLOW_LEASE, ..f });
             subscription.error = None;
+            // The publisher's clock may be ahead of this cluster's.
+            subscription.caught_up = caught_up.or(subscription.caught_up).map(|at| at.min(now.latest()));
             Ok(())
         })
         .await

@@ -259,6 +259,10 @@ pub struct NodeStatus {
     pub uptime_ns: u64,
     /// Counters by name.
     pub counters: Vec<(String, u64)>,
+    /// Present values by name. Each is a metric, in which `u64::MAX` stands for infinity.
+    pub gauges: Vec<(String, u64)>,
+    /// The number of schedules, jobs, slots and the like that need an operator, by kind of trouble.
+    pub troubles: Vec<(String, u64)>,
     /// The nanoseconds by which the trusted time, from which retentions count, is behind the clock.
     pub trusted_lag_ns: u64,
     /// The regions of databases with regional autonomy.

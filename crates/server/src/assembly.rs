@@ -306,8 +306,12 @@ impl Running for RunningMember {
         status.uptime_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         if let Some(sessions) = self.sessions.get() {
             status.counters.extend(sessions.counters());
-            status.forked = sessions.forked();
+            let background = meridian_session::Background::of(sessions);
+            status.forked = background.forked();
+            status.troubles = meridian_member::health::troubles(&background);
         }
+        let audit_delay = meridian_session::AuditLog::default().delay();
+        status.gauges.push(("audit_log_delay_seconds".to_owned(), audit_delay.as_secs()));
     }
 
     fn locks(&self, limit: usize) -> Vec<LockStatus> {

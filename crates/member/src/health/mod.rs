@@ -4,10 +4,12 @@
 //! kind of cause has a file. The texts need no login, so they name no table and no key.
 
 mod autonomy;
+mod background;
 mod blocks;
 mod clocks;
 mod disks;
 mod forks;
+mod gauges;
 mod links;
 mod nodes;
 mod outages;
@@ -24,9 +26,10 @@ use meridian_shard::ReplicaStatus;
 use meridian_types::{GroupId, NodeId};
 
 pub use autonomy::stands_alone;
+pub use background::troubles;
 pub use disks::unfit_disk;
 pub use outages::{catalog_span, vouches_for_catalog};
-pub use shards::too_few_votes;
+pub use shards::{rising_writes, too_few_votes};
 
 /// The sources of alerts, in the order in which an operator reads them.
 const ALERTS: &[fn(&Survey<'_>) -> Vec<Alert>] = &[
@@ -46,6 +49,10 @@ const ALERTS: &[fn(&Survey<'_>) -> Vec<Alert>] = &[
     // The consequences for shards.
     outages::alerts,
     shards::alerts,
+    // Certificates, keys, logins and the audit log.
+    gauges::alerts,
+    // Work without a client.
+    background::alerts,
 ];
 
 /// The obstacles that a node finds in its own status. The first one is reported.
@@ -105,6 +112,12 @@ pub enum Cause {
     VitalRegion,
     /// A shard has long been elsewhere than its home or its survival goal wants.
     Misplaced,
+    /// Rising keys send many writes to one shard.
+    RisingKeys,
+    /// One of a node's gauges has passed its limit.
+    GaugeLimit,
+    /// A schedule, a job, a slot, a subscription or a prepared transaction needs an operator.
+    Background,
 }
 
 /// The part of the cluster that an alert is about.

@@ -1,12 +1,15 @@
-//! Shards that one more loss would stop.
+//! Shards that one more loss would stop, and shards whose load no split can share out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_kv::VOTERS;
-use meridian_shard::{ReplicaStatus, ShardDescriptor};
+use meridian_shard::{LoadShape, ReplicaStatus, ShardDescriptor};
 
 use super::{Alert, Cause, Survey};
 use crate::{REGIONS_TO_SURVIVE, SYSTEM_GROUP};
+
+/// Rows a second. Rising keys are harmless until their one leader limits the table's writes.
+const RISING_WRITES_MAX: u64 = 5_000;
 
 pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
     let mut alerts = Vec::new();
@@ -14,6 +17,11 @@ pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
         if let Some(votes) = too_few_votes(&replica.descriptor, survey.nodes.len()) {
             let text = format!("has {votes} of {VOTERS} voters: the loss of one node stops it");
             alerts.push(Alert::of_shard(group, Cause::FewVoters, text));
+        }
+        let writes = rising_writes(replica);
+        if writes > RISING_WRITES_MAX {
+            let text = format!("takes {writes} rows a second with rising keys; see meridian.hot_ranges");
+            alerts.push(Alert::of_shard(group, Cause::RisingKeys, text));
         }
     }
     alerts.extend(vital_region(survey).map(|region| {
@@ -31,6 +39,13 @@ pub(super) fn alerts(survey: &Survey<'_>) -> Vec<Alert> {
         alerts.push(Alert::of_cluster(Cause::Misplaced, text));
     }
     alerts
+}
+
+/// The rows that a leader writes in a second if their keys rise, and otherwise 0. A load ends by itself, and counts as 0.
+pub fn rising_writes(replica: &ReplicaStatus) -> u64 {
+    let work = &replica.work;
+    let is_rising = matches!(work.shape, Some(LoadShape::Rising(_)));
+    if is_rising && replica.is_leader && !work.is_loading { work.writes } else { 0 }
 }
 
 /// The number of a shard's voters, if they are too few to survive the loss of one and the cluster has nodes for more.

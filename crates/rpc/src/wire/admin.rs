@@ -299,6 +299,14 @@ impl From<proto::RegionAutonomy> for crate::admin::RegionAutonomy {
     }
 }
 
+fn numbers_to_wire(numbers: Vec<(String, u64)>) -> Vec<proto::Counter> {
+    numbers.into_iter().map(|(name, value)| proto::Counter { name, value }).collect()
+}
+
+fn numbers_from_wire(numbers: Vec<proto::Counter>) -> Vec<(String, u64)> {
+    numbers.into_iter().map(|number| (number.name, number.value)).collect()
+}
+
 impl From<NodeStatus> for proto::NodeStatusReply {
     fn from(s: NodeStatus) -> Self {
         proto::NodeStatusReply {
@@ -331,8 +339,10 @@ impl From<NodeStatus> for proto::NodeStatusReply {
             }),
             draining: s.draining,
             uptime_ns: s.uptime_ns,
-            counters: s.counters.into_iter().map(|(name, value)| proto::Counter { name, value }).collect(),
-            forked: s.forked.into_iter().map(|(name, value)| proto::Counter { name, value }).collect(),
+            counters: numbers_to_wire(s.counters),
+            gauges: numbers_to_wire(s.gauges),
+            troubles: numbers_to_wire(s.troubles),
+            forked: numbers_to_wire(s.forked),
             speaks_from: s.spoken.oldest.get(),
             speaks_to: s.spoken.newest.get(),
             cluster_version: s.version.get(),
@@ -381,8 +391,10 @@ impl TryFrom<proto::NodeStatusReply> for NodeStatus {
             }),
             draining: s.draining,
             uptime_ns: s.uptime_ns,
-            counters: s.counters.into_iter().map(|c| (c.name, c.value)).collect(),
-            forked: s.forked.into_iter().map(|c| (c.name, c.value)).collect(),
+            counters: numbers_from_wire(s.counters),
+            gauges: numbers_from_wire(s.gauges),
+            troubles: numbers_from_wire(s.troubles),
+            forked: numbers_from_wire(s.forked),
             spoken: Spoken { oldest: version(s.speaks_from), newest: version(s.speaks_to) },
             version: version(s.cluster_version),
             links: s.links.map(Into::into).unwrap_or_default(),

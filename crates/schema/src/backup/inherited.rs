@@ -85,8 +85,7 @@ impl DdlServices {
 
     /// The number of inherited schedules and backups that no operator has dealt with, and the number of locations and
     /// scopes whose last backup has met another history's.
-    pub async fn forked_backups(&self) -> Result<(usize, usize)> {
-        let jobs = self.jobs().await?;
+    pub fn forked_backups(&self, jobs: &[Job]) -> (usize, usize) {
         let is_waiting =
             |job: &&Job| self.is_inherited(job) && (job.state != JobState::Paused || job.error.is_some());
         let mut last = BTreeMap::new();
@@ -98,6 +97,6 @@ impl DdlServices {
             }
         }
         let forks = last.values().filter(|(_, follows_fork)| *follows_fork).count();
-        Ok((jobs.iter().filter(is_waiting).count(), forks))
+        (jobs.iter().filter(is_waiting).count(), forks)
     }
 }

@@ -103,7 +103,8 @@ impl DdlServices {
         Job::get(&*self.kv.begin_read_only(options), id, Locking::SHARED).await.map_err(catalog_error)
     }
 
-    pub(crate) async fn jobs(&self) -> Result<Vec<Job>> {
+    /// The records of all jobs, oldest first.
+    pub async fn jobs(&self) -> Result<Vec<Job>> {
         let options = ReadOnlyOptions { bound: ReadBound::Strong, single_operation: false };
         Job::all(&*self.kv.begin_read_only(options)).await.map_err(catalog_error)
     }

@@ -113,34 +113,57 @@ pub enum RunOutcome {
     Skipped,
 }
 
-/// A schedule's state, for metrics.
-#[derive(Clone, PartialEq, Debug)]
+/// A schedule's state, for metrics and alerts. Times are seconds since 1970, and durations are seconds.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ScheduleStatus {
     /// The number of its job.
     pub id: u64,
     /// See [`ScheduleSource::kind`].
     pub kind: &'static str,
-    /// The end of its last successful run, in seconds since 1970; 0 before the first.
-    pub succeeded: f64,
+    /// The end of its last successful run; 0 if none is recorded.
+    pub succeeded: u64,
+    /// The end of its last failed run; 0 if none is recorded.
+    pub failed: u64,
     /// Its last run has failed.
     pub has_failed: bool,
-    /// Seconds since a time passed at which the run before had not ended, or not begun.
-    pub overdue: f64,
+    /// An operator has paused it, or it is inherited.
+    pub is_paused: bool,
+    /// How long ago a time passed at which the run before had not ended, or not begun.
+    pub overdue: u64,
+    /// How long its pause has held up a run that is due.
+    pub held_up: u64,
+    /// Its age while no run has succeeded, and 0 afterwards.
+    pub never_succeeded: u64,
 }
 
 impl ScheduleStatus {
     /// The state of a job of [`JobWork::Schedule`].
     pub fn of(job: &Job, now: Timestamp) -> ScheduleStatus {
         let plan = plan_of(job).unwrap_or_default();
-        let due = job.start_at.filter(|due| *due < now && job.state != JobState::Paused);
-        let following = due.and_then(|due| times_of(&plan)?.next(due, due));
+        let since = |time: Timestamp| now.since(time).as_millis() / 1_000;
+        let (has_failed, is_paused) = (job.error.is_some(), job.state == JobState::Paused);
+        let due = job.start_at.filter(|due| *due < now);
+        let following = due.filter(|_| !is_paused).and_then(|due| times_of(&plan)?.next(due, due));
+        // Below cluster version 4 a success leaves no time, only a schedule that has run and has no error.
+        let has_succeeded = plan.succeeded > 0 || (plan.due > 0 && plan.failed == 0 && !has_failed);
+        // The removal of old backups follows a successful run, and its failure has no time of its own.
+        let failed = if has_failed { plan.failed.max(plan.succeeded) } else { plan.failed };
         ScheduleStatus {
             id: job.id.get(),
             kind: ScheduleSource::of(job).kind(),
-            succeeded: (plan.succeeded / 1_000_000_000) as f64,
-            has_failed: job.error.is_some(),
-            overdue: following.map_or(0.0, |time| (now.since(time).as_millis() / 1_000) as f64),
+            succeeded: plan.succeeded / 1_000_000_000,
+            failed: failed / 1_000_000_000,
+            has_failed,
+            is_paused,
+            overdue: following.map_or(0, since),
+            held_up: due.filter(|_| is_paused).map_or(0, since),
+            never_succeeded: if has_succeeded { 0 } else { since(job.created) },
         }
+    }
+
+    /// `true` if CREATE SCHEDULE has made it.
+    pub fn is_backup(&self) -> bool {
+        self.kind == ScheduleSource::Backup.kind()
     }
 }
 
@@ -167,7 +190,8 @@ fn next_run(plan: &SchedulePlan, passed: Timestamp, is_missed: bool) -> Timestam
 /// Brings a schedule's next time back from the future, after a time shift.
 pub(crate) fn clamp_schedule(job: &mut Job, now: Timestamp) -> Result<()> {
     let mut plan = plan_of(job)?;
-    [plan.due, plan.succeeded] = [plan.due, plan.succeeded].map(|at| at.min(now.as_nanos()));
+    [plan.due, plan.succeeded, plan.failed] =
+        [plan.due, plan.succeeded, plan.failed].map(|at| at.min(now.as_nanos()));
     job.start_at = job.start_at.map(|at| at.min(next_run(&plan, now, false)));
     job.plan = plan.to_bytes();
     Ok(())
@@ -346,6 +370,9 @@ impl Schedules<'_> {
                 (Some(JobError::from(&error)), true)
             }
         };
+        if error.is_some() && has_fields {
+            plan.failed = now.as_nanos();
+        }
         if plan.due == 0 {
             plan.due = job.start_at.unwrap_or(now).as_nanos();
         }

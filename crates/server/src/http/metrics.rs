@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use chrono::{DateTime, Utc};
-use meridian_member::health::too_few_votes;
+use meridian_member::health::{rising_writes, too_few_votes};
 use meridian_rpc::admin::NodeStatus;
 use meridian_rpc::probes::{Condition, LinkNote};
 use meridian_session::Distribution;
@@ -20,17 +20,26 @@ pub(super) fn write_gauge(out: &mut String, name: &str, help: &str, value: f64) 
         .expect("a string takes any text");
 }
 
-/// The transactions between PREPARE TRANSACTION and their end. Every node reports those of the whole cluster.
-pub(crate) fn prepared((count, oldest): (usize, std::time::Duration)) -> String {
-    let mut out = String::new();
-    write_gauge(&mut out, "prepared_xacts", "Transactions that wait for COMMIT PREPARED.", count as f64);
-    write_gauge(
-        &mut out,
-        "prepared_xacts_oldest_seconds",
-        "How long the oldest has waited.",
-        oldest.as_secs_f64(),
-    );
-    out
+/// A gauge with a series for each set of labels. Its name is announced also while it has none.
+pub(super) fn write_family(
+    out: &mut String,
+    name: &str,
+    help: &str,
+    series: impl IntoIterator<Item = (String, f64)>,
+) {
+    writeln!(out, "# HELP meridian_{name} {help}\n# TYPE meridian_{name} gauge")
+        .expect("a string takes any text");
+    for (labels, value) in series {
+        writeln!(out, "meridian_{name}{labels} {value}").expect("a string takes any text");
+    }
+}
+
+/// The labels of a series. Their values may be any text.
+pub(super) fn labels(pairs: &[(&str, &str)]) -> String {
+    let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+    let pairs: Vec<String> =
+        pairs.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
+    format!("{{{}}}", pairs.join(","))
 }
 
 pub(crate) fn evictions() -> String {
@@ -111,6 +120,11 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         "shards_misplaced",
         "Shards that this node leads, and that have not met their home or survival goal for 90 seconds.",
         status.misplaced.len() as f64,
+    );
+    gauge(
+        "rising_key_writes",
+        "The most rows a second that a shard led here takes with rising keys.",
+        status.replicas.iter().map(rising_writes).max().unwrap_or(0) as f64,
     );
     gauge("prepared_transactions", "Prepared and undecided transactions.", sum(|r| r.prepared));
     gauge("lock_holders", "Transactions that hold locks here.", sum(|r| r.lock_holders));
@@ -223,20 +237,26 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         "By how much expiry and garbage collection are behind a leap of the clock.",
         (status.trusted_lag_ns / 1_000_000_000) as f64,
     );
-    writeln!(out, "# HELP meridian_clock_master_accepted 1 for masters inside of the majority's interval.")
-        .expect("a string takes any text");
-    writeln!(out, "# TYPE meridian_clock_master_accepted gauge").expect("a string takes any text");
-    for source in &status.clock.sources {
-        let master = source.master.replace(['"', '\\', '\n'], "_");
-        let accepted = u8::from(source.accepted);
-        writeln!(out, "meridian_clock_master_accepted{{master=\"{master}\"}} {accepted}")
-            .expect("a string takes any text");
-    }
-    out.push_str(
-        "# HELP meridian_forked Followers that have met another history.\n# TYPE meridian_forked gauge\n",
+    write_family(
+        &mut out,
+        "clock_master_accepted",
+        "1 for masters inside of the majority's interval.",
+        status
+            .clock
+            .sources
+            .iter()
+            .map(|s| (labels(&[("master", s.master.as_str())]), f64::from(u8::from(s.accepted)))),
     );
-    for (kind, count) in &status.forked {
-        writeln!(out, "meridian_forked{{follower=\"{kind}\"}} {count}").expect("a string takes any text");
+    write_family(
+        &mut out,
+        "forked",
+        "Followers that have met another history.",
+        status.forked.iter().map(|(kind, count)| (labels(&[("follower", kind.as_str())]), *count as f64)),
+    );
+    for (name, value) in &status.gauges {
+        let value = if *value == u64::MAX { "+Inf".to_owned() } else { value.to_string() };
+        writeln!(out, "# TYPE meridian_{name} gauge\nmeridian_{name} {value}")
+            .expect("a string takes any text");
     }
     for (name, value) in &status.counters {
         writeln!(out, "# TYPE meridian_{name}_total counter\nmeridian_{name}_total {value}")
@@ -287,6 +307,11 @@ mod tests {
         assert!(
             text.contains("\nmeridian_writes_stopped 1\n") && text.contains("\nmeridian_writes_delayed 0\n")
         );
+    }
+
+    #[test]
+    fn a_label_stays_text() {
+        assert_eq!(labels(&[("a", "1"), ("b", "\"} 1\n\\")]), r#"{a="1",b="\"} 1\n\\"}"#);
     }
 
     #[test]

@@ -10,6 +10,7 @@
 //! what they wait for.
 
 mod assets;
+mod background;
 mod cluster;
 mod connections;
 mod copies;
@@ -18,7 +19,6 @@ mod memory;
 mod metrics;
 mod outages;
 mod ready;
-mod schedules;
 mod site;
 mod views;
 
@@ -167,13 +167,8 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let tasks = pages.sessions.get().map_or(0, |sessions| sessions.query_tasks());
             let resources = metrics::resources(engines.as_slice().as_flattened(), accounted, tasks);
             let resources = resources
-                + &metrics::prepared(
-                    pages.sessions.get().map(SessionFactory::prepared_transactions).unwrap_or_default(),
-                )
-                + &metrics::result_cache(pages.sessions.get().map_or(0, SessionFactory::result_cache_bytes));
-            let all =
-                pages.sessions.get().map(|sessions| meridian_session::Scheduler::of(sessions).statuses());
-            let resources = resources + &schedules::metrics(&all.unwrap_or_default());
+                + &metrics::result_cache(pages.sessions.get().map_or(0, SessionFactory::result_cache_bytes))
+                + &background::metrics(pages.sessions.get());
             let site = SiteSeen::of(&pages.site).map(|site| site.metrics()).unwrap_or_default();
             let copies =
                 copies::metrics(pages.sessions.get().map(SessionFactory::copies_status).unwrap_or_default());

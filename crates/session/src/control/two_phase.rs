@@ -139,15 +139,9 @@ impl SessionFactory {
         loop {
             tokio::time::sleep(SWEEP_PAUSE).await;
             match two_phase::sweep(&*self.shared.kv).await {
-                Ok(backlog) => *self.shared.prepared.lock() = backlog,
+                Ok(backlog) => self.shared.background.note_prepared(backlog),
                 Err(error) => tracing::debug!(%error, "prepared transactions could not be swept"),
             }
         }
-    }
-
-    /// The cluster's prepared transactions at the last sweep: their number, and the age of the oldest.
-    pub fn prepared_transactions(&self) -> (usize, Duration) {
-        let backlog = *self.shared.prepared.lock();
-        (backlog.count, backlog.oldest)
     }
 }

@@ -13,9 +13,7 @@ use futures::future::BoxFuture;
 use meridian_catalog::{CatalogSnapshot, Job};
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
-use meridian_schema::{
-    DdlServices, Declaration, RunOutcome, Running, ScheduleSource, ScheduleStatus, is_outage,
-};
+use meridian_schema::{DdlServices, Declaration, RunOutcome, Running, ScheduleSource, is_outage};
 use meridian_types::{Gate, Timestamp};
 
 use crate::api::{CommandTag, Flow};
@@ -29,20 +27,14 @@ use cron::CronTables;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// A node's part in the cluster's schedules. It runs only at a site that writes.
-pub struct Scheduler {
+pub(crate) struct Scheduler {
     factory: SessionFactory,
 }
 
 impl Scheduler {
     /// The scheduler of the factory's node.
-    pub fn of(factory: &SessionFactory) -> Self {
+    pub(crate) fn of(factory: &SessionFactory) -> Self {
         Scheduler { factory: factory.clone() }
-    }
-
-    /// The state of all schedules at the last look; none on a standby.
-    pub fn statuses(&self) -> Vec<ScheduleStatus> {
-        let shared = &self.factory.shared;
-        if shared.kv.site_role().writes() { shared.schedules.lock().clone() } else { Vec::new() }
     }
 
     /// Follows the declarations for ever.
@@ -66,10 +58,8 @@ impl Scheduler {
     /// Creates, changes and drops the declared schedules once.
     pub(crate) async fn look(&self) -> Result<()> {
         let services = self.factory.job_services()?;
-        let (schedules, now) = (services.schedules(), self.now()?);
+        let schedules = services.schedules();
         let mut known = schedules.all().await?;
-        *self.factory.shared.schedules.lock() =
-            known.iter().map(|job| ScheduleStatus::of(job, now)).collect();
         let catalog = self.catalog().await?;
         if !catalog.has(Gate::Migrations4) {
             return Ok(());

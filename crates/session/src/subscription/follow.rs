@@ -13,6 +13,7 @@ use tokio::time::MissedTickBehavior;
 use super::apply::{Applier, OpenCopy};
 use super::confirm::Confirmed;
 use super::identity::{confirmed_place, identify, start_error};
+use super::lag::Lag;
 use super::regions::{ask_for_regions, select_list};
 use super::resent::Resent;
 use super::{publisher_error, quoted_list};
@@ -64,11 +65,11 @@ impl SessionFactory {
 
     /// Follows until something is in the way, and writes down what it is.
     async fn keep_following(self, store: Subscriptions, subscription: Subscription, followed: Followed) {
-        let token = followed.token;
+        let (token, lag) = (followed.token, Lag::default());
         let keep = async {
             loop {
                 tokio::time::sleep(Duration::from(FOLLOW_LEASE) / 4).await;
-                match store.renew(&subscription, token).await {
+                match store.renew(&subscription, token, lag.caught_up()).await {
                     // Another statement says how, or another node does it.
                     Err(e) if e.state == SqlState::OBJECT_IN_USE => return,
                     _ => {}
@@ -79,7 +80,7 @@ impl SessionFactory {
         let ended = tokio::select! {
             biased;
             () = keep => None,
-            ended = self.follow(&subscription, followed, &mut is_of_changes) => ended.err(),
+            ended = self.follow(&subscription, followed, &lag, &mut is_of_changes) => ended.err(),
         };
         let error = ended.map(|e| {
             tracing::warn!(error = %e, subscription = subscription.name, "a subscription can't be followed");
@@ -96,6 +97,7 @@ impl SessionFactory {
         &self,
         subscription: &Subscription,
         followed: Followed,
+        lag: &Lag,
         is_of_changes: &mut bool,
     ) -> Result<()> {
         let catalog = self.shared.catalog.latest();
@@ -128,6 +130,7 @@ impl SessionFactory {
             &*self.shared.kv,
             &Subscriptions::new(self.shared.kv.clone()),
             subscription,
+            lag,
             (&target, is_of_changes),
         )
         .await;
@@ -141,6 +144,7 @@ async fn run(
     kv: &dyn Kv,
     store: &Subscriptions,
     subscription: &Subscription,
+    lag: &Lag,
     (target, is_of_changes): (&Target, &mut bool),
 ) -> Result<()> {
     for (at, table) in applier.uncopied() {
@@ -179,6 +183,7 @@ async fn run(
         let streamed = tokio::select! {
             biased;
             _ = report.tick() => {
+                lag.tick();
                 applier.keep(store).await?;
                 stream.report(confirmed.of(kv, safe_place(applier, &resent)), SILENT_REPORTS).await.map_err(publisher_error)?;
                 continue;
@@ -189,6 +194,7 @@ async fn run(
         match streamed {
             Streamed::Message(message) => {
                 let time = commit_time(&message);
+                lag.note_change(time);
                 let change = decode(message).map_err(publisher_error)?;
                 if resent.is_new(&change, time).inspect_err(|_| *is_of_changes = false)? {
                     applier.apply(change, stream.has_more()).await?;
@@ -199,6 +205,9 @@ async fn run(
                 resent.reach(end).inspect_err(|_| *is_of_changes = false)?;
                 applier.settle().await?;
                 applier.pass(end);
+                if let Ok(now) = kv.now() {
+                    lag.note_keepalive(now.latest());
+                }
                 if asks {
                     stream
                         .confirm(confirmed.of(kv, safe_place(applier, &resent)))

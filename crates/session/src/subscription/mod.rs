@@ -5,6 +5,7 @@
 //!   follow       one node follows each subscription: copies tables, then takes in changes
 //!   identity     whether the publisher still has the history that was followed
 //!   resent       the same for PostgreSQL, by the transactions that it sends again
+//!   lag          how far the tables are behind the publisher
 //!   regions      the regions of rows that another Meridian cluster publishes
 //!   apply        changes as statements of a session, with the place that they end at
 //! ```
@@ -14,6 +15,7 @@ mod apply;
 mod confirm;
 mod follow;
 mod identity;
+mod lag;
 mod regions;
 mod resent;
 mod rights;

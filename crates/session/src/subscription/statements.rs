@@ -444,6 +444,7 @@ impl Session {
             version: 1,
             follower: None,
             error: None,
+            caught_up: None,
             lineage: self.shared.kv.site().stamp(),
             options: newer,
         };

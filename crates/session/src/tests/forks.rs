@@ -26,8 +26,9 @@ pub(super) async fn vouch(world: &World) -> Runs {
 
 /// The kinds of followers that have an alert.
 pub(super) async fn alerts(world: &World) -> Vec<String> {
-    world.factory.count_forks().await.unwrap();
-    world.factory.forked().into_iter().filter(|(_, count)| *count > 0).map(|(kind, _)| kind).collect()
+    let background = crate::Background::of(&world.factory);
+    background.look().await.unwrap();
+    background.forked().into_iter().filter(|(_, count)| *count > 0).map(|(kind, _)| kind).collect()
 }
 
 async fn with_table(name: &str) -> (World, Session, Place) {

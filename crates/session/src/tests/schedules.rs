@@ -28,6 +28,12 @@ async fn adopt(world: &World) -> BoxFuture<'static, ()> {
     Box::pin(async move { drop(futures::future::join_all(runs).await) })
 }
 
+async fn statuses(world: &World) -> Vec<crate::ScheduleStatus> {
+    let background = crate::Background::of(&world.factory);
+    background.look().await.unwrap();
+    background.overview().unwrap().schedules.clone()
+}
+
 /// Runs a schedule for some minutes. Returns `true` if J-2 has held.
 async fn each_time_starts_one_run(seed: u64) -> bool {
     let (world, mut rng) = (World::new().await, StdRng::seed_from_u64(seed));
@@ -124,9 +130,9 @@ async fn expired_rows_are_deleted_as_the_owner() {
     next_minute(&world).await;
     assert_eq!(value(&mut session, "select array_agg((id, who)) from gone").await, r#"{"(1,keeper)"}"#);
     assert_eq!(value(&mut session, "select array_agg(id order by id) from logins").await, "{2,3}");
-    let statuses = Scheduler::of(&world.factory).statuses();
+    let statuses = statuses(&world).await;
     assert!(
-        matches!(&statuses[..], [s] if s.kind == "expiry" && s.succeeded > 0.0 && !s.has_failed),
+        matches!(&statuses[..], [s] if s.kind == "expiry" && s.succeeded > 0 && !s.has_failed),
         "{statuses:?}"
     );
     assert!(run_block(&mut session, "drop schedule \"ttl defaultdb.public.logins\"").await.contains("2BP01"));
@@ -152,7 +158,7 @@ async fn a_job_of_cron_has_the_present_rights_of_its_role_and_is_logged() {
     let wanted = "ann | succeeded | INSERT 0 1\nbob | failed | ERROR:  permission denied for table t\n\
         eve | failed | ERROR:  role \"eve\" does not exist\n";
     assert!(log.contains(wanted), "{log}");
-    let failed: Vec<bool> = Scheduler::of(&world.factory).statuses().iter().map(|s| s.has_failed).collect();
+    let failed: Vec<bool> = statuses(&world).await.iter().map(|s| s.has_failed).collect();
     assert_eq!(failed, [false, true, true]);
     run(
         &mut session,
@@ -162,5 +168,29 @@ async fn a_job_of_cron_has_the_present_rights_of_its_role_and_is_logged() {
     run(&mut session, "select cron.unschedule(3)").await;
     next_minute(&world).await;
     assert_eq!(value(&mut session, "select count(*) from cron.job_run_details").await, "3");
-    assert_eq!(Scheduler::of(&world.factory).statuses().len(), 1);
+    assert_eq!(statuses(&world).await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_reports_its_failures_and_its_pause() {
+    let world = World::new().await;
+    let mut session = world.session().await;
+    run(&mut session, "create extension pg_cron").await;
+    run(&mut session, "select cron.schedule('* * * * *', 'select * from missing')").await;
+    pass_minutes(&world, 600);
+    next_minute(&world).await;
+    let failing = statuses(&world).await.remove(0);
+    assert!(failing.has_failed && failing.failed > 0 && failing.never_succeeded > 0, "{failing:?}");
+
+    run(&mut session, "create table missing (a int)").await;
+    next_minute(&world).await;
+    let mended = statuses(&world).await.remove(0);
+    assert!(!mended.has_failed && mended.succeeded > mended.failed && mended.failed > 0, "{mended:?}");
+    assert_eq!(mended.never_succeeded, 0);
+
+    run(&mut session, &format!("pause job {}", mended.id)).await;
+    assert_eq!(statuses(&world).await[0].held_up, 0, "no run is due yet");
+    pass_minutes(&world, 10);
+    let paused = statuses(&world).await.remove(0);
+    assert!(paused.is_paused && paused.held_up >= 480 && paused.overdue == 0, "{paused:?}");
 }
