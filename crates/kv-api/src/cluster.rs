@@ -222,6 +222,21 @@ pub struct ClockInfo {
     pub sources: Vec<ClockSourceInfo>,
 }
 
+/// A key that encrypts files of a node's data folder.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DataKeyInfo {
+    /// Each node numbers its keys from 1.
+    pub number: u32,
+    /// When it was made, by the machine's clock.
+    pub created: Timestamp,
+    /// New files get this key.
+    pub is_active: bool,
+    /// The number of files under this key.
+    pub files: u64,
+    /// Their size on the disk.
+    pub bytes: u64,
+}
+
 /// What becomes of a node's replica of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplicaChange {
@@ -302,6 +317,11 @@ pub trait Cluster: Send + Sync {
 
     /// The clocks of all nodes.
     async fn clocks(&self) -> Result<Vec<ClockInfo>, KvError>;
+
+    /// The data keys in use at each node. A plain node has an empty list, and a silent one `None`.
+    async fn data_keys(&self) -> Result<Vec<(NodeId, Option<Vec<DataKeyInfo>>)>, KvError> {
+        Ok(vec![(self.local_node(), Some(Vec::new()))])
+    }
 
     /// Makes `key` the first key of a shard. No error where it is already. The border stays until [`Cluster::merge_at`].
     async fn split_at(&self, key: Key) -> Result<(), KvError>;

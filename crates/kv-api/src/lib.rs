@@ -37,8 +37,8 @@ mod view;
 
 pub use buffer::{LARGE_TXN_BYTES, TXN_BYTES_MAX, WriteBuffer, write_bytes};
 pub use cluster::{
-    ClockInfo, ClockSourceInfo, Cluster, EpsilonInfo, HotRange, LeaseInfo, LoadShape, LockInfo, MoveInfo,
-    NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo, txn_name,
+    ClockInfo, ClockSourceInfo, Cluster, DataKeyInfo, EpsilonInfo, HotRange, LeaseInfo, LoadShape, LockInfo,
+    MoveInfo, NodeInfo, ReplicaChange, ScrubInfo, ShardInfo, TransactionInfo, txn_name,
 };
 pub use copy::{CopyHost, CopyPeer, CopySet, CopyTime, LogChange, LogRecord, LogWritten};
 pub use earlier::EarlierRead;

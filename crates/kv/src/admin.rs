@@ -10,9 +10,9 @@ use bytes::Bytes;
 use futures::future::join_all;
 use meridian_keys::{Counter, SystemKey, meta_span};
 use meridian_kv_api::{
-    ChangeAttempt, ClockInfo, Cluster, FragmentPage, FragmentRequest, Holders, HotRange, Kv, KvError, KvTxn,
-    KvWrite, LeaseInfo, Lessee, LoadShape, LockInfo, LockWait, Locking, MoveInfo, NodeInfo, ReadBound,
-    ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo, SessionStatus, ShardInfo, Signal,
+    ChangeAttempt, ClockInfo, Cluster, DataKeyInfo, FragmentPage, FragmentRequest, Holders, HotRange, Kv,
+    KvError, KvTxn, KvWrite, LeaseInfo, Lessee, LoadShape, LockInfo, LockWait, Locking, MoveInfo, NodeInfo,
+    ReadBound, ReadOnlyOptions, ReplicaChange, ScanRequest, ScrubInfo, SessionStatus, ShardInfo, Signal,
     TransactionInfo, txn_name,
 };
 use meridian_rpc::admin::CatalogNews;
@@ -129,6 +129,11 @@ pub trait NodeAdmin: Send + Sync {
 
     /// The clock of a node.
     async fn clock(&self, node: NodeId) -> Result<ClockInfo, KvError>;
+
+    /// The data keys in use at a node. Simulated nodes have none.
+    async fn data_keys(&self, _node: NodeId) -> Result<Vec<DataKeyInfo>, KvError> {
+        Ok(Vec::new())
+    }
 
     /// Whether the node may be given leadership: it can bound its clock, its disk works, and it is not being drained.
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError>;
@@ -540,6 +545,12 @@ impl Cluster for ClusterAdmin {
             .zip(clocks)
             .map(|(info, clock)| clock.unwrap_or_else(|_| silent(info.node)))
             .collect())
+    }
+
+    async fn data_keys(&self) -> Result<Vec<(NodeId, Option<Vec<DataKeyInfo>>)>, KvError> {
+        let nodes = self.nodes.nodes().await?;
+        let keys = join_all(nodes.iter().map(|info| self.nodes.data_keys(info.node))).await;
+        Ok(nodes.iter().zip(keys).map(|(info, keys)| (info.node, keys.ok())).collect())
     }
 
     async fn split_at(&self, key: Key) -> Result<(), KvError> {

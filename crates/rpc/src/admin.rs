@@ -6,8 +6,8 @@
 //! ```
 
 use async_trait::async_trait;
+pub use meridian_kv_api::{DataKeyInfo, SessionStatus, Signal, Usage};
 use meridian_kv_api::{FragmentPage, FragmentRequest};
-pub use meridian_kv_api::{SessionStatus, Signal, Usage};
 use meridian_shard::beats::Room;
 use meridian_shard::{LockStatus, ReplicaStatus, ShardDescriptor};
 use meridian_types::{ClusterId, FolderId, GroupId, Key, NodeId, Span, Spoken, Timestamp, TxnId, Version};
@@ -322,6 +322,17 @@ pub enum AdminError {
     },
 }
 
+/// The progress of a node that rewrites its files under its newest data key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Rotation {
+    /// The number of that key.
+    pub key: u32,
+    /// The files that are still to be rewritten.
+    pub files_left: u64,
+    /// Their size.
+    pub bytes_left: u64,
+}
+
 /// How far a node that leaves for good is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Departure {
@@ -376,6 +387,16 @@ pub trait AdminHandler: Send + Sync + 'static {
     /// Orders the node's folder to reach this total of time shifts. A total that it has reached, such as zero, only asks.
     async fn shift_back(&self, _total: meridian_types::Duration) -> Result<ShiftStatus, AdminError> {
         Err(AdminError::NotInitialised)
+    }
+
+    /// The data keys that are active or have files. A plain node has none.
+    async fn data_keys(&self) -> Result<Vec<DataKeyInfo>, AdminError> {
+        Ok(Vec::new())
+    }
+
+    /// Begins a data key if `begins`. Otherwise it rewrites some files of earlier keys.
+    async fn rotate_key(&self, _begins: bool) -> Result<Rotation, AdminError> {
+        Err(AdminError::Failed { detail: "this node has no data folder".into() })
     }
 
     /// Cancels what a session of this node runs, where the secret is the session's.

@@ -244,6 +244,27 @@ impl AdminClient {
         Ok(crate::admin::ShiftStatus { made, ordered, refusal: reply.refusal })
     }
 
+    /// See [`crate::admin::AdminHandler::data_keys`].
+    pub async fn data_keys(&self) -> Result<Vec<crate::admin::DataKeyInfo>, AdminError> {
+        let asking = async {
+            match self.client.get().data_keys(proto::DataKeysRequest {}).await {
+                // A release that lacks the call has no encryption.
+                Err(status) if status.code() == Code::Unimplemented => {
+                    Ok(tonic::Response::new(proto::DataKeysReply::default()))
+                }
+                answer => answer,
+            }
+        };
+        Ok(self.ask(asking).await?.keys.into_iter().map(Into::into).collect())
+    }
+
+    /// See [`crate::admin::AdminHandler::rotate_key`].
+    pub async fn rotate_key(&self, begins: bool) -> Result<crate::admin::Rotation, AdminError> {
+        let reply = self.ask(self.client.get().rotate_key(proto::RotateKeyRequest { begins })).await?;
+        let proto::RotateKeyReply { key, files_left, bytes_left } = reply;
+        Ok(crate::admin::Rotation { key, files_left, bytes_left })
+    }
+
     /// Asks the node to cancel what one of its sessions runs.
     pub async fn cancel(&self, pid: i32, secret: &[u8]) -> Result<(), AdminError> {
         let request = match <[u8; 4]>::try_from(secret) {

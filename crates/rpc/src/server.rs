@@ -264,6 +264,17 @@ impl Admin for AdminService {
         Ok(Response::new(proto::ShiftBackReply { made_ns, ordered_ns, refusal: status.refusal }))
     }
 
+    async fn data_keys(&self, _: Request<proto::DataKeysRequest>) -> Answer<proto::DataKeysReply> {
+        let keys = self.0.data_keys().await.map_err(status_of)?;
+        Ok(Response::new(proto::DataKeysReply { keys: keys.into_iter().map(Into::into).collect() }))
+    }
+
+    async fn rotate_key(&self, request: Request<proto::RotateKeyRequest>) -> Answer<proto::RotateKeyReply> {
+        let rotation = self.0.rotate_key(request.into_inner().begins).await.map_err(status_of)?;
+        let crate::admin::Rotation { key, files_left, bytes_left } = rotation;
+        Ok(Response::new(proto::RotateKeyReply { key, files_left, bytes_left }))
+    }
+
     async fn cancel(&self, request: Request<proto::CancelRequest>) -> Answer<proto::CancelReply> {
         let proto::CancelRequest { pid, secret, long_secret } = request.into_inner();
         let short = secret.to_be_bytes();

@@ -99,6 +99,8 @@ pub enum ClusterTable {
     Jobs,
     /// `meridian.clock`
     Clock,
+    /// `meridian.encryption`
+    Encryption,
     /// `meridian.settings`
     Settings,
     /// `meridian.truetime()`
@@ -329,6 +331,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "schema_changes") => Cluster(C::SchemaChanges),
         ("meridian", "jobs") => Cluster(C::Jobs),
         ("meridian", "clock") => Cluster(C::Clock),
+        ("meridian", "encryption") => Cluster(C::Encryption),
         ("meridian", "settings") => Cluster(C::Settings),
         ("meridian", "truetime") => Cluster(C::TrueTime),
         _ => Catalog,

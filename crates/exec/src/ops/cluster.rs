@@ -229,6 +229,7 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
             })
             .collect(),
         ClusterTable::Clock => stmt.wait(cluster.clocks()).await?.into_iter().flat_map(clock_rows).collect(),
+        ClusterTable::Encryption => super::encryption::rows(stmt).await?,
         ClusterTable::TrueTime => vec![truetime_row(stmt)?],
         ClusterTable::Sessions => super::sessions::rows(stmt).await?,
         ClusterTable::Activity => super::sessions::activity_rows(stmt).await?,

@@ -10,6 +10,7 @@ mod buckets;
 mod calls;
 mod cluster;
 mod distinct;
+mod encryption;
 mod filter;
 mod fold;
 mod groups;

@@ -415,6 +415,20 @@ impl From<proto::UnservedShard> for crate::admin::UnservedShard {
     }
 }
 
+impl From<crate::admin::DataKeyInfo> for proto::DataKey {
+    fn from(key: crate::admin::DataKeyInfo) -> Self {
+        let crate::admin::DataKeyInfo { number, created, is_active, files, bytes } = key;
+        proto::DataKey { number, created_ns: created.as_nanos(), is_active, files, bytes }
+    }
+}
+
+impl From<proto::DataKey> for crate::admin::DataKeyInfo {
+    fn from(key: proto::DataKey) -> Self {
+        let proto::DataKey { number, created_ns, is_active, files, bytes } = key;
+        Self { number, created: meridian_types::Timestamp::from_nanos(created_ns), is_active, files, bytes }
+    }
+}
+
 impl From<LockStatus> for proto::Lock {
     fn from(l: LockStatus) -> Self {
         proto::Lock {
