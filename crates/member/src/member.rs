@@ -510,6 +510,11 @@ impl Member {
         self.gateway.set_nodes(known.iter().map(|n| n.node).collect());
     }
 
+    /// The cluster's settings, as this node knows them.
+    pub fn settings(&self) -> &ClusterSettings {
+        &self.settings
+    }
+
     /// True from when it was asked to give leadership away.
     pub fn is_drained(&self) -> bool {
         self.drained.load(Ordering::Acquire)

@@ -83,6 +83,9 @@ pub trait SqlStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     fn follow(&self) -> OnNetworkChange {
         Box::new(|_| {})
     }
+
+    /// Fails the connection once the client's certificate is revoked. A client in this process has none.
+    fn end_with(&mut self, _: meridian_revocation::Watch) {}
 }
 
 impl SqlStream for ClientSocket {
@@ -96,6 +99,10 @@ impl SqlStream for ClientSocket {
     fn follow(&self) -> OnNetworkChange {
         let wishes = self.wishes();
         Box::new(move |settings| wishes.set(settings))
+    }
+
+    fn end_with(&mut self, watch: meridian_revocation::Watch) {
+        self.watch = Some(watch);
     }
 }
 

@@ -19,6 +19,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use meridian_kernel::tcp::{Silence, silence};
+use meridian_revocation::Watch;
 use meridian_session::NetworkSettings;
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
@@ -39,6 +40,8 @@ const ATTEMPTS: u8 = 3;
 pub(crate) struct ClientSocket {
     socket: MovingSocket,
     vigil: Vigil,
+    /// The client's certificate, if it has shown one.
+    pub(crate) watch: Option<Watch>,
 }
 
 impl ClientSocket {
@@ -48,7 +51,7 @@ impl ClientSocket {
     /// The client has left already.
     pub(crate) fn new(socket: TcpStream) -> io::Result<ClientSocket> {
         socket.set_nodelay(true)?;
-        Ok(ClientSocket { socket: MovingSocket::new(socket), vigil: Vigil::new() })
+        Ok(ClientSocket { socket: MovingSocket::new(socket), vigil: Vigil::new(), watch: None })
     }
 
     pub(crate) fn wishes(&self) -> Arc<Wishes> {
@@ -71,19 +74,20 @@ impl AsyncRead for ClientSocket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let ClientSocket { socket, vigil } = self.get_mut();
+        let ClientSocket { socket, vigil, watch } = self.get_mut();
         let mut socket = socket.here()?;
-        match Pin::new(&mut *socket).poll_read(cx, buffer) {
+        Watch::guard(watch.as_ref(), cx, |cx| match Pin::new(&mut *socket).poll_read(cx, buffer) {
             // The connection is read whenever nothing else is to be done, so the vigil needs no task of its own.
             Poll::Pending => vigil.poll(&socket, cx).map(Err),
             done => done,
-        }
+        })
     }
 }
 
 impl AsyncWrite for ClientSocket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().socket).poll_write(cx, data)
+        let ClientSocket { socket, watch, .. } = self.get_mut();
+        Watch::guard(watch.as_ref(), cx, |cx| Pin::new(socket).poll_write(cx, data))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -99,7 +103,8 @@ impl AsyncWrite for ClientSocket {
         cx: &mut Context<'_>,
         data: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().socket).poll_write_vectored(cx, data)
+        let ClientSocket { socket, watch, .. } = self.get_mut();
+        Watch::guard(watch.as_ref(), cx, |cx| Pin::new(socket).poll_write_vectored(cx, data))
     }
 
     fn is_write_vectored(&self) -> bool {

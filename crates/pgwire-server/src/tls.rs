@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meridian_revocation::Revocations;
 use parking_lot::RwLock;
 use pgwire::api::auth::sasl::scram::ScramServerAuth;
 use tokio_rustls::TlsAcceptor;
@@ -43,6 +44,7 @@ pub(crate) struct Keys {
     pub(crate) scram: ScramServerAuth,
     /// Makes up salts for roles that there are not, so that a client can't tell.
     pub(crate) decoy: [u8; 16],
+    pub(crate) revocations: Revocations,
 }
 
 /// Bytes of an encrypted record. Clients whose library reads 8 kB at a time would wait for the rest of a longer one,
@@ -61,6 +63,19 @@ impl PgSecurity {
     /// # Errors
     /// Something of it can't be read, or doesn't fit together.
     pub fn new(authorities: &[u8], chain: &[u8], key: &[u8]) -> Result<PgSecurity, CertificateError> {
+        PgSecurity::with_revocations(authorities, chain, key, Revocations::default())
+    }
+
+    /// The same for a port that refuses revoked certificates, and closes their connections.
+    ///
+    /// # Errors
+    /// As of [`Self::new`].
+    pub fn with_revocations(
+        authorities: &[u8],
+        chain: &[u8],
+        key: &[u8],
+        revocations: Revocations,
+    ) -> Result<PgSecurity, CertificateError> {
         let mut roots = RootCertStore::empty();
         for authority in CertificateDer::pem_slice_iter(authorities) {
             let authority = authority.map_err(|e| bad("ca.crt")(&e))?;
@@ -83,7 +98,7 @@ impl PgSecurity {
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|e| bad("node.crt")(&e))?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(revocations.checking_clients(verifier))
             .with_single_cert(certificates, private)
             .map_err(|e| bad("node.crt")(&e))?;
         config.max_fragment_size = Some(RECORD_BYTES);
@@ -96,7 +111,7 @@ impl PgSecurity {
         let mut web = config.clone();
         web.alpn_protocols = vec![b"http/1.1".to_vec()];
         let (acceptor, browsers) = (TlsAcceptor::from(Arc::new(config)), TlsAcceptor::from(Arc::new(web)));
-        let keys = Keys { acceptor, browsers, scram, decoy: rand::random() };
+        let keys = Keys { acceptor, browsers, scram, decoy: rand::random(), revocations };
         Ok(PgSecurity { keys: RwLock::new(Arc::new(keys)) })
     }
 
@@ -106,7 +121,13 @@ impl PgSecurity {
         let mut keys = self.keys.write();
         let decoy = keys.decoy;
         let (acceptor, browsers) = (new.acceptor.clone(), new.browsers.clone());
-        *keys = Arc::new(Keys { acceptor, browsers, scram: new.scram.clone(), decoy });
+        *keys = Arc::new(Keys {
+            acceptor,
+            browsers,
+            scram: new.scram.clone(),
+            decoy,
+            revocations: new.revocations.clone(),
+        });
     }
 
     /// The certificates for a client that connects.
@@ -120,7 +141,15 @@ const NO_CERTIFICATE: &str = "there is no certificate in PEM form in it";
 impl Keys {
     /// Shakes hands.
     pub(crate) async fn accept<S: SqlStream>(&self, stream: S) -> std::io::Result<TlsStream<S>> {
-        self.acceptor.accept(stream).await
+        Ok(self.watched(self.acceptor.accept(stream).await?))
+    }
+
+    fn watched<S: SqlStream>(&self, mut stream: TlsStream<S>) -> TlsStream<S> {
+        let (socket, connection) = stream.get_mut();
+        if let Some(watch) = self.revocations.watch(connection.peer_certificates()) {
+            socket.end_with(watch);
+        }
+        stream
     }
 
     /// Shakes hands with a client that has sent [`HANDSHAKE`] without asking first, as those of PostgreSQL 17 may. It must
@@ -133,7 +162,7 @@ impl Keys {
         replayed?;
         let stream = accepting.await?;
         match stream.get_ref().1.alpn_protocol() {
-            Some(_) => Ok(stream),
+            Some(_) => Ok(self.watched(stream)),
             None => Err(std::io::Error::other("a direct handshake has not named the protocol by ALPN")),
         }
     }
@@ -141,6 +170,9 @@ impl Keys {
 
 /// The rule for certificates, if a handshake has failed over the client's.
 pub(crate) fn refusal(error: &std::io::Error) -> Option<&'static str> {
+    if meridian_revocation::is_revoked(error) {
+        return Some("ca.crl revokes it");
+    }
     matches!(error.get_ref()?.downcast_ref()?, rustls::Error::InvalidCertificate(_)).then_some(
         "it must be valid now, of X.509 version 3, and signed by an authority of ca.crt with RSA, Ed25519, P-256 or P-384",
     )

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meridian_revocation::Revocable;
 use pgwire::api::auth::sasl::scram::{ScramSecret, gen_salted_password};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -10,7 +11,7 @@ use crate::auth::{decoy, parse_verifier};
 use crate::tls::{PgSecurity, certified_user};
 
 /// An encrypted connection of a browser.
-pub type EncryptedStream = TlsStream<TcpStream>;
+pub type EncryptedStream = Revocable<TlsStream<TcpStream>>;
 
 impl PgSecurity {
     /// Shakes hands with a browser. Returns the user that its certificate names, if it has shown one.
@@ -21,9 +22,11 @@ impl PgSecurity {
         &self,
         stream: TcpStream,
     ) -> std::io::Result<(EncryptedStream, Option<String>)> {
-        let stream = self.keys().browsers.accept(stream).await?;
+        let keys = self.keys();
+        let stream = keys.browsers.accept(stream).await?;
         let user = certified_user(&stream);
-        Ok((stream, user))
+        let watch = keys.revocations.watch(stream.get_ref().1.peer_certificates());
+        Ok((Revocable::new(stream, watch), user))
     }
 
     /// Whether `password` is what a role's verifier is made of. Takes the same time for a role that there is not, and some

@@ -344,9 +344,50 @@ pub struct Departure {
     pub is_out: bool,
 }
 
+/// An operator's call, or any call that the caller's certificate does not allow.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Command {
+    /// The method, in snake case.
+    pub name: String,
+    /// Its arguments, as text.
+    pub arguments: String,
+    /// The common name of the caller's certificate; empty without one.
+    pub user: String,
+    /// The caller's address.
+    pub client: Option<std::net::SocketAddr>,
+    /// The call does more than ask for a state.
+    pub changes: bool,
+    /// The certificate does not allow the call, so it does not run.
+    pub is_refused: bool,
+}
+
+impl Command {
+    /// A call of this method of the protocol, which is in camel case.
+    pub(crate) fn named(method: &str) -> Command {
+        let mut name = String::new();
+        for c in method.chars() {
+            if c.is_ascii_uppercase() && !name.is_empty() {
+                name.push('_');
+            }
+            name.push(c.to_ascii_lowercase());
+        }
+        Command { name, ..Command::default() }
+    }
+
+    /// The same for a method that changes something.
+    pub(crate) fn changing(method: &str, arguments: &dyn std::fmt::Debug) -> Command {
+        Command { arguments: format!("{arguments:?}"), changes: true, ..Command::named(method) }
+    }
+}
+
 /// Answers operators, joining nodes and gateways. Implemented by whoever assembles a node.
 #[async_trait]
 pub trait AdminHandler: Send + Sync + 'static {
+    /// Writes a command to the audit log before it runs. After an error it does not run.
+    async fn audit(&self, _command: &Command) -> Result<(), AdminError> {
+        Ok(())
+    }
+
     /// Makes a cluster of the nodes that gathered here.
     async fn init(&self) -> Result<InitReply, AdminError>;
 

@@ -110,9 +110,9 @@ impl AdminClient {
         })?;
         // Every node may have a client of every other, so an idle one sends no pings.
         let endpoint = endpoint.keep_alive_while_idle(false);
-        let find = detour.clone();
+        let (find, security) = (detour.clone(), security.clone());
         let client = OnDemand::new(move || {
-            let channel = endpoint.connect_with_connector_lazy(Connector::new(find()));
+            let channel = endpoint.connect_with_connector_lazy(Connector::new(&security, find()));
             // A node's status grows with its replicas, and locks with their keys.
             WireClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
         });

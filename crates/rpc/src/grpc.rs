@@ -41,7 +41,7 @@ use crate::latency::LatencyTable;
 use crate::peer::{LIVENESS, Links, PeerHandler, PeerMessage, SendError, Transport};
 use crate::probes::Prober;
 use crate::queue::{Epoch, SendQueue, Taken};
-use crate::security::Security;
+use crate::security::{COMMAND_AGENT, Security};
 use crate::wire::proto::peer_client::PeerClient;
 use crate::wire::proto::peer_server::Peer;
 use crate::wire::{frame_of, proto};
@@ -409,7 +409,7 @@ async fn keep_stream(
         };
         let via = *detours.borrow_and_update();
         let detour = via.map(|via| Detour { transport: transport.clone(), via, to: peer });
-        let connector = Connector::new(detour).watched_by(&socket);
+        let connector = Connector::new(&security, detour).watched_by(&socket);
         let streamed = tokio::select! {
             streamed = stream_to(&address, &security, connector, hello, ping_every, &queue) => Some(streamed),
             changed = detours.changed() => changed.ok().map(Ok),
@@ -470,9 +470,9 @@ pub(crate) enum DialError {
     Status(#[from] Status),
 }
 
-/// How nodes dial each other.
+/// How nodes dial each other. The [`Connector`] adds TLS, so the scheme is always `http`.
 pub(crate) fn endpoint(address: &str, security: &Security) -> Result<Endpoint, tonic::transport::Error> {
-    let endpoint = Endpoint::from_shared(format!("{}://{address}", security.scheme()))?
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
         .initial_stream_window_size(WINDOW_BYTES)
@@ -480,14 +480,11 @@ pub(crate) fn endpoint(address: &str, security: &Security) -> Result<Endpoint, t
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true);
-    match security.client() {
-        Some(tls) => endpoint.tls_config(tls),
-        None => Ok(endpoint),
-    }
+    if security.is_command() { endpoint.user_agent(COMMAND_AGENT) } else { Ok(endpoint) }
 }
 
 /// Connects as tonic does by itself, and gives a path up that carries nothing.
-pub(crate) fn connector() -> HttpConnector {
+fn connector() -> HttpConnector {
     let mut connector = HttpConnector::new();
     // TLS comes on top.
     connector.enforce_http(false);

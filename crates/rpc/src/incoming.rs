@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use futures::Stream;
 use meridian_loops::listener::{Held, Listener};
+use meridian_revocation::Revocable;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
@@ -23,13 +23,15 @@ use tracing::{debug, warn};
 use crate::caller::Caller;
 use crate::grpc::PeerEndpoint;
 use crate::grpc::links::{MAGIC, Socket};
-use crate::security::{LINK_PROTOCOL, Security};
+use crate::security::{LINK_PROTOCOL, Security, common_name};
 
 /// A handshake that takes longer is given up.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Connections whose handshake is done and that wait to be served.
 const WAITING: usize = 16;
+
+type Encrypted = Revocable<TlsStream<TcpStream>>;
 
 /// A gRPC connection.
 pub(crate) struct Connection<S> {
@@ -94,9 +96,9 @@ pub(crate) fn encrypted(
     listener: Listener,
     security: Security,
     peers: Arc<PeerEndpoint>,
-) -> impl Stream<Item = io::Result<Connection<TlsStream<TcpStream>>>> {
+) -> impl Stream<Item = io::Result<Connection<Encrypted>>> {
     let open = move |stream| shake_hands(stream, security.clone(), peers.clone());
-    opened(listener, open, |stream| stream.get_ref().1.peer_certificates().map(Arc::from))
+    opened(listener, open, |stream| common_name(stream.get_ref().get_ref().1.peer_certificates()?.first()?))
 }
 
 /// Connections are opened beside each other, so that a slow client holds up no other. A link gives its slot back once
@@ -104,13 +106,13 @@ pub(crate) fn encrypted(
 fn opened<T: Send + Unpin + 'static, F: Future<Output = Option<T>> + Send + 'static>(
     listener: Listener,
     open: impl Fn(TcpStream) -> F + Send + 'static,
-    certificates: fn(&T) -> Option<Arc<[CertificateDer<'static>]>>,
+    subject: fn(&T) -> Option<String>,
 ) -> ReceiverStream<io::Result<Connection<T>>> {
     let (ready, connections) = mpsc::channel(WAITING);
     // Ends with the server, which drops the other end of the channel.
     tokio::spawn(async move {
         loop {
-            let (stream, _, slot) = tokio::select! {
+            let (stream, address, slot) = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = ready.closed() => return,
             };
@@ -125,7 +127,7 @@ fn opened<T: Send + Unpin + 'static, F: Future<Output = Option<T>> + Send + 'sta
                     opened = opening => opened?,
                     () = slot.evicted() => return None,
                 };
-                let caller = Caller { pass: slot.pass().clone(), certificates: certificates(&stream) };
+                let caller = Caller::new(slot.pass().clone(), address, subject(&stream));
                 // The receiver is gone when the server has stopped.
                 ready.send(Ok(Connection { stream: slot.hold(stream), caller })).await.ok()
             });
@@ -144,11 +146,7 @@ async fn look_ahead(stream: TcpStream, peers: Arc<PeerEndpoint>) -> Option<TcpSt
     None
 }
 
-async fn shake_hands(
-    stream: TcpStream,
-    security: Security,
-    peers: Arc<PeerEndpoint>,
-) -> Option<TlsStream<TcpStream>> {
+async fn shake_hands(stream: TcpStream, security: Security, peers: Arc<PeerEndpoint>) -> Option<Encrypted> {
     let peer = stream.peer_addr().ok();
     // Connections between nodes are few and last, so that the certificates are parsed for each of them.
     let acceptor =
@@ -165,7 +163,13 @@ async fn shake_hands(
         Ok(Ok(stream)) if stream.get_ref().1.alpn_protocol() == Some(LINK_PROTOCOL) => {
             peers.accept_link(Socket::Right(Box::new(stream.into()))).await;
         }
-        Ok(Ok(stream)) => return Some(stream),
+        Ok(Ok(stream)) => {
+            let watch = security.revocations().watch(stream.get_ref().1.peer_certificates());
+            return Some(Revocable::new(stream, watch));
+        }
+        Ok(Err(error)) if meridian_revocation::is_revoked(&error) => {
+            warn!(?peer, "refused a certificate that ca.crl revokes");
+        }
         Ok(Err(error)) => debug!(%error, ?peer, "no encrypted connection came about"),
         Err(_) => debug!(?peer, "a handshake took too long"),
     }

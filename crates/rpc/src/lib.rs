@@ -21,6 +21,7 @@ mod caller;
 mod client;
 mod copy;
 mod grpc;
+mod guard;
 mod incoming;
 mod latency;
 mod on_demand;

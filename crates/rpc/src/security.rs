@@ -8,22 +8,25 @@
 //! Another site has an authority of its own, which can vouch for [`STANDBY`] and for no other name. Nobody else can
 //! vouch for that name, so a SQL user who happens to have it gains nothing.
 
+use std::io;
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use meridian_revocation::Revocations;
 use parking_lot::RwLock;
+use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::{self, CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use tonic::service::Interceptor;
-use tonic::transport::{Certificate, ClientTlsConfig, Identity};
-use tonic::{Request, Status};
+use tonic::Status;
 
-use crate::caller::{Caller, settle};
+use crate::caller::Caller;
 use x509_certificate::X509Certificate;
 
 /// The common name of nodes' certificates.
@@ -37,6 +40,12 @@ pub const STANDBY: &str = "standby";
 
 /// The name of links in a TLS handshake.
 pub(crate) const LINK_PROTOCOL: &[u8] = b"meridian-link";
+
+/// The name of gRPC in a TLS handshake.
+pub(crate) const GRPC_PROTOCOL: &[u8] = b"h2";
+
+/// The user agent of commands. Without `client.root.crt`, nothing else tells their calls from a node's.
+pub const COMMAND_AGENT: &str = "meridian-command";
 
 /// The PEM files for calls between clusters. Clusters that share one authority need none of them.
 #[derive(Clone, Default)]
@@ -62,9 +71,21 @@ pub struct Credentials {
     pub sites: SiteCredentials,
 }
 
+impl Credentials {
+    /// The authorities of this cluster, of other sites and of the view service, in PEM.
+    pub fn all_authorities(&self) -> Vec<u8> {
+        [&self.authorities[..], &self.sites.standby_authorities[..], &self.sites.arbiter_authorities[..]]
+            .join(&b'\n')
+    }
+}
+
 /// With certificates or without. Clones share the certificates, which can be replaced at any time.
 #[derive(Clone, Default)]
-pub struct Security(Option<Arc<RwLock<Credentials>>>);
+pub struct Security {
+    credentials: Option<Arc<RwLock<Credentials>>>,
+    revocations: Revocations,
+    is_command: bool,
+}
 
 /// What is wrong with certificates.
 #[derive(Debug, thiserror::Error)]
@@ -83,12 +104,27 @@ pub enum SecurityError {
 impl Security {
     /// Neither encryption nor authentication.
     pub fn none() -> Self {
-        Security(None)
+        Security::default()
     }
 
     /// TLS with a certificate on both sides.
-    pub fn tls(credentials: Credentials) -> Self {
-        Security(Some(Arc::new(RwLock::new(credentials))))
+    pub fn tls(credentials: Credentials, revocations: Revocations) -> Self {
+        Security { credentials: Some(Arc::new(RwLock::new(credentials))), revocations, is_command: false }
+    }
+
+    /// The same for an operator's command, whose calls the audit log of a node has.
+    #[must_use]
+    pub fn of_command(self) -> Self {
+        Security { is_command: true, ..self }
+    }
+
+    pub(crate) fn is_command(&self) -> bool {
+        self.is_command
+    }
+
+    /// The revoked certificates, which all connections of the process share.
+    pub fn revocations(&self) -> &Revocations {
+        &self.revocations
     }
 
     /// Uses other certificates for connections that begin from now on.
@@ -96,57 +132,79 @@ impl Security {
     /// # Panics
     /// Where there were none: encryption can't be switched on later.
     pub fn replace(&self, credentials: Credentials) {
-        *self.0.as_ref().expect("certificates replace others").write() = credentials;
+        *self.credentials.as_ref().expect("certificates replace others").write() = credentials;
     }
 
     /// When our certificate ends.
     pub fn valid_until(&self) -> Option<DateTime<Utc>> {
-        let chain = self.0.as_ref()?.read().chain.clone();
+        let chain = self.credentials.as_ref()?.read().chain.clone();
         valid_until(first_certificate(&chain)?)
     }
 
-    /// Of a URI.
-    pub(crate) fn scheme(&self) -> &'static str {
-        if self.0.is_some() { "https" } else { "http" }
+    /// When the first of the trusted authorities ends, those of other sites included.
+    pub fn authorities_valid_until(&self) -> Option<DateTime<Utc>> {
+        let all = self.credentials.as_ref()?.read().all_authorities();
+        CertificateDer::pem_slice_iter(&all).flatten().filter_map(valid_until).min()
     }
 
-    /// For dialling; the other side's certificate must be valid for the host that was dialled.
-    pub(crate) fn client(&self) -> Option<ClientTlsConfig> {
-        let c = self.0.as_ref()?.read();
-        let identity = Identity::from_pem(&c.chain, &c.key);
-        Some(ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&c.authorities)).identity(identity))
+    /// When the first revocation list expires; `None` without one.
+    pub fn revocations_valid_until(&self) -> Option<DateTime<Utc>> {
+        DateTime::from_timestamp(self.revocations.lists().next_update()?, 0)
     }
 
-    /// The same for a link; `None` without certificates. The first message has at least `padding` bytes.
-    pub(crate) fn link_connector(&self, padding: usize) -> Result<Option<TlsConnector>, SecurityError> {
-        let Some(credentials) = self.0.as_ref().map(|credentials| credentials.read()) else {
-            return Ok(None);
-        };
+    /// Shakes hands on a connection to `host`, for which the other side's certificate must be valid. The first message
+    /// has at least `padding` bytes.
+    ///
+    /// # Panics
+    /// Where there are no certificates.
+    pub(crate) async fn connect(
+        &self,
+        stream: TcpStream,
+        host: &str,
+        protocol: &[u8],
+        padding: usize,
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let name =
+            ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
+        let connector = self.connector(protocol, padding).map_err(io::Error::other)?;
+        connector.connect(name, stream).await
+    }
+
+    fn connector(&self, protocol: &[u8], padding: usize) -> Result<TlsConnector, SecurityError> {
+        let credentials = self.credentials.as_ref().expect("encryption takes certificates").read();
         let chain = CertificateDer::pem_slice_iter(&credentials.chain).collect::<Result<_, _>>()?;
-        let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let provider = Arc::new(ring::default_provider());
+        let roots = Arc::new(roots(&credentials.authorities)?);
+        let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build()?;
+        // The verifier is rustls's own, and only refuses more.
+        let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots(&credentials.authorities)?)
+            .dangerous()
+            .with_custom_certificate_verifier(self.revocations.checking_servers(verifier))
             .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&credentials.key)?)?;
-        config.alpn_protocols.push(LINK_PROTOCOL.into());
+        config.alpn_protocols.push(protocol.into());
         // Servers skip the names of protocols that they do not know. rustls offers no other padding.
         let filler = vec![b'-'; u8::MAX.into()];
         config.alpn_protocols.extend(std::iter::repeat_n(filler, padding.div_ceil(u8::MAX.into())));
-        Ok(Some(Arc::new(config).into()))
+        Ok(Arc::new(config).into())
     }
 
     /// The present certificates, for dialling another cluster.
     pub(crate) fn for_other_sites(&self) -> Security {
-        let Some(credentials) = &self.0 else { return Security::none() };
-        let Credentials { authorities, chain, key, sites } = credentials.read().clone();
-        let authorities = [authorities, sites.standby_authorities, sites.arbiter_authorities].join(&b'\n');
-        let (chain, key) = sites.identity.unwrap_or((chain, key));
-        Security::tls(Credentials { authorities, chain, key, sites: SiteCredentials::default() })
+        let Some(credentials) = &self.credentials else { return self.clone() };
+        let credentials = credentials.read().clone();
+        let authorities = credentials.all_authorities();
+        let (chain, key) = credentials.sites.identity.unwrap_or((credentials.chain, credentials.key));
+        let credentials = Credentials { authorities, chain, key, sites: SiteCredentials::default() };
+        Security { credentials: Some(Arc::new(RwLock::new(credentials))), ..self.clone() }
     }
 
     /// Whether a caller's certificate comes from an authority that may vouch for its name. The handshake only shows that
     /// some known authority has signed it.
     pub(crate) fn is_vouched_for(&self, chain: &[CertificateDer<'_>]) -> bool {
-        let (Some(credentials), Some((first, rest))) = (&self.0, chain.split_first()) else { return false };
+        let (Some(credentials), Some((first, rest))) = (&self.credentials, chain.split_first()) else {
+            return false;
+        };
         let credentials = credentials.read();
         let authorities = match common_name(first).as_deref() {
             Some(STANDBY) => &credentials.sites.standby_authorities,
@@ -164,7 +222,7 @@ impl Security {
     /// # Panics
     /// Where there are none.
     pub(crate) fn acceptor(&self) -> Result<TlsAcceptor, SecurityError> {
-        let credentials = self.0.as_ref().expect("encryption takes certificates").read().clone();
+        let credentials = self.credentials.as_ref().expect("encryption takes certificates").read().clone();
         let verifier =
             verifier(&[credentials.authorities, credentials.sites.standby_authorities].join(&b'\n'))?;
         let provider = Arc::new(ring::default_provider());
@@ -172,20 +230,20 @@ impl Security {
         let key = PrivateKeyDer::from_pem_slice(&credentials.key)?;
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(self.revocations.checking_clients(verifier))
             .with_single_cert(chain, key)?;
-        config.alpn_protocols = vec![b"h2".into(), LINK_PROTOCOL.into()];
+        config.alpn_protocols = vec![GRPC_PROTOCOL.into(), LINK_PROTOCOL.into()];
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
 
     /// Whether connections are encrypted.
     pub(crate) fn is_on(&self) -> bool {
-        self.0.is_some()
+        self.credentials.is_some()
     }
 
     /// Lets requests of these subjects through.
     pub(crate) fn only(&self, subjects: &'static [&'static str]) -> Gate {
-        Gate { is_open: self.0.is_none(), subjects }
+        Gate { is_open: self.credentials.is_none(), subjects }
     }
 }
 
@@ -240,24 +298,14 @@ pub(crate) struct Gate {
     subjects: &'static [&'static str],
 }
 
-impl Interceptor for Gate {
-    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        self.admit(&request)?;
-        settle(&request);
-        Ok(request)
-    }
-}
-
 impl Gate {
     /// Checks the caller of a request.
-    pub(crate) fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
+    pub(crate) fn admit(&self, caller: Option<&Caller>) -> Result<(), Status> {
         if self.is_open {
             return Ok(());
         }
-        let caller = request.extensions().get::<Caller>();
-        let subject = caller.and_then(|caller| common_name(caller.certificates.as_ref()?.first()?));
-        match subject {
-            Some(name) if self.subjects.contains(&name.as_str()) => Ok(()),
+        match caller.and_then(|caller| caller.subject.as_deref()) {
+            Some(name) if self.subjects.contains(&name) => Ok(()),
             Some(name) => {
                 Err(Status::permission_denied(format!("certificate of \"{name}\" may not do this")))
             }

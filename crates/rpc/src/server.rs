@@ -7,14 +7,14 @@ use std::sync::Arc;
 use meridian_loops::listener::Listener;
 use meridian_types::{NodeId, Span};
 use tonic::metadata::MetadataValue;
-use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
 
-use crate::admin::{AdminError, AdminHandler, CatalogNews, Departure, Signal};
+use crate::admin::{AdminError, AdminHandler, CatalogNews, Command, Departure, Signal};
 use crate::admin_client::{ERROR_FIELD, name_of};
 use crate::caller::settle;
 use crate::grpc::{KEEP_ALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PeerEndpoint, PeerService, WINDOW_BYTES};
+use crate::guard::{Guarded, report};
 use crate::incoming;
 use crate::security::{NODE, OPERATOR, STANDBY, Security, SecurityError};
 use crate::site::SiteService;
@@ -79,17 +79,16 @@ pub async fn serve_node(
     let peer_server = PeerServer::new(PeerService(peers.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let admin_server = AdminServer::new(AdminService(admin));
+    let admin_server = AdminServer::new(AdminService(admin.clone()));
     let site_server = site.map(|site| {
-        let server = StandbyServer::new(StandbyService { site, security: security.clone() });
-        InterceptedService::new(
-            server.max_decoding_message_size(MESSAGE_BYTES_MAX),
-            security.only(&[NODE, OPERATOR, STANDBY]),
-        )
+        let server =
+            StandbyServer::new(StandbyService { site, security: security.clone(), admin: admin.clone() });
+        let service = server.max_decoding_message_size(MESSAGE_BYTES_MAX);
+        Guarded { service, gate: security.only(&[NODE, OPERATOR, STANDBY]), admin: admin.clone() }
     });
     let router = builder()
-        .add_service(InterceptedService::new(peer_server, security.only(&[NODE])))
-        .add_service(InterceptedService::new(admin_server, security.only(&[NODE, OPERATOR])))
+        .add_service(Guarded { service: peer_server, gate: security.only(&[NODE]), admin: admin.clone() })
+        .add_service(Guarded { service: admin_server, gate: security.only(&[NODE, OPERATOR]), admin })
         .add_optional_service(site_server)
         .add_optional_service(time.map(|t| TimeMasterServer::new(TimeMasterService(t))));
     run(router, listener, peers, security, shutdown).await
@@ -184,7 +183,8 @@ type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Admin for AdminService {
-    async fn init(&self, _: Request<proto::InitRequest>) -> Answer<proto::InitReply> {
+    async fn init(&self, request: Request<proto::InitRequest>) -> Answer<proto::InitReply> {
+        report(&*self.0, &request, Command::changing("Init", request.get_ref())).await?;
         Ok(Response::new(self.0.init().await.map_err(status_of)?.into()))
     }
 
@@ -247,17 +247,27 @@ impl Admin for AdminService {
         Ok(Response::new(proto::PublishCatalogReply {}))
     }
 
-    async fn drain(&self, _: Request<proto::DrainRequest>) -> Answer<proto::DrainReply> {
+    async fn drain(&self, request: Request<proto::DrainRequest>) -> Answer<proto::DrainReply> {
+        report(&*self.0, &request, Command::changing("Drain", request.get_ref())).await?;
         let leaders_left = self.0.drain().await.map_err(status_of)?;
         Ok(Response::new(proto::DrainReply { leaders_left }))
     }
 
-    async fn accept_clock(&self, _: Request<proto::AcceptClockRequest>) -> Answer<proto::AcceptClockReply> {
+    async fn accept_clock(
+        &self,
+        request: Request<proto::AcceptClockRequest>,
+    ) -> Answer<proto::AcceptClockReply> {
+        report(&*self.0, &request, Command::changing("AcceptClock", request.get_ref())).await?;
         self.0.accept_clock().await.map_err(status_of)?;
         Ok(Response::new(proto::AcceptClockReply {}))
     }
 
     async fn shift_back(&self, request: Request<proto::ShiftBackRequest>) -> Answer<proto::ShiftBackReply> {
+        let command = Command {
+            changes: request.get_ref().total_ns > 0,
+            ..Command::changing("ShiftBack", request.get_ref())
+        };
+        report(&*self.0, &request, command).await?;
         let total = meridian_types::Duration::from_nanos(request.into_inner().total_ns);
         let status = self.0.shift_back(total).await.map_err(status_of)?;
         let (made_ns, ordered_ns) = (status.made.as_nanos(), status.ordered.as_nanos());
@@ -300,6 +310,7 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::SetIsolationRequest>,
     ) -> Answer<proto::SetIsolationReply> {
+        report(&*self.0, &request, Command::changing("SetIsolation", request.get_ref())).await?;
         self.0.set_isolation(&request.into_inner().level).await.map_err(status_of)?;
         Ok(Response::new(proto::SetIsolationReply {}))
     }
@@ -308,6 +319,7 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::SetPostgresVersionRequest>,
     ) -> Answer<proto::SetPostgresVersionReply> {
+        report(&*self.0, &request, Command::changing("SetPostgresVersion", request.get_ref())).await?;
         self.0.set_postgres_version(&request.into_inner().version).await.map_err(status_of)?;
         Ok(Response::new(proto::SetPostgresVersionReply {}))
     }
@@ -358,6 +370,11 @@ impl Admin for AdminService {
     }
 
     async fn recover(&self, request: Request<proto::RecoverRequest>) -> Answer<proto::RecoverReply> {
+        let command = Command {
+            changes: request.get_ref().is_confirmed,
+            ..Command::changing("Recover", request.get_ref())
+        };
+        report(&*self.0, &request, command).await?;
         let proto::RecoverRequest { lost, is_confirmed } = request.into_inner();
         let losses = self.0.recover(lost.into_iter().map(NodeId::new).collect(), is_confirmed).await;
         Ok(Response::new(proto::RecoverReply { losses: losses.map_err(status_of)? }))
@@ -367,6 +384,11 @@ impl Admin for AdminService {
         &self,
         request: Request<proto::DecommissionRequest>,
     ) -> Answer<proto::DecommissionReply> {
+        let command = Command {
+            changes: !request.get_ref().only_asks,
+            ..Command::changing("Decommission", request.get_ref())
+        };
+        report(&*self.0, &request, command).await?;
         let proto::DecommissionRequest { node, only_asks } = request.into_inner();
         let node = Some(node).filter(|node| *node != 0).map(NodeId::new);
         if only_asks {

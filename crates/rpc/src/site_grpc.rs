@@ -8,7 +8,11 @@ use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-use crate::grpc::{MESSAGE_BYTES_MAX, connector, endpoint};
+use crate::admin::{AdminHandler, Command};
+use crate::caller::Caller;
+use crate::grpc::tunnels::Connector;
+use crate::grpc::{MESSAGE_BYTES_MAX, endpoint};
+use crate::guard::report;
 use crate::security::{NODE, OPERATOR, STANDBY, Security};
 use crate::site::{SiteReply, SiteRequest, SiteService};
 use crate::wire::proto::standby_client::StandbyClient;
@@ -55,15 +59,41 @@ fn senders(request: &SiteRequest) -> &'static [&'static str] {
     }
 }
 
+/// Describes a request for the audit log. Those between nodes may hold rows, so they show no arguments.
+fn command_of(request: &SiteRequest) -> Command {
+    use role_request::Kind as Role;
+    match &request.kind {
+        Some(site_request::Kind::Role(role)) => match &role.kind {
+            Some(Role::Status(_)) => Command::named("StandbyStatus"),
+            Some(Role::Pair(pair)) => Command::changing("StandbyPair", pair),
+            Some(Role::Arbiter(arbiter)) => Command::changing("StandbyArbiter", arbiter),
+            Some(Role::Switch(switch)) => Command::changing("StandbySwitch", switch),
+            Some(Role::Promote(promote)) => Command::changing("StandbyPromote", promote),
+            Some(Role::Rejoin(rejoin)) => Command::changing("StandbyRejoin", rejoin),
+            Some(Role::Detach(detach)) => Command::changing("StandbyDetach", detach),
+            _ => Command::named("StandbyCall"),
+        },
+        _ if senders(request) == OPERATORS => Command::named("StandbyCheck"),
+        _ => Command::named("StandbyCall"),
+    }
+}
+
 pub(crate) struct StandbyService {
     pub(crate) site: Arc<dyn SiteService>,
     pub(crate) security: Security,
+    pub(crate) admin: Arc<dyn AdminHandler>,
 }
 
 #[tonic::async_trait]
 impl Standby for StandbyService {
     async fn call(&self, request: Request<SiteRequest>) -> Result<Response<SiteReply>, Status> {
-        self.security.only(senders(request.get_ref())).admit(&request)?;
+        let senders = senders(request.get_ref());
+        let admitted = self.security.only(senders).admit(request.extensions().get::<Caller>());
+        if senders == OPERATORS || admitted.is_err() {
+            let command = Command { is_refused: admitted.is_err(), ..command_of(request.get_ref()) };
+            report(&*self.admin, &request, command).await?;
+        }
+        admitted?;
         Ok(Response::new(self.site.handle(request.into_inner()).await))
     }
 }
@@ -124,7 +154,7 @@ impl SiteClient {
             Callee::OtherCluster => self.security.for_other_sites(),
         };
         let endpoint = endpoint(address, &security).map_err(|error| root_cause(&error))?;
-        endpoint.connect_with_connector(connector()).await.map_err(|error| match root_cause(&error) {
+        endpoint.connect_with_connector(Connector::new(&security, None)).await.map_err(|error| match root_cause(&error) {
             cause if callee == Callee::OtherCluster && cause.contains("certificate") => {
                 format!("{cause}; its authority belongs in standby-ca.crt, or in arbiter-ca.crt for a view service")
             }

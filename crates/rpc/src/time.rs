@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use meridian_types::{Duration, Timestamp};
 use tonic::transport::Channel;
 
+use crate::grpc::tunnels::Connector;
 use crate::grpc::{DialError, endpoint};
 use crate::security::Security;
 use crate::wire::proto;
@@ -61,7 +62,12 @@ impl TimeClient {
     /// Makes the connection, so that the round trip of the next poll does not pay for it.
     pub async fn connect(&mut self) -> Result<(), PollError> {
         if self.client.is_none() {
-            let dial = async { Ok::<_, DialError>(endpoint(&self.master, &self.security)?.connect().await?) };
+            let dial = async {
+                let endpoint = endpoint(&self.master, &self.security)?;
+                Ok::<_, DialError>(
+                    endpoint.connect_with_connector(Connector::new(&self.security, None)).await?,
+                )
+            };
             let channel = self.bounded(dial).await?;
             self.client = Some(TimeMasterClient::new(channel));
         }

@@ -15,9 +15,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use async_trait::async_trait;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_rpc::admin::{
-    AdminError, AdminHandler, BootstrapRequest, CatalogNews, Departure, InitReply, JoinReply, JoinRequest,
-    NodeAddress, NodeStatus, SessionStatus, ShiftStatus, Signal, TransactionStatus, Usage,
+    AdminError, AdminHandler, BootstrapRequest, CatalogNews, Command, Departure, InitReply, JoinReply,
+    JoinRequest, NodeAddress, NodeStatus, SessionStatus, ShiftStatus, Signal, TransactionStatus, Usage,
 };
+use meridian_session::{AuditLog, ClusterSettings, OperatorCommand};
 use meridian_shard::LockStatus;
 use meridian_types::{ClusterId, Duration, FolderId, NodeId, Span, TxnId};
 use parking_lot::Mutex;
@@ -47,6 +48,9 @@ pub(crate) trait Running: Send + Sync {
     fn usage(&self) -> Vec<Usage>;
     fn statements(&self) -> bytes::Bytes {
         bytes::Bytes::new()
+    }
+    fn settings(&self) -> Option<&ClusterSettings> {
+        None
     }
     /// Sets the cluster setting `NAME.default`.
     async fn set_default(&self, name: &str, value: &str) -> Result<(), AdminError>;
@@ -243,6 +247,22 @@ fn failed(error: ServerError) -> AdminError {
 
 #[async_trait]
 impl AdminHandler for Admin {
+    async fn audit(&self, command: &Command) -> Result<(), AdminError> {
+        let command = OperatorCommand {
+            port: "node",
+            name: &command.name,
+            arguments: &command.arguments,
+            user: &command.user,
+            client: command.client,
+            changes: command.changes,
+            is_refused: command.is_refused,
+        };
+        let (log, node) = (AuditLog::default(), self.me().node);
+        let logged =
+            log.command(self.running.get().and_then(|running| running.settings()), node, &command).await;
+        logged.map_err(|error| AdminError::Failed { detail: error.message.to_string() })
+    }
+
     async fn init(&self) -> Result<InitReply, AdminError> {
         self.initialise().await
     }

@@ -380,6 +380,10 @@ impl Running for RunningMember {
         self.store.node.waits_for()
     }
 
+    fn settings(&self) -> Option<&meridian_session::ClusterSettings> {
+        Some(self.store.settings())
+    }
+
     async fn set_default(&self, name: &str, value: &str) -> Result<(), AdminError> {
         let sessions = self.sessions.get().ok_or(AdminError::NotInitialised)?;
         let statement = format!("SET CLUSTER SETTING {name}.default = '{}'", value.replace('\'', "''"));

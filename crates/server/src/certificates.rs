@@ -3,6 +3,7 @@
 //! | file | what |
 //! |---|---|
 //! | `ca.crt` | the authorities whose signatures count, for nodes, operators and SQL users |
+//! | `ca.crl` | the revocation lists of any authorities of this folder; without it nothing is revoked |
 //! | `node.crt`, `node.key` | this node's certificate (subject `CN=node`, valid for the host that peers and clients dial) and its key |
 //! | `client.root.crt`, `client.root.key` | the operator's (`CN=root`), for commands; without it they speak as the node |
 //! | `standby.crt`, `standby.key` | shown to other clusters (`CN=standby`); without it they see the node's |
@@ -19,14 +20,19 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Utc};
 use meridian_pgwire_server::PgSecurity;
+use meridian_revocation::{Lists, Revocations};
 use meridian_rpc::security::{
-    NODE, OPERATOR, STANDBY, SiteCredentials, check_authorities, common_name, unsupported_kind,
+    NODE, OPERATOR, STANDBY, SiteCredentials, check_authorities, common_name, first_certificate,
+    unsupported_kind,
 };
 use meridian_rpc::{Credentials, Security};
 
 use crate::ServerError;
 
 const AUTHORITIES: &str = "ca.crt";
+const STANDBY_AUTHORITIES: &str = "standby-ca.crt";
+const ARBITER_AUTHORITIES: &str = "arbiter-ca.crt";
+const LISTS: &str = "ca.crl";
 
 /// How often a node looks whether the folder has changed.
 const WATCH_EVERY: Duration = Duration::from_secs(3);
@@ -72,6 +78,31 @@ fn load(dir: &Path, stem: &str) -> Result<Credentials, ServerError> {
     }
 }
 
+/// Reads the revocation lists. A file that is there but of no use is an error, so it can't pass for an empty list.
+fn read_lists(dir: &Path) -> Result<Lists, ServerError> {
+    let path = dir.join(LISTS);
+    // A symbolic link that leads nowhere is such a file.
+    if fs::symlink_metadata(&path).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound) {
+        return Ok(Lists::default());
+    }
+    let others = [STANDBY_AUTHORITIES, ARBITER_AUTHORITIES].map(|name| read(dir, name).unwrap_or_default());
+    let authorities = [read(dir, AUTHORITIES)?, others.join(&b'\n')].join(&b'\n');
+    let lists = Lists::parse(&read(dir, LISTS)?, &authorities).map_err(|error| unusable(&path, error))?;
+    if lists.next_update().is_some_and(|end| end < Utc::now().timestamp()) {
+        tracing::warn!(path = %path.display(), "the revocation list has expired, and stays in force: renew it");
+    }
+    for issuer in lists.unknown_issuers() {
+        tracing::warn!(path = %path.display(), issuer, "a list is from no trusted authority: it applies by name");
+    }
+    Ok(lists)
+}
+
+fn revocations_of(dir: &Path) -> Result<Revocations, ServerError> {
+    let revocations = Revocations::default();
+    revocations.replace(read_lists(dir)?);
+    Ok(revocations)
+}
+
 /// What a node needs: for its peers, and for its clients.
 #[derive(Clone)]
 pub(crate) struct NodeSecurity {
@@ -87,25 +118,43 @@ pub(crate) fn of_node(dir: Option<&Path>) -> Result<NodeSecurity, ServerError> {
     let Some(dir) = dir else {
         return Ok(NodeSecurity { peers: Security::none(), clients: None });
     };
-    let (credentials, clients) = read_node(dir)?;
-    Ok(NodeSecurity { peers: Security::tls(credentials), clients: Some(Arc::new(clients)) })
+    let revocations = revocations_of(dir)?;
+    let (credentials, clients) = read_node(dir, &revocations)?;
+    Ok(NodeSecurity { peers: Security::tls(credentials, revocations), clients: Some(Arc::new(clients)) })
 }
 
 impl NodeSecurity {
-    /// Reads the folder again, for connections that begin from now on. Without certificates there is nothing to read.
+    /// Reads the folder again, for connections that begin from now on, and closes those of revoked certificates.
+    /// Without certificates there is nothing to read.
     ///
     /// # Errors
-    /// As of [`of_node`]; the old certificates then stay.
+    /// As of [`of_node`]; the old certificates, or the old lists, then stay. Neither holds up the other.
     pub(crate) fn reload(&self, dir: Option<&Path>) -> Result<(), ServerError> {
         let (Some(dir), Some(clients)) = (dir, &self.clients) else { return Ok(()) };
-        let (credentials, new) = read_node(dir)?;
+        let revocations = self.peers.revocations();
+        let listed = read_lists(dir).map(|lists| {
+            if lists.is_empty() && !revocations.lists().is_empty() {
+                tracing::warn!("{LISTS} is gone: no certificate is revoked any more");
+            }
+            let connections = revocations.replace(lists);
+            if connections > 0 {
+                tracing::warn!(connections, "closed the connections of revoked certificates");
+            }
+        });
+        let (credentials, new) = match read_node(dir, revocations) {
+            Ok(read) => read,
+            Err(error) => {
+                listed.unwrap_or_else(|error| tracing::error!(%error, "the lists from before stay in force"));
+                return Err(error);
+            }
+        };
         clients.replace(&new);
         self.peers.replace(credentials);
-        Ok(())
+        listed
     }
 }
 
-/// The inode and the time of the last change of each certificate and key, through symbolic links.
+/// The inode and the time of the last change of each certificate, list and key, through symbolic links.
 fn files(dir: &Path) -> BTreeMap<PathBuf, (u64, Option<SystemTime>)> {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let state = |path: PathBuf| {
@@ -113,7 +162,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, (u64, Option<SystemTime>)> {
         Some((path, (metadata.ino(), metadata.modified().ok())))
     };
     paths
-        .filter(|path| path.extension().is_some_and(|e| e == "crt" || e == "key"))
+        .filter(|path| path.extension().is_some_and(|e| e == "crt" || e == "crl" || e == "key"))
         .filter_map(state)
         .collect()
 }
@@ -172,16 +221,21 @@ fn read_sites(dir: &Path) -> Result<SiteCredentials, ServerError> {
     };
     let own = dir.join("standby.crt").exists().then(|| load_named(dir, STANDBY)).transpose()?;
     Ok(SiteCredentials {
-        standby_authorities: authorities("standby-ca.crt")?,
-        arbiter_authorities: authorities("arbiter-ca.crt")?,
+        standby_authorities: authorities(STANDBY_AUTHORITIES)?,
+        arbiter_authorities: authorities(ARBITER_AUTHORITIES)?,
         identity: own.map(|own| (own.chain, own.key)),
     })
 }
 
-fn read_node(dir: &Path) -> Result<(Credentials, PgSecurity), ServerError> {
+fn read_node(dir: &Path, revocations: &Revocations) -> Result<(Credentials, PgSecurity), ServerError> {
     let credentials = Credentials { sites: read_sites(dir)?, ..load_named(dir, NODE)? };
     let path = dir.join("node.crt");
-    let clients = PgSecurity::new(&credentials.authorities, &credentials.chain, &credentials.key);
+    let Credentials { authorities, chain, key, .. } = &credentials;
+    let own = first_certificate(chain).map(Into::into);
+    if revocations.lists().revoke(own.as_slice()) {
+        tracing::error!(path = %path.display(), "the certificate is revoked: other nodes and commands refuse it");
+    }
+    let clients = PgSecurity::with_revocations(authorities, chain, key, revocations.clone());
     let clients = clients.map_err(|error| unusable(&path, error.detail))?;
     Ok((credentials, clients))
 }
@@ -191,24 +245,23 @@ fn read_node(dir: &Path) -> Result<(Credentials, PgSecurity), ServerError> {
 /// # Errors
 /// As of [`of_node`].
 pub(crate) fn of_operator(dir: Option<&Path>) -> Result<Security, ServerError> {
-    let Some(dir) = dir else { return Ok(Security::none()) };
+    let Some(dir) = dir else { return Ok(Security::none().of_command()) };
     let stem = format!("client.{OPERATOR}");
     let stem = if dir.join(format!("{stem}.crt")).exists() { stem } else { "node".to_owned() };
     let credentials = load(dir, &stem)?;
     match unsupported_kind(&credentials) {
         Some(rule) => Err(unusable(&dir.join(format!("{stem}.crt")), rule)),
-        None => Ok(Security::tls(credentials)),
+        None => Ok(Security::tls(credentials, revocations_of(dir)?).of_command()),
     }
 }
 
 /// When the first certificate of a PEM file ends.
 fn expiry(chain: &[u8]) -> Option<DateTime<Utc>> {
-    let certificate = meridian_rpc::security::first_certificate(chain)?;
+    let certificate = first_certificate(chain)?;
     meridian_rpc::security::valid_until(certificate)
 }
 
 fn first_subject(chain: &[u8]) -> Option<String> {
-    use meridian_rpc::security::first_certificate;
     common_name(first_certificate(chain)?)
 }
 

@@ -282,7 +282,11 @@ async fn ask_http(host: &str) -> Option<Value> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
     // Ends with the answer, or with the command.
     tokio::spawn(connection);
-    let request = Request::get("/api/v1/cluster").header("host", host).body(Empty::<Bytes>::new()).ok()?;
+    let request = Request::get("/api/v1/cluster")
+        .header("host", host)
+        .header("user-agent", meridian_rpc::security::COMMAND_AGENT)
+        .body(Empty::<Bytes>::new())
+        .ok()?;
     let answer = sender.send_request(request).await.ok()?;
     let body = answer.into_body().collect().await.ok()?.to_bytes();
     serde_json::from_slice(&body).ok().filter(|view: &Value| view["nodes"].is_array())

@@ -112,17 +112,6 @@ impl Peers {
         self.nodes.write().insert(node, (address, peer));
     }
 
-    /// Makes the clients of other nodes anew: they keep the certificates that they were made with.
-    pub(crate) fn renew_clients(&self) {
-        for (address, peer) in self.nodes.write().values_mut() {
-            if peer.client().is_some()
-                && let Ok(client) = self.member_client(address)
-            {
-                *peer = Peer::remote(client);
-            }
-        }
-    }
-
     /// Sends the calls for a node of this process to another handler. The demo cuts a node off with one that is gone.
     pub(crate) fn redirect(&self, node: NodeId, handler: Weak<dyn AdminHandler>) {
         if let Some((_, peer)) = self.nodes.write().get_mut(&node) {

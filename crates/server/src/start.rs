@@ -147,9 +147,9 @@ async fn run(
     read_rules(&rules, &options)?;
     let pg = bind_pg(options.pg, security.clients.clone(), rules.clone())?;
     let peers = Peers::new(security.peers.clone());
-    let (certificates, clients, started_with) = (security.clone(), peers.clone(), options.clone());
+    let (certificates, started_with) = (security.clone(), options.clone());
     let dir = options.certs.clone();
-    let renew = move || certificates.reload(dir.as_deref()).map(|()| clients.renew_clients());
+    let renew = move || certificates.reload(dir.as_deref());
     tokio::spawn(certificates::renew_on_change(options.certs.clone(), renew.clone()));
     shutdown::reload_on_hangup(move || [renew(), read_rules(&rules, &started_with)]);
     let logins = Logins::new(security.clients.clone(), options.http_login);

@@ -13,6 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use meridian_kernel::tcp::sending;
+use meridian_revocation::Watch;
 use meridian_types::NodeId;
 use parking_lot::Mutex;
 use prost::Message;
@@ -148,6 +149,7 @@ async fn probe(
         Some(socket) => socket,
         None => dial(transport, peer).await?,
     };
+    handshake::watch_certificate(transport, &socket).as_ref().map_or(Ok(()), Watch::check)?;
     let (stream, overhead) = match &socket {
         Socket::Left(stream) => (stream, 0),
         Socket::Right(tls) => (tls.get_ref().0, TLS_RECORD_BYTES),
@@ -209,11 +211,12 @@ async fn watch<T>(socket: OwnedFd, work: impl Future<Output = io::Result<T>>) ->
 
 /// Answers the probes on a connection that a peer has opened, in place of its last one.
 pub(super) fn answer(transport: &Arc<GrpcTransport>, peer: NodeId, mut socket: Socket) {
-    let weak = Arc::downgrade(transport);
+    let (weak, certificate) = (Arc::downgrade(transport), handshake::watch_certificate(transport, &socket));
     let task = tokio::spawn(async move {
         while let Some(transport) = weak.upgrade() {
             let exchange = async {
                 read(&transport, peer, &mut socket).await?;
+                certificate.as_ref().map_or(Ok(()), Watch::check)?;
                 write(&transport, &mut socket, 0).await
             };
             if !matches!(timeout(2 * IDLE, exchange).await, Ok(Ok(()))) {

@@ -16,14 +16,18 @@ use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use meridian_revocation::Revocable;
 use meridian_types::NodeId;
 use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 use tonic::codegen::{Service, StdError};
 use tonic::transport::Uri;
 
 use super::links::handshake::{self, Purpose, Socket};
 use super::probing::StreamSocket;
 use super::{CONNECT_TIMEOUT, GrpcTransport, connector};
+use crate::security::{GRPC_PROTOCOL, Security};
 
 /// A pair of nodes needs four: a stream and a connection for administration in each direction.
 pub(super) const TUNNELS_MAX: usize = 128;
@@ -84,16 +88,18 @@ pub(super) async fn carry(
     Ok(())
 }
 
-/// Makes the connections of a gRPC client, directly or through a tunnel. TLS comes on top in both cases.
+/// Makes the connections of a gRPC client, directly or through a tunnel. TLS comes on top in both cases,
+/// with the certificates of the moment.
 pub(crate) struct Connector {
+    security: Security,
     detour: Option<Detour>,
     /// Gets the socket of a direct connection.
     socket: Option<Arc<StreamSocket>>,
 }
 
 impl Connector {
-    pub(crate) fn new(detour: Option<Detour>) -> Connector {
-        Connector { detour, socket: None }
+    pub(crate) fn new(security: &Security, detour: Option<Detour>) -> Connector {
+        Connector { security: security.clone(), detour, socket: None }
     }
 
     pub(super) fn watched_by(self, socket: &Arc<StreamSocket>) -> Connector {
@@ -102,7 +108,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<TcpStream>;
+    type Response = TokioIo<Either<TcpStream, Box<Revocable<TlsStream<TcpStream>>>>>;
     type Error = StdError;
     type Future = BoxFuture<'static, Result<Self::Response, StdError>>;
 
@@ -111,16 +117,24 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let (detour, socket) = (self.detour.clone(), self.socket.clone());
+        let (security, detour, socket) = (self.security.clone(), self.detour.clone(), self.socket.clone());
         Box::pin(async move {
-            if let Some(detour) = detour {
-                return Ok(TokioIo::new(detour.dial().await?));
+            let stream = match detour {
+                Some(detour) => detour.dial().await?,
+                None => {
+                    let stream = connector().call(uri.clone()).await?.into_inner();
+                    if let Some(socket) = socket {
+                        socket.watch(&stream);
+                    }
+                    stream
+                }
+            };
+            if !security.is_on() {
+                return Ok(TokioIo::new(Either::Left(stream)));
             }
-            let stream = connector().call(uri).await?;
-            if let Some(socket) = socket {
-                socket.watch(stream.inner());
-            }
-            Ok(stream)
+            let stream = security.connect(stream, uri.host().unwrap_or_default(), GRPC_PROTOCOL, 0).await?;
+            let watch = security.revocations().watch(stream.get_ref().1.peer_certificates());
+            Ok(TokioIo::new(Either::Right(Box::new(Revocable::new(stream, watch)))))
         })
     }
 }

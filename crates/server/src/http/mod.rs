@@ -12,6 +12,7 @@
 mod assets;
 mod background;
 mod cluster;
+mod commands;
 mod connections;
 mod copies;
 mod login;
@@ -118,6 +119,7 @@ pub(crate) async fn serve(listener: TcpListener, pages: Arc<Pages>, shutdown: Ca
         .route("/api/v1/{view}", get(sql_view))
         .with_state(pages.clone())
         .merge(pages.cuts.get().map(Cuts::routes).unwrap_or_default())
+        .layer(axum::middleware::from_fn_with_state(pages.clone(), commands::audit))
         .layer(axum::middleware::from_fn(connections::protect_first_request))
         .into_make_service_with_connect_info::<Peer>();
     let serving = axum::serve(connections, routes).with_graceful_shutdown(shutdown.clone().cancelled_owned());

@@ -3,6 +3,7 @@
 //! The events have the target [`AUDIT`], and whoever runs the node decides where they go. Strings and numbers are left out of
 //! statements, since passwords may be among them. Statements of procedures and DO blocks have events of their own.
 
+mod commands;
 mod line;
 mod log;
 mod logins;
@@ -17,6 +18,7 @@ use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan, masked};
 
 use crate::session::Session;
+pub use commands::OperatorCommand;
 pub use log::AuditLog;
 pub use logins::{LoginEvent, LoginOutcome, LoginPort};
 
@@ -37,6 +39,7 @@ enum Class {
     Write = 4,
     Read = 8,
     Connect = 16,
+    Admin = 32,
 }
 
 impl Class {
@@ -54,7 +57,8 @@ fn classes_of_role(catalog: &CatalogSnapshot, role: &str, database: &str) -> u8 
     here.filter_map(|s| parse_classes(&s.value)).fold(0, |all, classes| all | classes)
 }
 
-const CLASSES: [(&str, Class); 5] = [
+const CLASSES: [(&str, Class); 6] = [
+    ("admin", Class::Admin),
     ("connect", Class::Connect),
     ("ddl", Class::Ddl),
     ("role", Class::Role),

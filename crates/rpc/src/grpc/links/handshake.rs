@@ -8,6 +8,7 @@
 use std::io;
 use std::time::Duration;
 
+use meridian_revocation::Watch;
 use meridian_types::NodeId;
 use prost::Message;
 use socket2::{SockRef, TcpKeepalive};
@@ -15,14 +16,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tokio_rustls::rustls::Connection;
-use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_util::either::Either;
 
 use super::link::{Link, malformed};
 use super::{Lane, Role};
 use crate::grpc::{GrpcTransport, UNACKNOWLEDGED};
 use crate::peer::TURNS_MAX;
-use crate::security::is_node;
+use crate::security::{LINK_PROTOCOL, is_node};
 use crate::wire::proto::LinkHello;
 
 /// The first byte of a link. HTTP/2 begins with another.
@@ -87,7 +87,7 @@ pub(super) async fn dial(transport: &GrpcTransport, peer: NodeId, role: Role) ->
     let address = transport.address_of(peer).ok_or(io::ErrorKind::NotFound)?;
     let opening = async {
         let stream = TcpStream::connect(&address).await?;
-        into_link(peer, open(transport, peer, stream, purpose, 0).await?)
+        into_link(transport, peer, open(transport, peer, stream, purpose, 0).await?)
     };
     tokio::time::timeout(OPEN_WITHIN, opening).await?
 }
@@ -101,14 +101,13 @@ pub(crate) async fn open(
     padding: usize,
 ) -> io::Result<Socket> {
     stream.set_nodelay(true)?;
-    let mut socket = match transport.config.security.link_connector(padding).map_err(malformed)? {
-        None => Either::Left(stream),
-        Some(connector) => {
-            let address = transport.address_of(peer).ok_or(io::ErrorKind::NotFound)?;
-            let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
-            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(malformed)?;
-            Either::Right(Box::new(connector.connect(name, stream).await?.into()))
-        }
+    let security = &transport.config.security;
+    let mut socket: Socket = if security.is_on() {
+        let address = transport.address_of(peer).ok_or(io::ErrorKind::NotFound)?;
+        let host = address.rsplit_once(':').map_or(&*address, |(host, _)| host);
+        Either::Right(Box::new(security.connect(stream, host, LINK_PROTOCOL, padding).await?.into()))
+    } else {
+        Either::Left(stream)
     };
     greet(transport, peer, &mut socket, purpose).await?;
     if read(transport, &mut socket).await? != (peer, purpose) {
@@ -170,10 +169,17 @@ pub(super) async fn read(transport: &GrpcTransport, socket: &mut Socket) -> io::
     Ok((peer, purpose))
 }
 
-pub(super) fn into_link(peer: NodeId, socket: Socket) -> io::Result<Link> {
+/// Watches the certificate of the other end, if the connection is encrypted.
+pub(crate) fn watch_certificate(transport: &GrpcTransport, socket: &Socket) -> Option<Watch> {
+    let Either::Right(tls) = socket else { return None };
+    transport.config.security.revocations().watch(tls.get_ref().1.peer_certificates())
+}
+
+pub(super) fn into_link(transport: &GrpcTransport, peer: NodeId, socket: Socket) -> io::Result<Link> {
+    let watch = watch_certificate(transport, &socket);
     let (stream, tls) = into_parts(socket);
     notice_silence(&stream)?;
-    Ok(Link::new(peer, stream.into_std()?, tls))
+    Ok(Link::new(peer, stream.into_std()?, tls, watch))
 }
 
 pub(crate) fn into_parts(socket: Socket) -> (TcpStream, Option<Connection>) {

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use meridian_paxos::Message;
+use meridian_revocation::Watch;
 use meridian_types::NodeId;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -67,6 +68,8 @@ pub(super) struct Link {
     pub(super) peer: NodeId,
     pub(super) socket: TcpStream,
     tls: Option<Mutex<Connection>>,
+    /// Checked at each use. An idle link ends with the stream to its peer.
+    watch: Option<Watch>,
     queue: Mutex<Queue>,
     output: Mutex<Output>,
     input: Mutex<Input>,
@@ -90,7 +93,12 @@ impl AsRawFd for Link {
 
 impl Link {
     /// Takes a non-blocking socket whose handshakes are over.
-    pub(super) fn new(peer: NodeId, socket: TcpStream, mut tls: Option<Connection>) -> Link {
+    pub(super) fn new(
+        peer: NodeId,
+        socket: TcpStream,
+        mut tls: Option<Connection>,
+        watch: Option<Watch>,
+    ) -> Link {
         let mut input = Input { raw: vec![0; BUFFER_BYTES], pending: Vec::new() };
         if let Some(tls) = &mut tls {
             // Only one frame is encrypted at a time.
@@ -101,6 +109,7 @@ impl Link {
             peer,
             socket,
             tls: tls.map(Mutex::new),
+            watch,
             queue: Mutex::default(),
             output: Mutex::default(),
             input: Mutex::new(input),
@@ -161,6 +170,7 @@ impl Link {
 
     /// Writes the queued messages.
     pub(super) fn flush(&self) -> io::Result<Flushed> {
+        self.watch.as_ref().map_or(Ok(()), Watch::check)?;
         let Output { bytes, written } = &mut *self.output.lock();
         let mut total = 0;
         while total < TURN_BYTES {
@@ -204,6 +214,7 @@ impl Link {
 
     /// Reads the socket and delivers the complete frames. Returns `true` if the socket was found empty.
     pub(super) fn receive(&self, mut deliver: impl FnMut(Vec<PeerMessage>)) -> io::Result<bool> {
+        self.watch.as_ref().map_or(Ok(()), Watch::check)?;
         let input = &mut *self.input.lock();
         // Frames that came before the end of the stream still count.
         let is_drained = self.read(input);
@@ -316,7 +327,7 @@ mod tests {
         let near = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         [near, listener.accept().unwrap().0].map(|socket| {
             socket.set_nonblocking(true).unwrap();
-            Link::new(NodeId::new(1), socket, None)
+            Link::new(NodeId::new(1), socket, None, None)
         })
     }
 

@@ -247,7 +247,7 @@ impl TcpLinks {
                 probing::answer(&transport, peer, socket);
                 return Ok(());
             };
-            self.adopt(role, handshake::into_link(peer, socket)?)
+            self.adopt(role, handshake::into_link(&transport, peer, socket)?)
         };
         let opened = tokio::time::timeout(OPEN_WITHIN, opening).await;
         if let Err(error) = opened.unwrap_or_else(|late| Err(late.into())) {

@@ -1,0 +1,89 @@
+//! Lists that `deploy/certs` writes, against certificates that it signs.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use futures::FutureExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+
+use super::*;
+
+/// An authority with the clients `ann` and `bob`. It has revoked `ann`.
+struct Authority(PathBuf);
+
+impl Authority {
+    fn new(name: &str) -> Authority {
+        let dir = std::env::temp_dir().join(format!("meridian-revocation-{name}-{}", std::process::id()));
+        let ann = dir.join("client.ann.crt");
+        for args in [&["ca"][..], &["client", "ann"], &["client", "bob"], &["revoke", ann.to_str().unwrap()]]
+        {
+            let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/certs");
+            let made = Command::new(script).arg(&dir).args(args).output().unwrap();
+            assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        }
+        Authority(dir)
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        std::fs::read(self.0.join(name)).unwrap()
+    }
+
+    fn chain(&self, user: &str) -> Vec<CertificateDer<'static>> {
+        vec![CertificateDer::from_pem_slice(&self.read(&format!("client.{user}.crt"))).unwrap()]
+    }
+
+    fn lists(&self) -> Lists {
+        Lists::parse(&self.read("ca.crl"), &self.read("ca.crt")).unwrap()
+    }
+}
+
+impl Drop for Authority {
+    fn drop(&mut self) {
+        std::fs::remove_dir_all(&self.0).ok();
+    }
+}
+
+#[test]
+fn each_of_two_authorities_with_one_name_has_its_own_list_or_none() {
+    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let both = [old.read("ca.crt"), new.read("ca.crt")].concat();
+    let revoked = |file: &[u8]| {
+        let lists = Lists::parse(file, &both).unwrap();
+        [old.chain("ann"), old.chain("bob"), new.chain("ann"), new.chain("bob")]
+            .map(|chain| lists.revoke(&chain))
+    };
+    assert_eq!(revoked(&new.read("ca.crl")), [false, false, true, false]);
+    assert_eq!(revoked(&[old.read("ca.crl"), new.read("ca.crl")].concat()), [true, false, true, false]);
+    let foreign = Lists::parse(&old.read("ca.crl"), &new.read("ca.crt"));
+    assert!(matches!(foreign, Err(ListError::NotAuthentic(_))), "{foreign:?}");
+}
+
+#[test]
+fn a_damaged_file_is_never_taken_for_a_shorter_list() {
+    let authority = Authority::new("damaged");
+    let (list, trusted) = (authority.read("ca.crl"), authority.read("ca.crt"));
+    let one_and_a_half = [&list[..], &list[..list.len() / 2]].concat();
+    for file in [&b""[..], b"junk", &trusted[..], &one_and_a_half[..]] {
+        assert_eq!(Lists::parse(file, &trusted).err(), Some(ListError::Malformed));
+    }
+}
+
+#[tokio::test]
+async fn a_new_list_ends_the_connections_of_its_certificates_and_no_others() {
+    let (authority, revocations) = (Authority::new("open"), Revocations::default());
+    let connect = |user: &str| {
+        let (near, far) = tokio::io::duplex(8);
+        (Revocable::new(near, revocations.watch(Some(&authority.chain(user)[..]))), far)
+    };
+    let ((mut ann, _ann), (mut bob, _bob)) = (connect("ann"), connect("bob"));
+    let idle = tokio::spawn(async move { ann.read_u8().await });
+    tokio::task::yield_now().await;
+    assert_eq!(revocations.replace(authority.lists()), 1);
+    assert_eq!(idle.await.unwrap().unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
+    bob.write_u8(1).await.unwrap();
+    let (mut late, _late) = connect("ann");
+    assert!(late.write_u8(1).now_or_never().unwrap().is_err(), "a handshake that overlapped the new list");
+    drop((bob, late));
+    assert!(revocations.0.open.lock().is_empty());
+}
