@@ -181,7 +181,7 @@ async fn run(
     let (serving, end) = (security.clone(), shutdown.clone().cancelled_owned());
     let rpc_server = replication.spawn(async move { serve_node(rpc, services, &serving, end).await });
     let pages = Pages::new(peers.clone(), site.clone(), &folder, ready.clone(), logins);
-    let sessions = pages.sessions.clone();
+    let (sessions, scrapes) = (pages.sessions.clone(), pages.scrapes.clone());
     let http_server = tokio::spawn(http::serve(http, pages, shutdown.clone()));
     let (clock, _discipline) = {
         let _entered = replication.enter();
@@ -259,14 +259,21 @@ async fn run(
         stop.cancelled().await;
         Ok(())
     };
+    let mut failed_at = None;
     let refused: Result<(), ServerError> = tokio::select! {
         refused = until_stopped => refused,
         // Another process takes over, as far as there is anything to be taken over.
-        () = member.storage_failed() => Ok(()),
+        () = member.storage_failed() => {
+            failed_at = Some(tokio::time::Instant::now());
+            Ok(())
+        }
     };
     refused?;
     member.hand_over().await;
     member.end_sessions().await;
+    if let Some(failed_at) = failed_at {
+        stop.run_until_cancelled(scrapes.await_one(failed_at)).await;
+    }
     shutdown.cancel();
     let stopped = member.stop().await;
     let _ended = tokio::join!(rpc_server, http_server);

@@ -20,6 +20,7 @@ mod memory;
 mod metrics;
 mod outages;
 mod ready;
+mod scrapes;
 mod site;
 mod views;
 
@@ -64,6 +65,8 @@ pub(crate) struct Pages {
     pub(crate) sessions: Arc<OnceLock<SessionFactory>>,
     /// The network of a demo.
     pub(crate) cuts: OnceLock<Arc<Cuts>>,
+    /// The requests for metrics.
+    pub(crate) scrapes: scrapes::Scrapes,
     /// The node has voted and caught up since its start.
     has_settled: AtomicBool,
     site: Arc<SiteHost>,
@@ -88,6 +91,7 @@ impl Pages {
             ready,
             sessions: Arc::default(),
             cuts: OnceLock::new(),
+            scrapes: scrapes::Scrapes::new(),
             has_settled: AtomicBool::new(false),
             logins,
             turns,
@@ -113,7 +117,7 @@ pub(crate) async fn serve(listener: TcpListener, pages: Arc<Pages>, shutdown: Ca
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .route("/settledz", get(settled))
-        .route("/metrics", get(metrics))
+        .route("/metrics", get(scrape))
         .route("/api/v1/cluster", get(cluster_view))
         .route("/api/v1/node", get(node_view))
         .route("/api/v1/{view}", get(sql_view))
@@ -151,6 +155,14 @@ fn readiness(obstacle: Option<String>) -> Response {
         None => "ready\n".into_response(),
         Some(obstacle) => (StatusCode::SERVICE_UNAVAILABLE, format!("{obstacle}\n")).into_response(),
     }
+}
+
+/// Unlike the debug archive's copy of the metrics, a scrape can raise an alert.
+async fn scrape(State(pages): State<Arc<Pages>>) -> Response {
+    let began = tokio::time::Instant::now();
+    let response = metrics(State(pages.clone())).await;
+    pages.scrapes.note(began);
+    response
 }
 
 async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
