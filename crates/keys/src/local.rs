@@ -46,6 +46,7 @@
 //! | Node | `20` | [`NODE_SHIFT`]: the total of the time shifts that this folder has made | when one is complete |
 //! | Node | `21` | [`NODE_SHIFT_ORDERED`]: the total that it has to reach at the next start | synced, with the log |
 //! | Node | `22` | [`NODE_SHIFT_PROGRESS`]: how far an engine has been rewritten | with each batch of a shift |
+//! | Node | `30 node number` | [`sample`]: ten seconds of a node's history, for the console's charts | synced, with the log |
 
 use bytes::Bytes;
 use meridian_types::{GroupId, Key, NodeId, Slot, Span, Timestamp, TxnId};
@@ -106,6 +107,7 @@ pub const NODE_SHIFT: &[u8] = &[0x20];
 pub const NODE_SHIFT_ORDERED: &[u8] = &[0x21];
 /// Node: how far this engine has been rewritten for a time shift.
 pub const NODE_SHIFT_PROGRESS: &[u8] = &[0x22];
+const NODE_SAMPLE: u8 = 0x30;
 
 fn group_kind(group: GroupId, kind: u8, room: usize) -> Vec<u8> {
     let mut key = Vec::with_capacity(9 + room);
@@ -452,6 +454,25 @@ pub fn decode_heard_mark(key: &[u8]) -> Result<NodeId, KeyError> {
     let node = NodeId::new(read_u64(&mut r)? as u32);
     r.expect_end()?;
     Ok(node)
+}
+
+/// Node: a sample of this node's history, or a copy of another node's.
+pub fn sample(node: NodeId, number: u64) -> Bytes {
+    [&[NODE_SAMPLE][..], &node.get().to_be_bytes()[..], &number.to_be_bytes()[..]].concat().into()
+}
+
+/// Node: the samples of all nodes, by node and number.
+pub fn samples() -> Span {
+    Span::prefix(&Key::copy_from(&[NODE_SAMPLE]))
+}
+
+/// The node and the number of [`sample`].
+pub fn decode_sample(key: &[u8]) -> Result<(NodeId, u64), KeyError> {
+    let mut r = KeyReader::new(key);
+    expect_kind(&mut r, NODE_SAMPLE)?;
+    let (node, number) = (NodeId::new(read_u32(&mut r)?), read_u64(&mut r)?);
+    r.expect_end()?;
+    Ok((node, number))
 }
 
 /// Node: a record of a database's log of tentative writes.

@@ -17,10 +17,25 @@ impl fmt::Display for Pretty<'_> {
             };
         }
         let Ok(IndexKey { table, index, columns }) = IndexKey::parse(self.0) else {
-            return write!(f, "/raw/{}", self.0.escape_ascii());
+            return border(self.0, f);
         };
         write!(f, "/{table}/{index}")?;
         columns_of(columns, f)
+    }
+}
+
+/// Shows a key that names no index: the start of all keys, of all tables, or of one table.
+fn border(key: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    if key.is_empty() {
+        return f.write_str("/system");
+    }
+    match key.strip_prefix(crate::user_span().start.as_bytes()).map(KeyReader::new) {
+        Some(rest) if rest.is_at_end() => f.write_str("/tables"),
+        Some(mut rest) => match rest.read_id() {
+            Ok(table) if rest.is_at_end() => write!(f, "/{table}"),
+            _ => write!(f, "/raw/{}", key.escape_ascii()),
+        },
+        None => write!(f, "/raw/{}", key.escape_ascii()),
     }
 }
 
@@ -89,7 +104,9 @@ mod tests {
         let meta = SystemKey::Meta { end: Some(bytes) }.encode();
         assert_eq!(Pretty(meta.as_bytes()).to_string(), format!("/meta{shown}"));
         assert_eq!(Pretty(b"\x01ab").to_string(), "/raw/\\x01ab");
-        assert_eq!(Pretty(b"").to_string(), "/raw/");
+        assert_eq!(Pretty(b"").to_string(), "/system");
+        assert_eq!(Pretty(b"\x80").to_string(), "/tables");
+        assert_eq!(Pretty(crate::table_span(TableId::new(300)).start.as_bytes()).to_string(), "/300");
         assert_eq!(Pretty(b"\x80\x01\x01\x21").to_string(), "/1/1/raw/!");
     }
 }
