@@ -471,6 +471,11 @@ pub trait AdminHandler: Send + Sync + 'static {
         bytes::Bytes::new()
     }
 
+    /// Answers a question about this node's past, in a form that only the console reads.
+    async fn history(&self, _question: bytes::Bytes) -> Result<bytes::Bytes, AdminError> {
+        Err(AdminError::NotInitialised)
+    }
+
     /// Runs a fragment of another node's query.
     async fn run_fragment(&self, _request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         Err(AdminError::Failed { detail: "this node serves no SQL".into() })

@@ -304,6 +304,18 @@ impl AdminClient {
         Ok(self.ask(self.client.get().statements(proto::StatementsRequest {})).await?.report)
     }
 
+    /// Asks about the node's past. Returns `None` if its release keeps none.
+    pub async fn history(&self, question: bytes::Bytes) -> Result<Option<bytes::Bytes>, AdminError> {
+        let mut client = self.client.get();
+        let asked = async {
+            match client.history(proto::HistoryRequest { question }).await {
+                Err(status) if status.code() == Code::Unimplemented => Ok(tonic::Response::new(None)),
+                answer => answer.map(|response| response.map(|reply| Some(reply.answer))),
+            }
+        };
+        self.ask(asked).await
+    }
+
     /// Has the node run a fragment of a query.
     pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         let FragmentRequest { at, span, reverse, fragment, tie } = request;

@@ -328,6 +328,11 @@ impl Admin for AdminService {
         Ok(Response::new(proto::StatementsReply { report: self.0.statements() }))
     }
 
+    async fn history(&self, request: Request<proto::HistoryRequest>) -> Answer<proto::HistoryReply> {
+        let answer = self.0.history(request.into_inner().question).await.map_err(status_of)?;
+        Ok(Response::new(proto::HistoryReply { answer }))
+    }
+
     async fn usage(&self, _: Request<proto::UsageRequest>) -> Answer<proto::UsageReply> {
         let entry = |u: crate::admin::Usage| proto::usage_reply::Entry {
             table: u.table,
