@@ -25,7 +25,7 @@ fn oid(value: &Datum) -> u32 {
 }
 
 impl Sums {
-    async fn of(stmt: &Statement) -> Result<&Sums> {
+    pub(crate) async fn of(stmt: &Statement) -> Result<&Sums> {
         let gather = async {
             let mut sums: BTreeMap<(u32, u32), [u64; 5]> = BTreeMap::new();
             for usage in stmt.session.usage().into_iter().chain(stmt.wait(stmt.cluster.other_usage()).await?)
@@ -53,7 +53,7 @@ impl Sums {
     }
 
     /// A column of `pg_stat_all_tables`.
-    fn of_table(&self, stmt: &Statement, id: u32, column: &str) -> Option<Datum> {
+    pub(crate) fn of_table(&self, stmt: &Statement, id: u32, column: &str) -> Option<Datum> {
         let whole = |what: Use| self.get(id, Usage::WHOLE)[what as usize];
         let recent = |what: Use| self.get(id, Usage::SINCE_ANALYZE)[what as usize];
         let upkeep = |what: Upkeep| self.get(id, Usage::UPKEEP)[what as usize];

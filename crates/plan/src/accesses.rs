@@ -24,6 +24,8 @@ pub struct Accesses<'p> {
     /// The reads.
     pub reads: Vec<IndexRead<'p>>,
     inserts: Vec<&'p Modify>,
+    /// The operators, each before its inputs.
+    pub(crate) operators: Vec<&'p Plan>,
     /// Plans that are yet to be visited. A tree can be deeper than the stack allows.
     open: Vec<&'p Plan>,
 }
@@ -42,6 +44,7 @@ impl<'p> Accesses<'p> {
         }
         found.open.extend(&planned.ctes);
         while let Some(plan) = found.open.pop() {
+            found.operators.push(plan);
             found.visit(plan);
         }
         found

@@ -11,6 +11,7 @@ mod document;
 mod node;
 mod operators;
 mod options;
+mod outline;
 mod scans;
 mod show;
 mod stats;
@@ -27,6 +28,7 @@ use crate::planned::{PlannedStatement, StatementPlan};
 use document::Value;
 use node::Node;
 pub use options::{Form, Format, Serialize};
+pub use outline::Outline;
 pub use stats::{OperatorStats, PlanStats};
 pub use summary::{Facts, Outcome, Planning, Serialized};
 
@@ -79,6 +81,8 @@ struct Explainer<'a> {
     relations: Cell<usize>,
     /// The subqueries in expressions, in the order of their numbers. `true` once one has its node.
     subplans: RefCell<Vec<(Arc<Plan>, bool)>>,
+    /// `Some` for an [`Outline`], which hides constants and is bounded.
+    outline: Option<outline::Allowance>,
 }
 
 impl<'a> Explainer<'a> {
@@ -93,6 +97,7 @@ impl<'a> Explainer<'a> {
             qualifies: true,
             relations: Cell::new(0),
             subplans: RefCell::default(),
+            outline: None,
         }
     }
 

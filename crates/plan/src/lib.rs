@@ -65,8 +65,8 @@ pub use bind::{
 pub use bind::{VariableType, plan_type, plan_type_collation, trigger_rows, with_columns_replaced};
 pub use bounds::text_after;
 pub use explain::{
-    Facts, Form, Format, OperatorStats, Outcome, PlanStats, Planning, Serialize, Serialized, explain,
-    explain_locking,
+    Facts, Form, Format, OperatorStats, Outcome, Outline, PlanStats, Planning, Serialize, Serialized,
+    explain, explain_locking,
 };
 pub use expr::{DomainRules, Expr};
 pub use logical::Unplanned;

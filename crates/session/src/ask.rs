@@ -25,7 +25,8 @@ const ROLE_WITHIN: Duration = Duration::from_secs(1);
 const WATCHERS: &str = "pg_monitor";
 
 impl SessionFactory {
-    /// The answer to a query: an object with the names of its `columns`, and its `rows` as objects.
+    /// The answer to a query: an object with the names of its `columns`, its `rows` as objects, and any
+    /// `warnings`.
     ///
     /// # Errors
     /// Those of the query.
@@ -83,6 +84,8 @@ impl SessionFactory {
 struct JsonSink {
     columns: Option<Arc<str>>,
     rows: String,
+    /// As strings of JSON.
+    warnings: Vec<String>,
 }
 
 fn to_json(context: &EvalContext, value: &Datum, field: &crate::Field) -> Result<String, SqlError> {
@@ -108,7 +111,11 @@ fn quoted(context: &EvalContext, text: &str) -> Result<String, SqlError> {
 impl JsonSink {
     fn finish(self) -> String {
         let columns = self.columns.as_deref().unwrap_or("");
-        let json = format!("{{\"columns\":[{columns}],\"rows\":[{}]}}", self.rows);
+        let warnings = match self.warnings.join(",") {
+            none if none.is_empty() => none,
+            some => format!(",\"warnings\":[{some}]"),
+        };
+        let json = format!("{{\"columns\":[{columns}],\"rows\":[{}]{warnings}}}", self.rows);
         // Only strings have it. What users write can begin no element, wherever the answer is put.
         json.replace('<', "\\u003c")
     }
@@ -144,7 +151,11 @@ impl ResultSink for JsonSink {
 
     fn suspended(&mut self) {}
 
-    fn notice(&mut self, _severity: Severity, _notice: &SqlError) {}
+    fn notice(&mut self, severity: Severity, notice: &SqlError) {
+        if matches!(severity, Severity::Warning) {
+            self.warnings.extend(quoted(&EvalContext::default(), &notice.message).ok());
+        }
+    }
 
     fn parameter_status(&mut self, _name: &str, _value: &str) {}
 

@@ -17,7 +17,7 @@ use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::api::{Field, Format, RowDescription};
-use crate::statistics::{Class, Sender, Shape, Statistics};
+use crate::statistics::{Class, PlanCounts, Sender, Shape, Statistics};
 
 /// Plans that one session keeps.
 const PLANS_MAX: usize = 512;
@@ -50,6 +50,8 @@ pub(crate) struct CachedPlan {
     pub(crate) has_read_clock: bool,
     /// The statement's entry in the statistics, if it is counted.
     pub(crate) shape: Option<Arc<Shape>>,
+    /// The part of these statistics that counts this plan.
+    pub(crate) counts: Option<Arc<PlanCounts>>,
     /// The statement becomes a job.
     pub(crate) defer: Option<Defer>,
     /// Codecs of a point statement.
@@ -109,6 +111,7 @@ impl CachedPlan {
             is_late: false,
             has_read_clock: false,
             shape: None,
+            counts: None,
             defer: None,
             profile: None,
             read: PlanInputs::BASIC,
@@ -173,7 +176,9 @@ impl CachedPlan {
         if let (Some(shape), StatementPlan::PointSelect(_)) = (&shape, &self.planned.plan) {
             shape.results.set_reason(Some(crate::results::Reason::Point));
         }
-        CachedPlan { shape, ..self }
+        let counts =
+            shape.as_ref().and_then(|shape| statistics.plan_counts(shape, &self.planned, sender.catalog));
+        CachedPlan { shape, counts, ..self }
     }
 
     /// Counts a retry in the statement's statistics.

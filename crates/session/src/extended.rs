@@ -382,6 +382,7 @@ impl Session {
             let shape = other.as_ref().unwrap_or(shape);
             let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
             shape.note(&result, begins, self.clock.row_count, took);
+            shape.note_under(plan.counts.as_deref(), &result, begins, took, self.clock.started);
             shape.results.set_reason(Some(crate::results::Reason::Portal));
         }
         if begins {

@@ -451,12 +451,23 @@ impl SessionFactory {
             .into_iter()
             .chain(self.shared.copies_counters())
             .chain(self.shared.results.counters())
+            .chain(self.shared.statistics.totals.counters())
             .collect::<Vec<_>>()
     }
 
     /// How the latencies of statements are distributed on this node, by the names of their class and of the part.
     pub fn latencies(&self) -> Vec<(&'static str, &'static str, Distribution)> {
         self.shared.statistics.distributions()
+    }
+
+    /// How many statements have had a latency in each of the [buckets](crate::latency_bound), with their own commits.
+    pub fn latency_buckets(&self) -> Vec<u64> {
+        self.shared.statistics.totals.latencies()
+    }
+
+    /// The number of this node's sessions that are running a statement.
+    pub fn active_sessions(&self) -> usize {
+        self.shared.sessions.lock().values().filter(|session| session.lock().state == "active").count()
     }
 
     /// The sessions of this node.

@@ -129,7 +129,7 @@ pub(crate) use schedules::Scheduler;
 pub use sent::{VisitHost, serve_statement};
 pub use session::Session;
 pub use settings::network::NetworkSettings;
-pub use statistics::{Distribution, Part, StatementStore};
+pub use statistics::{Distribution, LATENCY_BUCKETS, Part, StatementStore, latency_bound};
 
 #[cfg(test)]
 mod tests;

@@ -10,8 +10,9 @@ use meridian_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::api::ResultSink;
-use crate::session::Session;
-use crate::statistics::{Shape, Took};
+use crate::factory::Shared;
+use crate::session::{Origin, Session};
+use crate::statistics::{Event, Shape, Took, Totals, nanos};
 use crate::txn::Txn;
 use crate::watch::Watch;
 
@@ -24,6 +25,8 @@ pub(crate) struct StatementClock {
     pub(crate) application: Arc<str>,
     /// Nanoseconds spent parsing the statement that is planned next.
     parsing: AtomicU64,
+    /// Nanoseconds of the last statement. They are counted once it is known that no commit adds to them.
+    latency: AtomicU64,
     /// Time spent waiting for the client to take rows.
     sending: Duration,
     /// Rows that the statement has sent or written.
@@ -76,7 +79,15 @@ impl StatementClock {
         shape.note_trips(&meridian_kv_api::trips::take());
         let took = Took { whole: begun.elapsed(), locks: waits.locks, send: self.sending };
         self.watch_run(took);
+        self.count_latency(&shape.totals);
+        *self.latency.get_mut() = nanos(took.whole).max(1);
         took
+    }
+
+    /// Adds the last statement's latency to the node's histogram, unless that is done.
+    pub(crate) fn count_latency(&self, totals: &Totals) {
+        totals.note_latency(self.latency.load(Ordering::Relaxed));
+        self.latency.store(0, Ordering::Relaxed);
     }
 }
 
@@ -98,10 +109,11 @@ impl Session {
         self.clock.watch_commit(took, waits);
         if is_block {
             self.shared.statistics.commit().note_block(&committed, took, waits);
-        } else if let Some(shape) = self.clock.last_shape.take()
-            && committed.is_ok()
-        {
-            shape.note_commit(took, waits);
+        } else if let Some(shape) = self.clock.last_shape.take() {
+            *self.clock.latency.get_mut() += nanos(took);
+            if committed.is_ok() {
+                shape.note_commit(took, waits);
+            }
         }
         committed
     }
@@ -118,5 +130,14 @@ impl Session {
         self.info.lock().awaits = Awaited::Nothing;
         self.clock.sending += begun.elapsed();
         sent
+    }
+}
+
+impl Shared {
+    /// Counts an event of a session, unless the node itself has opened that.
+    pub(crate) fn count_event(&self, origin: &Origin, event: Event) {
+        if !origin.is_node() {
+            self.statistics.totals.note(event);
+        }
     }
 }

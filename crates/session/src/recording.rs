@@ -97,6 +97,7 @@ impl Session {
         let result = crate::trips::check_statement(self, plan, result, start, sink);
         let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
         shape.note(&result, true, self.clock.row_count, took);
+        shape.note_under(plan.counts.as_deref(), &result, true, took, self.clock.started);
         self.audit(&plan.planned, || plan.text(), &result);
         result
     }

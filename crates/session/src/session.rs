@@ -549,6 +549,7 @@ impl Session {
     }
 
     pub(crate) fn note_idle(&self) {
+        self.clock.count_latency(&self.shared.statistics.totals);
         self.note_held();
         if self.copy.is_none() {
             self.end_watch();

@@ -11,6 +11,7 @@ use crate::receipts::Floors;
 use crate::session::Session;
 use crate::settings::Effective;
 use crate::simple::Simple;
+use crate::statistics::Event;
 use crate::txn::journal::{Lost, is_transient};
 use crate::txn::modes::Modes;
 use crate::txn::{Txn, in_failed_transaction};
@@ -182,6 +183,7 @@ impl Session {
         }
         self.stamp_commits_apart();
         self.info.lock().tally.commits += 1;
+        self.shared.count_event(&self.origin, Event::Commit);
         self.close_portals(true);
         self.settings.lock().end_transaction();
         if let Some(told) = told {
@@ -202,6 +204,7 @@ impl Session {
         self.note_reads();
         let Some(mut t) = self.transaction.take() else { return };
         self.info.lock().tally.rollbacks += 1;
+        self.shared.count_event(&self.origin, Event::Rollback);
         self.close_portals(false);
         self.copy = None;
         if let Some(kv) = t.kv.take() {
@@ -245,6 +248,7 @@ impl Session {
     /// Records an error that goes to the client.
     pub(crate) fn note_error(&self, e: &SqlError) {
         self.clock.watch_error(e);
+        self.shared.count_event(&self.origin, Event::Error);
         if is_retry(e) {
             self.shared.retries.note_shown();
             self.note_conflict(e);

@@ -91,6 +91,10 @@ pub enum ClusterTable {
     Conflicts,
     /// `meridian.statements`
     Statements,
+    /// `meridian.statement_plans`
+    StatementPlans,
+    /// `meridian.table_statistics`
+    TableStatistics,
     /// `meridian.schema_changes`
     SchemaChanges,
     /// `pg_catalog.pg_stat_progress_create_index`
@@ -328,6 +332,8 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "sessions") => Cluster(C::Sessions),
         ("meridian", "aborts") => Cluster(C::Conflicts),
         ("meridian", "statements") => Cluster(C::Statements),
+        ("meridian", "statement_plans") => Cluster(C::StatementPlans),
+        ("meridian", "table_statistics") => Cluster(C::TableStatistics),
         ("meridian", "schema_changes") => Cluster(C::SchemaChanges),
         ("meridian", "jobs") => Cluster(C::Jobs),
         ("meridian", "clock") => Cluster(C::Clock),

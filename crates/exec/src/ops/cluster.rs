@@ -246,6 +246,8 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         ClusterTable::SubscribedTables => super::subscriptions::table_rows(stmt).await?,
         ClusterTable::SubscriptionStates => super::subscriptions::state_rows(stmt).await?,
         ClusterTable::Statements => crate::statements::rows(stmt).await?,
+        ClusterTable::StatementPlans => crate::statements::plan_rows(stmt).await?,
+        ClusterTable::TableStatistics => super::table_statistics::rows(stmt).await?,
         ClusterTable::IndexProgress => super::index_progress::rows(stmt).await?,
         ClusterTable::Copies | ClusterTable::Conflicts | ClusterTable::Settings => {
             stmt.session.cluster_table(table)

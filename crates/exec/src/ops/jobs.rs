@@ -38,6 +38,9 @@ pub(super) async fn job_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
         ];
         row.extend(tail(job, now));
         row.push(if job.state == JobState::Running { timestamptz(job.lease_end) } else { Datum::Null });
+        // A job that the cluster has begun by itself may have neither.
+        let named = |name: &str| if name.is_empty() { Datum::Null } else { text(name) };
+        row.extend([named(&job.session.database), named(&job.session.user)]);
         row
     };
     Ok(jobs(stmt).await?.iter().map(row).collect())

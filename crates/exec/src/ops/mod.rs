@@ -47,6 +47,7 @@ mod source;
 pub(crate) mod standby;
 mod subscriptions;
 mod table_function;
+mod table_statistics;
 mod twins;
 mod virtual_scan;
 mod window;

@@ -1,5 +1,6 @@
 //! The statistics of statements as nodes store and exchange them, and `meridian.statements` (docs/decisions/0120).
 
+mod plans;
 mod rehearsal;
 mod sample;
 
@@ -10,6 +11,8 @@ use bytes::Bytes;
 use meridian_datum::{ArrayValue, DataType, Datum, Result, SqlError, SqlState};
 use prost::Message;
 
+pub use plans::PlanRecord;
+pub(crate) use plans::plan_rows;
 pub(crate) use rehearsal::broken_rows;
 pub use sample::{SAMPLE_BYTES_MAX, Sample, stable_hash};
 
@@ -54,6 +57,9 @@ pub struct StatementRecord {
     /// The round trips between regions that its executions have waited for, by cause and region.
     #[prost(btree_map = "string, uint64", tag = "200")]
     pub trips: BTreeMap<String, u64>,
+    /// The plans that it has run with.
+    #[prost(message, repeated, tag = "420")]
+    pub plans: Vec<PlanRecord>,
 }
 
 /// The sessions that send a statement. The tags are frozen.
@@ -88,6 +94,15 @@ pub struct StatementReport {
     /// `false` if stored records are missing from it.
     #[prost(bool, tag = "2")]
     pub is_complete: bool,
+    /// `false` in the answer of a node whose release records no plans.
+    #[prost(bool, tag = "420")]
+    pub has_plans: bool,
+    /// In a report of the cluster: the nodes that gave no answer.
+    #[prost(uint32, repeated, tag = "421")]
+    pub silent: Vec<u32>,
+    /// In a report of the cluster: the nodes that answered without plans.
+    #[prost(uint32, repeated, tag = "422")]
+    pub without_plans: Vec<u32>,
 }
 
 impl StatementRecord {
@@ -128,6 +143,7 @@ impl StatementRecord {
         for (cause, count) in other.trips {
             *self.trips.entry(cause).or_default() += count;
         }
+        plans::add(&mut self.plans, other.plans);
         self.max_nanos = self.max_nanos.max(other.max_nanos);
         if other.last_seen > self.last_seen {
             (self.last_seen, self.not_cached_because) = (other.last_seen, other.not_cached_because);
@@ -135,6 +151,11 @@ impl StatementRecord {
         } else if self.sample.is_none() {
             self.sample = other.sample;
         }
+    }
+
+    /// The id as text, because JSON's readers round large numbers.
+    fn shown_id(&self) -> Datum {
+        Datum::from(format!("{:016x}", self.id))
     }
 
     fn row(&self) -> Vec<Datum> {
@@ -160,6 +181,7 @@ impl StatementRecord {
             self.trips.iter().map(|(cause, count)| format!("{count} {cause}")).collect();
         row.push(count(self.trips.values().sum()));
         row.push((!causes.is_empty()).then(|| causes.join(", ")).into());
+        row.push(self.shown_id());
         row
     }
 }
@@ -185,21 +207,42 @@ fn count(n: u64) -> Datum {
     Datum::Int(i64::try_from(n).unwrap_or(i64::MAX))
 }
 
-/// The records of the cluster, each summed over the nodes.
-async fn of_cluster(stmt: &Statement) -> Result<Vec<StatementRecord>> {
+/// `n2, n5`
+fn names(nodes: &[u32]) -> String {
+    nodes.iter().map(|node| format!("n{node}")).collect::<Vec<_>>().join(", ")
+}
+
+/// The records of all nodes. Warns the client of those that may be missing.
+async fn report(stmt: &Statement) -> Result<StatementReport> {
     let report = stmt.cancel.guard(stmt.session.statements()).await?;
+    if !report.silent.is_empty() {
+        let message = format!(
+            "the latest statements are missing from nodes that do not answer: {}",
+            names(&report.silent)
+        );
+        stmt.session.warn(SqlError::new(SqlState::WARNING, message));
+    }
     if !report.is_complete {
         let message = "statements may be missing, because their stored statistics could not be read";
         stmt.session.warn(SqlError::new(SqlState::WARNING, message));
     }
+    Ok(report)
+}
+
+/// The records of the cluster, each summed over the nodes.
+async fn of_cluster(stmt: &Statement) -> Result<Vec<StatementRecord>> {
+    Ok(summed(report(stmt).await?.records))
+}
+
+fn summed(records: Vec<StatementRecord>) -> Vec<StatementRecord> {
     let mut sums = BTreeMap::new();
-    for record in report.records {
+    for record in records {
         match sums.entry(record.id) {
             Entry::Vacant(entry) => _ = entry.insert(record),
             Entry::Occupied(mut entry) => entry.get_mut().add(record),
         }
     }
-    Ok(sums.into_values().collect())
+    sums.into_values().collect()
 }
 
 /// The rows of `meridian.statements`.

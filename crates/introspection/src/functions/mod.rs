@@ -45,6 +45,7 @@ pub(crate) use session::UTF8;
 pub use session::{CursorPlace, SYSTEM_USER, SessionInfo, shows_regions};
 pub use signature::lookup_catalog_function;
 pub(crate) use signature::signatures;
+pub use size::bytes_per_row;
 pub(crate) use view::{as_view, materialized_def, shown, view_def};
 
 use crate::pg_catalog::descriptions;

@@ -4,7 +4,7 @@
 //! counted times the widths that it found of their columns.
 
 use meridian_catalog::objects::RelationRef;
-use meridian_catalog::{DatabaseId, IndexDesc, TableDesc};
+use meridian_catalog::{CatalogSnapshot, DatabaseId, IndexDesc, TableDesc};
 use meridian_datum::{DataType, Datum, Decimal, Result, SqlError, SqlState};
 
 use super::visible::resolve_class;
@@ -26,20 +26,33 @@ fn rows(table: &TableDesc, scope: Scope<'_>) -> i64 {
     scope.snapshot.statistics(table.id).map_or(0, |s| s.rows as i64)
 }
 
-fn table_bytes(table: &TableDesc, scope: Scope<'_>) -> i64 {
-    let statistics = scope.snapshot.statistics(table.id);
+fn row_bytes(table: &TableDesc, snapshot: &CatalogSnapshot) -> i64 {
+    let statistics = snapshot.statistics(table.id);
     let widths = table.columns.iter().map(|column| match statistics.and_then(|s| s.column(column)) {
         Some(found) => (found.width * (1.0 - found.null_fraction)).ceil() as i64,
         None => width(&column.ty),
     });
-    rows(table, scope) * (ROW_OVERHEAD + widths.sum::<i64>()).clamp(0, ROW_BYTES_MAX)
+    (ROW_OVERHEAD + widths.sum::<i64>()).clamp(0, ROW_BYTES_MAX)
 }
 
-fn index_bytes(table: &TableDesc, index: &IndexDesc, scope: Scope<'_>) -> i64 {
+fn entry_bytes(table: &TableDesc, index: &IndexDesc) -> i64 {
     let columns = index.columns.iter().map(|c| c.column).chain(index.storing.iter().copied());
     let key: i64 = columns.map(|c| width(table.part_type(table.ordinal(c)))).sum();
     let row_key: i64 = table.key_ordinals().iter().map(|o| width(&table.columns[*o].ty)).sum();
-    rows(table, scope) * (ROW_OVERHEAD + key + row_key)
+    ROW_OVERHEAD + key + row_key
+}
+
+/// The estimated bytes of one row, and of its entries in all secondary indexes.
+pub fn bytes_per_row(table: &TableDesc, snapshot: &CatalogSnapshot) -> (i64, i64) {
+    (row_bytes(table, snapshot), table.indexes.iter().map(|index| entry_bytes(table, index)).sum())
+}
+
+fn table_bytes(table: &TableDesc, scope: Scope<'_>) -> i64 {
+    rows(table, scope) * row_bytes(table, scope.snapshot)
+}
+
+fn index_bytes(table: &TableDesc, index: &IndexDesc, scope: Scope<'_>) -> i64 {
+    rows(table, scope) * entry_bytes(table, index)
 }
 
 fn indexes_bytes(table: &TableDesc, scope: Scope<'_>) -> i64 {

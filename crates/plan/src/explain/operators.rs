@@ -7,6 +7,7 @@ use super::Explainer;
 use super::cost::Expected;
 use super::document::field;
 use super::node::{Node, Property};
+use super::outline::{CUT, take};
 use super::scans::index_name;
 use super::show::{list, show};
 use crate::PlanMethod;
@@ -17,6 +18,11 @@ use crate::physical::{Aggregate, JoinKind, Operator, Plan, SetFunction, SetOpKin
 impl Explainer<'_> {
     /// The node of a plan, with the plans of the subqueries that its expressions show.
     pub(super) fn plan(&self, p: &Plan) -> Node {
+        if self.outline.as_ref().is_some_and(|left| !take(&left.operators)) {
+            let mut node = Node::new(CUT, "Result");
+            node.output = vec![CUT.to_owned(); p.types.len()];
+            return node;
+        }
         let first = self.subplans.borrow().len();
         let mut node = self.operator(p);
         if let Some(stats) = self.run.and_then(|(stats, _)| stats.of(p))

@@ -6,6 +6,7 @@ use meridian_catalog::{IndexId, TableDesc};
 use meridian_datum::{DataType, Datum, to_text};
 
 use super::Explainer;
+use super::outline::{CUT, NAME_BYTES_MAX, take};
 use crate::expr::{Expr, Subquery, SubqueryKind};
 use crate::physical::Sought;
 
@@ -22,6 +23,7 @@ impl Explainer<'_> {
 
     fn constant(&self, d: &Datum, ty: &DataType) -> String {
         match d {
+            _ if self.outline.is_some() => "_".to_owned(),
             Datum::Null => "NULL".to_owned(),
             Datum::Bool(b) => b.to_string(),
             Datum::Int(i) => i.to_string(),
@@ -40,6 +42,19 @@ impl Explainer<'_> {
 /// The expression with columns by name.
 pub(super) fn show(x: &Explainer<'_>, e: &Expr, names: &[String]) -> String {
     let sub = |e: &Expr| show(x, e, names);
+    if let Some(left) = &x.outline {
+        match e {
+            _ if !take(&left.terms) => return CUT.to_owned(),
+            // A literal is a parameter in one plan of a statement, and a constant in another.
+            Expr::Param { .. } => return "_".to_owned(),
+            Expr::Column { index, .. }
+                if names.get(*index).is_some_and(|name| name.len() > NAME_BYTES_MAX) =>
+            {
+                return format!("#{index}");
+            }
+            _ => {}
+        }
+    }
     match e {
         Expr::Const(d, ty) => x.constant(d, ty),
         Expr::Column { index, .. } => names.get(*index).cloned().unwrap_or_else(|| format!("#{index}")),

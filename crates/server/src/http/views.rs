@@ -36,8 +36,18 @@ pub(super) const VIEWS: &[(&str, &str)] = &[
     ("settings", "SELECT * FROM meridian.settings ORDER BY name"),
     ("shards", "SELECT * FROM meridian.shards ORDER BY leader IS NOT NULL, bytes DESC, shard LIMIT 500"),
     ("standby", "SELECT * FROM meridian.standby"),
+    (
+        // Statements whose plan has changed come first, and then the most expensive ones.
+        "statement_plans",
+        "SELECT * FROM meridian.statement_plans ORDER BY count(*) OVER (PARTITION BY statement_id) > 1 DESC, \
+         sum(total_seconds) OVER (PARTITION BY statement_id) DESC, statement_id, last_used DESC LIMIT 500",
+    ),
     ("statements", "SELECT * FROM meridian.statements ORDER BY total_seconds DESC LIMIT 100"),
     ("subscriptions", "SELECT * FROM meridian.subscriptions ORDER BY name"),
+    (
+        "table_statistics",
+        "SELECT * FROM meridian.table_statistics ORDER BY table_bytes DESC, database, table_name LIMIT 1000",
+    ),
     ("transactions", "SELECT * FROM meridian.transactions ORDER BY started LIMIT 500"),
 ];
 

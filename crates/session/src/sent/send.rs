@@ -310,6 +310,7 @@ impl Request {
             let took = Took { whole: all.whole / counted, send: all.send / counted, ..all };
             let outcome = if done.is_some() { Ok(()) } else { result.clone() };
             shape.note(&outcome, true, done.unwrap_or(0), took);
+            shape.note_under(plan.counts.as_deref(), &outcome, true, took, session.clock.started);
         }
         session.clock.last_shape = None;
     }

@@ -11,8 +11,10 @@
 //! Invariant: the shapes take at most [`BYTES_MAX`], or a quarter more than those that plans hold.
 
 mod parts;
+mod plans;
 mod shapes;
 mod store;
+mod totals;
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -31,9 +33,12 @@ use parking_lot::Mutex;
 pub(crate) use parts::Class;
 use parts::Parts;
 pub use parts::{Distribution, Part};
+pub(crate) use plans::PlanCounts;
 pub(crate) use shapes::{Sender, Statistics};
 pub use store::StatementStore;
 pub(crate) use store::{delete_all, of_cluster};
+pub(crate) use totals::{Event, Totals};
+pub use totals::{LATENCY_BUCKETS, latency_bound};
 
 /// Bytes of a node's shapes in memory, and of its stored records.
 const BYTES_MAX: usize = 8 << 20;
@@ -72,6 +77,9 @@ pub(crate) struct Shape {
     pub(crate) results: crate::results::Habits,
     /// Of all statements of its class.
     class: Arc<Parts>,
+    /// Of all statements of the node.
+    pub(crate) totals: Arc<Totals>,
+    used_plans: plans::Plans,
 }
 
 /// What running a statement, or a part of it, has taken.
@@ -84,7 +92,7 @@ pub(crate) struct Took {
     pub(crate) send: Duration,
 }
 
-fn nanos(time: Duration) -> u64 {
+pub(crate) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
@@ -104,16 +112,38 @@ impl Shape {
         self.count(result, begins, rows, took.whole);
     }
 
+    /// Counts the same run under its plan. `started` is the time at which its request arrived.
+    pub(crate) fn note_under<T>(
+        &self,
+        plan: Option<&PlanCounts>,
+        result: &Result<T, SqlError>,
+        begins: bool,
+        took: Took,
+        started: i64,
+    ) {
+        let Some(plan) = plan.filter(|_| !result.as_ref().is_err_and(is_retry)) else { return };
+        if plan.shape == self.id {
+            self.used_plans.note(plan, begins, nanos(took.whole), started);
+        } else if let Some(own) = self.used_plans.insert(self.id, plan.id, plan.text.clone()) {
+            // The session has changed its application since the planning. The two shapes share the text.
+            self.used_plans.note(&own, begins, nanos(took.whole), started);
+        }
+    }
+
     /// COMMIT of a block ended, which only commits.
     pub(crate) fn note_block<T>(&self, result: &Result<T, SqlError>, took: Duration, waits: Waits) {
         if !result.as_ref().is_err_and(is_retry) {
             self.note_commit(took, waits);
             self.count(result, true, 0, took);
+            self.totals.note_latency(nanos(took));
         }
     }
 
     fn count<T>(&self, result: &Result<T, SqlError>, begins: bool, rows: u64, took: Duration) {
         let nanos = nanos(took);
+        if begins {
+            self.totals.note_statement(self.kind);
+        }
         add(&self.executions, u64::from(begins));
         add(&self.failures, u64::from(result.is_err()));
         add(&self.rows, if result.is_ok() { rows } else { 0 });

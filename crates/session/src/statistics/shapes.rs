@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use meridian_catalog::CatalogSnapshot;
 use meridian_exec::RunProfile;
 use meridian_exec::statements::{SAMPLE_BYTES_MAX, Sample, StatementRecord, StatementSource, stable_hash};
-use meridian_plan::without_literals;
+use meridian_plan::{Outline, PlannedStatement, without_literals};
 use parking_lot::Mutex;
 
 use super::parts::Parts;
-use super::{BYTES_MAX, Class, Distribution, Part, RETENTION, Shape, add};
+use super::{BYTES_MAX, Class, Distribution, Part, PlanCounts, RETENTION, Shape, Totals, add};
 
 /// Bytes of a shape's text that are shown.
 const TEXT_BYTES_MAX: usize = 1024;
@@ -31,6 +31,7 @@ pub(crate) struct Sender<'a> {
 pub(crate) struct Statistics {
     shapes: Mutex<Shapes>,
     classes: [Arc<Parts>; Class::ALL.len()],
+    pub(crate) totals: Arc<Totals>,
     /// COMMIT of a transaction block.
     commit: Arc<Shape>,
     /// The counts include the node's stored records.
@@ -57,6 +58,7 @@ impl Default for Statistics {
         Statistics {
             shapes: Mutex::new(shapes),
             classes,
+            totals: commit.totals.clone(),
             commit,
             is_restored: false.into(),
             resets: 0.into(),
@@ -95,7 +97,8 @@ impl Statistics {
     }
 
     fn new_shape(&self, id: u64, statement: String, source: Option<StatementSource>, kind: usize) -> Shape {
-        Shape { id, statement, source, kind, class: self.classes[kind].clone(), ..Shape::default() }
+        let (class, totals) = (self.classes[kind].clone(), self.totals.clone());
+        Shape { id, statement, source, kind, class, totals, ..Shape::default() }
     }
 
     /// Returns the shape that counts an execution, if the session has changed its application since the planning.
@@ -130,11 +133,35 @@ impl Statistics {
         self.shapes.lock().grow(bytes);
     }
 
+    /// The counts of a shape under a new plan; `None` if the plan is not recorded.
+    pub(crate) fn plan_counts(
+        &self,
+        shape: &Shape,
+        planned: &PlannedStatement,
+        catalog: &CatalogSnapshot,
+    ) -> Option<Arc<PlanCounts>> {
+        let fingerprint = Outline::fingerprint(planned)?;
+        if let Some(known) = shape.used_plans.find(|plan| plan.fingerprint.load(Relaxed) == fingerprint) {
+            return Some(known);
+        }
+        let Outline { operators, text } = Outline::of(planned, catalog)?;
+        let plan = self.add_plan(shape, stable_hash(0, operators.as_bytes()), &text)?;
+        plan.fingerprint.store(fingerprint, Relaxed);
+        Some(plan)
+    }
+
+    fn add_plan(&self, shape: &Shape, id: u64, text: &str) -> Option<Arc<PlanCounts>> {
+        let plan = shape.used_plans.insert(shape.id, id, text.into())?;
+        self.shapes.lock().grow(plan.size());
+        Some(plan)
+    }
+
     /// Zeroes the counts. The shapes stay, since plans hold them.
     pub(crate) fn reset(&self) {
         for s in self.all() {
             s.results.reset_counts();
             s.trips.lock().clear();
+            s.used_plans.reset();
             *s.seen.lock() = (0, 0);
             s.counts().into_iter().chain(s.times()).chain([&s.max_nanos]).for_each(|n| n.store(0, Relaxed));
         }
@@ -216,6 +243,12 @@ impl Statistics {
             let mut seen = shape.seen.lock();
             *seen = (seen.0 + record.executions(), seen.1.max(record.last_seen));
             drop(seen);
+            for stored in &record.plans {
+                if let Some(plan) = self.add_plan(&shape, stored.id, &stored.text) {
+                    plan.restore(stored);
+                }
+            }
+            shape.used_plans.resume(&record.plans);
             self.note_sample(&shape, 0, || record.sample.clone().map(Arc::new));
         }
         self.is_restored.store(true, Relaxed);
@@ -249,6 +282,7 @@ impl Shape {
             last_seen,
             sample: self.sample.lock().as_ref().map(|(_, sample)| Sample::clone(sample)),
             trips: self.trips.lock().clone(),
+            plans: self.used_plans.records(),
         }
     }
 
@@ -260,7 +294,10 @@ impl Shape {
             .flat_map(|s| s.search_path.iter().chain([&s.database, &s.role, &s.application]));
         let texts: usize =
             of_source.chain([&self.statement]).map(|text| text.len() + size_of::<String>()).sum();
-        size_of::<Shape>() + texts + self.sample.lock().as_ref().map_or(0, |(_, sample)| sample.size())
+        size_of::<Shape>()
+            + texts
+            + self.used_plans.size()
+            + self.sample.lock().as_ref().map_or(0, |(_, sample)| sample.size())
     }
 }
 

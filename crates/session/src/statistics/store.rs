@@ -149,19 +149,31 @@ fn own_report(shared: &Shared) -> StatementReport {
     StatementReport {
         records: shared.statistics.records(shared.clock.now(), shared.clock.trusted()),
         is_complete,
+        has_plans: true,
+        ..StatementReport::default()
     }
 }
 
 /// The records of all nodes: the counts of those that answer, and the stored records of the others.
 pub(crate) async fn of_cluster(shared: &Shared) -> StatementReport {
     let mut reports = vec![(shared.cluster.local_node(), own_report(shared))];
-    if let Ok(Ok(others)) = timeout(READ_WITHIN, shared.cluster.other_statements()).await {
+    let (others, nodes) = futures::join!(
+        timeout(READ_WITHIN, shared.cluster.other_statements()),
+        timeout(READ_WITHIN, shared.cluster.nodes())
+    );
+    if let Ok(Ok(others)) = others {
         let decoded = |(node, bytes): (NodeId, Bytes)| Some((node, StatementReport::from_bytes(&bytes)?));
-        reports.extend(others.into_iter().filter_map(decoded));
+        // A node that serves no SQL yet answers with no bytes.
+        reports.extend(others.into_iter().filter(|(_, bytes)| !bytes.is_empty()).filter_map(decoded));
     }
+    let nodes = nodes.ok().and_then(Result::ok).unwrap_or_default().into_iter().map(|info| info.node);
+    let silent =
+        nodes.filter(|node| reports.iter().all(|(from, _)| from != node)).map(|node| node.get()).collect();
+    let without_plans =
+        reports.iter().filter(|(_, report)| !report.has_plans).map(|(node, _)| node.get()).collect();
     let restored = reports.iter().filter(|(_, report)| report.is_complete).map(|(node, _)| *node).collect();
     let records = reports.into_iter().flat_map(|(_, report)| report.records).collect();
-    let mut all = StatementReport { records, is_complete: true };
+    let mut all = StatementReport { records, is_complete: true, has_plans: true, silent, without_plans };
     if is_open(shared) {
         match timeout(READ_WITHIN, read(&*shared.kv, spans_without(restored))).await {
             Ok(Ok(stored)) => all.records.extend(stored.into_iter().map(|(_, record)| record)),
