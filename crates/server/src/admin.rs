@@ -26,6 +26,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::ServerError;
+use crate::history::History;
 use crate::identity::{Folder, Identity};
 use crate::peers::Peers;
 
@@ -50,6 +51,9 @@ pub(crate) trait Running: Send + Sync {
         bytes::Bytes::new()
     }
     fn settings(&self) -> Option<&ClusterSettings> {
+        None
+    }
+    fn history(&self) -> Option<Arc<History>> {
         None
     }
     /// Sets the cluster setting `NAME.default`.
@@ -378,6 +382,11 @@ impl AdminHandler for Admin {
 
     fn statements(&self) -> bytes::Bytes {
         self.running().map(|running| running.statements()).unwrap_or_default()
+    }
+
+    async fn history(&self, question: bytes::Bytes) -> Result<bytes::Bytes, AdminError> {
+        let history = self.running()?.history().ok_or(AdminError::NotInitialised)?;
+        history.answer(question).await
     }
 
     fn usage(&self) -> Vec<Usage> {

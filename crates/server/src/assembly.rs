@@ -20,10 +20,12 @@ use meridian_types::{NodeId, Span, TxnId};
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::{Admin, Membership, Running};
+use crate::history::{History, Recorder};
 use crate::identity::Folder;
 use crate::nodes::PeerNodes;
 use crate::peers::Peers;
 use crate::site::SiteHost;
+use crate::system_size::SystemSize;
 use crate::{Runtimes, ServerError};
 
 /// How often a node looks which others have been decommissioned.
@@ -198,7 +200,18 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
             folder.advance_plan(|plan| plan.created = true)?;
         }
     }
+    let recorder = Recorder {
+        history: History::new(membership.identity.node),
+        admin: admin.handler(),
+        node: Arc::downgrade(&store.node),
+        log: Arc::downgrade(&folder.log),
+        incarnation: folder.incarnation,
+        sessions: served.clone(),
+        peers: peers.clone(),
+    };
     let running = RunningMember {
+        history: recorder.history.clone(),
+        system_size: SystemSize::new(Arc::downgrade(&folder.data)),
         store: store.clone(),
         peers: peers.clone(),
         open_sessions: Box::new(pg.open_sessions()),
@@ -210,6 +223,8 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         .map_err(|error| ServerError::Bootstrap { detail: format!("no thread watches the disk: {error}") })?;
     site.set_member(&store);
     admin.set_running(Arc::new(running));
+    // It begins before SQL is served, since a time without a quorum belongs in the charts too.
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(recorder.run()));
     let first = folder.plan()?.map(|plan| plan.nodes.iter().map(|n| n.node).collect());
     let sessions = store.serve(first, &shutdown).await?;
     sessions.memory().measure_by(Box::new(crate::memory::Gauge::new(Arc::downgrade(&store.node))));
@@ -289,6 +304,8 @@ async fn look_for_departures(
 
 /// The running part of the answers to operators.
 struct RunningMember {
+    history: Arc<History>,
+    system_size: SystemSize,
     store: Arc<Store>,
     peers: Arc<Peers>,
     open_sessions: Box<dyn Fn() -> usize + Send + Sync>,
@@ -302,6 +319,7 @@ struct RunningMember {
 impl Running for RunningMember {
     fn status(&self, status: &mut NodeStatus, within: &Span) {
         self.store.describe(status, within);
+        self.system_size.fill(&mut status.replicas);
         status.sessions = (self.open_sessions)() as u64;
         status.uptime_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         if let Some(sessions) = self.sessions.get() {
@@ -392,6 +410,10 @@ impl Running for RunningMember {
 
     fn statements(&self) -> bytes::Bytes {
         self.sessions.get().map(StatementStore::report).unwrap_or_default()
+    }
+
+    fn history(&self) -> Option<Arc<History>> {
+        Some(self.history.clone())
     }
 
     fn usage(&self) -> Vec<Usage> {

@@ -21,6 +21,7 @@ mod data_engine;
 mod demo;
 mod departure;
 mod error;
+mod history;
 mod http;
 mod identity;
 mod latency;
@@ -39,6 +40,7 @@ mod shutdown;
 mod site;
 mod standby;
 mod start;
+mod system_size;
 mod upgrade;
 mod watchdog;
 

@@ -140,6 +140,11 @@ impl Peer {
         ask!(self, Cause::Call, |node| Ok(node.statements()), node.statements().await)
     }
 
+    /// Returns `None` if the node's release keeps no history.
+    pub(crate) async fn history(&self, question: bytes::Bytes) -> Result<Option<bytes::Bytes>, AdminError> {
+        ask!(self, Cause::Call, |node| node.history(question).await.map(Some), node.history(question).await)
+    }
+
     pub(crate) async fn usage(&self) -> Result<Vec<Usage>, AdminError> {
         ask!(self, Cause::Call, |node| Ok(node.usage()), node.usage().await)
     }

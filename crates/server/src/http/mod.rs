@@ -4,6 +4,7 @@
 //!   /healthz /readyz /settledz /metrics  open: for balancers and Prometheus
 //!   / /console/FILE                      the console's files, which hold no data
 //!   /api/v1/cluster /api/v1/node         from this node's own view and from what its peers answer within a second
+//!   /api/v1/history                      the charts' numbers, from all nodes that answer; with a login too
 //!   /api/v1/VIEW                         a view of SQL, for those who may see it (`login`)
 //! ```
 //! Pages about nodes and clocks need no quorum, so that the console works exactly when an operator needs it. The others say
@@ -15,6 +16,7 @@ mod cluster;
 mod commands;
 mod connections;
 mod copies;
+mod history;
 mod login;
 mod memory;
 mod metrics;
@@ -246,8 +248,10 @@ async fn sql_view(
     ConnectInfo(peer): ConnectInfo<Peer>,
     headers: HeaderMap,
     Path(view): Path<String>,
+    Query(query): Query<BTreeMap<String, String>>,
 ) -> Response {
     match pages.logins.admit(&peer, &headers, pages.sessions.get()).await {
+        Ok(()) if view == "history" => history::answer(&pages, &query).await,
         Ok(()) => views::answer(&pages, &view).await,
         Err(refusal) => refusal,
     }
