@@ -1,5 +1,6 @@
 //! The command line. Every flag may also come from a `MERIDIAN_*` variable or from the configuration file.
 
+mod key;
 mod standby;
 
 use std::net::SocketAddr;
@@ -18,6 +19,7 @@ use meridian_workload::tpcc;
 
 use crate::advertise::{checked, derive};
 use crate::sim::SimOptions;
+use key::{KeyArgs, KeyCommand};
 use standby::{PairingArgs, StandbyArgs};
 
 /// A globally distributed SQL database that speaks the Postgres protocol.
@@ -58,6 +60,9 @@ pub(crate) enum Command {
     /// Decide about a time that the nodes doubt.
     #[command(subcommand)]
     Clock(ClockCommand),
+    /// Make master keys, and rotate the keys of data at rest.
+    #[command(subcommand)]
+    Key(KeyCommand),
     /// Let a stopped node go on with damaged data that has no sound copy. Says what is lost, and asks.
     Salvage(SalvageArgs),
     /// Look after a standby cluster at a second site.
@@ -129,6 +134,8 @@ pub(crate) struct DemoArgs {
     /// Keep the data here, and find it again at the next start; a temporary folder otherwise.
     #[arg(long, env = "MERIDIAN_DATA")]
     data: Option<PathBuf>,
+    #[command(flatten)]
+    keys: KeyArgs,
     /// Say that this machine's time is right, so that expiry and garbage collection catch up with a pause at once.
     #[arg(long)]
     accept_clock: bool,
@@ -194,6 +201,7 @@ impl From<DemoArgs> for DemoOptions {
             accepts_clock: args.accept_clock,
             shifts_back: args.shift_back,
             data: args.data,
+            keys: args.keys.into(),
             pg_port: args.pg_port,
             http_port: args.http_port,
             shards_per_table: u32::from(args.shards_per_table),
@@ -208,6 +216,8 @@ pub(crate) struct StartArgs {
     /// Where this node keeps its data.
     #[arg(long, env = "MERIDIAN_DATA")]
     data: PathBuf,
+    #[command(flatten)]
+    keys: KeyArgs,
     /// Address for the other nodes.
     #[arg(long, env = "MERIDIAN_LISTEN")]
     listen: SocketAddr,
@@ -304,6 +314,7 @@ impl TryFrom<StartArgs> for StartOptions {
         };
         Ok(StartOptions {
             data: args.data,
+            keys: args.keys.into(),
             advertise,
             listen: args.listen,
             pg: args.pg,
@@ -391,6 +402,11 @@ pub(crate) struct SalvageArgs {
     /// The node's data folder.
     #[arg(long)]
     pub(crate) data: PathBuf,
+    #[command(flatten)]
+    pub(crate) keys: KeyArgs,
+    /// Only print the node's tentative writes of available tables, as JSON.
+    #[arg(long)]
+    pub(crate) tentative_writes: bool,
     /// Do not ask.
     #[arg(long)]
     pub(crate) yes: bool,

@@ -159,7 +159,11 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Clock(ClockCommand::Accept(args)) => {
             meridian_server::clock_accept(&args.target.into(), args.yes).await
         }
-        Command::Salvage(args) => meridian_server::salvage(&args.data, args.yes),
+        Command::Key(command) => command.run().await,
+        Command::Salvage(args) if args.tentative_writes => {
+            meridian_server::print_tentative_writes(&args.data, &args.keys.into()).await
+        }
+        Command::Salvage(args) => meridian_server::salvage(&args.data, &args.keys.into(), args.yes).await,
         Command::Clock(ClockCommand::ShiftBack(args)) => {
             meridian_server::clock_shift_back(&args.target.into(), args.yes).await
         }

@@ -280,6 +280,11 @@ impl Admin for AdminService {
     }
 
     async fn rotate_key(&self, request: Request<proto::RotateKeyRequest>) -> Answer<proto::RotateKeyReply> {
+        let command = Command {
+            changes: request.get_ref().begins,
+            ..Command::changing("RotateKey", request.get_ref())
+        };
+        report(&*self.0, &request, command).await?;
         let rotation = self.0.rotate_key(request.into_inner().begins).await.map_err(status_of)?;
         let crate::admin::Rotation { key, files_left, bytes_left } = rotation;
         Ok(Response::new(proto::RotateKeyReply { key, files_left, bytes_left }))

@@ -15,8 +15,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use async_trait::async_trait;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
 use meridian_rpc::admin::{
-    AdminError, AdminHandler, BootstrapRequest, CatalogNews, Command, Departure, InitReply, JoinReply,
-    JoinRequest, NodeAddress, NodeStatus, SessionStatus, ShiftStatus, Signal, TransactionStatus, Usage,
+    AdminError, AdminHandler, BootstrapRequest, CatalogNews, Command, DataKeyInfo, Departure, InitReply,
+    JoinReply, JoinRequest, NodeAddress, NodeStatus, Rotation, SessionStatus, ShiftStatus, Signal,
+    TransactionStatus, Usage,
 };
 use meridian_session::{AuditLog, ClusterSettings, OperatorCommand};
 use meridian_shard::LockStatus;
@@ -25,10 +26,10 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::ServerError;
 use crate::history::History;
 use crate::identity::{Folder, Identity};
 use crate::peers::Peers;
+use crate::{ServerError, encryption};
 
 /// What a running node adds to the answers: everything that needs shards or sessions.
 #[async_trait]
@@ -357,6 +358,14 @@ impl AdminHandler for Admin {
 
     async fn shift_back(&self, total: Duration) -> Result<ShiftStatus, AdminError> {
         crate::shift::order(&self.folder, total).map_err(failed)
+    }
+
+    async fn data_keys(&self) -> Result<Vec<DataKeyInfo>, AdminError> {
+        encryption::in_background(&self.folder, encryption::list).await
+    }
+
+    async fn rotate_key(&self, begins: bool) -> Result<Rotation, AdminError> {
+        encryption::in_background(&self.folder, move |folder| encryption::rotate(folder, begins)).await
     }
 
     async fn cancel(&self, pid: i32, secret: &[u8]) -> Result<(), AdminError> {

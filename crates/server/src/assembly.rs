@@ -230,6 +230,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
     sessions.memory().measure_by(Box::new(crate::memory::Gauge::new(Arc::downgrade(&store.node))));
     assert!(served.set(sessions.clone()).is_ok(), "a member serves SQL once");
     tokio::spawn(sessions.clone().keep_statistics(shutdown.clone().cancelled_owned()));
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(crate::encryption::maintain(folder.clone())));
     // Ends with the shutdown.
     let looking = look_for_departures(store.clone(), admin.clone(), folder.clone(), stop);
     tokio::spawn(shutdown.run_until_cancelled_owned(looking));

@@ -28,9 +28,9 @@ pub(crate) fn open(
     let failed = |error| ServerError::Storage { path: path.to_path_buf(), error };
     let folder = path.join(DATA);
     if has_peers {
-        restore_manifest(&folder).map_err(failed)?;
+        restore_manifest(&folder, options.keys.as_deref()).map_err(failed)?;
     }
-    if has_peers && restore_current(&folder).map_err(failed)? {
+    if has_peers && restore_current(&folder, options.keys.as_deref()).map_err(failed)? {
         tracing::warn!("the file CURRENT of the data was damaged, and is written again");
     }
     let mut holes = recorded_holes(log).map_err(failed)?;

@@ -250,7 +250,8 @@ async fn prepare(
     let rpc = layout.rpc_offset.map(|first| local(options.http_port, first + i)).transpose()?;
     let pg_server = bind_pg(pg, None, Arc::default())?;
     let http_listener = http::bind(http).await?;
-    let folder = Arc::new(Folder::open(&layout.data.join(format!("node{}", i + 1)))?);
+    let path = layout.data.join(format!("node{}", i + 1));
+    let folder = Arc::new(Folder::open(crate::encryption::unlock(&path, &options.keys).await?)?);
     let me = NodeAddress {
         node: Default::default(),
         address: rpc.map_or_else(|| format!("demo-node-{}", i + 1), |rpc| rpc.to_string()),

@@ -42,6 +42,14 @@ pub enum ServerError {
         /// Why.
         error: StorageError,
     },
+    /// The keys given do not fit the folder.
+    #[error("data folder {} {refusal}", .path.display())]
+    Key {
+        /// Which.
+        path: PathBuf,
+        /// Why.
+        refusal: Box<crate::KeyRefusal>,
+    },
     /// The folder belongs to nodes of another version.
     #[error("data folder {} has version {found}, and this build speaks {spoken}: {advice}", .path.display())]
     Format {

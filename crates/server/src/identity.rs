@@ -8,7 +8,6 @@
 //! node has promised, so whoever has lost it gets another id (see `admin`), and the id is in the same engine as the
 //! promises. The data engine carries the folder's id too: data whose log is gone is not taken for a node's.
 
-use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -21,7 +20,7 @@ use meridian_rpc::admin::NodeAddress;
 use meridian_session::TemporaryFiles;
 use meridian_storage::{Durability, Engine, Family, Reader, StorageError, WriteBatch};
 use meridian_storage_rocksdb::{
-    GarbagePolicy, Options, RocksEngine, SharedCache, VersionFilter, check_manifest,
+    GarbagePolicy, Keyring, Options, RocksEngine, SharedCache, VersionFilter, check_manifest,
 };
 use meridian_types::{ClusterId, ClusterVersion, FolderId, NodeId, Version};
 use parking_lot::Mutex;
@@ -29,8 +28,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ServerError;
 use crate::data_engine::{self, DATA};
+use crate::encryption::{Unlocked, Usage};
 use crate::open_files::OpenFiles;
-use crate::private::make_private;
 
 /// Bytes of uncompressed blocks that a node caches. A small machine gives a sixteenth of its memory, a large one more.
 const BLOCK_CACHE_BYTES: usize = 256 << 20;
@@ -53,7 +52,6 @@ pub(crate) struct Identity {
 
 /// An opened data folder.
 pub(crate) struct Folder {
-    path: PathBuf,
     /// Drawn when the folder was made.
     pub(crate) id: FolderId,
     pub(crate) log: Arc<RocksEngine>,
@@ -66,8 +64,10 @@ pub(crate) struct Folder {
     pub(crate) version: Arc<ClusterVersion>,
     /// Held while the plan is changed.
     planning: Mutex<()>,
-    /// Nobody else opens the folder, looks for damage in it or sets parts of it aside.
-    _lock: Arc<File>,
+    /// How much each data key has encrypted.
+    pub(crate) key_usage: Usage,
+    /// The last field, so that the lock outlives the engines.
+    unlocked: Arc<Unlocked>,
 }
 
 /// The first nodes of a cluster, and how far this one is with becoming one of them.
@@ -98,21 +98,6 @@ struct Compaction(Sweep);
 impl VersionFilter for Compaction {
     fn is_garbage(&mut self, version_key: &[u8]) -> bool {
         self.0.is_garbage(version_key)
-    }
-}
-
-/// Makes the folder where it does not exist, and locks it for as long as the file is held.
-pub(crate) fn lock(path: &Path) -> Result<Arc<File>, ServerError> {
-    let failed = |error| ServerError::Folder { path: path.to_path_buf(), error };
-    make_private(path).map_err(failed)?;
-    let file = File::options().append(true).create(true).open(path.join("lock")).map_err(failed)?;
-    match file.try_lock() {
-        Ok(()) => Ok(Arc::new(file)),
-        Err(TryLockError::WouldBlock) => {
-            let detail = "another process has it open".to_owned();
-            Err(ServerError::Storage { path: path.to_path_buf(), error: StorageError::Locked { detail } })
-        }
-        Err(TryLockError::Error(error)) => Err(failed(error)),
     }
 }
 
@@ -198,28 +183,27 @@ impl From<Peer> for NodeAddress {
 }
 
 impl Folder {
-    /// Opens the folder, making it where it does not exist, and counts the start. See [`data_engine`] for damaged data.
+    /// Opens the folder, and counts the start. See [`data_engine`] for damaged data.
     ///
     /// # Errors
-    /// It is locked, not a folder, of another format, or its log is damaged.
-    pub(crate) fn open(path: &Path) -> Result<Folder, ServerError> {
-        let lock = lock(path)?;
-        Folder::open_locked(path, &lock)
+    /// It is of another format, or its log is damaged.
+    pub(crate) fn open(unlocked: Unlocked) -> Result<Folder, ServerError> {
+        Folder::open_engines(&Arc::new(unlocked))
     }
 
     /// The same, where a folder whose log is lost or damaged is set aside too, and the node begins anew: it joins as
     /// another one, and takes the place of the one that it was.
-    pub(crate) fn open_or_begin_anew(path: &Path) -> Result<Folder, ServerError> {
-        let lock = lock(path)?;
-        match Folder::open_locked(path, &lock) {
+    pub(crate) fn open_or_begin_anew(unlocked: Unlocked) -> Result<Folder, ServerError> {
+        let unlocked = Arc::new(unlocked);
+        match Folder::open_engines(&unlocked) {
             Err(ServerError::LogLost { detail, .. }) => {
-                let aside = set_aside(path, &["log", DATA], "damaged")?;
+                let aside = set_aside(&unlocked.path, &["log", DATA], "damaged")?;
                 tracing::error!(
                     detail,
                     aside = %aside.display(),
                     "this node does not know what it has promised: its folder is set aside, and it joins as a new node"
                 );
-                Folder::open_locked(path, &lock)
+                Folder::open_engines(&unlocked)
             }
             opened => opened,
         }
@@ -230,29 +214,35 @@ impl Folder {
     /// # Errors
     /// It can't be made or read.
     pub(crate) fn temporary(&self) -> Result<TemporaryFiles, ServerError> {
-        let path = self.path.join("temporary");
-        TemporaryFiles::open(path.clone()).map_err(|error| ServerError::Folder { path, error })
+        let path = self.path().join("temporary");
+        TemporaryFiles::open(path.clone(), self.keys().is_some())
+            .map_err(|error| ServerError::Folder { path, error })
     }
 
-    pub(crate) fn open_log(path: &Path, cache: &SharedCache) -> Result<Arc<RocksEngine>, ServerError> {
-        let usual = Options::log(cache.clone());
+    pub(crate) fn open_log(
+        unlocked: &Unlocked,
+        cache: &SharedCache,
+    ) -> Result<Arc<RocksEngine>, ServerError> {
+        let path = &unlocked.path;
+        let usual = Options { keys: unlocked.keys.clone(), ..Options::log(cache.clone()) };
         let state_memtable_bytes = crate::memory::share(usual.state_memtable_bytes, STATE_MEMTABLE_PARTS);
         let options = Options { open_files: OpenFiles::of_node().log, state_memtable_bytes, ..usual };
         let opened = RocksEngine::open(&path.join("log"), &options);
         opened.map(Arc::new).map_err(|error| log_error(path, error))
     }
 
-    fn open_locked(path: &Path, lock: &Arc<File>) -> Result<Folder, ServerError> {
+    fn open_engines(unlocked: &Arc<Unlocked>) -> Result<Folder, ServerError> {
+        let (path, keys) = (unlocked.path.as_path(), &unlocked.keys);
         let cache = SharedCache::new(block_cache_bytes());
         // Opening the log rewrites some of its files, and a lone node that can't start leaves all as they are.
-        if let Err(StorageError::Corruption { detail }) = check_manifest(&path.join(DATA)) {
-            let book =
-                RocksEngine::peek(&path.join("log"), &Options::log(cache.clone()), Family::Node, NODE_PEERS);
+        if let Err(StorageError::Corruption { detail }) = check_manifest(&path.join(DATA), keys.as_deref()) {
+            let options = Options { keys: keys.clone(), ..Options::log(cache.clone()) };
+            let book = RocksEngine::peek(&path.join("log"), &options, Family::Node, NODE_PEERS);
             if !names_peers(book.map_err(|error| log_error(path, error))?) {
                 return Err(ServerError::DataLost { path: path.to_path_buf(), detail });
             }
         }
-        let log = Folder::open_log(path, &cache)?;
+        let log = Folder::open_log(unlocked, &cache)?;
         let horizons = Arc::new(Horizons::default());
         let garbage: Arc<dyn GarbagePolicy> = Arc::new(Collecting(horizons.clone()));
         let open_files = OpenFiles::of_node().data;
@@ -261,6 +251,7 @@ impl Folder {
         let state_memtable_bytes = crate::memory::share(usual.state_memtable_bytes, STATE_MEMTABLE_PARTS);
         let options = Options {
             garbage: Some(garbage),
+            keys: keys.clone(),
             open_files,
             data_memtable_bytes,
             state_memtable_bytes,
@@ -269,7 +260,6 @@ impl Folder {
         let book = log.get(Family::Node, NODE_PEERS).map_err(|error| log_error(path, error))?;
         let data = Arc::new(data_engine::open(path, &options, &log, names_peers(book))?);
         let mut folder = Folder {
-            path: path.to_path_buf(),
             id: FolderId::default(),
             log,
             data,
@@ -277,7 +267,8 @@ impl Folder {
             incarnation: 0,
             version: Arc::default(),
             planning: Mutex::default(),
-            _lock: lock.clone(),
+            key_usage: Usage::default(),
+            unlocked: unlocked.clone(),
         };
         folder.check_version()?;
         folder.id = folder.own_id()?;
@@ -294,12 +285,12 @@ impl Folder {
         match folder_version(&*self.log).map_err(|error| self.log_error(error))? {
             Some(found) if found > spoken.newest => {
                 let advice = "start a newer build";
-                Err(ServerError::Format { path: self.path.clone(), found, spoken, advice })
+                Err(ServerError::Format { path: self.path().to_path_buf(), found, spoken, advice })
             }
             Some(found) if found < spoken.oldest && found != Version::FIRST => {
                 let advice =
                     "start the release before this one first, and raise the cluster's version with it";
-                Err(ServerError::Format { path: self.path.clone(), found, spoken, advice })
+                Err(ServerError::Format { path: self.path().to_path_buf(), found, spoken, advice })
             }
             Some(_) | None => raise_folder(&*self.log, spoken.oldest).map_err(|error| self.log_error(error)),
         }
@@ -318,11 +309,13 @@ impl Folder {
         let data = match of(&self.data) {
             // The id is written again, unless the log has none to vouch for this data.
             Err(StorageError::Damaged { .. }) if log.is_some() => None,
-            found => found.map_err(|error| ServerError::Storage { path: self.path.clone(), error })?,
+            found => {
+                found.map_err(|error| ServerError::Storage { path: self.path().to_path_buf(), error })?
+            }
         };
         if data.is_some() && data != log {
             let detail = "its log is not the one that its data belongs to".to_owned();
-            return Err(ServerError::LogLost { path: self.path.clone(), detail });
+            return Err(ServerError::LogLost { path: self.path().to_path_buf(), detail });
         }
         let id = log.unwrap_or_else(|| FolderId::new(rand::random()));
         for (engine, known) in [(&self.log, log), (&self.data, data)] {
@@ -330,7 +323,7 @@ impl Folder {
                 let mut batch = WriteBatch::new();
                 batch.put(Family::Node, NODE_FOLDER, id.get().to_be_bytes().to_vec());
                 let written = engine.write(batch, Durability::Synced);
-                written.map_err(|error| ServerError::Storage { path: self.path.clone(), error })?;
+                written.map_err(|error| ServerError::Storage { path: self.path().to_path_buf(), error })?;
             }
         }
         Ok(id)
@@ -338,13 +331,18 @@ impl Folder {
 
     /// The folder.
     pub(crate) fn path(&self) -> &Path {
-        &self.path
+        &self.unlocked.path
+    }
+
+    /// The keys of an encrypted folder.
+    pub(crate) fn keys(&self) -> Option<&Arc<Keyring>> {
+        self.unlocked.keys.as_ref()
     }
 
     /// Where the folder is: the machine's name and the path. Empty where the machine has no name.
     pub(crate) fn home(&self, machine: Option<&str>) -> String {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let path = self.path.canonicalize().unwrap_or_else(|_| self.path.clone());
+        let path = self.path().canonicalize().unwrap_or_else(|_| self.path().to_path_buf());
         match machine.unwrap_or(host.trim()) {
             "" => String::new(),
             host => format!("{host}:{}", path.display()),
@@ -457,7 +455,7 @@ impl Folder {
     }
 
     fn log_error(&self, error: StorageError) -> ServerError {
-        log_error(&self.path, error)
+        log_error(self.path(), error)
     }
 }
 

@@ -20,6 +20,7 @@ mod cuts;
 mod data_engine;
 mod demo;
 mod departure;
+mod encryption;
 mod error;
 mod history;
 mod http;
@@ -54,6 +55,8 @@ pub use clock_commands::clock_accept;
 pub use commands::{Target, init, node_decommission, node_drain, node_list, status, time_master};
 pub use cuts::{demo_cut, demo_heal};
 pub use demo::demo;
+pub use departure::print_tentative_writes;
+pub use encryption::{KeyOptions, KeyRefusal, key_new, key_rotate};
 pub use error::ServerError;
 pub use latency::Latency;
 pub use memory::{choose_page_size, limit_memory};
@@ -106,6 +109,8 @@ pub struct DemoOptions {
     pub shifts_back: bool,
     /// Where the data stays; `None` for a temporary folder.
     pub data: Option<PathBuf>,
+    /// The master key of all nodes.
+    pub keys: KeyOptions,
     /// SQL port of the first node.
     pub pg_port: u16,
     /// HTTP port of the first node.
@@ -123,6 +128,8 @@ pub struct DemoOptions {
 pub struct StartOptions {
     /// The data folder.
     pub data: PathBuf,
+    /// Its master key.
+    pub keys: KeyOptions,
     /// What other nodes are told to connect to.
     pub advertise: String,
     /// Where the node listens for other nodes.

@@ -187,6 +187,10 @@ impl NodeAdmin for PeerNodes {
         })
     }
 
+    async fn data_keys(&self, node: NodeId) -> Result<Vec<meridian_kv_api::DataKeyInfo>, KvError> {
+        self.peer(node)?.data_keys().await.map_err(unavailable)
+    }
+
     async fn may_lead(&self, node: NodeId) -> Result<bool, KvError> {
         let status = self.peer(node)?.node_status(NO_REPLICAS).await.map_err(unavailable)?;
         Ok(!status.draining && is_well(&status) && status.clock.interval.is_some())

@@ -145,6 +145,10 @@ impl Peer {
         ask!(self, Cause::Call, |node| node.history(question).await.map(Some), node.history(question).await)
     }
 
+    pub(crate) async fn data_keys(&self) -> Result<Vec<meridian_kv_api::DataKeyInfo>, AdminError> {
+        ask!(self, Cause::Call, |node| node.data_keys().await)
+    }
+
     pub(crate) async fn usage(&self) -> Result<Vec<Usage>, AdminError> {
         ask!(self, Cause::Call, |node| Ok(node.usage()), node.usage().await)
     }

@@ -12,7 +12,7 @@ const PRIVATE: u32 = 0o700;
 const SHARED: u32 = 0o1000;
 
 /// The folders of a node's engines.
-const PARTS: [&str; 2] = ["log", "data"];
+pub(crate) const PARTS: [&str; 2] = ["log", "data"];
 
 /// Makes a data folder where there is none, and closes one that others may look into. One that is shared on purpose stays as it
 /// is; what is in it is closed.

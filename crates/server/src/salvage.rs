@@ -9,9 +9,10 @@ use meridian_storage::{Family, Hole, Holes};
 use meridian_storage_rocksdb::{SharedCache, check_manifest, restore_current, restore_manifest};
 use meridian_types::Key;
 
-use crate::ServerError;
 use crate::data_engine::DATA;
-use crate::identity::{Folder, block_cache_bytes, lock};
+use crate::encryption::{Unlocked, unlock};
+use crate::identity::{Folder, block_cache_bytes};
+use crate::{KeyOptions, ServerError};
 
 const WARNING: &str = "Rows in these ranges may be missing, have older values, or be back after their deletion.\n\
                        Other replicas will copy them. Run this on one node, and check the tables afterwards.";
@@ -28,28 +29,33 @@ fn describe(Hole { family, span }: &Hole) -> String {
     )
 }
 
-/// Restores `CURRENT` and single bits of the manifest, and gives up the damaged keys of the folder `path`. Asks on the
-/// terminal before it gives anything up, unless `is_confirmed`.
-///
-/// # Errors
-/// A node runs on the folder, the manifest is beyond repair, or the answer is not yes.
-pub fn salvage(path: &Path, is_confirmed: bool) -> Result<(), ServerError> {
-    let failed = |error| ServerError::Storage { path: path.to_path_buf(), error };
-    let data = path.join(DATA);
-    if !data.is_dir() {
+/// Unlocks the folder of a stopped node. Unlike a start, it makes none.
+pub(crate) async fn unlock_stopped(path: &Path, keys: &KeyOptions) -> Result<Unlocked, ServerError> {
+    if !path.join(DATA).is_dir() {
         return Err(ServerError::Usage {
             detail: format!("{} is not the data folder of a node", path.display()),
         });
     }
-    let _lock = lock(path)?;
-    if restore_manifest(&data).map_err(failed)? > 0 {
+    unlock(path, keys).await
+}
+
+/// Restores `CURRENT` and single bits of the manifest, and gives up the damaged keys of the folder `path`. Asks on the
+/// terminal before it gives anything up, unless `is_confirmed`.
+///
+/// # Errors
+/// A node runs on the folder, the keys do not fit, the manifest is beyond repair, or the answer is not yes.
+pub async fn salvage(path: &Path, keys: &KeyOptions, is_confirmed: bool) -> Result<(), ServerError> {
+    let failed = |error| ServerError::Storage { path: path.to_path_buf(), error };
+    let unlocked = unlock_stopped(path, keys).await?;
+    let (data, keys) = (path.join(DATA), unlocked.keys.as_deref());
+    if restore_manifest(&data, keys).map_err(failed)? > 0 {
         println!("restored the manifest");
     }
-    if restore_current(&data).map_err(failed)? {
+    if restore_current(&data, keys).map_err(failed)? {
         println!("restored CURRENT");
     }
-    check_manifest(&data).map_err(failed)?;
-    let log = Folder::open_log(path, &SharedCache::new(block_cache_bytes()))?;
+    check_manifest(&data, keys).map_err(failed)?;
+    let log = Folder::open_log(&unlocked, &SharedCache::new(block_cache_bytes()))?;
     let holes = recorded_holes(&*log).map_err(failed)?;
     if holes.is_empty() {
         println!("no keys are marked as damaged: start the node");

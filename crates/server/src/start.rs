@@ -54,8 +54,8 @@ pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), Ser
     let stop = shutdown::on_signal();
     // Whoever has nobody to rebuild from keeps what is left.
     let has_peers = options.join.iter().any(|address| *address != options.advertise);
-    let folder =
-        if has_peers { Folder::open_or_begin_anew(&options.data)? } else { Folder::open(&options.data)? };
+    let unlocked = crate::encryption::unlock(&options.data, &options.keys).await?;
+    let folder = if has_peers { Folder::open_or_begin_anew(unlocked)? } else { Folder::open(unlocked)? };
     if !shift::carry_out(&folder, &stop)? {
         return Ok(());
     }

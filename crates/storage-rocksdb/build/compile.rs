@@ -32,13 +32,15 @@ fn build() -> cc::Build {
     build
 }
 
-/// Compiles and links `listener.cc`. No code calls it, so the linker is told to keep it.
-pub(crate) fn listener(sources: &Path) -> Result<()> {
-    const SOURCE: &str = "build/listener.cc";
-    println!("cargo::rerun-if-changed={SOURCE}");
+/// Compiles and links what the bindings lack. No code calls `listener.cc`, so the linker is told to keep it.
+pub(crate) fn shims(sources: &Path) -> Result<()> {
+    const SOURCES: [&str; 2] = ["build/listener.cc", "build/encrypted_env.cc"];
+    for source in SOURCES {
+        println!("cargo::rerun-if-changed={source}");
+    }
     let mut build = build();
-    build.include(sources.join("rocksdb/include")).file(SOURCE).link_lib_modifier("+whole-archive");
-    Ok(build.try_compile("meridian_listener")?)
+    build.include(sources.join("rocksdb/include")).files(SOURCES).link_lib_modifier("+whole-archive");
+    Ok(build.try_compile("meridian_shims")?)
 }
 
 pub(crate) struct Compiler {

@@ -25,7 +25,7 @@ fn main() -> Result<()> {
     println!("cargo::rerun-if-env-changed=ROCKSDB_COMPILE");
     println!("cargo::rustc-check-cfg=cfg(own_rocksdb_build)");
     let sources = PathBuf::from(env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?);
-    compile::listener(&sources)?;
+    compile::shims(&sources)?;
     let crate_compiles =
         env::var("ROCKSDB_COMPILE").is_ok_and(|v| v == "1" || v.eq_ignore_ascii_case("true"));
     if crate_compiles || env::var("ROCKSDB_LIB_DIR").as_deref() != Ok(PROVIDED_HERE) {

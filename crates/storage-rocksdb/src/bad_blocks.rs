@@ -1,14 +1,16 @@
-//! Tests of engines whose files are damaged.
+//! Tests of engines whose files are damaged, plain and encrypted.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use meridian_keys::version;
 use meridian_storage::{Durability, Engine, Family, Hole, Holes, Reader, Scope, StorageError, WriteBatch};
 use meridian_types::{Key, Span, Timestamp};
 
-use crate::{Options, RocksEngine, SharedCache, check_manifest, restore_current, restore_manifest};
+use crate::encryption::tests::new_keys;
+use crate::{Keyring, Options, RocksEngine, SharedCache, check_manifest, restore_current, restore_manifest};
 
 const ROWS: u32 = 1_500;
 
@@ -16,22 +18,32 @@ fn key(row: u32) -> Vec<u8> {
     version::encode(format!("row{row:06}").as_bytes(), Timestamp::from_nanos(5))
 }
 
-fn options() -> Options {
-    Options::data(SharedCache::new(1 << 20))
+/// The bytes of a file's header: none in a plain folder.
+const PLAIN: usize = 0;
+const ENCRYPTED: usize = 4_096;
+
+fn plain_and_encrypted(test: impl FnMut(usize)) {
+    [PLAIN, ENCRYPTED].into_iter().for_each(test);
 }
 
 /// A folder that is deleted with its owner.
-struct Folder(PathBuf);
+struct Folder(PathBuf, Option<Arc<Keyring>>);
 
 impl Folder {
-    fn new(name: &str) -> Folder {
-        Folder(std::env::temp_dir().join(format!("meridian-{name}-{}", std::process::id())))
+    fn new(name: &str, header: usize) -> Folder {
+        let path = std::env::temp_dir().join(format!("meridian-{name}-{}", std::process::id()));
+        let keys = (header == ENCRYPTED).then(|| new_keys(&path));
+        Folder(path, keys)
+    }
+
+    fn options(&self) -> Options {
+        Options { keys: self.1.clone(), ..Options::data(SharedCache::new(1 << 20)) }
     }
 
     /// An engine with one table file of rows, which also has a range deletion.
-    fn filled(name: &str) -> Folder {
-        let folder = Folder::new(name);
-        let engine = RocksEngine::open(&folder.0, &options()).unwrap();
+    fn filled(name: &str, header: usize) -> Folder {
+        let folder = Folder::new(name, header);
+        let engine = RocksEngine::open(&folder.0, &folder.options()).unwrap();
         let mut batch = WriteBatch::new();
         batch.delete_span(Family::Data, Span::new(Key::new(key(0)), Some(Key::new(key(9)))));
         for row in 0..ROWS {
@@ -51,7 +63,7 @@ impl Folder {
     }
 
     fn open(&self, holes: &mut Holes) -> RocksEngine {
-        RocksEngine::open_mending(&self.0, &options(), &mut marking(holes)).unwrap()
+        RocksEngine::open_mending(&self.0, &self.options(), &mut marking(holes)).unwrap()
     }
 }
 
@@ -109,107 +121,155 @@ fn lost_rows(engine: &RocksEngine, holes: &Holes) -> usize {
 
 #[test]
 fn a_bad_block_of_rows_stays_until_its_hole_is_marked() {
-    let (folder, mut holes) = (Folder::filled("bad-rows"), Holes::default());
-    change(&folder.file(".sst"), |bytes| bytes[30_000] ^= 0x5b);
-    let engine = folder.open(&mut holes);
-    let older = engine.snapshot();
-    assert!(!compacts(&engine) && !engine.has_suspects());
-    engine.probe().unwrap();
-    assert!(engine.has_suspects(), "the compaction has named its files");
-    let refused = StorageError::NoSpace { detail: String::new() };
-    assert_eq!(engine.verify(Scope::Suspects, &mut |_| Err(refused.clone())), Err(refused));
-    assert!(!compacts(&engine), "the engine writes, and keeps the block");
-    assert!(matches!(keys(&engine), Err(StorageError::Damaged { .. })));
-    assert_eq!(engine.verify(Scope::Suspects, &mut marking(&mut holes)).unwrap().removed, 1);
-    assert!(matches!(keys(&*older), Err(StorageError::Damaged { .. })), "it does not know of the hole");
-    let gone = ROWS as usize - keys(&engine).unwrap().len();
-    assert!((1..300).contains(&gone) && lost_rows(&engine, &holes) == gone, "{gone} rows, {holes:?}");
-    assert_eq!(fs::read_dir(folder.0.join("remains")).unwrap().count(), 1);
+    plain_and_encrypted(|header| {
+        let (folder, mut holes) = (Folder::filled("bad-rows", header), Holes::default());
+        change(&folder.file(".sst"), |bytes| bytes[header + 30_000] ^= 0x5b);
+        let engine = folder.open(&mut holes);
+        let older = engine.snapshot();
+        assert!(!compacts(&engine) && !engine.has_suspects());
+        engine.probe().unwrap();
+        assert!(engine.has_suspects(), "the compaction has named its files");
+        let refused = StorageError::NoSpace { detail: String::new() };
+        assert_eq!(engine.verify(Scope::Suspects, &mut |_| Err(refused.clone())), Err(refused));
+        assert!(!compacts(&engine), "the engine writes, and keeps the block");
+        assert!(matches!(keys(&engine), Err(StorageError::Damaged { .. })));
+        assert_eq!(engine.verify(Scope::Suspects, &mut marking(&mut holes)).unwrap().removed, 1);
+        assert!(matches!(keys(&*older), Err(StorageError::Damaged { .. })), "it does not know of the hole");
+        let gone = ROWS as usize - keys(&engine).unwrap().len();
+        assert!((1..300).contains(&gone) && lost_rows(&engine, &holes) == gone, "{gone} rows, {holes:?}");
+        assert_eq!(fs::read_dir(folder.0.join("remains")).unwrap().count(), 1);
+    });
 }
 
 #[test]
 fn one_wrong_bit_among_rows_leaves_a_hole_that_still_has_them() {
-    let (folder, mut holes) = (Folder::filled("bad-bit"), Holes::default());
-    change(&folder.file(".sst"), |bytes| bytes[30_000] ^= 4);
-    let engine = folder.open(&mut holes);
-    assert_eq!(engine.verify(Scope::Next(u64::MAX), &mut marking(&mut holes)).unwrap().removed, 1);
-    assert!((1..300).contains(&lost_rows(&engine, &holes)));
-    assert_eq!(keys(&engine).unwrap().len(), ROWS as usize);
+    plain_and_encrypted(|header| {
+        let (folder, mut holes) = (Folder::filled("bad-bit", header), Holes::default());
+        change(&folder.file(".sst"), |bytes| bytes[header + 30_000] ^= 4);
+        let engine = folder.open(&mut holes);
+        assert_eq!(engine.verify(Scope::Next(u64::MAX), &mut marking(&mut holes)).unwrap().removed, 1);
+        assert!((1..300).contains(&lost_rows(&engine, &holes)));
+        assert_eq!(keys(&engine).unwrap().len(), ROWS as usize);
+    });
 }
 
 /// The file ends with its filters, its index, range deletions, properties, the meta index and the footer.
 #[test]
 fn damage_in_the_tail_of_a_file_costs_nothing_for_one_bit_and_marked_keys_otherwise() {
-    let mut costs = BTreeSet::new();
-    for (back, is_one_bit) in [1, 30, 70, 400, 1_150, 1_200, 1_250, 1_300, 1_350, 1_500, 2_500]
-        .into_iter()
-        .flat_map(|at| [(at, true), (at, false)])
-    {
-        let (folder, mut holes) = (Folder::filled("bad-tail"), Holes::default());
-        change(&folder.file(".sst"), |bytes| {
-            let at = bytes.len() - back;
-            bytes[at] ^= if is_one_bit { 0x10 } else { 0x5b };
-        });
-        let engine = folder.open(&mut holes);
-        assert!(engine.verify(Scope::Next(u64::MAX), &mut marking(&mut holes)).unwrap().is_complete);
-        let lost = lost_rows(&engine, &holes);
-        assert!(lost == 0 || !is_one_bit, "{lost} rows for a bit {back} bytes before the end");
-        costs.extend((!is_one_bit).then_some(lost));
-    }
-    assert_eq!(costs, BTreeSet::from([0, ROWS as usize]));
+    plain_and_encrypted(|header| {
+        let mut costs = BTreeSet::new();
+        for (back, is_one_bit) in [1, 30, 70, 400, 1_150, 1_200, 1_250, 1_300, 1_350, 1_500, 2_500]
+            .into_iter()
+            .flat_map(|at| [(at, true), (at, false)])
+        {
+            let (folder, mut holes) = (Folder::filled("bad-tail", header), Holes::default());
+            change(&folder.file(".sst"), |bytes| {
+                let at = bytes.len() - back;
+                bytes[at] ^= if is_one_bit { 0x10 } else { 0x5b };
+            });
+            let engine = folder.open(&mut holes);
+            assert!(engine.verify(Scope::Next(u64::MAX), &mut marking(&mut holes)).unwrap().is_complete);
+            let lost = lost_rows(&engine, &holes);
+            assert!(lost == 0 || !is_one_bit, "{lost} rows for a bit {back} bytes before the end");
+            costs.extend((!is_one_bit).then_some(lost));
+        }
+        assert_eq!(costs, BTreeSet::from([0, ROWS as usize]));
+    });
 }
 
 #[test]
 fn a_file_that_is_missing_or_cut_costs_its_keys() {
-    for is_cut in [false, true] {
-        let (folder, mut holes) = (Folder::filled("bad-size"), Holes::default());
-        if is_cut {
-            change(&folder.file(".sst"), |bytes| bytes.truncate(9_000));
-        } else {
-            fs::remove_file(folder.file(".sst")).unwrap();
+    plain_and_encrypted(|header| {
+        for is_cut in [false, true] {
+            let (folder, mut holes) = (Folder::filled("bad-size", header), Holes::default());
+            if is_cut {
+                change(&folder.file(".sst"), |bytes| bytes.truncate(9_000));
+            } else {
+                fs::remove_file(folder.file(".sst")).unwrap();
+            }
+            let engine = folder.open(&mut holes);
+            assert_eq!(lost_rows(&engine, &holes), ROWS as usize);
         }
-        let engine = folder.open(&mut holes);
-        assert_eq!(lost_rows(&engine, &holes), ROWS as usize);
-    }
+    });
 }
 
 #[test]
 fn each_wrong_bit_of_a_manifest_is_found_and_restored() {
-    let folder = Folder::filled("bad-manifest");
-    let (path, current) = (folder.file("MANIFEST"), folder.file("CURRENT"));
-    let sound = fs::read(&path).unwrap();
-    // Bits of lengths, which RocksDB takes for a torn tail, are among these.
-    for at in 0..sound.len() {
-        change(&path, |bytes| bytes[at] ^= 0x40);
-        assert!(matches!(check_manifest(&folder.0), Err(StorageError::Corruption { .. })), "byte {at}");
-        if at < 8 || at % 31 == 0 {
-            assert_eq!(restore_manifest(&folder.0), Ok(1), "byte {at}");
-            assert_eq!(fs::read(&path).unwrap(), sound);
+    plain_and_encrypted(|header| {
+        let folder = Folder::filled("bad-manifest", header);
+        let (path, current) = (folder.file("MANIFEST"), folder.file("CURRENT"));
+        let sound = fs::read(&path).unwrap();
+        // Bits of lengths, which RocksDB takes for a torn tail, are among these.
+        for at in header..sound.len() {
+            change(&path, |bytes| bytes[at] ^= 0x40);
+            assert!(
+                matches!(
+                    check_manifest(&folder.0, folder.1.as_deref()),
+                    Err(StorageError::Corruption { .. })
+                ),
+                "byte {at}"
+            );
+            if at < header + 8 || at % 31 == 0 {
+                assert_eq!(restore_manifest(&folder.0, folder.1.as_deref()), Ok(1), "byte {at}");
+                assert_eq!(fs::read(&path).unwrap(), sound);
+            }
+            fs::write(&path, &sound).unwrap();
         }
+        change(&path, |bytes| bytes.truncate(sound.len() - 3));
+        assert_eq!(check_manifest(&folder.0, folder.1.as_deref()), Ok(()), "a torn tail");
         fs::write(&path, &sound).unwrap();
-    }
-    change(&path, |bytes| bytes.truncate(sound.len() - 3));
-    assert_eq!(check_manifest(&folder.0), Ok(()), "a torn tail");
-    fs::write(&path, &sound).unwrap();
-    change(&current, |bytes| bytes[12] ^= 1);
-    assert!(check_manifest(&folder.0).is_err());
-    assert_eq!(restore_current(&folder.0), Ok(true));
-    assert_eq!(keys(&folder.open(&mut Holes::default())).unwrap().len(), ROWS as usize);
+        change(&current, |bytes| bytes[12] ^= 1);
+        assert!(check_manifest(&folder.0, folder.1.as_deref()).is_err());
+        assert_eq!(restore_current(&folder.0, folder.1.as_deref()), Ok(true));
+        assert_eq!(keys(&folder.open(&mut Holes::default())).unwrap().len(), ROWS as usize);
+    });
 }
 
 #[test]
 fn wrong_bits_in_the_write_ahead_log_lose_no_later_write() {
-    let folder = Folder::new("bad-log");
-    let engine = folder.open(&mut Holes::default());
-    for row in 0..100 {
-        let mut batch = WriteBatch::new();
-        batch.put(Family::Data, key(row), vec![7; 900]);
-        engine.write(batch, Durability::Buffered).unwrap();
-    }
-    drop(engine);
-    // The length of the first record, and contents in three blocks.
-    change(&folder.file(".log"), |bytes| {
-        [4, 5_000, 40_000, 70_000].into_iter().for_each(|at| bytes[at] ^= 2)
+    plain_and_encrypted(|header| {
+        let folder = Folder::new("bad-log", header);
+        let engine = folder.open(&mut Holes::default());
+        for row in 0..100 {
+            let mut batch = WriteBatch::new();
+            batch.put(Family::Data, key(row), vec![7; 900]);
+            engine.write(batch, Durability::Buffered).unwrap();
+        }
+        drop(engine);
+        // The length of the first record, and contents in three blocks.
+        change(&folder.file(".log"), |bytes| {
+            [4, 5_000, 40_000, 70_000].into_iter().for_each(|at| bytes[header + at] ^= 2)
+        });
+        assert_eq!(keys(&folder.open(&mut Holes::default())).unwrap().len(), 100);
     });
-    assert_eq!(keys(&folder.open(&mut Holes::default())).unwrap().len(), 100);
+}
+
+#[test]
+fn a_damaged_header_is_mended_from_its_copy_or_costs_the_keys_of_its_file() {
+    for (damaged, lost) in [(20..21, 0), (0..512, 0), (3_584..ENCRYPTED, 0), (0..ENCRYPTED, ROWS as usize)] {
+        let (folder, mut holes) = (Folder::filled("bad-header", ENCRYPTED), Holes::default());
+        let path = folder.file(".sst");
+        let sound = fs::read(&path).unwrap();
+        change(&path, |bytes| bytes[damaged].iter_mut().for_each(|byte| *byte ^= 0x5b));
+        let engine = folder.open(&mut holes);
+        engine.verify(Scope::Next(u64::MAX), &mut marking(&mut holes)).unwrap();
+        assert_eq!(fs::read(&path).unwrap() == sound, lost == 0);
+        assert_eq!(lost_rows(&engine, &holes), lost);
+    }
+    let folder = Folder::filled("bad-header", ENCRYPTED);
+    change(&folder.file("MANIFEST"), |bytes| bytes[..ENCRYPTED].fill(0));
+    assert_eq!(restore_manifest(&folder.0, folder.1.as_deref()), Ok(0));
+    assert!(matches!(check_manifest(&folder.0, folder.1.as_deref()), Err(StorageError::Corruption { .. })));
+}
+
+/// An old copy of the file and a block of known bytes would together show the rows.
+#[test]
+fn an_emptied_block_keeps_its_encrypted_rows() {
+    let (folder, mut holes) = (Folder::filled("bad-stream", ENCRYPTED), Holes::default());
+    let path = folder.file(".sst");
+    change(&path, |bytes| bytes[30_000] ^= 0x5b);
+    let (before, engine) = (fs::read(&path).unwrap(), folder.open(&mut holes));
+    assert_eq!(engine.verify(Scope::Next(u64::MAX), &mut marking(&mut holes)).unwrap().removed, 1);
+    let changed = fs::read(&path).unwrap().iter().zip(&before).filter(|(now, then)| now != then).count();
+    assert!((1..=13).contains(&changed), "{changed} bytes");
 }

@@ -1,6 +1,7 @@
 //! The engine itself.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_storage::{
@@ -13,13 +14,14 @@ use rocksdb::{
 };
 
 use crate::cursor::{RocksCursor, Source};
+use crate::encryption::Census;
 use crate::failure::{Health, io_error, open_error, read_error, storage_error};
-use crate::files::Files;
+use crate::files::{ARRIVING, Files};
 use crate::manifest::{check_manifest, restore_log};
 use crate::mend::{self, Mender};
 use crate::probe::Probe;
 use crate::space::{self, Ballast, Reserve, SpaceGuard};
-use crate::{Options, SharedCache, small_files, wal_ahead, wal_check};
+use crate::{Keyring, Options, SharedCache, small_files, wal_ahead, wal_check};
 
 /// Stands for "beyond every key" where RocksDB wants an end. Keyspaces start with bytes far below `ff`, and
 /// [`Engine::write`] asserts it.
@@ -34,7 +36,9 @@ const BALLAST: Reserve = Reserve { bytes: 64 << 20, part: 16 };
 /// RocksDB behind the storage seam.
 pub struct RocksEngine {
     db: DB,
-    path: PathBuf,
+    pub(crate) path: PathBuf,
+    pub(crate) keys: Option<Arc<Keyring>>,
+    pub(crate) census: Census,
     families: [bool; Family::COUNT],
     synced: WriteOptions,
     buffered: WriteOptions,
@@ -83,7 +87,7 @@ impl RocksEngine {
             .map_err(io_error)?;
         let options = &options.clone().fit(space::device_of(path).map(|(_, total)| total));
         if options.all_synced {
-            wal_check::check(path)?;
+            wal_check::check(path, options.keys.as_deref())?;
         }
         let space = SpaceGuard::of_folder(path.to_owned(), options.reserve());
         let ballast = options.ballast.then(|| Ballast::new(path.join("ballast"), BALLAST));
@@ -104,14 +108,16 @@ impl RocksEngine {
         let buffered = WriteOptions::default();
         let mut cached = ReadOptions::default();
         cached.set_read_tier(ReadTier::BlockCache);
-        let files = Files::new(path.join("arriving"), options.sorted_files())?;
+        let files = Files::new(path.join(ARRIVING), options.sorted_files().map_err(storage_error)?)?;
         if space.look().room == Room::Ample {
             wal_ahead::write(&db, options.wal_ahead_bytes).map_err(storage_error)?;
         }
         let probe = Probe::new(path.join("probe"));
         let (path, health, cache) = (path.to_owned(), Health::default(), options.cache.clone());
         Ok(RocksEngine {
-            mender: Mender::new(&path),
+            mender: Mender::new(&path, options),
+            keys: options.keys.clone(),
+            census: Census::default(),
             mends,
             db,
             path,
@@ -135,11 +141,11 @@ impl RocksEngine {
         options: &Options,
         mark: &mut MarkHole<'_>,
     ) -> Result<Self, StorageError> {
-        check_manifest(path)?;
-        restore_log(path)?;
+        check_manifest(path, options.keys.as_deref())?;
+        restore_log(path, options.keys.as_deref())?;
         match Self::open(path, options) {
             Err(StorageError::Corruption { .. } | StorageError::Io { .. })
-                if Mender::new(path).mend_closed(options, mark)? =>
+                if Mender::new(path, options).mend_closed(options, mark)? =>
             {
                 Self::open(path, options)
             }
@@ -158,6 +164,7 @@ impl RocksEngine {
             return Ok(None);
         }
         let mut database = rocksdb::Options::default();
+        database.set_env(&options.env().map_err(storage_error)?);
         // A torn tail of a recycled log looks different from that of a new one.
         database.set_recycle_log_file_num(options.wal_recycled);
         let db = DB::open_cf_descriptors_read_only(&database, path, options.descriptors(), false)
@@ -231,6 +238,16 @@ impl RocksEngine {
             }
             result => self.health.note(result.map_err(storage_error), false),
         }
+    }
+
+    /// Goes on in another file of the write-ahead log, and frees the earlier ones. RocksDB recycles the oldest first.
+    pub(crate) fn switch_log(&self) -> Result<(), StorageError> {
+        self.health.check()?;
+        // RocksDB switches only at the flush of a memtable that has an entry.
+        self.health.note(self.db.delete_opt(NOTHING, &self.synced).map_err(storage_error), true)?;
+        self.db.flush().map_err(storage_error)?;
+        let mut families = Family::ALL.into_iter().filter(|family| self.families[*family as usize]);
+        families.try_for_each(|family| self.db.flush_cf(self.handle(family)).map_err(storage_error))
     }
 
     /// Bytes in memtables: they are flushed into files before their part of the write-ahead log goes.

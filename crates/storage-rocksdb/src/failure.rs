@@ -17,6 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use meridian_storage::StorageError;
 use rustix::io::Errno;
 
+use crate::encryption::is_damaged_header;
+
 /// What the operating system says of an error.
 struct Text(LazyLock<String>);
 
@@ -80,6 +82,7 @@ pub(crate) fn io_error(error: io::Error) -> StorageError {
     match Errno::from_io_error(&error) {
         Some(Errno::NOSPC | Errno::DQUOT) => StorageError::NoSpace { detail },
         Some(Errno::MFILE | Errno::NFILE) => StorageError::NoFiles { detail },
+        _ if is_damaged_header(&error) => StorageError::Corruption { detail },
         _ => StorageError::Io { detail },
     }
 }

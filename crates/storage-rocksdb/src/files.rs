@@ -7,13 +7,14 @@
 //! have rows among those of a file, they must be flushed first: that is begun before the stop, so that what is left to
 //! flush during it is small.
 //!
+//! A file travels without encryption, as a value. Each node stores it under its own key.
+//!
 //! Invariant: a file in `placed` is in [`Family::Files`] and its rows are in the Data family. Whoever removes files or rows
 //! of files holds the lock. After a restart nothing counts as placed, and what was is taken in once more: the same rows
 //! with the same values.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
@@ -23,8 +24,12 @@ use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{ErrorKind, IngestExternalFileOptions, SstFileWriter};
 
 use crate::cursor::{RocksCursor, Source};
+use crate::encryption::StoredFile;
 use crate::engine::RocksEngine;
 use crate::failure::{io_error, storage_error};
+
+/// The folder of files that RocksDB does not know yet.
+pub(crate) const ARRIVING: &str = "arriving";
 
 /// What an engine knows of sorted files.
 pub(crate) struct Files {
@@ -76,7 +81,12 @@ impl RocksEngine {
             value.clear();
         }
         writer.finish().map_err(storage_error)?;
-        std::fs::read(&path.0[0]).map(Bytes::from).map_err(io_error)
+        StoredFile::read(&path.0[0], self.keys.as_deref()).map(Bytes::from).map_err(io_error)
+    }
+
+    /// Syncs the file too. RocksDB would do so while writes stand still, and not at all if the file is encrypted.
+    fn write_file(&self, path: &Path, file: &[u8]) -> Result<(), StorageError> {
+        StoredFile::write(path, self.keys.as_deref(), file).map_err(io_error)
     }
 
     /// Takes in the files of a span that are not placed yet.
@@ -92,7 +102,7 @@ impl RocksEngine {
             if !placed.contains(cursor.key()) {
                 keys.push(Bytes::copy_from_slice(cursor.key()));
                 paths.0.push(self.files.path()?);
-                std::fs::write(&paths.0[paths.0.len() - 1], cursor.value()).map_err(io_error)?;
+                self.write_file(&paths.0[paths.0.len() - 1], cursor.value())?;
             }
             more = cursor.next()?;
         }
@@ -106,9 +116,7 @@ impl RocksEngine {
     /// Takes in one file that no family keeps. An ingestion is durable by itself, and must not outlive what was written before it.
     fn take_in(&self, file: &[u8]) -> Result<(), StorageError> {
         let path = Removed(vec![self.files.path()?]);
-        std::fs::write(&path.0[0], file).map_err(io_error)?;
-        // Here, and not by RocksDB while writes stand still.
-        File::open(&path.0[0]).and_then(|file| file.sync_data()).map_err(io_error)?;
+        self.write_file(&path.0[0], file)?;
         self.sync()?;
         self.ingest(&path.0)
     }

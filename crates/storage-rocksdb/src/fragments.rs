@@ -3,11 +3,11 @@
 //! Such a file has blocks of 32 KiB, and in each fragments with a header of checksum, length and type. In a log that
 //! can be recycled, the log's number follows (`db/log_format.h`).
 
-use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use crate::Keyring;
+use crate::encryption::{StoredFile, is_damaged_header};
 use crate::wal_check::{BLOCK, masked};
 
 pub(crate) const HEADER: usize = 4 + 2 + 1;
@@ -79,8 +79,13 @@ pub(crate) fn wrong_bit(rest: &[u8]) -> Option<(usize, u8)> {
 ///
 /// A crash tears the tail of a log, and one torn fragment in 20,000 may look like a sound one with a wrong bit. So with
 /// `spares_tail` a fragment is restored only if a sound one follows it.
-pub(crate) fn restore(path: &Path, spares_tail: bool) -> io::Result<usize> {
-    let (mut bytes, mut from, mut restored) = (fs::read(path)?, 0, 0);
+pub(crate) fn restore(path: &Path, keys: Option<&Keyring>, spares_tail: bool) -> io::Result<usize> {
+    let mut bytes = match StoredFile::read(path, keys) {
+        // The file may be obsolete. If it is not, its next reader reports it.
+        Err(error) if is_damaged_header(&error) => return Ok(0),
+        read => read?,
+    };
+    let (mut from, mut restored) = (0, 0);
     while let Some(start) = first_unsound(&bytes, from) {
         let Some((at, bit)) = wrong_bit(&bytes[start..block_end(&bytes, start)]) else { break };
         let at = start + at;
@@ -90,9 +95,9 @@ pub(crate) fn restore(path: &Path, spares_tail: bool) -> io::Result<usize> {
         if spares_tail && next < from + RECYCLABLE_HEADER {
             break;
         }
-        let file = File::options().write(true).open(path)?;
+        let file = StoredFile::open_to_mend(path, keys)?;
         file.write_all_at(&bytes[at..=at], at as u64)?;
-        file.sync_data()?;
+        file.sync()?;
         tracing::warn!(file = %path.display(), offset = at, "a wrong bit is restored");
         restored += 1;
     }

@@ -33,6 +33,8 @@
 //!
 //! **A bad block** of the data engine costs its keys, and stops nothing else (modules `mend` and `table_file`).
 //!
+//! **Encryption.** With [`Options::keys`], all files with rows or keys are encrypted (module `encryption`).
+//!
 //! **Garbage.** Old versions go in the compactions of the Data family, by a [`GarbagePolicy`] that knows the replicated
 //! horizons; without one nothing goes.
 
@@ -40,6 +42,7 @@
 
 mod build_flags;
 mod cursor;
+mod encryption;
 mod engine;
 mod failure;
 mod files;
@@ -56,6 +59,7 @@ mod wal_ahead;
 mod wal_check;
 
 pub use build_flags::missing_build_flags;
+pub use encryption::{EncryptedFile, KEYS, Keyring, LockedKeys, NodeKey, has_encrypted_files};
 pub use engine::{EngineMetrics, RocksEngine};
 pub use garbage::{GarbagePolicy, VersionFilter};
 pub use manifest::{check_manifest, restore_current, restore_manifest};

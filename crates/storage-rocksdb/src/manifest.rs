@@ -9,11 +9,13 @@ use std::path::Path;
 
 use meridian_storage::StorageError;
 
+use crate::Keyring;
+use crate::encryption::{StoredFile, is_damaged_header};
 use crate::failure::io_error;
 use crate::fragments::{self, HEADER, first_unsound, is_sound, stated_size, wrong_bit};
 
 const CURRENT: &str = "CURRENT";
-const MANIFEST: &str = "MANIFEST-";
+pub(crate) const MANIFEST: &str = "MANIFEST-";
 
 fn names(folder: &Path) -> io::Result<Vec<String>> {
     match fs::read_dir(folder) {
@@ -45,10 +47,10 @@ fn first_bad(manifest: &[u8]) -> Option<usize> {
 }
 
 /// Fails with [`StorageError::Corruption`] if `CURRENT` or the manifest is damaged. It changes no file.
-pub fn check_manifest(folder: &Path) -> Result<(), StorageError> {
+pub fn check_manifest(folder: &Path, keys: Option<&Keyring>) -> Result<(), StorageError> {
     let names = names(folder).map_err(io_error)?;
     let detail = match current(folder, &names).map_err(io_error)? {
-        Some(name) => match first_bad(&fs::read(folder.join(name)).map_err(io_error)?) {
+        Some(name) => match first_bad(&StoredFile::read(&folder.join(name), keys).map_err(io_error)?) {
             Some(offset) => format!("{name} is damaged at byte {offset}"),
             None => return Ok(()),
         },
@@ -64,12 +66,16 @@ pub fn check_manifest(folder: &Path) -> Result<(), StorageError> {
 }
 
 /// Rewrites a damaged `CURRENT` if the folder has only one manifest, and that one is sound. Returns `true` if it has.
-pub fn restore_current(folder: &Path) -> Result<bool, StorageError> {
+pub fn restore_current(folder: &Path, keys: Option<&Keyring>) -> Result<bool, StorageError> {
     let restore = || -> io::Result<bool> {
         let names = names(folder)?;
         let manifests: Vec<&String> = names.iter().filter(|name| name.starts_with(MANIFEST)).collect();
         let ([only], None) = (&manifests[..], current(folder, &names)?) else { return Ok(false) };
-        if first_bad(&fs::read(folder.join(only))?).is_some() {
+        let manifest = match StoredFile::read(&folder.join(only), keys) {
+            Err(error) if is_damaged_header(&error) => return Ok(false),
+            read => read?,
+        };
+        if first_bad(&manifest).is_some() {
             return Ok(false);
         }
         fs::write(folder.join(CURRENT), format!("{only}\n"))?;
@@ -82,20 +88,21 @@ pub fn restore_current(folder: &Path) -> Result<bool, StorageError> {
 
 fn restore_all(
     folder: &Path,
+    keys: Option<&Keyring>,
     is_chosen: impl Fn(&str) -> bool,
     spares_tail: bool,
 ) -> Result<usize, StorageError> {
     let chosen = names(folder).map_err(io_error)?.into_iter().filter(|name| is_chosen(name));
-    chosen.map(|name| fragments::restore(&folder.join(name), spares_tail).map_err(io_error)).sum()
+    chosen.map(|name| fragments::restore(&folder.join(name), keys, spares_tail).map_err(io_error)).sum()
 }
 
 /// Restores the fragments of manifests that have one wrong bit, and returns their number.
-pub fn restore_manifest(folder: &Path) -> Result<usize, StorageError> {
-    restore_all(folder, |name| name.starts_with(MANIFEST), false)
+pub fn restore_manifest(folder: &Path, keys: Option<&Keyring>) -> Result<usize, StorageError> {
+    restore_all(folder, keys, |name| name.starts_with(MANIFEST), false)
 }
 
 /// The same for the write-ahead log. RocksDB would drop all that follows the bit, and the Paxos log may no longer have
 /// it.
-pub(crate) fn restore_log(folder: &Path) -> Result<usize, StorageError> {
-    restore_all(folder, |name| name.ends_with(".log"), true)
+pub(crate) fn restore_log(folder: &Path, keys: Option<&Keyring>) -> Result<usize, StorageError> {
+    restore_all(folder, keys, |name| name.ends_with(".log"), true)
 }

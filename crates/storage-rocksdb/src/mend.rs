@@ -11,8 +11,8 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use meridian_storage::{Family, Hole, MarkHole, Scope, StorageError, Verified};
@@ -21,9 +21,10 @@ use parking_lot::Mutex;
 use rocksdb::{DB, Env, LiveFile};
 use rustix::io::Errno;
 
-use crate::Options;
+use crate::encryption::{StoredFile, is_damaged_header};
 use crate::failure::{io_error, read_error, storage_error};
 use crate::table_file::{self, Leaves, Patch, Verdict};
+use crate::{Keyring, Options};
 
 /// The file in which `build/listener.cc` lists the inputs of a failed compaction.
 const SUSPECTS: &str = "suspects";
@@ -103,6 +104,7 @@ struct Progress {
 /// The state of an engine's verification.
 pub(crate) struct Mender {
     folder: PathBuf,
+    keys: Option<Arc<Keyring>>,
     suspects: Mutex<BTreeSet<Suspect>>,
     /// Held throughout a verification.
     progress: Mutex<Progress>,
@@ -112,9 +114,10 @@ pub(crate) struct Mender {
 }
 
 impl Mender {
-    pub(crate) fn new(folder: &Path) -> Mender {
+    pub(crate) fn new(folder: &Path, options: &Options) -> Mender {
         Mender {
             folder: folder.to_owned(),
+            keys: options.keys.clone(),
             suspects: Mutex::default(),
             progress: Mutex::default(),
             made: Mutex::default(),
@@ -212,6 +215,7 @@ impl Mender {
     ) -> Result<bool, StorageError> {
         // Opened like this, RocksDB lists the files that it can't read, and changes nothing.
         let mut lenient = rocksdb::Options::default();
+        lenient.set_env(&options.env().map_err(storage_error)?);
         lenient.set_paranoid_checks(false);
         lenient.set_max_open_files(64);
         let db = DB::open_cf_descriptors_read_only(&lenient, &self.folder, options.descriptors(), false);
@@ -234,12 +238,12 @@ impl Mender {
     ) -> Result<bool, StorageError> {
         let (name, path) = (table.name(), self.folder.join(table.name()));
         verified.bytes += table.size;
-        let verdict = match File::open(&path)
-            .and_then(|file| table_file::inspect(&file, table.size, &table.keys, leaves))
-        {
+        let verdict = match self.inspect(&path, table, leaves, verified) {
             Ok(Verdict::Patches(patches)) if patches.is_empty() => return Ok(false),
             Ok(verdict) => verdict,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Verdict::Lost,
+            Err(error) if error.kind() == io::ErrorKind::NotFound || is_damaged_header(&error) => {
+                Verdict::Lost
+            }
             // An error of the device may pass, so it condemns no block. A read that meets it ends the node.
             Err(error)
                 if error.kind() == io::ErrorKind::InvalidData
@@ -292,6 +296,20 @@ impl Mender {
         Ok(false)
     }
 
+    fn inspect(
+        &self,
+        path: &Path,
+        table: &Table,
+        leaves: Leaves,
+        verified: &mut Verified,
+    ) -> io::Result<Verdict> {
+        if self.keys.is_some() && StoredFile::restore_header(path)? {
+            tracing::warn!(file = table.name(), "a header of encryption is mended without a loss");
+            verified.restored += 1;
+        }
+        table_file::inspect(&StoredFile::open(path, self.keys.as_deref())?, table.size, &table.keys, leaves)
+    }
+
     fn remains(&self) -> io::Result<PathBuf> {
         let folder = self.folder.join(REMAINS);
         fs::create_dir_all(&folder)?;
@@ -299,31 +317,30 @@ impl Mender {
     }
 
     fn apply(&self, table: &Table, patch: &Patch) -> io::Result<()> {
-        let file = File::options().read(true).write(true).open(self.folder.join(table.name()))?;
+        let keys = self.keys.as_deref();
+        let file = StoredFile::open_to_mend(&self.folder.join(table.name()), keys)?;
         if patch.lost.is_some() {
             let mut bad = vec![0; patch.bytes.len()];
             file.read_exact_at(&mut bad, patch.offset)?;
             let folder = self.remains()?;
             let kept = folder.join(format!("{}-at-{}", table.name(), patch.offset));
             // After a crash the block may be half emptied, and the first copy is the better one.
-            if !fs::metadata(&kept).is_ok_and(|found| found.len() > 0) {
-                fs::write(&kept, bad)?;
-                [&kept, &folder, &self.folder]
-                    .into_iter()
-                    .try_for_each(|path| File::open(path)?.sync_all())?;
+            if !StoredFile::open(&kept, keys).and_then(|found| found.size()).is_ok_and(|size| size > 0) {
+                StoredFile::write(&kept, keys, &bad)?;
+                [&folder, &self.folder].into_iter().try_for_each(|path| File::open(path)?.sync_all())?;
             }
         }
         file.write_all_at(&patch.bytes, patch.offset)?;
-        file.sync_data()
+        file.sync()
     }
 
     /// Puts an empty table in the place of a file, which is kept.
     fn replace(&self, table: &Table) -> io::Result<()> {
         let (folder, path) = (self.remains()?, self.folder.join(table.name()));
         let (kept, empty) = (folder.join(table.name()), folder.join("empty"));
-        let file = File::create(&empty)?;
+        let file = StoredFile::create(&empty, self.keys.as_deref())?;
         table_file::write_empty(&file, table.size)?;
-        file.sync_all()?;
+        file.sync()?;
         if path.exists() && !kept.exists() {
             fs::hard_link(&path, &kept)?;
             File::open(&folder)?.sync_all()?;

@@ -9,9 +9,10 @@ use rocksdb::{
     DBCompressionType, DBRecoveryMode, Env, LogLevel, SliceTransform,
 };
 
-use crate::GarbagePolicy;
+use crate::encryption::encrypted_env;
 use crate::garbage::Factory;
 use crate::space::Reserve;
+use crate::{GarbagePolicy, Keyring};
 
 const MIB: usize = 1 << 20;
 
@@ -86,6 +87,8 @@ pub struct Options {
     pub all_synced: bool,
     /// What may be dropped from the Data family.
     pub garbage: Option<Arc<dyn GarbagePolicy>>,
+    /// Encrypts the files. A folder is opened either always with its keys, or never.
+    pub keys: Option<Arc<Keyring>>,
 }
 
 /// A job for each core, within bounds. RocksDB gives a quarter of them to flushes and the rest to compactions, at least one each.
@@ -114,6 +117,7 @@ impl Options {
             open_files: None,
             all_synced: true,
             garbage: None,
+            keys: None,
         }
     }
 
@@ -166,7 +170,8 @@ impl Options {
         db.set_bytes_per_sync(MIB as u64);
         db.set_paranoid_checks(true);
         db.set_max_open_files(self.open_files.map_or(-1, |files| i32::try_from(files).unwrap_or(i32::MAX)));
-        db.set_log_level(LogLevel::Warn);
+        // RocksDB's `LOG` is not encrypted, and some of its errors quote keys in hexadecimal.
+        db.set_log_level(if self.keys.is_some() { LogLevel::Header } else { LogLevel::Warn });
         db.set_keep_log_file_num(4);
         db.set_max_log_file_size(8 * MIB);
         db.set_stats_dump_period_sec(0);
@@ -174,10 +179,15 @@ impl Options {
         Ok(db)
     }
 
+    /// The file system through which RocksDB reaches the engine's folder.
+    pub(crate) fn env(&self) -> Result<Env, rocksdb::Error> {
+        self.keys.as_ref().map_or_else(Env::new, |keys| Ok(encrypted_env(keys)))
+    }
+
     /// Compactions can wait, and are seconds of computing at a time; statements can't, and jobs had better not. Flushes have
     /// threads of their own.
     fn threads(&self) -> Result<Env, rocksdb::Error> {
-        let mut env = Env::new()?;
+        let mut env = self.env()?;
         let threads = self.background_jobs;
         // The two engines of a node share these threads, and the log's flushes must not wait behind those of the data.
         env.set_high_priority_background_threads(2 * (threads / 4).max(1));
@@ -208,8 +218,10 @@ impl Options {
     }
 
     /// For sorted files with rows of the Data family.
-    pub(crate) fn sorted_files(&self) -> rocksdb::Options {
-        self.family_in_blocks(Family::Data, SORTED_BLOCK_BYTES)
+    pub(crate) fn sorted_files(&self) -> Result<rocksdb::Options, rocksdb::Error> {
+        let mut options = self.family_in_blocks(Family::Data, SORTED_BLOCK_BYTES);
+        options.set_env(&self.env()?);
+        Ok(options)
     }
 
     fn family_in_blocks(&self, family: Family, data_block: usize) -> rocksdb::Options {

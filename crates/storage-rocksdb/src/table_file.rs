@@ -1,7 +1,7 @@
 //! Finds the bad blocks of a table file, and works out how to mend each. It changes nothing.
 //!
 //! RocksDB can neither skip a block nor drop a file of level 0, so a block is mended in its place, at its size. A block
-//! of zeros with the right checksum is an empty block, or a filter that lets every key pass.
+//! that ends in zeros and has the right checksum is an empty block, or a filter that lets every key pass.
 //!
 //! | bad block | one wrong bit | worse | lost keys |
 //! |---|---|---|---|
@@ -19,12 +19,11 @@
 //!
 //! The format is version 6 of RocksDB's block-based table (`table/format.h`).
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 
 use meridian_types::{Key, Span};
 
+use crate::encryption::StoredFile;
 use crate::wal_check::masked;
 
 const FOOTER: usize = 53;
@@ -34,6 +33,9 @@ const VERSION: u32 = 6;
 
 /// Bytes behind a block: its compression and its checksum.
 const TRAILER: usize = 5;
+
+/// The last bytes of a block count its restart points, and those of a filter its probes.
+const EMPTY_END: usize = 8;
 
 const CRC32C: u8 = 1;
 const XXH3: u8 = 4;
@@ -259,7 +261,7 @@ impl IndexFormat {
 }
 
 struct Inspection<'a> {
-    file: &'a File,
+    file: &'a StoredFile,
     size: u64,
     sums: Sums,
     patches: Vec<Patch>,
@@ -302,15 +304,20 @@ impl Inspection<'_> {
         }
     }
 
-    fn empty(&mut self, at: Handle, lost: Option<Span>) {
-        let bytes = self.sums.seal(vec![0; at.size as usize], at.offset);
-        self.patches.push(Patch { offset: at.offset, bytes, lost });
+    /// Changes only the block's end. Zeros in the place of encrypted rows would give away their key stream.
+    fn empty(&mut self, at: Handle, lost: Option<Span>) -> io::Result<()> {
+        let mut block = vec![0; at.size as usize];
+        self.file.read_exact_at(&mut block, at.offset)?;
+        let end = block.len().saturating_sub(EMPTY_END);
+        block[end..].fill(0);
+        self.patches.push(Patch { offset: at.offset, bytes: self.sums.seal(block, at.offset), lost });
+        Ok(())
     }
 
     /// Checks a block that points to no others.
     fn check(&mut self, at: Handle, restores: bool, lost: Option<Span>) -> io::Result<()> {
         if self.read(at, restores)?.is_none() {
-            self.empty(at, lost);
+            self.empty(at, lost)?;
         }
         Ok(())
     }
@@ -330,7 +337,7 @@ impl Inspection<'_> {
         };
         if !is_plausible {
             self.patches.truncate(known);
-            self.empty(at, Some(keys));
+            self.empty(at, Some(keys))?;
         } else if let Some(guess) = self.patches.get_mut(known) {
             guess.lost = Some(keys);
         }
@@ -378,7 +385,7 @@ impl Inspection<'_> {
             for (keys, at) in children {
                 match self.contents(at)? {
                     Some(partition) => self.check_leaves(format.children(&partition, &keys)?, leaves)?,
-                    None => self.empty(at, Some(keys)),
+                    None => self.empty(at, Some(keys))?,
                 }
             }
         } else {
@@ -404,8 +411,8 @@ impl Inspection<'_> {
 }
 
 /// Inspects a file that should have `size` bytes, and entries within `keys`.
-pub(crate) fn inspect(file: &File, size: u64, keys: &Span, leaves: Leaves) -> io::Result<Verdict> {
-    if file.metadata()?.len() != size {
+pub(crate) fn inspect(file: &StoredFile, size: u64, keys: &Span, leaves: Leaves) -> io::Result<Verdict> {
+    if file.size()? != size {
         return Ok(Verdict::Lost);
     }
     let footer_at = size.checked_sub(FOOTER as u64).ok_or_else(unknown)?;
@@ -448,7 +455,7 @@ fn block_of(entries: &[(&[u8], &[u8])]) -> Vec<u8> {
 
 /// Makes a new file a table of `size` bytes without entries. The manifest names each file's size, and every real table
 /// is larger than the few blocks of this one.
-pub(crate) fn write_empty(file: &File, size: u64) -> io::Result<()> {
+pub(crate) fn write_empty(file: &StoredFile, size: u64) -> io::Result<()> {
     let sums = Sums { kind: CRC32C, context: 1 };
     let mut end = 0;
     let mut append = |block: Vec<u8>| -> io::Result<Vec<u8>> {

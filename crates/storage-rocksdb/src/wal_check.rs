@@ -11,12 +11,16 @@
 //!                                  sequence number
 //! ```
 //! Files are recycled, so a record carries the number of the log that it belongs to; what is left of an earlier log ends
-//! a file like its end does. The format is RocksDB's (`db/log_format.h`): blocks of 32 KiB, in each fragments with a header
+//! a file like its end does. So does the noise that it becomes when a recycled file is encrypted under a new salt.
+//! The format is RocksDB's (`db/log_format.h`): blocks of 32 KiB, in each fragments with a header
 //! of checksum, length, type and log number; a record begins with its sequence number and its count of changes.
 
 use std::path::{Path, PathBuf};
 
 use meridian_storage::StorageError;
+
+use crate::Keyring;
+use crate::encryption::{StoredFile, is_damaged_header};
 
 pub(crate) const BLOCK: usize = 32 << 10;
 
@@ -145,8 +149,12 @@ fn scan_beyond(rest: &[u8], start: usize, log: u32) -> Option<usize> {
 }
 
 /// Finds damage in the write-ahead log of an engine in `folder` that is not open and whose every write was synced.
-pub(crate) fn check(folder: &Path) -> Result<(), StorageError> {
-    let io = |e: std::io::Error| StorageError::Io { detail: format!("{}: {e}", folder.display()) };
+pub(crate) fn check(folder: &Path, keys: Option<&Keyring>) -> Result<(), StorageError> {
+    let io = |e: std::io::Error| match is_damaged_header(&e) {
+        // All its records would be noise, and the log would pass for empty (I-3).
+        true => StorageError::Corruption { detail: format!("write-ahead log {e}") },
+        false => StorageError::Io { detail: format!("{}: {e}", folder.display()) },
+    };
     let mut logs = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(io)? {
         let path = entry.map_err(io)?.path();
@@ -163,7 +171,7 @@ pub(crate) fn check(folder: &Path) -> Result<(), StorageError> {
     };
     let mut ended_badly: Option<(PathBuf, usize, u64)> = None;
     for (number, path) in logs {
-        let bytes = std::fs::read(&path).map_err(io)?;
+        let bytes = StoredFile::read(&path, keys).map_err(io)?;
         // Records carry the lower half.
         let scan = scan(&bytes, number as u32);
         if let (Some(at), Some(_)) = (scan.bad, scan.beyond) {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meridian_datum::{Batch, Result, SqlError, SqlState, TypeTable};
+use meridian_encryption::Counter;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
@@ -40,6 +41,8 @@ pub(crate) struct SpillFile {
     /// Blocking calls that are under way keep it open. `None` only while it is dropped.
     file: Option<Arc<File>>,
     path: PathBuf,
+    /// Blocks are only appended, so no offset is encrypted twice.
+    cipher: Option<Arc<Counter>>,
     /// Whose limit its bytes count for.
     account: MemoryAccount,
     types: TypeTable,
@@ -83,10 +86,12 @@ impl SpillFile {
         let files = &disk_of(&account).files;
         let (file, path) =
             files.create().map_err(|error| failed("create", &files.path().join("spill"), &error))?;
+        let cipher = files.new_cipher();
         stmt.note_temporary(meridian_kv_api::Usage::TEMPORARY_FILES, 1);
         Ok(SpillFile {
             file: Some(Arc::new(file)),
             path,
+            cipher,
             account,
             types: TypeTable::default(),
             end: 0,
@@ -120,11 +125,14 @@ impl SpillFile {
         if looks {
             self.looked_at = offset;
         }
-        let (file, files) = (self.open(), disk_of(&self.account).files.clone());
+        let (file, cipher, files) = (self.open(), self.cipher.clone(), disk_of(&self.account).files.clone());
         // Owned by `writing`; it ends with its one write, also when its statement has ended.
         self.writing = Some(tokio::task::spawn_blocking(move || {
             if looks && !files.has_room() {
                 return Err(io::ErrorKind::StorageFull.into());
+            }
+            if let Some(cipher) = cipher {
+                cipher.apply(offset, &mut bytes);
             }
             file.write_all_at(&bytes, offset)
         }));
@@ -150,10 +158,14 @@ impl SpillFile {
     pub(crate) async fn read(&self, stmt: &Statement, of: &Stretch, block: usize) -> Result<Option<Batch>> {
         assert!(self.writing.is_none(), "a file is flushed before it is read");
         let Some(Block { offset, len }) = of.blocks.get(block).copied() else { return Ok(None) };
-        let file = self.open();
-        let reading = tokio::task::spawn_blocking(move || {
+        let (file, cipher) = (self.open(), self.cipher.clone());
+        let reading = tokio::task::spawn_blocking(move || -> io::Result<Vec<u8>> {
             let mut bytes = vec![0; len];
-            file.read_exact_at(&mut bytes, offset).map(|()| bytes)
+            file.read_exact_at(&mut bytes, offset)?;
+            if let Some(cipher) = cipher {
+                cipher.apply(offset, &mut bytes);
+            }
+            Ok(bytes)
         });
         let read = stmt.cancel.guard(reading).await?;
         let bytes = read.map_err(io::Error::other).flatten();

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use meridian_encryption::{Counter, Key};
+
 /// Free bytes that temporary files leave on their disk, and the part of it on a small one. When half of that is left, a node
 /// gives its leadership away, which no query is worth.
 const LEFT_FREE: u64 = 1 << 30;
@@ -24,6 +26,7 @@ struct Folder {
     path: PathBuf,
     /// Numbers files.
     next: AtomicU64,
+    is_encrypted: bool,
 }
 
 impl TemporaryFiles {
@@ -32,7 +35,7 @@ impl TemporaryFiles {
     ///
     /// # Errors
     /// It can't be made or read.
-    pub fn open(path: PathBuf) -> io::Result<Self> {
+    pub fn open(path: PathBuf, is_encrypted: bool) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
         std::fs::set_permissions(&path, Permissions::from_mode(0o700))?;
         for entry in std::fs::read_dir(&path)? {
@@ -41,7 +44,7 @@ impl TemporaryFiles {
                 std::fs::remove_file(entry.path())?;
             }
         }
-        Ok(TemporaryFiles(Arc::new(Folder { path, next: AtomicU64::new(1) })))
+        Ok(TemporaryFiles(Arc::new(Folder { path, next: AtomicU64::new(1), is_encrypted })))
     }
 
     /// A new file, for the owner alone.
@@ -50,6 +53,11 @@ impl TemporaryFiles {
         let path = self.0.path.join(format!("{PREFIX}{number}"));
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         Ok((file, path))
+    }
+
+    /// The cipher for a new file, if the node is encrypted. Its key is never stored: no later process reads the file.
+    pub(super) fn new_cipher(&self) -> Option<Arc<Counter>> {
+        self.0.is_encrypted.then(|| Arc::new(Counter::new(&Key::random())))
     }
 
     /// Whether the disk has room for more temporary files. Where it can't be asked, the next write will tell.
@@ -71,7 +79,7 @@ impl TemporaryFiles {
     #[cfg(test)]
     pub(crate) fn for_tests(name: &str) -> Self {
         let folder = format!("meridian-spill-{name}-{}", std::process::id());
-        TemporaryFiles::open(std::env::temp_dir().join(folder)).unwrap()
+        TemporaryFiles::open(std::env::temp_dir().join(folder), true).unwrap()
     }
 }
 
@@ -92,7 +100,7 @@ mod tests {
         assert_eq!(std::fs::metadata(files.path()).unwrap().permissions().mode() & 0o777, 0o700);
         let other = files.path().join("note");
         std::fs::write(&other, "not of this program").unwrap();
-        let again = TemporaryFiles::open(files.path().to_owned()).unwrap();
+        let again = TemporaryFiles::open(files.path().to_owned(), false).unwrap();
         assert!(!path.exists() && other.exists());
         std::fs::remove_dir_all(again.path()).unwrap();
     }

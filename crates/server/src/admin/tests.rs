@@ -89,7 +89,9 @@ impl Scratch {
 
     /// A node that starts on the folder.
     fn start(&self, me: NodeAddress, join: Vec<String>) -> (Arc<Folder>, Arc<Admin>) {
-        let folder = Arc::new(Folder::open(&self.0).expect("a folder"));
+        let folder = Arc::new(
+            Folder::open(crate::encryption::Unlocked::plain(&self.0).expect("a lock")).expect("a folder"),
+        );
         let me = NodeAddress { folder: folder.id, ..me };
         let admin = Admin::new(me, join, folder.clone(), Peers::new(meridian_rpc::Security::none()));
         if let Some(identity) = folder.identity().unwrap() {

@@ -16,6 +16,7 @@ mod cluster;
 mod commands;
 mod connections;
 mod copies;
+mod encryption;
 mod history;
 mod login;
 mod memory;
@@ -179,6 +180,7 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let member = pages.site.member();
             let node = member.as_ref().map(|member| &*member.node);
             let status = status + &memory::metrics(engines.as_slice().as_flattened(), node);
+            let status = status + &encryption::metrics(pages.folder.upgrade().as_deref());
             let accounted = pages.sessions.get().map_or(0, |sessions| sessions.memory().used());
             let tasks = pages.sessions.get().map_or(0, |sessions| sessions.query_tasks());
             let resources = metrics::resources(engines.as_slice().as_flattened(), accounted, tasks);

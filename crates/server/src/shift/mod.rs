@@ -104,8 +104,9 @@ pub(crate) fn carry_out(folder: &Folder, stop: &CancellationToken) -> Result<boo
     tracing::warn!(
         "the cluster goes back from the future: this node rewrites all its timestamps, and then starts"
     );
-    let scratch =
-        RocksEngine::open(&path, &Options::data(SharedCache::new(SCRATCH_CACHE_BYTES))).map_err(&failed)?;
+    let options =
+        Options { keys: folder.keys().cloned(), ..Options::data(SharedCache::new(SCRATCH_CACHE_BYTES)) };
+    let scratch = RocksEngine::open(&path, &options).map_err(&failed)?;
     let shifter = Shifter::new(&*folder.log, &*folder.data, &scratch);
     let (begun, mut logged) = (Instant::now(), Instant::now());
     while shifter.step().map_err(&failed)? {
