@@ -25,7 +25,7 @@ const TAIL: u64 = 64 << 10;
 pub enum Found {
     /// A backup.
     Whole(Box<Manifest>),
-    /// Its manifest can't be read, or is lost.
+    /// Its manifest is lost, or can't be read, also for want of its key.
     Damaged {
         /// Its folder.
         folder: String,
@@ -84,16 +84,19 @@ pub async fn mark(folder: &dyn Folder, path: &str, about: &str, is_completed: bo
     folder.put(&format!("{path}{BEGUN}"), text.into()).await
 }
 
-/// Removes a chain. Its first manifest goes last: [`expired`] finds chains by it, so that a removal that breaks off is taken up
-/// again.
+/// Removes a chain. [`expired`] finds chains by their first manifest, so that goes last, and a removal that breaks off is
+/// taken up again. Only the keys follow it, since it can't be read without them.
 ///
 /// # Errors
 /// A file can't be removed.
 pub async fn remove(folder: &dyn Folder, chain: &str) -> Result<()> {
     let mut files = folder.list(chain).await?;
     let first = format!("{chain}/{chain}{MANIFEST}");
+    let keys = crate::keys::path_of(chain);
     // With the marks gone no manifest counts as lost, and with the manifests gone what is left of a backup is none.
-    files.sort_by_key(|(name, _)| (*name == first, !name.ends_with(BEGUN), !name.ends_with(MANIFEST)));
+    files.sort_by_key(|(name, _)| {
+        (*name == keys, *name == first, !name.ends_with(BEGUN), !name.ends_with(MANIFEST))
+    });
     for (name, _) in files {
         folder.delete(&name).await?;
     }
@@ -274,6 +277,8 @@ impl File {
 /// The first file that is missing or damaged.
 pub async fn check(folder: &dyn Folder, manifest: &Manifest) -> Result<u64> {
     let mut entries = 0;
+    // In an encrypted chain the mark is authenticated, too.
+    is_completed(folder, &manifest.folder()).await?;
     for epoch in manifest.history.iter().flat_map(|history| &history.epochs) {
         read(folder, &format!("{}/{}", manifest.folder(), epoch.file)).await?;
     }
@@ -293,4 +298,4 @@ pub async fn check(folder: &dyn Folder, manifest: &Manifest) -> Result<u64> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -1,5 +1,7 @@
 //! What can go wrong with a backup's files.
 
+use meridian_master_key::KeyError;
+
 /// An error about files. A variant exists where SQL has another SQLSTATE or another hint.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BackupError {
@@ -92,4 +94,69 @@ pub enum BackupError {
         /// The newest known one.
         known: u32,
     },
+    /// A master key can't be used.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// An encrypted chain is read or continued without a key.
+    #[error("\"{name}\" is encrypted, and no key is given")]
+    NoKey {
+        /// The chain's full name.
+        name: String,
+    },
+    /// The key is none of a chain's.
+    #[error("key \"{url}\" does not open \"{name}\"")]
+    WrongKey {
+        /// The chain's full name.
+        name: String,
+        /// The key's URL.
+        url: String,
+    },
+    /// A plain chain is met where a key is required.
+    #[error("\"{name}\" is not encrypted")]
+    NotEncrypted {
+        /// The chain's full name.
+        name: String,
+    },
+    /// Without this key, the node could not open a chain any more.
+    #[error("cannot drop key \"{url}\": it is the last key that opens \"{name}\"")]
+    LastKey {
+        /// The chain's full name.
+        name: String,
+        /// The key's URL.
+        url: String,
+    },
+    /// No chain has the key that is to be dropped.
+    #[error("\"{url}\" is no key of the backups in \"{name}\"")]
+    UnknownKey {
+        /// The folder's full name.
+        name: String,
+        /// The key's URL.
+        url: String,
+    },
+    /// A chain has as many keys as it may have.
+    #[error("a chain of backups can have at most {most} keys")]
+    TooManyKeys {
+        /// The limit.
+        most: usize,
+    },
+}
+
+impl BackupError {
+    /// `true` if the statement's key, or its lack, does not fit a chain. A silent service says nothing of that.
+    pub fn is_about_keys(&self) -> bool {
+        match self {
+            BackupError::Key(error) => !matches!(error, KeyError::Silent { .. }),
+            BackupError::NoKey { .. } | BackupError::WrongKey { .. } | BackupError::NotEncrypted { .. } => {
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// `true` if it is the lasting state of one backup or chain, so that others can still be looked at.
+    pub fn is_about_one_backup(&self) -> bool {
+        use BackupError::{Archived, Damaged, Format, Missing};
+        self.is_about_keys()
+            || matches!(self, Missing { .. } | Damaged { .. } | Format { .. } | Archived { .. })
+    }
 }

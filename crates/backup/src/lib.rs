@@ -1,6 +1,7 @@
 //! Backups as files. This crate knows keys, values and timestamps, and neither tables nor SQL.
 //!
 //! ```text
+//!   PLACE/<chain>/keys                    only in an encrypted chain: its key, wrapped (`keys`); written first
 //!   PLACE/<chain>/<backup>/rows-000001    rows in the order of their keys, in blocks (`rows`)
 //!   PLACE/<chain>/<backup>/manifest       what the backup consists of (`manifest`); written last
 //! ```
@@ -9,7 +10,7 @@
 //! has a [`History`]: every version since the one before it, so that the moments in between can be restored.
 //!
 //! Invariants: a folder without a manifest is no backup, whatever else is in it. A file is complete once it has its name.
-//! Each byte that is read back is covered by a checksum.
+//! Each byte that is read back is covered by a checksum. A [`Location`] encrypts and decrypts beneath all of this.
 //!
 //! docs/backup-format.md describes the format for readers in other languages.
 
@@ -18,7 +19,9 @@
 mod chain;
 mod error;
 mod folder;
+mod keys;
 mod layers;
+mod location;
 mod manifest;
 mod plan;
 mod provenance;
@@ -32,10 +35,13 @@ pub use chain::{
 };
 pub use error::BackupError;
 pub use folder::{Folder, LocalFolder, open};
+pub use keys::ChainKeys;
 pub use layers::{Layers, Page};
+pub use location::{KeyChange, KeyUse, Location, Rekeyed};
 pub use manifest::{
     Counter, Epoch, FORMAT, File, History, Manifest, Omission, Omissions, Record, Scope, Table, backup_name,
 };
+pub use meridian_master_key::{KeyError, MasterKey};
 pub use plan::{Attempt, BackupPlan, LostPart, PlanError, RestorePlan, SchedulePlan};
 pub use provenance::Provenance;
 pub use rows::{FileIndex, Position, RowsWriter};

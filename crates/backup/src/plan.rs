@@ -50,6 +50,13 @@ pub struct BackupPlan {
     /// An upload of the manifest has begun. It may arrive at any time, so no file may be removed any more.
     #[prost(bool, tag = "136")]
     pub is_sealed: bool,
+    /// The URL of the master key; empty for a plain backup.
+    #[prost(string, tag = "360")]
+    pub key: String,
+    /// The wrapped key of the chain that the job is about to begin, because it can't continue its own. It is recorded
+    /// before it is used, so that a late runner writes the same key as its successor.
+    #[prost(bytes = "vec", tag = "361")]
+    pub drawn_key: Vec<u8>,
 }
 
 /// A try to write the rest of a backup. Its files have names of their own, so a late upload replaces no other's file.
@@ -133,6 +140,9 @@ pub struct RestorePlan {
     /// The id of the job that adds them; 0 for none. The restore's last transaction creates it.
     #[prost(uint64, tag = "171")]
     pub parts_job: u64,
+    /// The URL of the master key; empty for a plain backup.
+    #[prost(string, tag = "360")]
+    pub key: String,
 }
 
 /// A part of another table that went with a dropped table.

@@ -59,6 +59,12 @@ impl Survey {
         &self.found
     }
 
+    /// The names of the chains that have a manifest, oldest first.
+    pub fn chains_with_backups(&self) -> Vec<String> {
+        let chains = self.chains.iter().filter(|(_, listed)| listed.iter().any(|backup| backup.has_manifest));
+        chains.map(|(chain, _)| chain.clone()).collect()
+    }
+
     /// Reads every listed backup.
     ///
     /// # Errors
@@ -143,8 +149,17 @@ impl Survey {
 
 /// `None` for a folder that is no backup after all.
 async fn read_backup(folder: &dyn Folder, path: String, has_manifest: bool) -> Result<Option<Found>> {
-    if !has_manifest && !is_completed(folder, &path).await? {
-        return Ok(Some(Found::Unfinished { folder: path }));
+    if !has_manifest {
+        match is_completed(folder, &path).await {
+            Ok(true) => {}
+            Ok(false) => return Ok(Some(Found::Unfinished { folder: path })),
+            // The mark of a locked chain can't be read, and a lost manifest is far rarer than a running job.
+            Err(error) if error.is_about_keys() => return Ok(Some(Found::Unfinished { folder: path })),
+            Err(error @ BackupError::Damaged { .. }) => {
+                return Ok(Some(Found::Damaged { folder: path, error }));
+            }
+            Err(error) => return Err(error),
+        }
     }
     match read(folder, &format!("{path}{MANIFEST}")).await {
         Ok(manifest) if manifest.folder() == path => Ok(Some(Found::Whole(Box::new(manifest)))),
@@ -152,12 +167,7 @@ async fn read_backup(folder: &dyn Folder, path: String, has_manifest: bool) -> R
         Ok(_) => Ok(None),
         // Its chain is being removed.
         Err(BackupError::Missing { .. }) if !is_completed(folder, &path).await? => Ok(None),
-        Err(
-            error @ (BackupError::Missing { .. }
-            | BackupError::Damaged { .. }
-            | BackupError::Format { .. }
-            | BackupError::Archived { .. }),
-        ) => Ok(Some(Found::Damaged { folder: path, error })),
+        Err(error) if error.is_about_one_backup() => Ok(Some(Found::Damaged { folder: path, error })),
         // Nothing is known of the backup, and an older one must not pass for the newest.
         Err(error) => Err(error),
     }

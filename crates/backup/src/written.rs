@@ -38,6 +38,9 @@ pub async fn remove_unfinished(folder: &dyn Folder, plan: &BackupPlan) -> Result
         for (name, _) in files {
             folder.delete(&name).await?;
         }
+        if !plan.key.is_empty() && plan.previous.is_empty() {
+            folder.delete(&crate::keys::path_of(&plan.chain)).await?;
+        }
     }
     Ok(())
 }

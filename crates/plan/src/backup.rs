@@ -18,7 +18,7 @@ pub enum Things {
 
 impl Things {
     /// The statement that backs them up.
-    pub fn backup_text(&self, place: &str) -> String {
+    pub fn backup_text(&self, place: &str, key: Option<&str>) -> String {
         let name = |parts: &Vec<String>| parts.iter().map(|p| quote_ident(p)).collect::<Vec<_>>().join(".");
         let things = match self {
             Things::Cluster => String::new(),
@@ -29,7 +29,8 @@ impl Things {
                 format!("TABLE {} ", names.iter().map(name).collect::<Vec<_>>().join(", "))
             }
         };
-        format!("BACKUP {things}INTO '{}'", place.replace('\'', "''"))
+        let with = key.map(|key| format!(" WITH (key = '{}')", key.replace('\'', "''"))).unwrap_or_default();
+        format!("BACKUP {things}INTO '{}'{with}", place.replace('\'', "''"))
     }
 }
 
@@ -73,6 +74,13 @@ pub enum BackupAction {
     Show,
     /// `CHECK BACKUP IN`
     Check,
+    /// `ALTER BACKUP IN`
+    Alter {
+        /// The URL of a master key.
+        key: String,
+        /// `ADD KEY`, or else `DROP KEY`.
+        adds: bool,
+    },
 }
 
 /// A statement about backups.
@@ -84,9 +92,17 @@ pub struct BackupStatement {
     pub place: Option<String>,
     /// The moment, where it says one.
     pub as_of: Option<AsOf>,
+    /// The URL in `WITH (key = ...)`.
+    pub key: Option<String>,
 }
 
 impl BackupStatement {
+    /// `true` if it names a key that no service guards. Trying it would tell of the files on the node's disk.
+    pub fn names_key_file(&self) -> bool {
+        let is_in_service = |url: &str| url.starts_with("vault://") || url.starts_with("aws-kms://");
+        self.key.as_deref().is_some_and(|url| !is_in_service(url))
+    }
+
     /// The command tag.
     pub fn tag(&self) -> &'static str {
         match self.action {
@@ -97,6 +113,7 @@ impl BackupStatement {
             BackupAction::Unschedule(_) => "DROP SCHEDULE",
             BackupAction::List | BackupAction::Show | BackupAction::ListSchedules => "SHOW",
             BackupAction::Check => "CHECK",
+            BackupAction::Alter { .. } => "ALTER BACKUP",
         }
     }
 
@@ -104,7 +121,7 @@ impl BackupStatement {
     pub fn columns(&self) -> &'static [(&'static str, DataType)] {
         use DataType::{Int8, Text, TimestampTz};
         match self.action {
-            BackupAction::Schedule { .. } | BackupAction::Unschedule(_) => &[],
+            BackupAction::Schedule { .. } | BackupAction::Unschedule(_) | BackupAction::Alter { .. } => &[],
             BackupAction::ListSchedules => &[
                 ("name", Text),
                 ("statement", Text),

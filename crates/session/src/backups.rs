@@ -6,7 +6,7 @@ use meridian_datum::{Batch, DataType, Datum, SqlError, SqlState};
 use meridian_exec::sql_error;
 use meridian_plan::backup::{BackupAction, BackupStatement};
 use meridian_plan::planned::AsOf;
-use meridian_schema::{DdlServices, Names};
+use meridian_schema::{BackupPlace, DdlServices, Names};
 use meridian_types::{Duration, Timestamp};
 
 use crate::api::{ResultSink, RowDescription, Severity};
@@ -30,7 +30,10 @@ impl Session {
         let makes = matches!(statement.action, BackupAction::Restore { .. } | BackupAction::Undrop { .. });
         let is_job = matches!(
             statement.action,
-            BackupAction::Write(_) | BackupAction::Schedule { .. } | BackupAction::Unschedule(_)
+            BackupAction::Write(_)
+                | BackupAction::Schedule { .. }
+                | BackupAction::Unschedule(_)
+                | BackupAction::Alter { .. }
         );
         if makes || is_job {
             if t.is_block() || t.has_run {
@@ -45,6 +48,17 @@ impl Session {
         }
         let at = self.moment_of(statement.as_of)?;
         let (notices, mut said) = tokio::sync::mpsc::unbounded_channel();
+        let (warnings, mut warned) = tokio::sync::mpsc::unbounded_channel();
+        let default_key = match (&statement.place, &statement.key) {
+            (Some(_), None) => self.shared.server.cluster.backups_key(&*self.shared.kv).await?,
+            _ => None,
+        };
+        let place = BackupPlace {
+            url: statement.place.as_deref().unwrap_or_default(),
+            named_key: statement.key.as_deref(),
+            default_key: default_key.as_deref(),
+            warnings: &warnings,
+        };
         let statement_text = self.info.lock().query.clone();
         let services = DdlServices { statement_text, notices: Some(notices), ..self.ddl_services() };
         let found = {
@@ -53,22 +67,23 @@ impl Session {
             let names =
                 Names { database: &database, search_path: &effective.search_path, user: &effective.role };
             let sessions = SessionFactory { shared: self.shared.clone() };
-            let work = run(&sessions, &services, statement, at, &names);
+            let work = run(&sessions, &services, statement, &place, at, &names);
             tokio::pin!(work);
             loop {
                 tokio::select! {
                     biased;
                     found = &mut work => break found,
-                    Some(text) = said.recv() => {
-                        self.say(text, sink);
-                        // A client that has gone away does not stop the job, and hears of it no more.
-                        let _ = sink.flush().await;
-                    }
+                    Some(text) = warned.recv() => self.say(Severity::Warning, text, sink),
+                    Some(text) = said.recv() => self.say(Severity::Notice, text, sink),
                 }
+                // A client that has gone away does not stop the job, and hears of it no more.
+                let _ = sink.flush().await;
             }
         };
-        while let Ok(text) = said.try_recv() {
-            self.say(text, sink);
+        for (severity, mut texts) in [(Severity::Warning, warned), (Severity::Notice, said)] {
+            while let Ok(text) = texts.try_recv() {
+                self.say(severity, text, sink);
+            }
         }
         let (found, Some(rows)) = (found?, rows) else { return Ok(tag) };
         if describes {
@@ -81,8 +96,13 @@ impl Session {
         Ok(tag)
     }
 
-    fn say(&self, text: String, sink: &mut dyn ResultSink) {
-        self.notice(sink, Severity::Notice, &SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text));
+    fn say(&self, severity: Severity, text: String, sink: &mut dyn ResultSink) {
+        let state = if matches!(severity, Severity::Warning) {
+            SqlState::WARNING
+        } else {
+            SqlState::SUCCESSFUL_COMPLETION
+        };
+        self.notice(sink, severity, &SqlError::new(state, text));
     }
 
     fn moment_of(&self, as_of: Option<AsOf>) -> Result<Option<Timestamp>, SqlError> {
@@ -108,11 +128,11 @@ async fn run(
     sessions: &SessionFactory,
     services: &DdlServices,
     statement: &BackupStatement,
+    place: &BackupPlace<'_>,
     at: Option<Timestamp>,
     names: &Names<'_>,
 ) -> Result<Vec<Vec<Datum>>, SqlError> {
-    let from = statement.place.as_deref();
-    let place = from.unwrap_or_default();
+    let from = statement.place.is_some().then_some(place);
     match &statement.action {
         BackupAction::Write(things) => Ok(vec![services.back_up(things, place, at, names).await?]),
         BackupAction::Restore { things, name } => {
@@ -126,12 +146,17 @@ async fn run(
         BackupAction::Schedule { name, things, every, keep } => {
             let every = duration(every)?;
             let keep = keep.as_deref().map(duration).transpose()?;
-            services.schedule(name, &things.backup_text(place), place, every, keep).await?;
+            services
+                .schedule(name, &things.backup_text(place.url, place.named_key), place, every, keep)
+                .await?;
             Ok(Vec::new())
         }
         BackupAction::Unschedule(name) => {
             services.unschedule(name).await?;
             Ok(Vec::new())
+        }
+        BackupAction::Alter { key, adds } => {
+            services.alter_backup(place, key, *adds).await.map(|()| Vec::new())
         }
         BackupAction::ListSchedules => services.list_schedules().await,
         BackupAction::List => services.list_backups(place).await,

@@ -154,7 +154,9 @@ impl Session {
             SessionStatement::Notify { .. } => return unsupported("NOTIFY"),
             SessionStatement::Backup(backup) => match backup.action {
                 BackupAction::Write(_) => return unsupported("BACKUP"),
-                BackupAction::Schedule { .. } | BackupAction::Unschedule(_) => backup.tag(),
+                BackupAction::Schedule { .. } | BackupAction::Unschedule(_) | BackupAction::Alter { .. } => {
+                    backup.tag()
+                }
                 _ => return Ok(()),
             },
             SessionStatement::Subscription(statement) => statement.tag(),

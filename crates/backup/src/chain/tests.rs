@@ -9,13 +9,28 @@ use crate::layers::Layers;
 use crate::manifest::Table;
 use crate::rows::{Position, RowsWriter};
 
-/// A folder in memory, and how many more files it lets be removed.
+/// A folder in memory, and how many more files it lets be written or removed.
 #[derive(Debug, Default)]
-struct Memory(Mutex<BTreeMap<String, Bytes>>, Mutex<Option<usize>>);
+pub(crate) struct Memory(Mutex<BTreeMap<String, Bytes>>, Mutex<Option<usize>>);
+
+impl Memory {
+    pub(crate) fn limit_changes(&self, most: Option<usize>) {
+        *self.1.lock().unwrap() = most;
+    }
+
+    fn count_change(&self, name: &str) -> Result<()> {
+        if let Some(left) = &mut *self.1.lock().unwrap() {
+            let away = BackupError::Away { name: name.to_owned(), detail: String::new() };
+            *left = left.checked_sub(1).ok_or(away)?;
+        }
+        Ok(())
+    }
+}
 
 #[async_trait]
 impl Folder for Memory {
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        self.count_change(name)?;
         self.0.lock().unwrap().insert(name.to_owned(), bytes);
         Ok(())
     }
@@ -38,10 +53,7 @@ impl Folder for Memory {
     }
 
     async fn delete(&self, name: &str) -> Result<()> {
-        if let Some(left) = &mut *self.1.lock().unwrap() {
-            let away = BackupError::Away { name: name.to_owned(), detail: String::new() };
-            *left = left.checked_sub(1).ok_or(away)?;
-        }
+        self.count_change(name)?;
         self.0.lock().unwrap().remove(name);
         Ok(())
     }

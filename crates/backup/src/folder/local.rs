@@ -11,6 +11,7 @@ use bytes::Bytes;
 use meridian_http::percent_decoded;
 
 use super::{Folder, invalid};
+use crate::keys::KEYS;
 use crate::manifest::is_backup_name;
 use crate::{BackupError, Result};
 
@@ -129,19 +130,21 @@ impl LocalFolder {
             Ok(entries) => entries,
             Err(error) => return unless_gone(below, error),
         };
-        // Files lie in `chain/backup`. Other folders are not entered: some are closed, as `lost+found` is.
-        let has_files = below.components().count() >= 2;
+        // Files lie in `chain/backup`, but for a chain's keys. Other folders are not entered: some are closed, as
+        // `lost+found` is.
+        let depth = below.components().count();
         for entry in entries {
             let Ok(name) = entry.file_name().into_string() else { continue };
-            if name.ends_with(UNFINISHED) || !(has_files || is_backup_name(&name)) {
+            let is_file = depth >= 2 || (depth == 1 && name == KEYS);
+            if name.ends_with(UNFINISHED) || !(is_file || is_backup_name(&name)) {
                 continue;
             }
             let name = below.join(name);
             match entry.path().metadata() {
-                Ok(about) if has_files && about.is_file() => {
+                Ok(about) if is_file && about.is_file() => {
                     out.push((name.to_string_lossy().into_owned(), about.len()));
                 }
-                Ok(about) if !has_files && about.is_dir() => self.add_files(&name, out)?,
+                Ok(about) if !is_file && about.is_dir() => self.add_files(&name, out)?,
                 Ok(_) => {}
                 Err(error) => unless_gone(&name, error)?,
             }
@@ -180,11 +183,11 @@ impl Folder for LocalFolder {
     }
 
     async fn delete(&self, name: &str) -> Result<()> {
-        let path = self.root.join(name);
+        let (path, depth) = (self.root.join(name), name.matches('/').count());
         let removed = blocking(move || {
             let removed = std::fs::remove_file(&path);
             // The folders go with their last file.
-            for folder in path.ancestors().skip(1).take(2) {
+            for folder in path.ancestors().skip(1).take(depth) {
                 if remove_unfinished(folder).and_then(|()| std::fs::remove_dir(folder)).is_err() {
                     break;
                 }

@@ -2,6 +2,7 @@
 
 mod local;
 mod providers;
+pub(crate) mod sealed;
 mod store;
 
 use std::ops::Range;

@@ -107,6 +107,12 @@ impl Binder<'_> {
                 self.effects.needs.push(match statement.action {
                     BackupAction::Restore { .. } | BackupAction::Undrop { .. } => Need::Superuser("RESTORE"),
                     BackupAction::Unschedule(_) => Need::Superuser("schedules"),
+                    BackupAction::Alter { .. } if as_of.is_some() => {
+                        return Err(meridian_datum::SqlError::unsupported(
+                            "AS OF SYSTEM TIME in ALTER BACKUP",
+                        ));
+                    }
+                    BackupAction::Alter { .. } => Need::Superuser("ALTER BACKUP"),
                     BackupAction::Write(_) | BackupAction::Schedule { .. } => {
                         Need::Member("BACKUP", &["pg_read_all_data", "pg_write_server_files"])
                     }
@@ -115,6 +121,9 @@ impl Binder<'_> {
                     | BackupAction::Show
                     | BackupAction::Check => Need::Member("backups", &["pg_read_server_files"]),
                 });
+                if statement.names_key_file() {
+                    self.effects.needs.push(Need::Superuser("keys in files"));
+                }
                 SessionStatement::Backup(Box::new(BackupStatement {
                     as_of,
                     ..BackupStatement::clone(statement)

@@ -1,6 +1,6 @@
 //! `BACKUP`, `RESTORE`, `UNDROP TABLE`, `SHOW BACKUPS` and their kin.
 
-use meridian_datum::Result;
+use meridian_datum::{Result, SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
 use super::cursor::Cursor;
@@ -18,10 +18,14 @@ pub(super) fn read(word: &str, c: &mut Cursor<'_>) -> Result<Option<BackupStatem
             let things = things(c)?;
             c.expect_word("FROM")?;
             let place = if c.word("SYSTEM") { None } else { Some(text(c)?) };
+            let key_of =
+                |c: &mut Cursor<'_>, known| if place.is_some() { options(c, known) } else { Ok(None) };
+            let key = key_of(c, None)?;
             let name = if c.word("INTO") { Some(c.dotted()?) } else { None };
+            let key = key_of(c, key)?;
             c.expect_end()?;
             let action = BackupAction::Restore { things, name };
-            return Ok(Some(BackupStatement { action, place, as_of: None }));
+            return Ok(Some(BackupStatement { action, place, as_of: None, key }));
         }
         "UNDROP" => {
             c.expect_word("TABLE")?;
@@ -29,18 +33,19 @@ pub(super) fn read(word: &str, c: &mut Cursor<'_>) -> Result<Option<BackupStatem
             let name = if c.word("INTO") { Some(c.dotted()?) } else { None };
             c.expect_end()?;
             let action = BackupAction::Undrop { table, name };
-            return Ok(Some(BackupStatement { action, place: None, as_of: None }));
+            return Ok(Some(BackupStatement { action, place: None, as_of: None, key: None }));
         }
+        "ALTER" if c.word("BACKUP") => return alter(c).map(Some),
         "CREATE" if c.word("SCHEDULE") => return schedule(c).map(Some),
         "DROP" if c.word("SCHEDULE") => {
             let action = BackupAction::Unschedule(c.ident()?);
             c.expect_end()?;
-            return Ok(Some(BackupStatement { action, place: None, as_of: None }));
+            return Ok(Some(BackupStatement { action, place: None, as_of: None, key: None }));
         }
         "SHOW" if c.word("SCHEDULES") => {
             c.expect_end()?;
             let action = BackupAction::ListSchedules;
-            return Ok(Some(BackupStatement { action, place: None, as_of: None }));
+            return Ok(Some(BackupStatement { action, place: None, as_of: None, key: None }));
         }
         "SHOW" if c.words(&["BACKUPS", "IN"]) => BackupAction::List,
         "SHOW" if c.words(&["BACKUP", "IN"]) => BackupAction::Show,
@@ -51,11 +56,50 @@ pub(super) fn read(word: &str, c: &mut Cursor<'_>) -> Result<Option<BackupStatem
         _ => return Ok(None),
     };
     let place = Some(text(c)?);
+    let key = options(c, None)?;
     c.expect_end()?;
-    Ok(Some(BackupStatement { action, place, as_of: None }))
+    Ok(Some(BackupStatement { action, place, as_of: None, key }))
 }
 
-/// `CREATE SCHEDULE name FOR BACKUP ... INTO 'url' EVERY '1 day' [KEEP '30 days']`
+/// `[WITH (key = 'url')]`. Returns the key, which an earlier clause may have given.
+fn options(c: &mut Cursor<'_>, mut key: Option<String>) -> Result<Option<String>> {
+    if !c.word("WITH") {
+        return Ok(key);
+    }
+    c.expect(&Token::LParen)?;
+    loop {
+        let position = c.position();
+        let refused =
+            |message: String| SqlError::new(SqlState::SYNTAX_ERROR, message).with_position(position);
+        let name = c.ident()?;
+        if name != "key" {
+            return Err(
+                refused(format!("option \"{name}\" not recognized")).with_hint("The only option is key.")
+            );
+        }
+        c.expect(&Token::Eq)?;
+        if key.replace(text(c)?).is_some() {
+            return Err(refused("conflicting or redundant options".to_owned()));
+        }
+        if !c.token(&Token::Comma) {
+            return c.expect(&Token::RParen).map(|()| key);
+        }
+    }
+}
+
+/// `ALTER BACKUP IN 'url' {ADD | DROP} KEY 'url' [WITH ...]`
+fn alter(c: &mut Cursor<'_>) -> Result<BackupStatement> {
+    c.expect_word("IN")?;
+    let place = Some(text(c)?);
+    let adds = c.choice(&[("ADD", true), ("DROP", false)])?;
+    c.expect_word("KEY")?;
+    let action = BackupAction::Alter { key: text(c)?, adds };
+    let key = options(c, None)?;
+    c.expect_end()?;
+    Ok(BackupStatement { action, place, as_of: None, key })
+}
+
+/// `CREATE SCHEDULE name FOR BACKUP ... INTO 'url' EVERY '1 day' [KEEP '30 days']`, with options after the URL or at the end.
 fn schedule(c: &mut Cursor<'_>) -> Result<BackupStatement> {
     let name = c.ident()?;
     c.expect_word("FOR")?;
@@ -63,11 +107,18 @@ fn schedule(c: &mut Cursor<'_>) -> Result<BackupStatement> {
     let things = things(c)?;
     c.expect_word("INTO")?;
     let place = Some(text(c)?);
+    let key = options(c, None)?;
     c.expect_word("EVERY")?;
     let every = text(c)?;
     let keep = if c.word("KEEP") { Some(text(c)?) } else { None };
+    let key = options(c, key)?;
     c.expect_end()?;
-    Ok(BackupStatement { action: BackupAction::Schedule { name, things, every, keep }, place, as_of: None })
+    Ok(BackupStatement {
+        action: BackupAction::Schedule { name, things, every, keep },
+        place,
+        as_of: None,
+        key,
+    })
 }
 
 fn things(c: &mut Cursor<'_>) -> Result<Things> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_backup::{Folder, Layers, Manifest, RestorePlan, Scope, Survey, chain_of, open};
+use meridian_backup::{Folder, KeyUse, Layers, Manifest, RestorePlan, Scope, Survey, chain_of};
 use meridian_catalog::{Carried, DatabaseId, JobPhase, Landing, TableId, Wanted};
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_exec::sql_error;
@@ -17,6 +17,7 @@ use meridian_kv_api::KvWrite;
 use meridian_types::Timestamp;
 
 use super::history::described;
+use super::keys::open_for_job;
 use super::patience::Patience;
 use super::rows::{Loading, Pages};
 use super::source::Rows;
@@ -122,7 +123,8 @@ impl Origin {
         if plan.place.is_empty() {
             return Ok(Origin::Past(past(services, Timestamp::from_nanos(plan.moment)).await?));
         }
-        let folder = open(&plan.place).await.map_err(file_error)?;
+        let location = open_for_job(&plan.place, &plan.key, KeyUse::Required).await?;
+        let folder: Arc<dyn Folder> = location;
         let last = manifest(&*folder, &plan.backup).await?;
         let survey = Survey::list(&*folder, &last.chain).await.map_err(file_error)?;
         let found = survey.read_all(&*folder).await.map_err(file_error)?;

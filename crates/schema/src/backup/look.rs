@@ -1,23 +1,39 @@
 //! `SHOW BACKUPS`, `SHOW BACKUP`, `CHECK BACKUP`: rows for clients.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_backup::{BackupError, Folder, Found, Survey, backups, check, open};
+use meridian_backup::{BackupError, Folder, Found, Location, Survey, backups, check};
 use meridian_catalog::Object;
 use meridian_datum::{Datum, Result};
 use meridian_exec::for_schema::timestamptz;
 use meridian_types::Timestamp;
 
+use super::keys::BackupPlace;
 use super::names::full_name;
 use super::pick::Picked;
 use super::{contents, count, file_error, load};
 use crate::DdlServices;
 
+fn refusal_of_key(found: &Found) -> Option<&BackupError> {
+    match found {
+        Found::Damaged { error, .. } if error.is_about_keys() => Some(error),
+        _ => None,
+    }
+}
+
 impl DdlServices {
     /// `SHOW BACKUPS`
-    pub async fn list_backups(&self, place: &str) -> Result<Vec<Vec<Datum>>> {
-        let folder = open(place).await.map_err(file_error)?;
-        let found = backups(&*folder).await.map_err(file_error)?;
+    pub async fn list_backups(&self, place: &BackupPlace<'_>) -> Result<Vec<Vec<Datum>>> {
+        let folder = place.open_to_read().await?;
+        let found = self.cancel.guard(backups(&*folder)).await?.map_err(file_error)?;
+        let read: BTreeSet<String> = found.iter().filter_map(Found::whole).map(|m| m.chain.clone()).collect();
+        if let Some(error) = found.iter().rev().find_map(refusal_of_key).filter(|_| read.is_empty()) {
+            return Err(file_error(error.clone()));
+        }
+        for chain in &read {
+            place.warn_if_plain(&folder, chain).await?;
+        }
         let text = |text: &str| Datum::from(text);
         let bare = |folder: &str, kind| {
             let name = folder.rsplit('/').next().unwrap_or(folder);
@@ -37,6 +53,10 @@ impl DdlServices {
                 timestamptz(m.reaches_back_to()),
             ],
             Found::Damaged { folder, error: BackupError::Archived { .. } } => bare(folder, "archived"),
+            Found::Damaged { folder, error: BackupError::NotEncrypted { .. } } => {
+                bare(folder, "not encrypted")
+            }
+            Found::Damaged { folder, error } if error.is_about_keys() => bare(folder, "locked"),
             Found::Damaged { folder, .. } => bare(folder, "damaged"),
             Found::Unfinished { folder } => bare(folder, "unfinished"),
         };
@@ -44,15 +64,27 @@ impl DdlServices {
     }
 
     /// The newest backup of anything at a moment or before it.
-    async fn newest(&self, folder: &Arc<dyn Folder>, at: Option<Timestamp>) -> Result<Picked<()>> {
-        let mut survey = Survey::list(&**folder, "").await.map_err(file_error)?;
-        self.pick(folder, &mut survey, at, |_| true, |_| Ok(())).await
+    async fn newest(
+        &self,
+        place: &BackupPlace<'_>,
+        at: Option<Timestamp>,
+    ) -> Result<(Arc<Location>, Picked<()>)> {
+        let location = place.open_to_read().await?;
+        let folder: Arc<dyn Folder> = location.clone();
+        let mut survey = Survey::list(&*folder, "").await.map_err(file_error)?;
+        let picked = self.pick(&folder, &mut survey, at, |_| true, |_| Ok(())).await?;
+        place.warn_if_plain(&location, &picked.then.chain).await?;
+        Ok((location, picked))
     }
 
     /// `SHOW BACKUP`: what a backup has.
-    pub async fn show_backup(&self, place: &str, at: Option<Timestamp>) -> Result<Vec<Vec<Datum>>> {
-        let folder = open(place).await.map_err(file_error)?;
-        let manifest = self.newest(&folder, at).await?.then;
+    pub async fn show_backup(
+        &self,
+        place: &BackupPlace<'_>,
+        at: Option<Timestamp>,
+    ) -> Result<Vec<Vec<Datum>>> {
+        let (location, Picked { then: manifest, .. }) = self.newest(place, at).await?;
+        let keys = location.keys(&manifest.chain).await.map_err(file_error)?;
         let carried = load::carried(&manifest)?;
         let then = carried.snapshot();
         let row = |kind: &str, name: &str, owner: &str, rows| {
@@ -74,13 +106,19 @@ impl DdlServices {
             row(object.kind(), &full_name(then, head.schema, &head.name), &head.owner, Datum::Null)
         }));
         all.extend(manifest.roles.iter().map(|role| row("role", &role.name, "", Datum::Null)));
+        for (url, opens) in keys.iter().flat_map(|keys| keys.urls()) {
+            all.push(row(if opens { "key" } else { "missing key" }, url, "", Datum::Null));
+        }
         Ok(all)
     }
 
     /// `CHECK BACKUP`: reads every byte of a backup, and of those that it rests on.
-    pub async fn check_backup(&self, place: &str, at: Option<Timestamp>) -> Result<Vec<Vec<Datum>>> {
-        let folder = open(place).await.map_err(file_error)?;
-        let chain = self.newest(&folder, at).await?.chain;
+    pub async fn check_backup(
+        &self,
+        place: &BackupPlace<'_>,
+        at: Option<Timestamp>,
+    ) -> Result<Vec<Vec<Datum>>> {
+        let (folder, Picked { chain, .. }) = self.newest(place, at).await?;
         let mut rows = Vec::new();
         for manifest in chain {
             let entries = self.cancel.guard(check(&*folder, &manifest)).await?.map_err(file_error)?;

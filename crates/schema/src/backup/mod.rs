@@ -15,6 +15,7 @@
 //! | `dependents.rs` | the objects that CASCADE took along with a table |
 //! | `lost_parts.rs` | the job that gives other tables their parts back |
 //! | `pick.rs` | which backup of a folder a statement means |
+//! | `keys.rs` | master keys, the keys of new chains, `ALTER BACKUP` |
 //! | `omissions.rs` | what is in no backup, so that a restore can say so |
 //! | `patience.rs` | how jobs wait for a store that is away |
 //! | `source.rs` | the rows of a moment, and how two moments differ |
@@ -32,6 +33,7 @@
 mod dependents;
 mod history;
 mod inherited;
+mod keys;
 mod large_objects;
 mod load;
 mod look;
@@ -48,6 +50,7 @@ mod template;
 mod versions;
 mod write;
 
+pub use keys::{BackupPlace, parse_backup_key};
 pub(crate) use load::{cancelled, run as load};
 pub use lost_parts::LostParts;
 pub use names::Names;
@@ -59,8 +62,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_backup::{
-    BASE_EVERY, BackupError, BackupPlan, Manifest, RestorePlan, Scope, Step, Survey, backup_name, chain_of,
-    check_sizes, next_step, open,
+    BASE_EVERY, BackupError, BackupPlan, Folder, KeyError, Manifest, RestorePlan, Scope, Step, Survey,
+    backup_name, chain_of, check_sizes, next_step,
 };
 use meridian_catalog::{CatalogSnapshot, Job, JobPhase, JobState, JobWork, Landing, TableId};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
@@ -110,6 +113,20 @@ fn file_error(e: BackupError) -> SqlError {
         }
         BackupError::Format { .. } => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("A later release has written it, and can read it."),
+        BackupError::Key(KeyError::Silent { .. }) => patience::key_away(message),
+        BackupError::Key(_) => SqlError::invalid_parameter(message),
+        BackupError::NoKey { .. } => SqlError::invalid_parameter(message)
+            .with_hint("Add WITH (key = '...'), or set the cluster setting backups.key."),
+        BackupError::WrongKey { .. } => SqlError::invalid_parameter(message)
+            .with_hint("Name a key that the backups have. With that one, ALTER BACKUP ... ADD KEY adds another."),
+        BackupError::NotEncrypted { .. } => SqlError::invalid_parameter(message)
+            .with_hint("A key cannot prove who wrote a plain backup. If you trust the store, read it without WITH (key)."),
+        BackupError::LastKey { .. } => {
+            SqlError::invalid_parameter(message).with_hint("First add another key, which this node can use.")
+        }
+        BackupError::UnknownKey { .. } => SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+            .with_hint("SHOW BACKUP IN '...' lists the keys of a backup."),
+        BackupError::TooManyKeys { .. } => SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message),
     }
 }
 
@@ -132,12 +149,13 @@ impl DdlServices {
     pub fn back_up<'a>(
         &'a self,
         things: &'a Things,
-        place: &'a str,
+        place: &'a BackupPlace<'a>,
         at: Option<Timestamp>,
         names: &'a Names<'_>,
     ) -> BoxFuture<'a, Result<Vec<Datum>>> {
         Box::pin(async move {
-            let folder = open(place).await.map_err(file_error)?;
+            let folder = place.open_to_write().await?;
+            self.check_keys_are_known(&folder)?;
             let until = match at {
                 Some(at) => at,
                 None => {
@@ -152,16 +170,19 @@ impl DdlServices {
             let (scope, databases, tables) = names.of_cluster(things, &catalog)?;
             let origin = self.origin().await?;
             let mut survey = Survey::list(&*folder, "").await.map_err(file_error)?;
+            let before = self.cancel.guard(place.chain_before(&folder, &survey)).await??;
             let times = (until.saturating_sub(BASE_EVERY), Some(until));
             let is_own = |m: &Manifest| m.origin == origin && m.covers() == scope;
             survey.read_best(&*folder, times, is_own, |m| m.moment() < until).await.map_err(file_error)?;
             let found = survey.found();
             let next = next_step(found, &origin, &scope, until);
             let (next, provenance) = self.own_step(next, until).await?;
+            let next = self.keyed_step(&folder, next).await?;
             let queued = self.queued(JobWork::Backup, None, "", &self.statement_text).await?;
             let name = backup_name(until, queued.id.get());
             let mut plan = BackupPlan {
-                place: place.to_owned(),
+                place: place.url.to_owned(),
+                key: keys::key_of(&folder),
                 chain: name.clone(),
                 name,
                 previous: String::new(),
@@ -191,6 +212,13 @@ impl DdlServices {
                     Err(e) => self.note(format!("{e}: the backup begins a new chain, with all rows")),
                 }
             }
+            if !plan.previous.is_empty() {
+                place.warn_of_lacking_keys(&folder, &plan.chain).await?;
+            } else if folder.key().is_some() {
+                let drawn = self.cancel.guard(folder.draw_key()).await?.map_err(file_error)?;
+                let missed = self.begin_chain(&folder, &plan, &drawn, before.as_deref()).await?;
+                missed.iter().for_each(|error| place.warn(keys::missed_key(error)));
+            }
             write::mark(&*folder, &plan, queued.id, false).await?;
             let id = self.run_apart(queued, JobPhase::Backup, plan.to_bytes()).await?;
             let ended = self.job(id).await?;
@@ -201,6 +229,7 @@ impl DdlServices {
                     "the rows of the last backup's moment can't be read any more: all rows were written"
                         .to_owned(),
                 );
+                place.warn_of_lacking_keys(&folder, &recorded.chain).await?;
             }
             let manifest = write::manifest(&*folder, &recorded.folder()).await?;
             if !manifest.previous.is_empty() && manifest.history.is_none() {
@@ -226,7 +255,7 @@ impl DdlServices {
     pub fn restore<'a>(
         &'a self,
         things: &'a Things,
-        place: Option<&'a str>,
+        place: Option<&'a BackupPlace<'a>>,
         at: Option<Timestamp>,
         name: Option<&'a [String]>,
         names: &'a Names<'_>,
@@ -235,7 +264,9 @@ impl DdlServices {
             let now = self.committed().await?;
             let (manifest, plan) = match (place, at) {
                 (Some(place), _) => {
-                    let folder = open(place).await.map_err(file_error)?;
+                    let location = place.open_to_read().await?;
+                    self.check_keys_are_known(&location)?;
+                    let folder: Arc<dyn Folder> = location.clone();
                     let mut survey = Survey::list(&*folder, "").await.map_err(file_error)?;
                     survey.read_heads(&*folder).await.map_err(file_error)?;
                     let database = pick::source_database(survey.found(), names.database)?;
@@ -249,7 +280,12 @@ impl DdlServices {
                             "the tables are those of database \"{database}\": the folder has backups of no other"
                         ));
                     }
-                    (picked.then, picked.taken)
+                    let mut plan = picked.taken;
+                    place.warn_if_plain(&location, &picked.then.chain).await?;
+                    if location.is_encrypted(&picked.then.chain).await.map_err(file_error)? {
+                        plan.key = keys::key_of(&location);
+                    }
+                    (picked.then, plan)
                 }
                 (None, Some(at)) => {
                     let manifest = write::past(self, at).await?;
@@ -261,7 +297,7 @@ impl DdlServices {
                         .with_hint("Add AS OF SYSTEM TIME '...'."));
                 }
             };
-            self.run_restore(&manifest, plan, place, &now).await
+            self.run_restore(&manifest, plan, place.map(|place| place.url), &now).await
         })
     }
 

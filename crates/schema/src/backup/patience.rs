@@ -14,15 +14,21 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Tells the error from others about files, which have the same SQLSTATE.
 const HINT: &str =
     "Look whether the store runs, and whether the nodes reach it at the address in their environment.";
+const KEY_HINT: &str = "Look whether the key service runs and is unsealed, and whether the nodes reach it at the address in their environment.";
+
+/// The error for a key service that is away.
+pub(super) fn key_away(message: String) -> SqlError {
+    SqlError::new(SqlState::IO_ERROR, message).with_hint(KEY_HINT)
+}
 
 /// The error for a store that is away.
 pub(super) fn away(message: String) -> SqlError {
     SqlError::new(SqlState::IO_ERROR, message).with_hint(HINT)
 }
 
-/// Whether an error is that one.
+/// `true` for the error of a store or a key service that is away.
 pub(crate) fn is_away(error: &SqlError) -> bool {
-    error.hint.as_deref() == Some(HINT)
+    matches!(error.hint.as_deref(), Some(HINT | KEY_HINT))
 }
 
 /// The most rows that a job had done when its store was away, and when that was first.
@@ -35,7 +41,7 @@ impl Patience {
         if !self.lasts(error, running.job().rows_done, Instant::now()) {
             return false;
         }
-        tracing::warn!(error = %error.message, "a job waits for the store of its backup");
+        tracing::warn!(error = %error.message, "a job waits for the store or the key of its backup");
         tokio::time::sleep(PAUSE).await;
         true
     }

@@ -58,7 +58,7 @@ fn candidates(found: &[Found], at: Option<Timestamp>) -> Vec<(&Manifest, Timesta
     all
 }
 
-fn nothing(folder: &dyn Folder, at: Option<Timestamp>) -> SqlError {
+pub(super) fn nothing(folder: &dyn Folder, at: Option<Timestamp>) -> SqlError {
     let when = if at.is_some() { " of that time or before it" } else { "" };
     let message = format!("there is no backup{when} in \"{}\"", folder.full_name(""));
     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
@@ -112,10 +112,18 @@ impl DdlServices {
             other.is_none_or(|m| is_of(&m.covers()) && (m.covers().kind != Scope::TABLES || take(m).is_ok()))
         };
         let since = best.as_ref().map_or_else(String::new, |best| backup_name(best.then.moment(), 0));
+        let too_late =
+            at.map(|at| backup_name(Timestamp::from_nanos(at.as_nanos().saturating_add(1_000)), 0));
         let is_newer = |found: &&Found| found.whole().is_none() && found.place().1 > since.as_str();
         let newer = found.iter().rev().filter(is_newer).filter(|found| may_have(found.place().0));
         for found in newer.filter(|_| !moment.is_some_and(is_exact)) {
             match found {
+                // A chain that the key does not open may hold the backup that is meant, unless it began too late.
+                Found::Damaged { error, .. } if error.is_about_keys() => {
+                    if too_late.as_deref().is_none_or(|too_late| found.place().0 < too_late) {
+                        return Err(file_error(error.clone()));
+                    }
+                }
                 Found::Damaged { error: error @ BackupError::Archived { .. }, .. } if best.is_none() => {
                     return Err(file_error(error.clone()));
                 }

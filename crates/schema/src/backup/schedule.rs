@@ -1,7 +1,8 @@
 //! CREATE, DROP and SHOW SCHEDULE, and the removal of old chains. `jobs::schedule` runs the schedules.
 
 use meridian_backup::{
-    BackupPlan, Found, Manifest, RestorePlan, SchedulePlan, backups, check_sizes, expired, open, remove,
+    BackupPlan, Found, KeyUse, Manifest, RestorePlan, SchedulePlan, Survey, backups, check_sizes, expired,
+    remove,
 };
 use meridian_catalog::{Job, JobError, JobState, JobWish, JobWork};
 use meridian_datum::{Datum, Result, SqlError, SqlState};
@@ -10,6 +11,7 @@ use meridian_exec::sql_error;
 use meridian_types::{Duration, Timestamp};
 
 use super::file_error;
+use super::keys::{BackupPlace, open_for_job};
 use crate::{DdlServices, ScheduleSource};
 
 /// Backups come no more often than this.
@@ -21,7 +23,7 @@ impl DdlServices {
         &self,
         name: &str,
         statement: &str,
-        place: &str,
+        place: &BackupPlace<'_>,
         every: Duration,
         keep: Option<Duration>,
     ) -> Result<()> {
@@ -30,14 +32,21 @@ impl DdlServices {
                 "a schedule takes at least 10 seconds from one backup to the next",
             ));
         }
-        open(place).await.map_err(file_error)?;
+        let location = place.open_to_write().await?;
+        self.check_keys_are_known(&location)?;
+        if location.key().is_some() {
+            // A key that the first run would refuse is refused now.
+            self.cancel.guard(location.draw_key()).await?.map_err(file_error)?;
+            let survey = Survey::list(&*location, "").await.map_err(file_error)?;
+            place.chain_before(&location, &survey).await?;
+        }
         if self.schedules().all().await?.iter().any(|job| job.table_name == name) {
             let message = format!("schedule \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
         let (every, keep) = (every.as_nanos(), keep.unwrap_or_default().as_nanos());
         let plan = SchedulePlan {
-            place: place.to_owned(),
+            place: place.url.to_owned(),
             every,
             keep,
             lineage: self.lineage_stamp(),
@@ -110,7 +119,8 @@ impl DdlServices {
         let jobs = self.jobs().await?;
         let last = jobs.iter().filter(is_last).max_by_key(|job| job.finished);
         let Some(last) = last.and_then(|job| BackupPlan::from_bytes(&job.plan).ok()) else { return Ok(()) };
-        let folder = open(&plan.place).await.map_err(file_error)?;
+        // Chains that the key does not open are of an unknown history, and stay.
+        let folder = open_for_job(&plan.place, &last.key, KeyUse::Preferred).await?;
         let found: Vec<Found> = backups(&*folder).await.map_err(file_error)?;
         let found = self.history_owner(Timestamp::ZERO).await?.own_chains(found);
         let scope = last.scope.unwrap_or_default();
@@ -121,12 +131,16 @@ impl DdlServices {
         let is_heir = |m: &&Manifest| {
             m.previous.is_empty() && m.origin == last.origin && m.covers() == scope && m.moment() <= since
         };
-        if let Some(heir) = found.iter().filter_map(Found::whole).rfind(is_heir).filter(|_| !old.is_empty()) {
-            check_sizes(&*folder, std::slice::from_ref(heir)).await.map_err(file_error)?;
-        }
+        let heir = found.iter().filter_map(Found::whole).rfind(is_heir);
+        let Some(heir) = heir.filter(|_| !old.is_empty()) else { return Ok(()) };
+        check_sizes(&*folder, std::slice::from_ref(heir)).await.map_err(file_error)?;
+        let is_heir_encrypted = folder.is_encrypted(&heir.chain).await.map_err(file_error)?;
         let jobs = self.jobs().await?;
         for chain in old.into_iter().filter(|chain| !jobs.iter().any(|job| uses(job, chain))) {
-            remove(&*folder, &chain).await.map_err(file_error)?;
+            // The store could have made a plain chain up, so it replaces no encrypted one.
+            if is_heir_encrypted || !folder.is_encrypted(&chain).await.map_err(file_error)? {
+                remove(&*folder, &chain).await.map_err(file_error)?;
+            }
         }
         Ok(())
     }

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use meridian_backup::{
-    BackupError, BackupPlan, Counter, File, Folder, Manifest, Position, Record, RowsWriter, Scope, Table,
-    check_written, finished_files, open, remove_unfinished,
+    BackupError, BackupPlan, Counter, File, Folder, KeyUse, Manifest, Position, Record, RowsWriter, Scope,
+    Table, check_written, finished_files, open, remove_unfinished,
 };
 use meridian_catalog::{
     CatalogSnapshot, DatabaseId, JobPhase, JobState, Object, ObjectId, StoredCounter, TableId, TableRef,
@@ -27,6 +27,7 @@ use meridian_types::{Key, Span, Timestamp};
 use tokio::task::JoinSet;
 
 use super::history::{Historian, Written};
+use super::keys::{missed_key, open_for_job};
 use super::patience::Patience;
 use super::source::{Changes, Step};
 use super::{file_error, omissions};
@@ -213,7 +214,7 @@ async fn write(services: &DdlServices, running: &Running, is_first: bool) -> Res
             return Ok(directive);
         }
         // The previous backup's moment cannot be read any more. So all rows are written, and a chain begins.
-        let plan = read_plan(running)?;
+        let mut plan = read_plan(running)?;
         let next = BackupPlan {
             chain: plan.name.clone(),
             previous: String::new(),
@@ -221,10 +222,20 @@ async fn write(services: &DdlServices, running: &Running, is_first: bool) -> Res
             base: plan.until,
             attempts: Vec::new(),
             is_sealed: false,
+            drawn_key: Vec::new(),
             ..plan.clone()
         };
-        let folder = open(&next.place).await.map_err(file_error)?;
-        running.confirm().await?;
+        let folder = open_for_job(&plan.place, &plan.key, KeyUse::Required).await?;
+        if folder.key().is_some() && plan.drawn_key.is_empty() {
+            plan.drawn_key = folder.draw_key().await.map_err(file_error)?;
+        }
+        // This also confirms the claim.
+        running.set_plan(plan.to_bytes()).await?;
+        if folder.key().is_some() {
+            let missed =
+                services.begin_chain(&folder, &next, &plan.drawn_key, Some(plan.chain.as_str())).await?;
+            missed.iter().for_each(|error| tracing::warn!("{}", missed_key(error)));
+        }
         mark(&*folder, &next, running.job().id, false).await?;
         running.set_plan(next.to_bytes()).await?;
         remove(&plan).await;
@@ -239,7 +250,8 @@ async fn write_once(
     is_first: bool,
 ) -> Result<Option<Directive>> {
     let mut plan = read_plan(running)?;
-    let folder = open(&plan.place).await.map_err(file_error)?;
+    let location = open_for_job(&plan.place, &plan.key, KeyUse::Required).await?;
+    let folder: std::sync::Arc<dyn Folder> = location;
     let path = plan.folder();
     let there = folder.list(&path).await.map_err(file_error)?;
     if there.is_empty() {

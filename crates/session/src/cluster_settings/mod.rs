@@ -105,6 +105,19 @@ impl ClusterSettings {
         self.duration(GC_TTL)
     }
 
+    /// The value of `backups.key`. It is read from the store, so that no node writes a plain backup once it is set.
+    pub(crate) async fn backups_key(&self, kv: &dyn Kv) -> Result<Option<String>, SqlError> {
+        let read = async { site::read(kv, kv.now()?.latest()).await };
+        let (rows, has_shared) = read.await.map_err(meridian_exec::sql_error)?;
+        let key = SystemKey::Setting(table::BACKUP_KEY.to_owned()).encode();
+        let url = match rows.iter().find(|(found, _)| *found == key) {
+            Some((_, stored)) => self.decoded(&String::from_utf8_lossy(stored)).to_owned(),
+            None if has_shared => String::new(),
+            None => self.show(table::BACKUP_KEY)?,
+        };
+        Ok(Some(url).filter(|url| !url.is_empty()))
+    }
+
     /// For how long dropped tables take room, at most.
     pub fn dropped_ttl(&self) -> Duration {
         self.duration(DROPPED_TTL)
@@ -284,6 +297,7 @@ impl ClusterSettings {
             | Value::Level(_)
             | Value::Classes(_)
             | Value::Release(_)
+            | Value::Key
             | Value::Version(_) => {
                 panic!("{name} is no duration")
             }
@@ -444,6 +458,9 @@ impl ClusterSettings {
         }
         if let Some(Value::Release(version)) = parsed {
             crate::settings::check_version_is_open(version, self.has(Gate::Sql4))?;
+        }
+        if matches!(parsed, Some(Value::Key)) && !self.has(Gate::Operations4) {
+            return Err(SqlError::unsupported("a key for backups before the cluster's upgrade is complete"));
         }
         let row = |value: &str| Change::Put(self.stored(value));
         let becomes = value.map_or(Change::Delete, row);

@@ -34,6 +34,8 @@ enum Range {
     Classes,
     /// Releases of PostgreSQL.
     Releases,
+    /// The URL of a master key, or nothing.
+    Keys,
     /// A cluster version.
     Version,
 }
@@ -48,6 +50,8 @@ pub(super) enum Value {
     Level(Isolation),
     Classes(u8),
     Release(PostgresVersion),
+    /// The URL of a master key, or an empty text. The text itself is the value.
+    Key,
     Version(Version),
 }
 
@@ -56,6 +60,7 @@ pub(super) const AVAILABLE_LOCK_WAIT_MAX: &str = "available.lock_wait_max";
 pub(super) const AVAILABLE_LOG_BYTES_MAX: &str = "available.log_bytes_max";
 pub(super) const AVAILABLE_MAX_AGE: &str = "available.max_age";
 pub(super) const BACKUP_RATE: &str = "backups.bytes_per_second";
+pub(super) const BACKUP_KEY: &str = "backups.key";
 pub(super) const DISK_EXIT_AFTER: &str = "disks.exit_after";
 pub(super) const SLOW_AFTER: &str = "log.slow_after";
 pub(super) const GC_TTL: &str = "gc.ttl";
@@ -118,6 +123,12 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         default: "32MB",
         range: Range::Sizes(1 << 10, 16 << 20),
         description: "How much a backup reads in a second.",
+    },
+    Definition {
+        name: BACKUP_KEY,
+        default: "",
+        range: Range::Keys,
+        description: "The URL of the master key for backups that name none. While it is set, all new backups are encrypted.",
     },
     Definition {
         name: DISK_EXIT_AFTER,
@@ -304,6 +315,9 @@ impl Definition {
             Range::Levels => isolation_of(value.trim()).map(Value::Level),
             Range::Classes => parse_classes(value).map(Value::Classes),
             Range::Releases => PostgresVersion::named(value.trim()).map(Value::Release),
+            Range::Keys if value.is_empty() => Some(Value::Key),
+            // Its error leaves the value out, which may be a key that was pasted by mistake.
+            Range::Keys => return meridian_schema::parse_backup_key(value).map(|_| Value::Key),
             Range::Version => value.trim().parse().ok().map(|n| Value::Version(Version::new(n))),
         };
         let parsed = parsed.ok_or_else(|| {
@@ -317,6 +331,7 @@ impl Definition {
                 Range::Levels => "Use serializable, repeatable read or read committed.",
                 Range::Classes => "Use a list of ddl, role, write and read.",
                 Range::Releases => "Use 15 or 18.",
+                Range::Keys => "Use the URL of a master key.",
                 Range::Version => "Use a whole number.",
             })
         })?;
