@@ -17,6 +17,7 @@ pub(super) const VIEWS: &[(&str, &str)] = &[
     ("aborts", "SELECT * FROM meridian.aborts ORDER BY last_failure DESC LIMIT 100"),
     ("clock", "SELECT * FROM meridian.clock"),
     ("copies", "SELECT * FROM meridian.copies ORDER BY 1, 2"),
+    ("encryption", "SELECT * FROM meridian.encryption ORDER BY node_id, key"),
     ("hot_ranges", "SELECT * FROM meridian.hot_ranges ORDER BY reads + writes DESC LIMIT 100"),
     ("jobs", "SELECT * FROM meridian.jobs ORDER BY created DESC LIMIT 200"),
     ("leases", "SELECT * FROM meridian.leases ORDER BY shard LIMIT 1000"),
