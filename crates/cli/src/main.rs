@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use meridian_server::{Runtimes, ServerError};
+use meridian_server::{Priority, Runtimes, ServerError};
 use tokio::runtime::Builder;
 
 use crate::args::{Cli, ClockCommand, Command, DemoCommand, NodeCommand, UpgradeCommand};
@@ -74,7 +74,7 @@ fn main() -> ExitCode {
         threads("replication", 1, REPLICATION_STACK).build(),
         // One reads rows while the other encodes them. Expressions of a schema change are as deep as those of any statement.
         threads("jobs", 2, SQL_STACK).on_thread_start(meridian_server::give_way).build(),
-        threads("long", cores(), SQL_STACK).on_thread_start(meridian_server::give_way).build(),
+        long_statements(),
     );
     let (main, replication, jobs, long) = match started {
         (Ok(main), Ok(replication), Ok(jobs), Ok(long)) => (main, replication, jobs, long),
@@ -90,7 +90,7 @@ fn main() -> ExitCode {
     let runtimes = Runtimes {
         replication: replication.handle().clone(),
         jobs: jobs.handle().clone(),
-        long_statements: long.handle().clone(),
+        long_statements: long.each_ref().map(|runtime| runtime.handle().clone()),
     };
     let result = match command {
         Command::Check(args) => return proof::check(&args),
@@ -103,7 +103,7 @@ fn main() -> ExitCode {
         runtime.shutdown_timeout(deadline.saturating_duration_since(Instant::now()));
     }
     main.shutdown_timeout(EXIT_WITHIN);
-    long.shutdown_timeout(EXIT_WITHIN);
+    long.into_iter().for_each(|runtime| runtime.shutdown_timeout(EXIT_WITHIN));
     jobs.shutdown_timeout(EXIT_WITHIN);
     replication.shutdown_timeout(EXIT_WITHIN);
     match result {
@@ -115,6 +115,20 @@ fn main() -> ExitCode {
 /// Threads for the command itself and for a node's background tasks. Connections run on the loops.
 fn main_workers() -> usize {
     (cores() / 2).max(1)
+}
+
+/// The threads of long statements, for each priority.
+fn long_statements() -> std::io::Result<[tokio::runtime::Runtime; 3]> {
+    let build = |name: &str, priority: Priority| {
+        threads(name, cores(), SQL_STACK)
+            .on_thread_start(move || meridian_server::give_way_as(priority))
+            .build()
+    };
+    Ok([
+        build("long-low", Priority::Low)?,
+        build("long", Priority::Normal)?,
+        build("long-high", Priority::High)?,
+    ])
 }
 
 fn cores() -> usize {

@@ -295,7 +295,7 @@ impl Statement {
         // Tokio's cooperative budget counts polls. A poll that processes a page of rows is too long for that to work.
         let slice_start = Duration::from_nanos(self.slice_start.load(Ordering::Relaxed));
         if self.begun.elapsed().saturating_sub(slice_start) > TIME_SLICE {
-            tokio::task::yield_now().await;
+            crate::supervisor::yield_turn(self.txn.id().is_some(), &self.cancel).await?;
             self.slice_start.store(self.begun.elapsed().as_nanos() as u64, Ordering::Relaxed);
         }
         Ok(())

@@ -38,6 +38,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod admission;
 pub mod available;
 mod cancel;
 mod carry;
@@ -93,7 +94,7 @@ pub use context::{Ctx, Environment, Statement};
 pub use ddl_event::Firing;
 pub use explain::{Analyzed, plan_statement};
 pub use foreign_keys::{Deferred, DeferredMark};
-pub use fragment::{TaskHost, TaskServices, serve_fragment};
+pub use fragment::{TaskHost, TaskServices, role_of_work, serve_fragment};
 pub use kv_error::{is_ambiguous, is_retry, sql_error};
 pub use locking::{lock_span, lock_table};
 pub use majority::needs_majority;

@@ -8,12 +8,15 @@
 //! Operators that can put their rows into temporary files have a [`Share`], all others a [`Reservation`]. A share may grow as
 //! long as the statement has memory left. When it has not, the share keeps its part of an eighth of the limit, however
 //! much the other operators hold, so that each of them gets on.
+//!
+//! The same holds for all statements of a role together, under its `role_memory_limit`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use meridian_datum::{Result, SqlError, SqlState};
 
+use crate::admission::RoleAccount;
 use crate::cancel::CancelHandle;
 use crate::node_memory::{NodeMemory, SMALL};
 use crate::spill::TemporaryFiles;
@@ -32,6 +35,8 @@ pub struct MemoryLimits {
     pub disk: Option<u64>,
     /// The account that all statements of the node draw on.
     pub node: Arc<NodeMemory>,
+    /// The account that all statements of its role draw on.
+    pub role: Arc<RoleAccount>,
 }
 
 /// The account of one statement.
@@ -46,6 +51,7 @@ struct Account {
     shares: AtomicUsize,
     disk: Option<DiskAccount>,
     node: Arc<NodeMemory>,
+    role: Arc<RoleAccount>,
 }
 
 /// Bytes in temporary files that one statement may have.
@@ -70,15 +76,18 @@ pub(crate) struct Share {
     account: MemoryAccount,
     bytes: usize,
     peak: usize,
+    /// It is counted among the shares of its role.
+    is_of_role: bool,
 }
 
 impl MemoryAccount {
     /// An account of which nothing is taken.
     pub fn new(limits: MemoryLimits) -> Self {
-        let MemoryLimits { memory: limit, files, disk, node } = limits;
+        let MemoryLimits { memory, files, disk, node, role } = limits;
+        let limit = role.memory.limit().map_or(memory, |of_role| memory.min(of_role as usize));
         let disk = files.map(|files| DiskAccount { files, limit: disk, used: AtomicU64::new(0) });
         let (used, shares) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        MemoryAccount(Arc::new(Account { limit, used, shares, disk, node }))
+        MemoryAccount(Arc::new(Account { limit, used, shares, disk, node, role }))
     }
 
     /// Refuses to hold so many bytes beside the statement.
@@ -86,6 +95,7 @@ impl MemoryAccount {
     /// # Errors
     /// 53200 when they are more than its limit.
     pub(crate) fn check(&self, bytes: usize) -> Result<()> {
+        self.0.role.check_memory(bytes)?;
         if bytes > self.0.limit { Err(out_of_memory(self.0.limit)) } else { self.0.node.check(0, bytes) }
     }
 
@@ -99,8 +109,20 @@ impl MemoryAccount {
         &self.0.node
     }
 
-    /// Refuses a statement that holds `used` bytes, beyond its own limit or the node's.
+    /// The account of the role.
+    pub(crate) fn role(&self) -> &RoleAccount {
+        &self.0.role
+    }
+
+    /// Takes bytes of the disk, for the statement and for its role.
+    pub(crate) fn take_temp_bytes(&self, disk: &DiskAccount, bytes: u64) -> Result<()> {
+        disk.take(bytes)?;
+        self.0.role.take_temp_bytes(bytes).inspect_err(|_| disk.give_back(bytes))
+    }
+
+    /// Refuses a statement that holds `used` bytes, beyond its own limit, its role's or the node's.
     fn check_held(&self, used: usize) -> Result<()> {
+        self.0.role.check_memory(0)?;
         if used > self.0.limit { Err(out_of_memory(self.0.limit)) } else { self.0.node.check(used, 0) }
     }
 
@@ -117,7 +139,11 @@ impl MemoryAccount {
     /// An empty share.
     pub(crate) fn share(&self) -> Share {
         self.0.shares.fetch_add(1, Ordering::Relaxed);
-        Share { account: self.clone(), bytes: 0, peak: 0 }
+        let is_of_role = self.0.role.memory.limit().is_some();
+        if is_of_role {
+            self.0.role.shares.fetch_add(1, Ordering::Relaxed);
+        }
+        Share { account: self.clone(), bytes: 0, peak: 0, is_of_role }
     }
 
     /// Temporary files, where the statement may have some.
@@ -127,12 +153,15 @@ impl MemoryAccount {
 
     /// What each share may have however much the others hold.
     pub(crate) fn least_share(&self) -> usize {
-        self.0.limit / 8 / self.0.shares.load(Ordering::Relaxed).max(1)
+        let part = |limit: usize, shares: &AtomicUsize| limit / 8 / shares.load(Ordering::Relaxed).max(1);
+        let (own, role) = (part(self.0.limit, &self.0.shares), &self.0.role);
+        role.memory.limit().map_or(own, |limit| own.min(part(limit as usize, &role.shares)))
     }
 
     /// Takes bytes; says how many are taken by then.
     fn take(&self, bytes: usize) -> usize {
         self.0.node.take(bytes);
+        self.0.role.memory.take(bytes as u64);
         self.0.used.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
 
@@ -140,6 +169,7 @@ impl MemoryAccount {
         // Short statements hold nothing, and leave the counter that all cores share alone.
         if bytes > 0 {
             self.0.node.give_back(bytes);
+            self.0.role.memory.give_back(bytes as u64);
             self.0.used.fetch_sub(bytes, Ordering::Relaxed);
         }
     }
@@ -177,7 +207,8 @@ impl Share {
         account.disk.is_some()
             && self.bytes > 0
             && (own > SHARE_MAX
-                || all > account.limit / 4 * 3 && own > self.account.least_share()
+                || (all > account.limit / 4 * 3 || account.role.is_short(more))
+                    && own > self.account.least_share()
                 || own > SMALL && account.node.is_short(more))
     }
 
@@ -185,12 +216,16 @@ impl Share {
     ///
     /// # Errors
     /// 53200 when the statement would hold more than its limit and has no files. Where it has, a share that is not full takes
-    /// what it needs, since a single row may be larger than the limit.
+    /// what it needs, since a single row may be larger than the limit. Its role's limit holds all the same.
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<()> {
         self.bytes += bytes;
         self.peak = self.peak.max(self.bytes);
         let used = self.account.take(bytes);
-        if self.account.0.disk.is_none() { self.account.check_held(used) } else { Ok(()) }
+        if self.account.0.disk.is_none() {
+            self.account.check_held(used)
+        } else {
+            self.account.0.role.check_memory(0)
+        }
     }
 
     /// Takes more for rows that can't be put into files after all.
@@ -217,6 +252,9 @@ impl Drop for Share {
     fn drop(&mut self) {
         self.empty();
         self.account.0.shares.fetch_sub(1, Ordering::Relaxed);
+        if self.is_of_role {
+            self.account.0.role.shares.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -273,7 +311,7 @@ mod tests {
     use super::*;
 
     fn account(memory: usize, files: Option<TemporaryFiles>, disk: Option<u64>) -> MemoryAccount {
-        MemoryAccount::new(MemoryLimits { memory, files, disk, node: Arc::default() })
+        MemoryAccount::new(MemoryLimits { memory, files, disk, node: Arc::default(), role: Arc::default() })
     }
 
     #[test]
@@ -331,7 +369,13 @@ mod tests {
     fn statements_share_the_memory_of_their_node() {
         let node = Arc::new(NodeMemory::new(100 << 20));
         let account = || {
-            MemoryAccount::new(MemoryLimits { memory: 80 << 20, files: None, disk: None, node: node.clone() })
+            MemoryAccount::new(MemoryLimits {
+                memory: 80 << 20,
+                files: None,
+                disk: None,
+                node: node.clone(),
+                role: Arc::default(),
+            })
         };
         let (mut first, mut second, mut small) =
             (account().reservation(), account().reservation(), account().reservation());
@@ -341,5 +385,30 @@ mod tests {
         drop((first, second, small));
         assert_eq!(node.used(), 0);
         account().reservation().grow(70 << 20).unwrap();
+    }
+
+    #[test]
+    fn statements_share_the_limits_of_their_role() {
+        let role = Arc::new(RoleAccount::default());
+        role.set_limits(crate::admission::RoleLimits {
+            memory: Some(1_600),
+            temp_files: Some(100),
+            ..Default::default()
+        });
+        let files = TemporaryFiles::for_tests("role");
+        let [first, second] = [(); 2].map(|()| {
+            let (files, node, role) = (Some(files.clone()), Arc::default(), role.clone());
+            MemoryAccount::new(MemoryLimits { memory: 1 << 30, files, disk: None, node, role })
+        });
+        let (mut large, mut small) = (first.share(), second.share());
+        large.grow(1_100).unwrap();
+        small.grow(100).unwrap();
+        assert!(small.is_full(1), "three quarters of the role's memory are taken");
+        assert_eq!(second.reservation().grow(401).unwrap_err().state, SqlState::OUT_OF_MEMORY);
+        first.take_temp_bytes(first.disk().unwrap(), 60).unwrap();
+        let error = second.take_temp_bytes(second.disk().unwrap(), 41).unwrap_err();
+        assert_eq!(error.state, SqlState::CONFIGURATION_LIMIT_EXCEEDED);
+        drop((large, small));
+        assert_eq!(role.bytes(), (0, 60));
     }
 }

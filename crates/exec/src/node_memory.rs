@@ -16,8 +16,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use meridian_datum::{Result, SqlError, SqlState};
+use meridian_kv_api::Awaited;
+use meridian_types::Priority;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::admission::RoleAccount;
 use crate::cancel::CancelHandle;
 
 /// A statement that holds no more than this is never refused or made to spill for the sake of others.
@@ -49,6 +52,7 @@ pub trait ProcessMemory: std::fmt::Debug + Send + Sync {
 #[derive(Debug)]
 pub struct Holding {
     node: Arc<NodeMemory>,
+    role: Option<Arc<RoleAccount>>,
     bytes: AtomicUsize,
 }
 
@@ -57,19 +61,22 @@ impl Holding {
     pub fn set(&self, bytes: usize) {
         let bytes = bytes / GRAIN * GRAIN;
         if self.bytes.load(Ordering::Relaxed) != bytes {
-            self.node
-                .used
-                .fetch_add(bytes.wrapping_sub(self.bytes.swap(bytes, Ordering::Relaxed)), Ordering::Relaxed);
+            let before = self.bytes.swap(bytes, Ordering::Relaxed);
+            self.node.used.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+            if let Some(role) = &self.role {
+                role.memory.take((bytes as u64).wrapping_sub(before as u64));
+            }
         }
     }
 
     /// Asks for memory.
     ///
     /// # Errors
-    /// 53200 when the holding grows and the node has no room.
+    /// 53200 when the holding grows and the node or the role has no room.
     pub fn resize(&self, bytes: usize) -> Result<()> {
         let held = self.bytes.load(Ordering::Relaxed);
         if bytes >= held.saturating_add(GRAIN) {
+            self.role.iter().try_for_each(|role| role.check_memory(bytes - held))?;
             self.node.check(held, bytes - held)?;
         }
         self.set(bytes);
@@ -88,7 +95,8 @@ impl Drop for Holding {
 pub struct NodeMemory {
     limit: usize,
     used: AtomicUsize,
-    places: Arc<Semaphore>,
+    /// For each priority, so that none waits behind another.
+    places: [Arc<Semaphore>; 3],
     process: OnceLock<Box<dyn ProcessMemory>>,
 }
 
@@ -106,7 +114,7 @@ impl NodeMemory {
         NodeMemory {
             limit,
             used: AtomicUsize::new(0),
-            places: Arc::new(Semaphore::new(places)),
+            places: [places / 2, places, places / 2].map(|places| Arc::new(Semaphore::new(places.max(4)))),
             process: OnceLock::new(),
         }
     }
@@ -118,7 +126,12 @@ impl NodeMemory {
 
     /// An empty holding.
     pub fn holding(self: &Arc<Self>) -> Holding {
-        Holding { node: self.clone(), bytes: AtomicUsize::new(0) }
+        Holding { node: self.clone(), role: None, bytes: AtomicUsize::new(0) }
+    }
+
+    /// An empty holding that also counts against a role's limit.
+    pub fn holding_of(self: &Arc<Self>, role: &Arc<RoleAccount>) -> Holding {
+        Holding { node: self.clone(), role: Some(role.clone()), bytes: AtomicUsize::new(0) }
     }
 
     /// The bytes that statements hold.
@@ -193,14 +206,23 @@ impl NodeMemory {
     }
 
     /// The number of long statements that have a place or wait for one. Each holds a reference to the semaphore.
-    pub(crate) fn long_statements(&self) -> usize {
-        Arc::strong_count(&self.places) - 1
+    pub(crate) fn long_statements(&self, priority: Priority) -> usize {
+        Arc::strong_count(&self.places[priority as usize]) - 1
     }
 
     /// Waits for a place among the long statements.
-    pub(crate) async fn admit(&self, cancel: &CancelHandle) -> Result<Option<OwnedSemaphorePermit>> {
-        let place = tokio::time::timeout(PATIENCE, self.places.clone().acquire_owned());
-        Ok(cancel.guard(place).await?.ok().and_then(std::result::Result::ok))
+    pub(crate) async fn admit(
+        &self,
+        priority: Priority,
+        cancel: &CancelHandle,
+    ) -> Result<Option<OwnedSemaphorePermit>> {
+        let place = tokio::time::timeout(PATIENCE, self.places[priority as usize].clone().acquire_owned());
+        let account = crate::supervisor::current_account();
+        let place = match &account {
+            Some(account) => account.wait(Awaited::LongStatement, cancel, place).await?,
+            None => cancel.guard(place).await?,
+        };
+        Ok(place.ok().and_then(std::result::Result::ok))
     }
 }
 

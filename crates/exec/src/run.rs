@@ -113,11 +113,12 @@ impl Execution {
     pub async fn next(&mut self) -> Result<Option<Batch>> {
         let Some(steps) = &mut self.steps else { return Ok(None) };
         let threads = self.statement.session.long_statements();
-        let node = self.statement.memory.node();
+        let (node, priority) = (self.statement.memory.node(), self.statement.memory.role().priority());
         let leaves = |computed| {
             computed >= LONG
                 && threads.as_ref().is_some_and(|threads| {
-                    computed >= LONG_WHEN_BUSY || node.long_statements() < threads.metrics().num_workers()
+                    computed >= LONG_WHEN_BUSY
+                        || node.long_statements(priority) < threads.metrics().num_workers()
                 })
         };
         let mut turn = steps.turn(leaves).await;
@@ -140,7 +141,8 @@ impl Execution {
             (steps, turn) = AbortOnDrop(threads.spawn(inherit(step))).await;
             self.steps = Some(steps);
             if matches!(turn, Turn::IsLong) {
-                self.permit = Some(self.statement.memory.node().admit(&self.statement.cancel).await?);
+                self.permit =
+                    Some(self.statement.memory.node().admit(priority, &self.statement.cancel).await?);
             }
         };
         if !matches!(rows, Ok(Some(_))) {

@@ -2,19 +2,23 @@
 //!
 //! Each poll of a request is a *turn*, on the session's thread or on another one. The [ticks](meridian_budget::tick) of a turn
 //! come here. They stop a cancelled statement, draw the memory of the running expression from the node's account, and hand the
-//! thread's other tasks to a new thread when the turn lasts.
+//! thread's other tasks to a new thread when the turn lasts. [Admission](crate::admission) learns here what each turn has cost,
+//! and whether its task goes on computing.
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicIsize, AtomicU32, AtomicUsize, Ordering};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use meridian_budget::thread_bytes;
 use meridian_datum::Result;
+use meridian_kernel::thread_time;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
+use crate::admission::{Busy, SessionAccount};
 use crate::cancel::CancelHandle;
 use crate::node_memory::{Holding, NodeMemory, SMALL};
 
@@ -39,6 +43,7 @@ const HAND_OVER: Duration = Duration::from_millis(10);
 pub struct Supervisor {
     cancel: CancelHandle,
     node: Arc<NodeMemory>,
+    account: Arc<SessionAccount>,
     /// The sum over those turns of the current request that allocated more than they freed.
     request_bytes: AtomicUsize,
     /// The sum over all turns.
@@ -56,6 +61,10 @@ struct Turn {
     base: isize,
     /// Room for the running expression.
     room: Option<Holding>,
+    /// The task has yielded at a checkpoint, so it waits for nothing but a processor.
+    has_yielded: bool,
+    /// The place that the queue of admission has given.
+    _admitted: Option<Busy>,
 }
 
 thread_local! {
@@ -79,25 +88,39 @@ impl Drop for EndTurn {
 
 impl Supervisor {
     /// A supervisor whose session has allocated nothing.
-    pub fn new(cancel: CancelHandle, node: Arc<NodeMemory>) -> Arc<Self> {
+    pub fn new(cancel: CancelHandle, node: Arc<NodeMemory>, account: Arc<SessionAccount>) -> Arc<Self> {
         Arc::new(Supervisor {
             cancel,
             node,
+            account,
             request_bytes: 0.into(),
             session_bytes: 0.into(),
             busy_turns: BUSY_TURNS.into(),
         })
     }
 
+    /// The session's account with admission.
+    pub fn account(&self) -> &Arc<SessionAccount> {
+        &self.account
+    }
+
+    /// An empty holding that counts for the node and for the session's role.
+    pub fn holding(&self) -> Holding {
+        self.node.holding_of(self.account.role())
+    }
+
     /// Runs one request of the session's client.
     pub fn request<F: Future>(self: &Arc<Self>, mut work: Pin<&mut F>) -> impl Future<Output = F::Output> {
         self.request_bytes.store(0, Ordering::Relaxed);
         self.busy_turns.store(BUSY_TURNS, Ordering::Relaxed);
-        let mut busy = 0;
+        let (mut busy, mut runnable) = (0, None);
         std::future::poll_fn(move |cx| {
             let begun = Instant::now();
-            let mut turn = |patience| self.turn(begun, patience, || work.as_mut().poll(cx));
-            let state = if busy >= self.busy_turns.load(Ordering::Relaxed) && has_threads() {
+            let mut turn = |patience| self.turn(begun, patience, &mut runnable, || work.as_mut().poll(cx));
+            // A session of low priority has left the loops altogether.
+            let state = if self.account.is_low() {
+                turn(LONG_TURN)
+            } else if busy >= self.busy_turns.load(Ordering::Relaxed) && has_threads() {
                 block_in_place(|| turn(Duration::MAX))
             } else {
                 turn(SESSION_TURN)
@@ -112,16 +135,48 @@ impl Supervisor {
     }
 
     /// Runs a task on the threads of long statements.
-    pub(crate) async fn task<F: Future>(self: Arc<Self>, work: F) -> F::Output {
-        let mut work = pin!(work);
-        std::future::poll_fn(|cx| self.turn(Instant::now(), LONG_TURN, || work.as_mut().poll(cx))).await
+    pub(crate) fn task<F: Future>(self: Arc<Self>, work: F) -> impl Future<Output = F::Output> {
+        let mut runnable = self.account.busy();
+        async move {
+            let mut work = pin!(work);
+            std::future::poll_fn(|cx| {
+                self.turn(Instant::now(), LONG_TURN, &mut runnable, || work.as_mut().poll(cx))
+            })
+            .await
+        }
     }
 
-    fn turn<T>(self: &Arc<Self>, begun: Instant, patience: Duration, poll: impl FnOnce() -> T) -> T {
-        TURN.set(Some(Turn { supervisor: self.clone(), begun, patience, base: thread_bytes(), room: None }));
+    /// Polls a task. `runnable` counts it for admission for as long as it only yields.
+    fn turn<T>(
+        self: &Arc<Self>,
+        begun: Instant,
+        patience: Duration,
+        runnable: &mut Option<Busy>,
+        poll: impl FnOnce() -> Poll<T>,
+    ) -> Poll<T> {
+        let (supervisor, base) = (self.clone(), thread_bytes());
+        TURN.set(Some(Turn {
+            supervisor,
+            begun,
+            patience,
+            base,
+            room: None,
+            has_yielded: false,
+            _admitted: None,
+        }));
         meridian_budget::set_check(Some(|bytes| on_tick(bytes).map_err(|error| Box::new(error) as _)));
         let _end = EndTurn;
-        poll()
+        // The wall clock would also charge a thread that gives way for the time in which others ran.
+        let used = self.account.is_paced().then(thread_time);
+        let state = poll();
+        if let Some(before) = used {
+            self.account.owe(thread_time().saturating_sub(before).as_nanos() as u64);
+        }
+        self.account.note_turn(begun.elapsed());
+        let goes_on =
+            state.is_pending() && TURN.with_borrow(|turn| turn.as_ref().is_some_and(|t| t.has_yielded));
+        *runnable = if goes_on { self.account.busy() } else { None };
+        state
     }
 
     /// Refuses a statement of a session that has gathered much memory in small steps, if the process is nearly full.
@@ -140,6 +195,31 @@ pub fn leave_early() {
             turn.supervisor.busy_turns.store(ROUTINE_TURNS, Ordering::Relaxed);
         }
     });
+}
+
+/// The account of the session whose turn it is.
+pub(crate) fn current_account() -> Option<Arc<SessionAccount>> {
+    TURN.with_borrow(|turn| turn.as_ref().map(|turn| turn.supervisor.account.clone()))
+}
+
+/// Keeps the place of an admitted transaction until the end of this turn.
+pub(crate) fn keep_for_turn(admitted: Option<Busy>) {
+    TURN.with_borrow_mut(|turn| {
+        if let Some(turn) = turn {
+            turn._admitted = admitted;
+        }
+    });
+}
+
+/// Ends the turn of a task that has more to compute. One of low priority may have to pause first.
+pub(crate) async fn yield_turn(may_hold_locks: bool, cancel: &CancelHandle) -> Result<()> {
+    if let Some(account) = current_account().filter(|account| account.is_low()) {
+        // Boxed, because a checkpoint is part of the future of every operator.
+        Box::pin(account.pause(may_hold_locks, cancel)).await?;
+    }
+    TURN.with_borrow_mut(|turn| turn.iter_mut().for_each(|turn| turn.has_yielded = true));
+    tokio::task::yield_now().await;
+    Ok(())
 }
 
 /// Puts work that is about to be spawned under the supervisor of the caller, and counts its round trips there.
@@ -176,9 +256,7 @@ impl Turn {
             self.room = None;
         } else {
             // A buffer may double before the next tick.
-            self.room
-                .get_or_insert_with(|| self.supervisor.node.holding())
-                .resize(bytes.saturating_mul(2))?;
+            self.room.get_or_insert_with(|| self.supervisor.holding()).resize(bytes.saturating_mul(2))?;
         }
         self.check_memory(bytes)
     }

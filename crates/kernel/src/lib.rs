@@ -20,4 +20,4 @@ pub use folders::sync_with_parents;
 pub use heap::{CountingAllocator, release_freed_memory, use_small_pages};
 pub use pipes::end_with_the_reader;
 pub use poller::{Poller, wake_on_time};
-pub use threads::{give_way, give_way_to_jobs};
+pub use threads::{give_way, give_way_as, give_way_to_jobs, is_low_thread, thread_time};

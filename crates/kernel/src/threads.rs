@@ -8,13 +8,23 @@
 //! ```text
 //!                niceness   share of a busy processor, beside one of the first kind   time slice
 //!   statements       0      .                                                         what the kernel thinks right, up to 3 ms
-//!   jobs            10      a tenth                                                   4 ms
+//!   long, high       5      a third                                                   4 ms
+//!   jobs, long      10      a tenth                                                   4 ms
+//!   low             15      a thirtieth                                               4 ms
 //!   upkeep          15      a thirtieth                                               100 ms
 //! ```
 //! A job may hold a lock that a statement needs: where it was interrupted meanwhile, and others of its kind are to run, it comes back
 //! after a slice of each of them. That is why theirs is no longer than it must be.
 
+use std::cell::Cell;
 use std::io;
+use std::time::Duration;
+
+use meridian_types::Priority;
+
+thread_local! {
+    static IS_LOW: Cell<bool> = const { Cell::new(false) };
+}
 
 /// How a thread gives way.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +50,33 @@ pub fn give_way() {
 /// The same for a thread whose work can wait for minutes: it lets those that [`give_way`] go first, too.
 pub fn give_way_to_jobs() {
     behave(UPKEEP);
+}
+
+/// The same for a thread that runs long statements of this priority. The kernel derives its priority at the disk from
+/// its niceness.
+pub fn give_way_as(priority: Priority) {
+    IS_LOW.set(priority == Priority::Low);
+    let nicer = match priority {
+        Priority::Low => UPKEEP.nicer,
+        Priority::Normal => JOB.nicer,
+        Priority::High => JOB.nicer / 2,
+    };
+    behave(Manner { nicer, ..JOB });
+}
+
+/// `true` on a thread that works for statements of low priority.
+pub fn is_low_thread() -> bool {
+    IS_LOW.get()
+}
+
+/// The processor time that the calling thread has used.
+pub fn thread_time() -> Duration {
+    // SAFETY: `timespec` is a C structure of integers, for which all zeroes is a value.
+    let mut time: libc::timespec = unsafe { std::mem::zeroed() };
+    // SAFETY: the kernel writes one `timespec`, which outlives the call.
+    let code = unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    assert_eq!(code, 0, "every thread has this clock");
+    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec as u32)
 }
 
 fn behave(manner: Manner) {

@@ -241,6 +241,8 @@ pub struct ReadWriteOptions {
     /// Replicas in this region may serve plain reads of GLOBAL tables, also under [`Reads::Locked`], and vote on them at
     /// the commit. They hold no locks, so a transaction that must not fail again goes without.
     pub takes_votes: bool,
+    /// Shifts the age of a first attempt.
+    pub priority: meridian_types::Priority,
 }
 
 /// The isolation of a read-write transaction's plain reads, which are those with [`ReadLock::None`].

@@ -336,7 +336,8 @@ impl Kv for MemoryKv {
     fn begin(&self, options: ReadWriteOptions) -> Box<dyn KvTxn> {
         let mut state = self.inner.lock();
         state.seq += 1;
-        let first_start = options.retry_of.map_or_else(|| state.now(), |earlier| earlier.first_start);
+        let first_start =
+            options.retry_of.map_or_else(|| options.priority.age(state.now()), |earlier| earlier.first_start);
         let id = TxnId { first_start, node: NODE, seq: state.seq };
         state.open.insert(id, Open::default());
         Box::new(MemoryTxn::new(Arc::clone(&self.inner), id, options))

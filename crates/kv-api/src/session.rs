@@ -56,6 +56,14 @@ pub enum Awaited {
     Commit,
     /// The client has yet to take rows.
     Client,
+    /// Its role runs as many statements as it may.
+    RoleLimit,
+    /// The node's processors have too many statements to serve.
+    Admission,
+    /// All places of long statements are taken.
+    LongStatement,
+    /// It has low priority, and pauses for other statements.
+    LowPriority,
 }
 
 impl Awaited {
@@ -65,6 +73,10 @@ impl Awaited {
             Awaited::Nothing => 0,
             Awaited::Commit => 1,
             Awaited::Client => 2,
+            Awaited::RoleLimit => 3,
+            Awaited::Admission => 4,
+            Awaited::LongStatement => 5,
+            Awaited::LowPriority => 6,
         }
     }
 
@@ -73,6 +85,10 @@ impl Awaited {
         match number {
             1 => Awaited::Commit,
             2 => Awaited::Client,
+            3 => Awaited::RoleLimit,
+            4 => Awaited::Admission,
+            5 => Awaited::LongStatement,
+            6 => Awaited::LowPriority,
             _ => Awaited::Nothing,
         }
     }

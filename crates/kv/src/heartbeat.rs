@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use meridian_shard::Request;
-use meridian_types::{GroupId, TxnId, limits::TXN_HEARTBEAT};
+use meridian_types::{GroupId, Priority, TxnId, limits::TXN_HEARTBEAT};
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
@@ -35,6 +35,7 @@ type Stripe = Mutex<BTreeMap<u64, (TxnId, Arc<LiveTxn>)>>;
 pub(crate) struct LiveTxn {
     /// The id sent to shards, once the wound-wait age is fixed.
     pub(crate) aged: OnceLock<TxnId>,
+    pub(crate) priority: Priority,
     pub(crate) state: Mutex<TxnState>,
     pub(crate) stop: Stop,
     pub(crate) waited: Waited,
@@ -43,9 +44,10 @@ pub(crate) struct LiveTxn {
 }
 
 impl LiveTxn {
-    pub(crate) fn new(state: TxnState) -> Arc<Self> {
+    pub(crate) fn new(state: TxnState, priority: Priority) -> Arc<Self> {
         Arc::new(LiveTxn {
             aged: OnceLock::new(),
+            priority,
             state: Mutex::new(state),
             stop: Stop::default(),
             waited: Waited::default(),
@@ -91,12 +93,12 @@ impl Live {
             .flat_map(|stripe| {
                 let stripe = stripe.lock();
                 // The age of a transaction with precedence is no time to show.
-                let shown = |begun: TxnId, id: TxnId| {
-                    if id.first_start == crate::ids::PRECEDENCE { begun } else { id }
+                let shown = |begun: TxnId, txn: &LiveTxn| {
+                    let id = Some(txn.id(begun)).filter(|id| id.first_start != crate::ids::PRECEDENCE);
+                    TxnId { first_start: txn.priority.start(id.unwrap_or(begun).first_start), ..begun }
                 };
-                let info = stripe
-                    .values()
-                    .map(|(id, txn)| (shown(*id, txn.id(*id)), txn.state.lock().buffered_bytes()));
+                let info =
+                    stripe.values().map(|(id, txn)| (shown(*id, txn), txn.state.lock().buffered_bytes()));
                 info.collect::<Vec<_>>()
             })
             .collect();

@@ -157,7 +157,10 @@ pub(crate) struct Txn {
 
 impl Txn {
     pub(crate) fn begin(core: Arc<Core>, options: ReadWriteOptions, epoch: Option<u64>) -> Self {
-        let id = core.next_id(options.retry_of);
+        let id = core.next_id(options.retry_of).map(|id| match options.retry_of {
+            Some(_) => id,
+            None => TxnId { first_start: options.priority.age(id.first_start), ..id },
+        });
         let unborn = || KvError::Unavailable { detail: "the node can't bound its clock".into() };
         let voting = votes::Voting::new(&core, options);
         let state = TxnState {
@@ -174,7 +177,7 @@ impl Txn {
             phase: if id.is_some() { Phase::Open } else { Phase::Dead(unborn()) },
             is_listed: false,
         };
-        let live = LiveTxn::new(state);
+        let live = LiveTxn::new(state, options.priority);
         let keeps_age = options.retry_of.is_some() || options.reads == Reads::Locked;
         let is_patient = matches!(options.reads, Reads::Snapshot | Reads::Statement);
         Txn {
@@ -210,8 +213,8 @@ impl Txn {
     pub(crate) fn open_id(&self) -> TxnId {
         *self.live.aged.get_or_init(|| {
             let begun = self.begun_id();
-            let now = if self.keeps_age { begun } else { self.core.next_id(None).unwrap_or(begun) };
-            TxnId { first_start: now.first_start, ..begun }
+            let now = if self.keeps_age { None } else { self.core.next_id(None) };
+            now.map_or(begun, |now| TxnId { first_start: self.live.priority.age(now.first_start), ..begun })
         })
     }
 

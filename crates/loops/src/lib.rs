@@ -3,7 +3,7 @@
 //! A loop is a runtime with one worker. No loop steals work, so none wakes another. Tasks fill the first loop before
 //! the next is used, because a busy loop sleeps less often and writes larger batches. A task from [`spawn`] moves
 //! between two polls when its loop is too busy or nearly idle. It should then register its socket with the [`current`]
-//! loop.
+//! loop. A task can also [move](move_to) to other threads, as the connections of low priority do.
 //!
 //! The loops belong to the process. Without [`start`], as in the simulation, tasks run on their caller's runtime.
 
@@ -21,7 +21,7 @@ use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -36,6 +36,37 @@ static LOOPS: OnceLock<Vec<Loop>> = OnceLock::new();
 
 thread_local! {
     static CURRENT: Cell<Option<usize>> = const { Cell::new(None) };
+    /// Set by the task that is being polled, if it wants to move.
+    static WISH: Cell<Option<Home>> = const { Cell::new(None) };
+}
+
+type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The place to which a task moves.
+enum Home {
+    Loop(usize),
+    Threads(Handle),
+}
+
+impl Home {
+    fn adopt(self, mut task: Task) {
+        match self {
+            Home::Loop(index) => loops()[index].adopt(task),
+            Home::Threads(threads) => drop(threads.spawn(async move {
+                if let Some(home) = poll_fn(|cx| poll_task(&mut task, cx)).await {
+                    home.adopt(task);
+                }
+            })),
+        }
+    }
+}
+
+/// Polls a task. Resolves to its next home, or to `None` at its end.
+fn poll_task(task: &mut Task, cx: &mut Context<'_>) -> Poll<Option<Home>> {
+    match task.as_mut().poll(cx) {
+        Poll::Ready(()) => Poll::Ready(None),
+        Poll::Pending => WISH.take().map_or(Poll::Pending, |home| Poll::Ready(Some(home))),
+    }
 }
 
 /// The time that a loop has slept in the present window.
@@ -110,6 +141,22 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     }
 }
 
+/// Moves the calling task, which must come from [`spawn`], to `threads`, or with `None` back to a loop. Does nothing in
+/// a process without loops.
+pub async fn move_to(threads: Option<Handle>) {
+    let Some(index) = balance::place(&loads()) else { return };
+    let mut wish = Some(threads.map_or(Home::Loop(index), Home::Threads));
+    // No waker is needed, because the new home polls the task at once.
+    poll_fn(|_| match wish.take() {
+        Some(home) => {
+            WISH.set(Some(home));
+            Poll::Pending
+        }
+        None => Poll::Ready(()),
+    })
+    .await;
+}
+
 impl Loop {
     fn new(index: usize, stack: usize) -> io::Result<(Runtime, Loop)> {
         let sleep = Arc::new(Mutex::new(Sleep::default()));
@@ -141,7 +188,7 @@ impl Loop {
         Ok((runtime, this))
     }
 
-    fn adopt(&'static self, mut task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+    fn adopt(&'static self, mut task: Task) {
         self.runtime.spawn(async move {
             let mut counted = None;
             let target = poll_fn(|cx| {
@@ -150,17 +197,17 @@ impl Loop {
                     if counted.is_some()
                         && self.leaving.fetch_update(Relaxed, Relaxed, |n| n.checked_sub(1)).is_ok()
                     {
-                        return Poll::Ready(Some(self.target.load(Relaxed)));
+                        return Poll::Ready(Some(Home::Loop(self.target.load(Relaxed))));
                     }
                     counted = window;
                     if self.active.fetch_add(1, Relaxed) == 0 {
                         self.woken.notify_one();
                     }
                 }
-                task.as_mut().poll(cx).map(|()| None)
+                poll_task(&mut task, cx)
             });
             if let Some(target) = target.await {
-                loops()[target].adopt(task);
+                target.adopt(task);
             }
         });
     }
@@ -208,5 +255,16 @@ mod tests {
         }
         assert_eq!(places.recv().unwrap(), Some(0));
         assert!(places.iter().take(1_200).any(|place| place == Some(1)));
+        drop(places);
+
+        let aside = Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let (threads, (seen, places)) = (aside.handle().clone(), std::sync::mpsc::channel());
+        spawn(async move {
+            for home in [Some(threads), None] {
+                move_to(home).await;
+                seen.send(current().is_some()).unwrap();
+            }
+        });
+        assert_eq!(places.iter().collect::<Vec<_>>(), [false, true], "a task leaves the loops and returns");
     }
 }

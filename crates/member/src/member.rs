@@ -74,7 +74,7 @@ pub struct MemberConfig {
     /// Threads for the jobs of schema changes; `None` for those of the sessions.
     pub jobs: Option<Handle>,
     /// Threads for statements that compute for long; `None` for those of the sessions.
-    pub long_statements: Option<Handle>,
+    pub long_statements: Option<[Handle; 3]>,
     /// Where statements put rows that do not fit into memory.
     pub temporary: Option<TemporaryFiles>,
     /// The versions that this build speaks, and the cluster's.
@@ -109,7 +109,7 @@ pub struct Member {
     shards_per_table: u32,
     described: Vec<(String, String)>,
     sql: Option<SocketAddr>,
-    long_statements: Option<Handle>,
+    long_statements: Option<[Handle; 3]>,
     temporary: Option<TemporaryFiles>,
     memory: Arc<meridian_session::NodeMemory>,
     session_seed: Option<u64>,

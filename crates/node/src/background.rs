@@ -12,6 +12,8 @@ pub enum Hurry {
     Some,
     /// Nothing is, so the work leaves the processors to other threads.
     None,
+    /// A statement of low priority is.
+    Low,
 }
 
 impl Inner {

@@ -153,16 +153,18 @@ impl<'a> Dispatch<'a> {
                 }
             }
             PeerMessage::TiedCall { id, request, tie } => {
-                self.inner.scans.queue_scan(self.inner, (from, id), tie.group, request, Some(tie))
+                self.inner.scans.queue_scan(self.inner, (from, id), tie.group, request, Some(tie), false)
             }
             PeerMessage::Started { gateway, number } => self.inner.scans.on_started(gateway, number),
-            PeerMessage::Call { id, group, request, trace: None } if crate::scans::is_long(id, &request) => {
-                self.inner.scans.queue_scan(self.inner, (from, id), group, request, None);
+            PeerMessage::Call { id, group, request, trace: None, is_low }
+                if crate::scans::is_long(id, &request) =>
+            {
+                self.inner.scans.queue_scan(self.inner, (from, id), group, request, None, is_low);
             }
-            PeerMessage::Call { id, group, request, trace: None } => {
+            PeerMessage::Call { id, group, request, trace: None, .. } => {
                 self.serve_call(from, id, group, request)
             }
-            PeerMessage::Call { id, group, request, trace: Some(parent) } => {
+            PeerMessage::Call { id, group, request, trace: Some(parent), .. } => {
                 let context = self.inner.peers.traces().begin_serving(
                     parent,
                     self.inner.node,

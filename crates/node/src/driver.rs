@@ -25,6 +25,8 @@ pub enum DiskOp {
     LargeApply,
     /// A read of the data engine.
     Read,
+    /// The same for a statement of low priority.
+    LowRead,
     /// Other work in the log engine.
     LogJob,
     /// Other work in the data engine.

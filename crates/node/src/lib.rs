@@ -70,7 +70,7 @@ pub use driver::{DiskOp, Driver, Worker};
 pub use heat::Remedy;
 pub use housekeeping::CLOSE_AHEAD_INTERVAL;
 pub use local::{LocalNetwork, LocalTransport};
-pub use meridian_kernel::give_way;
+pub use meridian_kernel::{give_way, give_way_as};
 pub use node::{Node, NodeConfig, NodeOptions};
 #[cfg(feature = "planted-bugs")]
 pub use planted::Planted;

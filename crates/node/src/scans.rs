@@ -30,6 +30,9 @@ use crate::planted::{Bugs, Planted};
 /// Requests in one queue. Half as many keep second requests out, so that ties add nothing to an overload.
 const WAITING_MAX: usize = 512;
 
+/// The first of the queues for statements of low priority.
+const LOW: usize = 2;
+
 /// An untied scan for fewer rows is not worth a change of thread.
 const LONG_ROWS: usize = 1_024;
 
@@ -82,8 +85,8 @@ struct Line {
 
 #[derive(Default)]
 struct Lines {
-    /// Scans do not wait behind fragments, which take a hundred times as long.
-    of_kind: [Line; 2],
+    /// Scans do not wait behind fragments, which take a hundred times as long. The same two follow from [`LOW`] on.
+    of_kind: [Line; 4],
     /// The notices that found no request, by gateway and number.
     early: VecDeque<((NodeId, u64), Instant)>,
 }
@@ -103,7 +106,7 @@ pub(crate) struct Scans {
     counters: Arc<Counters>,
     bugs: Bugs,
     lines: Mutex<Lines>,
-    came: [Notify; 2],
+    came: [Notify; 4],
 }
 
 impl Scans {
@@ -121,7 +124,7 @@ impl Scans {
     pub(crate) fn cancel(&self, from: NodeId, id: u64) {
         let is_it =
             |job: &Job| matches!(job.work, Work::Scan { peer, call, .. } if (peer, call) == (from, id));
-        self.lines.lock().of_kind[0].waiting.retain(|job| !is_it(job));
+        self.lines.lock().of_kind.iter_mut().for_each(|line| line.waiting.retain(|job| !is_it(job)));
     }
 
     /// The next job of a worker; `None` once the worker should end.
@@ -173,12 +176,20 @@ impl Scans {
         group: GroupId,
         request: Request,
         tie: Option<Tie>,
+        is_low: bool,
     ) {
-        self.queue_work(node, Work::Scan { peer, call, group, request: Box::new(request) }, tie);
+        self.queue_work(node, Work::Scan { peer, call, group, request: Box::new(request) }, tie, is_low);
     }
 
-    fn queue_work(self: &Arc<Self>, node: &Arc<impl ScanHost + 'static>, work: Work, tie: Option<Tie>) {
-        let (kind, now) = (usize::from(matches!(work, Work::Fragment { .. })), Instant::now());
+    fn queue_work(
+        self: &Arc<Self>,
+        node: &Arc<impl ScanHost + 'static>,
+        work: Work,
+        tie: Option<Tie>,
+        is_low: bool,
+    ) {
+        let (is_fragment, now) = (matches!(work, Work::Fragment { .. }), Instant::now());
+        let kind = usize::from(is_fragment) + if is_low { LOW } else { 0 };
         let second = tie.filter(|tie| tie.is_second);
         let round_trip = |tie: Tie| self.peers.round_trips().to(tie.twin).map_or(DELAY_MIN, Duration::from);
         let due = now + second.map_or(Duration::ZERO, |tie| round_trip(tie).clamp(DELAY_MIN, DELAY_MAX));
@@ -199,13 +210,15 @@ impl Scans {
         }
         line.waiting.push_back(Job { work, tie, due });
         // Fragments get twice the places, since they also wait for safe time.
-        let needs_worker = line.workers < (line.busy + line.waiting.len()).min(self.driver.cores() << kind);
+        let places = self.driver.cores() << u8::from(is_fragment);
+        let needs_worker = line.workers < (line.busy + line.waiting.len()).min(places);
         line.workers += usize::from(needs_worker);
         drop(lines);
         self.came[kind].notify_one();
         if needs_worker {
             let node = Arc::downgrade(node);
-            self.driver.spawn("scans".to_owned(), Hurry::Some, Box::pin(self.clone().work(kind, node)));
+            let hurry = if is_low { Hurry::Low } else { Hurry::Some };
+            self.driver.spawn("scans".to_owned(), hurry, Box::pin(self.clone().work(kind, node)));
         }
     }
 
@@ -298,9 +311,10 @@ impl Node {
         at: Timestamp,
         span: Span,
         tie: Option<Tie>,
+        is_low: bool,
     ) -> Result<FragmentTurn, NoTurn> {
         let (turn, granted) = oneshot::channel();
-        self.inner.scans.queue_work(&self.inner, Work::Fragment { at, span, turn }, tie);
+        self.inner.scans.queue_work(&self.inner, Work::Fragment { at, span, turn }, tie, is_low);
         granted.await.unwrap_or(Err(NoTurn::Overloaded))
     }
 }

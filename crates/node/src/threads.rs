@@ -24,7 +24,7 @@ use meridian_storage::StorageError;
 use meridian_types::Duration;
 use parking_lot::{Condvar, Mutex};
 
-use self::pool::{Pool, Starter};
+use self::pool::{LOW_READERS_MAX, Pool, Starter, THREADS_MAX};
 use crate::actions::{DiskWork, Pause, Work};
 use crate::background::Hurry;
 use crate::driver::{DEPUTY_AFTER, DiskOp, Driver, Worker};
@@ -250,7 +250,7 @@ impl Driver for Threads {
     fn disk_job(&self, op: DiskOp, job: Box<dyn FnOnce() + Send>) {
         let pool = self.pools.lock().as_mut().map(|pools| pools.entry(op).or_default().clone());
         if let Some(pool) = pool
-            && pool.push(job)
+            && pool.push(job, if op == DiskOp::LowRead { LOW_READERS_MAX } else { THREADS_MAX })
         {
             self.starter.start(format!("disk-{op:?}").to_lowercase(), move || pool.serve());
         }
@@ -258,8 +258,10 @@ impl Driver for Threads {
 
     fn spawn(&self, name: String, hurry: Hurry, work: BoxFuture<'static, ()>) {
         self.starter.start(name, move || {
-            if hurry == Hurry::None {
-                meridian_kernel::give_way();
+            match hurry {
+                Hurry::Some => {}
+                Hurry::None => meridian_kernel::give_way(),
+                Hurry::Low => meridian_kernel::give_way_as(meridian_types::Priority::Low),
             }
             let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
             runtime.expect("a runtime without I/O needs nothing of the system").block_on(work);

@@ -65,7 +65,7 @@ where
     let supervisor = exchange.session.supervisor();
     let mut shutdown = pin!(shutdown.fuse());
     let mut terminated = pin!(cancel.terminated().fuse());
-    let mut closes = false;
+    let (mut closes, mut has_left_loops) = (false, false);
     exchange.begin_idle();
     loop {
         if cancel.is_terminated() || (closes && exchange.is_between_transactions()) {
@@ -113,6 +113,11 @@ where
                 return Ending::Whole;
             }
         };
+        let own_threads = supervisor.account().own_threads();
+        if own_threads.is_some() != has_left_loops {
+            has_left_loops = own_threads.is_some();
+            Box::pin(meridian_loops::move_to(own_threads.cloned())).await;
+        }
         exchange.idle = None;
         let check_interval = exchange.network.check_interval;
         exchange.sync_follows = input.has_next(b'S');

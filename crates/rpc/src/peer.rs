@@ -134,6 +134,8 @@ pub enum PeerMessage {
         request: Request,
         /// The caller's span, where the client traces the statement.
         trace: Option<meridian_trace::Context>,
+        /// The call serves a statement of low priority. Older nodes ignore it.
+        is_low: bool,
     },
     /// A scan that another replica is asked for too. Needs `Gate::Reads3`.
     TiedCall {

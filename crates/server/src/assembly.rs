@@ -428,7 +428,12 @@ impl Running for RunningMember {
             let output = reply.map_err(|e| AdminError::Failed { detail: e.to_string() })?;
             return Ok(FragmentPage { output, rows_read: 0, resume: None });
         }
-        let turn = self.store.node.fragment_turn(request.at, request.span.clone(), request.tie);
+        let turn = self.store.node.fragment_turn(
+            request.at,
+            request.span.clone(),
+            request.tie,
+            sessions.is_low(&request),
+        );
         let _turn = match if request.is_message() { Ok(None) } else { turn.await.map(Some) } {
             Ok(turn) => turn,
             Err(meridian_node::NoTurn::Yielded) => {

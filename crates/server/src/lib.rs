@@ -61,9 +61,10 @@ pub use error::ServerError;
 pub use latency::Latency;
 pub use memory::{choose_page_size, limit_memory};
 pub use meridian_node::DEFAULT_CHRONYD;
-pub use meridian_node::give_way;
+pub use meridian_node::{give_way, give_way_as};
 pub use meridian_rpc::check_address;
 pub use meridian_session::{AUDIT, AuditLog};
+pub use meridian_types::Priority;
 pub use otlp::Collector;
 pub use recover::node_recover;
 pub use salvage::salvage;
@@ -81,8 +82,8 @@ pub struct Runtimes {
     /// For the jobs of schema changes, which nobody is to notice. These threads [`give_way`].
     pub jobs: Handle,
     /// For statements that have computed for long, so that others of the node need not wait for them. These threads
-    /// [`give_way`], too.
-    pub long_statements: Handle,
+    /// [give way](give_way_as), too. There is a set for each priority, in ascending order.
+    pub long_statements: [Handle; 3],
 }
 
 /// The most turns of a node.

@@ -100,7 +100,7 @@ impl Session {
             session: self.view.clone(),
             context: self.context(),
             random: self.volatile.seed(self.clock.started).random,
-            memory: self.shared.memory_limits(&effective),
+            memory: self.shared.memory_limits(&effective, self.memory.supervisor.account()),
             pace: self.shared.server.cluster.pace(),
             statement_text: "".into(),
             job_session: self.job_session(),

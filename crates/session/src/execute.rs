@@ -354,7 +354,8 @@ impl Session {
         }
         self.begin_kv(planned, &effective)?;
         let eval = self.eval_context();
-        let memory = MemoryAccount::new(self.shared.memory_limits(&effective));
+        let memory =
+            MemoryAccount::new(self.shared.memory_limits(&effective, self.memory.supervisor.account()));
         let catalog = self.snapshot();
         self.authorize(planned, &effective.role, &catalog)?;
         let t = self.transaction.as_mut().expect("a transaction of the session is open");

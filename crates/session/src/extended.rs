@@ -341,6 +341,11 @@ impl Session {
             self.portals.insert(name, portal);
             return Err(in_failed_transaction());
         }
+        if let Some(admitted) =
+            crate::admission::enter(self, Some(&*portal.plan.planned), portal.prepared.text())
+        {
+            admitted.await?;
+        }
         if let PortalState::New = portal.state {
             if crate::sent::may_send(self)
                 && let Some(request) = crate::sent::of_portal(self, &portal, max_rows, sink)

@@ -8,6 +8,7 @@ use futures::future::{BoxFuture, FutureExt};
 use meridian_catalog::collation::{Locale, TEMPLATE};
 use meridian_catalog::{CatalogCache, RoleDesc};
 use meridian_datum::{DataType, PostgresVersion, SqlError, SqlState};
+use meridian_exec::admission::{Admission, SessionAccount};
 use meridian_exec::{CancelHandle, MemoryLimits, TemporaryFiles, sql_error};
 use meridian_introspection::CursorPlace;
 use meridian_kv_api::{Awaited, Cluster, Kv, SHOWN_BYTES, SessionStatus, Signal, txn_name};
@@ -46,8 +47,8 @@ pub struct ServerSettings {
     pub cluster: Arc<ClusterSettings>,
     /// Where the lines of the audit log go.
     pub audit: crate::AuditLog,
-    /// Threads for statements that compute for long; `None` for those of the sessions.
-    pub long_statements: Option<Handle>,
+    /// Threads for statements that compute for long, by ascending priority; `None` for those of the sessions.
+    pub long_statements: Option<[Handle; 3]>,
     /// Where statements put rows that do not fit into memory; without it they fail with 53200.
     pub temporary: Option<TemporaryFiles>,
     /// The memory that all statements have together.
@@ -79,6 +80,8 @@ pub(crate) struct Shared {
     pub(crate) notifications: Arc<NodeNotifications>,
     pub(crate) sessions: Mutex<BTreeMap<u64, Arc<Mutex<SessionInfo>>>>,
     pub(crate) retries: RetryCounters,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) limits: crate::role_limits::KnownLimits,
     pub(crate) background: crate::background::LastLook,
     pub(crate) conflicts: Conflicts,
     pub(crate) copied: CopyBudget,
@@ -103,13 +106,14 @@ impl Shared {
     }
 
     /// What statements under these settings may hold.
-    pub(crate) fn memory_limits(&self, settings: &Effective) -> MemoryLimits {
+    pub(crate) fn memory_limits(&self, settings: &Effective, account: &SessionAccount) -> MemoryLimits {
         let files = self.server.temporary.clone();
         MemoryLimits {
             memory: settings.memory_limit,
             files,
             disk: settings.temp_file_limit,
             node: self.server.memory.clone(),
+            role: account.role().clone(),
         }
     }
 
@@ -173,6 +177,8 @@ pub struct SessionInfo {
     pub(crate) txn: Option<TxnId>,
     /// What it waits for, beside locks.
     pub(crate) awaits: Awaited,
+    /// Its priority and limits, and its waits for admission.
+    pub(crate) account: Arc<SessionAccount>,
     /// The tables that its transaction has written. The list ends with the attempt.
     pub(crate) written: std::sync::Weak<crate::txn::carry::Written>,
     /// The sessions whose transactions its schema change waits for.
@@ -218,7 +224,9 @@ impl SessionInfo {
             query_started: self.query_started,
             state_changed: self.state_changed,
             txn: self.txn.map(txn_name),
-            awaits: self.awaits,
+            awaits: Some(self.account.awaits())
+                .filter(|awaits| *awaits != Awaited::Nothing)
+                .unwrap_or(self.awaits),
             written: written.into_iter().map(|(table, version)| (table.0, version)).collect(),
             waits_for: self.waits_for.clone(),
         }
@@ -293,6 +301,8 @@ impl SessionFactory {
                 row_ids: NodeRowIds::new(kv.clone(), cluster.local_node()),
                 sequences: NodeSequences::new(kv.clone()),
                 warming: Default::default(),
+                admission: Admission::new(server.cluster.tuning(), server.long_statements.clone()),
+                limits: Default::default(),
                 learner: Default::default(),
                 results: crate::results::ResultCache::new(&server.memory, &server.cluster),
                 notifications: NodeNotifications::new(kv.clone(), cluster.clone(), catalog.clone()),
@@ -452,6 +462,7 @@ impl SessionFactory {
             .chain(self.shared.copies_counters())
             .chain(self.shared.results.counters())
             .chain(self.shared.statistics.totals.counters())
+            .chain(self.shared.admission.counters())
             .collect::<Vec<_>>()
     }
 

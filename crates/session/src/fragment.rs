@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meridian_datum::{Result, SqlError};
 use meridian_exec::TaskServices;
 use meridian_kv_api::{FragmentPage, FragmentRequest};
+use meridian_types::Priority;
 
 use crate::factory::SessionFactory;
 
@@ -16,11 +17,12 @@ impl SessionFactory {
 
     fn task_services(&self) -> Result<TaskServices> {
         let (shared, server) = (self.shared.clone(), &self.shared.server);
-        let threads = server.long_statements.clone();
+        let threads = shared.admission.threads(Priority::Normal).cloned();
         Ok(TaskServices {
             kv: shared.kv.clone(),
             cluster: shared.cluster.clone(),
             threads: threads.ok_or_else(|| SqlError::internal("this node has no threads for tasks"))?,
+            admission: shared.admission.clone(),
             memory: server.memory.clone(),
             files: server.temporary.clone(),
             note_use: Arc::new(move |database, table, index, uses| {
@@ -29,22 +31,25 @@ impl SessionFactory {
         })
     }
 
+    /// `true` for a fragment of a role with low priority.
+    pub fn is_low(&self, request: &FragmentRequest) -> bool {
+        self.shared.follow_limits();
+        let role = if request.is_message() { 0 } else { meridian_exec::role_of_work(&request.fragment) };
+        self.shared.admission.role(role).priority() == Priority::Low
+    }
+
     /// Runs a fragment on the threads of long statements.
     ///
     /// # Errors
     /// Whatever keeps it from being run. The node that asks does the work itself then.
     pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage> {
+        self.shared.follow_limits();
         if request.is_message() {
             let output = self.shared.tasks.answer(self.task_services()?, request.fragment).await?;
             return Ok(FragmentPage { output, rows_read: 0, resume: None });
         }
         let shared = &self.shared;
-        meridian_exec::serve_fragment(
-            shared.kv.clone(),
-            shared.server.long_statements.as_ref(),
-            &shared.server.memory,
-            request,
-        )
-        .await
+        meridian_exec::serve_fragment(shared.kv.clone(), &shared.admission, &shared.server.memory, request)
+            .await
     }
 }

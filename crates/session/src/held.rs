@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use meridian_datum::SqlError;
+use meridian_exec::admission::SessionAccount;
 use meridian_exec::{CancelHandle, Holding, Supervisor};
 use meridian_plan::session::SessionStatement;
 use meridian_plan::{PlannedStatement, StatementPlan};
@@ -17,12 +18,14 @@ pub(crate) struct SessionMemory {
     pub(crate) supervisor: Arc<Supervisor>,
     /// The bytes kept between statements: see [`Session::note_held`].
     held: Holding,
+    /// The generation of the role's limits that the session's settings show.
+    pub(crate) shown_limits: u64,
 }
 
 impl SessionMemory {
-    pub(crate) fn new(shared: &Shared, cancel: CancelHandle) -> Self {
-        let node = &shared.server.memory;
-        SessionMemory { supervisor: Supervisor::new(cancel, node.clone()), held: node.holding() }
+    pub(crate) fn new(shared: &Shared, cancel: CancelHandle, account: Arc<SessionAccount>) -> Self {
+        let supervisor = Supervisor::new(cancel, shared.server.memory.clone(), account);
+        SessionMemory { held: supervisor.holding(), supervisor, shown_limits: 0 }
     }
 }
 
@@ -40,11 +43,12 @@ impl Session {
         bytes
     }
 
-    /// Fails if the node is short of memory and this session already holds much.
+    /// Fails if the node is short of memory and this session already holds much, or if its role is over its limit.
     pub(crate) fn check_held(&self) -> Result<(), SqlError> {
         // The rows of cursors are already charged through their statements.
         let rows: usize = self.portals.all().map(|(_, portal)| portal.statement_bytes()).sum();
-        self.shared.server.memory.check(self.note_held() + rows, 0)
+        self.shared.server.memory.check(self.note_held() + rows, 0)?;
+        self.memory.supervisor.account().role().check_memory(0)
     }
 
     /// Asks if the node has room for a statement. Commands that free memory, such as ROLLBACK, CLOSE and DROP, always

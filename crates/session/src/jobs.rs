@@ -102,6 +102,7 @@ impl SessionFactory {
         let JobSession { user, is_listed, database, .. } = job.session.clone();
         let login = Login { is_unlisted: !is_listed, settings: settings_of(&job.session) };
         self.open_as(SessionParams { user, database, ..SessionParams::default() }, login)
+            .map(crate::role_limits::of_job)
     }
 
     /// Continues a change of a table. Its conditions and its error details have the privileges of the job's role.
@@ -178,7 +179,8 @@ impl SessionFactory {
         let mut settings = Settings::at_login(setter, &shared.server.defaults, &settings_of(job), &[])?;
         settings.limit_rights(shared.server.cluster.default_postgres_version());
         settings.set_owner(Some(Owner { role: user.clone(), is_restricted: true }));
-        let memory = shared.memory_limits(settings.effective());
+        let account = shared.job_account(&user);
+        let memory = shared.memory_limits(settings.effective(), &account);
         let clock = shared.clock.clone();
         let context = RunContext {
             profile: settings.effective().profile.clone(),
@@ -202,6 +204,7 @@ impl SessionFactory {
             transaction_started: None,
             txn: None,
             awaits: meridian_kv_api::Awaited::Nothing,
+            account,
             written: Default::default(),
             waits_for: Vec::new(),
             cancel: CancelHandle::default(),

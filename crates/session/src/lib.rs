@@ -33,6 +33,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod admission;
 mod advisory;
 pub mod api;
 mod ask;
@@ -78,6 +79,7 @@ mod replan;
 mod replication;
 mod rerun;
 mod results;
+mod role_limits;
 mod roles;
 mod routines;
 mod running;

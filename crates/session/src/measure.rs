@@ -99,6 +99,10 @@ impl Session {
         if let Some(running) = self.origin.runner() {
             Box::pin(crate::jobs::commit_within_lease(running, kv)).await?;
         }
+        let account = self.memory.supervisor.account();
+        if account.role().priority() == meridian_types::Priority::Low {
+            account.note_written(kv.written_bytes());
+        }
         self.info.lock().awaits = Awaited::Commit;
         let committed = self.commit_planned(kv).await;
         if meridian_exec::is_ambiguous(&committed) {

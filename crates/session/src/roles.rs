@@ -227,7 +227,8 @@ impl Session {
                 self.check_stored_settings(before, &role.settings, |s| (&s.name, &s.value))
             }),
             _ => Ok(()),
-        }
+        }?;
+        crate::role_limits::check_change(self, ddl)
     }
 
     fn check_stored_settings<S: PartialEq>(

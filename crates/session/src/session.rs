@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use meridian_catalog::{CatalogSnapshot, Job};
 use meridian_datum::{Clock, DataType, EvalContext, SqlError, SqlState};
+use meridian_exec::admission::SessionAccount;
 use meridian_exec::copy::CopyIn;
 use meridian_exec::{CancelHandle, CompiledPoint, RunContext, Supervisor, is_retry};
 use meridian_kv_api::Awaited;
@@ -128,6 +129,7 @@ impl Session {
         let application = settings.show("application_name").map_or_else(|_| "".into(), |(_, v)| v);
         let (now, clock) = (shared.clock.now(), shared.clock.clone());
         let cancel = CancelHandle::default();
+        let account = SessionAccount::new(shared.admission.clone(), shared.role_account(&params.user));
         let info = Arc::new(Mutex::new(SessionInfo {
             id,
             pid: params.backend_pid,
@@ -143,6 +145,7 @@ impl Session {
             transaction_started: None,
             txn: None,
             awaits: Awaited::Nothing,
+            account: account.clone(),
             written: Default::default(),
             waits_for: Vec::new(),
             cancel: cancel.clone(),
@@ -175,7 +178,7 @@ impl Session {
         Session {
             origin: Origin::Client,
             identity: Identity::new(user, is_unlisted, shared.known_catalog().shared_roles().clone()),
-            memory: SessionMemory::new(&shared, cancel.clone()),
+            memory: SessionMemory::new(&shared, cancel.clone(), account),
             shared,
             database,
             settings,
@@ -279,7 +282,11 @@ impl Session {
         {
             return Ok(flow);
         }
-        let query = self.prepare_simple(text).await?;
+        let query = self.prepare_simple(text.clone()).await?;
+        let planned = if let Query::One(statement) = &query { Some(&*statement.plan.planned) } else { None };
+        if let Some(admitted) = crate::admission::enter(self, planned, &text) {
+            admitted.await?;
+        }
         if crate::sent::may_send(self)
             && let Some(request) = crate::sent::of_query(self, &query, sink)
             && request.send(self, sink).await?
@@ -551,6 +558,7 @@ impl Session {
     pub(crate) fn note_idle(&self) {
         self.clock.count_latency(&self.shared.statistics.totals);
         self.note_held();
+        crate::admission::leave(self);
         if self.copy.is_none() {
             self.end_watch();
         }

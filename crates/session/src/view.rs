@@ -254,7 +254,7 @@ impl SessionView for View {
     }
 
     fn long_statements(&self) -> Option<&Handle> {
-        self.shared.server.long_statements.as_ref()
+        self.shared.admission.threads(self.info.lock().account.role().priority())
     }
 
     fn is_unlisted(&self) -> bool {
@@ -508,6 +508,7 @@ impl SessionView for View {
                 let all = self.shared.server.cluster.all().into_iter();
                 all.map(|row| row.iter().map(|s| text(s)).collect()).collect()
             }
+            ClusterTable::RoleUsage => crate::admission::usage_rows(&self.shared),
             ClusterTable::Copies => self.shared.copies_rows(),
             ClusterTable::Conflicts => self.shared.conflicts.rows(),
             ClusterTable::StatStatements => self.shared.statistics.pg_rows(),

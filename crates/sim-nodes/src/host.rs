@@ -219,7 +219,7 @@ impl Host {
             jobs: None,
             version,
             // Without them no scan sends a fragment.
-            long_statements: globe.map(|_| runtime.handle().clone()),
+            long_statements: globe.map(|_| std::array::from_fn(|_| runtime.handle().clone())),
             // Files are no part of the simulated disk.
             temporary: None,
             site: self.surroundings.site.as_ref().map(|config| config(node)),

@@ -112,7 +112,7 @@ impl fmt::Display for Ballot {
 /// share an id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId {
-    /// When the first attempt began.
+    /// When the first attempt began, shifted by its [priority](crate::Priority::age).
     pub first_start: Timestamp,
     /// The gateway.
     pub node: NodeId,

@@ -87,6 +87,8 @@ pub enum ClusterTable {
     Transactions,
     /// `meridian.sessions`
     Sessions,
+    /// `meridian.role_usage`
+    RoleUsage,
     /// `meridian.aborts`
     Conflicts,
     /// `meridian.statements`
@@ -330,6 +332,7 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("meridian", "locks") => Cluster(C::Locks),
         ("meridian", "transactions") => Cluster(C::Transactions),
         ("meridian", "sessions") => Cluster(C::Sessions),
+        ("meridian", "role_usage") => Cluster(C::RoleUsage),
         ("meridian", "aborts") => Cluster(C::Conflicts),
         ("meridian", "statements") => Cluster(C::Statements),
         ("meridian", "statement_plans") => Cluster(C::StatementPlans),

@@ -125,6 +125,7 @@ impl<T> Loader<T> {
     /// Sends what is gathered, once the lot before it is there.
     async fn send(&mut self, target: &Target<'_>) -> Result<Lot<T>> {
         let lot = std::mem::take(&mut self.gathered);
+        crate::supervisor::current_account().iter().for_each(|account| account.note_written(self.bytes));
         (self.bytes, self.rows) = (0, 0);
         // The checks of these rows may write flags, which a transaction can't while a lot is on its way.
         let may_flag = target.watch.as_ref().is_some_and(|watch| watch.flags_parents());

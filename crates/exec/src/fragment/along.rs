@@ -66,6 +66,7 @@ impl RowsAlong {
             version: VERSION,
             layout: Some(encode_layout(self.entries.layout())?),
             lookup: Some(wire::Lookup { keys: wanted, ..self.lookup.clone() }),
+            role: stmt.memory.role().sent_id(),
             ..wire::Fragment::default()
         };
         let request = ScanRequest { span, reverse: false, limit: 1, locking };

@@ -63,6 +63,7 @@ impl Shipped {
         filter: Option<&Expr>,
         joins: &[JoinFilter],
         partial: Option<&Partial>,
+        role: u32,
     ) -> Option<Shipped> {
         let layout = reader.layout();
         let conditions = match filter {
@@ -89,6 +90,7 @@ impl Shipped {
             aggregate,
             lookup: None,
             postgres_version: sent_version(scope.eval),
+            role,
         };
         let aggregates = fragment.aggregate.is_some();
         Some(Shipped { bytes: fragment.encode_to_vec().into(), types, filters, aggregates })
@@ -111,6 +113,11 @@ impl Shipped {
         let columns = output.columns.iter().zip(&self.types).map(column).collect::<Result<_>>()?;
         Ok((Batch::new(columns, output.rows as usize), output.passed))
     }
+}
+
+/// The oid of the role under whose limits an encoded fragment or task runs; 0 for none.
+pub fn role_of_work(work: &[u8]) -> u32 {
+    wire::Sender::decode(work).map_or(0, |sender| sender.role)
 }
 
 fn malformed() -> SqlError {

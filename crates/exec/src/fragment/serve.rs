@@ -7,10 +7,10 @@ use meridian_datum::{Batch, Column, Datum, Result};
 use meridian_kv_api::{FragmentPage, FragmentRequest, Kv, Locking, ReadBound, ReadOnlyOptions, ScanRequest};
 use meridian_types::limits;
 use prost::Message;
-use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::{Fragment, encoded, malformed, wire};
+use crate::admission::{Admission, SessionAccount};
 use crate::eval::Scope;
 use crate::kv_error::sql_error;
 use crate::ops::JoinFilter;
@@ -31,30 +31,34 @@ const WORKING_BYTES: usize = 2 * limits::SCAN_PAGE_BYTES + OUTPUT_BYTES;
 /// Cancelling a statement does not reach its fragments. So a slow fragment times out, and the gateway does the work.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs a fragment on the first rows of its span, on `threads` if given. The result says where to resume.
+/// Runs a fragment on the first rows of its span, on the threads of its role's priority. The result says where to resume.
 ///
 /// # Errors
 /// A read or an expression fails; 53200 if this node lacks memory; XX000 for a fragment of another version.
 pub async fn serve_fragment(
     kv: Arc<dyn Kv>,
-    threads: Option<&Handle>,
+    admission: &Arc<Admission>,
     memory: &Arc<NodeMemory>,
     request: FragmentRequest,
 ) -> Result<FragmentPage> {
-    let room = memory.holding();
+    let role = admission.role(super::role_of_work(&request.fragment));
+    let room = memory.holding_of(&role);
     room.resize(WORKING_BYTES)?;
-    let work = crate::contained(async move { serve(&*kv, request).await });
-    match threads {
+    let cancel = CancelHandle::default();
+    let stop = cancel.clone();
+    let work = crate::contained(async move { serve(&*kv, request, &stop).await });
+    match admission.threads(role.priority()) {
         Some(threads) => {
-            let cancel = CancelHandle::default();
             cancel.set_timeout(Some(TIMEOUT));
-            AbortOnDrop(threads.spawn(Supervisor::new(cancel, memory.clone()).task(work))).await
+            let supervisor =
+                Supervisor::new(cancel, memory.clone(), SessionAccount::new(admission.clone(), role));
+            AbortOnDrop(threads.spawn(supervisor.task(work))).await
         }
         None => work.await,
     }
 }
 
-async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
+async fn serve(kv: &dyn Kv, request: FragmentRequest, cancel: &CancelHandle) -> Result<FragmentPage> {
     let FragmentRequest { at, span, reverse, fragment, .. } = request;
     let fragment = Fragment::decode(&fragment).ok_or_else(malformed)?;
     let began = Instant::now();
@@ -84,7 +88,7 @@ async fn serve(kv: &dyn Kv, request: FragmentRequest) -> Result<FragmentPage> {
         if held >= OUTPUT_BYTES || began.elapsed() >= TIME_SLICE {
             break;
         }
-        tokio::task::yield_now().await;
+        crate::supervisor::yield_turn(false, cancel).await?;
     }
     let rows = groups.map_or(Ok(rows), Groups::finish)?;
     Ok(FragmentPage { output: output(&rows, passed).encode_to_vec().into(), rows_read, resume })

@@ -19,6 +19,9 @@ pub(super) struct Fragment {
     /// See [`super::sent_version`].
     #[prost(string, optional, tag = "300")]
     pub(super) postgres_version: Option<String>,
+    /// See [`crate::fragment::role_of_work`].
+    #[prost(uint32, tag = "410")]
+    pub(super) role: u32,
 }
 
 /// See [`crate::table::Layout`].
@@ -203,4 +206,11 @@ pub(super) struct Pair {
     pub(super) key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     pub(super) value: Vec<u8>,
+}
+
+/// The field that a fragment and a task have in common.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Sender {
+    #[prost(uint32, tag = "410")]
+    pub(super) role: u32,
 }

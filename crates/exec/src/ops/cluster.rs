@@ -188,6 +188,7 @@ async fn cluster_rows(stmt: &Statement, table: ClusterTable) -> Result<Vec<Vec<D
         }
         ClusterTable::SubscriptionProgress => super::subscriptions::progress_rows(stmt).await?,
         ClusterTable::HotRanges => super::hot::rows(stmt).await?,
+        ClusterTable::RoleUsage => stmt.session.cluster_table(table),
         ClusterTable::Scrubs => super::scrubs::rows(stmt).await?,
         ClusterTable::Standby => vec![super::standby::row(stmt)?],
         ClusterTable::Moves => stmt.wait(cluster.moves()).await?.into_iter().map(move_row).collect(),

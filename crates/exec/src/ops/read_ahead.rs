@@ -261,9 +261,17 @@ impl Rows {
     }
 
     fn shipped(&self) -> Option<&Shipped> {
-        let scope = self.statement.ctx().scope();
-        let new =
-            || Shipped::new(scope, &self.columns, self.filter.as_ref(), &self.joins, self.partial.as_deref());
+        let (scope, role) = (self.statement.ctx().scope(), self.statement.memory.role().sent_id());
+        let new = || {
+            Shipped::new(
+                scope,
+                &self.columns,
+                self.filter.as_ref(),
+                &self.joins,
+                self.partial.as_deref(),
+                role,
+            )
+        };
         self.shipped.as_ref()?.get_or_init(new).as_ref()
     }
 

@@ -223,6 +223,10 @@ fn event(awaits: Awaited) -> Option<(&'static str, &'static str)> {
         Awaited::Nothing => None,
         Awaited::Commit => Some(("IPC", "SyncRep")),
         Awaited::Client => Some(("Client", "ClientWrite")),
+        Awaited::RoleLimit => Some(("IPC", "RoleStatementLimit")),
+        Awaited::Admission => Some(("IPC", "Admission")),
+        Awaited::LongStatement => Some(("IPC", "LongStatement")),
+        Awaited::LowPriority => Some(("Timeout", "LowPriority")),
     }
 }
 
@@ -231,11 +235,15 @@ pub(super) fn wait_event_rows() -> Rows {
     let events = [
         ["Client", "ClientRead", "The session waits for its client's next message"],
         ["Client", "ClientWrite", "The session waits until its client has taken more of an answer"],
+        ["IPC", "Admission", "The session waits until the node's processors have room for its transaction"],
+        ["IPC", "LongStatement", "The session waits for a place among the node's long statements"],
+        ["IPC", "RoleStatementLimit", "The session waits until another statement of its role has ended"],
         ["IPC", "SyncRep", "The session waits for its commit"],
         ["Lock", "advisory", "The session waits for an advisory lock"],
         ["Lock", "relation", "The session waits for the lock of a range of rows"],
         ["Lock", "tuple", "The session waits for the lock of a row"],
         ["Lock", "virtualxid", "The session waits for the end of other transactions"],
+        ["Timeout", "LowPriority", "The session pauses for statements of a higher priority"],
     ];
     events.into_iter().map(|event| event.map(text).into()).collect()
 }

@@ -117,7 +117,8 @@ impl SpillFile {
         let mut bytes = Vec::with_capacity(batch.heap_size() / 2);
         batch.pack(&mut self.types, &mut bytes);
         let (offset, len) = (self.end, bytes.len());
-        disk_of(&self.account).take(len as u64)?;
+        self.account.take_temp_bytes(disk_of(&self.account), len as u64)?;
+        crate::supervisor::current_account().iter().for_each(|account| account.note_spilled(len));
         self.end += len as u64;
         stmt.note_temporary(meridian_kv_api::Usage::TEMPORARY_BYTES, len);
         self.flush(stmt).await?;
@@ -184,6 +185,7 @@ impl Drop for SpillFile {
             tracing::warn!(%error, path = %self.path.display(), "a temporary file could not be removed");
         }
         disk_of(&self.account).give_back(self.end);
+        self.account.role().temp_files.give_back(self.end);
         // Its blocks are freed when it is closed, which takes long for a large file.
         let file = self.file.take();
         if let Ok(runtime) = Handle::try_current() {

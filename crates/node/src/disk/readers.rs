@@ -103,8 +103,9 @@ impl Readers {
             number
         };
         self.queued.fetch_add(parts.len(), Ordering::Relaxed);
+        let op = if meridian_kernel::is_low_thread() { DiskOp::LowRead } else { DiskOp::Read };
         for (place, part) in parts.into_iter().enumerate() {
-            on_reader(host, move |host| host.readers().read_part(host, (number, place), &part));
+            on_reader(host, op, move |host| host.readers().read_part(host, (number, place), &part));
         }
     }
 
@@ -167,7 +168,7 @@ impl Readers {
         let left = Arc::new(AtomicUsize::new(parts.len()));
         for part in parts {
             let (cell, left) = (cell.clone(), left.clone());
-            on_reader(host, move |host| host.readers().fetch_part(host, &cell, &part, &left));
+            on_reader(host, DiskOp::Read, move |host| host.readers().fetch_part(host, &cell, &part, &left));
         }
     }
 
@@ -206,7 +207,7 @@ impl Readers {
 }
 
 /// Runs `job` on a thread that may wait for the disk.
-fn on_reader(host: &dyn Host, job: impl FnOnce(&dyn Host) + Send + 'static) {
+fn on_reader(host: &dyn Host, op: DiskOp, job: impl FnOnce(&dyn Host) + Send + 'static) {
     let shared = host.share();
-    host.disk_job(DiskOp::Read, Box::new(move || job(&*shared)));
+    host.disk_job(op, Box::new(move || job(&*shared)));
 }

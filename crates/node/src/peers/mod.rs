@@ -202,8 +202,8 @@ impl Peers {
         let (sender, answer) = oneshot::channel();
         // Register first: the reply may arrive before `send` returns.
         let id = self.begin_call(node, &request, OnReply::Tell(sender));
-        let trace = meridian_trace::current();
-        let error = match self.transport.send(node, PeerMessage::Call { id, group, request, trace }) {
+        let (trace, is_low) = (meridian_trace::current(), meridian_kernel::is_low_thread());
+        let error = match self.transport.send(node, PeerMessage::Call { id, group, request, trace, is_low }) {
             Ok(()) => return Call::Pending { node, answer },
             Err(SendError::Full) => ShardError::Overloaded.into(),
             Err(SendError::Disconnected) => CallError::Unreachable { node },
@@ -228,7 +228,7 @@ impl Peers {
     pub(crate) fn ask_to_close(&self, leader: NodeId, group: GroupId, at: Timestamp) {
         let request = Request::CloseTimestamp { at };
         let id = self.begin_call(leader, &request, OnReply::Close(group));
-        let message = PeerMessage::Call { id, group, request, trace: None };
+        let message = PeerMessage::Call { id, group, request, trace: None, is_low: false };
         if self.transport.send(leader, message).is_err() {
             self.calls.end(id);
         }

@@ -10,7 +10,10 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 type Job = Box<dyn FnOnce() + Send>;
 
 /// A volume on the network needs this many reads under way to give its full rate.
-const THREADS_MAX: usize = 64;
+pub(super) const THREADS_MAX: usize = 64;
+
+/// Reads of low priority fill only so much of the device's queue.
+pub(super) const LOW_READERS_MAX: usize = THREADS_MAX / 8;
 
 /// A thread without a job ends after this time.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -70,13 +73,13 @@ impl Drop for Serving<'_> {
 
 impl Pool {
     /// Queues a job. Returns `true` if the caller has to start one more thread, which calls [`Pool::serve`].
-    pub(super) fn push(&self, job: Job) -> bool {
+    pub(super) fn push(&self, job: Job, threads_max: usize) -> bool {
         let mut state = self.state.lock();
         if state.is_closed {
             return false;
         }
         state.jobs.push_back(job);
-        let grows = state.jobs.len() + state.busy.len() > state.threads && state.threads < THREADS_MAX;
+        let grows = state.jobs.len() + state.busy.len() > state.threads && state.threads < threads_max;
         state.threads += usize::from(grows);
         drop(state);
         self.came.notify_one();
@@ -124,7 +127,7 @@ mod tests {
         let (all_run, (done, ends)) = (Arc::new(Barrier::new(THREADS_MAX)), mpsc::channel());
         for _ in 0..2 * THREADS_MAX {
             let (all_run, done, pool) = (all_run.clone(), done.clone(), pool.clone());
-            if pool.push(Box::new(move || done.send(all_run.wait()).unwrap())) {
+            if pool.push(Box::new(move || done.send(all_run.wait()).unwrap()), THREADS_MAX) {
                 starter.start("test".to_owned(), move || pool.serve());
             }
         }

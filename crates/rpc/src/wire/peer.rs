@@ -259,13 +259,13 @@ impl From<PeerMessage> for proto::PeerMessage {
         use p::Kind as K;
         let kind = match message {
             PeerMessage::Paxos(envelope) => K::Paxos(envelope.into()),
-            PeerMessage::Call { id, group, request, trace } => {
+            PeerMessage::Call { id, group, request, trace, is_low } => {
                 let trace = trace.map(|t| p::Trace {
                     high: (t.trace >> 64) as u64,
                     low: t.trace as u64,
                     span: t.span,
                 });
-                K::Call(p::Call { id, group: group.get(), request: Some(request.into()), trace })
+                K::Call(p::Call { id, group: group.get(), request: Some(request.into()), trace, is_low })
             }
             PeerMessage::Answer { id, result } => {
                 let result = match result {
@@ -325,6 +325,7 @@ impl TryFrom<proto::PeerMessage> for PeerMessage {
         Ok(match need(message.kind, "peer_message.kind")? {
             K::Paxos(envelope) => PeerMessage::Paxos(Envelope::try_from(envelope)?),
             K::Call(c) => PeerMessage::Call {
+                is_low: c.is_low,
                 id: c.id,
                 group: GroupId::new(c.group),
                 request: need(c.request, "call.request")?.try_into()?,

@@ -455,7 +455,13 @@ fn peer_messages() -> Vec<PeerMessage> {
     ];
     all.extend(paxos_messages().into_iter().map(|m| PeerMessage::Paxos(envelope(m))));
     for trace in [None, Some(meridian_trace::Context { trace: 3 << 64 | 4, span: 5 })] {
-        all.extend(requests().into_iter().map(|request| PeerMessage::Call { id: 5, group, request, trace }));
+        all.extend(requests().into_iter().map(|request| PeerMessage::Call {
+            id: 5,
+            group,
+            request,
+            trace,
+            is_low: trace.is_some(),
+        }));
     }
     all.extend(responses().into_iter().map(|r| PeerMessage::Answer { id: 5, result: Ok(r) }));
     all.extend(errors().into_iter().map(|e| PeerMessage::Answer { id: 5, result: Err(e) }));

@@ -10,6 +10,7 @@
 //! Pages about nodes and clocks need no quorum, so that the console works exactly when an operator needs it. The others say
 //! what they wait for.
 
+mod admission;
 mod assets;
 mod background;
 mod cluster;
@@ -185,6 +186,7 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let tasks = pages.sessions.get().map_or(0, |sessions| sessions.query_tasks());
             let resources = metrics::resources(engines.as_slice().as_flattened(), accounted, tasks);
             let resources = resources
+                + &admission::metrics(pages.sessions.get())
                 + &metrics::result_cache(pages.sessions.get().map_or(0, SessionFactory::result_cache_bytes))
                 + &background::metrics(pages.sessions.get());
             let site = SiteSeen::of(&pages.site).map(|site| site.metrics()).unwrap_or_default();

@@ -28,6 +28,7 @@ pub(super) const VIEWS: &[(&str, &str)] = &[
     ("replicas", "SELECT * FROM meridian.replicas ORDER BY shard, node_id LIMIT 3000"),
     ("schedules", "SHOW SCHEDULES"),
     ("schema_changes", "SELECT * FROM meridian.schema_changes ORDER BY finished DESC, job_id DESC LIMIT 200"),
+    ("role_usage", "SELECT * FROM meridian.role_usage ORDER BY run_seconds DESC LIMIT 200"),
     ("scrubs", "SELECT * FROM meridian.scrubs ORDER BY differed DESC NULLS LAST, shard LIMIT 500"),
     (
         "sessions",

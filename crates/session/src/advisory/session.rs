@@ -184,6 +184,10 @@ impl SessionLocks {
         })
     }
 
+    pub(crate) fn holds_any(&self) -> bool {
+        !self.state.lock().held.is_empty()
+    }
+
     /// Until when the session has its locks for certain; `None` where it has none.
     ///
     /// # Errors

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use meridian_datum::{PostgresVersion, SqlError};
+use meridian_exec::admission::Tuning;
 use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvTxn, TXN_BYTES_MAX};
 use meridian_plan::session::Isolation;
@@ -52,6 +53,7 @@ struct Values {
 pub struct ClusterSettings {
     values: ReadMostly<Values>,
     pace: Pace,
+    tuning: Arc<Tuning>,
     transaction_bytes_max: AtomicUsize,
     /// The weakest level, by its place among [`LEVELS`].
     weakest: AtomicUsize,
@@ -82,6 +84,7 @@ impl ClusterSettings {
         ClusterSettings {
             values: ReadMostly::default(),
             pace: Pace::on(jobs),
+            tuning: Arc::default(),
             transaction_bytes_max: AtomicUsize::new(TXN_BYTES_MAX),
             weakest: AtomicUsize::new(0),
             audited: AtomicU8::new(0),
@@ -287,6 +290,11 @@ impl ClusterSettings {
         self.pace.clone()
     }
 
+    /// The settings of admission; they follow changes.
+    pub(crate) fn tuning(&self) -> Arc<Tuning> {
+        self.tuning.clone()
+    }
+
     fn duration(&self, name: &str) -> Duration {
         match self.parsed(name) {
             Value::Duration(duration) => duration,
@@ -313,6 +321,17 @@ impl ClusterSettings {
     fn publish(&self) {
         if let Value::Count(percent) = self.parsed(table::RESULTS_PERCENT) {
             self.results_percent.store(percent as u8, Ordering::Relaxed);
+        }
+        if let (Value::Count(crowd), Value::Count(percent)) =
+            (self.parsed(table::OVERLOAD_STATEMENTS), self.parsed(table::LOW_PERCENT))
+        {
+            let nanos = |name: &str| self.duration(name).as_nanos();
+            self.tuning.set(
+                crowd as usize,
+                nanos(table::OVERLOAD_TARGET),
+                nanos(table::PLACE_WAIT_MAX),
+                percent as u32,
+            );
         }
         self.pace.set(self.duration(REST));
         self.pace.set_backup_rate(self.bytes(BACKUP_RATE));

@@ -63,6 +63,10 @@ pub(super) const BACKUP_RATE: &str = "backups.bytes_per_second";
 pub(super) const BACKUP_KEY: &str = "backups.key";
 pub(super) const DISK_EXIT_AFTER: &str = "disks.exit_after";
 pub(super) const SLOW_AFTER: &str = "log.slow_after";
+pub(super) const OVERLOAD_STATEMENTS: &str = "overload.statements";
+pub(super) const OVERLOAD_TARGET: &str = "overload.wait_target";
+pub(super) const LOW_PERCENT: &str = "priorities.low_percent";
+pub(super) const PLACE_WAIT_MAX: &str = "roles.statement_wait_max";
 pub(super) const GC_TTL: &str = "gc.ttl";
 pub(super) const DROPPED_TTL: &str = "gc.dropped_ttl";
 pub(super) const FOLLOW_CLIENTS: &str = "leaders.follow_clients";
@@ -223,6 +227,30 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         default: "8MB",
         range: Range::Sizes(64, 16 << 20),
         description: "How much of each replica a scrub reads in a second.",
+    },
+    Definition {
+        name: OVERLOAD_STATEMENTS,
+        default: "1000",
+        range: Range::Counts(0, 1_000_000),
+        description: "A node at which so many statements want a processor may refuse new transactions. With 0 it never does.",
+    },
+    Definition {
+        name: OVERLOAD_TARGET,
+        default: "100ms",
+        range: Range::Durations(Duration::from_millis(1), Duration::from_secs(3_600)),
+        description: "An overloaded node refuses a new transaction that has waited so long.",
+    },
+    Definition {
+        name: LOW_PERCENT,
+        default: "10",
+        range: Range::Counts(1, 100),
+        description: "The share of a node that low priority gets beside high priority. Beside normal it gets five times that.",
+    },
+    Definition {
+        name: PLACE_WAIT_MAX,
+        default: "1m",
+        range: Range::Durations(Duration::ZERO, Duration::from_secs(86_400)),
+        description: "For how long a statement waits for a place within role_statement_limit, before it is refused.",
     },
     Definition {
         name: COPY_RATE,

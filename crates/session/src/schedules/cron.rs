@@ -136,6 +136,6 @@ impl<'a> CronTables<'a> {
             let message = format!("role \"{}\" does not exist", job.user);
             return Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message));
         }
-        Ok(session)
+        Ok(crate::role_limits::of_job(session))
     }
 }

@@ -327,6 +327,7 @@ fn begin(
         progress: Mutex::new(progress),
         outbox: watch::Sender::new(Outbox::default()),
     });
+    let own_threads = session.supervisor().account().own_threads().cloned();
     session.view.visit.get_or_init(|| visit.clone());
     shared.sent.visits.lock().insert(key, visit.clone());
     let (shared, sink) = (shared.clone(), VisitSink { inner: (host.new_sink)(), visit: visit.clone() });
@@ -340,7 +341,11 @@ fn begin(
         futures::future::join(work, visit.deserted()).await;
         shared.sent.visits.lock().remove(&visit.key);
     });
-    (host.spawn)(Box::pin(trips::metered(task)));
+    let task: BoxFuture<'static, ()> = Box::pin(trips::metered(task));
+    match own_threads {
+        Some(threads) => drop(threads.spawn(task)),
+        None => (host.spawn)(task),
+    }
     visit
 }
 

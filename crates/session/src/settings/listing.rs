@@ -60,6 +60,7 @@ impl Setting {
             Access::Fixed => ("user", "It takes only its default."),
             Access::Guarded => ("superuser", "It takes only its default."),
             Access::Login => ("backend", "Databases, roles and connections may set it."),
+            Access::Role => ("superuser", "Superusers may set it for a role."),
             Access::Internal => ("internal", "A property of the server."),
             Access::Server => ("postmaster", "Sessions cannot set it."),
             Access::Reloaded => ("sighup", "Sessions cannot set it."),

@@ -102,6 +102,8 @@ pub(crate) struct Effective {
     pub(crate) memory_limit: usize,
     /// `temp_file_limit` in bytes; `None` when -1.
     pub(crate) temp_file_limit: Option<u64>,
+    /// `priority`
+    pub(crate) priority: meridian_types::Priority,
     /// `hedged_reads`
     pub(crate) hedged_reads: bool,
     /// `tied_reads`
@@ -421,6 +423,19 @@ impl Settings {
             .insert(meridian_introspection::SYSTEM_USER.to_owned(), proven.into());
     }
 
+    /// Shows the limits of the session's role; `None` is the default.
+    pub(crate) fn note_role_limits(&mut self, limits: &[(&'static str, Option<String>)]) {
+        let defaults = Arc::make_mut(&mut self.defaults);
+        for (name, value) in limits {
+            let normal = |value: &String| normalise(table::find(name)?, value, "").ok();
+            match value.as_ref().and_then(normal) {
+                Some(value) => defaults.insert((*name).to_owned(), value.into()),
+                None => defaults.remove(*name),
+            };
+        }
+        self.recompute();
+    }
+
     /// Tells the client whether the current role is a superuser.
     pub(crate) fn note_superuser(&mut self, is_superuser: bool) {
         let value: Arc<str> = if is_superuser { "on" } else { "off" }.into();
@@ -508,6 +523,7 @@ impl Settings {
             temp_file_limit: value::parse_int(&self.value("temp_file_limit"), Unit::Kilobytes)
                 .and_then(|kilobytes| u64::try_from(kilobytes).ok())
                 .map(|kilobytes| kilobytes * 1024),
+            priority: meridian_types::Priority::named(&self.value("priority")).unwrap_or_default(),
             hedged_reads: &*self.value("hedged_reads") == "on",
             tied_reads: &*self.value("tied_reads") == "on",
             sends_statements: &*self.value("send_statements") == "on",
@@ -559,6 +575,7 @@ impl Effective {
             network: NetworkSettings::default(),
             memory_limit: 0,
             temp_file_limit: None,
+            priority: Default::default(),
             hedged_reads: true,
             tied_reads: false,
             sends_statements: true,

@@ -45,6 +45,7 @@ impl<'a> Setter<'a> {
     /// Refuses a value that the session may not give; `None` is the default. Unknown names pass.
     pub(crate) fn check(&self, name: &str, value: Option<&str>) -> Result<(), SqlError> {
         self.check_superuser_setting(name)?;
+        crate::role_limits::refuse_elsewhere(name)?;
         self.check_region(name, value)?;
         self.check_identity(name, value)
     }

@@ -23,6 +23,8 @@ pub(crate) enum Access {
     Guarded,
     /// By the database, the role or the start-up packet, and not by `SET` (55P02).
     Login,
+    /// By a superuser's `ALTER ROLE ... SET` alone: see [`crate::role_limits`].
+    Role,
     /// Never (55P02): a property of the server.
     Internal,
     /// Not after the server has started (55P02).
@@ -54,11 +56,11 @@ impl Setting {
 
     /// Whether a session may begin with a value of it.
     pub(crate) fn can_be_given(&self) -> bool {
-        self.can_be_set() || self.access == Access::Login
+        self.can_be_set() || matches!(self.access, Access::Login | Access::Role)
     }
 
     pub(crate) fn is_for_superusers(&self) -> bool {
-        matches!(self.access, Access::Superuser | Access::Guarded)
+        matches!(self.access, Access::Superuser | Access::Guarded | Access::Role)
     }
 }
 
@@ -68,6 +70,10 @@ const fn user(name: &'static str, default: &'static str, kind: Kind) -> Setting 
 
 const fn superuser(name: &'static str, default: &'static str, kind: Kind) -> Setting {
     Setting { name, default, kind, access: Access::Superuser, reported: false }
+}
+
+const fn of_role(name: &'static str, default: &'static str, kind: Kind) -> Setting {
+    Setting { name, default, kind, access: Access::Role, reported: false }
 }
 
 const fn reported(name: &'static str, default: &'static str, kind: Kind) -> Setting {
@@ -328,6 +334,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("pg_trgm.word_similarity_threshold", "0.6", SHARE),
     user("plan_cache_mode", "auto", Kind::Enum(&["auto", "force_generic_plan", "force_custom_plan"])),
     Setting { access: Access::Login, ..user(POSTGRES_VERSION, "15", Kind::Enum(&["15", "18"])) },
+    of_role("priority", "normal", Kind::Enum(&["low", "normal", "high"])),
     user("quote_all_identifiers", "off", B),
     user("random_page_cost", "4", COST),
     user("read_quorum", BY_TABLE, Kind::Quorum { is_for_writes: false }),
@@ -337,6 +344,9 @@ pub(crate) static SETTINGS: &[Setting] = &[
     user("report_receipt", "off", B),
     user("result_cache", "auto", Kind::Enum(&["auto", "on", "off"])),
     user("role", "none", T),
+    of_role("role_memory_limit", "-1", kilobytes(-1)),
+    of_role("role_statement_limit", "-1", number(-1, MAX)),
+    of_role("role_temp_file_limit", "-1", kilobytes(-1)),
     user("row_security", "on", B),
     user("schema_change_locking", "allow", Kind::Enum(&["allow", "refuse"])),
     user("schema_change_mode", "sync", Kind::Enum(&["sync", "async"])),

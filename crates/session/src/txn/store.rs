@@ -124,6 +124,7 @@ impl Txn {
                 old,
                 pinned: self.modes.pinned,
                 takes_votes,
+                priority: effective.priority,
             });
             kv.limit_bytes(cluster.transaction_bytes_max());
             kv
@@ -151,6 +152,11 @@ impl Txn {
             // An exact staleness comes as `past`, with its catalog. Without that, today's rights would not be checked.
             ReadBound::At(_) | ReadBound::Strong => ReadBound::Strong,
         }
+    }
+
+    /// `true` if the store's transaction locks what it reads, as a retry does.
+    pub(crate) fn reads_under_locks(&self) -> bool {
+        self.kv.is_some() && !self.kv_read_only && self.reads == Reads::Locked
     }
 
     /// `true` if even reads must run in a read-write transaction.

@@ -314,6 +314,7 @@ impl<'a> Attempt<'a, '_> {
             sink: Some(sink.clone()),
             memory_limit: memory_limit as u64,
             disk_limit,
+            role: stmt.memory.role().sent_id(),
             is_measured: stmt.stats.is_some(),
             postgres_version: crate::fragment::sent_version(&stmt.eval),
         };

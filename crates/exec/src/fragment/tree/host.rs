@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::VERSION;
 use super::task::{self, Finished};
 use super::wire::{Report, Request, Verb};
-use crate::fragment::malformed;
+use crate::admission::{Admission, SessionAccount};
+use crate::fragment::{malformed, role_of_work};
 use crate::run::AbortOnDrop;
 use crate::{CancelHandle, MemoryAccount, NodeMemory, Supervisor, TemporaryFiles};
 
@@ -43,6 +44,8 @@ pub struct TaskServices {
     pub cluster: Arc<dyn Cluster>,
     /// The threads of long statements.
     pub threads: Handle,
+    /// Has the accounts of roles, and the threads of each priority.
+    pub admission: Arc<Admission>,
     /// The account that tasks and their output draw on.
     pub memory: Arc<NodeMemory>,
     /// The place for rows that do not fit into memory.
@@ -87,11 +90,15 @@ fn unknown() -> SqlError {
 impl Task {
     fn start(services: &TaskServices, request: &Request, memory: Arc<OnceLock<MemoryAccount>>) -> Task {
         let ((sender, outcome), cancel) = (watch::channel(None), CancelHandle::default());
+        let role = services.admission.role(role_of_work(&request.task));
+        let threads = services.admission.threads(role.priority()).unwrap_or(&services.threads).clone();
+        let services = TaskServices { threads, ..services.clone() };
         let work = task::run(services.clone(), request.clone(), memory, cancel.clone());
         let work = async move {
             sender.send_replace(Some(Arc::new(work.await)));
         };
-        let supervisor = Supervisor::new(cancel.clone(), services.memory.clone());
+        let account = SessionAccount::new(services.admission.clone(), role);
+        let supervisor = Supervisor::new(cancel.clone(), services.memory.clone(), account);
         Task { outcome, cancel, _running: AbortOnDrop(services.threads.spawn(supervisor.task(work))) }
     }
 }

@@ -102,7 +102,9 @@ pub(super) fn run(
         room.resize(request.task.len())?;
         let task = wire::Task::decode(request.task).map_err(|_| malformed())?;
         let (files, node) = (services.files.clone(), services.memory.clone());
-        let limits = MemoryLimits { memory: task.memory_limit as usize, files, disk: task.disk_limit, node };
+        let role = services.admission.role(task.role);
+        let limits =
+            MemoryLimits { memory: task.memory_limit as usize, files, disk: task.disk_limit, node, role };
         let memory = memory.get_or_init(|| MemoryAccount::new(limits)).clone();
         let stmt = Arc::new(statement(services, &task, memory, cancel).ok_or_else(malformed)?);
         let assignment =

@@ -85,6 +85,9 @@ pub(super) struct Task {
     /// See [`crate::fragment::sent_version`].
     #[prost(string, optional, tag = "300")]
     pub(super) postgres_version: Option<String>,
+    /// See [`crate::fragment::role_of_work`].
+    #[prost(uint32, tag = "410")]
+    pub(super) role: u32,
 }
 
 /// The ascending spans that a scan reads in one task.

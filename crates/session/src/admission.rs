@@ -1,0 +1,135 @@
+//! The session's side of [admission](meridian_exec::admission): when a statement asks, and when it leaves its place.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use meridian_catalog::{Authority, RoleId};
+use meridian_datum::{Datum, SqlError};
+use meridian_exec::Rows;
+use meridian_exec::admission::{Admission, Entry, RoleAccount};
+use meridian_kv_api::Awaited;
+use meridian_plan::session::SessionStatement;
+use meridian_plan::{PlannedStatement, StatementPlan};
+
+use crate::factory::{SessionFactory, Shared};
+use crate::portal::Portal;
+use crate::session::Session;
+
+/// Begins the admission of a request, whose plan is known unless it has several statements. The caller awaits the
+/// result before it runs anything.
+pub(crate) fn enter(
+    session: &mut Session,
+    planned: Option<&PlannedStatement>,
+    text: &str,
+) -> Option<BoxFuture<'static, Result<(), SqlError>>> {
+    crate::role_limits::follow(session);
+    // A request that another node has sent was admitted there. A second place could deadlock with a request the other way.
+    if session.origin.is_node() {
+        return None;
+    }
+    let account = session.memory.supervisor.account();
+    if !account.begin_statement() || session.is_failed() || planned.is_some_and(|p| only_delimits(session, p))
+    {
+        return None;
+    }
+    let (login, catalog) = (&session.identity, session.shared.known_catalog());
+    let is_superuser = Authority::of(&catalog, &login.user, "", login.is_unlisted).is_superuser();
+    let entry = Entry {
+        has_begun: session.transaction.as_ref().is_some_and(|t| t.has_run) || holds_locks(session),
+        is_superuser,
+        administers: is_superuser && administers(planned, text),
+    };
+    Some(account.clone().enter(entry, session.cancel.clone()))
+}
+
+/// Ends a request. A session that holds locks keeps its role's place: the other places may all be waiting for them.
+pub(crate) fn leave(session: &Session) {
+    let account = session.memory.supervisor.account();
+    if account.has_place() && session.copy.is_none() && !holds_locks(session) {
+        account.leave_place();
+    }
+}
+
+fn holds_locks(session: &Session) -> bool {
+    let transaction = session.transaction.as_ref();
+    transaction.is_some_and(|t| t.has_draft() || t.reads_under_locks() || session.info.lock().has_id)
+        || session.locks.holds_any()
+}
+
+/// `true` for a statement that begins or ends a transaction, and computes nothing. After a refused BEGIN, a script would
+/// commit each of its statements alone.
+fn only_delimits(session: &Session, planned: &PlannedStatement) -> bool {
+    use SessionStatement as S;
+    let StatementPlan::Session(statement) = &planned.plan else { return false };
+    match **statement {
+        // It computes the rows of cursors WITH HOLD.
+        S::Commit { .. } => !session.portals.any(Portal::has_pending_reads),
+        S::Begin(_)
+        | S::Rollback { .. }
+        | S::RollbackTo(_)
+        | S::PrepareTransaction(_)
+        | S::CommitPrepared(_)
+        | S::RollbackPrepared(_) => true,
+        _ => false,
+    }
+}
+
+/// `true` for a statement with which an operator looks at an overload or ends it. Only superusers are asked, so the
+/// text is good enough.
+fn administers(planned: Option<&PlannedStatement>, text: &str) -> bool {
+    use SessionStatement as S;
+    let is_command = planned.is_some_and(|planned| match &planned.plan {
+        StatementPlan::Ddl(_) => true,
+        StatementPlan::Session(s) => {
+            !matches!(**s, S::Do { .. } | S::Call { .. } | S::Copy(_) | S::Execute { .. })
+        }
+        _ => false,
+    });
+    is_command || ["pg_", "meridian."].iter().any(|name| text.contains(name))
+}
+
+/// The rows of `meridian.role_usage`.
+pub(crate) fn usage_rows(shared: &Shared) -> Rows {
+    let catalog = shared.known_catalog();
+    shared.limits.follow(&catalog, &shared.admission);
+    let sessions: Vec<_> = shared
+        .sessions
+        .lock()
+        .values()
+        .map(|session| {
+            let session = session.lock();
+            (session.account.clone(), session.state == "active")
+        })
+        .collect();
+    let row = |role: Arc<RoleAccount>| {
+        let (mut tally, mut open, mut running, mut waiting) = (role.ended(), 0_u64, 0_u64, 0_u64);
+        for (account, is_active) in sessions.iter().filter(|(account, _)| Arc::ptr_eq(account.role(), &role))
+        {
+            let waits = account.awaits() != Awaited::Nothing;
+            tally += account.tally();
+            open += 1;
+            running += u64::from(*is_active && !waits);
+            waiting += u64::from(waits);
+        }
+        let name = match catalog.roles().get(RoleId(role.id())) {
+            Some(desc) => Datum::from(desc.name.as_str()),
+            None if open > 0 => Datum::Null,
+            None => return None,
+        };
+        let int = |count: u64| Datum::Int(count as i64);
+        let (memory, temp_files) = role.bytes();
+        let mut row = vec![name, Datum::from(role.priority().name())];
+        row.extend([open, running, waiting, tally.statements, tally.refused].map(int));
+        row.extend([tally.run_nanos, tally.wait_nanos].map(|nanos| Datum::Float8(nanos as f64 / 1e9)));
+        row.extend([memory, temp_files].map(int));
+        Some(row)
+    };
+    shared.admission.roles().into_iter().filter_map(row).collect()
+}
+
+impl SessionFactory {
+    /// The admission of this node's statements.
+    pub fn admission(&self) -> &Admission {
+        &self.shared.admission
+    }
+}
