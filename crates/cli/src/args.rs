@@ -268,6 +268,9 @@ pub(crate) struct StartArgs {
     /// are. It is read again at SIGHUP.
     #[arg(long, env = "MERIDIAN_HBA")]
     hba: Option<PathBuf>,
+    /// A file of maps, as in PostgreSQL's pg_ident.conf, from the names in certificates and tokens to roles.
+    #[arg(long, env = "MERIDIAN_IDENT", requires = "hba")]
+    ident: Option<PathBuf>,
     /// With `--certs`: HTTP tells of nodes and shards only to SQL users who log in. Health and metrics stay open.
     #[arg(long, env = "MERIDIAN_HTTP_LOGIN")]
     http_login: bool,
@@ -327,6 +330,7 @@ impl TryFrom<StartArgs> for StartOptions {
             follows_clock_jumps: args.follow_clock_jumps,
             certs: args.certs,
             hba: args.hba,
+            ident: args.ident,
             http_login: args.http_login,
             shards_per_table: u32::from(args.shards_per_table),
             turns: args.turns,

@@ -13,14 +13,15 @@
 //!  socket <- flush at Sync, Flush, end of a simple query, or when the buffer is full
 //! ```
 //!
-//! With certificates, sessions are encrypted and clients authenticate by certificate or SCRAM-SHA-256 (`tls`, `auth`).
-//! Without them every client is trusted. Access rules refine both cases (`hba`).
+//! With certificates, sessions are encrypted (`tls`), and clients prove who they are as the node's rules demand (`login`,
+//! `auth`). Without certificates every client that the rules admit is trusted.
 //!
 //! After an error in the extended protocol the connection skips messages until Sync. A malformed message body is such
 //! an error (08P01). After a bad frame length or type the stream cannot be parsed further, so the server reports the
 //! error and closes the connection.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod attempt;
 mod auth;
 mod bodies;
 mod cancel;
@@ -30,8 +31,9 @@ pub mod encode;
 mod errors;
 mod frames;
 mod function_call;
-mod hba;
 mod input;
+mod listing;
+mod login;
 mod moving;
 mod recode;
 mod server;
@@ -43,8 +45,8 @@ mod tls;
 mod visits;
 mod web;
 
+pub use attempt::{Attempt, password_outcome};
 pub use cancel::{CancelRegistry, may_be_at};
-pub use hba::{AccessRules, RuleError};
 pub use server::{CancelElsewhere, PgServer, PgServerOptions, PgService, RESERVED, SqlStream};
 pub use tls::{CertificateError, PgSecurity};
 pub use visits::serve_statement;

@@ -9,8 +9,9 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use futures::FutureExt;
 use meridian_datum::{SqlError, SqlState};
+use meridian_login::AccessRules;
 use meridian_loops::listener::{Capacity, Listener, Pass, Slot};
-use meridian_session::{ResultSink, SessionFactory, SessionParams};
+use meridian_session::{LoginPort, ResultSink, SessionFactory, SessionParams};
 use meridian_types::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, DuplexStream, ReadHalf, WriteHalf};
 use tokio::net::TcpSocket;
@@ -20,17 +21,19 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
-use crate::auth;
+use crate::attempt::Attempt;
+use crate::auth::Stop;
 use crate::cancel::CancelRegistry;
 use crate::connection::{Ending, Exchange, OnNetworkChange, serve};
 use crate::encode;
-use crate::hba::{AccessRules, Client, Method};
 use crate::input::{Input, hang_up};
+use crate::listing::Listing;
+use crate::login::Login;
 use crate::moving::MovingSocket;
 use crate::sink::WireSink;
 use crate::socket::ClientSocket;
 use crate::startup::{Encryption, Opening, Protocol, negotiate};
-use crate::tls::{HANDSHAKE, Keys, PgSecurity, certified_user, refusal};
+use crate::tls::{HANDSHAKE, PgSecurity, refusal};
 
 /// A client has this long to send its start-up packet, as in PostgreSQL (`authentication_timeout`).
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -199,7 +202,16 @@ impl PgServer {
                 ("port", address.port().to_string()),
             ]);
         }
+        if let Some(files) = self.rules.files() {
+            all.push(("hba_file", files.hba.display().to_string()));
+            all.extend(files.ident.iter().map(|file| ("ident_file", file.display().to_string())));
+        }
         all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
+    /// The rules by which clients log in.
+    pub fn rules(&self) -> Arc<AccessRules> {
+        self.rules.clone()
     }
 
     /// Sessions open at this moment.
@@ -222,6 +234,7 @@ impl PgServer {
         elsewhere: CancelElsewhere,
         shutdown: CancellationToken,
     ) {
+        sessions.list_rules_by(Box::new(Listing(self.rules.clone())));
         let shared = Arc::new(Shared {
             sessions,
             cancels: self.cancels,
@@ -296,7 +309,8 @@ impl Shared {
     async fn connection<S: SqlStream>(&self, stream: S, peer: SocketAddr, pass: Option<&Pass>) {
         let mut input = BytesMut::with_capacity(8 << 10);
         let follow = stream.follow();
-        let opening = self.open(stream, peer, &mut input);
+        let mut attempt = Attempt::new(self.sessions.clone(), self.rules.clone(), LoginPort::Sql, peer);
+        let opening = Box::pin(self.open(stream, &mut attempt, &mut input));
         let opened = tokio::select! {
             opened = tokio::time::timeout(STARTUP_TIMEOUT, opening) => opened,
             // Without a session there is nothing to end.
@@ -309,7 +323,7 @@ impl Shared {
         });
         let (_guard, opening) = match admitted {
             Ok((guard, opening)) => (guard, Ok(opening)),
-            Err(error) => (None, Err(error)),
+            Err(error) => (None, Err(attempt.refuse(error).await)),
         };
         match (opening, stream) {
             (Ok(Opening::Session(params, protocol)), Either::Left(stream)) => {
@@ -317,7 +331,7 @@ impl Shared {
                 self.session(
                     Input::new(reader, input),
                     WireSink::new(writer),
-                    peer,
+                    attempt,
                     (params, protocol),
                     follow,
                 )
@@ -328,7 +342,7 @@ impl Shared {
                 self.session(
                     Input::new(reader, input),
                     WireSink::new(writer),
-                    peer,
+                    attempt,
                     (params, protocol),
                     follow,
                 )
@@ -355,14 +369,15 @@ impl Shared {
     async fn open<S: SqlStream>(
         &self,
         stream: S,
-        peer: SocketAddr,
+        attempt: &mut Attempt,
         input: &mut BytesMut,
     ) -> Option<(Stream<S>, Result<Opening, SqlError>)> {
-        let mut stream = stream;
+        let (mut stream, peer) = (stream, attempt.peer());
         let Some(security) = &self.security else {
             let opening = match negotiate(&mut stream, input, Encryption::Declined).await {
                 Ok(Opening::Session(params, protocol)) => {
-                    self.method(peer, false, &params).await.map(|_| Opening::Session(params, protocol))
+                    let trusted = Login::new(&self.sessions, &self.rules, &params, attempt).trust().await;
+                    trusted.map(|()| Opening::Session(params, protocol))
                 }
                 opening => opening,
             };
@@ -373,6 +388,10 @@ impl Shared {
             input.put_u8(first);
             match negotiate(&mut stream, input, Encryption::Demanded).await {
                 Ok(Opening::Encrypt) => {}
+                Ok(Opening::Session(params, _)) => {
+                    let login = Login::new(&self.sessions, &self.rules, &params, attempt);
+                    return Some((Either::Left(stream), Err(login.refuse_clear_text().await)));
+                }
                 opening => return Some((Either::Left(stream), opening)),
             }
         }
@@ -383,7 +402,11 @@ impl Shared {
             Ok(stream) => stream,
             Err(error) => {
                 match refusal(&error) {
-                    Some(rule) => warn!(%error, %peer, "a client's certificate was refused: {rule}"),
+                    Some(rule) => {
+                        let message = format!("a client's certificate was refused: {rule}");
+                        let state = SqlState::INVALID_AUTHORIZATION_SPECIFICATION;
+                        attempt.refuse(SqlError::new(state, message).with_detail(error.to_string())).await;
+                    }
                     None => info!(%error, %peer, "no encrypted connection came about"),
                 }
                 return None;
@@ -391,15 +414,15 @@ impl Shared {
         };
         let opening = match negotiate(&mut stream, input, Encryption::On).await {
             Ok(Opening::Session(params, protocol)) => {
-                match self.authenticate(&keys, &mut stream, input, peer, &params).await {
-                    Ok(system_user @ Some(_)) => {
+                let login = Login::new(&self.sessions, &self.rules, &params, attempt);
+                let proven = login.authenticate(&keys, &mut stream, input).await;
+                match proven {
+                    Ok(()) => {
+                        let system_user = attempt.system_user();
                         Ok(Opening::Session(SessionParams { system_user, ..params }, protocol))
                     }
-                    Ok(None) => return None,
-                    Err(error) => {
-                        info!(%peer, user = params.user, error = &*error.message, "client was not let in");
-                        Err(error)
-                    }
+                    Err(Stop::Left) => return None,
+                    Err(Stop::Refused(error)) => Err(error),
                 }
             }
             opening => opening,
@@ -407,61 +430,11 @@ impl Shared {
         Some((Either::Right(stream), opening))
     }
 
-    /// How the rules want a client to show who it is, if there are any.
-    async fn method(
-        &self,
-        peer: SocketAddr,
-        is_encrypted: bool,
-        params: &SessionParams,
-    ) -> Result<Option<Method>, SqlError> {
-        if !self.rules.exist() {
-            return Ok(None);
-        }
-        let roles = self.sessions.roles_of(&params.user).await?;
-        let (user, database) = (&*params.user, &*params.database);
-        self.rules.method(Client { peer, is_encrypted, user, database, roles: &roles })
-    }
-
-    /// Lets the user in with a certificate of that name, or with the password. Rules may want a certain one of them.
-    /// Returns `SYSTEM_USER`.
-    async fn authenticate<S: SqlStream>(
-        &self,
-        keys: &Keys,
-        stream: &mut TlsStream<S>,
-        input: &mut BytesMut,
-        peer: SocketAddr,
-        params: &SessionParams,
-    ) -> Result<Option<String>, SqlError> {
-        let method = self.method(peer, true, params).await?;
-        let user = &*params.user;
-        let role = self.sessions.role(user).await?;
-        let certified = certified_user(stream).filter(|_| method != Some(Method::Password));
-        if certified.is_some_and(|name| name == user) {
-            return match role {
-                Some(_) => Ok(Some(format!("cert:CN={user}"))),
-                None => Err(SqlError::new(
-                    SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                    format!("role \"{user}\" does not exist"),
-                )),
-            };
-        }
-        if method == Some(Method::Certificate) {
-            return Err(SqlError::new(
-                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                format!("certificate authentication failed for user \"{user}\""),
-            ));
-        }
-        let verifier = role.as_ref().and_then(|r| r.verifier.as_deref());
-        Ok(auth::authenticate(stream, input, keys, user, verifier)
-            .await?
-            .map(|()| format!("scram-sha-256:{user}")))
-    }
-
     async fn session<R, W>(
         &self,
         mut input: Input<R>,
         mut sink: WireSink<W>,
-        peer: SocketAddr,
+        mut attempt: Attempt,
         (mut params, protocol): (SessionParams, Protocol),
         follow: OnNetworkChange,
     ) where
@@ -469,25 +442,26 @@ impl Shared {
         W: AsyncWrite + Unpin + Send,
     {
         let pid = self.cancels.next_pid();
-        params.client_address = Some(peer);
+        params.client_address = Some(attempt.peer());
         params.backend_pid = pid;
         let mut session = match self.sessions.open(params).await {
             Ok(session) => session,
             Err(error) => {
-                sink.fatal(&error).await;
+                sink.fatal(&attempt.refuse(error).await).await;
                 return input.hang_up(&mut sink.into_writer()).await;
             }
         };
         let registered = self.cancels.register(pid, protocol, session.cancel_handle());
-        accept(&mut sink);
-        let supervisor = session.supervisor();
-        let login = {
+        let mut login = attempt.log_in(pid).await;
+        if login.is_ok() {
+            accept(&mut sink);
+            let supervisor = session.supervisor();
             let triggers = std::pin::pin!(meridian_session::fire_login_triggers(&mut session, &mut sink));
-            supervisor.request(triggers).await
-        };
+            login = supervisor.request(triggers).await;
+        }
         if let Err(error) = login {
             session.terminate().await;
-            sink.fatal(&error).await;
+            sink.fatal(&attempt.refuse(error).await).await;
             return input.hang_up(&mut sink.into_writer()).await;
         }
         greet(&mut sink, &session, registered.pid, &registered.secret);
@@ -512,7 +486,7 @@ impl Shared {
         }
         // Before the farewell, for which a client may let others wait.
         session.terminate().await;
-        drop(registered);
+        drop((registered, attempt));
         if ending == Ending::Whole {
             input.hang_up(&mut sink.into_writer()).await;
         }

@@ -55,7 +55,7 @@ pub(crate) enum Opening {
 pub(crate) enum Encryption {
     /// There is none.
     Declined,
-    /// There will be no session without.
+    /// A request for it is granted. The caller refuses a session without it.
     Demanded,
     /// It is on.
     On,
@@ -98,15 +98,6 @@ where
                 return Ok(Opening::Cancel { pid: packet.get_i32(), secret: packet.to_vec() });
             }
             version if version >> 16 == 3 => {
-                if encryption == Encryption::Demanded {
-                    return Err(SqlError::new(
-                        SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                        "the server accepts encrypted connections only",
-                    )
-                    .with_hint(
-                        "Connect with sslmode=verify-full and sslrootcert, or at least sslmode=require.",
-                    ));
-                }
                 let protocol = Protocol(version).min(Protocol::V3_2);
                 let (params, options) = parse_parameters(&packet)?;
                 if protocol != Protocol(version) || !options.is_empty() {

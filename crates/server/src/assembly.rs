@@ -215,6 +215,7 @@ pub(crate) async fn start(parts: Parts, membership: Membership) -> Result<Member
         store: store.clone(),
         peers: peers.clone(),
         open_sessions: Box::new(pg.open_sessions()),
+        rules: pg.rules(),
         cancels: pg.cancels(membership.identity.node),
         sessions: served.clone(),
         started: Instant::now(),
@@ -310,6 +311,7 @@ struct RunningMember {
     store: Arc<Store>,
     peers: Arc<Peers>,
     open_sessions: Box<dyn Fn() -> usize + Send + Sync>,
+    rules: Arc<meridian_login::AccessRules>,
     cancels: Arc<CancelRegistry>,
     /// Once SQL is served.
     sessions: Arc<OnceLock<SessionFactory>>,
@@ -322,6 +324,8 @@ impl Running for RunningMember {
         self.store.describe(status, within);
         self.system_size.fill(&mut status.replicas);
         status.sessions = (self.open_sessions)() as u64;
+        status.counters.extend(self.rules.counters().map(|(name, count)| (name.to_owned(), count)));
+        status.gauges.extend(self.rules.gauges().map(|(name, value)| (name.to_owned(), value)));
         status.uptime_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         if let Some(sessions) = self.sessions.get() {
             status.counters.extend(sessions.counters());

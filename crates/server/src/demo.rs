@@ -288,7 +288,13 @@ async fn prepare(
         let end = shutdown.clone().cancelled_owned();
         tokio::spawn(async move { serve_node(listener, services, &Security::none(), end).await });
     }
-    let pages = Pages::new(peers.clone(), site.clone(), &folder, ready.clone(), Logins::new(None, false));
+    let pages = Pages::new(
+        peers.clone(),
+        site.clone(),
+        &folder,
+        ready.clone(),
+        Logins::new(None, Arc::default(), false),
+    );
     cuts.add(Endpoint {
         id: id_of(i),
         region: region.to_string(),

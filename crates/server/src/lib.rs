@@ -155,6 +155,8 @@ pub struct StartOptions {
     pub certs: Option<PathBuf>,
     /// Rules for who may connect from where; without them whoever shows who it is.
     pub hba: Option<PathBuf>,
+    /// The maps that those rules name.
+    pub ident: Option<PathBuf>,
     /// HTTP asks who it is before it tells of nodes and shards, too.
     pub http_login: bool,
     /// Into how many shards a new table is split.

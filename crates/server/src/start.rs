@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use meridian_login::{AccessRules, RuleError, RuleFiles};
 use meridian_loops::listener::Listener;
 use meridian_member::{Decommissioned, Refused};
-use meridian_pgwire_server::{AccessRules, PgSecurity, PgServer, PgServerOptions};
+use meridian_pgwire_server::{PgSecurity, PgServer, PgServerOptions};
 use meridian_rpc::admin::{AdminError, AdminHandler, JoinRequest, NodeAddress};
 use meridian_rpc::peer::Transport;
 use meridian_rpc::{GrpcConfig, GrpcTransport, LatencyTable, NodeServices, serve_node};
@@ -143,16 +144,15 @@ async fn run(
     let shutdown = CancellationToken::new();
     let _ended = shutdown.clone().drop_guard();
     crate::otlp::start(options.otlp.as_ref());
-    let rules = Arc::new(AccessRules::default());
-    read_rules(&rules, &options)?;
+    let rules = Arc::new(read_rules(&options)?);
     let pg = bind_pg(options.pg, security.clients.clone(), rules.clone())?;
     let peers = Peers::new(security.peers.clone());
-    let (certificates, started_with) = (security.clone(), options.clone());
+    let certificates = security.clone();
     let dir = options.certs.clone();
     let renew = move || certificates.reload(dir.as_deref());
     tokio::spawn(certificates::renew_on_change(options.certs.clone(), renew.clone()));
-    shutdown::reload_on_hangup(move || [renew(), read_rules(&rules, &started_with)]);
-    let logins = Logins::new(security.clients.clone(), options.http_login);
+    let logins = Logins::new(security.clients.clone(), rules.clone(), options.http_login);
+    shutdown::reload_on_hangup(move || [renew(), rules.reload().map_err(invalid_rules)]);
     let security = security.peers;
     let http = http::bind(options.http).await?;
     let address = options.listen;
@@ -296,12 +296,16 @@ async fn finish_init(admin: Arc<Admin>) {
     }
 }
 
-/// Puts the rules of a file in force, if one is named.
-fn read_rules(rules: &AccessRules, options: &StartOptions) -> Result<(), ServerError> {
-    let Some(path) = &options.hba else { return Ok(()) };
-    let unusable = |detail| ServerError::Rules { path: path.clone(), detail };
-    let text = std::fs::read_to_string(path).map_err(|error| unusable(error.to_string()))?;
-    rules.replace(&text, options.certs.is_some()).map_err(|error| unusable(error.to_string()))
+/// The rules of the files that the options name, if any.
+fn read_rules(options: &StartOptions) -> Result<AccessRules, ServerError> {
+    let Some(hba) = options.hba.clone() else { return Ok(AccessRules::default()) };
+    let (has_certificates, runtime) = (options.certs.is_some(), tokio::runtime::Handle::current());
+    let files = RuleFiles { hba, ident: options.ident.clone(), has_certificates, runtime };
+    AccessRules::open(files).map_err(invalid_rules)
+}
+
+fn invalid_rules(error: RuleError) -> ServerError {
+    ServerError::Rules { path: error.file, detail: error.detail }
 }
 
 /// Binds the SQL port.

@@ -33,6 +33,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod access;
 mod admission;
 mod advisory;
 pub mod api;
@@ -111,6 +112,7 @@ mod wall_clock;
 mod watch;
 mod written;
 
+pub use access::{NamedRow, RuleListing};
 pub use api::{
     BindParams, CommandTag, CopyHeader, Field, Flow, Format, ResultSink, RowDescription, SessionParams,
     Severity, SinkClosed, StatementDescription, TransactionStatus,

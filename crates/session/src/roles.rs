@@ -271,6 +271,10 @@ impl SessionFactory {
             if catalog.serves_logins()
                 || !shared.for_login(stored, |known| known.roles().named(&params.user).is_some()).await?
             {
+                // A role that was dropped during its authentication must not become a name with all privileges.
+                if params.system_user.is_some() {
+                    return Err(unknown(&params.user));
+                }
                 return Ok(Login { is_unlisted: true, settings: Vec::new() });
             }
             shared.catalog.refresh().await.map_err(|e| e.into_sql(sql_error))?;

@@ -436,6 +436,12 @@ impl SessionView for View {
                     }),
                 )
             }
+            SessionTable::AccessRules => {
+                by_name(table, self.shared.rule_listing.get().map(|all| all.rules()).unwrap_or_default())
+            }
+            SessionTable::IdentMappings => {
+                by_name(table, self.shared.rule_listing.get().map(|all| all.mappings()).unwrap_or_default())
+            }
             SessionTable::Settings => self.settings_rows(table),
         }
     }

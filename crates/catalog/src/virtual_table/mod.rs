@@ -144,6 +144,10 @@ pub enum SessionTable {
     PreparedStatements,
     /// `pg_catalog.pg_cursors`
     Cursors,
+    /// `pg_catalog.pg_hba_file_rules`, of the node that the session is connected to
+    AccessRules,
+    /// `pg_catalog.pg_ident_file_mappings`, likewise
+    IdentMappings,
 }
 
 /// A virtual table.
@@ -299,6 +303,8 @@ fn source(schema: &str, name: &str) -> VirtualSource {
         ("pg_catalog", "pg_settings") => Session(SessionTable::Settings),
         ("pg_catalog", "pg_stat_activity") => Cluster(C::Activity),
         ("pg_catalog", "pg_wait_events") => Cluster(C::WaitEvents),
+        ("pg_catalog", "pg_hba_file_rules") => Session(SessionTable::AccessRules),
+        ("pg_catalog", "pg_ident_file_mappings") => Session(SessionTable::IdentMappings),
         ("pg_catalog", "pg_cursors") => Session(SessionTable::Cursors),
         ("pg_catalog", "pg_prepared_statements") => Session(SessionTable::PreparedStatements),
         ("pg_catalog", "pg_timezone_names") => Cluster(C::TimeZones),

@@ -13,7 +13,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use axum::serve::{IncomingStream, Listener};
 use meridian_loops::listener::{Held, Listener as Port, Pass};
-use meridian_pgwire_server::{EncryptedStream, PgSecurity};
+use meridian_pgwire_server::{Attempt, EncryptedStream, PgSecurity};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -43,13 +43,21 @@ pub(crate) struct Peer {
     pub(super) is_encrypted: bool,
     /// The user that its certificate names.
     pub(super) user: Option<String>,
+    /// The last login. Its logout is logged when the connection ends.
+    pub(super) login: Arc<Mutex<Option<Attempt>>>,
     /// Taken by the first request.
     unused_pass: Arc<Mutex<Option<Pass>>>,
 }
 
 impl Peer {
     fn clear(address: SocketAddr, pass: Option<Pass>) -> Peer {
-        Peer { address, is_encrypted: false, user: None, unused_pass: Arc::new(Mutex::new(pass)) }
+        Peer {
+            address,
+            is_encrypted: false,
+            user: None,
+            login: Arc::default(),
+            unused_pass: Arc::new(Mutex::new(pass)),
+        }
     }
 
     /// Nobody between the two ends can listen.

@@ -1,8 +1,8 @@
 //! Who may see what the console shows.
 //!
-//! A node without certificates lets anybody in, here as at its SQL port. With certificates, pages about statements, sessions and
-//! the like are for superusers and members of `pg_monitor`. They show who they are by a certificate of theirs, or by the
-//! password that they have for SQL (HTTP Basic), which is asked for only where nobody can listen.
+//! A node without certificates admits every client. With certificates, pages about statements and sessions are for
+//! superusers and members of `pg_monitor`. They log in as at the SQL port and by the same rules: with a certificate, or
+//! with a password or a token by HTTP Basic. Every request is checked, and a connection's first one is logged.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,15 +10,23 @@ use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use meridian_pgwire_server::PgSecurity;
-use meridian_session::SessionFactory;
+use meridian_datum::{SqlError, SqlState};
+use meridian_login::{AccessRules, Client, Demand, Examiner, Refusal};
+use meridian_pgwire_server::{Attempt, PgSecurity, password_outcome};
+use meridian_session::{LoginPort, SessionFactory};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::connections::Peer;
 
+/// The console belongs to no database. Rules match its clients as those of this one.
+const DATABASE: &str = "defaultdb";
+
 /// A password that was right is not checked at length again for so long, unless the role gets another one.
 const REMEMBERED_FOR: Duration = Duration::from_secs(3_600);
+
+/// The same for the password of a directory, which does not tell of changes. Pages poll every second.
+const DIRECTORY_REMEMBERED_FOR: Duration = Duration::from_secs(60);
 
 /// Users whose passwords are remembered.
 const REMEMBERED_MAX: usize = 100;
@@ -26,10 +34,17 @@ const REMEMBERED_MAX: usize = 100;
 /// Passwords that are checked at once: each takes a processor for milliseconds.
 const CHECKS_MAX: usize = 1;
 
+/// The source that has accepted a password.
+enum Witness {
+    Verifier(String),
+    Directory(Examiner),
+}
+
 /// A password that was right.
 struct Remembered {
     fingerprint: Arc<[u8]>,
-    verifier: String,
+    witness: Witness,
+    system_user: String,
     at: Instant,
 }
 
@@ -37,6 +52,7 @@ struct Remembered {
 pub(crate) struct Logins {
     /// `None` where anybody is let in.
     security: Option<Arc<PgSecurity>>,
+    rules: Arc<AccessRules>,
     /// What was open to everybody before there were logins asks for one, too.
     asks_always: bool,
     remembered: Mutex<HashMap<String, Remembered>>,
@@ -50,6 +66,23 @@ fn refuse(status: StatusCode, why: &str) -> Response {
 fn ask_for_password(why: &str) -> Response {
     let realm = "Basic realm=\"Meridian: SQL user and password\", charset=\"UTF-8\"";
     (StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, realm)], format!("{why}\n")).into_response()
+}
+
+/// The answer to a refused login. With `asks_again`, a browser offers to enter another name and password.
+fn answer(error: &SqlError, asks_again: bool) -> Response {
+    if error.state == SqlState::TOO_MANY_CONNECTIONS {
+        refuse(StatusCode::TOO_MANY_REQUESTS, &error.message)
+    } else if error.state == SqlState::IO_ERROR {
+        refuse(StatusCode::SERVICE_UNAVAILABLE, &error.message)
+    } else if asks_again {
+        ask_for_password(&error.message)
+    } else {
+        refuse(StatusCode::FORBIDDEN, &error.message)
+    }
+}
+
+async fn forbid(attempt: &mut Attempt, state: SqlState, why: String) -> Response {
+    answer(&attempt.refuse(SqlError::new(state, why)).await, false)
 }
 
 /// The user and the password of a request.
@@ -85,8 +118,9 @@ fn decode_base64(text: &str) -> Option<Vec<u8>> {
 }
 
 impl Logins {
-    pub(crate) fn new(security: Option<Arc<PgSecurity>>, asks_always: bool) -> Self {
-        Logins { security, asks_always, remembered: Mutex::default(), checks: Semaphore::new(CHECKS_MAX) }
+    pub(crate) fn new(security: Option<Arc<PgSecurity>>, rules: Arc<AccessRules>, asks_always: bool) -> Self {
+        let checks = Semaphore::new(CHECKS_MAX);
+        Logins { security, rules, asks_always, remembered: Mutex::default(), checks }
     }
 
     /// What browsers are spoken to with.
@@ -114,44 +148,76 @@ impl Logins {
             let why = "SQL is not served yet, and so nobody can log in";
             return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, why));
         };
-        let user = match (&peer.user, credentials(headers)) {
-            (Some(user), _) => user.clone(),
-            _ if !peer.is_private() => {
-                return Err(refuse(
-                    StatusCode::FORBIDDEN,
-                    "use https:// to log in: others could listen here",
-                ));
+        let (use_https, ask) = (
+            "use https:// to log in: others could listen here",
+            "log in with the name and password of a SQL user",
+        );
+        // A rule may want a password beside the certificate, or map the certificate to another role.
+        let given = credentials(headers).filter(|_| peer.user.is_none() || self.rules.files().is_some());
+        let (user, password) = match (given, &peer.user) {
+            (Some((user, password)), _) => (user, Some(password)),
+            (None, Some(user)) => (user.clone(), None),
+            (None, None) if peer.is_private() => return Err(ask_for_password(ask)),
+            (None, None) => return Err(refuse(StatusCode::FORBIDDEN, use_https)),
+        };
+        let mut attempt =
+            Attempt::new(sessions.clone(), self.rules.clone(), LoginPort::Console, peer.address);
+        attempt.describe(&user, DATABASE, "");
+        let unauthorized = SqlState::INVALID_AUTHORIZATION_SPECIFICATION;
+        if !peer.is_private() {
+            return Err(forbid(&mut attempt, unauthorized, use_https.to_owned()).await);
+        }
+        let roles = sessions.known_roles_of(&user);
+        let client = Client {
+            address: peer.address.ip(),
+            is_encrypted: peer.is_encrypted,
+            certified: peer.user.as_deref(),
+            user: &user,
+            database: DATABASE,
+            roles: &roles,
+        };
+        let demand = attempt.demand(&client, !roles.is_empty()).await;
+        let demand = demand.map_err(|error| answer(&error, password.is_none()))?;
+        let examined = match (demand, &password) {
+            (Demand::Certificate { .. }, _) => Ok(()),
+            (_, None) => return Err(ask_for_password(ask)),
+            (Demand::Password, Some(password)) => {
+                attempt.examine(&client, self.by_verifier(security, sessions, &user, password)).await
             }
-            (None, None) => return Err(ask_for_password("log in with the name and password of a SQL user")),
-            (None, Some((user, password))) => {
-                if !self.is_password(security, sessions, &user, &password).await {
-                    return Err(ask_for_password("the password is not that of the SQL user"));
-                }
-                user
+            _ if !peer.is_encrypted => {
+                let why = "use https:// to log in by a directory or with a token".to_owned();
+                return Err(forbid(&mut attempt, unauthorized, why).await);
+            }
+            (Demand::Secret(examiner) | Demand::Bearer(examiner), Some(secret)) => {
+                attempt.examine(&client, self.by_service(security, examiner, &client, secret)).await
             }
         };
-        if sessions.may_watch(&user) {
-            return Ok(());
+        examined.map_err(|error| answer(&error, true))?;
+        if !sessions.may_watch(&user) {
+            let why = format!("\"{user}\" is neither a superuser nor a member of pg_monitor");
+            return Err(forbid(&mut attempt, SqlState::INSUFFICIENT_PRIVILEGE, why).await);
         }
-        let why = format!("\"{user}\" is neither a superuser nor a member of pg_monitor");
-        Err(refuse(StatusCode::FORBIDDEN, &why))
+        let is_logged = peer.login.lock().as_ref().is_some_and(|last| last.is_like(&attempt));
+        if !is_logged {
+            attempt.log_in(0).await.map_err(|error| answer(&error, false))?;
+            *peer.login.lock() = Some(attempt);
+        }
+        Ok(())
     }
 
-    async fn is_password(
+    async fn by_verifier(
         &self,
         security: &Arc<PgSecurity>,
         sessions: &SessionFactory,
         user: &str,
         password: &str,
-    ) -> bool {
+    ) -> Result<String, Refusal> {
         let verifier = sessions.verifier(user).await;
         let fingerprint = security.fingerprint(user, password);
-        if let Some(known) = self.remembered.lock().get(user)
-            && known.fingerprint == fingerprint
-            && Some(&known.verifier) == verifier.as_ref()
-            && known.at.elapsed() < REMEMBERED_FOR
-        {
-            return true;
+        let is_same =
+            |known: &Witness| matches!(known, Witness::Verifier(known) if Some(known) == verifier.as_ref());
+        if let Some(system_user) = self.recall(user, &fingerprint, REMEMBERED_FOR, is_same) {
+            return Ok(system_user);
         }
         let _turn = self.checks.acquire().await.expect("the semaphore is never closed");
         let (security, given) = (security.clone(), (user.to_owned(), password.to_owned(), verifier.clone()));
@@ -159,15 +225,58 @@ impl Logins {
             let (user, password, verifier) = given;
             security.is_password(&user, &password, verifier.as_deref())
         });
-        let is_right = checked.await.unwrap_or(false);
-        if is_right && let Some(verifier) = verifier {
-            let mut remembered = self.remembered.lock();
-            if remembered.len() >= REMEMBERED_MAX {
-                remembered.clear();
-            }
-            remembered.insert(user.to_owned(), Remembered { fingerprint, verifier, at: Instant::now() });
+        let system_user = password_outcome(user, checked.await.unwrap_or(false), verifier.is_some())?;
+        if let Some(verifier) = verifier {
+            self.remember(user, fingerprint, Witness::Verifier(verifier), &system_user);
         }
-        is_right
+        Ok(system_user)
+    }
+
+    /// A token is checked at each request, which calls no service and notices its end.
+    async fn by_service(
+        &self,
+        security: &PgSecurity,
+        examiner: Examiner,
+        client: &Client<'_>,
+        secret: &str,
+    ) -> Result<String, Refusal> {
+        let role_exists = !client.roles.is_empty();
+        let fingerprint = security.fingerprint(client.user, secret);
+        let is_same = |known: &Witness| {
+            role_exists && matches!(known, Witness::Directory(known) if known.has_directory_of(&examiner))
+        };
+        if let Some(system_user) = self.recall(client.user, &fingerprint, DIRECTORY_REMEMBERED_FOR, is_same) {
+            return Ok(system_user);
+        }
+        let system_user = examiner.check(client, role_exists, secret.as_bytes()).await?;
+        if examiner.method() == "ldap" {
+            self.remember(client.user, fingerprint, Witness::Directory(examiner), &system_user);
+        }
+        Ok(system_user)
+    }
+
+    /// `SYSTEM_USER`, if the same witness has accepted this password within the time.
+    fn recall(
+        &self,
+        user: &str,
+        fingerprint: &[u8],
+        within: Duration,
+        is_same: impl Fn(&Witness) -> bool,
+    ) -> Option<String> {
+        let remembered = self.remembered.lock();
+        let known = remembered.get(user)?;
+        (*known.fingerprint == *fingerprint && known.at.elapsed() < within && is_same(&known.witness))
+            .then(|| known.system_user.clone())
+    }
+
+    fn remember(&self, user: &str, fingerprint: Arc<[u8]>, witness: Witness, system_user: &str) {
+        let mut remembered = self.remembered.lock();
+        if remembered.len() >= REMEMBERED_MAX {
+            remembered.clear();
+        }
+        let system_user = system_user.to_owned();
+        remembered
+            .insert(user.to_owned(), Remembered { fingerprint, witness, system_user, at: Instant::now() });
     }
 }
 

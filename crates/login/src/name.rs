@@ -1,0 +1,75 @@
+//! The databases and roles that a rule or a map names.
+
+use regex::{Regex, RegexBuilder};
+
+use crate::file::Word;
+use crate::rule::Client;
+
+/// A quoted word that begins with a slash is a regular expression only if it has one of these. Otherwise it is a name,
+/// as in PostgreSQL 15 and in the releases without regular expressions.
+const OPERATORS: [char; 13] = ['^', '$', '*', '+', '?', '|', '\\', '(', ')', '[', ']', '{', '}'];
+
+/// An item of a list of databases or of roles.
+pub(crate) enum Name {
+    All,
+    Exact(String),
+    Pattern(Regex),
+    /// `+role`
+    MemberOf(String),
+    /// The database has the user's name.
+    SameUser,
+    /// The database has the name of one of the user's roles.
+    SameRole,
+}
+
+impl Name {
+    pub(crate) fn of_database(word: &Word, warnings: &mut Vec<String>) -> Result<Name, String> {
+        if word.is("sameuser") {
+            Ok(Name::SameUser)
+        } else if word.is("samerole") || word.is("samegroup") {
+            Ok(Name::SameRole)
+        } else {
+            Name::of_either(word, warnings)
+        }
+    }
+
+    pub(crate) fn of_role(word: &Word, warnings: &mut Vec<String>) -> Result<Name, String> {
+        match word.text.strip_prefix('+').filter(|_| !word.is_quoted) {
+            Some(role) => Ok(Name::MemberOf(role.to_owned())),
+            None => Name::of_either(word, warnings),
+        }
+    }
+
+    fn of_either(word: &Word, warnings: &mut Vec<String>) -> Result<Name, String> {
+        match word.text.strip_prefix('/') {
+            Some(rest) if !word.is_quoted || rest.contains(OPERATORS) => pattern(rest).map(Name::Pattern),
+            Some(_) => {
+                warnings.push(format!("{} is read as a name, not as a regular expression", word.shown()));
+                Ok(Name::Exact(word.text.clone()))
+            }
+            None if word.is("all") => Ok(Name::All),
+            None => Ok(Name::Exact(word.text.clone())),
+        }
+    }
+
+    /// `true` if the item covers `name`, which is the client's database or its user.
+    pub(crate) fn covers(&self, name: &str, client: &Client<'_>) -> bool {
+        match self {
+            Name::All => true,
+            Name::Exact(exact) => exact == name,
+            Name::Pattern(pattern) => pattern.is_match(name),
+            Name::MemberOf(role) => client.roles.contains(role),
+            Name::SameUser => client.user == name,
+            Name::SameRole => client.roles.iter().any(|role| role == name),
+        }
+    }
+}
+
+/// Compiles a regular expression. As in PostgreSQL, a dot also matches a line break.
+pub(crate) fn pattern(text: &str) -> Result<Regex, String> {
+    RegexBuilder::new(text).dot_matches_new_line(true).build().map_err(|error| {
+        let error = error.to_string();
+        let last = error.lines().last().unwrap_or_default();
+        format!("invalid regular expression \"{text}\": {}", last.trim_start_matches("error: "))
+    })
+}

@@ -1,0 +1,106 @@
+//! The public keys of an issuer (RFC 7517), and their cache.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header};
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::SILENCE;
+
+/// Keys count for this long after their fetch, and no longer even if the issuer is down: it may have withdrawn one.
+const FRESH_FOR: Duration = Duration::from_secs(3_600);
+
+/// Any client can send a token of an unknown key, and the issuer must not be flooded for that.
+const FETCH_EVERY: Duration = Duration::from_secs(60);
+
+pub(super) struct SigningKey {
+    id: Option<String>,
+    /// `None` for any of the key's family.
+    algorithm: Option<Algorithm>,
+    pub(super) key: DecodingKey,
+}
+
+impl SigningKey {
+    /// The public keys for signatures in a key set. Others, and those of unknown kinds, are left out.
+    pub(super) fn all_in(set: &Value) -> Vec<SigningKey> {
+        set["keys"].as_array().into_iter().flatten().filter_map(SigningKey::parse).collect()
+    }
+
+    fn parse(value: &Value) -> Option<SigningKey> {
+        let key = DecodingKey::from_jwk(&serde_json::from_value::<Jwk>(value.clone()).ok()?).ok()?;
+        let algorithm = value["alg"].as_str().map(str::parse::<Algorithm>).transpose().ok()?;
+        let signs = value["use"].as_str().is_none_or(|purpose| purpose == "sig");
+        let id = value["kid"].as_str().map(str::to_owned);
+        (signs && key.family() != AlgorithmFamily::Hmac).then_some(SigningKey { id, algorithm, key })
+    }
+
+    /// `true` if the key may have signed a token with this header.
+    pub(super) fn fits(&self, header: &Header) -> bool {
+        self.key.family() == header.alg.family()
+            && self.algorithm.is_none_or(|algorithm| algorithm == header.alg)
+            && (header.kid.is_none() || self.id.is_none() || header.kid == self.id)
+    }
+}
+
+type Keys = Arc<Vec<SigningKey>>;
+
+#[derive(Default)]
+struct State {
+    keys: Option<(Keys, Instant)>,
+    last_fetch: Option<Instant>,
+    /// The error of the last fetch.
+    failure: Option<String>,
+}
+
+#[derive(Default)]
+pub(super) struct KeyCache {
+    state: Mutex<State>,
+    /// Held during a fetch. Tokens of a known key do not wait for it.
+    fetching: tokio::sync::Mutex<()>,
+}
+
+impl KeyCache {
+    pub(super) fn fresh(&self) -> Option<Keys> {
+        let state = self.state.lock();
+        state.keys.as_ref().filter(|(_, fetched)| fetched.elapsed() < FRESH_FOR).map(|(keys, _)| keys.clone())
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.state.lock().failure.is_some()
+    }
+
+    /// Runs `fetch` if one is due, and returns the outcome of the last fetch.
+    pub(super) async fn renew(
+        &self,
+        fetch: impl Future<Output = Result<Vec<SigningKey>, String>>,
+    ) -> Result<Keys, String> {
+        let _turn = self.fetching.lock().await;
+        let is_due = self.state.lock().last_fetch.is_none_or(|last| last.elapsed() >= FETCH_EVERY);
+        if is_due {
+            let fetched = tokio::time::timeout(SILENCE, fetch).await;
+            let silence = || format!("the issuer has not answered within {} s", SILENCE.as_secs());
+            self.record(fetched.unwrap_or_else(|_| Err(silence())));
+        }
+        let failure = self.state.lock().failure.clone();
+        match failure {
+            Some(failure) => Err(failure),
+            None => self.fresh().ok_or_else(|| "the issuer's keys are too old".to_owned()),
+        }
+    }
+
+    fn record(&self, fetched: Result<Vec<SigningKey>, String>) {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        state.last_fetch = Some(now);
+        match fetched {
+            Ok(keys) => {
+                state.keys = Some((Arc::new(keys), now));
+                state.failure = None;
+            }
+            Err(failure) => state.failure = Some(failure),
+        }
+    }
+}
