@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{SecondsFormat, Utc};
-use meridian_server::{AUDIT, AuditLog};
-use tracing_subscriber::filter::{LevelFilter, filter_fn};
+use meridian_server::AuditLog;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::SubscriberExt;
@@ -26,27 +25,24 @@ impl FormatTime for UtcTime {
 }
 
 /// Writes the last lines when it is dropped.
-pub(crate) struct Log(Arc<LogQueue>);
+pub(crate) struct Log(Arc<LogQueue>, AuditLog);
 
 impl Drop for Log {
     fn drop(&mut self) {
+        self.1.drain(Duration::from_secs(2));
         self.0.drain(Duration::from_secs(2));
     }
 }
 
 /// Starts logging. A filter that can't be parsed is reported and replaced by `warn`. The audit log has a setting of its own,
-/// and is in JSON whatever the rest is in. It must lose no line, so it passes no queue.
+/// and is in JSON whatever the rest is in. It must lose no line, so it has a queue of its own.
 pub(crate) fn start(cli: &Cli) -> io::Result<Log> {
     let queue = LogQueue::start(io::stderr())?;
-    AuditLog::install(io::stderr())?;
+    let audit = AuditLog::install(io::stderr())?;
     let filter = EnvFilter::try_new(&cli.log).unwrap_or_else(|error| {
         eprintln!("meridian: log filter '{}' is ignored: {error}", cli.log);
         EnvFilter::new("warn")
     });
-    let filter = filter.add_directive(format!("{AUDIT}=off").parse().expect("it is a directive"));
-    let is_audit = filter_fn(|event| event.target() == AUDIT).with_max_level_hint(LevelFilter::INFO);
-    let audit =
-        fmt::layer().with_timer(UtcTime).json().flatten_event(true).with_level(false).with_writer(io::stderr);
     // Colour codes in a file would hide `ERROR node=1` from a search for it.
     let is_terminal = io::stderr().is_terminal();
     let log = fmt::layer().with_timer(UtcTime).with_writer(queue.clone()).with_ansi(is_terminal);
@@ -54,6 +50,6 @@ pub(crate) fn start(cli: &Cli) -> io::Result<Log> {
         "json" => log.json().with_filter(filter).boxed(),
         _ => log.with_filter(filter).boxed(),
     };
-    tracing_subscriber::registry().with(log).with(audit.with_filter(is_audit)).init();
-    Ok(Log(queue))
+    tracing_subscriber::registry().with(log).init();
+    Ok(Log(queue, audit))
 }

@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use crate::cancel::CancelHandle;
 use crate::context::Statement;
 use crate::memory::MemoryAccount;
-use crate::routine::{LinkAnswer, LinkRequest};
+use crate::routine::{LinkAnswer, LinkRequest, Query};
 use crate::run_context::{Owner, RunProfile};
 
 /// Rows of a virtual table.
@@ -137,6 +137,22 @@ pub trait SessionView: SessionInfo + Send + Sync {
     /// The connection is unknown, or fails.
     async fn link(&self, _: LinkRequest, _memory: &MemoryAccount) -> Result<LinkAnswer> {
         Err(SqlError::unsupported("dblink outside a client's session"))
+    }
+
+    /// Tells the audit log of a statement that a function or a trigger is about to run.
+    ///
+    /// # Errors
+    /// The statement is audited, and the log can't be written.
+    fn audit_nested(&self, _: &Query, _: &CatalogSnapshot) -> Result<()> {
+        Ok(())
+    }
+
+    /// Tells the audit log of a 42501 that a handler is about to catch.
+    ///
+    /// # Errors
+    /// The log can't be written.
+    async fn audit_caught(&self, _: &SqlError) -> Result<()> {
+        Ok(())
     }
 
     /// For how long old versions of rows are kept.

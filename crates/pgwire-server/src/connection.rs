@@ -189,10 +189,11 @@ where
     W: AsyncWrite + Unpin + Send,
 {
     pub(crate) fn new(
-        sink: WireSink<W>,
+        mut sink: WireSink<W>,
         session: &'s mut Session,
         on_network_change: OnNetworkChange,
     ) -> Self {
+        sink.trail = Some(session.audit_trail());
         let network = session.network();
         on_network_change(network);
         let cancel = session.cancel_handle();

@@ -1,12 +1,13 @@
 //! Where a session's results become protocol messages.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{BufMut, BytesMut};
 use meridian_datum::{Batch, CodePage, Encoding, EvalContext, SqlError};
 use meridian_session::{
-    CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed, TransactionStatus,
+    AuditTrail, CommandTag, CopyHeader, ResultSink, RowDescription, Severity, SinkClosed, TransactionStatus,
 };
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
@@ -30,6 +31,18 @@ pub(crate) async fn send(writer: &mut (impl AsyncWrite + Unpin), data: &[u8]) ->
     writer.flush().await
 }
 
+/// Sends bytes of a session, once the audit log has its lines.
+async fn answer(
+    writer: &mut (impl AsyncWrite + Unpin),
+    trail: Option<&AuditTrail>,
+    data: &[u8],
+) -> std::io::Result<()> {
+    if let Some(trail) = trail.filter(|trail| !trail.is_clear()) {
+        Box::pin(trail.clear()).await;
+    }
+    send(writer, data).await
+}
+
 /// The output side of a connection.
 pub(crate) struct WireSink<W> {
     writer: W,
@@ -40,6 +53,8 @@ pub(crate) struct WireSink<W> {
     /// The encoding that the client was last told of.
     page: Option<&'static CodePage>,
     early: EarlyNotices,
+    /// The session's audit lines, which nothing that is sent may overtake (U-1).
+    pub(crate) trail: Option<Arc<AuditTrail>>,
 }
 
 impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
@@ -51,6 +66,7 @@ impl<W: AsyncWrite + Unpin + Send> WireSink<W> {
             is_held: false,
             page: None,
             early: EarlyNotices::default(),
+            trail: None,
         }
     }
 
@@ -136,7 +152,8 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
         let mut message = BytesMut::new();
         write_notice(&mut message, Severity::Notice.name(), notice);
         let recoded = self.page.map(|page| crate::recode::outgoing(page, &message));
-        let _gone = send(&mut self.writer, recoded.as_ref().unwrap_or(&message)).await;
+        let _gone =
+            answer(&mut self.writer, self.trail.as_deref(), recoded.as_ref().unwrap_or(&message)).await;
     }
 
     async fn send_notices_ahead(&mut self, pending: &[(Severity, SqlError)]) {
@@ -147,7 +164,7 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
         pending.iter().for_each(|(severity, notice)| write_notice(&mut later, severity.name(), notice));
         let new = self.early.take_new([&self.buffer[..], &later[..]]);
         let recoded = self.page.map(|page| crate::recode::outgoing(page, &new));
-        let _gone = send(&mut self.writer, recoded.as_ref().unwrap_or(&new)).await;
+        let _gone = answer(&mut self.writer, self.trail.as_deref(), recoded.as_ref().unwrap_or(&new)).await;
     }
 
     fn parameter_status(&mut self, name: &str, value: &str) {
@@ -208,7 +225,9 @@ impl<W: AsyncWrite + Unpin + Send> ResultSink for WireSink<W> {
         }
         self.flushed += self.early.remove_from(&mut self.buffer) as u64;
         let recoded = self.page.map(|page| crate::recode::outgoing(page, &self.buffer));
-        send(&mut self.writer, recoded.as_ref().unwrap_or(&self.buffer)).await.map_err(|_| SinkClosed)?;
+        answer(&mut self.writer, self.trail.as_deref(), recoded.as_ref().unwrap_or(&self.buffer))
+            .await
+            .map_err(|_| SinkClosed)?;
         self.flushed += self.buffer.len() as u64;
         if self.buffer.capacity() > KEEP_BYTES {
             self.buffer = BytesMut::with_capacity(4096);

@@ -63,7 +63,7 @@ pub use memory::{choose_page_size, limit_memory};
 pub use meridian_node::DEFAULT_CHRONYD;
 pub use meridian_node::{give_way, give_way_as};
 pub use meridian_rpc::check_address;
-pub use meridian_session::{AUDIT, AuditLog};
+pub use meridian_session::AuditLog;
 pub use meridian_types::Priority;
 pub use otlp::Collector;
 pub use recover::node_recover;

@@ -182,8 +182,7 @@ impl Session {
                 if self.transaction.as_ref().is_some_and(|t| t.is_explicit) {
                     return Err(not_in_block("SET CLUSTER SETTING"));
                 }
-                let shared = &self.shared;
-                shared.server.cluster.set(&*shared.kv, name, value.as_deref()).await?;
+                crate::audit::set_cluster_setting(self, name, value.as_deref()).await?;
                 "SET"
             }
             SessionStatement::Job { action, job } => self.control_job(*action, *job).await?,

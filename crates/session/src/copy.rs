@@ -168,6 +168,7 @@ impl Session {
         result: Result<u64, &SqlError>,
         sink: &mut dyn ResultSink,
     ) {
+        crate::audit::end_copy(self, result.err());
         let mut recording = Digesting::recording(sink);
         if let Ok(rows) = result {
             self.complete(&mut recording, CommandTag::Copy(rows));

@@ -216,6 +216,7 @@ impl Session {
         let is_part = t.includes(ddl);
         self.check_role_exists()?;
         self.check_settings_of_roles(ddl)?;
+        crate::audit::check_role_settings(self, ddl)?;
         if matches!(ddl, Ddl::AlterTable { .. } | Ddl::CreateIndex { .. } | Ddl::Several(_)) {
             // Their jobs call the functions of defaults, checks and keys.
             let (role, catalog) = (self.role(), self.snapshot());

@@ -60,9 +60,11 @@ pub fn fire_login_triggers<'a>(
             Err(e) if is_retry(&e) => session.retry(e, Work::Login, Some(start), &mut *sink).await.map(drop),
             done => done,
         };
-        if done.is_err() {
+        if let Err(error) = &done {
+            crate::audit::fail(session, error);
             session.fail().await;
         }
+        session.view.trail.written().await;
         // The greeting reports all settings, with those that a trigger has set.
         session.settings.lock().changed_reports();
         session.note_idle();

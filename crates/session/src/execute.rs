@@ -358,6 +358,7 @@ impl Session {
             MemoryAccount::new(self.shared.memory_limits(&effective, self.memory.supervisor.account()));
         let catalog = self.snapshot();
         self.authorize(planned, &effective.role, &catalog)?;
+        let is_audited = crate::audit::classes(self) != 0;
         let t = self.transaction.as_mut().expect("a transaction of the session is open");
         t.has_run = true;
         t.available.check(planned)?;
@@ -373,7 +374,7 @@ impl Session {
         if let Some(kv) = &t.kv {
             let mut batching = t.batching(planned, &effective);
             // The audit log has a statement's outcome before its commit.
-            batching.checks &= self.shared.server.cluster.audited() == 0;
+            batching.checks &= !is_audited;
             kv.set_batching(batching);
             if batching.far != meridian_kv_api::FarWrites::Wait {
                 t.calls.far_batching = Some(batching);

@@ -159,6 +159,12 @@ impl Session {
         self.cancel.reset();
         self.start_timeout();
         let result = self.bind_inner(portal, statement, params).await;
+        if result.is_err()
+            && let Ok(prepared) = self.statements.find(statement)
+        {
+            // The error belongs to this statement, and not to the one that ran last.
+            self.info.lock().query = prepared.text().clone();
+        }
         self.end_message(result).await
     }
 
@@ -377,6 +383,7 @@ impl Session {
             self.check_failed(&portal.plan.planned)?;
         }
         let (plan, begins) = (portal.plan.clone(), matches!(portal.state, PortalState::New));
+        let audited = begins.then(|| crate::audit::begin(self, &plan.planned, || plan.text())).transpose()?;
         let begun = self.clock.begin_run();
         let start = sink.position();
         crate::trips::begin_fetch(self);
@@ -390,8 +397,8 @@ impl Session {
             shape.note_under(plan.counts.as_deref(), &result, begins, took, self.clock.started);
             shape.results.set_reason(Some(crate::results::Reason::Portal));
         }
-        if begins {
-            self.audit(&plan.planned, || plan.text(), &result);
+        if let Some(audited) = audited {
+            crate::audit::end(self, audited, result.as_ref().err(), false);
         }
         result.map(|()| Flow::Done)
     }
@@ -533,6 +540,7 @@ impl Session {
 
     /// Fails the transaction because the caller could not decode a message, such as text that is not UTF-8.
     pub async fn refuse(&mut self) {
+        crate::audit::fail(self, &SqlError::new(SqlState::PROTOCOL_VIOLATION, "invalid message"));
         self.fail().await;
     }
 

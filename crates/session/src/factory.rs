@@ -293,6 +293,7 @@ impl SessionFactory {
         server: ServerSettings,
     ) -> Self {
         let rng = Mutex::new(server.seed.map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64));
+        server.cluster.report_to(&server.audit, cluster.local_node());
         let clock = Arc::new(WallClock::new(kv.clone()));
         SessionFactory {
             shared: Arc::new(Shared {

@@ -117,7 +117,7 @@ pub use api::{
     BindParams, CommandTag, CopyHeader, Field, Flow, Format, ResultSink, RowDescription, SessionParams,
     Severity, SinkClosed, StatementDescription, TransactionStatus,
 };
-pub use audit::{AUDIT, AuditLog, LoginEvent, LoginOutcome, LoginPort, OperatorCommand};
+pub use audit::{AuditLog, AuditTrail, LoginEvent, LoginOutcome, LoginPort, OperatorCommand};
 pub use available::{CopiesStatus, describe_uncommitted, describe_write};
 pub use background::{Background, JobsStatus, Overview, SlotStatus, SubscriptionStatus};
 pub use cluster_settings::{ClusterSettings, VERSION, VERSION_TARGET};

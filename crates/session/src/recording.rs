@@ -75,13 +75,14 @@ impl Session {
         describes: bool,
         sink: &mut dyn ResultSink,
     ) -> Result<Flow, SqlError> {
+        let audited = crate::audit::begin(self, &plan.planned, || plan.text())?;
         let start = sink.position();
         let Some(shape) = &plan.shape else {
             self.clock.last_shape = None;
             crate::trips::begin_command(self, plan);
             let result = self.run_planned(plan, params, rows, describes, sink).await;
             let result = crate::trips::check_statement(self, plan, result, start, sink);
-            self.audit(&plan.planned, || plan.text(), &result);
+            crate::audit::end(self, audited, result.as_ref().err(), matches!(result, Ok(Flow::CopyIn)));
             // Other changes of the name count from the next request on.
             if matches!(plan.planned.tag, meridian_plan::CommandTag::Plain("SET" | "RESET"))
                 && let Ok((_, name)) = self.settings.lock().show("application_name")
@@ -98,7 +99,7 @@ impl Session {
         let took = self.clock.end_run(begun, shape, self.transaction.as_ref());
         shape.note(&result, true, self.clock.row_count, took);
         shape.note_under(plan.counts.as_deref(), &result, true, took, self.clock.started);
-        self.audit(&plan.planned, || plan.text(), &result);
+        crate::audit::end(self, audited, result.as_ref().err(), matches!(result, Ok(Flow::CopyIn)));
         result
     }
 

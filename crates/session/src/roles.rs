@@ -61,6 +61,8 @@ pub(crate) struct Identity {
     pub(crate) is_unlisted: bool,
     /// The catalog's roles at the last statement.
     roles: Arc<Roles>,
+    /// How often they have changed since the login.
+    pub(crate) role_changes: u64,
     /// Role names that the session uses, and that have been dropped or renamed since.
     lost_roles: Vec<Arc<str>>,
     authority: Option<CachedAuthority>,
@@ -68,7 +70,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     pub(crate) fn new(user: Arc<str>, is_unlisted: bool, roles: Arc<Roles>) -> Self {
-        Identity { user, is_unlisted, roles, lost_roles: Vec::new(), authority: None }
+        Identity { user, is_unlisted, roles, role_changes: 0, lost_roles: Vec::new(), authority: None }
     }
 
     /// The privileges of `role`, computed again if the role or the catalog has changed.
@@ -110,6 +112,7 @@ impl Identity {
             }
         }
         self.roles = now.clone();
+        self.role_changes += 1;
     }
 
     /// True if none of the session's roles was dropped or renamed, so that their names identify them in `now`.

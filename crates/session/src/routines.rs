@@ -190,8 +190,13 @@ impl Host for TopLevel<'_> {
     }
 
     async fn run(&mut self, query: &Query, params: Vec<Datum>, wanted: Wanted) -> Result<Outcome, SqlError> {
+        let audited = crate::audit::begin(self.session, &query.planned, || query.text.clone())?;
         let result = self.run_statement(query, params, wanted).await;
-        self.session.audit(&query.planned, || query.text.clone(), &result);
+        crate::audit::end(self.session, audited, result.as_ref().err(), false);
+        // A loop must not fill the queue of the audit log faster than it is written.
+        if !self.session.view.trail.is_clear() {
+            crate::audit::await_lines(self.session).await?;
+        }
         result
     }
 

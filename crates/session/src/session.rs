@@ -221,6 +221,11 @@ impl Session {
         self.cancel.clone()
     }
 
+    /// The audit state, which the caller must ask before it sends anything to the client (U-1).
+    pub fn audit_trail(&self) -> Arc<crate::AuditTrail> {
+        self.view.trail.clone()
+    }
+
     /// The supervisor under which the caller must run each request.
     pub fn supervisor(&self) -> Arc<Supervisor> {
         self.memory.supervisor.clone()
@@ -233,6 +238,7 @@ impl Session {
 
     /// Ends the session: an open transaction is rolled back, and advisory locks are given up.
     pub async fn terminate(&mut self) {
+        crate::audit::fail(self, &SqlError::new(SqlState::CONNECTION_FAILURE, "the session has ended"));
         self.copy = None;
         self.portals.clear();
         self.roll_back().await;
@@ -608,6 +614,8 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
+        // A session that is dropped within a transaction may have been committing.
+        self.view.trail.end_transaction(crate::audit::Ending::Unknown);
         let id = self.id();
         self.shared.end_session(id);
     }

@@ -7,6 +7,7 @@ use meridian_plan::PlannedStatement;
 use meridian_types::TxnId;
 
 use crate::api::{Flow, ResultSink};
+use crate::audit::{self, Ending};
 use crate::receipts::Floors;
 use crate::session::Session;
 use crate::settings::Effective;
@@ -29,6 +30,7 @@ impl Session {
         info.transaction_started = Some(self.clock.started);
         drop(info);
         self.view.forget_outside_effects();
+        self.view.trail.begin_transaction();
         let temporary = self.temporary_mark();
         self.transaction = Some(Txn::new(modes, mark, temporary, self.clock.started, is_explicit));
     }
@@ -121,7 +123,11 @@ impl Session {
         // The transaction's own settings end with it.
         let services = (!tables.is_empty()).then(|| Box::new(self.ddl_services()));
         let commit = crate::trips::Commit::begin(self)?;
-        self.commit_store().await.map_err(crate::trips::Commit::explain)?;
+        let committed = self.commit_store().await;
+        if meridian_exec::is_ambiguous(&committed) {
+            self.view.trail.end_transaction(Ending::Unknown);
+        }
+        committed.map_err(crate::trips::Commit::explain)?;
         self.locks.end_transaction().await;
         if let Some(commit) = commit {
             commit.end(self);
@@ -136,6 +142,10 @@ impl Session {
         let Some(t) = &self.transaction else { return Ok(()) };
         if !t.deferred.is_empty() {
             Box::pin(self.check_deferred(true)).await?;
+        }
+        // No crash may leave a commit without its lines.
+        if !self.view.trail.is_clear() {
+            Box::pin(audit::await_lines(self)).await?;
         }
         match self.view.visit.get().cloned() {
             Some(visit) => visit.before_commit(self).await?,
@@ -177,6 +187,8 @@ impl Session {
         let new_tables =
             self.transaction.as_mut().map(|t| std::mem::take(&mut t.new_tables)).unwrap_or_default();
         let stated = self.transaction.as_ref().map(|t| t.deferred.stated_statistics()).unwrap_or_default();
+        let gid = self.transaction.as_ref().and_then(|t| t.prepares_as.as_deref());
+        self.view.trail.end_transaction(gid.map_or(Ending::Commit, Ending::Prepare));
         self.transaction = None;
         if let Some(temporary) = &mut self.temporary {
             temporary.end_transaction();
@@ -203,6 +215,7 @@ impl Session {
     pub(crate) async fn roll_back(&mut self) {
         self.note_reads();
         let Some(mut t) = self.transaction.take() else { return };
+        self.view.trail.end_transaction(Ending::Rollback);
         self.info.lock().tally.rollbacks += 1;
         self.shared.count_event(&self.origin, Event::Rollback);
         self.close_portals(false);
@@ -247,6 +260,7 @@ impl Session {
 
     /// Records an error that goes to the client.
     pub(crate) fn note_error(&self, e: &SqlError) {
+        audit::fail(self, e);
         self.clock.watch_error(e);
         self.shared.count_event(&self.origin, Event::Error);
         if is_retry(e) {

@@ -11,7 +11,7 @@ use meridian_catalog::{
     VirtualTable,
 };
 use meridian_datum::{ArrayValue, DataType, Datum, PostgresVersion, SqlError};
-use meridian_exec::routine::{LinkAnswer, LinkRequest};
+use meridian_exec::routine::{LinkAnswer, LinkRequest, Query};
 use meridian_exec::{
     CancelHandle, MemoryAccount, Owner, Rows, RunProfile, SequenceCall, SessionView, SlotRead, Statement,
     sql_error,
@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::advisory::{SessionLocks, Wanted};
+use crate::audit::AuditTrail;
 use crate::factory::{SessionInfo, Shared};
 use crate::routines::severity;
 use crate::sequences::SessionSequences;
@@ -44,6 +45,7 @@ pub(crate) struct View {
     temporary_rows: AtomicU64,
     /// Set if the session runs a request of another node's client.
     pub(crate) visit: OnceLock<Arc<crate::sent::Visit>>,
+    pub(crate) trail: Arc<AuditTrail>,
     links: crate::links::Links,
     /// The open transaction has consumed changes of a slot, or has used another server. A retry can't undo that.
     has_outside_effects: AtomicBool,
@@ -61,6 +63,12 @@ impl View {
     ) -> Self {
         let temporary_rows = AtomicU64::new(0);
         View {
+            trail: AuditTrail::new(
+                shared.clone(),
+                (user.clone(), database.clone()),
+                settings.clone(),
+                info.clone(),
+            ),
             shared,
             user,
             is_unlisted,
@@ -211,6 +219,14 @@ impl meridian_introspection::SessionInfo for View {
 
 #[async_trait]
 impl SessionView for View {
+    fn audit_nested(&self, query: &Query, catalog: &CatalogSnapshot) -> Result<(), SqlError> {
+        self.trail.note_nested(&query.planned, &query.text, catalog)
+    }
+
+    async fn audit_caught(&self, error: &SqlError) -> Result<(), SqlError> {
+        self.trail.note_caught(error).await
+    }
+
     fn set_setting_as(
         &self,
         owner: Option<&Owner>,
@@ -457,6 +473,7 @@ impl SessionView for View {
     }
 
     async fn signal(&self, session: &SessionStatus, signal: Signal) -> Result<bool, SqlError> {
+        self.trail.note_admin();
         self.stay()?;
         if session.node == self.shared.cluster.local_node() {
             return Ok(self.shared.signal(session.id, signal));

@@ -101,6 +101,14 @@ impl SessionInfo for AsOwner {
 
 #[async_trait]
 impl SessionView for AsOwner {
+    fn audit_nested(&self, query: &super::Query, catalog: &meridian_catalog::CatalogSnapshot) -> Result<()> {
+        self.session.audit_nested(query, catalog)
+    }
+
+    async fn audit_caught(&self, error: &meridian_datum::SqlError) -> Result<()> {
+        self.session.audit_caught(error).await
+    }
+
     fn long_statements(&self) -> Option<&Handle> {
         self.session.long_statements()
     }

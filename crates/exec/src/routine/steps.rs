@@ -330,6 +330,13 @@ impl<'h, 'b> Run<'h, 'b> {
         if !["21", "22", "23", "42", "P0"].iter().any(|class| error.state.code().starts_with(class)) {
             self.host.statement().eval.note(meridian_datum::Input::Session);
         }
+        if error.state == SqlState::INSUFFICIENT_PRIVILEGE {
+            let statement = self.host.statement();
+            // A cached result would leave the next attempt out of the audit log.
+            statement.eval.note(meridian_datum::Input::Session);
+            let (session, cancel) = (statement.session.clone(), statement.cancel.clone());
+            cancel.guard(session.audit_caught(&error)).await??;
+        }
         // Its cursor was opened after the mark.
         self.open_query = None;
         self.host.undo().await?;

@@ -207,6 +207,7 @@ impl Host for Within<'_> {
         if is_command {
             return stmt.deferred.commands().ask(name, Command::Run(text.clone(), statement)).await;
         }
+        stmt.session.audit_nested(query, &stmt.catalog)?;
         if self.only_reads {
             return run_statement(statement, query, wanted).await;
         }

@@ -1,5 +1,6 @@
 //! One line of the audit log: a JSON object whose strings can't end the line or the object.
 
+use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
 
 use chrono::{SecondsFormat, Utc};
@@ -27,6 +28,17 @@ impl Line {
     pub(crate) fn number(mut self, name: &'static str, value: impl Into<i128>) -> Line {
         self.name(name);
         self.display(value.into());
+        self
+    }
+
+    pub(crate) fn list(mut self, name: &'static str, values: &BTreeSet<String>) -> Line {
+        self.name(name);
+        self.0.push('[');
+        for (at, value) in values.iter().enumerate() {
+            self.0.push_str(if at == 0 { "" } else { "," });
+            self.string(value);
+        }
+        self.0.push(']');
         self
     }
 

@@ -69,17 +69,16 @@ impl SessionFactory {
             LoginOutcome::Logout => ("logout", None),
         };
         let is_logout = matches!(event.outcome, LoginOutcome::Logout);
-        let classes =
-            shared.server.cluster.audited() | classes_of_role(&shared.known_catalog(), user, database);
-        let is_audited = classes & Class::Connect as u8 != 0;
+        let of_role = shared.known_catalog().roles().named(user).map_or(0, |role| classes_of_role(role));
+        let classes = shared.server.cluster.audited() | of_role;
+        let is_denied = error.is_some_and(|error| error.state == SqlState::INSUFFICIENT_PRIVILEGE);
+        let is_audited = classes & Class::Connect as u8 != 0 || classes != 0 && is_denied;
         let log = &shared.server.audit;
         if is_audited && !is_logout {
             log.check()?;
         }
         // An overloaded or starting node refuses many clients, and that is no news about any of them.
-        if let Some(error) =
-            error.filter(|e| e.state.class() == "28" || e.state == SqlState::INSUFFICIENT_PRIVILEGE)
-        {
+        if let Some(error) = error.filter(|e| e.state.class() == "28" || is_denied) {
             let (reason, detail) = (&*error.message, error.detail.as_deref());
             tracing::warn!(node, port, user, method, %client, reason, detail, "a login was refused");
         }

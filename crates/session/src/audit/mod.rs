@@ -1,147 +1,91 @@
-//! The audit log: an event for each statement of the classes that the setting `audit.log` names.
+//! The audit log: a JSON line for each login, statement and operator's command of the audited classes
+//! (docs/decisions/0152).
 //!
-//! The events have the target [`AUDIT`], and whoever runs the node decides where they go. Strings and numbers are left out of
-//! statements, since passwords may be among them. Statements of procedures and DO blocks have events of their own.
+//! **U-1. No audited statement or login is answered before its line is written.** Lines are queued without waiting.
+//! Every byte for a client then passes its session's [`AuditTrail`], and a commit waits for the lines before it.
+//!
+//! Strings and numbers are left out of statements, since passwords may be among them.
 
 mod commands;
 mod line;
 mod log;
 mod logins;
+mod settings;
+mod statements;
+mod subject;
+mod trail;
 
-use std::sync::Arc;
+use meridian_catalog::RoleDesc;
 
-use meridian_catalog::CatalogSnapshot;
-use meridian_datum::SqlError;
-use meridian_exec::is_retry;
-use meridian_plan::ddl::{CopyDirection, Ddl};
-use meridian_plan::session::SessionStatement;
-use meridian_plan::{PlannedStatement, StatementPlan, masked};
-
-use crate::session::Session;
 pub use commands::OperatorCommand;
 pub use log::AuditLog;
 pub use logins::{LoginEvent, LoginOutcome, LoginPort};
+pub(crate) use settings::{check_gate, check_role_settings, note_adopted, set_cluster_setting};
+pub(crate) use statements::{await_lines, begin, classes, end, end_copy, fail, start_command};
+pub use trail::AuditTrail;
+pub(crate) use trail::Ending;
 
-/// The target of the events.
-pub const AUDIT: &str = "audit";
+/// The cluster setting that names the audited classes.
+pub(crate) const AUDIT_LOG: &str = "audit.log";
 
-/// Bytes of a statement that are written.
-const TEXT_BYTES_MAX: usize = 8 << 10;
+/// The hint for a list with an unknown class.
+pub(crate) const CLASSES_HINT: &str = "Use a list of admin, connect, ddl, read, role and write.";
 
-/// What a statement does, as a bit of [`Classes`].
+/// The setting of a role that adds classes.
+pub(crate) const OF_ROLE: &str = "audit_log";
+
+/// A class of events, as a bit of a set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Class {
-    /// It changes schemas or settings of the cluster.
+pub(crate) enum Class {
+    /// Statements that change schemas or settings of the cluster.
     Ddl = 1,
-    /// It is about who may do what.
+    /// Statements about who may do what.
     Role = 2,
-    /// It may write or lock rows.
+    /// Statements that may write or lock rows.
     Write = 4,
     Read = 8,
     Connect = 16,
+    /// Operators' commands, in SQL or not.
     Admin = 32,
+    /// Ends and savepoints of transactions that have lines. No setting names this class.
+    Transaction = 64,
 }
+
+const SETTABLE: [Class; 6] =
+    [Class::Admin, Class::Connect, Class::Ddl, Class::Read, Class::Role, Class::Write];
 
 impl Class {
     fn name(self) -> &'static str {
-        CLASSES.iter().find(|(_, class)| *class == self).map_or("", |(name, _)| *name)
+        match self {
+            Class::Ddl => "ddl",
+            Class::Role => "role",
+            Class::Write => "write",
+            Class::Read => "read",
+            Class::Connect => "connect",
+            Class::Admin => "admin",
+            Class::Transaction => "transaction",
+        }
     }
 }
 
-/// The classes that `ALTER ROLE ... SET audit_log` has given a role in a database.
-fn classes_of_role(catalog: &CatalogSnapshot, role: &str, database: &str) -> u8 {
-    let Some(role) = catalog.roles().named(role) else { return 0 };
-    let database = catalog.database(database).map(|database| database.id);
-    let own = role.settings.iter().filter(|s| s.name == "audit_log");
-    let here = own.filter(|s| s.database.is_none() || s.database == database);
-    here.filter_map(|s| parse_classes(&s.value)).fold(0, |all, classes| all | classes)
-}
-
-const CLASSES: [(&str, Class); 6] = [
-    ("admin", Class::Admin),
-    ("connect", Class::Connect),
-    ("ddl", Class::Ddl),
-    ("role", Class::Role),
-    ("write", Class::Write),
-    ("read", Class::Read),
-];
-
-/// A list of classes as a number, in which each is a bit. `None` if one is unknown.
+/// A list of classes as a set of bits. `None` if one is unknown.
 pub(crate) fn parse_classes(list: &str) -> Option<u8> {
     let names = list.split(',').map(str::trim).filter(|name| !name.is_empty());
     names
-        .map(|name| CLASSES.iter().find(|(n, _)| *n == name).map(|(_, class)| *class as u8))
-        .try_fold(0, |all, class| Some(all | class?))
+        .map(|name| SETTABLE.into_iter().find(|class| class.name() == name))
+        .try_fold(0, |all, class| Some(all | class? as u8))
 }
 
-fn class_of(planned: &PlannedStatement) -> Option<Class> {
-    match &planned.plan {
-        StatementPlan::Ddl(ddl) if is_about_roles(ddl) => Some(Class::Role),
-        StatementPlan::Ddl(_) => Some(Class::Ddl),
-        StatementPlan::Explain(explain) if explain.analyze => class_of(&explain.statement),
-        StatementPlan::Explain(_) => None,
-        StatementPlan::Session(statement) => match &**statement {
-            SessionStatement::Set { name, .. } if matches!(&**name, "role" | "session_authorization") => {
-                Some(Class::Role)
-            }
-            SessionStatement::LargeObjects { .. } => Some(Class::Role),
-            SessionStatement::SetCluster { .. }
-            | SessionStatement::Backup(_)
-            | SessionStatement::Job { .. } => Some(Class::Ddl),
-            SessionStatement::Copy(copy) if matches!(copy.direction, CopyDirection::From { .. }) => {
-                Some(Class::Write)
-            }
-            SessionStatement::Copy(_) | SessionStatement::Declare { .. } => Some(Class::Read),
-            _ => None,
-        },
-        _ if planned.is_read_only => Some(Class::Read),
-        _ => Some(Class::Write),
-    }
+/// A role's value of `audit_log`.
+fn value_of_role(role: &RoleDesc) -> &str {
+    role.settings
+        .iter()
+        .rfind(|setting| setting.name.eq_ignore_ascii_case(OF_ROLE))
+        .map_or("", |s| s.value.as_str())
 }
 
-fn is_about_roles(ddl: &Ddl) -> bool {
-    match ddl {
-        Ddl::Roles(_) | Ddl::Grant(_) | Ddl::ChangeOwner { .. } | Ddl::DropOwned { .. } => true,
-        Ddl::Several(all) => all.iter().any(is_about_roles),
-        _ => false,
-    }
-}
-
-impl Session {
-    /// Tells of a statement that has ended. One that met a conflict is run again, or has done nothing.
-    pub(crate) fn audit<T>(
-        &self,
-        planned: &PlannedStatement,
-        text: impl FnOnce() -> Arc<str>,
-        result: &Result<T, SqlError>,
-    ) {
-        let audited = self.shared.server.cluster.audited();
-        if audited == 0 || self.origin.is_node() || result.as_ref().is_err_and(is_retry) {
-            return;
-        }
-        let Some(class) = class_of(planned).filter(|class| audited & *class as u8 != 0) else { return };
-        let name = CLASSES.iter().find(|(_, c)| *c == class).map_or("", |(name, _)| *name);
-        // Marks of literals in templates.
-        let text = text().replace(|c: char| c.is_control() && !c.is_whitespace(), "_");
-        let mut statement = masked(&text).unwrap_or_default();
-        statement.truncate(statement.floor_char_boundary(TEXT_BYTES_MAX));
-        let state = result.as_ref().map_or_else(|error| error.state.code(), |_| "00000");
-        let role = self.role();
-        let info = self.info.lock();
-        let client = info.client.map(|client| client.to_string()).unwrap_or_default();
-        tracing::info!(
-            target: AUDIT,
-            class = name,
-            user = &*self.identity.user,
-            role = &*role,
-            database = &*self.database,
-            client,
-            application = &*info.application,
-            pid = info.pid,
-            state,
-            statement,
-        );
-    }
+fn classes_of_role(role: &RoleDesc) -> u8 {
+    parse_classes(value_of_role(role)).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -153,5 +97,6 @@ mod tests {
         assert_eq!(parse_classes(""), Some(0));
         assert_eq!(parse_classes("ddl, read"), Some(9));
         assert_eq!(parse_classes("ddl,reed"), None);
+        assert_eq!(parse_classes("transaction"), None);
     }
 }

@@ -8,8 +8,8 @@ mod table;
 mod version;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use meridian_datum::{PostgresVersion, SqlError};
@@ -18,16 +18,16 @@ use meridian_keys::SystemKey;
 use meridian_kv_api::{Kv, KvError, KvTxn, TXN_BYTES_MAX};
 use meridian_plan::session::Isolation;
 use meridian_schema::Pace;
-use meridian_types::{ClusterVersion, Duration, Gate, Key, ReadMostly, Timestamp, Version};
+use meridian_types::{ClusterVersion, Duration, Gate, Key, NodeId, ReadMostly, Timestamp, Version};
 use tokio::runtime::Handle;
 
+use crate::audit::{self, AUDIT_LOG, AuditLog};
 use crate::system_rows::{self, Change};
 use table::{
-    AUDIT_LOG, AVAILABLE_LOG_BYTES_MAX, AVAILABLE_MAX_AGE, BACKUP_RATE, CACHE_PERCENT, COPY_RATE,
-    DEFAULT_ISOLATION, DEFINITIONS, DROPPED_TTL, Definition, FOLLOW_CLIENTS, GC_TTL, GLOBAL_AHEAD,
-    LOST_AFTER, MERGE_AFTER, PLACEMENT, REST, SCRUB_EVERY, SCRUB_RATE, SHARD_BYTES_MAX, SHARD_REQUESTS_MAX,
-    SLOW_AFTER, SMALL_TABLE_ROWS, STANDBY_MAX_LAG, STANDBY_SYNCHRONOUS, TRANSACTION_BYTES_MAX, Value,
-    WEAKEST, known,
+    AVAILABLE_LOG_BYTES_MAX, AVAILABLE_MAX_AGE, BACKUP_RATE, CACHE_PERCENT, COPY_RATE, DEFAULT_ISOLATION,
+    DEFINITIONS, DROPPED_TTL, Definition, FOLLOW_CLIENTS, GC_TTL, GLOBAL_AHEAD, LOST_AFTER, MERGE_AFTER,
+    PLACEMENT, REST, SCRUB_EVERY, SCRUB_RATE, SHARD_BYTES_MAX, SHARD_REQUESTS_MAX, SLOW_AFTER,
+    SMALL_TABLE_ROWS, STANDBY_MAX_LAG, STANDBY_SYNCHRONOUS, TRANSACTION_BYTES_MAX, Value, WEAKEST, known,
 };
 pub use table::{VERSION, VERSION_TARGET};
 
@@ -59,6 +59,8 @@ pub struct ClusterSettings {
     weakest: AtomicUsize,
     /// Classes of statements, as bits.
     audited: AtomicU8,
+    /// Gets the changes of `audit.log` that this node reads, once it serves sessions.
+    audit_log: OnceLock<(AuditLog, NodeId)>,
     results_percent: AtomicU8,
     /// In nanoseconds.
     slow_after: AtomicU64,
@@ -88,6 +90,7 @@ impl ClusterSettings {
             transaction_bytes_max: AtomicUsize::new(TXN_BYTES_MAX),
             weakest: AtomicUsize::new(0),
             audited: AtomicU8::new(0),
+            audit_log: OnceLock::new(),
             results_percent: AtomicU8::new(3),
             slow_after: AtomicU64::new(0),
             version,
@@ -202,6 +205,11 @@ impl ClusterSettings {
     /// The classes of statements that are written to the log, as bits.
     pub(crate) fn audited(&self) -> u8 {
         self.audited.load(Ordering::Relaxed)
+    }
+
+    /// Logs the changes of `audit.log` that reach `node` from now on.
+    pub(crate) fn report_to(&self, log: &AuditLog, node: NodeId) {
+        self.audit_log.get_or_init(|| (log.clone(), node));
     }
 
     /// Whether leadership goes where a shard's clients are.
@@ -441,6 +449,10 @@ impl ClusterSettings {
     fn take(&self, found: BTreeMap<String, String>, sets: u64) {
         let mut values = self.values.write();
         if values.sets == sets {
+            let [old, new] = [&values.known, &found].map(|all| all.get(AUDIT_LOG).map_or("", String::as_str));
+            if let Some((log, node)) = self.audit_log.get().filter(|_| old != new) {
+                audit::note_adopted(log, *node, old, new);
+            }
             values.known = found;
             drop(values);
             self.publish();
@@ -465,15 +477,20 @@ impl ClusterSettings {
         DEFINITIONS.iter().map(row).collect()
     }
 
-    /// `SET CLUSTER SETTING`; `None` is DEFAULT.
-    pub(crate) async fn set(&self, kv: &dyn Kv, name: &str, value: Option<&str>) -> Result<(), SqlError> {
+    /// `SET CLUSTER SETTING`; `None` is DEFAULT. Returns the stored value that it has replaced, which this node may not
+    /// have known yet.
+    pub(crate) async fn set(&self, kv: &dyn Kv, name: &str, value: Option<&str>) -> Result<String, SqlError> {
         let known = known(name)?;
         let parsed = value.map(|value| known.parse(value)).transpose()?;
         if known.name == VERSION {
             let Some(Value::Version(target)) = parsed else {
                 return Err(SqlError::invalid_parameter("the cluster's version can't be reset"));
             };
-            return self.raise(kv, target).await;
+            let before = self.value(known);
+            return self.raise(kv, target).await.map(|()| before);
+        }
+        if let Some(Value::Classes(classes)) = parsed {
+            audit::check_gate(classes, self.has(Gate::Operations4))?;
         }
         if let Some(Value::Release(version)) = parsed {
             crate::settings::check_version_is_open(version, self.has(Gate::Sql4))?;
@@ -483,8 +500,12 @@ impl ClusterSettings {
         }
         let row = |value: &str| Change::Put(self.stored(value));
         let becomes = value.map_or(Change::Delete, row);
-        let at =
-            system_rows::change(kv, &SystemKey::Setting(name.to_owned()), |_| Ok(becomes.clone())).await?;
+        let replaced = parking_lot::Mutex::new(None);
+        let decide = |stored: Option<Bytes>| {
+            *replaced.lock() = stored;
+            Ok(becomes.clone())
+        };
+        let at = system_rows::change(kv, &SystemKey::Setting(name.to_owned()), decide).await?;
         {
             let mut values = self.values.write();
             values.sets += 1;
@@ -495,7 +516,9 @@ impl ClusterSettings {
             };
         }
         self.publish();
-        Ok(())
+        let replaced = replaced.into_inner();
+        let replaced = replaced.as_deref().and_then(|stored| std::str::from_utf8(stored).ok());
+        Ok(replaced.map_or(known.default, |stored| self.decoded(stored)).to_owned())
     }
 }
 

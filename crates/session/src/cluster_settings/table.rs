@@ -4,7 +4,7 @@ use meridian_datum::{PostgresVersion, SqlError, SqlState};
 use meridian_plan::session::Isolation;
 use meridian_types::{Duration, Version};
 
-use crate::audit::parse_classes;
+use crate::audit::{AUDIT_LOG, CLASSES_HINT, parse_classes};
 use crate::settings::staleness::parse_duration;
 use crate::settings::value::{Unit, parse_bool, parse_int};
 use crate::txn::modes::isolation_of;
@@ -55,7 +55,6 @@ pub(super) enum Value {
     Version(Version),
 }
 
-pub(super) const AUDIT_LOG: &str = "audit.log";
 pub(super) const AVAILABLE_LOCK_WAIT_MAX: &str = "available.lock_wait_max";
 pub(super) const AVAILABLE_LOG_BYTES_MAX: &str = "available.log_bytes_max";
 pub(super) const AVAILABLE_MAX_AGE: &str = "available.max_age";
@@ -102,7 +101,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
         name: AUDIT_LOG,
         default: "",
         range: Range::Classes,
-        description: "Which statements are written to the log of their node: a list of ddl, role, write and read.",
+        description: "The classes that each node writes to its audit log: a list of admin, connect, ddl, read, role and write.",
     },
     Definition {
         name: AVAILABLE_LOCK_WAIT_MAX,
@@ -357,7 +356,7 @@ impl Definition {
                 Range::Counts(..) => "Use a whole number.",
                 Range::Switch => "Use on or off.",
                 Range::Levels => "Use serializable, repeatable read or read committed.",
-                Range::Classes => "Use a list of ddl, role, write and read.",
+                Range::Classes => CLASSES_HINT,
                 Range::Releases => "Use 15 or 18.",
                 Range::Keys => "Use the URL of a master key.",
                 Range::Version => "Use a whole number.",

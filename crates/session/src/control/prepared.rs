@@ -91,7 +91,10 @@ impl Session {
         let plan = self.plan_for(plan, &params)?;
         if self.transaction.as_ref().is_some_and(|t| t.calls.is_nested()) {
             // The journal has the statement that has called the routine.
-            return self.run_in_routine(&plan, params, rows, sink).await;
+            let audited = crate::audit::begin(self, &plan.planned, || plan.text())?;
+            let result = self.run_in_routine(&plan, params, rows, sink).await;
+            crate::audit::end(self, audited, result.as_ref().err(), false);
+            return result;
         }
         Box::pin(self.run_plan(&plan, params, rows, describes, sink)).await
     }

@@ -30,6 +30,7 @@ use meridian_stream::{Encoder, Lsn, Reply, StreamMessage, keepalive, parse_reply
 use meridian_types::Timestamp;
 
 use crate::api::{CommandTag, Field, Flow, Format, ResultSink, RowDescription};
+use crate::audit::Class;
 use crate::factory::{SessionInfo, Shared};
 use crate::session::Session;
 use crate::settings::list;
@@ -196,6 +197,13 @@ impl Session {
                 return Err(crate::txn::in_failed_transaction());
             }
             meridian_exec::refuse_on_standby(&*self.shared.kv, "logical replication")?;
+            match command {
+                Command::Start { .. } => crate::audit::start_command(self, Class::Read)?,
+                Command::CreateSlot { .. } | Command::DropSlot { .. } => {
+                    crate::audit::start_command(self, Class::Ddl)?
+                }
+                Command::IdentifySystem | Command::ReadSlot(_) => {}
+            }
             let tag = match command {
                 Command::IdentifySystem => {
                     self.identify(sink)?;
@@ -439,7 +447,8 @@ impl Session {
     ) -> BoxFuture<'a, Result<Duration, SqlError>> {
         Box::pin(async move {
             let result = self.try_next_changes(sink).await;
-            if result.is_err() {
+            if let Err(error) = &result {
+                crate::audit::fail(self, error);
                 self.stop_reading().await;
             }
             result

@@ -114,9 +114,14 @@ impl Session {
             }
             let result = match request.command {
                 Command::Run(text, command) => {
-                    let result = grown(self.run_for_function(&command)).await;
-                    self.audit(&command.planned, || text.clone(), &result);
-                    result
+                    match crate::audit::begin(self, &command.planned, || text.clone()) {
+                        Ok(audited) => {
+                            let result = grown(self.run_for_function(&command)).await;
+                            crate::audit::end(self, audited, result.as_ref().err(), false);
+                            result
+                        }
+                        Err(stalled) => Err(stalled),
+                    }
                 }
                 Command::Undo(before) => {
                     self.restore_schema(

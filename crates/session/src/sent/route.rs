@@ -141,11 +141,11 @@ fn portable_session(
         && !is_escaped(text)
         && catalog.has(Gate::Regions4)
         && shared.kv.site_role().writes()
-        && !shared.copies.is_used()
-        // The audit log of the client's node has all of its statements, also those of functions.
-        && shared.server.cluster.audited() == 0;
-    (is_portable && session.identity.has_its_roles(catalog.shared_roles(), &session.settings))
-        .then_some(catalog)
+        && !shared.copies.is_used();
+    let is_portable =
+        is_portable && session.identity.has_its_roles(catalog.shared_roles(), &session.settings);
+    // The audit log of the client's node has all of its statements, also those of functions.
+    (is_portable && crate::audit::classes(session) == 0).then_some(catalog)
 }
 
 /// An access to a table by row, with its region; see [`PlannedStatement::named_regions`].

@@ -149,6 +149,7 @@ pub(crate) static SETTINGS: &[Setting] = &[
     guarded("allow_system_table_mods", "off", B),
     reported("application_name", "", T),
     user("array_nulls", "on", B),
+    of_role(crate::audit::OF_ROLE, "", T),
     user("autocommit_dml_mode", "transactional", DML_MODE),
     user("backend_flush_after", "0", pages(0, 256)),
     fixed("backslash_quote", "safe_encoding", Kind::Enum(&["safe_encoding", "on", "off"])),
