@@ -322,6 +322,7 @@ impl AdminHandler for Admin {
             cluster: self.cluster(),
             spoken: self.folder.version.spoken(),
             version: self.folder.version.get(),
+            gauges: crate::expiries::gauges(self.peers.security(), &self.folder),
             ..NodeStatus::default()
         };
         if let Some(running) = self.running.get() {

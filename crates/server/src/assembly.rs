@@ -333,6 +333,8 @@ impl Running for RunningMember {
             status.forked = background.forked();
             status.troubles = meridian_member::health::troubles(&background);
         }
+        let is_overloaded = self.sessions.get().is_some_and(|sessions| sessions.admission().is_overloaded());
+        status.gauges.push(("overloaded".to_owned(), is_overloaded.into()));
         let audit_delay = meridian_session::AuditLog::default().delay();
         status.gauges.push(("audit_log_delay_seconds".to_owned(), audit_delay.as_secs()));
     }

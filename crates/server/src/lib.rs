@@ -22,6 +22,7 @@ mod demo;
 mod departure;
 mod encryption;
 mod error;
+mod expiries;
 mod history;
 mod http;
 mod identity;

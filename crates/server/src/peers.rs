@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use meridian_member::health::Seen;
 use meridian_rpc::admin::{AdminError, AdminHandler, NodeAddress, NodeStatus};
 use meridian_rpc::{AdminClient, LatencyTable, PeerEndpoint, Security};
@@ -70,9 +69,9 @@ impl Peers {
         AdminClient::of_peer(member, self.endpoint(), &self.security, PUBLISH_TIMEOUT)
     }
 
-    /// When this node's certificate ends, if it has one.
-    pub(crate) fn certificate_ends(&self) -> Option<DateTime<Utc>> {
-        self.security.valid_until()
+    /// This node's certificates, as of their last reload.
+    pub(crate) fn security(&self) -> &Security {
+        &self.security
     }
 
     /// A client of the node at `address`, member or not.

@@ -12,7 +12,11 @@ enum Limit {
 /// The name of a gauge, the values that raise its alert, and the alert's text.
 const LIMITS: &[(&str, Limit, &str)] = &[
     ("certificate_seconds", Limit::Below(14 * DAY), "its certificate ends within 14 days, or has ended"),
-    ("ca_certificate_seconds", Limit::Below(60 * DAY), "a CA in ca.crt ends within 60 days, or has ended"),
+    (
+        "ca_certificate_seconds",
+        Limit::Below(60 * DAY),
+        "a certificate authority that it trusts ends within 60 days, or has ended",
+    ),
     (
         "revocation_list_seconds",
         Limit::Below(2 * DAY),

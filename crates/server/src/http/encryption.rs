@@ -1,7 +1,5 @@
 //! The metrics of encryption at rest.
 
-use meridian_node::machine_time;
-
 use super::metrics::write_gauge;
 use crate::identity::Folder;
 
@@ -9,12 +7,10 @@ use crate::identity::Folder;
 pub(super) fn metrics(folder: Option<&Folder>) -> String {
     let mut out = String::new();
     let mut gauge = |name: &str, help: &str, value: u64| write_gauge(&mut out, name, help, value as f64);
-    let created = folder.and_then(Folder::keys).map(|keys| keys.active().1);
-    gauge("encryption_enabled", "1 if the data folder is encrypted.", created.is_some().into());
     gauge(
-        "encryption_key_age_seconds",
-        "The age of the data key that new files get.",
-        created.map_or(0, |created| machine_time().since(created).as_nanos() / 1_000_000_000),
+        "encryption_enabled",
+        "1 if the data folder is encrypted.",
+        folder.and_then(Folder::keys).is_some().into(),
     );
     gauge(
         "encryption_old_key_bytes",

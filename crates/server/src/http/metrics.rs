@@ -2,7 +2,6 @@
 
 use std::fmt::Write;
 
-use chrono::{DateTime, Utc};
 use meridian_member::health::{rising_writes, too_few_votes};
 use meridian_rpc::admin::NodeStatus;
 use meridian_rpc::probes::{Condition, LinkNote};
@@ -91,8 +90,8 @@ pub(crate) fn resources(engines: &[EngineMetrics], accounted: usize, query_tasks
     out
 }
 
-/// The metrics of this node, which is one of so many, and whose certificate ends then.
-pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option<DateTime<Utc>>) -> String {
+/// The metrics of this node, which is one of so many.
+pub(crate) fn render(status: &NodeStatus, nodes: usize) -> String {
     let mut out = String::with_capacity(4096);
     let mut gauge = |name: &str, help: &str, value: f64| write_gauge(&mut out, name, help, value);
     let leads = status.replicas.iter().filter(|r| r.is_leader).count();
@@ -179,11 +178,6 @@ pub(crate) fn render(status: &NodeStatus, nodes: usize, certificate_ends: Option
         f64::from(status.disk.room.number()),
     );
     gauge("uptime_seconds", "Seconds since the start.", status.uptime_ns as f64 / 1e9);
-    gauge(
-        "certificate_seconds",
-        "Seconds until this node's certificate ends, +Inf where it has none.",
-        certificate_ends.map_or(f64::INFINITY, |end| (end - Utc::now()).as_seconds_f64()),
-    );
     gauge(
         "clock_sure",
         "1 while the clock is bounded.",

@@ -175,8 +175,7 @@ async fn metrics(State(pages): State<Arc<Pages>>) -> Response {
             let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
             let outages = outages::metrics(&pages.peers, &status).await + &metrics::evictions();
             let latencies = pages.sessions.get().map(SessionFactory::latencies).unwrap_or_default();
-            let status =
-                metrics::render(&status, pages.peers.addresses().len(), pages.peers.certificate_ends());
+            let status = metrics::render(&status, pages.peers.addresses().len());
             let engines = pages.folder.upgrade().map(|folder| [folder.log.metrics(), folder.data.metrics()]);
             let member = pages.site.member();
             let node = member.as_ref().map(|member| &*member.node);
