@@ -317,9 +317,42 @@ impl Connection {
     /// # Errors
     /// The server refuses.
     pub async fn copy_out(&mut self, sql: &str) -> Result<()> {
+        self.begin_copy(sql, b'H').await
+    }
+
+    /// Begins `COPY ... FROM STDIN`, which [`Connection::put_rows`] feeds and [`Connection::end_copy_in`] ends.
+    ///
+    /// # Errors
+    /// The server refuses.
+    pub async fn copy_in(&mut self, sql: &str) -> Result<()> {
+        self.begin_copy(sql, b'G').await
+    }
+
+    /// Sends rows in the format of the copy.
+    ///
+    /// # Errors
+    /// The connection is gone.
+    pub async fn put_rows(&mut self, rows: &[u8]) -> Result<()> {
+        let mut message = BytesMut::new();
+        frontend::CopyData::new(rows)?.write(&mut message);
+        self.send(&message).await
+    }
+
+    /// Ends the rows of a copy.
+    ///
+    /// # Errors
+    /// The server has refused one of them.
+    pub async fn end_copy_in(&mut self) -> Result<()> {
+        let mut message = BytesMut::new();
+        frontend::copy_done(&mut message);
+        self.send(&message).await?;
+        self.finish(|_, _| Ok(())).await
+    }
+
+    async fn begin_copy(&mut self, sql: &str, response: u8) -> Result<()> {
         self.ask(sql).await?;
         match self.message().await {
-            Ok((b'H', _)) => Ok(()),
+            Ok((tag, _)) if tag == response => Ok(()),
             Ok((other, _)) => Err(unexpected(other)),
             Err(error) => {
                 if matches!(error, PublisherError::Server { .. }) {

@@ -96,16 +96,79 @@ impl FromStr for Target {
     type Err = PublisherError;
 
     fn from_str(text: &str) -> Result<Self, PublisherError> {
-        let is_url =
-            ["postgresql://", "postgres://"].into_iter().find_map(|scheme| text.strip_prefix(scheme));
-        Target::of(match is_url {
-            Some(rest) => of_url(rest)?,
-            None => pairs(text)?,
-        })
+        Target::with_defaults(text, Vec::new())
     }
 }
 
 impl Target {
+    /// Reads a connection string, and takes the parameters that it leaves out from `defaults`.
+    ///
+    /// # Errors
+    /// The string or a default is invalid. The message may quote a part of the string.
+    pub fn with_defaults(text: &str, mut defaults: Vec<(String, String)>) -> Result<Self, PublisherError> {
+        let is_url =
+            ["postgresql://", "postgres://"].into_iter().find_map(|scheme| text.strip_prefix(scheme));
+        defaults.extend(match is_url {
+            // A URL without a port leaves it to the defaults.
+            Some(rest) => of_url(rest)?
+                .into_iter()
+                .filter(|(name, value)| name != "port" || !value.is_empty())
+                .collect(),
+            None => pairs(text)?,
+        });
+        Target::of(defaults)
+    }
+
+    /// The parameters that name this target, with its password.
+    pub fn parameters(&self) -> Vec<(String, String)> {
+        let (hosts, ports): (Vec<&str>, Vec<String>) =
+            self.hosts.iter().map(|(host, port)| (host.as_str(), port.to_string())).unzip();
+        let tls = match self.tls {
+            TlsMode::Disable => "disable",
+            TlsMode::Prefer => "prefer",
+            TlsMode::Require => "require",
+            TlsMode::VerifyCa => "verify-ca",
+            TlsMode::VerifyFull => "verify-full",
+        };
+        let kind = match self.kind {
+            ServerKind::Any => "any",
+            ServerKind::ReadWrite => "read-write",
+            ServerKind::ReadOnly => "read-only",
+            ServerKind::Primary => "primary",
+            ServerKind::Standby => "standby",
+            ServerKind::PreferStandby => "prefer-standby",
+        };
+        let (certificate, key) = self.identity.clone().unzip();
+        let all = [
+            ("host", Some(hosts.join(","))),
+            ("port", Some(ports.join(","))),
+            ("user", Some(self.user.clone())),
+            ("password", self.password.clone()),
+            ("dbname", Some(self.database.clone())),
+            ("application_name", self.application.clone()),
+            ("options", self.options.clone()),
+            ("sslmode", Some(tls.to_owned())),
+            ("sslrootcert", self.authorities.clone()),
+            ("sslcert", certificate),
+            ("sslkey", key),
+            ("target_session_attrs", Some(kind.to_owned())),
+            ("connect_timeout", Some(self.patience.as_secs().to_string())),
+            ("keepalives", Some(u8::from(self.keepalive.is_some()).to_string())),
+            ("keepalives_idle", self.keepalive.map(|probes| probes.idle.as_secs().to_string())),
+            ("keepalives_interval", self.keepalive.map(|probes| probes.interval.as_secs().to_string())),
+            ("keepalives_count", self.keepalive.map(|probes| probes.count.to_string())),
+        ];
+        all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+    }
+
+    /// A connection string for this target, with its password, which libpq reads too.
+    pub fn connection_string(&self) -> String {
+        let pair = |(name, value): (String, String)| {
+            format!("{name}='{}'", value.replace('\\', "\\\\").replace('\'', "\\'"))
+        };
+        self.parameters().into_iter().map(pair).collect::<Vec<_>>().join(" ")
+    }
+
     fn of(pairs: Vec<(String, String)>) -> Result<Self, PublisherError> {
         let (mut hosts, mut ports) = (vec!["localhost".to_owned()], vec![String::new()]);
         let (mut user, mut database, mut certificate, mut key) = (None, None, None, None);
@@ -146,9 +209,9 @@ impl Target {
                 "dbname" => database = Some(value),
                 "application_name" | "fallback_application_name" => target.application = Some(value),
                 "options" => target.options = Some(value),
-                "sslrootcert" => target.authorities = Some(value),
-                "sslcert" => certificate = Some(value),
-                "sslkey" => key = Some(value),
+                "sslrootcert" => target.authorities = Some(value).filter(|file| !file.is_empty()),
+                "sslcert" => certificate = Some(value).filter(|file| !file.is_empty()),
+                "sslkey" => key = Some(value).filter(|file| !file.is_empty()),
                 // No limit means for ever to PostgreSQL, which no statement should wait.
                 "connect_timeout" => target.patience = seconds(Duration::from_secs(60))?,
                 "keepalives" => keeps_alive = number()? != 0,
@@ -337,6 +400,17 @@ mod tests {
         );
         assert_eq!(target.identity, Some(("c".to_owned(), "k".to_owned())));
         assert_eq!("keepalives=0".parse::<Target>().unwrap().keepalive, None);
+    }
+
+    #[test]
+    fn a_target_is_written_as_it_is_read() {
+        let text =
+            r"host=a,b port=1,2 user=ann password='p\\ w\'d' sslmode=verify-ca sslrootcert=r keepalives=0";
+        let target: Target = text.parse().unwrap();
+        assert_eq!(target.connection_string().parse::<Target>().unwrap(), target);
+        let moved =
+            Target::with_defaults("postgresql://c", vec![("port".to_owned(), "7".to_owned())]).unwrap();
+        assert_eq!(moved.hosts, [("c".to_owned(), 7)]);
     }
 
     #[test]
