@@ -33,7 +33,7 @@
 //! A *pinned* transaction is committing or prepared. It requests no more locks, so waiting for it cannot close a cycle.
 //! All other waits are for older transactions, so there is no deadlock. Waiters are ordered by age, not by arrival.
 //! Only the finitely many older transactions can pass an exclusive waiter, so a stream of shared locks cannot starve
-//! it.
+//! it. A role's [priority](meridian_types::Priority::age) shifts the age of its transactions, and needs no rule here.
 //!
 //! [`Discipline::Patient`] is `WoundWait` without the wound. Its waits for younger holders can close a cycle, which the
 //! requester finds through [`LockTable::waits_for`].

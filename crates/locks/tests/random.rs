@@ -4,10 +4,17 @@
 use std::collections::BTreeSet;
 
 use meridian_locks::{Acquired, Discipline, Event, LockTable, Mode, Need, Target, Ticket};
-use meridian_types::{Key, NodeId, SeededRng, Span, Timestamp, TxnId};
+use meridian_types::{Duration, Key, NodeId, Priority, SeededRng, Span, Timestamp, TxnId};
 
-fn txn(age: u64) -> TxnId {
-    TxnId { first_start: Timestamp::from_nanos(age), node: NodeId::new(1), seq: 0 }
+/// A transaction that begins at this second.
+fn begun(second: u64, priority: Priority) -> TxnId {
+    let start = Timestamp::from_nanos(0) + Duration::from_secs(100 + second);
+    TxnId { first_start: priority.age(start), node: NodeId::new(1), seq: second }
+}
+
+/// The priorities take turns, so that the order of age is not that of the starts.
+fn txn(number: u64) -> TxnId {
+    begun(2 * number, Priority::ALL[number as usize % 3])
 }
 
 fn key(n: u64) -> Key {
@@ -133,5 +140,37 @@ fn random_requests_keep_the_invariants_and_nobody_waits_forever() {
         }
         assert!(world.waiting.is_empty(), "seed {seed}: {:?} wait forever", world.waiting);
         assert!(world.table.views().is_empty(), "seed {seed}: locks are left over");
+    }
+}
+
+#[test]
+fn waiters_go_by_priority_but_a_low_one_is_passed_for_ten_seconds_only() {
+    for seed in 0..200 {
+        let (mut rng, mut table, mut events) = (SeededRng::new(seed), LockTable::new(), Vec::new());
+        let exclusive = || vec![Need { target: Target::Point(key(0)), mode: Mode::Exclusive }];
+        let mut holder = begun(0, Priority::Normal);
+        table.acquire(Ticket(0), holder, exclusive(), Discipline::WoundWait, &mut events);
+        table.pin(holder, &mut events);
+        // A waiter comes each second, which is also its ticket.
+        let priorities: Vec<Priority> = (0..30).map(|_| Priority::ALL[rng.below(3) as usize]).collect();
+        let of = |second: u64| priorities[second as usize];
+        for second in 1..30 {
+            let txn = begun(second, of(second));
+            let answer = table.acquire(Ticket(second), txn, exclusive(), Discipline::WoundWait, &mut events);
+            assert_eq!(answer, Acquired::Waiting);
+        }
+        let mut served: Vec<u64> = Vec::new();
+        for _ in 1..30 {
+            events.clear();
+            table.release(holder, &mut events);
+            let [Event::Granted(Ticket(next))] = events[..] else { panic!("seed {seed}: {events:?}") };
+            for earlier in served.iter().copied() {
+                let has_passed = earlier > next;
+                assert!(!has_passed || (of(earlier) > of(next) && earlier - next <= 10), "seed {seed}");
+                assert!(has_passed || of(earlier) >= of(next) || next - earlier >= 5, "seed {seed}");
+            }
+            served.push(next);
+            holder = begun(next, of(next));
+        }
     }
 }

@@ -40,6 +40,7 @@ mod parent_flags;
 mod partitions;
 mod past;
 mod prepared_owners;
+mod priorities;
 mod protocol;
 mod pruning;
 mod random_alter;

@@ -11,6 +11,8 @@ mod pace;
 mod queue;
 mod role;
 mod session;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
