@@ -6,6 +6,7 @@
 mod advisory;
 mod audit;
 mod backup_choice;
+mod backup_keys;
 mod backups;
 mod block_ddl;
 mod carry;

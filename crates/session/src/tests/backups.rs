@@ -1,6 +1,6 @@
 //! Backups and restores over the store in memory.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::{World, run_block};
 use crate::SessionParams;
@@ -19,6 +19,17 @@ impl Place {
 
     pub(super) fn url(&self) -> String {
         format!("'file://{}'", self.0.display())
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Writes the master key with this number into the folder, and returns its quoted URL.
+    pub(super) fn key(&self, number: u8) -> String {
+        let path = self.0.join(format!("{number}.key"));
+        std::fs::write(&path, format!("{number:064}")).unwrap();
+        format!("'file://{}'", path.display())
     }
 
     /// The files of rows, oldest backup first.

@@ -167,6 +167,11 @@ async fn the_catalog_shows_the_same_after_a_restore() {
         let mut rng = StdRng::seed_from_u64(seed);
         let (world, place) = (World::new().await, Place::new("backup-random"));
         let (mut first, url) = (world.session().await, place.url());
+        // Odd seeds encrypt. They write with one key, and restore with another that is added on the way.
+        let keys = Place::new("backup-random-master");
+        let with =
+            |number| if seed % 2 == 1 { format!("with (key = {})", keys.key(number)) } else { String::new() };
+        let (written, read) = (with(1), with(2));
         run(&mut first, "create role clerk").await;
         run(&mut first, "create database drawn").await;
         let mut session = session_in(&world, "drawn").await;
@@ -189,18 +194,21 @@ async fn the_catalog_shows_the_same_after_a_restore() {
                     unused.remove(statement);
                 }
             }
-            run(&mut first, &format!("backup database drawn into {url}")).await;
+            run(&mut first, &format!("backup database drawn into {url} {written}")).await;
+            if seed % 2 == 1 && round == seed / 2 % 4 {
+                run(&mut first, &format!("alter backup in {url} add key {} {written}", keys.key(2))).await;
+            }
         }
         // Looking puts back what the node has taken ahead of a sequence, which a backup would have as a gap.
         let expected = look(&mut session).await;
-        run(&mut first, &format!("backup into {url}")).await;
+        run(&mut first, &format!("backup into {url} {written}")).await;
         let catalog = world.factory.job_services().unwrap().catalog.acquire().await.unwrap();
         kinds.extend(catalog.snapshot().objects().map(kind));
         drop(catalog);
-        run(&mut first, &format!("backup database drawn into {url}")).await;
+        run(&mut first, &format!("backup database drawn into {url} {written}")).await;
         let empty = World::new().await;
-        run(&mut empty.session().await, &format!("restore from {url}")).await;
-        run(&mut first, &format!("restore database drawn from {url} into copy")).await;
+        run(&mut empty.session().await, &format!("restore from {url} {read}")).await;
+        run(&mut first, &format!("restore database drawn from {url} into copy {read}")).await;
         for (world, database) in [(&empty, "drawn"), (&world, "copy")] {
             let seen = look(&mut session_in(world, database).await).await;
             let (lost, new): (Vec<_>, Vec<_>) =
