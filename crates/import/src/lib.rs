@@ -1,1 +1,140 @@
 //! Moves a PostgreSQL database into a cluster, and compares the two.
+//!
+//! ```text
+//!   check     reads both sides, and lists what would fail or stay behind
+//!   start     database -> subscription -> roles -> schema -> publication -> slot -> rows
+//!   finish    catch up -> copy the rest -> compare -> look for writers -> remove slot, publication, subscription
+//! ```
+//! **P-1. `finish` succeeds only if both sides have equal rows**, and the source was not written meanwhile. Each step
+//! can be repeated after a kill, because the subscription in the target is the import's only record (see `link`).
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod check;
+mod compare;
+mod conninfo;
+mod database;
+mod error;
+mod findings;
+mod finish;
+mod link;
+mod objects;
+mod programs;
+mod progress;
+mod remainder;
+mod roles;
+mod routes;
+mod server;
+mod sides;
+mod sql;
+mod start;
+mod tables;
+
+pub use error::ImportError;
+
+use crate::error::Result;
+use crate::link::Link;
+use crate::progress::Progress;
+use crate::server::{Server, Side};
+use crate::sides::Sides;
+
+/// The two ends of an import, as connection strings. They may hold passwords.
+pub struct Ends {
+    /// The PostgreSQL database.
+    pub from: String,
+    /// The cluster. Its database has the source's name, unless the string names another one than `defaultdb`.
+    pub to: String,
+}
+
+/// A step of an import. With `leaves_behind`, it goes on without the objects that the target can't have.
+pub enum Step {
+    /// Lists what would fail or stay behind.
+    Check {
+        /// `--leave-behind`
+        leaves_behind: bool,
+    },
+    /// Copies roles, schema and rows, and lets the target follow the source.
+    Start {
+        /// `--leave-behind`
+        leaves_behind: bool,
+        /// The parameters in which the nodes' way to the source differs from this process's.
+        nodes_use: Option<String>,
+    },
+    /// Prints the progress.
+    Status,
+    /// Copies the rest, compares, and ends the import.
+    Finish {
+        /// `--leave-behind`
+        leaves_behind: bool,
+        /// Tables to copy again, by the names that the messages have.
+        copies: Vec<String>,
+    },
+    /// Ends the import without a comparison.
+    Abandon,
+}
+
+/// Runs a step, and prints what it does.
+///
+/// # Errors
+/// A server or a program has failed, or the step has found something that it has printed.
+pub fn run(ends: Ends, step: Step) -> std::pin::Pin<Box<dyn Future<Output = Result<()>>>> {
+    Box::pin(async move {
+        let mut source = Server::open(Side::Source, conninfo::of_source(&ends.from)?).await?;
+        let target = conninfo::of_target(&ends.to, &source.address.database)?;
+        let server = match Sides::open_target(&source, &target).await {
+            Ok(server) => server,
+            Err(error) => {
+                // The slot of a lost cluster would fill the source's disk.
+                if matches!(step, Step::Status | Step::Abandon) {
+                    link::strays(&mut source, None).await?.iter().for_each(|stray| println!("{stray}"));
+                }
+                return Err(error);
+            }
+        };
+        let mut sides = Sides { source, target: server, database: target.database };
+        match step {
+            Step::Check { leaves_behind } => {
+                sides.source.run("SET default_transaction_read_only = on").await?;
+                check::check(&mut sides).await?.findings.judge(leaves_behind)?;
+                println!("the import can start");
+                Ok(())
+            }
+            Step::Start { leaves_behind, nodes_use } => {
+                start::start(&mut sides, leaves_behind, nodes_use.as_deref()).await
+            }
+            Step::Status => status(&mut sides).await,
+            Step::Finish { leaves_behind, copies } => {
+                finish::finish(&mut sides, leaves_behind, &copies).await
+            }
+            Step::Abandon => abandon(&mut sides).await,
+        }
+    })
+}
+
+async fn status(sides: &mut Sides) -> Result<()> {
+    let link = Link::find(sides).await?;
+    link::strays(&mut sides.source, link.as_ref()).await?.iter().for_each(|stray| println!("{stray}"));
+    let link = link.ok_or_else(|| ImportError::NoImport { database: sides.database.clone() })?;
+    let progress = Progress::read(sides, &link).await?;
+    println!("{progress}");
+    match progress.error {
+        Some(error) => Err(ImportError::Stalled { error }),
+        None if !progress.is_running => Err(ImportError::NotRunning),
+        None => Ok(()),
+    }
+}
+
+async fn abandon(sides: &mut Sides) -> Result<()> {
+    sides.lock().await?;
+    let link = Link::find(sides).await?;
+    let strays = link::strays(&mut sides.source, link.as_ref()).await?;
+    strays.iter().for_each(|stray| println!("{stray}"));
+    match link {
+        Some(link) => {
+            link.remove(sides).await?;
+            println!("database {} keeps an incomplete copy: drop it before another import", sides.database);
+        }
+        None if strays.is_empty() => println!("there is no import, and the source keeps nothing for one"),
+        None => return Err(ImportError::NoImport { database: sides.database.clone() }),
+    }
+    Ok(())
+}

@@ -1,0 +1,142 @@
+//! Finds what would fail or stay behind. It only reads.
+
+use meridian_publisher::Connection;
+
+use crate::error::Result;
+use crate::findings::Findings;
+use crate::link::{self, Link, THIS_DATABASE};
+use crate::server::Server;
+use crate::sides::Sides;
+use crate::sql::{LABEL, user_relations};
+use crate::tables::{self, Name, Tables};
+use crate::{database, objects, programs, roles, routes};
+
+/// The oldest release whose system tables have all that the import asks for.
+const OLDEST_SOURCE: u32 = 14;
+
+#[derive(Default)]
+pub(crate) struct Checked {
+    pub(crate) findings: Findings,
+    pub(crate) tables: Tables,
+    /// The tables that the stream carries.
+    pub(crate) published: Vec<Name>,
+}
+
+pub(crate) async fn check(sides: &mut Sides) -> Result<Checked> {
+    let mut findings = Findings::default();
+    if let Some(obstacle) = wrong_server(sides).await? {
+        findings.obstacle(obstacle);
+        return Ok(Checked { findings, ..Checked::default() });
+    }
+    let link = Link::find(sides).await?;
+    if link.is_none() {
+        check_target_is_empty(sides, &mut findings).await?;
+    }
+    programs::check(sides.source.major(), &mut findings).await;
+    check_replication(&mut sides.source, link.as_ref(), &mut findings).await?;
+    check_rights(&mut sides.source, &mut findings).await?;
+    database::check(sides, &mut findings).await?;
+    roles::check(sides, &mut findings).await?;
+    objects::check(sides, &mut findings).await?;
+    let tables = tables::list(&mut sides.source).await?;
+    let published = routes::published(&mut sides.source, &tables, &mut findings).await?;
+    println!(
+        "database {} of PostgreSQL {} goes into database {}; tables: {}",
+        sides.source.address.database,
+        sides.source.major(),
+        sides.database,
+        tables.len()
+    );
+    Ok(Checked { findings, tables, published })
+}
+
+async fn is_meridian(server: &mut Server) -> Result<bool> {
+    server.is_true("EXISTS (SELECT FROM pg_extension WHERE extname = 'meridian')").await
+}
+
+/// An obstacle that makes all other questions pointless.
+pub(crate) async fn wrong_server(sides: &mut Sides) -> Result<Option<String>> {
+    let Sides { source, target, .. } = sides;
+    Ok(if !is_meridian(target).await? {
+        Some("the target is not a Meridian cluster".to_owned())
+    } else if is_meridian(source).await? {
+        Some("the source is a Meridian cluster: use BACKUP and RESTORE".to_owned())
+    } else if source.major() < OLDEST_SOURCE {
+        Some(format!("the source is PostgreSQL {}, and must be {OLDEST_SOURCE} or later", source.major()))
+    } else if source.is_true("pg_is_in_recovery()").await? {
+        Some("the source is a standby, which can't make a publication: name its primary".to_owned())
+    } else {
+        None
+    })
+}
+
+async fn check_target_is_empty(sides: &mut Sides, findings: &mut Findings) -> Result<()> {
+    if !sides.has_database() {
+        return Ok(());
+    }
+    let target = &mut sides.target;
+    let mut contents: Vec<String> =
+        tables::list(target).await?.values().map(|table| format!("table {}", table.label)).collect();
+    contents.extend(objects::list(target).await?);
+    let others = format!(
+        "SELECT 'subscription ' || subname FROM pg_subscription WHERE subdbid = {THIS_DATABASE}
+         UNION ALL SELECT 'large object ' || oid FROM pg_largeobject_metadata LIMIT 1"
+    );
+    contents.extend(target.column(&others).await?);
+    if let Some(first) = contents.first() {
+        findings.obstacle(format!(
+            "database {} of the target has other contents, such as {first}: drop it, or name another one in --to",
+            sides.database
+        ));
+    }
+    Ok(())
+}
+
+async fn check_replication(source: &mut Server, link: Option<&Link>, findings: &mut Findings) -> Result<()> {
+    let restart = "On the source, run this and restart it:\n    ALTER SYSTEM SET";
+    let level = source.value("SHOW wal_level").await?;
+    if level != "logical" {
+        findings.obstacle(format!("wal_level is {level}. {restart} wal_level = logical;"));
+    }
+    // The stream needs a slot and a sender, and the table that is being copied another slot.
+    let name = link.map_or("", |link| link.name.as_str());
+    let users = [
+        (
+            "max_replication_slots",
+            format!("pg_replication_slots WHERE slot_name <> '{name}' AND NOT temporary"),
+        ),
+        (
+            "max_wal_senders",
+            format!("pg_stat_replication WHERE application_name <> '{name}' OR '{name}' = ''"),
+        ),
+    ];
+    for (setting, users) in users {
+        let sql =
+            format!("SELECT count(*) + 2, count(*) + 2 > current_setting('{setting}')::int FROM {users}");
+        let [needed, is_short] = source.row::<2>(&sql).await?;
+        if is_short == "t" {
+            findings.obstacle(format!("{setting} is too low. {restart} {setting} = {needed};"));
+        }
+    }
+    if let Err(error) = Connection::open(&source.address, true).await {
+        findings.obstacle(format!("the source refuses a replication connection: {error}"));
+    }
+    link::strays(source, link).await?.into_iter().for_each(|stray| findings.note(stray));
+    Ok(())
+}
+
+async fn check_rights(source: &mut Server, findings: &mut Findings) -> Result<()> {
+    let sql = format!(
+        "SELECT format('role %I may not create a publication. On the source, run:%s    GRANT CREATE ON DATABASE %I TO %1$I;',
+                       current_user, chr(10), current_database())
+         WHERE NOT has_database_privilege(current_database(), 'CREATE')
+         UNION ALL SELECT format('role %I can''t publish table %s, because it is no member of its owner %s',
+                                 current_user, {LABEL}, o.relowner::regrole)
+         FROM {0} AND o.relkind = 'r' AND NOT pg_has_role(o.relowner, 'USAGE')
+         UNION ALL SELECT format('policies hide rows of table %s from role %I, which needs BYPASSRLS', {LABEL}, current_user)
+         FROM {0} AND o.relkind = 'r' AND row_security_active(o.oid)",
+        user_relations()
+    );
+    source.column(&sql).await?.into_iter().for_each(|text| findings.obstacle(text));
+    Ok(())
+}
