@@ -1,5 +1,6 @@
 //! The command line. Every flag may also come from a `MERIDIAN_*` variable or from the configuration file.
 
+mod import;
 mod key;
 mod standby;
 
@@ -19,6 +20,7 @@ use meridian_workload::tpcc;
 
 use crate::advertise::{checked, derive};
 use crate::sim::SimOptions;
+use import::ImportArgs;
 use key::{KeyArgs, KeyCommand};
 use standby::{PairingArgs, StandbyArgs};
 
@@ -71,6 +73,9 @@ pub(crate) enum Command {
     /// Renew the nodes of a cluster one after the other.
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
+    /// Move a PostgreSQL database into a cluster, and compare the two.
+    #[command(subcommand)]
+    Import(ImportArgs),
     /// Simulate whole clusters under faults on virtual time, and check them.
     Sim(SimArgs),
     /// Check a recorded history for strict serializability, or a weaker isolation level: status 0 when valid, 1 when not, 2 when it can't be read.

@@ -95,6 +95,11 @@ fn main() -> ExitCode {
     let result = match command {
         Command::Check(args) => return proof::check(&args),
         Command::Workload(args) => return main.block_on(workload::workload(args.step)),
+        Command::Import(args) => {
+            let (ends, step) = args.step();
+            let done = main.block_on(meridian_import::run(ends, step));
+            return done.map_or_else(|error| fail(&error.to_string()), |()| ExitCode::SUCCESS);
+        }
         command => main.block_on(run(command, &runtimes)),
     };
     // Connections of clients that never leave must not hold up the exit.
@@ -185,7 +190,9 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Sim(_) | Command::Completion(_) | Command::Man(_) => {
             unreachable!("they need no runtime, and were run without")
         }
-        Command::Check(_) | Command::Workload(_) => unreachable!("they end with a status of their own"),
+        Command::Check(_) | Command::Workload(_) | Command::Import(_) => {
+            unreachable!("they end with a status of their own")
+        }
         Command::Version => {
             println!("meridian {} ({})", env!("CARGO_PKG_VERSION"), layout::of_this_program());
             Ok(())
