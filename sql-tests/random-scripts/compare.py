@@ -5,6 +5,7 @@ usage: compare.py POSTGRESQL_PORT MERIDIAN_PORT [SEED [SEEDS [GRAMMAR...]]]
 The answers must be the same, unless Meridian says 0A000. In `rights` Meridian may refuse more, but must not allow or
 show more. XX000 and a lost connection are always faults. The status is 1 where there is a fault.
 `settings` in the place of a grammar walks all settings, by the rule of `rights`.
+With MERIDIAN_LOG, the file of its standard error, each 42501 of these two must have its line in the audit log.
 With TRACE=1 every message is printed with Meridian's answer.
 
 A message `as USER [OPTIONS]` chooses the session of the following ones.
@@ -16,6 +17,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterator
 
+from audited import REFUSED, AuditLog, audited
 from client import FAIL, SUCCESS, Answer, Server, Session, Sessions, scratch_database
 from grammar import script
 from known import KNOWN
@@ -50,7 +52,9 @@ def run_without_effect(oracle: Session, sql: str) -> Answer:
     return answer
 
 
-def faults(grammar: str, seed: int, oracle: Sessions, subject: Sessions, states: Counter[str]) -> Iterator[str]:
+def faults(
+    grammar: str, seed: int, oracle: Sessions, subject: Sessions, states: Counter[str], log: AuditLog | None
+) -> Iterator[str]:
     login = "root"
     for sql in settings_script(oracle[login], subject[login]) if grammar == "settings" else script(grammar, seed):
         if sql.startswith("as "):
@@ -68,6 +72,10 @@ def faults(grammar: str, seed: int, oracle: Sessions, subject: Sessions, states:
             oracle.pop(login).close()
             subject.pop(login).close()
             continue
+        is_logged = log is None or login.split()[0] in log.refused_users()
+        # A refused login is the answer to all later messages of its session.
+        if ours.state == REFUSED and our_session.login.state == SUCCESS and not is_logged:
+            yield f"as {login}: {sql}\n  the audit log has no line of {ours}"
         theirs = their_session.run(sql) if ours.state == SUCCESS else run_without_effect(their_session, sql)
         states[ours.state] += 1
         if os.environ.get("TRACE"):
@@ -91,8 +99,13 @@ def main(oracle_port: str, subject_port: str, first: str = "1", count: str = "10
     found, states = 0, Counter[str]()
     for seed in range(int(first), int(first) + int(count)):
         for grammar in grammars or GRAMMARS:
-            with scratch_database(postgres) as oracle, scratch_database(meridian) as subject:
-                for fault in faults(grammar, seed, oracle, subject, states):
+            path = os.environ.get("MERIDIAN_LOG") if grammar in ("rights", "settings") else None
+            with (
+                audited(meridian, path) as log,
+                scratch_database(postgres) as oracle,
+                scratch_database(meridian) as subject,
+            ):
+                for fault in faults(grammar, seed, oracle, subject, states, log):
                     found += 1
                     print(f"{grammar}, seed {seed}, {fault}", flush=True)
     print(f"{states.total()} messages, {states[SUCCESS]} succeeded, {states['0A000']} not supported: {found} faults")
