@@ -1,5 +1,8 @@
-# What an operator has to know before clients do. Prometheus reads it by `rule_files`; the job is named `meridian`, as in
-# prometheus.yml. Each alert says what to do.
+# The faults that an operator has to learn of before clients do. docs/faults.md explains each alert.
+#
+# Prometheus reads this file by `rule_files`. The job is named `meridian`, as in prometheus.yml. All nodes report the
+# facts of their cluster, so those rules aggregate, and page once. With several clusters or sites, give the targets of
+# each a label `cluster`.
 groups:
   - name: meridian
     rules:
@@ -50,6 +53,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} shards are not where their home or survival goal wants them"
           action: Give each region three nodes with room, and see that `placement.automatic` is on.
+      - alert: MeridianRisingKeys
+        expr: max by (job, cluster) (meridian_rising_key_writes) > 5000
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "One shard takes {{ $value }} rows a second with rising keys, and no split can share them out"
+          action: meridian.hot_ranges names the index, and has the statement that gives it hash buckets.
       - alert: MeridianNodeDown
         expr: up{job="meridian"} == 0
         for: 1m
@@ -74,7 +84,8 @@ groups:
           summary: "{{ $labels.instance }} reaches {{ $value }} nodes only by way of a third"
           action: meridian status names the links. Look at the routes and firewalls between their nodes.
       - alert: MeridianDiskFailed
-        expr: meridian_disk_failed > 0
+        # The node exits after one scrape with this value.
+        expr: last_over_time(meridian_disk_failed[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} can't write its log, and ends"
@@ -165,18 +176,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the time master {{ $labels.master }} is silent or disagrees with the others"
           action: Mend it before a second one fails.
-      - alert: MeridianCertificateEnds
-        expr: meridian_certificate_seconds < 14 * 86400
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }}: the certificate ends in {{ $value | humanizeDuration }}"
-          action: Put a new one into the folder of --certs, and reload the node.
-      - alert: MeridianPreparedTransactionForgotten
-        expr: meridian_prepared_xacts_oldest_seconds > 600
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }}: a prepared transaction has held its locks for {{ $value | humanizeDuration }}"
-          action: Find it in pg_prepared_xacts, and have its transaction manager commit it or roll it back.
       - alert: MeridianCopyCutOff
         expr: meridian_available_base_age_seconds > 60
         for: 1m
@@ -205,18 +204,18 @@ groups:
           summary: "{{ $labels.instance }}: answered writes to available tables were rejected"
           action: Read meridian.conflicts, which has their rows and the reasons.
       - alert: MeridianStandbyBehind
-        expr: meridian_standby_lag_seconds > 5
+        expr: max by (job, cluster) (meridian_standby_lag_seconds) > 5
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the standby is behind or has no copy yet, and would not take over by itself"
+          summary: "The standby is behind or has no copy yet, and would not take over by itself"
           action: See that the standby runs and reaches the primary. `meridian standby status` says what it waits for.
       - alert: MeridianStandbyBypassed
-        expr: meridian_standby_bypassed > 0
+        expr: max by (job, cluster) (meridian_standby_bypassed) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: synchronous commits are answered without the standby"
+          summary: "Synchronous commits are answered without the standby"
           action: Bring the standby back. Until then, the loss of this site loses commits.
       - alert: MeridianRegionAlone
         expr: meridian_region_alone > 0
@@ -225,46 +224,224 @@ groups:
           summary: "{{ $labels.instance }}: its region is cut off, and serves its own rows until its autonomy ends"
           action: Restore the region's links. `meridian status` at this node says until when it goes on.
       - alert: MeridianRetentionLags
-        expr: meridian_trusted_time_lag_seconds > 600
+        expr: max by (job, cluster) (meridian_trusted_time_lag_seconds) > 600
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: expiry and garbage collection are {{ $value | humanizeDuration }} behind the clock"
+          summary: "Expiry and garbage collection are {{ $value | humanizeDuration }} behind the clock"
           action: Check the time. If it is right, run `meridian clock accept`; if not, see docs/wrong-time.md.
       - alert: MeridianHistoryForked
-        expr: meridian_forked > 0
+        expr: max by (job, cluster, follower) (meridian_forked) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: a {{ $labels.follower }} has met another history"
+          summary: "A {{ $labels.follower }} has met another history"
           action: "`meridian status` says where to look, and docs/forks.md what to do."
-      - alert: MeridianScheduleFails
-        expr: max by (job, kind, id) (meridian_schedule_failed) > 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "The last run of {{ $labels.kind }} schedule {{ $labels.id }} has failed"
-          action: SHOW SCHEDULES has the error, and meridian.jobs the schedule's number.
-      - alert: MeridianScheduleIsLate
-        expr: max by (job, kind, id) (meridian_schedule_overdue_seconds) > 600
-        labels: {severity: warning}
-        annotations:
-          summary: "A run of {{ $labels.kind }} schedule {{ $labels.id }} holds up the next one"
-          action: meridian.jobs and pg_stat_activity show what the run waits for.
       - alert: MeridianViewLeaseEnds
-        expr: meridian_site_lease_seconds < 4
+        expr: min by (job, cluster) (meridian_site_lease_seconds) < 4
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: the primary can't renew its view lease, and stops at its end"
+          summary: "The primary can't renew its view lease, and stops at its end"
           action: Bring the view service back, or remove it with `meridian standby arbiter --none`.
       - alert: MeridianSiteClosed
-        expr: meridian_site_closed > 0
+        expr: max by (job, cluster) (meridian_site_closed) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the other site has taken over, and has no standby"
-          action: Run `meridian standby rejoin` here.
+          summary: "The other site has taken over, and has no standby"
+          action: Run `meridian standby rejoin` at the closed site.
       - alert: MeridianSiteClocksContradict
         expr: increase(meridian_standby_clock_contradictions_total[5m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the sites' clocks contradict each other, and following has stopped"
           action: Compare the time masters of all sites. Promote nothing until they agree.
+  - name: meridian-background
+    rules:
+      - alert: MeridianBackupFails
+        expr: max by (job, cluster, id) (meridian_schedule_failed{kind="backup"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The last backup of schedule {{ $labels.id }} has failed"
+          action: SHOW SCHEDULES has the error. Mend the location or the key, and see that the next run succeeds.
+      - alert: MeridianBackupIsLate
+        expr: max by (job, cluster, id) (meridian_schedule_overdue_seconds{kind="backup"}) > 600
+        labels: {severity: critical}
+        annotations:
+          summary: "A backup of schedule {{ $labels.id }} has held up the next one for {{ $value | humanizeDuration }}"
+          action: meridian.jobs shows its progress. Raise backups.bytes_per_second, or back up less often.
+      - alert: MeridianBackupPaused
+        expr: max by (job, cluster, id) (meridian_schedule_paused_seconds{kind="backup"}) > 3600
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Backup schedule {{ $labels.id }} is paused, and a backup has been due for {{ $value | humanizeDuration }}
+          action: "RESUME JOB {{ $labels.id }}, or drop the schedule."
+      - alert: MeridianBackupNeverSucceeded
+        expr: max by (job, cluster, id) (meridian_schedule_never_succeeded_seconds{kind="backup"}) > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "Backup schedule {{ $labels.id }} is {{ $value | humanizeDuration }} old, and has made no backup"
+          action: SHOW SCHEDULES has the error, and meridian.jobs the progress of a first backup that still runs.
+      - alert: MeridianScheduleFails
+        expr: max by (job, cluster, kind, id) (meridian_schedule_failed{kind!="backup"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last run of {{ $labels.kind }} schedule {{ $labels.id }} has failed"
+          action: SHOW SCHEDULES has the error, and meridian.jobs the schedule's number.
+      - alert: MeridianScheduleIsLate
+        expr: max by (job, cluster, kind, id) (meridian_schedule_overdue_seconds{kind!="backup"}) > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "A run of {{ $labels.kind }} schedule {{ $labels.id }} holds up the next one"
+          action: meridian.jobs and pg_stat_activity show what the run waits for.
+      - alert: MeridianSchedulePaused
+        expr: max by (job, cluster, kind, id) (meridian_schedule_paused_seconds{kind!="backup"}) > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The {{ $labels.kind }} schedule {{ $labels.id }} is paused, and a run has been due for {{ $value |
+            humanizeDuration }}
+          action: "RESUME JOB {{ $labels.id }}, or end the row TTL or the cron job."
+      - alert: MeridianJobFailed
+        expr: max by (job, cluster, kind) (meridian_jobs_failed) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} jobs of the kind '{{ $labels.kind }}' have failed in the last hour"
+          action: meridian.jobs has the error. Mend its cause, and run the statement again.
+      - alert: MeridianJobStuck
+        expr: max by (job, cluster, kind) (meridian_jobs_stalled_seconds) > 1800
+        labels: {severity: warning}
+        annotations:
+          summary: "A job of the kind '{{ $labels.kind }}' has made no progress for {{ $value | humanizeDuration }}"
+          action: Find it in meridian.jobs. End the transaction that it waits for, or CANCEL JOB.
+      - alert: MeridianJobPaused
+        expr: max by (job, cluster, kind) (meridian_jobs_paused_seconds) > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "A job of the kind '{{ $labels.kind }}' has been paused for {{ $value | humanizeDuration }}"
+          action: Find it in meridian.jobs, and RESUME JOB or CANCEL JOB. Other changes of its table wait for it.
+      - alert: MeridianSlotLags
+        expr: >-
+          max by (job, cluster, slot)
+          (meridian_slot_lag_seconds and meridian_slot_active == 1 unless meridian_slot_lost == 1) > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The reader of slot {{ $labels.slot }} is {{ $value | humanizeDuration }} behind"
+          action: See what the subscriber waits for, and that it confirms its place also without changes.
+      - alert: MeridianSlotInactive
+        expr: >-
+          max by (job, cluster, slot)
+          (meridian_slot_lag_seconds and meridian_slot_active == 0 unless meridian_slot_lost == 1) > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Slot {{ $labels.slot }} has no reader, and is {{ $value | humanizeDuration }} behind"
+          action: Start its subscriber, or drop it with pg_drop_replication_slot.
+      - alert: MeridianSlotNearlyLost
+        expr: max by (job, cluster, slot) (meridian_slot_retention_used unless meridian_slot_lost == 1) > 0.5
+        labels: {severity: critical}
+        annotations:
+          summary: "Slot {{ $labels.slot }} is {{ $value | humanizePercentage }} of gc.ttl behind, and will be lost"
+          action: Raise gc.ttl now, and then let the subscriber catch up.
+      - alert: MeridianSlotLost
+        expr: max by (job, cluster, slot) (meridian_slot_lost) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Slot {{ $labels.slot }} is lost, and its subscriber lacks changes"
+          action: Drop the slot, make it anew, and copy the tables again.
+      - alert: MeridianSubscriptionFails
+        expr: max by (job, cluster, id) (meridian_subscription_failing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The subscription with oid {{ $labels.id }} fails again and again"
+          action: meridian.subscriptions has the error. It goes on by itself once the cause is gone.
+      - alert: MeridianSubscriptionStopped
+        expr: max by (job, cluster, id) (meridian_subscription_stopped) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "An error has disabled the subscription with oid {{ $labels.id }}"
+          action: meridian.subscriptions has the error. Mend its cause, and ALTER SUBSCRIPTION ... ENABLE.
+      - alert: MeridianSubscriptionLags
+        expr: max by (job, cluster, id) (meridian_subscription_lag_seconds) > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The subscription with oid {{ $labels.id }} is {{ $value | humanizeDuration }} behind its publisher"
+          action: Look for its error in meridian.subscriptions, and for locks that it waits for in pg_stat_activity.
+      - alert: MeridianPreparedTransactionForgotten
+        expr: max by (job, cluster) (meridian_prepared_xacts_oldest_seconds) > 600
+        labels: {severity: warning}
+        annotations:
+          summary: "A prepared transaction has held its locks for {{ $value | humanizeDuration }}"
+          action: Find it in pg_prepared_xacts, and have its transaction manager commit it or roll it back.
+      - alert: MeridianBackgroundUnread
+        expr: min by (job, cluster) (meridian_background_age_seconds) > 60
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            No node has read the state of backups, jobs, slots and subscriptions for {{ $value | humanizeDuration }}
+          action: Their alerts are blind meanwhile. `meridian status` says why the system shard does not serve.
+  - name: meridian-access
+    rules:
+      - alert: MeridianCertificateEnds
+        expr: meridian_certificate_seconds < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the certificate ends in {{ $value | humanizeDuration }}"
+          action: Put a new one into the folder of --certs, and reload the node.
+      - alert: MeridianAuthorityEnds
+        expr: min by (job, cluster) (meridian_ca_certificate_seconds) < 60 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A trusted certificate authority ends in {{ $value | humanizeDuration }}"
+          action: Add a new one to ca.crt everywhere, sign all certificates anew, and then remove the old one.
+      - alert: MeridianRevocationListEnds
+        expr: min by (job, cluster) (meridian_revocation_list_seconds) < 2 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A revocation list in ca.crl must be renewed within {{ $value | humanizeDuration }}"
+          action: Renew it with `deploy/certs DIR revoke`, and copy it to all nodes.
+      - alert: MeridianDataKeyOld
+        expr: meridian_encryption_key_age_seconds > 8 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }}: the data key is {{ $value | humanizeDuration }} old, although a new one is due
+            each week
+          action: The node's log says why it can't write the file `keys`. Mend that, and run `meridian key rotate`.
+      - alert: MeridianLoginsRefused
+        expr: sum by (job, cluster) (increase(meridian_logins_refused_total[5m])) > 50
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} logins were refused in five minutes"
+          action: The nodes' logs name the users and addresses. Mend the client's password, or block a guesser.
+      - alert: MeridianLoginServiceSilent
+        expr: max by (job, cluster) (meridian_login_services_silent) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A directory or an issuer of tokens does not answer, and its users are refused"
+          action: The nodes' logs name it. Restore the service, or the way to it.
+      - alert: MeridianLoginRulesInvalid
+        expr: meridian_login_rules_stale > 0
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }}: the new rules for clients are invalid, and the node would not start with them
+          action: The node's log names the line of --hba or --ident. Correct it, and reload the node.
+      - alert: MeridianAuditLogStalled
+        expr: meridian_audit_log_delay_seconds > 4
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the audit log can't be written, so audited statements and logins fail"
+          action: Mend the collector or the disk that takes the node's standard error.
+      - alert: MeridianOverloaded
+        expr: avg_over_time(meridian_overloaded[5m]) > 0.2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the node is overloaded, and refuses statements"
+          action: meridian.role_usage names the busy roles. Lower their priority or limits, or add a node.

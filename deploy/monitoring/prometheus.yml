@@ -9,3 +9,5 @@ scrape_configs:
     static_configs:
       # Addresses of --http.
       - targets: ["10.0.0.1:8080", "10.0.0.2:8080", "10.0.0.3:8080"]
+        # The alerts on facts of a cluster fire once for each value of this label.
+        labels: {cluster: main}

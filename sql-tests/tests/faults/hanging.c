@@ -1,10 +1,12 @@
 /* Preloaded into nodes, to make their disks hang.
  *
  * While $MERIDIAN_TEST_FOLDER/hang exists, some calls wait. The file's first byte names them: s for syncs, w for writes,
- * r for reads. The rest is the beginning of the paths that they wait for. */
+ * r for reads. With e, syncs fail instead. The rest is a pattern for the beginning of their paths, in which * stands
+ * for any text. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,11 +19,15 @@ static int hangs(char kind, int fd) {
     snprintf(name, sizeof name, "%s/hang", getenv("MERIDIAN_TEST_FOLDER"));
     int file = open(name, O_RDONLY);
     if (file < 0) return 0;
-    ssize_t length = read(file, rule, sizeof rule);
+    ssize_t length = read(file, rule, sizeof rule - 2);
     close(file);
     if (length < 2 || rule[0] != kind) return 0;
     snprintf(name, sizeof name, "/proc/self/fd/%d", fd);
-    return readlink(name, path, sizeof path) >= length - 1 && !memcmp(path, rule + 1, length - 1);
+    strcpy(rule + length, "*");
+    length = readlink(name, path, sizeof path - 1);
+    if (length < 0) return 0;
+    path[length] = 0;
+    return !fnmatch(rule + 1, path, 0);
 }
 
 static void await(char kind, int fd) {
@@ -30,8 +36,15 @@ static void await(char kind, int fd) {
     errno = before;
 }
 
-int fsync(int fd) { await('s', fd); return syscall(SYS_fsync, fd); }
-int fdatasync(int fd) { await('s', fd); return syscall(SYS_fdatasync, fd); }
+static int sync_by(long call, int fd) {
+    await('s', fd);
+    int before = errno, fails = hangs('e', fd);
+    errno = fails ? EIO : before;
+    return fails ? -1 : syscall(call, fd);
+}
+
+int fsync(int fd) { return sync_by(SYS_fsync, fd); }
+int fdatasync(int fd) { return sync_by(SYS_fdatasync, fd); }
 ssize_t write(int fd, const void *from, size_t n) { await('w', fd); return syscall(SYS_write, fd, from, n); }
 ssize_t pread(int fd, void *to, size_t n, off_t at) { await('r', fd); return syscall(SYS_pread64, fd, to, n, at); }
 ssize_t pread64(int fd, void *to, size_t n, off64_t at) { return pread(fd, to, n, at); }
