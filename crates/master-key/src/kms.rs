@@ -60,10 +60,11 @@ impl Kms {
     }
 
     async fn signed(&self, action: &str, body: Bytes) -> Result<Request<Bytes>, Failure> {
-        let no_keys = |why: &str| Failure::Silent(format!("STS {why} the node's identity"));
         let keys = tokio::time::timeout(LIMITS.time, self.credentials.get_credential()).await;
-        // The messages of `object_store` may quote a token, so they are dropped.
-        let keys = keys.map_err(|_| no_keys("is silent about"))?.map_err(|_| no_keys("gives no keys for"))?;
+        let keys = keys.map_err(|_| Failure::Silent("STS does not answer".to_owned()))?;
+        // A failure that may pass is repeated for longer than that limit. The error may quote a token, so it is dropped.
+        let keys =
+            keys.map_err(|_| Failure::Unusable("STS gives no keys for the node's identity".to_owned()))?;
         let malformed = || Failure::Environment(format!("well-formed credentials and {ENDPOINT}"));
         // The signer panics at a value that it can't put into a header.
         let is_printable = |text: &str| text.bytes().all(|b| b.is_ascii_graphic());

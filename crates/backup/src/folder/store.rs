@@ -64,10 +64,15 @@ const DENIED: &[&str] = &[
     "AuthorizationFailure",
     "AuthorizationPermissionMismatch",
     "ExpiredToken",
+    "ExpiredTokenException",
+    "IDPRejectedClaim",
     "InvalidAccessKeyId",
+    "InvalidIdentityToken",
     "InvalidToken",
     "SignatureDoesNotMatch",
 ];
+/// The errors of OAuth with which Azure refuses a machine's identity.
+const NO_LOGIN: &[&str] = &["\"invalid_client\"", "\"invalid_grant\"", "\"unauthorized_client\""];
 const ARCHIVED: &[&str] = &["BlobArchived", "BlobBeingRehydrated", "InvalidObjectState"];
 const NO_BUCKET: &[&str] = &["ContainerNotFound", "NoSuchBucket"];
 
@@ -87,7 +92,7 @@ fn read_error(name: &str, error: &Error) -> BackupError {
     // Azure adds lines with the request's number and time.
     let message = element(&text, "Message").and_then(|message| message.lines().next());
     let detail = message.map_or_else(|| first_cause(error), str::to_owned);
-    match is_denied || DENIED.contains(&code) {
+    match is_denied || DENIED.contains(&code) || NO_LOGIN.iter().any(|refusal| text.contains(refusal)) {
         true => BackupError::Denied { name, detail },
         false if is_away(error, &text) => BackupError::Away { name, detail },
         false => BackupError::Read { name, detail },
