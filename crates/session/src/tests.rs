@@ -66,6 +66,7 @@ mod several;
 mod side_by_side;
 mod slow;
 mod small_tables;
+mod statement_plans;
 mod streams;
 mod tokens;
 mod unfinished;

@@ -18,7 +18,7 @@ function newest(rows) {
   const done = rows.filter(job => job.kind === 'backup' && job.state === 'succeeded' && job.finished);
   const last = done.map(job => job.finished).sort().at(-1);
   return last
-    ? h('p', { class: 'note' }, `The newest backup ended ${since(last)} (${moment(last)}).`)
+    ? h('p', { class: 'note' }, `The last successful backup finished ${since(last)} (${moment(last)}).`)
     : h('p', { class: 'missing' }, 'No backup is known to have succeeded in the last day.');
 }
 
@@ -26,10 +26,10 @@ export const backups = {
   title: 'Backups',
   views: ['schedules', 'jobs'],
   show: ({ schedules, jobs }) => [
-    section('Newest backup', null, shown(jobs, 'Backups', newest)),
+    section('Last backup', null, shown(jobs, 'Backups', newest)),
     section('Schedules', null, shown(schedules, 'Schedules', rows => table(SCHEDULES, rows.filter(ofBackups),
-      'There is no schedule: without one, nobody makes backups. CREATE SCHEDULE name FOR BACKUP INTO … EVERY … makes one.'))),
-    section('Backups and restores', 'SHOW BACKUPS IN … lists what a store has.',
+      'No backups are scheduled. To schedule them, run CREATE SCHEDULE name FOR BACKUP INTO … EVERY ….'))),
+    section('Backups and restores', 'SHOW BACKUPS IN … lists all backups in a location.',
       shown(jobs, 'Backups', rows => table(JOBS, rows.filter(job => ['backup', 'restore'].includes(job.kind)), 'There were none in the last day.'))),
   ],
 };

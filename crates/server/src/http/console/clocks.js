@@ -38,7 +38,7 @@ function axis(clock, reach) {
     bar(-clock.epsilon_ns, clock.epsilon_ns, 11 + (rows - 1) * ROW, 'own'));
 }
 
-const PARTS = [['masters', 'what the masters do not know themselves'], ['network', 'the way to them'], ['drift', 'drift since the last poll']];
+const PARTS = [['masters', 'the time masters’ own uncertainty'], ['network', 'the round trip to the time masters'], ['drift', 'possible drift since the last poll']];
 
 function epsilon(clock, widest) {
   const part = ([name]) => h('i', { class: name, style: { width: `${(100 * (clock[`epsilon_${name}_ns`] ?? 0)) / widest}%` } });
@@ -47,11 +47,11 @@ function epsilon(clock, widest) {
 
 const SOURCES = [
   { name: 'master', of: source => h('code', null, source.master) },
-  { name: 'answers', of: source => source.accepted ? h('span', { class: 'good' }, 'counts') : h('span', { class: 'bad' }, source.reason || 'is not used') },
+  { name: 'state', of: source => source.accepted ? h('span', { class: 'good' }, 'accepted') : h('span', { class: 'bad' }, source.reason || 'rejected') },
   { name: 'round trip', of: source => nanos(source.round_trip_ns), kind: 'num' },
-  { name: 'does not know', of: source => nanos(source.uncertainty_ns), kind: 'num' },
-  { name: 'age', of: source => nanos(source.age_ns), kind: 'num' },
-  { name: 'failures', of: source => count(source.failures), kind: 'num' },
+  { name: 'uncertainty', of: source => nanos(source.uncertainty_ns), kind: 'num' },
+  { name: 'age of the answer', of: source => nanos(source.age_ns), kind: 'num' },
+  { name: 'failed polls', of: source => count(source.failures), kind: 'num' },
 ];
 
 export const clocks = {
@@ -68,19 +68,19 @@ export const clocks = {
       { name: 'node', of: clock => `n${clock.node}`, kind: 'key' },
       { name: 'ε', of: clock => nanos(clock.epsilon_ns), kind: 'num' },
       ...PARTS.map(([name]) => ({ name, of: clock => nanos(clock[`epsilon_${name}_ns`]), kind: 'num' })),
-      { name: 'made of', of: clock => epsilon(clock, widest), kind: 'wide' },
+      { name: 'breakdown', of: clock => epsilon(clock, widest), kind: 'wide' },
       { name: 'drift faults', of: clock => count(clock.drift_faults), kind: 'num' },
     ];
     return [
-      unsure.length > 0 && section('Unsure', 'These nodes can’t bound their clock: they neither lead nor give timestamps.',
+      unsure.length > 0 && section('Unsynchronized clocks', 'These nodes can’t bound their clock’s error, so they lead no shard and assign no timestamp.',
         h('ul', { class: 'alerts' }, unsure.map(clock => h('li', null, `n${clock.node}: ${clock.unsure}`)))),
-      section('How well each node knows the time', 'Absolute time is within ε of a node’s clock. A commit waits for about 2 ε, mostly while it is replicated.',
-        table(columns, sure, 'No node knows the time.'),
+      section('Clock uncertainty', 'The true time is within ε of a node’s clock. A commit waits for about 2 ε, mostly during its replication.',
+        table(columns, sure, 'No node has a synchronized clock.'),
         h('ul', { class: 'legend' }, PARTS.map(([name, words]) => h('li', null, h('i', { class: name }), `${name}: ${words}`)))),
-      section('Time masters', 'Each bar holds absolute time, as that master tells it to the node. The shaded band is what the majority allows. 0 is the node’s clock.',
+      section('Time masters', 'Each bar is the interval that a time master reports. A majority agrees on the shaded band. 0 is the node’s own clock.',
         h('div', { class: 'clocks' }, sure.map(clock => h('div', null, h('h3', null, `n${clock.node}`),
-          clock.sources.length > 0 ? axis(clock, reach) : h('p', null, 'It asks the clock of its machine, and no time masters.'),
-          clock.sources.length > 0 && h('details', null, h('summary', null, 'Answers'), table(SOURCES, clock.sources, '')))))),
+          clock.sources.length > 0 ? axis(clock, reach) : h('p', null, 'This node uses the system clock, and no time masters.'),
+          clock.sources.length > 0 && h('details', null, h('summary', null, 'Details'), table(SOURCES, clock.sources, '')))))),
     ].filter(Boolean);
   },
 };

@@ -85,9 +85,9 @@ function matrix(nodes) {
 }
 
 function state(node) {
-  if (!node.live) return h('span', { class: 'bad' }, 'does not answer');
+  if (!node.live) return h('span', { class: 'bad' }, 'not responding');
   if (node.disk_failed) return h('span', { class: 'bad' }, 'disk failed');
-  if (node.disk_late) return h('span', { class: 'bad' }, 'disk late');
+  if (node.disk_late) return h('span', { class: 'bad' }, 'disk slow');
   return node.draining ? h('span', { class: 'warn' }, 'draining') : h('span', { class: 'good' }, 'live');
 }
 
@@ -101,14 +101,14 @@ const NODES = [
   { name: 'node', of: node => `n${node.node}`, kind: 'key' },
   { name: 'region, zone', of: node => [node.region, h('span', { class: 'soft' }, ` ${node.zone}`)] },
   { name: 'state', of: state },
-  { name: 'leads', of: counted('leads'), kind: 'num' },
+  { name: 'shards led', of: counted('leads'), kind: 'num' },
   { name: 'replicas', of: counted('replicas'), kind: 'num' },
   { name: 'sessions', of: counted('sessions'), kind: 'num' },
-  { name: 'transactions', of: counted('transactions'), kind: 'num' },
+  { name: 'open transactions', of: counted('transactions'), kind: 'num' },
   { name: 'disk', of: used, kind: 'key' },
-  { name: 'disk delay', of: node => (node.disk_delay_ns ? nanos(node.disk_delay_ns) : ''), kind: 'num' },
-  { name: 'up', of: node => seconds(node.uptime_s), kind: 'num' },
-  { name: 'SQL', of: node => h('code', null, node.sql_address), kind: 'key' },
+  { name: 'disk latency', of: node => (node.disk_delay_ns ? nanos(node.disk_delay_ns) : ''), kind: 'num' },
+  { name: 'uptime', of: node => seconds(node.uptime_s), kind: 'num' },
+  { name: 'SQL address', of: node => h('code', null, node.sql_address), kind: 'key' },
   { name: 'version', of: node => node.version },
 ];
 
@@ -122,7 +122,7 @@ export const cluster = {
       cluster.cuts?.regions.length > 1 && cuts(cluster.cuts, redraw),
       alerts.length > 0 && section('Alerts', null, h('ul', { class: 'alerts' }, alerts.map(alert => h('li', null, alert)))),
       section('Nodes', null, table(NODES, nodes, 'This node knows no others yet.')),
-      nodes.length > 1 && section('Round trips', 'The farther apart, the longer. In a circle: how many of a place’s nodes are live.',
+      nodes.length > 1 && section('Network latency', 'Round-trip times. A circle shows how many of its nodes are live.',
         h('div', { class: 'pair' }, diagram(nodes), nodes.length <= 12 && matrix(nodes))),
     ].filter(Boolean);
   },

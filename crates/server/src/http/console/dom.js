@@ -19,7 +19,7 @@ function fill(node, attributes, children) {
 export const h = (tag, attributes, ...children) => fill(document.createElement(tag), attributes, children);
 export const s = (tag, attributes, ...children) => fill(document.createElementNS(SVG, tag), attributes, children);
 
-const HANDLERS = ['onclick', 'oninput', 'onchange'];
+const HANDLERS = ['onclick', 'oninput', 'onchange', 'onkeydown', 'onpointerdown', 'onpointermove', 'onpointerup', 'onpointerleave'];
 
 // Makes `old` like `next` and keeps what is the same, so that focus, selections and scrolling outlive an update.
 export function morph(old, next) {
@@ -32,7 +32,10 @@ export function morph(old, next) {
     if (!next.hasAttribute(name) && name !== 'open') old.removeAttribute(name);
   }
   for (const { name, value } of next.attributes) {
-    if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+    // The reader opens and closes details. The content security policy lets a style be set only as a property.
+    if (name === 'open' || old.getAttribute(name) === value) continue;
+    if (name === 'style') old.style.cssText = value;
+    else old.setAttribute(name, value);
   }
   for (const name of HANDLERS) old[name] = next[name];
   morphChildren(old, [...next.childNodes]);
@@ -58,15 +61,24 @@ export function table(columns, rows, nothing) {
 
 export const section = (title, words, ...children) => h('section', null, h('h2', null, title), words && h('p', null, words), children);
 
+// `options` are pairs of a value and its words.
+export const chooser = (label, options, chosen, choose) => h('label', null, `${label} `,
+  h('select', { onchange: event => choose(event.target.value) }, options.map(([value, words]) => h('option', { value, selected: value === chosen }, words))));
+
+export const finder = (text, find) => h('label', null, 'Find ', h('input', { type: 'search', value: text, oninput: event => find(event.target.value) }));
+
 // What a page can't get is said in words.
 export function missing(what, error) {
-  const waits = error.waitsFor && ` It waits for this: ${error.waitsFor}.`;
+  const waits = error.waitsFor && ` Waiting for: ${error.waitsFor}.`;
   return h('p', { class: 'missing', role: 'status' }, `${what} can't be shown: ${error.message}.`, waits,
     error.status === 401 && [' ', h('a', { href: '/api/v1/sessions' }, 'Log in'), ', and come back.']);
 }
 
-// The section of a view, or why it is not there.
-export const shown = (data, what, show) => (data.error ? missing(what, data.error) : show(data.rows));
+const warning = text => h('p', { class: 'missing', role: 'status' }, `Warning: ${text}.`);
+
+// The section of a view with its warnings, or why it is not there.
+export const shown = (data, what, show) =>
+  (data.error ? missing(what, data.error) : [h('div', { class: 'notes' }, data.warnings?.map(warning)), show(data.rows)]);
 
 // `limit` is where a share becomes a warning.
 export const meter = (share, text, limit = 2) => [

@@ -14,6 +14,9 @@ function short(value) {
   return fixed(value, size >= 100 || value === 0 ? 0 : size >= 10 ? 1 : 2);
 }
 
+// A number that may be a small fraction.
+export const rate = value => (value > 0 && value < 0.01 ? fixed(value, 3) : short(value));
+
 export function seconds(value) {
   if (value === null || value === undefined) return '';
   if (value === 0) return '0';
@@ -30,7 +33,7 @@ export function bytes(value) {
   if (value === null || value === undefined) return '';
   let [unit, size] = [0, value];
   while (size >= 1024 && unit < 5) [unit, size] = [unit + 1, size / 1024];
-  return `${unit ? short(size) : size} ${['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'][unit]}`;
+  return `${unit ? short(size) : Math.round(size)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'][unit]}`;
 }
 
 export const share = value => `${fixed(100 * value, value < 0.1 ? 1 : 0)} %`;
@@ -39,7 +42,8 @@ export const share = value => `${fixed(100 * value, value < 0.1 ? 1 : 0)} %`;
 export function since(time, now = Date.now()) {
   if (!time) return '';
   const passed = (now - Date.parse(time)) / 1000;
-  return passed >= 0 ? `${seconds(Math.max(1, Math.round(passed)))} ago` : `in ${seconds(Math.max(1, Math.round(-passed)))}`;
+  const length = seconds(Math.max(1, Math.abs(passed))).replace(/\.\d+ (s|min)/, ' $1');
+  return passed >= 0 ? `${length} ago` : `in ${length}`;
 }
 
 export const lasts = (time, now = Date.now()) => (time ? seconds(Math.max(0.001, (now - Date.parse(time)) / 1000)) : '');

@@ -4,6 +4,7 @@ import { get } from './api.js';
 import { h, morphChildren } from './dom.js';
 import { count } from './format.js';
 import { backups } from './backups.js';
+import { charts } from './charts.js';
 import { clocks } from './clocks.js';
 import { cluster } from './cluster.js';
 import { jobs } from './jobs.js';
@@ -11,8 +12,9 @@ import { sessions } from './sessions.js';
 import { shards } from './shards.js';
 import { standby } from './standby.js';
 import { statements } from './statements.js';
+import { tables } from './tables.js';
 
-const PAGES = { cluster, clocks, statements, sessions, shards, jobs, backups, standby };
+const PAGES = { cluster, charts, statements, sessions, tables, shards, clocks, jobs, backups, standby };
 const EVERY = 2000;
 
 const content = document.getElementById('content');
@@ -21,11 +23,13 @@ let isPaused = false;
 let turn = 0;
 let timer;
 
-let page = 'cluster';
+let page;
+// Draws the page again from the answers that it has.
+let redraw = () => {};
 
 function showPages() {
   const link = ([name, { title }], i) =>
-    h('a', { href: `#${name}`, 'aria-current': name === page && 'page', title: `Key ${i + 1}` }, title);
+    h('a', { href: `#${name}`, 'aria-current': name === page && 'page', title: `Key ${(i + 1) % 10}` }, title);
   morphChildren(document.getElementById('pages'), Object.entries(PAGES).map(link));
 }
 
@@ -48,25 +52,29 @@ function summarise(cluster) {
 async function refresh() {
   clearTimeout(timer);
   const mine = ++turn;
-  const { title, views: needed, show } = PAGES[page];
+  const { title, views: needed, show, every = EVERY } = PAGES[page];
   const views = ['cluster', ...needed];
-  const answers = Object.fromEntries(await Promise.all(views.map(async view => [view, await get(view)])));
+  const answers = Object.fromEntries(await Promise.all(views.map(async view => [view.split('?')[0], await get(view)])));
   // Another page may have been chosen meanwhile.
   if (mine !== turn) return;
   summarise(answers.cluster);
-  const redraw = () => morphChildren(content, [h('h1', null, title), ...show(answers, redraw)]);
+  redraw = () => morphChildren(content, [h('h1', null, title), ...show(answers, redraw)]);
   redraw();
   // A browser asks for a password each time that a node does: who has declined is left in peace.
   const isRefused = Object.values(answers).some(answer => answer.error?.status === 401);
-  if (!isPaused && !isRefused && !document.hidden) timer = setTimeout(refresh, EVERY);
+  if (!isPaused && !isRefused && !document.hidden) timer = setTimeout(refresh, every);
 }
 
 function open() {
-  const named = location.hash.slice(1);
-  if (named in PAGES) page = named;
+  const [named] = location.hash.slice(1).split('?');
+  const before = page;
+  page = Object.hasOwn(PAGES, named) ? named : page ?? 'cluster';
   showPages();
   document.title = `${PAGES[page].title} - Meridian`;
-  morphChildren(content, [h('p', { class: 'soft' }, 'Asking…')]);
+  if (page !== before) {
+    redraw = () => {};
+    content.replaceChildren(h('p', { class: 'soft' }, 'Loading…'));
+  }
   refresh();
 }
 
@@ -80,10 +88,11 @@ function toggle() {
 
 pause.onclick = toggle;
 addEventListener('hashchange', () => { if (location.hash !== '#content') open(); });
+addEventListener('resize', () => redraw());
 addEventListener('visibilitychange', () => { if (!document.hidden && !isPaused) refresh(); });
 addEventListener('keydown', event => {
   if (event.ctrlKey || event.altKey || event.metaKey || event.target.matches('input, select, textarea')) return;
-  const named = Object.keys(PAGES)[event.key - 1];
+  const named = /^\d$/.test(event.key) && Object.keys(PAGES)[(Number(event.key) + 9) % 10];
   if (named) location.hash = named;
   else if (event.key === 'p') toggle();
 });

@@ -1,14 +1,14 @@
 // Who is connected, who waits for whom, and whose transactions fail over conflicts.
 
 import { h, section, shown, statement, table } from './dom.js';
-import { lasts } from './format.js';
+import { lasts, since } from './format.js';
 
 const who = session => `${session.usename ?? 'unknown'}${session.application_name ? `, ${session.application_name}` : ''}`;
 
 function waits(session) {
-  if (session.wait_event_type === 'Lock') return `waits for a ${session.wait_event === 'tuple' ? 'row' : session.wait_event}`;
-  if (session.wait_event === 'SyncRep') return 'commits';
-  if (session.wait_event === 'ClientWrite') return 'waits for its client to take rows';
+  if (session.wait_event_type === 'Lock') return `waiting for a lock (${session.wait_event})`;
+  if (session.wait_event === 'SyncRep') return 'committing';
+  if (session.wait_event === 'ClientWrite') return 'sending rows (ClientWrite)';
   return session.state;
 }
 
@@ -24,7 +24,7 @@ function branch(session, waiting, path) {
 function tree(rows) {
   const waiting = pid => rows.filter(session => session.blocked_by.includes(pid));
   const blocking = rows.filter(session => waiting(session.pid).length > 0);
-  if (blocking.length === 0) return h('p', { class: 'note' }, 'Nobody waits for a lock.');
+  if (blocking.length === 0) return h('p', { class: 'note' }, 'No session is blocked.');
   const free = blocking.filter(session => session.blocked_by.length === 0);
   const roots = free.length > 0 ? free : blocking.slice(0, 1);
   return h('ul', { class: 'tree' }, roots.map(session => branch(session, waiting, [])));
@@ -32,29 +32,29 @@ function tree(rows) {
 
 const SESSIONS = [
   { name: 'pid', of: session => session.pid, kind: 'key' },
-  { name: 'who', of: who },
+  { name: 'user, application', of: who },
   { name: 'database', of: session => session.datname },
   { name: 'client', of: session => session.client_addr && h('code', null, `${session.client_addr}:${session.client_port}`), kind: 'key' },
   { name: 'state', of: waits },
-  { name: 'for', of: session => lasts(session.state_change), kind: 'num' },
-  { name: 'transaction', of: session => lasts(session.xact_start), kind: 'num' },
-  { name: 'last statement', of: session => statement(session.query ?? ''), kind: 'wide' },
+  { name: 'time in state', of: session => lasts(session.state_change), kind: 'num' },
+  { name: 'transaction age', of: session => lasts(session.xact_start), kind: 'num' },
+  { name: 'query', of: session => statement(session.query ?? ''), kind: 'wide' },
 ];
 
 const CONFLICTS = [
   { name: 'application', of: conflict => conflict.application_name || 'unnamed' },
   { name: 'database', of: conflict => conflict.database },
   { name: 'failures', of: conflict => conflict.failures, kind: 'num' },
-  { name: 'last', of: conflict => `${lasts(conflict.last_failure)} ago`, kind: 'num' },
-  { name: 'rows that changed', of: conflict => conflict.statement && statement(conflict.statement), kind: 'wide shared' },
-  { name: 'last values', of: conflict => conflict.last_values && statement(conflict.last_values), kind: 'wide shared' },
+  { name: 'last failure', of: conflict => since(conflict.last_failure), kind: 'num' },
+  { name: 'conflicting statement', of: conflict => conflict.statement && statement(conflict.statement), kind: 'wide shared' },
+  { name: 'last parameters', of: conflict => conflict.last_values && statement(conflict.last_values), kind: 'wide shared' },
   { name: 'last cause', of: conflict => conflict.last_cause, kind: 'wide shared' },
 ];
 
 function failures(rows) {
   const advice = [...new Set(rows.map(conflict => conflict.advice).filter(Boolean))];
-  return h('div', null, table(CONFLICTS, rows, 'No client of this node has got one.'),
-    advice.map(line => h('p', { class: 'note' }, 'An application named no isolation level. If it does not retry: ', h('code', null, line))));
+  return h('div', null, table(CONFLICTS, rows, 'No client of this node has had a serialization failure.'),
+    advice.map(line => h('p', { class: 'note' }, 'An application uses the default isolation level. If it does not retry, run: ', h('code', null, line))));
 }
 
 const rank = session => ['active', 'idle in transaction', 'idle in transaction (aborted)'].indexOf(session.state) + 1 || 9;
@@ -63,11 +63,11 @@ export const sessions = {
   title: 'Sessions',
   views: ['sessions', 'aborts'],
   show: ({ sessions, aborts }) => [
-    section('Who waits for whom', 'Under each session are those that wait for its locks. SELECT pg_cancel_backend(pid) ends what a session runs.',
-      shown(sessions, 'Waits', tree)),
-    section('Serialization failures', 'The errors 40001 that clients of this node have got, with the statement whose rows had changed.',
+    section('Blocked sessions', 'Each is listed under the session that blocks it. pg_cancel_backend(pid) cancels a query, and pg_terminate_backend(pid) ends a session.',
+      shown(sessions, 'Blocked sessions', tree)),
+    section('Serialization failures', 'Errors 40001 of this node’s clients, with the statement whose rows another transaction had changed.',
       shown(aborts, 'Failures', failures)),
     section('Sessions of all nodes', null,
-      shown(sessions, 'Sessions', rows => table(SESSIONS, [...rows].sort((a, b) => rank(a) - rank(b)), 'Nobody is connected.'))),
+      shown(sessions, 'Sessions', rows => table(SESSIONS, [...rows].sort((a, b) => rank(a) - rank(b)), 'No client is connected.'))),
   ],
 };

@@ -19,20 +19,20 @@ const SITES = [
 ];
 
 const loss = site => (site.lossless
-  ? h('span', { class: 'good' }, 'no answered commit')
-  : h('span', { class: site.synchronous ? 'bad' : 'warn' }, 'the commits after the frontier'));
+  ? h('span', { class: 'good' }, 'no acknowledged commit')
+  : h('span', { class: site.synchronous ? 'bad' : 'warn' }, 'the commits that are not replayed yet'));
 
 const PROGRESS = [
   { name: 'mode', of: site => (site.synchronous ? 'synchronous' : 'asynchronous'), kind: 'key' },
-  { name: 'lag', of: site => seconds(site.lag_seconds), kind: 'num' },
-  { name: 'frontier', of: site => moment(site.frontier) || 'none yet', kind: 'key' },
+  { name: 'replication lag', of: site => seconds(site.lag_seconds), kind: 'num' },
+  { name: 'replayed up to', of: site => moment(site.frontier) || 'nothing yet', kind: 'key' },
   { name: 'a failover loses', of: loss, kind: 'wide' },
 ];
 
 const VIEWS = [
   { name: 'view', of: view => view.view, kind: 'key' },
-  { name: 'began', of: view => h('span', { title: moment(view.began) }, since(view.began)) },
-  { name: 'kept the commits up to', of: view => moment(view.cut), kind: 'wide' },
+  { name: 'started', of: view => h('span', { title: moment(view.began) }, since(view.began)) },
+  { name: 'includes commits up to', of: view => moment(view.cut), kind: 'wide' },
 ];
 
 function members({ site, nodes }) {
@@ -51,17 +51,17 @@ export const standby = {
     const { site } = cluster;
     if (!site) return [missing('The sites', cluster.error ?? { message: 'this node is in no cluster yet' })];
     if (site.role === 'alone') {
-      return [section('No second site', null,
+      return [section('No standby', null,
         h('p', { class: 'note' }, 'This cluster has no standby. ', h('code', null, 'meridian init --standby-of'), ' makes one of an empty cluster.'))];
     }
     const alerts = [...site.alerts, ADVICE[site.state]].filter(Boolean);
     return [
       alerts.length > 0 && section('Alerts', null, h('ul', { class: 'alerts' }, alerts.map(alert => h('li', null, alert)))),
       section(`View ${site.view}`,
-        site.arbiter.length > 0 ? 'The view service can promote the standby once the primary’s lease has ended.' : 'Without a view service, only a command promotes the standby.',
+        site.arbiter.length > 0 ? 'A view is numbered like a timeline. The view service can promote the standby once the primary’s lease has ended.' : 'A view is numbered like a timeline. Without a view service, only a command promotes the standby.',
         table(SITES, members(cluster), '')),
-      site.role !== 'closed' && section('Replication', 'The standby has every commit up to its frontier, and reads there.', table(PROGRESS, [site], '')),
-      site.role !== 'closed' && section('Changes of role', null, table(VIEWS, site.history, 'The roles have never changed.')),
+      site.role !== 'closed' && section('Replication', 'Queries on the standby see all commits that it has replayed.', table(PROGRESS, [site], '')),
+      site.role !== 'closed' && section('Failovers and switchovers', null, table(VIEWS, site.history, 'There has been none.')),
     ].filter(Boolean);
   },
 };

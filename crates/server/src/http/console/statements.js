@@ -1,23 +1,24 @@
 // What statements cost on all nodes, and what their latency is made of.
 
-import { h, section, shown, statement, table } from './dom.js';
+import { chooser, finder, h, section, shown, statement, table } from './dom.js';
 import { count, seconds } from './format.js';
+import { byStatement, changes, latest } from './plans.js';
 
 const PARTS = [
   ['parse_seconds', 'parse', 'parse'],
   ['plan_seconds', 'plan', 'plan'],
-  ['read_seconds', 'read', 'run: read and compute'],
-  ['lock_seconds', 'locks', 'locks: the way to leaders, and others in the way'],
-  ['replication_seconds', 'replication', 'replication of the commit'],
+  ['read_seconds', 'read', 'execute'],
+  ['lock_seconds', 'locks', 'lock wait'],
+  ['replication_seconds', 'replication', 'replication'],
   ['commit_wait_seconds', 'commit', 'commit wait'],
-  ['send_seconds', 'send', 'send'],
+  ['send_seconds', 'send', 'send to client'],
 ];
 
 const ORDERS = {
-  total: ['time in all', row => whole(row)],
-  mean: ['time of one', row => mean(row)],
-  executions: ['executions', row => row.executions],
-  failures: ['failures and retries', row => row.failures + row.retries],
+  total: ['total time', row => whole(row)],
+  mean: ['mean time', row => mean(row)],
+  executions: ['calls', row => row.executions],
+  failures: ['errors and retries', row => row.failures + row.retries],
 };
 
 let order = 'total';
@@ -32,9 +33,9 @@ function anatomy(row, longest) {
   const one = value => value / Math.max(1, row.executions);
   const width = value => `${(100 * one(value)) / (isScaled ? longest : mean(row) || 1)}%`;
   const met = PARTS.filter(([column]) => row[column] > 0);
-  const words = met.map(([column, , name]) => `${name.split(':')[0]} ${seconds(one(row[column]))}`);
+  const words = met.map(([column, , name]) => `${name} ${seconds(one(row[column]))}`);
   const hidden = Math.min(row.hidden_wait_seconds, row.replication_seconds);
-  if (hidden > 0) words.push(`of the commit wait, beside replication ${seconds(one(hidden))}`);
+  if (hidden > 0) words.push(`commit wait during replication ${seconds(one(hidden))}`);
   const before = PARTS.slice(0, 4).reduce((sum, [column]) => sum + row[column], 0);
   return h('details', { class: 'anatomy' },
     h('summary', { 'aria-label': words.join(', '), title: words.join('\n') },
@@ -43,41 +44,47 @@ function anatomy(row, longest) {
     words.map(part => h('div', { class: 'soft' }, part)));
 }
 
-function list(rows, redraw) {
+function list(rows, plans, redraw) {
   const key = ORDERS[order][1];
   const found = rows.filter(row => row.statement.toLowerCase().includes(wanted.toLowerCase())).sort((a, b) => key(b) - key(a));
   const longest = Math.max(1e-9, ...found.map(mean));
   const columns = [
-    { name: 'statement', of: row => statement(row.statement), kind: 'wide' },
+    { name: 'statement', of: row => [statement(row.statement), latest(plans.get(row.statement_id))], kind: 'wide' },
     { name: 'database', of: row => row.database ?? '' },
-    { name: 'application', of: row => h('span', { title: row.user_name ?? '' }, row.application_name ?? '') },
-    { name: 'executions', of: row => count(row.executions), kind: 'num' },
-    { name: 'mean', of: row => seconds(mean(row)), kind: 'num' },
-    { name: 'slowest run', of: row => seconds(row.max_seconds), kind: 'num' },
-    { name: 'rows', of: row => count(row.rows / Math.max(1, row.executions)), kind: 'num' },
+    { name: 'user, application', of: row => row.user_name && [row.user_name, h('div', { class: 'soft' }, row.application_name)] },
+    { name: 'calls', of: row => count(row.executions), kind: 'num' },
+    { name: 'total time', of: row => seconds(whole(row)), kind: 'num' },
+    { name: 'mean time', of: row => seconds(mean(row)), kind: 'num' },
+    { name: 'max time', of: row => seconds(row.max_seconds), kind: 'num' },
+    { name: 'rows per call', of: row => count(row.rows / Math.max(1, row.executions)), kind: 'num' },
     { name: 'retries', of: row => count(row.retries), kind: 'num' },
-    { name: 'failures', of: row => h('span', { class: row.failures ? 'bad' : '' }, count(row.failures)), kind: 'num' },
-    { name: 'one execution', of: row => anatomy(row, longest), kind: 'wide' },
+    { name: 'errors', of: row => h('span', { class: row.failures ? 'bad' : '' }, count(row.failures)), kind: 'num' },
+    { name: 'time per call', of: row => anatomy(row, longest), kind: 'wide bar' },
   ];
   return [
     h('div', { class: 'tools' },
-      h('label', null, 'Order by ', h('select', { onchange: event => { order = event.target.value; redraw(); } },
-        Object.entries(ORDERS).map(([name, [words]]) => h('option', { value: name, selected: name === order }, words)))),
-      h('label', null, 'Bars show ', h('select', { onchange: event => { isScaled = event.target.value === 'time'; redraw(); } },
-        [['share', 'shares'], ['time', 'time on one scale']].map(([value, words]) => h('option', { value, selected: isScaled === (value === 'time') }, words)))),
-      h('label', null, 'Find ', h('input', { type: 'search', oninput: event => { wanted = event.target.value; redraw(); } }))),
+      chooser('Order by', Object.entries(ORDERS).map(([value, [words]]) => [value, words]), order, value => { order = value; redraw(); }),
+      chooser('Bars show', [['share', 'percentages'], ['time', 'absolute time']], isScaled ? 'time' : 'share', value => { isScaled = value === 'time'; redraw(); }),
+      finder(wanted, value => { wanted = value; redraw(); })),
     h('ul', { class: 'legend' },
       PARTS.map(([, name, words]) => h('li', null, h('i', { class: name }), words)),
-      h('li', null, h('i', { class: 'beside' }), 'commit wait that replication hides')),
+      h('li', null, h('i', { class: 'beside' }), 'commit wait during replication')),
     table(columns, found, wanted ? 'No statement has this in its text.' : 'No statement has run yet.'),
   ];
 }
 
 export const statements = {
   title: 'Statements',
-  views: ['statements'],
-  show: ({ statements }, redraw) => [
-    section('Statements of all nodes', 'Statements that differ only in their literals are counted together, for each database, role and application. A bar opens to the numbers behind it.',
-      shown(statements, 'Statements', rows => list(rows, redraw))),
-  ],
+  views: ['statements', 'statement_plans'],
+  every: 5000,
+  show({ statements, statement_plans }, redraw) {
+    // Both views warn of a node that does not answer, and once is enough.
+    const warnings = statements.warnings?.filter(text => !statement_plans.warnings?.includes(text));
+    return [
+      section('Plan changes', 'Statements that have run with several plans, the latest change first. Times exclude planning and commit.',
+        shown(statement_plans, 'Plans', changes)),
+      section('Statements of all nodes', 'The 100 with the most execution time. As in pg_stat_statements, constants are left out. Click a bar for its numbers.',
+        shown({ ...statements, warnings }, 'Statements', rows => list(rows, byStatement(statement_plans.rows ?? []), redraw))),
+    ];
+  },
 };
