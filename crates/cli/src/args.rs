@@ -1,5 +1,6 @@
 //! The command line. Every flag may also come from a `MERIDIAN_*` variable or from the configuration file.
 
+mod debug;
 mod import;
 mod key;
 mod standby;
@@ -20,6 +21,7 @@ use meridian_workload::tpcc;
 
 use crate::advertise::{checked, derive};
 use crate::sim::SimOptions;
+use debug::DebugCommand;
 use import::ImportArgs;
 use key::{KeyArgs, KeyCommand};
 use standby::{PairingArgs, StandbyArgs};
@@ -76,6 +78,9 @@ pub(crate) enum Command {
     /// Move a PostgreSQL database into a cluster, and compare the two.
     #[command(subcommand)]
     Import(ImportArgs),
+    /// Prepare a bug report.
+    #[command(subcommand)]
+    Debug(DebugCommand),
     /// Simulate whole clusters under faults on virtual time, and check them.
     Sim(SimArgs),
     /// Check a recorded history for strict serializability, or a weaker isolation level: status 0 when valid, 1 when not, 2 when it can't be read.

@@ -8,7 +8,7 @@ use chrono::{SecondsFormat, Utc};
 use meridian_server::AuditLog;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
@@ -21,6 +21,15 @@ struct UtcTime;
 impl FormatTime for UtcTime {
     fn format_time(&self, out: &mut Writer<'_>) -> std::fmt::Result {
         out.write_str(&Utc::now().to_rfc3339_opts(SecondsFormat::Micros, true))
+    }
+}
+
+/// Keeps the last lines in memory, for `meridian debug zip`.
+struct Recent;
+
+impl<S: tracing::Subscriber> Layer<S> for Recent {
+    fn on_event(&self, event: &tracing::Event<'_>, _context: Context<'_, S>) {
+        meridian_server::remember_event(event);
     }
 }
 
@@ -47,8 +56,8 @@ pub(crate) fn start(cli: &Cli) -> io::Result<Log> {
     let is_terminal = io::stderr().is_terminal();
     let log = fmt::layer().with_timer(UtcTime).with_writer(queue.clone()).with_ansi(is_terminal);
     let log = match cli.log_format.as_str() {
-        "json" => log.json().with_filter(filter).boxed(),
-        _ => log.with_filter(filter).boxed(),
+        "json" => log.json().and_then(Recent).with_filter(filter).boxed(),
+        _ => log.and_then(Recent).with_filter(filter).boxed(),
     };
     tracing_subscriber::registry().with(log).init();
     Ok(Log(queue, audit))

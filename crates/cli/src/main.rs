@@ -178,6 +178,7 @@ async fn run(command: Command, runtimes: &Runtimes) -> Result<(), ServerError> {
         Command::Clock(ClockCommand::Accept(args)) => {
             meridian_server::clock_accept(&args.target.into(), args.yes).await
         }
+        Command::Debug(command) => command.run().await,
         Command::Key(command) => command.run().await,
         Command::Salvage(args) if args.tentative_writes => {
             meridian_server::print_tentative_writes(&args.data, &args.keys.into()).await

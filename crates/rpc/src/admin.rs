@@ -476,6 +476,11 @@ pub trait AdminHandler: Send + Sync + 'static {
         Err(AdminError::NotInitialised)
     }
 
+    /// One part of the debug archive, in a form that only `meridian debug zip` reads.
+    async fn debug_report(&self, _part: &str) -> Result<bytes::Bytes, AdminError> {
+        Err(AdminError::NotInitialised)
+    }
+
     /// Runs a fragment of another node's query.
     async fn run_fragment(&self, _request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         Err(AdminError::Failed { detail: "this node serves no SQL".into() })

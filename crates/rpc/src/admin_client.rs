@@ -316,6 +316,20 @@ impl AdminClient {
         self.ask(asked).await
     }
 
+    /// See [`crate::admin::AdminHandler::debug_report`]. The answer is empty if the node's release has none.
+    pub async fn debug_report(&self, part: &str) -> Result<bytes::Bytes, AdminError> {
+        let mut client = self.client.get();
+        let asked = async {
+            match client.debug_report(proto::DebugReportRequest { part: part.to_owned() }).await {
+                Err(status) if status.code() == Code::Unimplemented => {
+                    Ok(tonic::Response::new(proto::DebugReportReply::default()))
+                }
+                answer => answer,
+            }
+        };
+        Ok(self.ask(asked).await?.report)
+    }
+
     /// Has the node run a fragment of a query.
     pub async fn run_fragment(&self, request: FragmentRequest) -> Result<FragmentPage, AdminError> {
         let FragmentRequest { at, span, reverse, fragment, tie } = request;

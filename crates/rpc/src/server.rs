@@ -338,6 +338,14 @@ impl Admin for AdminService {
         Ok(Response::new(proto::HistoryReply { answer }))
     }
 
+    async fn debug_report(
+        &self,
+        request: Request<proto::DebugReportRequest>,
+    ) -> Answer<proto::DebugReportReply> {
+        let files = self.0.debug_report(&request.into_inner().part).await.map_err(status_of)?;
+        Ok(Response::new(proto::DebugReportReply { report: files }))
+    }
+
     async fn usage(&self, _: Request<proto::UsageRequest>) -> Answer<proto::UsageReply> {
         let entry = |u: crate::admin::Usage| proto::usage_reply::Entry {
             table: u.table,

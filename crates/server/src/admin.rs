@@ -103,6 +103,8 @@ pub(crate) struct Admin {
     reported: Mutex<crate::reports::Reported>,
     /// Cancelled once this node is one of them.
     pub(crate) departed: CancellationToken,
+    /// The source of the debug archive's reports, once HTTP is served.
+    pub(crate) pages: OnceLock<Weak<crate::http::Pages>>,
 }
 
 impl Admin {
@@ -127,6 +129,7 @@ impl Admin {
             storing_book: Mutex::default(),
             reported: Mutex::default(),
             departed: CancellationToken::new(),
+            pages: OnceLock::new(),
         })
     }
 
@@ -397,6 +400,14 @@ impl AdminHandler for Admin {
     async fn history(&self, question: bytes::Bytes) -> Result<bytes::Bytes, AdminError> {
         let history = self.running()?.history().ok_or(AdminError::NotInitialised)?;
         history.answer(question).await
+    }
+
+    async fn debug_report(&self, part: &str) -> Result<bytes::Bytes, AdminError> {
+        let pages = self.pages.get().and_then(Weak::upgrade).ok_or(AdminError::NotInitialised)?;
+        let report = crate::http::debug_report(&pages, part).await;
+        let report =
+            report.ok_or_else(|| AdminError::Failed { detail: "this release has no such report".into() })?;
+        Ok(serde_json::to_vec(&report).expect("a report has only strings").into())
     }
 
     fn usage(&self) -> Vec<Usage> {

@@ -27,7 +27,7 @@ const SETTINGS_SPREAD: Duration = Duration::from_secs(3);
 /// Initialising waits for nodes that are still starting.
 pub(crate) const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Scripts start a node and initialise its cluster in one breath, before the node listens.
 pub(crate) const START_WITHIN: Duration = Duration::from_secs(5);
@@ -269,27 +269,27 @@ fn print_nodes(view: &Value) {
 async fn cluster_view(target: &Target) -> Result<Value, ServerError> {
     match ask_all(target).await {
         Ok(seen) => Ok(cluster_json(&seen)),
-        Err(error) => match timeout(STATUS_TIMEOUT, ask_http(&target.host)).await {
-            Ok(Some(view)) => Ok(view),
+        Err(error) => match timeout(STATUS_TIMEOUT, get_json(&target.host, "/api/v1/cluster")).await {
+            Ok(Some(view)) if view["nodes"].is_array() => Ok(view),
             _ => Err(error),
         },
     }
 }
 
-/// The same over HTTP; `None` where no node of Meridian answers.
-async fn ask_http(host: &str) -> Option<Value> {
+/// Asks a node's port for HTTP. `None` if the answer is no JSON.
+pub(crate) async fn get_json(host: &str, path: &str) -> Option<Value> {
     let stream = TcpStream::connect(host).await.ok()?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
     // Ends with the answer, or with the command.
     tokio::spawn(connection);
-    let request = Request::get("/api/v1/cluster")
+    let request = Request::get(path)
         .header("host", host)
         .header("user-agent", meridian_rpc::security::COMMAND_AGENT)
         .body(Empty::<Bytes>::new())
         .ok()?;
     let answer = sender.send_request(request).await.ok()?;
     let body = answer.into_body().collect().await.ok()?.to_bytes();
-    serde_json::from_slice(&body).ok().filter(|view: &Value| view["nodes"].is_array())
+    serde_json::from_slice(&body).ok()
 }
 
 /// Asks the host who is there, and then each of them.

@@ -302,6 +302,8 @@ async fn prepare(
         admin: admin.handler(),
     });
     pages.cuts.get_or_init(|| cuts.clone());
+    admin.pages.get_or_init(|| Arc::downgrade(&pages));
+    crate::debug::note_demo(options);
     let sessions = pages.sessions.clone();
     let http_server = tokio::spawn(http::serve(http_listener, pages, shutdown.clone()));
     Ok(Prepared {

@@ -46,6 +46,7 @@ const LOOK_AT_CLOCK_EVERY: Duration = Duration::from_secs(1);
 /// What keeps it from starting; see [`ServerError`].
 pub async fn start(options: StartOptions, runtimes: &Runtimes) -> Result<(), ServerError> {
     restore_name();
+    crate::debug::note_start(&options);
     check_sort_keys()?;
     for flaw in meridian_storage_rocksdb::missing_build_flags() {
         tracing::warn!("{flaw}");
@@ -182,6 +183,7 @@ async fn run(
     let rpc_server = replication.spawn(async move { serve_node(rpc, services, &serving, end).await });
     let pages = Pages::new(peers.clone(), site.clone(), &folder, ready.clone(), logins);
     let (sessions, scrapes) = (pages.sessions.clone(), pages.scrapes.clone());
+    admin.pages.get_or_init(|| Arc::downgrade(&pages));
     let http_server = tokio::spawn(http::serve(http, pages, shutdown.clone()));
     let (clock, _discipline) = {
         let _entered = replication.enter();

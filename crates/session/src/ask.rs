@@ -40,6 +40,16 @@ impl SessionFactory {
         self.ask_in(database, Vec::new(), query).await
     }
 
+    /// As [`SessionFactory::ask`], for a query of system tables, which may be those of one database.
+    ///
+    /// # Errors
+    /// Those of the query.
+    pub async fn ask_catalog(&self, database: Option<String>, query: &str) -> Result<String, SqlError> {
+        let Some(database) = database else { return self.ask(query).await };
+        // The database's owner must not get a function of its own called by `root`.
+        self.ask_in(database, vec![("search_path".to_owned(), "pg_catalog".to_owned())], query).await
+    }
+
     /// As [`SessionFactory::ask`], but without need of a majority. `None` on a node that is no copy of any database.
     pub async fn ask_copy(&self, query: &str) -> Option<Result<String, SqlError>> {
         let database = self.shared.any_copied_database()?;

@@ -143,7 +143,7 @@ fn shard_row(replica: &ReplicaStatus) -> Value {
 }
 
 /// Cuts the bounds of shards behind their table and index, for a reader without a login. The rest are values of rows.
-pub(super) fn hide_key_values(shards: &mut Value) {
+pub(crate) fn hide_key_values(shards: &mut Value) {
     for shard in shards.as_array_mut().into_iter().flatten() {
         for side in ["start", "end"] {
             let Value::String(path) = &mut shard[side] else { continue };

@@ -17,6 +17,7 @@ mod cluster;
 mod commands;
 mod connections;
 mod copies;
+mod debug;
 mod encryption;
 mod history;
 mod login;
@@ -53,7 +54,8 @@ use crate::site::SiteHost;
 use connections::{Connections, Peer};
 use site::SiteSeen;
 
-pub(crate) use cluster::view as cluster_json;
+pub(crate) use cluster::{hide_key_values, view as cluster_json};
+pub(crate) use debug::report as debug_report;
 pub(crate) use login::Logins;
 
 /// Views that are asked at once: the console must not take the node from its clients.
@@ -254,6 +256,7 @@ async fn sql_view(
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Response {
     match pages.logins.admit(&peer, &headers, pages.sessions.get()).await {
+        Ok(()) if view == "debug" => debug::answer(&pages, query.get("part")).await,
         Ok(()) if view == "history" => history::answer(&pages, &query).await,
         Ok(()) => views::answer(&pages, &view).await,
         Err(refusal) => refusal,
