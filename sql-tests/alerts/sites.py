@@ -65,6 +65,6 @@ def autonomy(drill: Run) -> None:
     first = cluster.nodes[0]
     first.sql("ALTER DATABASE defaultdb SET PRIMARY REGION east", "ALTER DATABASE defaultdb ADD REGION west")
     first.sql("ALTER DATABASE defaultdb SET REGIONAL AUTONOMY '1h'")
-    voters = "SELECT n.region FROM meridian.shards, meridian.nodes n WHERE shard = 1 AND node_id = ANY (shards.replicas)"
+    voters = "SELECT n.region FROM meridian.shards s, meridian.nodes n WHERE shard = 1 AND node_id = ANY (s.replicas)"
     with drill.provoking(cluster, "RegionAlone"):
         cluster.demo("cut", min(("east", "west"), key=first.sql(voters).count))

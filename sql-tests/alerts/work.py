@@ -7,9 +7,9 @@ from nodes import Cluster, Node
 from scenario import Run, provokes
 
 
-def schedule_id(node: Node, name: str) -> str:
-    query = f"SELECT job_id FROM meridian.jobs WHERE kind = 'schedule' AND table_name LIKE '%{name}%'"
-    await_that(f"the schedule {name}", lambda: node.sql(query))
+def job_id(node: Node, kind: str, word: str) -> str:
+    query = f"SELECT job_id FROM meridian.jobs WHERE kind = '{kind}' AND description LIKE '%{word}%'"
+    await_that(query, lambda: node.sql(query))
     return node.sql(query)[0]
 
 
@@ -43,7 +43,7 @@ def backups(drill: Run) -> None:
     alerts = ("BackupFails", "BackupPaused", "JobFailed", "PreparedTransactionForgotten")
     with drill.provoking(cluster, *alerts):
         (cluster.folder / "unmounted").rename(cluster.folder / "elsewhere")
-        node.sql(f"PAUSE JOB {schedule_id(node, 'forgotten')}")
+        node.sql(f"PAUSE JOB {job_id(node, 'schedule', 'forgotten')}")
         node.sql("SET schema_change_mode = 'async'", "CREATE UNIQUE INDEX ON t (n)")
         node.sql("CREATE TABLE paid (id int)", "BEGIN", "INSERT INTO paid VALUES (1)", "PREPARE TRANSACTION 'lost'")
     (leader,) = node.sql("SELECT leader FROM meridian.shards WHERE shard = 1")
@@ -64,29 +64,33 @@ def schedules(drill: Run) -> None:
         "CREATE TABLE knob (id int PRIMARY KEY, divisor int, pause int); INSERT INTO knob VALUES (1, 1, 0)",
         "SELECT cron.schedule('divides', '2 seconds', 'SELECT 1 / divisor FROM knob')",
         "SELECT cron.schedule('sleeps', '2 seconds', 'SELECT pg_sleep(pause) FROM knob')",
-        "SELECT cron.schedule('rests', '2 seconds', 'SELECT 1')",
+        "SELECT cron.schedule('rests', '2 seconds', 'SELECT 1 AS rests')",
         "CREATE TABLE large AS SELECT g AS id, repeat(md5(g::text), 30) AS body FROM generate_series(1, 5000) g",
-        "CREATE TABLE held (id int PRIMARY KEY, n int); INSERT INTO held VALUES (1, 0); CREATE TABLE later (id int)",
+        "CREATE TABLE held (id int PRIMARY KEY, n int); INSERT INTO held VALUES (1, 0)",
     )
     await_series(drill, cluster, "schedule_last_success_timestamp_seconds", "> 0", 3)
-    rests = schedule_id(node, "rests")
+    rests = job_id(node, "schedule", "rests")
+    location = cluster.folder / "slow"
+    location.mkdir()
     lasting = ("BackupNeverSucceeded", "ScheduleFails", "SchedulePaused", "JobStuck", "JobPaused")
     with drill.provoking(cluster, "BackupIsLate", "ScheduleIsLate", *lasting):
         node.sql("UPDATE knob SET divisor = 0, pause = 3600", f"PAUSE JOB {rests}")
+        # These settings leave the time to pause the first backup.
         node.set("backups.bytes_per_second", "1MB")
-        (cluster.folder / "slow").mkdir()
-        node.sql(
-            "SET CLUSTER SETTING schema_changes.rest = '10s'",
-            f"CREATE SCHEDULE slow FOR BACKUP TABLE large INTO 'file://{cluster.folder}/slow' EVERY '10 seconds'",
-        )
+        node.set("schema_changes.rest", "5s")
+        node.sql(f"CREATE SCHEDULE slow FOR BACKUP TABLE large INTO 'file://{location}' EVERY '10 seconds'")
+        backup = job_id(node, "backup", "large")
+        node.sql(f"PAUSE JOB {backup}")
+        is_paused = f"SELECT 1 FROM meridian.jobs WHERE job_id = {backup} AND state = 'paused'"
+        await_that(is_paused, lambda: node.sql(is_paused))
+        node.set("backups.bytes_per_second", "32MB")
+        node.set("schema_changes.rest", "0s")
         node.sql("BEGIN", "UPDATE held SET n = 1", "PREPARE TRANSACTION 'holds'")
         drill.keep_running(node, "SET autocommit_dml_mode = 'partitioned_non_atomic'", "UPDATE held SET n = 2")
-        (soon,) = node.sql("SELECT now() + '10 seconds'")
-        (deferred,) = node.sql(f"ALTER TABLE later ADD COLUMN n int AT TIMESTAMP '{soon}'")
-        node.sql(f"PAUSE JOB {deferred}")
     pass_two_hours(cluster)
     drill.status_says(
         cluster,
+        "a backup holds up the next one",
         "a backup schedule has never succeeded",
         "a row TTL or a cron job has failed",
         "a paused row TTL or cron job has missed its time",
@@ -95,10 +99,8 @@ def schedules(drill: Run) -> None:
     )
     drill.await_evaluation(cluster)
     drill.await_firing(cluster, *lasting)
-    node.set("backups.bytes_per_second", "32MB")
-    node.set("schema_changes.rest", "0s")
     node.sql("UPDATE knob SET divisor = 1", "ROLLBACK PREPARED 'holds'")
-    node.sql(f"RESUME JOB {rests}", f"CANCEL JOB {deferred}")
+    node.sql(f"RESUME JOB {rests}", f"RESUME JOB {backup}")
     drill.await_silence(cluster, *lasting)
 
 
