@@ -121,7 +121,8 @@ pub(super) fn show(x: &Explainer<'_>, e: &Expr, names: &[String]) -> String {
                 SubqueryKind::All(_) => "ALL SubPlan",
                 SubqueryKind::Array => "ARRAY SubPlan",
             };
-            if x.form.has_native_names() {
+            // A change of a subquery's plan is one of the statement's, so an outline shows these too.
+            if x.form.has_native_names() && x.outline.is_none() {
                 format!("({kind} [{}])", list(x, &s.args, names))
             } else {
                 format!("({kind} {})", x.subplan(s))

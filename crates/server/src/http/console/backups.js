@@ -28,7 +28,7 @@ export const backups = {
   show: ({ schedules, jobs }) => [
     section('Last backup', null, shown(jobs, 'Backups', newest)),
     section('Schedules', null, shown(schedules, 'Schedules', rows => table(SCHEDULES, rows.filter(ofBackups),
-      'No backups are scheduled. To schedule them, run CREATE SCHEDULE name FOR BACKUP INTO … EVERY ….'))),
+      'No backups are scheduled. CREATE SCHEDULE name FOR BACKUP INTO … EVERY … schedules them.'))),
     section('Backups and restores', 'SHOW BACKUPS IN … lists all backups in a location.',
       shown(jobs, 'Backups', rows => table(JOBS, rows.filter(job => ['backup', 'restore'].includes(job.kind)), 'There were none in the last day.'))),
   ],

@@ -12,8 +12,8 @@ const GAP = 12;
 // With a line for each node, a chart shows the series `each`, or else its first.
 const CHARTS = [
   { title: 'Statements', about: 'per second', unit: 'rate', lines: { statements: 'all', selects: 'SELECT', writes: 'writes' } },
-  { title: 'Latency', about: 'of statements', unit: 'seconds', lines: { p50_seconds: 'p50', p95_seconds: 'p95', p99_seconds: 'p99' }, each: 'p99_seconds' },
-  { title: 'Errors', about: 'per second', unit: 'rate', lines: { errors: 'all', serialization_failures: 'serialization failures', retries: 'retries' } },
+  { title: 'Latency', about: 'of statements', unit: 'latency', lines: { p50_seconds: 'p50', p95_seconds: 'p95', p99_seconds: 'p99' }, each: 'p99_seconds' },
+  { title: 'Errors', about: 'per second', unit: 'rate', lines: { errors: 'all', serialization_failures: '40001', retries: 'automatic retries' } },
   { title: 'Transactions', about: 'per second', unit: 'rate', lines: { commits: 'commits', rollbacks: 'rollbacks' } },
   { title: 'Sessions', about: '', unit: 'count', lines: { sessions: 'connected', active_sessions: 'active' } },
   { title: 'Nodes up', about: '', unit: 'count', lines: { up: 'up' }, ofNodes: { title: 'Shards led', about: '', unit: 'count', lines: { leaders: 'leaders' } } },
@@ -22,7 +22,7 @@ const CHARTS = [
   { title: 'Clock uncertainty (ε)', about: '', unit: 'seconds', lines: { epsilon_seconds: 'highest' } },
   { title: 'Free disk space', about: '', unit: 'bytes', lines: { disk_free_bytes: 'lowest' } },
   { title: 'Disk latency', about: '', unit: 'seconds', lines: { disk_delay_seconds: 'highest' } },
-  { title: 'WAL written', about: 'by all replicas', unit: 'bandwidth', lines: { log_bytes: 'written' } },
+  { title: 'WAL written', about: 'per second', unit: 'bandwidth', lines: { log_bytes: 'written' } },
 ];
 
 // The step under the pointer, and the one at which a drag began.
@@ -97,7 +97,7 @@ function figures(history, redraw) {
   const figure = chart => {
     const { title, about, unit, lines, each = Object.keys(lines)[0] } = ((one || node === 'each') && chart.ofNodes) || chart;
     const drawn = node === 'each'
-      ? { about: Object.keys(lines).length > 1 ? `${lines[each]} ${about}` : about, lines: history.nodes.map((of, colour) => ({ name: `n${of.node}`, values: of.series[each], colour })) }
+      ? { about: Object.keys(lines).length > 1 && lines[each] !== 'all' ? `${lines[each]} ${about}` : about, lines: history.nodes.map((of, colour) => ({ name: `n${of.node}`, values: of.series[each], colour })) }
       : { about, lines: Object.entries(lines).map(([key, name], colour) => ({ name, values: series[key], colour })) };
     return plot({ ...shared, ...drawn, title, unit: UNITS[unit] });
   };

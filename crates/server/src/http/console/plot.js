@@ -15,6 +15,7 @@ export const UNITS = {
   rate: { text: value => `${rate(value)}/s`, least: 0.1 },
   cores: { text: rate, least: 0.01 },
   seconds: { text: seconds, least: 1e-5 },
+  latency: { text: seconds, isLogarithmic: true },
   bytes: { text: bytes, least: 1024, isBinary: true },
   bandwidth: { text: value => `${bytes(value)}/s`, least: 1024, isBinary: true },
 };
@@ -29,13 +30,22 @@ function marks(most, { least, isWhole, isBinary }) {
   return Array.from({ length: Math.ceil(top / stride - 1e-9) + 1 }, (_, i) => Number((i * stride).toPrecision(12)));
 }
 
+// Powers of ten around the values. On a linear axis, one slow statement would flatten the rest of the day.
+function decades(values) {
+  const powers = values.filter(value => value > 0).map(Math.log10);
+  if (powers.length === 0) return [1e-3, 1e-2];
+  const low = Math.floor(powers.reduce((a, b) => Math.min(a, b)));
+  const high = Math.floor(powers.reduce((a, b) => Math.max(a, b))) + 1;
+  return Array.from({ length: high - low + 1 }, (_, i) => Number(`1e${low + i}`));
+}
+
 // Times are seconds since 1970, and are shown in the browser's time zone.
 export const clock = (time, hasSeconds) =>
   new Date(time * 1000).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit', second: hasSeconds ? '2-digit' : undefined });
 export const day = time => new Date(time * 1000).toLocaleDateString('en-GB', { weekday: 'short', day: 'numeric', month: 'short' });
 
 function times({ from, until }, room) {
-  const stride = STRIDES.find(stride => (stride / (until - from)) * room >= 68) ?? STRIDES.at(-1);
+  const stride = STRIDES.find(stride => (stride / (until - from)) * room >= (stride < 60 ? 72 : 52)) ?? STRIDES.at(-1);
   const zone = new Date(from * 1000).getTimezoneOffset() * 60;
   const all = [];
   for (let time = Math.ceil((from - zone) / stride) * stride + zone; time <= until; time += stride) {
@@ -62,9 +72,12 @@ export function plot({ title, about, unit, lines, span, up, width, cursor }) {
   const x = time => LEFT + ((Math.min(time, span.until) - span.from) / (span.until - span.from)) * room;
   const edge = step => x(span.from + step * span.step_seconds);
   const middle = step => (edge(step) + edge(step + 1)) / 2;
-  const levels = marks(lines.reduce((most, line) => Math.max(most, ...line.values), 0), unit);
-  const y = value => HEIGHT - BOTTOM - (value / levels.at(-1)) * (HEIGHT - TOP - BOTTOM);
-  const band = (first, end, kind) => s('rect', { class: kind, x: edge(first), width: edge(end) - edge(first), y: TOP, height: y(0) - TOP });
+  const all = lines.flatMap(line => line.values);
+  const levels = unit.isLogarithmic ? decades(all) : marks(all.reduce((most, value) => Math.max(most, value), 0), unit);
+  const height = value => (unit.isLogarithmic ? Math.log10(value / levels[0]) : value);
+  const floor = HEIGHT - BOTTOM;
+  const y = value => floor - (height(value) / height(levels.at(-1))) * (floor - TOP);
+  const band = (first, end, kind) => s('rect', { class: kind, x: edge(first), width: edge(end) - edge(first), y: TOP, height: floor - TOP });
   // A line ends at a missing value. A value between two gaps is a dot.
   const path = values => stretches(values, value => value !== null).map(([first, end]) =>
     `M${values.slice(first, end).map((value, i) => `${middle(first + i).toFixed(1)} ${y(value).toFixed(1)}`).join('L')}h0`).join('');
@@ -104,13 +117,13 @@ export function plot({ title, about, unit, lines, span, up, width, cursor }) {
       s('text', { class: 'soft', x: LEFT - 6, y: y(level) + 4, 'text-anchor': 'end' }, level ? unit.text(level).replace(/\.0+\b|(\.\d*[1-9])0+\b/, '$1') : '0'),
     ])),
     s('g', null, times(span, room).map(([time, text]) => [
-      s('line', { class: 'axis', x1: x(time), x2: x(time), y1: TOP, y2: y(0) + 4 }),
+      s('line', { class: 'axis', x1: x(time), x2: x(time), y1: TOP, y2: floor + 4 }),
       x(time) < width - 3.2 * text.length && s('text', { class: 'soft', x: x(time), y: HEIGHT - 6, 'text-anchor': 'middle' }, text),
     ])),
     s('g', null, lines.map(line => s('path', { class: `line ${colour(line)}`, d: path(line.values) }))),
     s('g', null, isPointed && [
       cursor.anchor !== null && band(Math.min(cursor.anchor, at), Math.max(cursor.anchor, at) + 1, 'chosen'),
-      s('line', { class: 'cursor', x1: middle(at), x2: middle(at), y1: TOP, y2: y(0) }),
+      s('line', { class: 'cursor', x1: middle(at), x2: middle(at), y1: TOP, y2: floor }),
       lines.map(line => line.values[at] !== null && s('circle', { class: colour(line), cx: middle(at), cy: y(line.values[at]), r: 3 })),
     ])),
     h('ul', { class: 'legend' }, lines.map(line => h('li', null, h('i', { class: colour(line) }), `${line.name} `, h('b', null, value(line))))));

@@ -55,7 +55,7 @@ function list(rows, plans, redraw) {
     { name: 'calls', of: row => count(row.executions), kind: 'num' },
     { name: 'total time', of: row => seconds(whole(row)), kind: 'num' },
     { name: 'mean time', of: row => seconds(mean(row)), kind: 'num' },
-    { name: 'max time', of: row => seconds(row.max_seconds), kind: 'num' },
+    { name: 'max execution', of: row => seconds(row.max_seconds), kind: 'num' },
     { name: 'rows per call', of: row => count(row.rows / Math.max(1, row.executions)), kind: 'num' },
     { name: 'retries', of: row => count(row.retries), kind: 'num' },
     { name: 'errors', of: row => h('span', { class: row.failures ? 'bad' : '' }, count(row.failures)), kind: 'num' },
