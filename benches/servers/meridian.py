@@ -20,9 +20,19 @@ class Meridian(Group):
         self.port, self.binary = port, binary
         self.size = 0
         self.urls: list[str] = []
+        # Added to the environment of a node, at each of its starts.
+        self.variables: dict[int, dict[str, str]] = {}
 
     def at(self, kind: int, node: int) -> str:
         return f"127.0.0.1:{self.port + kind + node}"
+
+    def new_key(self, name: str) -> str:
+        """The URL of a new master key."""
+        return run(self.binary, "key", "new", str(self.folder / f"{name}.key")).strip()
+
+    def encrypt(self, nodes: int) -> None:
+        """Call this before the start."""
+        self.variables = {node: {"MERIDIAN_KEY": self.new_key(f"node{node}")} for node in range(nodes)}
 
     def start(self, nodes: int) -> None:
         self.size = nodes
@@ -42,7 +52,7 @@ class Meridian(Group):
         peers = ",".join(self.at(PEERS, peer) for peer in range(self.size))
         self.spawn(f"node{node}", self.binary, "start", "--insecure", "--data", f"node{node}", "--join", peers,
                    "--pg", self.at(SQL, node), "--http", self.at(HTTP, node), "--listen", self.at(PEERS, node),
-                   "--time-masters", ",".join(self.masters()), env=os.environ | variables)
+                   "--time-masters", ",".join(self.masters()), env=os.environ | self.variables.get(node, {}) | variables)
 
     def start_world(self, nodes: int) -> None:
         self.spawn("demo", self.binary, "demo", "--latency", "world", "--nodes", str(nodes), "--data", "demo",
@@ -59,6 +69,10 @@ class Meridian(Group):
     def lead_at_first_node(self) -> None:
         transfer = "SELECT meridian.transfer_leader(shard, 1) FROM meridian.shards WHERE leader <> 1"
         until("node 1 leads", lambda: sql(self.urls[0], transfer, "SELECT bool_and(leader = 1) FROM meridian.shards"))
+
+    def print_logs(self) -> None:
+        for log in sorted(self.folder.glob("node*.log")):
+            print(log.name, *log.read_text().splitlines()[-8:], sep="\n    ")
 
     def metrics(self, *names: str) -> list[float]:
         """The sums over all nodes."""

@@ -21,7 +21,7 @@ import psycopg
 from disk import Disk
 from pairs.pair import until
 from servers.group import sql
-from servers.meridian import Meridian
+from servers.meridian import PEERS, Meridian
 
 # The fourth node is where replicas move to, by a snapshot.
 NODES = 4
@@ -102,12 +102,26 @@ class Load:
         sql(url, "SELECT meridian.check_table('debits')")
 
 
+def start_rotations(meridian: Meridian, node: int) -> threading.Thread:
+    """They end with the node."""
+    def rotate() -> None:
+        command = [meridian.binary, "key", "rotate", "--host", meridian.at(PEERS, node)]
+        while subprocess.run(command, capture_output=True, check=False).returncode == 0:
+            time.sleep(0.5)
+
+    rotations = threading.Thread(target=rotate, daemon=True)
+    rotations.start()
+    return rotations
+
+
 def drill(meridian: Meridian, options: argparse.Namespace) -> None:
     library = meridian.folder / "unsynced.so"
     source = Path(__file__).with_name("unsynced.c")
     subprocess.run(["cc", "-O1", "-Wall", "-shared", "-fPIC", source, "-o", library], check=True)
     names = [f"node{node}" for node in range(NODES)]
     ignored = {"DISK_IGNORES": "*/log/*.log"} if options.without_log_syncs else {}
+    if options.encrypted:
+        meridian.encrypt(NODES)
     meridian.start(NODES)
     sql(meridian.urls[0], *SCHEMA)
     meridian.end(*names)
@@ -127,6 +141,8 @@ def drill(meridian: Meridian, options: argparse.Namespace) -> None:
             if losses == 0:
                 raise
             raise Fault(f"the cluster does not serve after loss {losses}: {error}") from error
+        if options.encrypted:
+            clients.append(start_rotations(meridian, draws.randrange(NODES)))
         time.sleep(draws.uniform(0, 5))
         meridian.end(*names)
         for client in clients:
@@ -141,16 +157,12 @@ def drill(meridian: Meridian, options: argparse.Namespace) -> None:
     )
 
 
-def print_logs(meridian: Meridian) -> None:
-    for log in sorted(meridian.folder.glob("node*.log")):
-        print(log.name, *log.read_text().splitlines()[-8:], sep="\n    ")
-
-
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--losses", type=int, default=10)
     parser.add_argument("--without-log-syncs", action="store_true")
+    parser.add_argument("--encrypted", action="store_true", help="nodes have keys, and rotate them all the time")
     parser.add_argument("--port", type=int, default=16450, help="the first of 40 ports")
     options = parser.parse_args()
     with Meridian(options.port) as meridian:
@@ -160,10 +172,10 @@ def main() -> int:
             print(fault)
             if options.without_log_syncs:
                 return 0
-            print_logs(meridian)
+            meridian.print_logs()
             return 1
         except (TimeoutError, psycopg.Error):
-            print_logs(meridian)
+            meridian.print_logs()
             raise
     return int(options.without_log_syncs)
 
