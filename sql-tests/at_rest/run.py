@@ -39,15 +39,13 @@ class Drill:
     def __init__(self, meridian: Meridian, options: argparse.Namespace) -> None:
         self.meridian, self.options, self.folder = meridian, options, meridian.folder.resolve()
         self.random = random.Random(options.seed)
-        # A small memtable or block has no repetition that would hide these 20 characters from the search.
+        # Compression keeps the first copy of these 20 random characters in each block, as the control shows.
         self.marker = secrets.token_urlsafe(15).replace("_", "x").replace("-", "y")
         raw = self.marker.encode()
         self.markers = [self.marker, raw.hex(), raw.hex().upper()]
         self.tap = self.folder / "tap.so"
         run("cc", "-O1", "-Wall", "-shared", "-fPIC", str(Path(__file__).with_name("tap.c")), "-o", str(self.tap))
         self.keys = {node: meridian.new_key(f"node{node}") for node in ENCRYPTED}
-        for node, key in zip(ENCRYPTED[::-1], options.key):
-            self.keys[node] = key
         self.acknowledged: list[int] = []
         self.numbers = itertools.count(1)
         for node in range(NODES):
@@ -168,7 +166,7 @@ class Drill:
         assert self.old_files(node) == 0
         refused = subprocess.run(self.rotation(PLAIN), capture_output=True, text=True, check=False)
         assert refused.returncode == 1 and "not encrypted" in refused.stderr, refused
-        states = "SELECT array_agg(is_encrypted ORDER BY 1) FROM meridian.encryption WHERE is_active IS NOT false"
+        states = "SELECT array_agg(is_encrypted) FROM meridian.encryption WHERE is_active IS NOT false"
         assert sorted(sql(self.meridian.urls[PLAIN], states)) == [False, True, True, True]
 
     @contextlib.contextmanager
@@ -241,6 +239,14 @@ class Drill:
             assert self.command(node, "salvage", *flags).returncode == 0
             self.keys[node] = new
         self.is_refused(node, "does not open", "--key", old)
+        for new in self.options.key:
+            # The same URL twice wraps the node key again.
+            for old in (self.keys[node], new):
+                before = (self.folder / f"node{node}/keys").read_bytes()
+                assert self.command(node, "salvage", "--key", new, "--old-key", old).returncode == 0
+                assert (self.folder / f"node{node}/keys").read_bytes() != before
+            self.is_refused(node, "does not open", "--key", self.keys[node])
+            self.keys[node] = new
         self.set_variables(node)
         self.restart(node)
 
@@ -260,7 +266,7 @@ def main() -> None:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--rows", type=int, default=10_000, help="of 2 kB each")
     parser.add_argument("--kills", type=int, default=1, help="of a node in a rotation")
-    parser.add_argument("--key", action="append", default=[], help="a master key in a service; up to two nodes get one")
+    parser.add_argument("--key", action="append", default=[], help="a master key in a service, to which a node changes")
     parser.add_argument("--before", action="append", default=[], type=os.path.abspath,
                         help="the binary of an earlier release, which must refuse an encrypted folder")
     parser.add_argument("--port", type=int, default=17150, help="the first of 40 ports")
