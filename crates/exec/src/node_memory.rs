@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use meridian_datum::{Result, SqlError, SqlState};
 use meridian_kv_api::Awaited;
 use meridian_types::Priority;
@@ -211,18 +212,21 @@ impl NodeMemory {
     }
 
     /// Waits for a place among the long statements.
-    pub(crate) async fn admit(
+    pub(crate) fn admit<'a>(
         &self,
         priority: Priority,
-        cancel: &CancelHandle,
-    ) -> Result<Option<OwnedSemaphorePermit>> {
-        let place = tokio::time::timeout(PATIENCE, self.places[priority as usize].clone().acquire_owned());
-        let account = crate::supervisor::current_account();
-        let place = match &account {
-            Some(account) => account.wait(Awaited::LongStatement, cancel, place).await?,
-            None => cancel.guard(place).await?,
-        };
-        Ok(place.ok().and_then(std::result::Result::ok))
+        cancel: &'a CancelHandle,
+    ) -> BoxFuture<'a, Result<Option<OwnedSemaphorePermit>>> {
+        let places = self.places[priority as usize].clone();
+        Box::pin(async move {
+            let place = tokio::time::timeout(PATIENCE, places.acquire_owned());
+            let account = crate::supervisor::current_account();
+            let place = match &account {
+                Some(account) => account.wait(Awaited::LongStatement, cancel, place).await?,
+                None => cancel.guard(place).await?,
+            };
+            Ok(place.ok().and_then(std::result::Result::ok))
+        })
     }
 }
 

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicIsize, AtomicU32, AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use meridian_budget::thread_bytes;
 use meridian_datum::Result;
 use meridian_kernel::thread_time;
@@ -212,14 +213,17 @@ pub(crate) fn keep_for_turn(admitted: Option<Busy>) {
 }
 
 /// Ends the turn of a task that has more to compute. One of low priority may have to pause first.
-pub(crate) async fn yield_turn(may_hold_locks: bool, cancel: &CancelHandle) -> Result<()> {
-    if let Some(account) = current_account().filter(|account| account.is_low()) {
-        // Boxed, because a checkpoint is part of the future of every operator.
-        Box::pin(account.pause(may_hold_locks, cancel)).await?;
-    }
-    TURN.with_borrow_mut(|turn| turn.iter_mut().for_each(|turn| turn.has_yielded = true));
-    tokio::task::yield_now().await;
-    Ok(())
+///
+/// The future is boxed, because a checkpoint is part of the future of every operator.
+pub(crate) fn yield_turn(may_hold_locks: bool, cancel: &CancelHandle) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        if let Some(account) = current_account() {
+            account.pause(may_hold_locks, cancel).await?;
+        }
+        TURN.with_borrow_mut(|turn| turn.iter_mut().for_each(|turn| turn.has_yielded = true));
+        tokio::task::yield_now().await;
+        Ok(())
+    })
 }
 
 /// Puts work that is about to be spawned under the supervisor of the caller, and counts its round trips there.
