@@ -15,13 +15,14 @@ use crate::caller::Caller;
 use crate::security::{COMMAND_AGENT, Gate, OPERATOR};
 
 /// The methods that call [`report`] themselves, whoever the caller is, because their arguments belong in the line.
-const SELF_REPORTING: [&str; 9] = [
+const SELF_REPORTING: &[&str] = &[
     "AcceptClock",
     "Call",
     "Decommission",
     "Drain",
     "Init",
     "Recover",
+    "RotateKey",
     "SetIsolation",
     "SetPostgresVersion",
     "ShiftBack",

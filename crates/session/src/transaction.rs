@@ -124,8 +124,8 @@ impl Session {
         let services = (!tables.is_empty()).then(|| Box::new(self.ddl_services()));
         let commit = crate::trips::Commit::begin(self)?;
         let committed = self.commit_store().await;
-        if meridian_exec::is_ambiguous(&committed) {
-            self.view.trail.end_transaction(Ending::Unknown);
+        if let Err(error) = &committed {
+            self.view.trail.note_failed_commit(error);
         }
         committed.map_err(crate::trips::Commit::explain)?;
         self.locks.end_transaction().await;

@@ -97,8 +97,12 @@ impl Tables<'_> {
     pub(super) fn of_statement(&mut self, planned: &PlannedStatement) {
         planned.uses.iter().chain(&planned.guarded).for_each(|id| self.object(*id));
         for need in planned.needs.all() {
-            if let Need::Rows(rows) = need {
-                self.object(rows.object);
+            match need {
+                Need::Rows(rows) => self.object(rows.object),
+                Need::Virtual(table) => {
+                    self.names.insert(format!("{}.{}", table.schema, table.name));
+                }
+                _ => {}
             }
         }
         match &planned.plan {

@@ -243,7 +243,7 @@ impl AuditTrail {
         self.leave(0, Some(error));
         let mut state = self.state.lock();
         if !std::mem::take(&mut state.has_refusal_line) && is_refusal(error) && audited != 0 {
-            state.last = self.queue(with_outcome(self.line_of_request(DENIED, "statement"), Some(error)));
+            self.write_refusal(&mut state, "statement", error);
         }
     }
 
@@ -258,14 +258,30 @@ impl AuditTrail {
                 return Ok(());
             }
             self.shared.server.audit.check()?;
-            let line = match state.running.last() {
-                Some(statement) => self.line_of(statement, "caught"),
-                None => self.line_of_request(DENIED, "caught"),
-            };
-            state.last = self.queue(with_outcome(line, Some(error)));
+            self.write_refusal(&mut state, "caught", error);
         }
         self.written().await;
         Ok(())
+    }
+
+    /// Follows a commit that has failed. A deferred trigger's 42501 gets its line while the transaction is still open.
+    pub(crate) fn note_failed_commit(&self, error: &SqlError) {
+        if error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN {
+            self.end_transaction(Ending::Unknown);
+        } else if is_refusal(error) && !self.is_off() {
+            let mut state = self.state.lock();
+            if !std::mem::replace(&mut state.has_refusal_line, true) {
+                self.write_refusal(&mut state, "statement", error);
+            }
+        }
+    }
+
+    fn write_refusal(&self, state: &mut State, event: &str, error: &SqlError) {
+        let line = match state.running.last() {
+            Some(statement) => self.line_of(statement, event),
+            None => self.line_of_request(DENIED, event),
+        };
+        state.last = self.queue(with_outcome(line, Some(error)));
     }
 
     /// Adds a statement of a function or a trigger to the line of the running statement. It gets a line of its own if
