@@ -90,8 +90,7 @@ fn administers(planned: Option<&PlannedStatement>, text: &str) -> bool {
 
 /// The rows of `meridian.role_usage`.
 pub(crate) fn usage_rows(shared: &Shared) -> Rows {
-    let catalog = shared.known_catalog();
-    shared.limits.follow(&catalog, &shared.admission);
+    let catalog = shared.read_limits();
     let sessions: Vec<_> = shared
         .sessions
         .lock()

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_catalog::{CatalogSnapshot, ObjectId, RoleDesc, RoleId, Roles, settings_in};
 use meridian_datum::{SqlError, SqlState};
-use meridian_exec::admission::{Admission, RoleAccount, RoleLimits, SessionAccount};
+use meridian_exec::admission::{RoleAccount, RoleLimits, SessionAccount};
 use meridian_plan::ddl::Ddl;
 use meridian_plan::role::RoleChange;
 use meridian_types::{Gate, Priority};
@@ -48,34 +48,31 @@ pub(crate) struct KnownLimits {
     roles: Mutex<Option<Arc<Roles>>>,
 }
 
-impl KnownLimits {
-    /// Takes the limits of a catalog, unless those of a later one are known.
-    pub(crate) fn follow(&self, catalog: &CatalogSnapshot, admission: &Admission) {
-        let (mut known, roles) = (self.roles.lock(), catalog.shared_roles());
-        if catalog.version() < self.version.load(Ordering::Acquire) {
-            return;
-        }
+impl Shared {
+    /// Gives the node's accounts the limits of its present catalog, which is returned.
+    pub(crate) fn read_limits(&self) -> Arc<CatalogSnapshot> {
+        // The catalog is taken under the lock, so that an older one never replaces a newer one.
+        let mut known = self.limits.roles.lock();
+        let (version, catalog) = (self.catalog.version(), self.known_catalog());
+        let roles = catalog.shared_roles();
         if !known.as_ref().is_some_and(|known| Arc::ptr_eq(known, roles)) {
-            admission.set_limits(&roles.iter().map(|role| (role.id.0, limits_of(role))).collect());
+            self.admission.set_limits(&roles.iter().map(|role| (role.id.0, limits_of(role))).collect());
             *known = Some(roles.clone());
         }
-        self.version.store(catalog.version(), Ordering::Release);
+        self.limits.version.store(version, Ordering::Release);
+        catalog
     }
-}
 
-impl Shared {
-    /// Brings the limits of the node's accounts up to its catalog.
+    /// The same, only if the catalog has changed.
     pub(crate) fn follow_limits(&self) {
-        if self.limits.version.load(Ordering::Acquire) < self.catalog.version() {
-            self.limits.follow(&self.known_catalog(), &self.admission);
+        if self.limits.version.load(Ordering::Acquire) != self.catalog.version() {
+            self.read_limits();
         }
     }
 
     /// The account of a role that logs in. Names without a role share one.
     pub(crate) fn role_account(&self, user: &str) -> Arc<RoleAccount> {
-        let catalog = self.known_catalog();
-        self.limits.follow(&catalog, &self.admission);
-        self.admission.role(catalog.roles().named(user).map_or(0, |role| role.id.0))
+        self.admission.role(self.read_limits().roles().named(user).map_or(0, |role| role.id.0))
     }
 
     /// The account for a role's jobs and schedules. A limited member could have made them after SET ROLE, so a role
