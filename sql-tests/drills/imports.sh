@@ -68,7 +68,7 @@ step 0 status
 says 'tables 8 of 8'
 sql "$shop" <<'SQL'
 -- The application can still change every table, also a new one without a key.
-UPDATE kinds SET n = n / 3, at = at + '1 day' WHERE id > 5; UPDATE derived SET more = 4; UPDATE documents SET body = '[2]';
+UPDATE kinds SET n = n / 3, at = at + '1 day' WHERE id IN (6, 7); UPDATE derived SET more = 4; UPDATE documents SET body = '[2]';
 UPDATE computed SET a = 2; UPDATE loose SET a = 2; INSERT INTO parts VALUES (3, '2020-03-03'); UPDATE parts SET at = '2020-05-05';
 CREATE TABLE later (a int); INSERT INTO later VALUES (1); UPDATE later SET a = 2;
 ALTER TABLE log ADD remark text DEFAULT 'none'; CREATE INDEX by_part ON log (part);
@@ -96,7 +96,7 @@ sql "$shop" -c "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WH
 
 echo "planted differences"
 sql "$copy" <<'SQL' >/dev/null
-UPDATE kinds SET n = 0.3 WHERE id = 12 OR n = 0.1::float8 + 0.2; INSERT INTO derived SELECT * FROM derived; SELECT lo_create(1);
+UPDATE kinds SET n = 0.3 WHERE id = 13; INSERT INTO derived SELECT * FROM derived; SELECT lo_create(1);
 SQL
 step 1 finish
 says 'rows of table public.kinds: both sides have 13' 'rows of table public.derived: the source has 2, and the target 4' \
@@ -112,7 +112,8 @@ says 'only compared'
 step 1 start --leave-behind
 says 'other contents'
 
-agree "SELECT * FROM again WHERE n = 13"
+sql "$shop" -c "REFRESH MATERIALIZED VIEW totals; REFRESH MATERIALIZED VIEW again"
+agree "SELECT * FROM again"
 agree "SELECT nextval('kinds_id_seq'), nextval('log_id_seq'), (SELECT count(*) FROM log), (SELECT max(more) FROM derived)"
 agree "SELECT min(v), current_setting('timezone'), current_setting('search_path') FROM (VALUES ('Z'), ('ä')) t (v)"
 agree "SELECT datdba::regrole, has_database_privilege('bob', oid, 'TEMP'), has_database_privilege('ann', oid, 'CREATE')
