@@ -82,7 +82,13 @@ impl SessionFactory {
             () = keep => None,
             ended = self.follow(&subscription, followed, &lag, &mut is_of_changes) => ended.err(),
         };
-        let error = ended.map(|e| {
+        // An ALTER SUBSCRIPTION that the stream notices before the lease does is no failure.
+        let is_superseded = ended.as_ref().is_some_and(|e| e.state == SqlState::OBJECT_IN_USE)
+            && store
+                .renew(&subscription, token, None)
+                .await
+                .is_err_and(|e| e.state == SqlState::OBJECT_IN_USE);
+        let error = ended.filter(|_| !is_superseded).map(|e| {
             tracing::warn!(error = %e, subscription = subscription.name, "a subscription can't be followed");
             (e.to_string(), is_of_changes)
         });
