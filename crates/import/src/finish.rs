@@ -45,6 +45,9 @@ pub(crate) async fn finish(sides: &mut Sides, leaves_behind: bool, copies: &[Str
     sides.lock().await?;
     let link = Link::find(sides).await?;
     let running = link.as_ref().filter(|link| !link.is_ending);
+    if running.is_none() && !copies.is_empty() {
+        return Err(ImportError::NoImport { database: sides.database.clone() });
+    }
     let mut original = Original::open(&sides.source).await?;
     if let Some(odd) =
         copies.iter().find(|label| original.tables.values().all(|table| table.label != **label))
