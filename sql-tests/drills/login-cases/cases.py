@@ -10,6 +10,7 @@ import struct
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -84,7 +85,8 @@ def views_have_no_passwords() -> None:
     expect(row[7][-1], "ldapbindpasswd=********")
     expect(as_root("SELECT * FROM pg_ident_file_mappings"), [(1, "people", r"/^(.*)@example\.com$", r"\1", None)])
     rules("host all all all md5")
-    script = ["psql", "-XAt", world.conninfo("plain"), "-c", "TABLE pg_hba_file_rules", "-c", "SELECT pg_hba_file_rules()"]
+    script = ["psql", "-XAt", world.conninfo("plain"), "-c", "TABLE pg_hba_file_rules"]
+    script += ["-c", "SELECT * FROM pg_hba_file_rules()"]
     environment = os.environ | {"PGPASSWORD": "plain-pencil"}
     done = subprocess.run(script, env=environment, capture_output=True, text=True, check=False)
     expect((done.stdout, done.stderr.count("permission denied")), ("", 2))
@@ -207,7 +209,8 @@ def oauth() -> None:
     expect(by_libpq("ann", token("ann@example.com")), [asked, "oauth:ann@example.com"])
     expect(metric("logins_refused_total"), before)
     for bearer, reason in (token("app"), "does not give the role"), ("x" * 70_000, "longer than 64 KB"):
-        assert 'OAuth bearer authentication failed for user "app"' in by_libpq("app", bearer)[1]
+        said = "\n".join(by_libpq("app", bearer))
+        assert 'OAuth bearer authentication failed for user "app"' in said, said
         assert reason in world.last_refusal("app")
     expect(browse("ann", token("ann@example.com")), 200)
 
@@ -281,6 +284,12 @@ def new_keys_count_within_a_minute() -> None:
         refused("app", old, "JWT", "no key of the issuer")
 
 
+def run(case: Callable[..., None], *arguments: int) -> None:
+    begun = time.monotonic()
+    case(*arguments)
+    print(f"{time.monotonic() - begun:5.1f} s  {case.__name__.replace('_', ' ')}", flush=True)
+
+
 def main() -> None:
     as_root("SET CLUSTER SETTING audit.log = 'connect'")
     world.patiently(lambda: as_root("SELECT 1") and world.audited("root"))
@@ -299,13 +308,10 @@ def main() -> None:
             oauth,
             guesses_are_slowed,
         ):
-            print(case.__name__.replace("_", " "), flush=True)
-            case()
-        print("silent services hold up no other client", flush=True)
-        silent_services_hold_up_no_other_client(issuer)
+            run(case)
+        run(silent_services_hold_up_no_other_client, issuer)
     if "--quick" not in sys.argv:
-        print("new keys count within a minute", flush=True)
-        new_keys_count_within_a_minute()
+        run(new_keys_count_within_a_minute)
     log = world.log()
     assert not any(secret in log for secret in world.secrets if secret), "a password or a token is in the log"
 
