@@ -1,6 +1,9 @@
 //! The addresses that a rule names.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+
+use tokio::sync::Semaphore;
 
 use crate::file::Word;
 use crate::{SILENCE, interfaces};
@@ -86,13 +89,11 @@ impl Address {
             Address::Network(network) => Ok(network.contains(client)),
             Address::SameHost => Ok(own_networks().await?.iter().any(|own| own.address == client)),
             Address::SameNet => Ok(own_networks().await?.iter().any(|own| own.contains(client))),
-            Address::Host(name) => {
-                match tokio::time::timeout(SILENCE, tokio::net::lookup_host((name.as_str(), 0_u16))).await {
-                    Ok(Ok(mut found)) => Ok(found.any(|found| found.ip().to_canonical() == client)),
-                    Ok(Err(error)) => Err(format!("could not resolve \"{name}\": {error}")),
-                    Err(_) => Err(format!("could not resolve \"{name}\" in time")),
-                }
-            }
+            Address::Host(name) => match tokio::time::timeout(SILENCE, resolve(name.clone())).await {
+                Ok(Ok(found)) => Ok(found.iter().any(|found| found.ip().to_canonical() == client)),
+                Ok(Err(error)) => Err(format!("could not resolve \"{name}\": {error}")),
+                Err(_) => Err(format!("could not resolve \"{name}\" in time")),
+            },
         }
     }
 }
@@ -108,8 +109,19 @@ pub(crate) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
+async fn resolve(name: String) -> io::Result<Vec<SocketAddr>> {
+    // A lookup blocks a thread beyond any time limit, and a silent name server must not take all threads.
+    static LOOKUPS: Semaphore = Semaphore::const_new(16);
+    let turn = LOOKUPS.acquire().await.expect("the semaphore is never closed");
+    let lookup = tokio::task::spawn_blocking(move || -> io::Result<Vec<SocketAddr>> {
+        let _turn = turn;
+        Ok((name.as_str(), 0_u16).to_socket_addrs()?.collect())
+    });
+    lookup.await.map_err(io::Error::other)?
+}
+
 async fn own_networks() -> Result<Vec<Network>, String> {
-    let listed = tokio::task::spawn_blocking(interfaces::networks).await.map_err(std::io::Error::other);
+    let listed = tokio::task::spawn_blocking(interfaces::networks).await.map_err(io::Error::other);
     listed
         .and_then(|listed| listed)
         .map_err(|error| format!("could not list this machine's addresses: {error}"))

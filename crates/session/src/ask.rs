@@ -85,7 +85,8 @@ impl SessionFactory {
             Ok(Ok(role)) => role?,
             Ok(Err(_)) | Err(_) => RoleDesc::clone(self.shared.catalog.latest().roles().named(user)?),
         };
-        role.verifier.filter(|_| role.attributes.login).map(|verifier| verifier.to_string())
+        let is_valid = role.valid_until.is_none_or(|until| until > self.shared.clock.now());
+        role.verifier.filter(|_| role.attributes.login && is_valid).map(|verifier| verifier.to_string())
     }
 }
 

@@ -65,7 +65,7 @@ def files_as_people_have_them() -> None:
         host    replication     all             127.0.0.1/32            trust
         host all all all md5
     """
-    for text in debian, docker, "host all all 127.0.0.0 255.0.0.0 \\\n md5", "host all all samehost password":
+    for text in debian, docker, "host all all 127.0.0.0 255.0.0.0 \\\n md5", "host all all localhost password":
         world.reload("\ufeff" + f"{world.ROOT_RULE}\n{text}".replace("\n", "\r\n"))
         expect(log_in("plain", "plain-pencil"), "scram-sha-256:plain")
         assert "no password supplied" in log_in("plain")
@@ -84,6 +84,10 @@ def views_have_no_passwords() -> None:
     expect(row[:7], (2, "hostssl", ["a", "b"], ["+staff"], "10.0.0.0", "255.0.0.0", "ldap"))
     expect(row[7][-1], "ldapbindpasswd=********")
     expect(as_root("SELECT * FROM pg_ident_file_mappings"), [(1, "people", r"/^(.*)@example\.com$", r"\1", None)])
+    of_18 = ["psql", "-XAt", world.conninfo("root", "root") + " options=-cpostgres_version=18"]
+    of_18 += ["-c", "SELECT rule_number, file_name FROM pg_hba_file_rules", "-c", "TABLE pg_ident_file_mappings"]
+    rows = ["1|pg_hba.conf", "2|pg_hba.conf", r"1|pg_ident.conf|1|people|/^(.*)@example\.com$|\1|"]
+    expect(subprocess.check_output(of_18, text=True).splitlines(), rows)
     rules("host all all all md5")
     script = ["psql", "-XAt", world.conninfo("plain"), "-c", "TABLE pg_hba_file_rules"]
     script += ["-c", "SELECT * FROM pg_hba_file_rules()"]
@@ -217,7 +221,7 @@ def oauth() -> None:
 
 def silent_services_hold_up_no_other_client(issuer: int) -> None:
     rules(
-        f"hostssl all ann all ldap {SEARCH}",
+        f"hostssl all ann,impatient all ldap {SEARCH}",
         f"hostssl all app all jwt {TOKENS}",
         f"hostssl all all all jwt {TOKENS.replace(CA, 'cafile=./ldap/ca.crt')} map=people",
         ident="people app cached",
@@ -226,6 +230,10 @@ def silent_services_hold_up_no_other_client(issuer: int) -> None:
     bearer = token("app")
     expect(log_in("cached", bearer), "jwt:app")
     with world.silenced(int(os.environ["SLAPD_PID"])), world.silenced(issuer):
+        with contextlib.closing(world.console()) as impatient, contextlib.suppress(TimeoutError):
+            impatient.connect()
+            impatient.sock.settimeout(3)
+            world.status(impatient, "impatient", "guess-1")
         waiting = [open_by_hand(user) for user in ["ann"] * 40 + ["app"] * 5]
         for at, connection in enumerate(waiting):
             send_password(connection, "ann-pencil" if at < 40 else bearer)
@@ -234,6 +242,7 @@ def silent_services_hold_up_no_other_client(issuer: int) -> None:
         expect({final_state(connection) for connection in waiting}, {"28000"})
         expect(metric("login_services_silent"), 2)
     assert "within 5 s" in world.last_refusal("app")
+    assert "within 5 s" in world.last_refusal("impatient"), "a client that hangs up leaves its line"
     expect(log_in("ann", "ann-pencil"), ANN)
     expect(metric("login_services_silent"), 1)
 

@@ -34,6 +34,12 @@ const REMEMBERED_MAX: usize = 100;
 /// Passwords that are checked at once: each takes a processor for milliseconds.
 const CHECKS_MAX: usize = 1;
 
+/// Logins that are carried to their end although their client may hang up.
+const DETACHED_MAX: usize = 256;
+
+/// No start-up packet of the SQL port holds a longer name.
+const USER_BYTES_MAX: usize = 10_000;
+
 /// The source that has accepted a password.
 enum Witness {
     Verifier(String),
@@ -57,6 +63,7 @@ pub(crate) struct Logins {
     asks_always: bool,
     remembered: Mutex<HashMap<String, Remembered>>,
     checks: Semaphore,
+    detached: Arc<Semaphore>,
 }
 
 fn refuse(status: StatusCode, why: &str) -> Response {
@@ -91,7 +98,8 @@ fn credentials(headers: &HeaderMap) -> Option<(String, String)> {
     let (scheme, encoded) = value.split_once(' ')?;
     let text = String::from_utf8(decode_base64(encoded.trim())?).ok()?;
     let (user, password) = text.split_once(':')?;
-    scheme.eq_ignore_ascii_case("basic").then(|| (user.to_owned(), password.to_owned()))
+    (scheme.eq_ignore_ascii_case("basic") && user.len() <= USER_BYTES_MAX)
+        .then(|| (user.to_owned(), password.to_owned()))
 }
 
 fn decode_base64(text: &str) -> Option<Vec<u8>> {
@@ -119,8 +127,8 @@ fn decode_base64(text: &str) -> Option<Vec<u8>> {
 
 impl Logins {
     pub(crate) fn new(security: Option<Arc<PgSecurity>>, rules: Arc<AccessRules>, asks_always: bool) -> Self {
-        let checks = Semaphore::new(CHECKS_MAX);
-        Logins { security, rules, asks_always, remembered: Mutex::default(), checks }
+        let (checks, detached) = (Semaphore::new(CHECKS_MAX), Arc::new(Semaphore::new(DETACHED_MAX)));
+        Logins { security, rules, asks_always, remembered: Mutex::default(), checks, detached }
     }
 
     /// What browsers are spoken to with.
@@ -138,7 +146,7 @@ impl Logins {
     /// # Errors
     /// The answer to give instead.
     pub(super) async fn admit(
-        &self,
+        self: &Arc<Self>,
         peer: &Peer,
         headers: &HeaderMap,
         sessions: Option<&SessionFactory>,
@@ -148,12 +156,34 @@ impl Logins {
             let why = "SQL is not served yet, and so nobody can log in";
             return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, why));
         };
+        // A rule may want a password beside the certificate, or map the certificate to another role.
+        let given = credentials(headers).filter(|_| peer.user.is_none() || self.rules.files().is_some());
+        let (logins, security, sessions, peer) =
+            (self.clone(), security.clone(), sessions.clone(), peer.clone());
+        let login = async move { logins.log_in(&security, &sessions, &peer, given).await };
+        // HTTP drops the request of a client that hangs up. Its guess must still be counted and logged.
+        let Ok(place) = self.detached.clone().try_acquire_owned() else { return login.await };
+        let detached = tokio::spawn(async move {
+            let _place = place;
+            login.await
+        });
+        detached
+            .await
+            .unwrap_or_else(|_| Err(refuse(StatusCode::INTERNAL_SERVER_ERROR, "the login has failed")))
+    }
+
+    /// `given` are the user and the password of the request.
+    async fn log_in(
+        &self,
+        security: &Arc<PgSecurity>,
+        sessions: &SessionFactory,
+        peer: &Peer,
+        given: Option<(String, String)>,
+    ) -> Result<(), Response> {
         let (use_https, ask) = (
             "use https:// to log in: others could listen here",
             "log in with the name and password of a SQL user",
         );
-        // A rule may want a password beside the certificate, or map the certificate to another role.
-        let given = credentials(headers).filter(|_| peer.user.is_none() || self.rules.files().is_some());
         let (user, password) = match (given, &peer.user) {
             (Some((user, password)), _) => (user, Some(password)),
             (None, Some(user)) => (user.clone(), None),

@@ -77,7 +77,7 @@ pub(crate) struct Pages {
     has_settled: AtomicBool,
     site: Arc<SiteHost>,
     folder: Weak<Folder>,
-    logins: Logins,
+    logins: Arc<Logins>,
     turns: Semaphore,
 }
 
@@ -99,7 +99,7 @@ impl Pages {
             cuts: OnceLock::new(),
             scrapes: scrapes::Scrapes::new(),
             has_settled: AtomicBool::new(false),
-            logins,
+            logins: Arc::new(logins),
             turns,
         })
     }
