@@ -11,6 +11,7 @@ use futures::FutureExt;
 use meridian_datum::{SqlError, SqlState};
 use meridian_login::AccessRules;
 use meridian_loops::listener::{Capacity, Listener, Pass, Slot};
+use meridian_revocation::Watch;
 use meridian_session::{LoginPort, ResultSink, SessionFactory, SessionParams};
 use meridian_types::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, DuplexStream, ReadHalf, WriteHalf};
@@ -88,7 +89,12 @@ pub trait SqlStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
     }
 
     /// Fails the connection once the client's certificate is revoked. A client in this process has none.
-    fn end_with(&mut self, _: meridian_revocation::Watch) {}
+    fn end_with(&mut self, _: Watch) {}
+
+    /// The watch that [`Self::end_with`] has got.
+    fn watch(&self) -> Option<Arc<Watch>> {
+        None
+    }
 }
 
 impl SqlStream for ClientSocket {
@@ -104,8 +110,12 @@ impl SqlStream for ClientSocket {
         Box::new(move |settings| wishes.set(settings))
     }
 
-    fn end_with(&mut self, watch: meridian_revocation::Watch) {
-        self.watch = Some(watch);
+    fn end_with(&mut self, watch: Watch) {
+        self.watch = Some(Arc::new(watch));
+    }
+
+    fn watch(&self) -> Option<Arc<Watch>> {
+        self.watch.clone()
     }
 }
 
@@ -334,10 +344,12 @@ impl Shared {
                     attempt,
                     (params, protocol),
                     follow,
+                    None,
                 )
                 .await;
             }
             (Ok(Opening::Session(params, protocol)), Either::Right(stream)) => {
+                let certificate = stream.get_ref().0.watch();
                 let (reader, writer) = tokio::io::split(stream);
                 self.session(
                     Input::new(reader, input),
@@ -345,6 +357,7 @@ impl Shared {
                     attempt,
                     (params, protocol),
                     follow,
+                    certificate,
                 )
                 .await;
             }
@@ -437,6 +450,7 @@ impl Shared {
         mut attempt: Attempt,
         (mut params, protocol): (SessionParams, Protocol),
         follow: OnNetworkChange,
+        certificate: Option<Arc<Watch>>,
     ) where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin + Send,
@@ -452,6 +466,11 @@ impl Shared {
             }
         };
         let registered = self.cancels.register(pid, protocol, session.cancel_handle());
+        if let Some(certificate) = certificate {
+            // A client can keep its running statement from noticing that the connection has failed.
+            let cancel = session.cancel_handle();
+            certificate.on_revocation(move || cancel.terminate());
+        }
         let mut login = attempt.log_in(pid).await;
         if login.is_ok() {
             accept(&mut sink);

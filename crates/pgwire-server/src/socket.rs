@@ -41,7 +41,7 @@ pub(crate) struct ClientSocket {
     socket: MovingSocket,
     vigil: Vigil,
     /// The client's certificate, if it has shown one.
-    pub(crate) watch: Option<Watch>,
+    pub(crate) watch: Option<Arc<Watch>>,
 }
 
 impl ClientSocket {
@@ -76,7 +76,7 @@ impl AsyncRead for ClientSocket {
     ) -> Poll<io::Result<()>> {
         let ClientSocket { socket, vigil, watch } = self.get_mut();
         let mut socket = socket.here()?;
-        Watch::guard(watch.as_ref(), cx, |cx| match Pin::new(&mut *socket).poll_read(cx, buffer) {
+        Watch::guard(watch.as_deref(), cx, |cx| match Pin::new(&mut *socket).poll_read(cx, buffer) {
             // The connection is read whenever nothing else is to be done, so the vigil needs no task of its own.
             Poll::Pending => vigil.poll(&socket, cx).map(Err),
             done => done,
@@ -87,7 +87,7 @@ impl AsyncRead for ClientSocket {
 impl AsyncWrite for ClientSocket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         let ClientSocket { socket, watch, .. } = self.get_mut();
-        Watch::guard(watch.as_ref(), cx, |cx| Pin::new(socket).poll_write(cx, data))
+        Watch::guard(watch.as_deref(), cx, |cx| Pin::new(socket).poll_write(cx, data))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -104,7 +104,7 @@ impl AsyncWrite for ClientSocket {
         data: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let ClientSocket { socket, watch, .. } = self.get_mut();
-        Watch::guard(watch.as_ref(), cx, |cx| Pin::new(socket).poll_write_vectored(cx, data))
+        Watch::guard(watch.as_deref(), cx, |cx| Pin::new(socket).poll_write_vectored(cx, data))
     }
 
     fn is_write_vectored(&self) -> bool {

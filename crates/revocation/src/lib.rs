@@ -13,10 +13,10 @@ mod tests;
 mod verifier;
 
 use std::collections::BTreeMap;
-use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
+use std::{fmt, io};
 
 use futures::task::AtomicWaker;
 use parking_lot::{Mutex, RwLock};
@@ -32,6 +32,16 @@ struct Open {
     chain: Vec<CertificateDer<'static>>,
     is_revoked: AtomicBool,
     task: AtomicWaker,
+    action: OnceLock<Action>,
+}
+
+/// Stops work that neither reads nor writes its connection.
+struct Action(Box<dyn Fn() + Send + Sync>);
+
+impl fmt::Debug for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Action")
+    }
 }
 
 #[derive(Debug, Default)]
@@ -62,8 +72,12 @@ impl Revocations {
 
     /// Watches a connection after its handshake. `None` if the other end has shown no certificate.
     pub fn watch(&self, chain: Option<&[CertificateDer<'static>]>) -> Option<Watch> {
-        let open =
-            Open { chain: chain?.to_vec(), is_revoked: AtomicBool::new(false), task: AtomicWaker::new() };
+        let open = Open {
+            chain: chain?.to_vec(),
+            is_revoked: AtomicBool::new(false),
+            task: AtomicWaker::new(),
+            action: OnceLock::new(),
+        };
         let (open, number) = (Arc::new(open), self.0.next.fetch_add(1, Ordering::Relaxed));
         // The entry comes before the check, so either this call or `replace` sees the other's change.
         self.0.open.lock().insert(number, open.clone());
@@ -79,6 +93,9 @@ impl Open {
     fn end(&self) -> bool {
         let was_revoked = self.is_revoked.swap(true, Ordering::AcqRel);
         self.task.wake();
+        if let Some(action) = self.action.get() {
+            action.0();
+        }
         !was_revoked
     }
 }
@@ -101,6 +118,11 @@ impl Watch {
             true => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the certificate is revoked")),
             false => Ok(()),
         }
+    }
+
+    /// Calls `action` when the certificate is revoked from now on. Only the first action counts.
+    pub fn on_revocation(&self, action: impl Fn() + Send + Sync + 'static) {
+        self.open.action.get_or_init(|| Action(Box::new(action)));
     }
 
     /// Polls a read or a write unless the certificate is revoked. A revocation wakes the task that waits for it.
