@@ -19,9 +19,11 @@ def shortened(rules: str) -> str:
     """The only changes to the shipped rules.
 
     Each `for` becomes 2 s. In a rule on a metric in seconds, a limit `> N` with a plain number N of 60 or more
-    becomes `> 10`. Ranges, shares, counts and limits in days stay as they are.
+    becomes `> 10`. The limit on writes a second is divided by 25, so that a busy machine reaches it. Ranges, shares,
+    counts and limits in days stay as they are.
     """
     rules = re.sub(r"(?m)^( +for:) \w+$", r"\1 2s", rules)
+    rules = re.sub(r"(?m)(_writes\) >) (\d+)$", lambda m: f"{m[1]} {int(m[2]) // 25}", rules)
     return re.sub(r"(?m)(_seconds\b.* >) (\d+)$", lambda m: f"{m[1]} 10" if int(m[2]) >= 60 else m[0], rules)
 
 

@@ -87,6 +87,7 @@ def schedules(drill: Run) -> None:
         node.set("schema_changes.rest", "0s")
         node.sql("BEGIN", "UPDATE held SET n = 1", "PREPARE TRANSACTION 'holds'")
         drill.keep_running(node, "SET autocommit_dml_mode = 'partitioned_non_atomic'", "UPDATE held SET n = 2")
+    node.sql("UPDATE knob SET pause = 0")
     pass_two_hours(cluster)
     drill.status_says(
         cluster,
