@@ -57,6 +57,9 @@ pub struct BackupPlan {
     /// before it is used, so that a late runner writes the same key as its successor.
     #[prost(bytes = "vec", tag = "361")]
     pub drawn_key: Vec<u8>,
+    /// A master key of the location does not open the chain, because it was out of reach when the chain began.
+    #[prost(bool, tag = "362")]
+    pub lacks_keys: bool,
 }
 
 /// A try to write the rest of a backup. Its files have names of their own, so a late upload replaces no other's file.

@@ -1,5 +1,6 @@
 //! The master keys of statements and jobs, the keys of new chains, and `ALTER BACKUP` (docs/decisions/0149).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use futures::future::BoxFuture;
 use meridian_backup::{
     BackupError, BackupPlan, Folder, KeyChange, KeyUse, Location, Manifest, MasterKey, Step, Survey,
 };
+use meridian_catalog::{Job, JobState, JobWork};
 use meridian_datum::{Result, SqlError};
 use meridian_exec::sql_error;
 use meridian_keys::SystemKey;
@@ -96,13 +98,14 @@ impl BackupPlace<'_> {
         Ok(None)
     }
 
-    /// Warns of the keys that the chain of an incremental backup lacks.
-    pub(super) async fn warn_of_lacking_keys(&self, location: &Location, chain: &str) -> Result<()> {
-        let Some(keys) = location.keys(chain).await.map_err(file_error)? else { return Ok(()) };
-        for (url, _) in keys.urls().filter(|(_, opens)| !opens) {
+    /// Warns of the keys that a chain lacks. Returns `true` if there is one.
+    pub(super) async fn warn_of_lacking_keys(&self, location: &Location, chain: &str) -> Result<bool> {
+        let Some(keys) = location.keys(chain).await.map_err(file_error)? else { return Ok(false) };
+        let lacking: Vec<&str> = keys.urls().filter(|(_, opens)| !opens).map(|(url, _)| url).collect();
+        for url in &lacking {
             self.warn(format!("key \"{url}\" does not open this chain: ALTER BACKUP ... ADD KEY adds it"));
         }
-        Ok(())
+        Ok(!lacking.is_empty())
     }
 }
 
@@ -127,6 +130,16 @@ pub(super) async fn open_for_job(
 }
 
 impl DdlServices {
+    /// The number of locations and scopes whose last backup lacks a master key. `jobs` are in order of their age.
+    pub fn backups_lacking_keys(&self, jobs: &[Job]) -> usize {
+        let done = jobs.iter().filter(|job| job.work == JobWork::Backup && job.state == JobState::Succeeded);
+        let mut last = BTreeMap::new();
+        for plan in done.filter_map(|job| BackupPlan::from_bytes(&job.plan).ok()) {
+            last.insert((plan.place, plan.scope.unwrap_or_default().text()), plan.lacks_keys);
+        }
+        last.into_values().filter(|lacks_keys| *lacks_keys).count()
+    }
+
     /// Refuses a key while a node of the previous release could run the job without it.
     pub(super) fn check_keys_are_known(&self, location: &Location) -> Result<()> {
         if location.key().is_some() && !self.catalog.latest().has(Gate::Operations4) {

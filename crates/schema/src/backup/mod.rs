@@ -213,11 +213,12 @@ impl DdlServices {
                 }
             }
             if !plan.previous.is_empty() {
-                place.warn_of_lacking_keys(&folder, &plan.chain).await?;
+                plan.lacks_keys = place.warn_of_lacking_keys(&folder, &plan.chain).await?;
             } else if folder.key().is_some() {
                 let drawn = self.cancel.guard(folder.draw_key()).await?.map_err(file_error)?;
                 let missed = self.begin_chain(&folder, &plan, &drawn, before.as_deref()).await?;
                 missed.iter().for_each(|error| place.warn(keys::missed_key(error)));
+                plan.lacks_keys = !missed.is_empty();
             }
             write::mark(&*folder, &plan, queued.id, false).await?;
             let id = self.run_apart(queued, JobPhase::Backup, plan.to_bytes()).await?;

@@ -215,7 +215,7 @@ async fn write(services: &DdlServices, running: &Running, is_first: bool) -> Res
         }
         // The previous backup's moment cannot be read any more. So all rows are written, and a chain begins.
         let mut plan = read_plan(running)?;
-        let next = BackupPlan {
+        let mut next = BackupPlan {
             chain: plan.name.clone(),
             previous: String::new(),
             since: 0,
@@ -235,6 +235,7 @@ async fn write(services: &DdlServices, running: &Running, is_first: bool) -> Res
             let missed =
                 services.begin_chain(&folder, &next, &plan.drawn_key, Some(plan.chain.as_str())).await?;
             missed.iter().for_each(|error| tracing::warn!("{}", missed_key(error)));
+            next.lacks_keys = !missed.is_empty();
         }
         mark(&*folder, &next, running.job().id, false).await?;
         running.set_plan(next.to_bytes()).await?;

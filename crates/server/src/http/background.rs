@@ -37,6 +37,13 @@ fn render(overview: Option<&Overview>, age: Option<Duration>) -> String {
         .map_or((f64::NAN, f64::NAN), |all| (all.prepared.count as f64, all.prepared.oldest.as_secs_f64()));
     write_gauge(&mut out, "prepared_xacts", "Transactions that wait for COMMIT PREPARED.", count);
     write_gauge(&mut out, "prepared_xacts_oldest_seconds", "How long the oldest has waited.", oldest);
+    let lacking = overview.map_or(f64::NAN, |all| all.backups_lacking_keys as f64);
+    write_gauge(
+        &mut out,
+        "backups_lacking_keys",
+        "Newest backups that one of their keys does not open.",
+        lacking,
+    );
     let nothing = Overview::default();
     let overview = overview.unwrap_or(&nothing);
     let unlisted =

@@ -39,6 +39,8 @@ pub struct Overview {
     pub subscriptions: Vec<SubscriptionStatus>,
     /// The transactions that wait for COMMIT PREPARED.
     pub prepared: Backlog,
+    /// The number of locations and scopes whose last backup lacks a master key that was out of reach.
+    pub backups_lacking_keys: usize,
     /// The slots, subscriptions, schedules and backups that have met another history (docs/decisions/0108).
     forks: [usize; 4],
 }
@@ -150,6 +152,7 @@ impl Background {
             slots: last.losses.lock().statuses(&slots, site.runs.as_ref(), now, kept),
             subscriptions: last.failures.lock().statuses(&subscriptions, now.latest()),
             prepared: last.prepared.lock().as_ref().map(|(backlog, _)| *backlog).unwrap_or_default(),
+            backups_lacking_keys: services.backups_lacking_keys(&jobs),
             forks,
         };
         *last.overview.lock() = Some((Arc::new(overview), began));

@@ -81,6 +81,12 @@ impl Scene {
         files
     }
 
+    async fn backups_lacking_keys(&self) -> usize {
+        let background = crate::Background::of(&self.world.factory);
+        background.look().await.unwrap();
+        background.overview().unwrap().backups_lacking_keys
+    }
+
     /// Lets another node take the last backup over, as if its runner had died before the manifest.
     async fn take_over(&self) {
         std::fs::remove_file(self.files().iter().rfind(|file| file.ends_with("manifest")).unwrap()).unwrap();
@@ -224,7 +230,11 @@ async fn keys_are_added_inherited_and_dropped() {
     for kind in ["full", "incremental"] {
         let out = run(&mut scene.session, &backup).await;
         assert!(out.contains("WARNING") && out.contains("3.key") && out.contains(kind), "{out}");
+        assert_eq!(scene.backups_lacking_keys().await, 1);
     }
+    scene.expect("alter backup in @ add key #3 with (key = #2)", "").await;
+    assert!(!run(&mut scene.session, &backup).await.contains("WARNING"));
+    assert_eq!(scene.backups_lacking_keys().await, 0);
 }
 
 #[tokio::test]
