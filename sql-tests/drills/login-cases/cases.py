@@ -142,8 +142,8 @@ def the_console_obeys_the_rules() -> None:
     expect([browse("deep", "deep-pencil"), browse("o,dd", "odd-pencil"), browse("root", "guess-1")], [403] * 3)
     assert world.last_refusal("o,dd").startswith("42501")
     expect([browse("roleless", "roleless-pencil"), browse("plain", "plain-pencil"), browse("plain")], [401] * 3)
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", world.HTTP, timeout=60)) as connection:
-        expect(world.status(connection, "ann", "ann-pencil"), 403)
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", world.HTTP, timeout=60)) as plain:
+        expect(world.status(plain, "ann", "ann-pencil"), 403)
     as_root("ALTER ROLE ann NOLOGIN")
     expect(browse("ann", "ann-pencil"), 401)
     as_root("ALTER ROLE ann LOGIN")
