@@ -22,7 +22,7 @@ use crate::api::{CommandTag, ResultSink};
 use crate::cache::CachedPlan;
 use crate::factory::Shared;
 use crate::session::Session;
-use crate::statistics::Took;
+use crate::statistics::{Event, Took};
 
 /// A visit replies at least so often, and hears of its sender so often.
 pub(super) const CALL_EVERY: Duration = Duration::from_secs(1);
@@ -282,6 +282,11 @@ impl Request {
         }
         let result = ending.error.map_or(Ok(()), |error| Err(error.into_sql()));
         self.count(session, &ending.rows, &result, begun);
+        // The visit's session counts nothing. A failed block is counted when the client ends it.
+        if !ending.is_in_block {
+            let event = if result.is_ok() { Event::Commit } else { Event::Rollback };
+            session.shared.count_event(&session.origin, event);
+        }
         if ending.is_in_block {
             // The caller fails it.
             session.begin(true);
