@@ -289,6 +289,8 @@ pub(super) async fn described(
     let name = format!("{}/{}", last.folder(), epoch.file);
     let bytes = folder.get(&name).await.map_err(file_error)?;
     let mut manifest = Manifest::from_bytes(&folder.full_name(&name), &bytes).map_err(file_error)?;
+    // The file's place decides whether it was authenticated, so it must not speak for another backup.
+    (manifest.chain, manifest.name) = (last.chain.clone(), last.name.clone());
     manifest.until = at.as_nanos();
     manifest.omissions.clone_from(&last.omissions);
     let mut counters: BTreeMap<u32, Counter> = manifest.counters.drain(..).map(|c| (c.sequence, c)).collect();
