@@ -72,6 +72,7 @@ async fn add_each(
     let login = Login { is_unlisted: !of_client.is_listed, settings: settings_of(of_client) };
     let mut session =
         sessions.open_as(SessionParams { user, database, ..SessionParams::default() }, login)?;
+    session.supervisor().account().work_for_admitted();
     let (mut state, mut missing) = (None, Vec::new());
     for part in &lost.parts {
         let (description, statement) = (&part.description, &part.statement);

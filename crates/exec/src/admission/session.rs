@@ -56,6 +56,8 @@ pub struct SessionAccount {
     role: Arc<RoleAccount>,
     /// It holds one of the places of `role_statement_limit`.
     has_place: AtomicBool,
+    /// See [`SessionAccount::work_for_admitted`].
+    is_inner: AtomicBool,
     /// An [`Awaited`].
     awaits: AtomicU32,
     /// The cost, in nanoseconds, of work of low priority that has not been paid by a pause.
@@ -90,6 +92,7 @@ impl SessionAccount {
             admission,
             role,
             has_place: false.into(),
+            is_inner: false.into(),
             awaits: Awaited::Nothing.number().into(),
             // A new connection does not get ahead of those that pause.
             debt: AtomicU64::new(QUANTUM.as_nanos() as u64),
@@ -130,10 +133,18 @@ impl SessionAccount {
         }
     }
 
+    /// Declares that the session works for a statement that was admitted, and whose place it must not wait for.
+    pub fn work_for_admitted(&self) {
+        self.is_inner.store(true, Relaxed);
+    }
+
     /// Counts a statement. Returns `false` if nothing can hold it up, so that it need not [enter](Self::enter).
     pub fn begin_statement(&self) -> bool {
         let number = self.statements.fetch_add(1, Relaxed);
         self.run_nanos_before.store(self.run_nanos.load(Relaxed), Relaxed);
+        if self.is_inner.load(Relaxed) {
+            return false;
+        }
         self.is_low()
             || self.role.statements.limit().is_some()
             || (self.admission.is_watching()
