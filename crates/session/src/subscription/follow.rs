@@ -248,7 +248,8 @@ async fn open_copy(
     let is_old = publisher.version() < 150_000;
     publisher.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await.map_err(publisher_error)?;
     let options = if is_old { "USE_SNAPSHOT" } else { "(SNAPSHOT 'use')" };
-    let slot = format!("meridian_{}_copy_{at}", subscription.oid);
+    // The slot of an earlier follower may still exist, and another cluster's subscription may have the same oid.
+    let slot = format!("meridian_{}_copy_{at}_{:08x}", subscription.oid, rand::random::<u32>());
     let command = format!("CREATE_REPLICATION_SLOT \"{slot}\" TEMPORARY LOGICAL pgoutput {options}");
     let made = publisher.query(&command).await.map_err(publisher_error)?;
     let place = made.first().and_then(|row| parse_lsn(row.get(1)?.as_deref()?));
