@@ -105,10 +105,14 @@ impl fmt::Display for Progress {
 pub(crate) async fn catch_up(sides: &mut Sides, link: &Link) -> Result<()> {
     let (mut goal, mut reached, mut failed_looks) = (None::<u64>, (0, 0), 0);
     let (mut printed, mut told) = (None::<Instant>, None::<String>);
+    let mut rows_copied = 0;
     loop {
         let error = match Progress::read(sides, link).await {
             Ok(progress) if !progress.is_running => return Err(ImportError::NotRunning),
-            Ok(progress) => {
+            Ok(mut progress) => {
+                // The source forgets a table's count once it has sent the rows, which the target may still be storing.
+                rows_copied = progress.rows_copied.max(rows_copied);
+                progress.rows_copied = rows_copied;
                 let is_done =
                     progress.copied == progress.tables && progress.place >= *goal.get_or_insert(progress.end);
                 if is_done || printed.is_none_or(|at| at.elapsed() >= PRINT_EVERY) {
