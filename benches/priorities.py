@@ -52,7 +52,7 @@ REPORT = "SELECT count(DISTINCT note) FROM sale WHERE id <= 50000 AND note LIKE 
 
 def pgbench(node: Meridian, user: str, script: str, *flags: str) -> list[str]:
     path = node.folder / f"{user}.pgbench"
-    path.write_text(script)
+    path.write_text(f"{script};\n")
     return ["pgbench", "-n", "-Mprepared", "--max-tries=100", f"-f{path}", *flags, node.urls[0].replace("root", user)]
 
 
@@ -60,7 +60,7 @@ def high_p99(node: Meridian, script: str, seconds: int) -> tuple[float, float]:
     """The 99th percentile in milliseconds, and the statements in a second."""
     log = node.folder / "latencies"
     flags = f"-c{HIGH_CLIENTS}", f"-T{seconds}", "--log", f"--log-prefix={log}"
-    subprocess.run(pgbench(node, "web", script, *flags), check=True, capture_output=True)
+    subprocess.run(pgbench(node, "web", script, *flags), check=True, stdout=subprocess.DEVNULL)
     [path] = node.folder.glob("latencies.*")
     times = [int(line.split()[2]) / 1000 for line in path.read_text().splitlines()]
     path.unlink()
