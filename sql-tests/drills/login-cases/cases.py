@@ -17,6 +17,7 @@ from pathlib import Path
 import world
 from world import CLOSED, ISSUER, LDAP, LDAPS, as_root, browse, expect, log_in, metric, refused, rules, token
 
+IS_QUICK = "--quick" in sys.argv
 CA = "cafile=services/ca.crt"
 SIMPLE = 'ldapprefix="uid=" ldapsuffix=",ou=people,dc=example"'
 READER = 'ldapbinddn="cn=reader,dc=example" ldapbindpasswd=reader-secret'
@@ -232,11 +233,13 @@ def silent_services_hold_up_no_other_client(issuer: int) -> None:
     with world.silenced(int(os.environ["SLAPD_PID"])), world.silenced(issuer):
         with contextlib.closing(world.console()) as impatient, contextlib.suppress(TimeoutError):
             impatient.connect()
-            impatient.sock.settimeout(3)
+            impatient.sock.settimeout(2)
             world.status(impatient, "impatient", "guess-1")
-        waiting = [open_by_hand(user) for user in ["ann"] * 40 + ["app"] * 5]
-        for at, connection in enumerate(waiting):
-            send_password(connection, "ann-pencil" if at < 40 else bearer)
+        # Logins beyond a rule's 32 connections wait for one first, and so take twice as long.
+        logins = [("ann", "ann-pencil")] * (5 if IS_QUICK else 40) + [("app", bearer)] * 5
+        waiting = [open_by_hand(user) for user, _ in logins]
+        for connection, (_, password) in zip(waiting, logins, strict=True):
+            send_password(connection, password)
         expect(log_in("cached", bearer), "jwt:app")
         expect(as_root("SELECT 1"), [(1,)])
         expect({final_state(connection) for connection in waiting}, {"28000"})
@@ -319,7 +322,7 @@ def main() -> None:
         ):
             run(case)
         run(silent_services_hold_up_no_other_client, issuer)
-    if "--quick" not in sys.argv:
+    if not IS_QUICK:
         run(new_keys_count_within_a_minute)
     log = world.log()
     assert not any(secret in log for secret in world.secrets if secret), "a password or a token is in the log"
