@@ -93,7 +93,8 @@ def neighbours(node: Meridian) -> None:
         with low_clients(node, heavy):
             for name, script in HIGH.items():
                 p99, rate = high_p99(node, script, 6)
-                row(name, f"{LOW_CLIENTS} clients with {load}", f"{p99:.2f}", f"{p99 / alone[name][0]:.1f}", round(rate))
+                factor = p99 / alone[name][0]
+                row(name, f"{LOW_CLIENTS} clients with {load}", f"{p99:.2f}", f"{factor:.1f}", round(rate))
 
 
 @dataclass

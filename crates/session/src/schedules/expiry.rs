@@ -68,5 +68,7 @@ pub(super) fn open(
     settings.extend(SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     // An owner cannot be dropped, so one without a role has never had one.
     let login = Login { is_unlisted: catalog.roles().named(&user).is_none(), settings };
-    factory.open_as(SessionParams { user, database, ..SessionParams::default() }, login)
+    factory
+        .open_as(SessionParams { user, database, ..SessionParams::default() }, login)
+        .map(crate::role_limits::of_job)
 }
