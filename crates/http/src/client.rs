@@ -58,13 +58,6 @@ pub enum HttpError {
     Interrupted(String),
 }
 
-impl HttpError {
-    /// `true` if the same request may succeed later.
-    pub fn is_transient(&self) -> bool {
-        !matches!(self, HttpError::Refused(_))
-    }
-}
-
 /// The bounds of one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
