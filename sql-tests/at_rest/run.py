@@ -83,7 +83,7 @@ class Drill:
     def write_markers(self) -> None:
         urls, marker = self.meridian.urls, self.marker
         sql(urls[0], "SET CLUSTER SETTING placement.automatic = off", "CREATE TABLE beats (id int PRIMARY KEY, body text)",
-            "CREATE TABLE secrets (id text PRIMARY KEY, n int, body text)")
+            "CREATE TABLE secrets (id text PRIMARY KEY, n int, body text)", "SELECT meridian.split_at('secrets', '')")
         # More than 16 MB in one transaction travel as sorted files.
         sql(urls[1], f"""INSERT INTO secrets SELECT '{marker}' || n, n, '{marker}' || repeat(md5(n::text), 60)
                          FROM generate_series(1, {self.options.rows}) n""")
@@ -91,7 +91,7 @@ class Drill:
             self.move_replicas_to(node)
             sql(urls[node], f"CREATE INDEX by_body{node} ON secrets (left(body, 60))", "SET statement_memory_limit = '1MB'",
                 "UPDATE secrets SET body = body || '.' WHERE n <= 100",
-                "SELECT count(*) FROM (SELECT * FROM secrets ORDER BY md5(body) OFFSET 1) sorted")
+                "SELECT max(body) FROM (SELECT * FROM secrets ORDER BY md5(body) OFFSET 1) sorted")
             # A start writes the memtables into files.
             self.restart(node)
 
