@@ -28,6 +28,8 @@ from servers.meridian import HTTP, PEERS, SQL, Meridian
 
 NODES = 4
 PLAIN, ENCRYPTED = 0, (1, 2, 3)
+# These two are made to write every kind of file.
+WATCHED = (PLAIN, ENCRYPTED[0])
 # The files that rows reach, with N for a number.
 KINDS = {"log/N.log", "data/N.log", "data/N.sst", "data/N.blob", "data/MANIFEST-N", "data/arriving/N.sst",
          "temporary/spill.N"}
@@ -75,7 +77,7 @@ class Drill:
         for shard in sql(url, "SELECT array_agg(shard) FROM meridian.shards WHERE table_name = 'secrets'"):
             holders = set(sql(url, f"SELECT array_agg(node_id) FROM meridian.replicas WHERE shard = {shard}"))
             (spare,) = set(range(1, NODES + 1)) - holders
-            moves = [(own, spare), (spare, own)] if own in holders else [(min(holders), own)]
+            moves = [(own, spare), (spare, own)] if own in holders else [(min(holders - set(map(self.id_of, WATCHED))), own)]
             for source, target in moves:
                 move = f"SELECT meridian.move_replica({shard}, {source}, {target})"
                 until("a replica moves", partial(sql, url, move, "SELECT true"))
@@ -87,13 +89,14 @@ class Drill:
         # More than 16 MB in one transaction travel as sorted files.
         sql(urls[1], f"""INSERT INTO secrets SELECT '{marker}' || n, n, '{marker}' || repeat(md5(n::text), 60)
                          FROM generate_series(1, {self.options.rows}) n""")
-        for node in (PLAIN, ENCRYPTED[0]):
+        for node in WATCHED:
             self.move_replicas_to(node)
-            sql(urls[node], f"CREATE INDEX by_body{node} ON secrets (left(body, 60))", "SET statement_memory_limit = '1MB'",
-                "UPDATE secrets SET body = body || '.' WHERE n <= 100",
+        sql(urls[0], "CREATE INDEX ON secrets (left(body, 60))", "UPDATE secrets SET body = body || '.' WHERE n <= 100")
+        for node in WATCHED:
+            sql(urls[node], "SET statement_memory_limit = '1MB'",
                 "SELECT max(body) FROM (SELECT * FROM secrets ORDER BY md5(body) OFFSET 1) sorted")
-            # A start writes the memtables into files.
-            self.restart(node)
+        # A start writes the memtables into files.
+        self.restart(*WATCHED)
 
     def written(self, node: int) -> dict[str, bool]:
         """The files that a node has written, and whether they got a marker."""
