@@ -58,6 +58,12 @@ const TROUBLES: &[Trouble] = &[
         source: "SHOW SCHEDULES",
     },
     Trouble {
+        name: "backup_lacks_key",
+        count: |all| all.backups_lacking_keys,
+        text: "a backup lacks one of its keys",
+        source: "SHOW BACKUP",
+    },
+    Trouble {
         name: "schedule_failed",
         count: |all| other_schedules(all, |s| s.has_failed),
         text: "the last run of a row TTL or a cron job has failed",
