@@ -282,6 +282,12 @@ groups:
         annotations:
           summary: "Backup schedule {{ $labels.id }} is {{ $value | humanizeDuration }} old, and has made no backup"
           action: SHOW SCHEDULES has the error, and meridian.jobs the progress of a first backup that still runs.
+      - alert: MeridianBackupLacksKey
+        expr: max by (job, cluster) (meridian_backups_lacking_keys) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} of the newest backups lack a key that was out of reach"
+          action: SHOW BACKUP names the missing key. Bring it back, and add it again with ALTER BACKUP.
       - alert: MeridianScheduleFails
         expr: max by (job, cluster, kind, id) (meridian_schedule_failed{kind!="backup"}) > 0
         for: 5m

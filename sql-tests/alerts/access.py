@@ -71,13 +71,24 @@ def logins(drill: Run) -> None:
         drill.keep_running(node, "SELECT " + ", ".join(f"1 AS column_{n}" for n in range(100)))
 
 
-@provokes("DataKeyOld")
+@provokes("BackupLacksKey DataKeyOld")
 def keys(drill: Run) -> None:
-    """The machine was off for nine days, and the file of the keys can't be replaced."""
+    """A backup's spare key is mislaid. A machine was off for nine days, and can't replace its file of keys."""
     cluster = drill.new_cluster()
-    key = run(drill.site.binary, "key", "new", cluster.folder / "master.key").strip()
-    cluster.add_node(key=key)
+    key, spare = (run(drill.site.binary, "key", "new", cluster.folder / name).strip() for name in ("key", "spare"))
+    first = cluster.add_node(key=key)
     cluster.initialise()
+    location, keyed = cluster.folder / "backups", f"WITH (key = '{key}')"
+    location.mkdir()
+    first.sql(
+        "CREATE TABLE t ()",
+        f"BACKUP TABLE t INTO 'file://{location}' {keyed}",
+        f"ALTER BACKUP IN 'file://{location}' ADD KEY '{spare}' {keyed}",
+    )
+    with drill.provoking(cluster, "BackupLacksKey"):
+        (cluster.folder / "spare").unlink()
+        # Another scope begins a new chain, which is wrapped for the keys of the one before.
+        first.sql(f"BACKUP INTO 'file://{location}' {keyed}")
     library = cluster.folder / "past.so"
     run("cc", "-shared", "-fPIC", "-o", library, ROOT / "sql-tests/alerts/past.c")
     with drill.provoking(cluster, "DataKeyOld"):
@@ -88,7 +99,7 @@ def keys(drill: Run) -> None:
         (node.data / "keys.new").mkdir()
         node.process.prefix = []
         node.restart()
-    drill.status_says(cluster, "weekly data key")
+    drill.status_says(cluster, "a backup lacks one of its keys", "weekly data key")
 
 
 @provokes("Overloaded")

@@ -137,7 +137,7 @@ def with_faulty_disk(cluster: Cluster, **flags: object) -> tuple[Node, Path]:
 @provokes("DiskLate WritesStopped DiskFailed")
 def failing_disk(drill: Run) -> None:
     cluster = drill.new_cluster()
-    node, rule = with_faulty_disk(cluster, memory_mb=512)
+    node, rule = with_faulty_disk(cluster, memory_mb=256)
     cluster.initialise()
     node.sql("CREATE TABLE t (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), body text)")
     with drill.provoking(cluster, "DiskLate"):
