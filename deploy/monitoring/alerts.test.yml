@@ -261,7 +261,7 @@ tests:
       - {series: 'meridian_encryption_key_age_seconds{cluster="ill"}', values: 800000x20}
       - {series: 'meridian_overloaded{cluster="well"}', values: 0x19 1}
       - {series: 'meridian_overloaded{cluster="ill"}', values: 1x20}
-      - {series: 'meridian_rising_key_writes{cluster="well"}', values: 100x10 9000x9}
+      - {series: 'meridian_rising_key_writes{cluster="well"}', values: 100x10 9000x3 100x6}
       - {series: 'meridian_rising_key_writes{cluster="ill"}', values: 9000x20}
     promql_expr_test:
       - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})

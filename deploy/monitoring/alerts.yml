@@ -54,11 +54,11 @@ groups:
           summary: "{{ $labels.instance }}: {{ $value }} shards are not where their home or survival goal wants them"
           action: Give each region three nodes with room, and see that `placement.automatic` is on.
       - alert: MeridianRisingKeys
-        expr: max by (job, cluster) (meridian_rising_key_writes) > 5000
-        for: 15m
+        expr: max by (job, cluster) (avg_over_time(meridian_rising_key_writes[10m])) > 5000
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "One shard takes {{ $value }} rows a second with rising keys, and no split can share them out"
+          summary: "One shard takes {{ $value | humanize }} rows a second with rising keys, and no split can share them out"
           action: meridian.hot_ranges names the index, and has the statement that gives it hash buckets.
       - alert: MeridianNodeDown
         expr: up{job="meridian"} == 0

@@ -202,7 +202,8 @@ def crowds(drill: Run) -> None:
             drill.until_fired.callback(idle.close)
     node.sql("CREATE TABLE events (id bigserial PRIMARY KEY)")
     with drill.provoking(cluster, "RisingKeys"):
-        drill.keep_running(node, "INSERT INTO events SELECT FROM generate_series(1, 500)")
+        # A leader needs some hundred commits to tell that their keys rise.
+        drill.keep_running(node, "INSERT INTO events SELECT FROM generate_series(1, 20)")
     with drill.provoking(cluster, "MemoryShort"):
         node.process.prefix = []
         node.restart(memory_mb=64)

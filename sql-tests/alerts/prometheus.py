@@ -23,7 +23,7 @@ def shortened(rules: str) -> str:
     counts and limits in days stay as they are.
     """
     rules = re.sub(r"(?m)^( +for:) \w+$", r"\1 2s", rules)
-    rules = re.sub(r"(?m)(_writes\) >) (\d+)$", lambda m: f"{m[1]} {int(m[2]) // 25}", rules)
+    rules = re.sub(r"(?m)(_writes\b.* >) (\d+)$", lambda m: f"{m[1]} {int(m[2]) // 25}", rules)
     return re.sub(r"(?m)(_seconds\b.* >) (\d+)$", lambda m: f"{m[1]} 10" if int(m[2]) >= 60 else m[0], rules)
 
 
