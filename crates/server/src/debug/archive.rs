@@ -20,7 +20,7 @@ use crate::http::{cluster_json, hide_key_values};
 use crate::{ServerError, Target};
 
 /// A node that has not answered by then is left out. Its queries give up earlier.
-const PART_TIMEOUT: Duration = Duration::from_secs(12);
+const PART_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The first node may be cut off from the quorum, so one more is asked for what it lacks.
 const CLUSTER_TRIES: usize = 2;

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Report;
 
 /// Without a quorum the queries wait. All of them together get this time.
-const ANSWER_WITHIN: Duration = Duration::from_secs(8);
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 const QUERIES_AT_ONCE: usize = 4;
 

@@ -35,15 +35,11 @@ pub(crate) async fn report(pages: &Arc<Pages>, part: &str) -> Option<Report> {
         }
         CLUSTER => {
             let now = now_ms(pages.site.member().as_ref().map(|member| &*member.node));
-            match Window::new(HISTORY_SECONDS, None, HISTORY_POINTS, now) {
-                Ok(window) => {
-                    let history = chart(&pages.peers, window).await;
-                    report.files.insert("history.json".to_owned(), history.to_string())
-                }
-                Err(why) => report.missing.insert("history.json".to_owned(), why),
-            };
+            let window =
+                Window::new(HISTORY_SECONDS, None, HISTORY_POINTS, now).expect("it is within the limits");
             let sessions = pages.sessions.get().filter(|_| pages.ready.load(Ordering::Acquire));
-            ask_tables(sessions, &mut report).await;
+            let (history, ()) = tokio::join!(chart(&pages.peers, window), ask_tables(sessions, &mut report));
+            report.files.insert("history.json".to_owned(), history.to_string());
         }
         _ => return None,
     }
