@@ -82,14 +82,15 @@ sql "$copy" -c "ALTER TABLE log ADD remark text DEFAULT 'none'"
 step 0 start --leave-behind
 
 echo "a written source"
-echo 'UPDATE later SET a = a' >same.sql
+# These writes leave the rows as they were.
+printf '%s\n' 'UPDATE scratch SET a = a;' 'INSERT INTO later VALUES (0) \; DELETE FROM later WHERE a = 0' >same.sql
 "$bin/pgbench" -n -R 20 -T 600 -f same.sql "$shop" >/dev/null 2>&1 &
 pids[4]=$!
 sql "$shop" -c 'BEGIN' -c 'DELETE FROM base WHERE id = 1' -c 'SELECT pg_sleep(600)' >/dev/null 2>&1 &
 patiently is_true "$shop" "SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
 patiently is_true "$copy" "SELECT copied = tables FROM meridian.subscriptions"
 step 1 finish
-says 'still written: table public.later' 'still written: table public.base'
+says 'still written: table public.later' 'still written: table public.scratch' 'still written: table public.base'
 kill "${pids[4]}"
 unset 'pids[4]'
 sql "$shop" -c "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE wait_event = 'PgSleep'" >/dev/null

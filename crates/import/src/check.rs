@@ -98,7 +98,7 @@ async fn check_replication(source: &mut Server, link: Option<&Link>, findings: &
     if level != "logical" {
         findings.obstacle(format!("wal_level is {level}. {restart} wal_level = logical;"));
     }
-    // The stream needs a slot and a sender, and the table that is being copied another slot.
+    // The stream, the table that is being copied and the witness of `finish` each need a slot, and at most one sender.
     let name = link.map_or("", |link| link.name.as_str());
     let users = [
         (
@@ -112,7 +112,7 @@ async fn check_replication(source: &mut Server, link: Option<&Link>, findings: &
     ];
     for (setting, users) in users {
         let sql =
-            format!("SELECT count(*) + 2, count(*) + 2 > current_setting('{setting}')::int FROM {users}");
+            format!("SELECT count(*) + 3, count(*) + 3 > current_setting('{setting}')::int FROM {users}");
         let [needed, is_short] = source.row::<2>(&sql).await?;
         if is_short == "t" {
             findings.obstacle(format!("{setting} is too low. {restart} {setting} = {needed};"));

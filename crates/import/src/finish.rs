@@ -15,6 +15,7 @@ use crate::server::Server;
 use crate::sides::Sides;
 use crate::sql::{LABEL, user_relations};
 use crate::tables::{self, Name, Tables};
+use crate::witness::Witness;
 use crate::{objects, progress, remainder};
 
 /// The source is watched for writers at least so long. Asynchronous commits reach its log within this time, too.
@@ -31,6 +32,8 @@ struct Original {
     tables: Tables,
     sequences: Sequences,
     large_objects: Digest,
+    /// The tables that a [`Witness`] watches, so that they need not be read again.
+    published: BTreeSet<Name>,
     /// The tables that were compared so far.
     seen: BTreeMap<Name, Seen>,
 }
@@ -48,6 +51,10 @@ pub(crate) async fn finish(sides: &mut Sides, leaves_behind: bool, copies: &[Str
     if running.is_none() && !copies.is_empty() {
         return Err(ImportError::NoImport { database: sides.database.clone() });
     }
+    let witness = match running {
+        Some(link) => Some(watch(sides, link).await?),
+        None => None,
+    };
     let mut original = Original::open(&sides.source).await?;
     if let Some(odd) =
         copies.iter().find(|label| original.tables.values().all(|table| table.label != **label))
@@ -69,7 +76,10 @@ pub(crate) async fn finish(sides: &mut Sides, leaves_behind: bool, copies: &[Str
     let findings = compare_objects(&mut original.session, &mut target).await?;
     let (tables, rows) =
         (original.seen.len(), original.seen.values().map(|seen| seen.digest.count).sum::<u64>());
-    let written = original.written_since().await?;
+    let mut written = original.written_since().await?;
+    if let Some(witness) = witness {
+        written.extend(witness.written().await?);
+    }
     if !written.is_empty() {
         written.iter().for_each(|subject| println!("still written: {subject}"));
         return Err(ImportError::StillWritten);
@@ -86,6 +96,15 @@ pub(crate) async fn finish(sides: &mut Sides, leaves_behind: bool, copies: &[Str
     Ok(())
 }
 
+/// Begins to watch the tables that the stream carries.
+async fn watch(sides: &mut Sides, link: &Link) -> Result<Witness> {
+    if !link.has_slot(&mut sides.source).await? {
+        let has_begun = !link.subscribed(&mut sides.target).await?.is_empty();
+        return Err(if has_begun { ImportError::SlotGone } else { ImportError::NotRunning });
+    }
+    Witness::open(&sides.source, link).await
+}
+
 /// Brings the target up to the snapshot. Returns a session on the target.
 async fn complete(
     sides: &mut Sides,
@@ -93,11 +112,7 @@ async fn complete(
     original: &mut Original,
     copies: &[String],
 ) -> Result<Server> {
-    if !link.has_slot(&mut sides.source).await? {
-        let has_begun = !link.subscribed(&mut sides.target).await?.is_empty();
-        return Err(if has_begun { ImportError::SlotGone } else { ImportError::NotRunning });
-    }
-    let published = link.published(&mut original.session).await?;
+    original.published = link.published(&mut original.session).await?;
     // The stream would stop at such a table, and the wait for it would not say which.
     let existing = tables::list(&mut sides.target).await?;
     let odd = odd_tables(&original.tables, &existing);
@@ -110,7 +125,7 @@ async fn complete(
     progress::catch_up(sides, link).await?;
     let mut target = sides.target.open_for_rows().await?;
     for (name, table) in &original.tables {
-        if !published.contains(name) || copies.contains(&table.label) {
+        if !original.published.contains(name) || copies.contains(&table.label) {
             remainder::copy_table(&mut original.session, &mut target, name, table).await?;
         }
     }
@@ -155,7 +170,8 @@ impl Original {
         let tables = tables::list(&mut session).await?;
         let sequences = compare::sequences(&mut session).await?;
         let large_objects = compare::of_large_objects(&mut session).await?;
-        Ok(Original { session, snapshot, tables, sequences, large_objects, seen: BTreeMap::new() })
+        let (published, seen) = (BTreeSet::new(), BTreeMap::new());
+        Ok(Original { session, snapshot, tables, sequences, large_objects, published, seen })
     }
 
     /// Describes each difference of the target's contents.
@@ -204,6 +220,7 @@ impl Original {
             }
             for (name, table) in &tables {
                 if let Some(seen) = self.seen.get(name)
+                    && !self.published.contains(name)
                     && *seen != compare::of_original(session, name, table).await?
                 {
                     written.insert(format!("table {}", table.label));

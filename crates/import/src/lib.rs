@@ -28,6 +28,7 @@ mod sides;
 mod sql;
 mod start;
 mod tables;
+mod witness;
 
 pub use error::ImportError;
 
