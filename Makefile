@@ -65,6 +65,8 @@ chaos: release
 	./sql-tests/differential fuzz 3600
 	for seed in 1 2 3 4 5; do ./sql-tests/drills/operators $$seed 14 || exit; done
 	./sql-tests/drills/power --losses 30
+	./sql-tests/drills/power --encrypted --losses 30
+	./sql-tests/drills/at_rest --rows 100000 --kills 10
 	./sql-tests/drills/blocks 1 500
 	./sql-tests/drills/by_row
 	./sql-tests/drills/residence
@@ -72,6 +74,7 @@ chaos: release
 	./sql-tests/drills/memory
 	./sql-tests/drills/steady
 	./sql-tests/drills/bits 300000 30
+	./sql-tests/drills/bits --encrypted 300000 30
 	./sql-tests/drills/streams 1 100
 	./sql-tests/drills/joins 2 3000
 	./sql-tests/differential surroundings 1 1000 $$(cat sql-tests/random-scripts/surrounded.everywhere)
@@ -85,10 +88,15 @@ failover: release
 # On demand: the operator's pages of docs, followed in a fresh folder, moves between Meridian and PostgreSQL under load,
 # a change stream read by psycopg2 (needs python3-psycopg2) and by Debezium (needs a JDK),
 # backups in object stores (need minio and azurite), the files for
-# Compose and Kubernetes (docs/checking.md says what they need), the console in a browser (needs chromium), and an upgrade from
-# the release before.
+# Compose and Kubernetes (docs/checking.md says what they need), the console in a browser (needs chromium), every alert
+# in Prometheus, logins and key services, and an upgrade from the release before.
 drills: release
 	./sql-tests/drills/manual
+	./sql-tests/drills/production
+	./sql-tests/drills/alerts
+	./sql-tests/drills/logins
+	./sql-tests/drills/at_rest --services
+	MERIDIAN_BEFORE="$$(./sql-tests/release-before)" ./sql-tests/drills/keys
 	./sql-tests/drills/regions
 	./sql-tests/drills/postgres
 	./sql-tests/drills/set_back_publisher
