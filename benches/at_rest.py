@@ -39,7 +39,7 @@ def main() -> None:
                 for meridian in (plain, encrypted) if number % 2 else (encrypted, plain):
                     turns[meridian].append(turn(meridian, clients, options.seconds))
             medians = [statistics.median(t[part] for t in results) for part in (0, 1) for results in turns.values()]
-            pairs = list(zip(turns[plain], turns[encrypted]))
+            pairs = list(zip(turns[plain], turns[encrypted], strict=True))
             changes = [statistics.median(ours[part] / base[part] - 1 for base, ours in pairs) for part in (0, 1)]
             row(clients, *(f"{value:,.0f}" for value in medians), *(f"{change:+.1%}" for change in changes))
 

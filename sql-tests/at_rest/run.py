@@ -77,14 +77,16 @@ class Drill:
         for shard in sql(url, "SELECT array_agg(shard) FROM meridian.shards WHERE table_name = 'secrets'"):
             holders = set(sql(url, f"SELECT array_agg(node_id) FROM meridian.replicas WHERE shard = {shard}"))
             (spare,) = set(range(1, NODES + 1)) - holders
-            moves = [(own, spare), (spare, own)] if own in holders else [(min(holders - set(map(self.id_of, WATCHED))), own)]
+            other = min(holders - set(map(self.id_of, WATCHED)))
+            moves = [(own, spare), (spare, own)] if own in holders else [(other, own)]
             for source, target in moves:
                 move = f"SELECT meridian.move_replica({shard}, {source}, {target})"
                 until("a replica moves", partial(sql, url, move, "SELECT true"))
 
     def write_markers(self) -> None:
         urls, marker = self.meridian.urls, self.marker
-        sql(urls[0], "SET CLUSTER SETTING placement.automatic = off", "CREATE TABLE beats (id int PRIMARY KEY, body text)",
+        sql(urls[0], "SET CLUSTER SETTING placement.automatic = off",
+            "CREATE TABLE beats (id int PRIMARY KEY, body text)",
             "CREATE TABLE secrets (id text PRIMARY KEY, n int, body text)", "SELECT meridian.split_at('secrets', '')")
         # More than 16 MB in one transaction travel as sorted files.
         sql(urls[1], f"""INSERT INTO secrets SELECT '{marker}' || n, n, '{marker}' || repeat(md5(n::text), 60)
@@ -235,7 +237,8 @@ class Drill:
         for step in range(1, STEPS + 1):
             old, new = self.keys[node], self.meridian.new_key(f"step{step}")
             flags = ["--key", new, "--old-key", old]
-            killed = self.command(node, *self.start_command(node), *flags, LD_PRELOAD=str(self.tap), TAP_KILL_AT=str(step))
+            killed = self.command(node, *self.start_command(node), *flags,
+                                  LD_PRELOAD=str(self.tap), TAP_KILL_AT=str(step))
             assert killed.returncode == -signal.SIGKILL, killed
             opens = [self.command(node, "salvage", "--key", key).returncode == 0 for key in (old, new)]
             assert opens == [step <= RENAME, step > RENAME], f"step {step}: {opens}"

@@ -1,7 +1,8 @@
-// An Env whose files are encrypted. It only moves bytes: `src/encryption/env.rs` has the keys, the header and the cipher.
+// An Env whose files are encrypted. It only moves bytes: `src/encryption/env.rs` has the keys, the header and the
+// cipher.
 //
-// It uses RocksDB's encrypted files, but not `NewEncryptedFS`. That one writes a second header into a reopened file, and
-// gives a file that is shorter than its header a size near 2^64.
+// It uses RocksDB's encrypted files, but not `NewEncryptedFS`. That one writes a second header into a reopened file,
+// and gives a file that is shorter than its header a size near 2^64.
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -73,7 +74,9 @@ class EncryptedFiles : public FileSystemWrapper {
     IOStatus status = ReadHeader(path, options, &stream, debug);
     if (status.ok()) status = target()->NewSequentialFile(path, options, &file, debug);
     if (status.ok()) status = file->Skip(hooks_.header_bytes);
-    if (status.ok()) result->reset(new EncryptedSequentialFile(std::move(file), std::move(stream), hooks_.header_bytes));
+    if (status.ok()) {
+      result->reset(new EncryptedSequentialFile(std::move(file), std::move(stream), hooks_.header_bytes));
+    }
     return status;
   }
 
@@ -101,7 +104,8 @@ class EncryptedFiles : public FileSystemWrapper {
     return status.ok() ? WriteHeader(std::move(file), options, is_log, result, debug) : status;
   }
 
-  // The new salt turns the old records into noise. After a loss of power the file has either header, and both are sound.
+  // The new salt turns the old records into noise. After a loss of power the file has either header, and both are
+  // sound.
   IOStatus ReuseWritableFile(const std::string& path, const std::string& old_path, const FileOptions& options,
                              std::unique_ptr<FSWritableFile>* result, IODebugContext* debug) override {
     std::unique_ptr<FSWritableFile> file;

@@ -6,7 +6,8 @@
 //! | plain | opens | is refused |
 //! | encrypted | is refused | opens if the key fits, or else the old key |
 //!
-//! Invariant: a refusal changes no file. An engine that is opened with the wrong keys looks damaged, and would be set aside.
+//! Invariant: a refusal changes no file. An engine that is opened with the wrong keys looks damaged, and would be set
+//! aside.
 //!
 //! Earlier releases would do just that. So the `lock` of an encrypted folder is a directory: they all fail to open it.
 
@@ -61,11 +62,15 @@ pub enum KeyRefusal {
     Unusable(#[from] KeyError),
     /// The file of keys is gone or damaged.
     #[error(
-        "is encrypted, and its file {KEYS} is {0}: put a copy of that file back, or move the folder away and start as a new node"
+        "is encrypted, and its file {KEYS} is {0}: put a copy of that file back, \
+         or move the folder away and start as a new node"
     )]
     Lost(&'static str),
     /// The file of keys is another node's, or an old copy.
-    #[error("does not open: its file {KEYS} lacks the key of {}, so one of them is from another node or time", .0.display())]
+    #[error(
+        "does not open: its file {KEYS} lacks the key of {}, so one of them is from another node or time",
+        .0.display()
+    )]
     Foreign(PathBuf),
 }
 
@@ -220,7 +225,8 @@ fn finish(path: &Path, master: &MasterKey, keys: Keyring, lock: File) -> Unlocke
     Unlocked { path: path.to_path_buf(), keys: Some(Arc::new(keys)), _lock: lock }
 }
 
-/// The node key, and `true` if it is to be replaced. The same URL twice asks for that, as after a service's own rotation.
+/// The node key, and `true` if it is to be replaced. The same URL twice asks for that, as after a service's own
+/// rotation.
 async fn unwrap(
     stored: &LockedKeys,
     master: &MasterKey,

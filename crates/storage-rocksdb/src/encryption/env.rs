@@ -1,8 +1,8 @@
 //! The functions through which `build/encrypted_env.cc` reaches the keys and the cipher.
 //!
 //! C++ holds two kinds of pointer. `keys` is an `Arc<Keyring>`, which lives until the Env's file system calls
-//! [`drop_keys`]. A cipher is a `Box<Counter>`, which lives until its file calls [`drop_cipher`]. Both types are `Sync`,
-//! and are only shared. A panic in these functions ends the process.
+//! [`drop_keys`]. A cipher is a `Box<Counter>`, which lives until its file calls [`drop_cipher`]. Both types are
+//! `Sync`, and are only shared. A panic in these functions ends the process.
 
 use std::ffi::c_void;
 use std::slice;

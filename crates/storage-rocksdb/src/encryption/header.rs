@@ -1,10 +1,10 @@
 //! The first 4 KiB of an encrypted file.
 //!
 //! ```text
-//!   "MRDNENC1" | key's number (4) | key's check (8) | salt (32) | CRC-32C of these (4)      numbers are little-endian
+//!   "MRDNENC1" | key's number (4) | key's check (8) | salt (32) | CRC-32C of these (4)
 //! ```
-//! This record begins the first sector, which a device writes whole. A spare copy begins the last sector, and is read if
-//! the first is damaged. All other bytes are zero. The size keeps the file's pages aligned.
+//! Numbers are little-endian. This record begins the first sector, which a device writes whole. A spare copy begins the
+//! last sector, and is read if the first is damaged. All other bytes are zero. The size keeps the file's pages aligned.
 
 use std::fs::File;
 use std::io;

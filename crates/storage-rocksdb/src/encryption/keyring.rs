@@ -3,8 +3,8 @@
 //! ```text
 //!   "MRDNKEY1" | master key's URL | wrapped node key | sealed data keys | CRC-32C of these | zeros up to 4 KiB
 //! ```
-//! Each of the three fields follows its length (4 bytes, little-endian). The file has this record twice, since all data is
-//! lost with it. A data key is its time in nanoseconds (8) and its bytes (32); its number is its place, from 1.
+//! Each of the three fields follows its length (4 bytes, little-endian). The file has this record twice, since all data
+//! is lost with it. A data key is its time in nanoseconds (8) and its bytes (32); its number is its place, from 1.
 //!
 //! Invariant (K-3): a data key is durable before its first use, and is never removed. Each change replaces the file by
 //! one rename.

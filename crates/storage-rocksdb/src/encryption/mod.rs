@@ -4,13 +4,14 @@
 //!   master key --wraps--> node key --seals--> data keys --with a file's salt--> the file's key, for AES-256-CTR
 //!   elsewhere             the file `keys` (keyring)                             its first 4 KiB (header)
 //! ```
-//! Bytes reach an engine's folder in two ways: RocksDB writes through [`encrypted_env`], and this crate through [`StoredFile`].
-//! Both show a file without its header, so the code above them is the same for plain folders.
+//! Bytes reach an engine's folder in two ways: RocksDB writes through [`encrypted_env`], and this crate through
+//! [`StoredFile`]. Both show a file without its header, so the code above them is the same for plain folders.
 //!
 //! The counter mode keeps offsets and turns a wrong bit into one wrong bit. RocksDB's checksums therefore find damage,
 //! and mending works, as in a plain file. It does not detect deliberate changes.
 //!
-//! Invariant (K-2): no file has a byte of a row or a key in the clear. The files for which [`is_plain`] holds have none.
+//! Invariant (K-2): no file has a byte of a row or a key in the clear. The files for which [`is_plain`] holds have
+//! none.
 
 mod census;
 // The crate's only unsafe code: the bindings take a file system only as an Env that C++ has made.

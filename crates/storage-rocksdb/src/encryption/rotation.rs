@@ -1,6 +1,7 @@
 //! Rewrites the files of earlier data keys, while the engine works.
 //!
-//! RocksDB does the writing, by flushes and compactions, so a crash finds each row in an old file or in a new one (K-3).
+//! RocksDB does the writing, by flushes and compactions, so a crash finds each row in an old file or in a new one
+//! (K-3).
 
 use std::collections::BTreeSet;
 
@@ -59,7 +60,8 @@ impl RocksEngine {
         let family = self.db().cf_handle(&run[0].column_family_name).expect("a live file has a family");
         let first = run.iter().filter_map(|table| table.start_key.as_deref()).min();
         let last = run.iter().filter_map(|table| table.end_key.as_deref()).max();
-        // RocksDB skips a range in which it finds no entry, as that of a table that was emptied. It skips no whole family.
+        // RocksDB skips a range in which it finds no entry, as that of a table that was emptied. It skips no whole
+        // family.
         for (first, last) in [(first, last), (None, None)] {
             self.rewrite_range(family, first, last);
             if !self.db().live_files().map_err(storage_error)?.iter().any(|live| live.name == run[0].name) {
