@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Priorities and overload on one node: a high role's latency beside 64 low clients, and ten times the load.
 
-    priorities.py [--binary FILE] [--only neighbours|overload] [--set NAME=VALUE]...
+    priorities.py [--binary FILE] [--only neighbours|overload] [--flood reports|reads|transfers] [--set NAME=VALUE]...
 
 Takes about 90 s. A build without priorities runs the same clients without them. Needs pgbench, and Debian's
 python3-psycopg and python3-psutil.
@@ -18,9 +18,11 @@ import struct
 import subprocess
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 import psycopg
+from pairs.pair import run
 from servers.group import quantile, row, sql
 from servers.meridian import BINARY, Meridian
 
@@ -34,7 +36,8 @@ SETUP = (
     "CREATE TABLE sale (id int PRIMARY KEY, shop int, note text)",
     "INSERT INTO sale SELECT i, i % 997, md5(i::text) FROM generate_series(1, 200000) i",
     "CREATE TABLE copied (client int, id int, note text, PRIMARY KEY (client, id))",
-    "GRANT ALL ON account, sale, copied TO PUBLIC",
+    "CREATE TABLE history (account int)",
+    "GRANT ALL ON account, sale, copied, history TO PUBLIC",
     "ALTER DATABASE defaultdb SET result_cache = off",
     "ANALYZE",
 )
@@ -47,7 +50,14 @@ LOW = {
     "bulk writes": "INSERT INTO copied SELECT :client_id, id, note FROM sale WHERE id <= 5000 "
     "ON CONFLICT (client, id) DO UPDATE SET note = excluded.note",
 }
-REPORT = "SELECT count(DISTINCT note) FROM sale WHERE id <= 50000 AND note LIKE '%a%b%'"
+FLOODS = {
+    "reports": "SELECT count(DISTINCT note) FROM sale WHERE id <= 50000 AND note LIKE '%a%b%'",
+    "reads": "SELECT balance FROM account WHERE id = {id}",
+    # Like TPC-B, in one request.
+    "transfers": "UPDATE account SET balance = balance + 1 WHERE id = {id}; "
+    "UPDATE sale SET shop = shop + 1 WHERE id = {id}; UPDATE sale SET shop = shop + 1 WHERE id = 100000 + {id}; "
+    "INSERT INTO history VALUES ({id}); SELECT balance FROM account WHERE id = {id}",
+}
 
 
 def pgbench(node: Meridian, user: str, script: str, *flags: str) -> list[str]:
@@ -103,13 +113,13 @@ class Outcomes:
 
     served: list[float] = field(default_factory=list)
     refused: list[float] = field(default_factory=list)
-    unsent: int = 0
+    unsent: float = 0
 
 
 class Pool:
     """Speaks the protocol itself, because a driver would take the processor from the server."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, statement: str) -> None:
         self.poller = select.epoll()
         self.sockets: dict[int, socket.socket] = {}
         self.sent: dict[int, tuple[float, bytes]] = {}
@@ -122,11 +132,12 @@ class Pool:
             self.sockets[connection.fileno()] = connection
             self.poller.register(connection, select.EPOLLIN)
         self.idle = collections.deque(self.sockets)
-        self.query = b"Q" + struct.pack("!I", len(REPORT) + 5) + REPORT.encode() + b"\0"
+        texts = (statement.format(id=key).encode() for key in range(1, 20001))
+        self.queries = [b"Q" + struct.pack("!I", len(text) + 5) + text + b"\0" for text in texts]
 
     def send(self, arrival: float) -> None:
         number = self.idle.popleft()
-        self.sockets[number].sendall(self.query)
+        self.sockets[number].sendall(random.choice(self.queries))
         self.sent[number] = arrival, b""
 
     def collect(self, outcomes: Outcomes) -> None:
@@ -157,12 +168,12 @@ class Pool:
         outcomes, arrival = Outcomes(), time.monotonic()
         end = arrival + seconds
         while (now := time.monotonic()) < end:
-            while arrival <= now:
-                if self.idle:
-                    self.send(arrival)
-                else:
-                    outcomes.unsent += 1
+            while arrival <= now and self.idle:
+                self.send(arrival)
                 arrival += random.expovariate(rate)
+            if arrival <= now:
+                outcomes.unsent += (now - arrival) * rate
+                arrival = now
             time.sleep(0.005)
             self.collect(outcomes)
         return outcomes
@@ -175,24 +186,32 @@ def receive(connection: socket.socket) -> bytes:
     return data
 
 
-def overload(node: Meridian) -> None:
+def operator_seconds(url: str) -> float:
+    """A login and a query, in the middle of the flood. psycopg can't wait on a descriptor beyond the pool's."""
+    time.sleep(5)
+    begun = time.monotonic()
+    run("psql", "-X", url, "-c", "SELECT count(*) FROM meridian.sessions")
+    return time.monotonic() - begun
+
+
+def overload(node: Meridian, statement: str) -> None:
     def milliseconds(times: list[float]) -> str:
         return " / ".join(str(round(1000 * quantile(times, share))) for share in (0.5, 0.99)) if times else "-"
 
-    pool, seconds = Pool(node.port), 20
+    pool, seconds = Pool(node.port, statement), 20
     pool.closed_loop(2, 1)
-    best = max(pool.closed_loop(clients, 3) for clients in (2, 8))
+    best = max(pool.closed_loop(clients, 2) for clients in (2, 8, 64))
     pool.open_loop(10 * best, 6)
-    outcomes = pool.open_loop(10 * best, seconds)
-    begun = time.monotonic()
-    sql(node.urls[0], "SELECT count(*) FROM pg_stat_activity")
+    with ThreadPoolExecutor() as threads:
+        operator = threads.submit(operator_seconds, node.urls[0])
+        outcomes = pool.open_loop(10 * best, seconds)
     row("best/s", "served/s at ten times", "share", "served p50 / p99 (ms)", "refused/s", "refused p50 / p99 (ms)",
         "without a connection/s", "an operator's login and query (ms)")
     row(*["---"] * 8)
     served = len(outcomes.served) / seconds
     row(round(best), round(served), f"{served / best:.0%}", milliseconds(outcomes.served),
         round(len(outcomes.refused) / seconds), milliseconds(outcomes.refused), round(outcomes.unsent / seconds),
-        round(1000 * (time.monotonic() - begun)))
+        round(1000 * operator.result()))
 
 
 def main() -> None:
@@ -200,6 +219,7 @@ def main() -> None:
     parser.add_argument("--binary", default=BINARY)
     parser.add_argument("--port", type=int, default=27600)
     parser.add_argument("--only", choices=["neighbours", "overload"])
+    parser.add_argument("--flood", choices=FLOODS, default="reports")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a cluster setting")
     options = parser.parse_args()
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -213,10 +233,11 @@ def main() -> None:
             sql(node.urls[0], "ALTER ROLE web SET priority = high", "ALTER ROLE reports SET priority = low")
         except psycopg.errors.UndefinedObject:
             print("This build has no priorities.")
-        for part in (neighbours, overload):
-            if options.only in (None, part.__name__):
-                part(node)
-                print()
+        if options.only != "overload":
+            neighbours(node)
+            print()
+        if options.only != "neighbours":
+            overload(node, FLOODS[options.flood])
 
 
 if __name__ == "__main__":
