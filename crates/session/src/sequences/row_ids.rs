@@ -39,6 +39,8 @@ struct Pool {
     reserve: Mutex<Option<Reserve>>,
     /// Held while the reserve is renewed, so that one session does it for all.
     renewal: tokio::sync::Mutex<()>,
+    /// Wakes all that wait for a renewal. On a crowded loop, passing the lock from one to the next takes seconds.
+    renewed: tokio::sync::Notify,
 }
 
 /// The numbers that a node may give to rows of a table.
@@ -99,12 +101,22 @@ impl NodeRowIds {
         let pool = known.unwrap_or_else(|| self.pools.write().entry(table.id).or_default().clone());
         let (probed, mut renewal) = ((table.storage, self.kv.site_epoch()), None);
         loop {
+            let renewed = pool.renewed.notified();
             if let Some(first) = pool.take(probed, count) {
                 return Ok(first.map(|number| row_id::narrow(self.lane, number)));
             }
             match renewal {
-                None => renewal = Some(pool.renewal.lock().await),
-                Some(_) => Box::pin(self.renew(&pool, catalog, table, probed, count)).await?,
+                None => {
+                    renewal = tokio::select! {
+                        biased;
+                        () = renewed => None,
+                        turn = pool.renewal.lock() => Some(turn),
+                    };
+                }
+                Some(_) => {
+                    Box::pin(self.renew(&pool, catalog, table, probed, count)).await?;
+                    pool.renewed.notify_waiters();
+                }
             }
         }
     }
