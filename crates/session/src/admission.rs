@@ -15,7 +15,7 @@ use crate::factory::{SessionFactory, Shared};
 use crate::portal::Portal;
 use crate::session::Session;
 
-/// Begins the admission of a request, whose plan is known unless it has several statements. The caller awaits the
+/// Begins the admission of a request, with its plan if that is known. The caller awaits the
 /// result before it runs anything.
 pub(crate) fn enter(
     session: &mut Session,
@@ -40,6 +40,14 @@ pub(crate) fn enter(
         administers: is_superuser && administers(planned, text),
     };
     Some(account.clone().enter(entry, session.cancel.clone()))
+}
+
+/// `true` for a query string that can ask before it is parsed, which makes a refusal cheaper.
+pub(crate) fn needs_no_plan(text: &str) -> bool {
+    let is_verb = |word: &str| {
+        ["select", "insert", "update", "delete"].iter().any(|verb| verb.eq_ignore_ascii_case(word))
+    };
+    text.trim_start().get(..6).is_some_and(is_verb)
 }
 
 /// Ends a request. A session that holds locks keeps its role's place: the other places may all be waiting for them.

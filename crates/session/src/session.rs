@@ -288,9 +288,15 @@ impl Session {
         {
             return Ok(flow);
         }
+        let asks_first = crate::admission::needs_no_plan(&text);
+        if asks_first && let Some(admitted) = crate::admission::enter(self, None, &text) {
+            admitted.await?;
+            // The schema lease may have ended during the wait.
+            self.fresh_catalog().await?;
+        }
         let query = self.prepare_simple(text.clone()).await?;
         let planned = if let Query::One(statement) = &query { Some(&*statement.plan.planned) } else { None };
-        if let Some(admitted) = crate::admission::enter(self, planned, &text) {
+        if !asks_first && let Some(admitted) = crate::admission::enter(self, planned, &text) {
             admitted.await?;
         }
         if crate::sent::may_send(self)

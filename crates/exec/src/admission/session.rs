@@ -19,8 +19,8 @@ use crate::cancel::CancelHandle;
 /// A statement of low priority pauses once it owes so much.
 const QUANTUM: Duration = Duration::from_millis(1);
 
-/// The same within a read-write transaction, for whose locks others may wait. The next transaction pays the rest.
-const CREDIT: Duration = Duration::from_millis(50);
+/// The most that a read-write transaction may owe, for whose locks others may wait. The next transaction pays the rest.
+const CREDIT_MAX: Duration = Duration::from_millis(50);
 
 /// A pause looks so often whether its reason has gone.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -62,6 +62,9 @@ pub struct SessionAccount {
     awaits: AtomicU32,
     /// The cost, in nanoseconds, of work of low priority that has not been paid by a pause.
     debt: AtomicU64,
+    /// The debt that a read-write transaction may have: twice the last payment. With a fixed credit, all low sessions
+    /// would spend theirs together when a high one arrives.
+    credit: AtomicU64,
     statements: AtomicU64,
     refused: AtomicU64,
     run_nanos: AtomicU64,
@@ -96,6 +99,7 @@ impl SessionAccount {
             awaits: Awaited::Nothing.number().into(),
             // A new connection does not get ahead of those that pause.
             debt: AtomicU64::new(QUANTUM.as_nanos() as u64),
+            credit: 0.into(),
             statements: 0.into(),
             refused: 0.into(),
             run_nanos: 0.into(),
@@ -244,15 +248,18 @@ impl SessionAccount {
 
     /// Pays the debt of a session of low priority, if it is due.
     pub(crate) async fn pause(&self, may_hold_locks: bool, cancel: &CancelHandle) -> Result<()> {
-        let due = if may_hold_locks { CREDIT } else { QUANTUM };
+        let credit = Duration::from_nanos(self.credit.load(Relaxed));
+        let due = if may_hold_locks { credit.clamp(QUANTUM, CREDIT_MAX) } else { QUANTUM };
         if !self.is_low() || Duration::from_nanos(self.debt.load(Relaxed)) < due {
             return Ok(());
         }
-        let bill = self.admission.charge(Duration::from_nanos(self.debt.swap(0, Relaxed)));
+        let debt = self.debt.swap(0, Relaxed);
+        let bill = self.admission.charge(Duration::from_nanos(debt));
         let paid = async {
             while let Some(left) = self.admission.time_to_pay(bill) {
                 sleep(left.min(LOOK_EVERY)).await;
             }
+            self.credit.store(if self.is_paced() { debt.saturating_mul(2) } else { 0 }, Relaxed);
         };
         self.wait(Awaited::LowPriority, cancel, paid).await
     }
