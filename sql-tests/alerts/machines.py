@@ -192,7 +192,7 @@ def small_disk(drill: Run) -> None:
 
 @provokes("PortFull RisingKeys MemoryShort")
 def crowds(drill: Run) -> None:
-    """Too many idle connections, writes to one place, and sessions for the node's memory."""
+    """Too many idle connections, writes to one place, and messages for the node's memory."""
     cluster = drill.new_cluster()
     node = cluster.add_node()
     node.process.prefix = ["prlimit", "--nofile=400"]
@@ -204,7 +204,11 @@ def crowds(drill: Run) -> None:
     with drill.provoking(cluster, "RisingKeys"):
         # A leader needs some hundred commits to tell that their keys rise.
         drill.keep_running(node, "INSERT INTO events SELECT FROM generate_series(1, 20)")
+    node.process.prefix = []
+    node.restart(memory_mb=256)
     with drill.provoking(cluster, "MemoryShort"):
-        node.process.prefix = []
-        node.restart(memory_mb=64)
-        drill.keep_running(node, "INSERT INTO events SELECT FROM generate_series(1, 500)")
+        # Clients are halfway through sending large statements, and a node refuses no message for its memory.
+        for _ in range(28):
+            session = node.session()
+            drill.until_fired.callback(session.close)
+            session.socket.sendall(b"Q" + (16 << 20).to_bytes(4, "big") + b" " * (8 << 20))

@@ -106,8 +106,14 @@ class Run:
         threading.Thread(target=repeat, daemon=True).start()
 
     def pages_once(self, cluster: Cluster, *alerts: str) -> None:
-        names = [alert["labels"]["alertname"] for alert in self.active(cluster, alerts)]
-        assert sorted(names) == sorted(PREFIX + alert for alert in alerts), names
+        """Each of these alerts fires with one set of labels."""
+
+        def firing() -> list[str]:
+            active = self.active(cluster, alerts)
+            return sorted(one["labels"]["alertname"].removeprefix(PREFIX) for one in active if one["state"] == "firing")
+
+        if not holds_within(PATIENCE_SECONDS, lambda: firing() == sorted(alerts)):
+            raise Refused(f"not once each: {firing()}")
 
     def status_says(self, cluster: Cluster, *texts: str) -> None:
         """`meridian status` has an alert with each of these texts."""

@@ -7,10 +7,20 @@ from nodes import Cluster, Node
 from scenario import Run, provokes
 
 
+def await_value(node: Node, query: str) -> str:
+    """The first row of a query, once it has one."""
+    rows: list[str] = []
+
+    def has_row() -> bool:
+        rows.extend(node.sql(query))
+        return bool(rows)
+
+    await_that(query, has_row)
+    return rows[0]
+
+
 def job_id(node: Node, kind: str, word: str) -> str:
-    query = f"SELECT job_id FROM meridian.jobs WHERE kind = '{kind}' AND description LIKE '%{word}%'"
-    await_that(query, lambda: node.sql(query))
-    return node.sql(query)[0]
+    return await_value(node, f"SELECT job_id FROM meridian.jobs WHERE kind = '{kind}' AND description LIKE '%{word}%'")
 
 
 def await_series(drill: Run, cluster: Cluster, metric: str, condition: str, count: int) -> None:
@@ -46,7 +56,7 @@ def backups(drill: Run) -> None:
         node.sql(f"PAUSE JOB {job_id(node, 'schedule', 'forgotten')}")
         node.sql("SET schema_change_mode = 'async'", "CREATE UNIQUE INDEX ON t (n)")
         node.sql("CREATE TABLE paid (id int)", "BEGIN", "INSERT INTO paid VALUES (1)", "PREPARE TRANSACTION 'lost'")
-    (leader,) = node.sql("SELECT leader FROM meridian.shards WHERE shard = 1")
+    leader = await_value(node, "SELECT leader FROM meridian.shards WHERE shard = 1 AND leader IS NOT NULL")
     next(node for node in cluster.nodes if node.id() == int(leader)).process.kill()
     drill.await_evaluation(cluster)
     drill.pages_once(cluster, *alerts)
@@ -81,8 +91,7 @@ def schedules(drill: Run) -> None:
         node.sql(f"CREATE SCHEDULE slow FOR BACKUP TABLE large INTO 'file://{location}' EVERY '10 seconds'")
         backup = job_id(node, "backup", "large")
         node.sql(f"PAUSE JOB {backup}")
-        is_paused = f"SELECT 1 FROM meridian.jobs WHERE job_id = {backup} AND state = 'paused'"
-        await_that(is_paused, lambda: node.sql(is_paused))
+        await_value(node, f"SELECT 1 FROM meridian.jobs WHERE job_id = {backup} AND state = 'paused'")
         node.set("backups.bytes_per_second", "32MB")
         node.set("schema_changes.rest", "0s")
         node.sql("BEGIN", "UPDATE held SET n = 1", "PREPARE TRANSACTION 'holds'")
