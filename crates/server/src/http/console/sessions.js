@@ -47,7 +47,7 @@ const CONFLICTS = [
   { name: 'failures', of: conflict => conflict.failures, kind: 'num' },
   { name: 'last failure', of: conflict => since(conflict.last_failure), kind: 'num' },
   { name: 'conflicting statement', of: conflict => conflict.statement && statement(conflict.statement), kind: 'wide shared' },
-  { name: 'last parameters', of: conflict => conflict.last_values && statement(conflict.last_values), kind: 'wide shared' },
+  { name: 'last example', of: conflict => conflict.last_values && statement(conflict.last_values), kind: 'wide shared' },
   { name: 'last cause', of: conflict => conflict.last_cause, kind: 'wide shared' },
 ];
 
