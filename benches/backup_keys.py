@@ -19,6 +19,8 @@ from servers.meridian import BINARY, Meridian
 # The cipher works on compressed bytes, so rows that do not compress are its worst case.
 RANDOM_BYTES = 1_000
 ORDER_BYTES = 100
+# An idle node uses less processor time than this in two seconds.
+IDLE_SECONDS = 0.2
 
 
 def load(url: str, megabytes: int) -> None:
@@ -42,6 +44,15 @@ def measure(cluster: Meridian, statement: str) -> tuple[float, float]:
     return time.perf_counter() - began, cluster.processor_seconds() - used
 
 
+def await_rest(cluster: Meridian) -> None:
+    """Waits for the compactions and the statistics that follow the load, for at most a minute."""
+    for _ in range(30):
+        used = cluster.processor_seconds()
+        time.sleep(2)
+        if cluster.processor_seconds() - used < IDLE_SECONDS:
+            return
+
+
 def compare(cluster: Meridian, table: str, key: str, rounds: int) -> None:
     folder, with_key = cluster.folder / "backups", f"WITH (key = '{key}')"
     taken = defaultdict(list)
@@ -55,8 +66,10 @@ def compare(cluster: Meridian, table: str, key: str, rounds: int) -> None:
     for name in ("BACKUP", "CHECK BACKUP"):
         cells = []
         for clock in (0, 1):
-            plain, keyed = (statistics.median(t[clock] for t in taken[name, o][1:]) for o in ("", with_key))
-            cells += [f"{plain:.2f} s", f"{keyed:.2f} s", f"{keyed / plain - 1:+.0%}"]
+            plain, keyed = ([t[clock] for t in taken[name, options][1:]] for options in ("", with_key))
+            # Neighbours in time meet the same load, so their ratios are steadier than the ratio of two medians.
+            more = statistics.median(k / p for p, k in zip(plain, keyed, strict=True)) - 1
+            cells += [f"{statistics.median(plain):.2f} s", f"{statistics.median(keyed):.2f} s", f"{more:+.0%}"]
         row(name, table, *cells)
 
 
@@ -64,13 +77,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--port", type=int, default=16320)
     parser.add_argument("--megabytes", type=int, default=200, help="of each table")
-    parser.add_argument("--rounds", type=int, default=9)
+    parser.add_argument("--rounds", type=int, default=20)
     args = parser.parse_args()
     with Meridian(args.port) as cluster:
         cluster.start(1)
         key = run(BINARY, "key", "new", str(cluster.folder / "master.key")).strip()
         sql(cluster.urls[0], "SET CLUSTER SETTING backups.bytes_per_second = '16GB'")
         load(cluster.urls[0], args.megabytes)
+        await_rest(cluster)
         row("statement", "table", "plain", "with a key", "more", "processor, plain", "with a key", "more")
         for table in ("orders", "noise"):
             compare(cluster, table, key, args.rounds)

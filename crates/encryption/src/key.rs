@@ -69,9 +69,9 @@ impl Key {
     /// Encrypts a short message: a fresh salt, the ciphertext and its tag. It opens only with the same `context`.
     pub fn seal(&self, context: &[u8], plain: &[u8]) -> Vec<u8> {
         let salt = random_bytes::<{ PieceCipher::SALT_BYTES }>();
-        let mut sealed = Vec::with_capacity(salt.len() + plain.len() + PieceCipher::TAG_BYTES);
-        sealed.extend_from_slice(&salt);
-        PieceCipher::new(self, &salt, context).seal(0, true, plain, &mut sealed);
+        let room = [0u8; PieceCipher::TAG_BYTES];
+        let mut sealed = [salt.as_slice(), plain, room.as_slice()].concat();
+        PieceCipher::new(self, &salt, context).seal(0, true, &mut sealed[PieceCipher::SALT_BYTES..]);
         sealed
     }
 

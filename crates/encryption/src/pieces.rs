@@ -12,7 +12,7 @@ pub struct NotAuthentic;
 /// AES-256-GCM under a key that serves one file. The nonce is the piece's number and a mark on the last piece, so pieces
 /// can't be reordered, and the file can't be cut.
 ///
-/// Invariant: a salt is used for one content. Two pieces that are sealed under one salt and number give both away.
+/// Invariant: a salt is used for one content. Two pieces under one salt and number give both away.
 pub struct PieceCipher(LessSafeKey);
 
 impl PieceCipher {
@@ -29,12 +29,15 @@ impl PieceCipher {
         ))
     }
 
-    /// Appends the ciphertext of a piece, and its tag, to `out`.
-    pub fn seal(&self, number: u64, is_last: bool, plain: &[u8], out: &mut Vec<u8>) {
-        let start = out.len();
-        out.extend_from_slice(plain);
-        let tag = self.0.seal_in_place_separate_tag(nonce(number, is_last), Aad::empty(), &mut out[start..]);
-        out.extend_from_slice(tag.expect("a piece is shorter than 64 GiB").as_ref());
+    /// Encrypts a piece in place. `piece` is the plaintext, followed by room for the tag.
+    ///
+    /// # Panics
+    /// There is no such room.
+    pub fn seal(&self, number: u64, is_last: bool, piece: &mut [u8]) {
+        let length = piece.len().checked_sub(PieceCipher::TAG_BYTES).expect("a piece has room for its tag");
+        let (text, room) = piece.split_at_mut(length);
+        let tag = self.0.seal_in_place_separate_tag(nonce(number, is_last), Aad::empty(), text);
+        room.copy_from_slice(tag.expect("a piece is shorter than 64 GiB").as_ref());
     }
 
     /// Appends the plaintext of a piece to `out`.
@@ -71,8 +74,9 @@ mod tests {
     #[test]
     fn a_piece_opens_only_at_its_place() {
         let cipher = PieceCipher::new(&Key::random(), &[7; 32], b"file");
-        let (mut sealed, mut plain) = (Vec::new(), b"a ".to_vec());
-        cipher.seal(3, false, b"piece", &mut sealed);
+        let (mut sealed, mut plain) = (b"piece".to_vec(), b"a ".to_vec());
+        sealed.extend([0u8; PieceCipher::TAG_BYTES]);
+        cipher.seal(3, false, &mut sealed);
         assert_eq!(cipher.open(2, false, &sealed, &mut plain), Err(NotAuthentic));
         assert_eq!(cipher.open(3, true, &sealed, &mut plain), Err(NotAuthentic));
         cipher.open(3, false, &sealed, &mut plain).unwrap();

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_http::percent_decoded;
 
-use super::{Folder, invalid};
+use super::{Folder, blocking, invalid};
 use crate::keys::KEYS;
 use crate::manifest::is_backup_name;
 use crate::{BackupError, Result};
@@ -62,14 +62,6 @@ impl LocalFolder {
             ErrorKind::NotFound => BackupError::Missing { name },
             _ => BackupError::Read { name, detail: error.to_string() },
         }
-    }
-}
-
-/// Files block, and threads of the runtime must not.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done,
-        Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
     }
 }
 

@@ -56,6 +56,14 @@ pub async fn open(url: &str) -> Result<Arc<dyn Folder>> {
     Ok(Arc::new(StoreFolder::open(provider, url, rest, &meridian_http::process_environment)?))
 }
 
+/// Files and long computations block, and threads of the runtime must not.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(done) => done,
+        Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
+    }
+}
+
 fn invalid(url: &str, why: &'static str) -> BackupError {
     BackupError::Address { url: url.to_owned(), why }
 }

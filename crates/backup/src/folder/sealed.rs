@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use meridian_encryption::{Key, PieceCipher, random_bytes};
 
-use super::Folder;
+use super::{Folder, blocking};
 use crate::{BackupError, Result};
 
 /// Earlier releases read this line of a manifest, and refuse it as a later format.
@@ -80,7 +80,7 @@ impl SealedFolder {
         got
     }
 
-    /// Decrypts up to `count` pieces from number `first` on. Fewer are enough only if the last one of the file is there.
+    /// Decrypts up to `count` pieces from number `first` on. Fewer are enough only if the file ends with them.
     fn open(&self, name: &str, salt: &Salt, first: u64, count: u64, sealed: &[u8]) -> Result<Bytes> {
         let cipher = PieceCipher::new(&self.key, salt, name.as_bytes());
         let mut plain = Vec::with_capacity(sealed.len());
@@ -101,27 +101,33 @@ impl SealedFolder {
     }
 }
 
-fn seal(key: &Key, name: &str, plain: &[u8]) -> Vec<u8> {
+/// Turns a file's content into the stored file, in the same buffer. A new one would cost as much as the cipher.
+fn seal(key: &Key, name: &str, mut bytes: Vec<u8>) -> Vec<u8> {
     let salt: Salt = random_bytes();
     let cipher = PieceCipher::new(key, &salt, name.as_bytes());
-    let whole = plain.chunks_exact(PIECE as usize);
-    let (count, last) = (whole.len() as u64, whole.remainder());
-    let mut sealed = Vec::with_capacity(plain.len() + (HEADER + (count + 1) * TAG) as usize);
-    sealed.extend_from_slice(LINE);
-    sealed.extend_from_slice(&salt);
-    for (number, piece) in whole.enumerate() {
-        cipher.seal(number as u64, false, piece, &mut sealed);
+    let (header, piece, tag) = (HEADER as usize, PIECE as usize, TAG as usize);
+    let (size, last) = (bytes.len(), bytes.len() / piece);
+    let growth = header + (last + 1) * tag;
+    bytes.reserve_exact(growth);
+    bytes.resize(size + growth, 0);
+    // Each piece moves towards the end, so the last one goes first.
+    for number in (0..=last).rev() {
+        let (from, to) = (number * piece, header + number * (piece + tag));
+        let length = piece.min(size - from);
+        bytes.copy_within(from..from + length, to);
+        cipher.seal(number as u64, number == last, &mut bytes[to..to + length + tag]);
     }
-    cipher.seal(count, true, last, &mut sealed);
-    sealed
+    bytes[..LINE.len()].copy_from_slice(LINE);
+    bytes[LINE.len()..header].copy_from_slice(&salt);
+    bytes
 }
 
 #[async_trait]
 impl Folder for SealedFolder {
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
-        let sealed = seal(&self.key, name, &bytes);
-        // An upload may take long, and a file is large.
-        drop(bytes);
+        let (key, path) = (self.key.clone(), name.to_owned());
+        // On a thread of its own, the cipher runs while the job reads the rows of the next file.
+        let sealed = blocking(move || seal(&key, &path, Vec::from(bytes))).await;
         self.salts().remove(name);
         self.store.put(name, sealed.into()).await
     }
@@ -244,12 +250,12 @@ mod tests {
                 ("cut between pieces", good[..header + draw.below(whole_pieces + 1) * piece].to_vec()),
                 ("grown", [good.clone(), vec![0; 1 + draw.below(2 * piece)]].concat()),
                 ("unsealed", content.to_vec()),
-                ("of another name", seal(&folder.key, "chain/backup/other", &content)),
-                ("of another chain", seal(&folder.key, "other/backup/rows", &content)),
-                ("of another key", seal(&Key::random(), NAME, &content)),
+                ("of another name", seal(&folder.key, "chain/backup/other", content.to_vec())),
+                ("of another chain", seal(&folder.key, "other/backup/rows", content.to_vec())),
+                ("of another key", seal(&Key::random(), NAME, content.to_vec())),
             ];
             if whole_pieces >= 1 {
-                let again = seal(&folder.key, NAME, &content);
+                let again = seal(&folder.key, NAME, content.to_vec());
                 wrong.push((
                     "mixed from two puts",
                     [&good[..header + piece], &again[header + piece..]].concat(),
