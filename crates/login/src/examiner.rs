@@ -2,25 +2,24 @@
 
 use std::sync::Arc;
 
+use tokio::runtime::Handle;
+
+use crate::client::Client;
+use crate::ident::Mapping;
 use crate::method::Service;
 use crate::refusal::{Cause, Denial, Refusal};
-use crate::rule::Client;
-use crate::rules::RuleSet;
 use crate::{SECRET_BYTES_MAX, ident};
 
 /// Checks passwords or tokens as one rule demands.
 #[derive(Clone)]
 pub struct Examiner {
-    set: Arc<RuleSet>,
-    service: Service,
-    map: Option<String>,
+    pub(crate) service: Service,
+    pub(crate) map: Option<String>,
+    pub(crate) mappings: Arc<Vec<Mapping>>,
+    pub(crate) runtime: Handle,
 }
 
 impl Examiner {
-    pub(crate) fn new(set: Arc<RuleSet>, service: Service, map: Option<String>) -> Examiner {
-        Examiner { set, service, map }
-    }
-
     /// The method, as `pg_hba.conf` spells it.
     pub fn method(&self) -> &'static str {
         match self.service {
@@ -80,7 +79,7 @@ impl Examiner {
         let secret = secret.map_err(|_| Denial::wrong("the password or token is not valid UTF-8"))?;
         let (service, user) = (self.service.clone(), client.user.to_owned());
         // The task also contains the panics by which the LDAP library meets a malformed answer.
-        let checking = self.set.runtime.spawn(async move {
+        let checking = self.runtime.spawn(async move {
             match service {
                 Service::Ldap(directory) => directory.check(&user, &secret).await,
                 Service::Jwt(tokens) | Service::OAuth(tokens) => tokens.check(secret.trim()).await,
@@ -89,7 +88,7 @@ impl Examiner {
         let name =
             checking.await.map_err(|_| Denial::Unverifiable("the check has ended abruptly".to_owned()))??;
         if !matches!(self.service, Service::Ldap(_)) {
-            ident::check(&self.set.mappings, self.map.as_deref(), &name, client).map_err(Denial::Wrong)?;
+            ident::check(&self.mappings, self.map.as_deref(), &name, client).map_err(Denial::Wrong)?;
         }
         Ok(name)
     }

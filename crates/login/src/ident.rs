@@ -8,9 +8,9 @@
 
 use regex::Regex;
 
+use crate::client::Client;
 use crate::file::{Field, single};
 use crate::name::{Name, pattern};
-use crate::rule::Client;
 
 /// In a role's name, the first group of the system name's regular expression.
 const GROUP: &str = "\\1";

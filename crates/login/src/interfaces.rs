@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use socket2::{Domain, Socket, Type};
 
 use crate::SILENCE;
-use crate::address::Network;
+use crate::network::Network;
 
 const AF_NETLINK: i32 = 16;
 const NLMSG_DONE: u16 = 3;

@@ -15,6 +15,7 @@
 
 mod address;
 pub mod bearer;
+mod client;
 mod directory;
 mod examiner;
 mod file;
@@ -23,6 +24,7 @@ mod ident;
 mod interfaces;
 mod method;
 mod name;
+mod network;
 mod options;
 mod refusal;
 mod rule;
@@ -33,11 +35,12 @@ mod token;
 
 use std::time::Duration;
 
+pub use client::Client;
 pub use examiner::Examiner;
 pub use file::{Listed, Place, RuleError};
 pub use ident::ListedMapping;
 pub use refusal::{Cause, Refusal};
-pub use rule::{Client, ListedRule};
+pub use rule::ListedRule;
 pub use rules::{AccessRules, Demand, RuleFiles, Verdict};
 
 /// The longest password or token, in bytes.

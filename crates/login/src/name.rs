@@ -2,8 +2,8 @@
 
 use regex::{Regex, RegexBuilder};
 
+use crate::client::Client;
 use crate::file::Word;
-use crate::rule::Client;
 
 /// A quoted word that begins with a slash is a regular expression only if it has one of these. Otherwise it is a name,
 /// as in PostgreSQL 15 and in the releases without regular expressions.

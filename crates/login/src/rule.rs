@@ -12,27 +12,11 @@
 use std::net::IpAddr;
 
 use crate::address::Address;
+use crate::client::Client;
 use crate::file::{Field, Place, Word, single};
 use crate::method::{Authentication, Method, Reading, is_method};
 use crate::name::Name;
 use crate::options::{Flaw, Options};
-
-/// A client that wants to log in.
-#[derive(Clone, Copy, Debug)]
-pub struct Client<'a> {
-    /// Where it connects from.
-    pub address: IpAddr,
-    /// The connection has TLS.
-    pub is_encrypted: bool,
-    /// The common name of its certificate, which the handshake has verified.
-    pub certified: Option<&'a str>,
-    /// The role that it asks for.
-    pub user: &'a str,
-    /// The database that it asks for.
-    pub database: &'a str,
-    /// The role and all that it is a member of. Empty if there is no such role.
-    pub roles: &'a [String],
-}
 
 /// A row of `pg_hba_file_rules`.
 #[derive(Clone, Debug)]

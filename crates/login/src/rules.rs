@@ -9,13 +9,14 @@ use parking_lot::RwLock;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use crate::client::Client;
 use crate::examiner::Examiner;
 use crate::file::{Lines, Listed, Place, RuleError};
 use crate::guesses::Guesses;
 use crate::ident::{self, ListedMapping, Mapping};
 use crate::method::{ClientCertificate, Method, Reading, Service};
 use crate::refusal::{Cause, Refusal};
-use crate::rule::{Client, ListedRule, Rule};
+use crate::rule::{ListedRule, Rule};
 
 /// Where a node's rules come from.
 #[derive(Clone, Debug)]
@@ -68,11 +69,11 @@ pub struct Verdict {
 }
 
 /// The rules and maps of one reading of the files.
-pub(crate) struct RuleSet {
+struct RuleSet {
     rules: Vec<Rule>,
-    pub(crate) mappings: Vec<Mapping>,
+    mappings: Arc<Vec<Mapping>>,
     reading: Reading,
-    pub(crate) runtime: Handle,
+    runtime: Handle,
 }
 
 /// Decides on the logins of a node, at all of its ports. The default has no rules.
@@ -136,7 +137,7 @@ impl RuleFiles {
         for (place, warning) in warnings {
             tracing::warn!("{place}: {warning}");
         }
-        Ok(Arc::new(RuleSet { rules, mappings, reading, runtime: self.runtime.clone() }))
+        Ok(Arc::new(RuleSet { rules, mappings: Arc::new(mappings), reading, runtime: self.runtime.clone() }))
     }
 }
 
@@ -267,7 +268,7 @@ fn by_certificate(name: &str) -> Demand {
     Demand::Certificate { system_user: format!("cert:CN={name}") }
 }
 
-fn demand_of(set: &Arc<RuleSet>, rule: &Rule, client: &Client<'_>) -> Result<Demand, Refusal> {
+fn demand_of(set: &RuleSet, rule: &Rule, client: &Client<'_>) -> Result<Demand, Refusal> {
     let (authentication, place) = (&rule.authentication, &rule.place);
     let failed =
         |reason: String| Refusal::failed(Cause::Rules, "cert", client.user, format!("{place}: {reason}"));
@@ -286,7 +287,12 @@ fn demand_of(set: &Arc<RuleSet>, rule: &Rule, client: &Client<'_>) -> Result<Dem
         Method::Password => Demand::Password,
         Method::Certificate => by_certificate(named()?),
         Method::Service(service) => {
-            let examiner = Examiner::new(set.clone(), service.clone(), authentication.map.clone());
+            let examiner = Examiner {
+                service: service.clone(),
+                map: authentication.map.clone(),
+                mappings: set.mappings.clone(),
+                runtime: set.runtime.clone(),
+            };
             match service {
                 Service::OAuth(_) => Demand::Bearer(examiner),
                 Service::Ldap(_) | Service::Jwt(_) => Demand::Secret(examiner),

@@ -1,0 +1,30 @@
+//! Ranges of IP addresses.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// An address, and the bits of it that count.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Network {
+    pub(crate) address: IpAddr,
+    pub(crate) mask: IpAddr,
+}
+
+impl Network {
+    /// `None` if the address has fewer bits.
+    pub(crate) fn with_prefix(address: IpAddr, bits: u32) -> Option<Network> {
+        let mask = if address.is_ipv4() {
+            IpAddr::V4(Ipv4Addr::from_bits(u32::MAX.checked_shl(32_u32.checked_sub(bits)?).unwrap_or(0)))
+        } else {
+            IpAddr::V6(Ipv6Addr::from_bits(u128::MAX.checked_shl(128_u32.checked_sub(bits)?).unwrap_or(0)))
+        };
+        Some(Network { address, mask })
+    }
+
+    pub(crate) fn contains(self, other: IpAddr) -> bool {
+        let bits = |address: IpAddr| match address {
+            IpAddr::V4(address) => u128::from(address.to_bits()),
+            IpAddr::V6(address) => address.to_bits(),
+        };
+        other.is_ipv4() == self.address.is_ipv4() && (bits(other) ^ bits(self.address)) & bits(self.mask) == 0
+    }
+}
