@@ -94,15 +94,9 @@ pub struct StatementReport {
     /// `false` if stored records are missing from it.
     #[prost(bool, tag = "2")]
     pub is_complete: bool,
-    /// `false` in the answer of a node whose release records no plans.
-    #[prost(bool, tag = "420")]
-    pub has_plans: bool,
     /// In a report of the cluster: the nodes that gave no answer.
     #[prost(uint32, repeated, tag = "421")]
     pub silent: Vec<u32>,
-    /// In a report of the cluster: the nodes that answered without plans.
-    #[prost(uint32, repeated, tag = "422")]
-    pub without_plans: Vec<u32>,
 }
 
 impl StatementRecord {
@@ -217,7 +211,7 @@ async fn report(stmt: &Statement) -> Result<StatementReport> {
     let report = stmt.cancel.guard(stmt.session.statements()).await?;
     if !report.silent.is_empty() {
         let message = format!(
-            "the latest statements are missing from nodes that do not answer: {}",
+            "the latest statements are missing from nodes that run an earlier release or do not answer: {}",
             names(&report.silent)
         );
         stmt.session.warn(SqlError::new(SqlState::WARNING, message));

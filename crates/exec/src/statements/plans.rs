@@ -1,9 +1,9 @@
 //! The plans that a statement has run with, and `meridian.statement_plans`.
 
-use meridian_datum::{Datum, Result, SqlError, SqlState};
+use meridian_datum::{Datum, Result};
 use prost::Message;
 
-use super::{StatementRecord, count, names};
+use super::{StatementRecord, count};
 use crate::context::Statement;
 
 /// The executions of a statement under one plan. Times are microseconds of the PostgreSQL epoch. The tags are frozen.
@@ -76,16 +76,11 @@ fn row(statement: &StatementRecord, plan: &PlanRecord, may_read: bool) -> Vec<Da
 /// The rows of `meridian.statement_plans`. As in `pg_stat_statements`, the texts of other roles need
 /// `pg_read_all_stats`.
 pub(crate) async fn plan_rows(stmt: &Statement) -> Result<Vec<Vec<Datum>>> {
-    let report = super::report(stmt).await?;
-    if !report.without_plans.is_empty() {
-        let nodes = names(&report.without_plans);
-        let message = format!("plans are missing from nodes that run an earlier release: {nodes}");
-        stmt.session.warn(SqlError::new(SqlState::WARNING, message));
-    }
+    let statements = super::of_cluster(stmt).await?;
     let reader = stmt.authority();
     let reads_all = reader.is("pg_read_all_stats");
     let mut rows = Vec::new();
-    for statement in super::summed(report.records) {
+    for statement in statements {
         let may_read = reads_all || statement.source.as_ref().is_some_and(|source| reader.is(&source.role));
         rows.extend(statement.plans.iter().map(|plan| row(&statement, plan, may_read)));
     }

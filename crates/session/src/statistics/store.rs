@@ -149,8 +149,7 @@ fn own_report(shared: &Shared) -> StatementReport {
     StatementReport {
         records: shared.statistics.records(shared.clock.now(), shared.clock.trusted()),
         is_complete,
-        has_plans: true,
-        ..StatementReport::default()
+        silent: Vec::new(),
     }
 }
 
@@ -169,11 +168,9 @@ pub(crate) async fn of_cluster(shared: &Shared) -> StatementReport {
     let nodes = nodes.ok().and_then(Result::ok).unwrap_or_default().into_iter().map(|info| info.node);
     let silent =
         nodes.filter(|node| reports.iter().all(|(from, _)| from != node)).map(|node| node.get()).collect();
-    let without_plans =
-        reports.iter().filter(|(_, report)| !report.has_plans).map(|(node, _)| node.get()).collect();
     let restored = reports.iter().filter(|(_, report)| report.is_complete).map(|(node, _)| *node).collect();
     let records = reports.into_iter().flat_map(|(_, report)| report.records).collect();
-    let mut all = StatementReport { records, is_complete: true, has_plans: true, silent, without_plans };
+    let mut all = StatementReport { records, is_complete: true, silent };
     if is_open(shared) {
         match timeout(READ_WITHIN, read(&*shared.kv, spans_without(restored))).await {
             Ok(Ok(stored)) => all.records.extend(stored.into_iter().map(|(_, record)| record)),
