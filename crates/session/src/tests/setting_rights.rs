@@ -1,7 +1,7 @@
 //! Settings that take rights, through every route by which a setting gets a value.
 
 use super::{World, error_text, run_block};
-use crate::settings::table::SETTINGS;
+use crate::settings::table::{Access, SETTINGS, find};
 use crate::{Session, SessionParams};
 
 /// Every setting that takes rights, with a value that `eve` may not give it. Names may have any case.
@@ -80,13 +80,14 @@ async fn no_connection_gives_a_guarded_setting_its_value() {
     let (world, _root) = world().await;
     for (name, value) in guarded() {
         let (short, long) = (format!("-c {name}={value}"), format!("--{name}={value}"));
+        let is_of_roles_alone = find(name).is_some_and(|setting| setting.access == Access::Role);
         for startup in [(name, value), ("options", &short), ("options", &long)] {
             let told = open(&world, "eve", &[startup]).await.err();
             assert!(
                 told.as_ref().is_some_and(|told| told.starts_with("ERROR 42501")),
                 "{startup:?}: {told:?}"
             );
-            assert!(open(&world, "root", &[startup]).await.is_ok(), "{startup:?}");
+            assert_eq!(open(&world, "root", &[startup]).await.is_err(), is_of_roles_alone, "{startup:?}");
         }
     }
     let nested = open(&world, "eve", &[("options", "-c options=--role=root")]).await.err();
