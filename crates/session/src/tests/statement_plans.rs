@@ -53,7 +53,13 @@ async fn plans_show_no_constant_and_no_text_of_another_role() {
     run(&mut s, &[TABLE, "create role app"]).await;
     run(&mut s, &secrets).await;
     let all = rows(&mut s, "select statement, plan from meridian.statement_plans").await.join("\n");
-    assert!(all.contains("(id = _)") && all.contains("(t.note = _)") && !all.contains("heron") && !all.contains("42424"), "{all}");
+    assert!(
+        all.contains("(id = _)")
+            && all.contains("(t.note = _)")
+            && !all.contains("heron")
+            && !all.contains("42424"),
+        "{all}"
+    );
 
     let readable = "select count(*) from meridian.statement_plans where plan like 'Point Update%' or statement like 'update%'";
     let own = "select count(*) from meridian.statement_plans where statement = 'select _ as own'";
