@@ -241,7 +241,7 @@ pub(super) const DEFINITIONS: &[Definition] = &[
     },
     Definition {
         name: LOW_PERCENT,
-        default: "10",
+        default: "5",
         range: Range::Counts(1, 100),
         description: "The share of a node that low priority gets beside high priority. Beside normal it gets five times that.",
     },
