@@ -167,9 +167,10 @@ impl Logins {
             let _place = place;
             login.await
         });
-        detached
-            .await
-            .unwrap_or_else(|_| Err(refuse(StatusCode::INTERNAL_SERVER_ERROR, "the login has failed")))
+        match detached.await {
+            Ok(outcome) => outcome,
+            Err(_) => Err(refuse(StatusCode::INTERNAL_SERVER_ERROR, "the login has failed")),
+        }
     }
 
     /// `given` are the user and the password of the request.
