@@ -16,10 +16,10 @@ impl Authority {
     fn new(name: &str) -> Authority {
         let dir = std::env::temp_dir().join(format!("meridian-revocation-{name}-{}", std::process::id()));
         let ann = dir.join("client.ann.crt");
+        let script = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../deploy/certs");
         for args in [&["ca"][..], &["client", "ann"], &["client", "bob"], &["revoke", ann.to_str().unwrap()]]
         {
-            let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/certs");
-            let made = Command::new(script).arg(&dir).args(args).output().unwrap();
+            let made = Command::new(&script).arg(&dir).args(args).output().unwrap();
             assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
         }
         Authority(dir)
