@@ -4,7 +4,6 @@
 
 Each object of PostgreSQL must be there with the same properties, and be usable. Otherwise crates/datum/src/absent.txt
 must have a class for it, and its use must fail with 0A000 and its name. Each pattern of that file must match an object.
-An object that PostgreSQL lacks needs a class too, unless it is a setting that docs/reference.md describes.
 """
 
 import re
@@ -35,9 +34,6 @@ DEFINED = {
     if not line.startswith((" ", "--"))
     for word in re.findall(r"(?:^| )([\w.]+)", line)
 }
-
-SESSION_SETTINGS = (ROOT / "docs/reference.md").read_text().split("\n## Settings of a session\n")[1].split("\n## ")[0]
-DESCRIBED = {("setting", name) for name in re.findall(r"^\| `([\w.]+)` \|", SESSION_SETTINGS, re.MULTILINE)}
 
 
 def is_defined_in_sql(row: Row) -> bool:
@@ -103,9 +99,7 @@ class Census:
                 self.report(f"{kind.word} {key}: {'; '.join(wrong)}")
             self.check_usable(kind, row)
         for key, row in ours.items():
-            if key in theirs or self.classes.has("own", row["name"], key):
-                continue
-            if (kind.word, key) not in DESCRIBED:
+            if key not in theirs and not self.classes.has("own", row["name"], key):
                 self.report(f"{kind.word} {key}: PostgreSQL has none")
         return len(theirs)
 
