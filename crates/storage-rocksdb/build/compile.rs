@@ -8,8 +8,8 @@ use std::{env, fs, thread};
 use crate::Result;
 use crate::units::Unit;
 
-/// The definitions with which `librocksdb-sys` compiles RocksDB for Linux, and two that it lacks.
-const DEFINITIONS: [&str; 9] = [
+/// The definitions with which `librocksdb-sys` compiles RocksDB for Linux, and four that it lacks.
+const DEFINITIONS: [&str; 11] = [
     "LZ4",
     "NDEBUG",
     "OS_LINUX",
@@ -21,11 +21,16 @@ const DEFINITIONS: [&str; 9] = [
     "ROCKSDB_RANGESYNC_PRESENT",
     // Caches charge what the allocator has given, and filters are sized to fill it (`optimize_filters_for_memory`).
     "ROCKSDB_MALLOC_USABLE_SIZE",
+    // Meridian reads neither of these per-thread statistics, and each step of a cursor would ask whether to count.
+    "NPERF_CONTEXT",
+    "NIOSTATS_CONTEXT",
 ];
 
 fn build() -> cc::Build {
     let mut build = cc::Build::new();
     build.cpp(true).std("c++17").opt_level(2).debug(false).inherit_rustflags(false).warnings(false);
+    // In code for a shared library, any global function may be replaced at run time, so GCC inlines none.
+    build.pic(false).flag("-fPIE");
     for definition in DEFINITIONS {
         build.define(definition, None);
     }
