@@ -100,8 +100,8 @@ fn arguments<'e>(e: &'e Expr, def: &'static FunctionDef) -> Option<&'e [Expr]> {
     }
 }
 
-/// The text and the collator of a [`key`].
-pub(crate) fn as_key(e: &Expr) -> Option<(&Expr, Collator)> {
+/// The text and the collator of an expression that makes a sort key.
+pub fn as_key(e: &Expr) -> Option<(&Expr, Collator)> {
     let [text, name] = arguments(e, &KEY)? else { return None };
     Some((text, Collator::stored(name.as_const()?.as_str()?, VERSION).ok()?))
 }

@@ -64,6 +64,7 @@ pub use bind::{
 };
 pub use bind::{VariableType, plan_type, plan_type_collation, trigger_rows, with_columns_replaced};
 pub use bounds::text_after;
+pub use collated::as_key as as_sort_key;
 pub use explain::{
     Facts, Form, Format, OperatorStats, Outcome, Outline, PlanStats, Planning, Serialize, Serialized,
     explain, explain_locking,

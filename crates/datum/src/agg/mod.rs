@@ -64,6 +64,16 @@ impl AggregateFn {
 
     /// Feeds every row of a batch to the state of its group: `groups[row]` indexes `states`.
     pub fn update_groups(&self, states: &mut [AggState], groups: &[u32], args: &[&Column]) -> Result<()> {
+        if let [Column::Text(v)] = args
+            && states.first().is_some_and(AggState::is_extreme)
+        {
+            for (row, group) in groups.iter().enumerate() {
+                if let Some(text) = v.get(row) {
+                    states[*group as usize].add_text(text);
+                }
+            }
+            return Ok(());
+        }
         if let [state] = states {
             return self.update_batch(state, args, None, groups.len());
         }

@@ -111,6 +111,23 @@ impl AggState {
         true
     }
 
+    /// `true` for the states of `min` and `max`.
+    pub(super) fn is_extreme(&self) -> bool {
+        matches!(self.0, State::Min(_) | State::Max(_))
+    }
+
+    /// Feeds a text to `min` or `max`, which copy it only if it is the best so far.
+    #[inline]
+    pub(super) fn add_text(&mut self, text: &str) {
+        let is_least = matches!(self.0, State::Min(_));
+        let (State::Min(best) | State::Max(best)) = &mut self.0 else {
+            panic!("a text was fed to another state");
+        };
+        if best.as_str().is_none_or(|old| if is_least { text < old } else { text > old }) {
+            *best = Datum::from(text);
+        }
+    }
+
     /// Whether it is that of `count(*)`.
     pub(super) fn counts_rows(&self) -> bool {
         matches!(self.0, State::CountRows(_))

@@ -6,6 +6,7 @@ use icu_casemap::CaseMapper;
 use icu_casemap::options::{LeadingAdjustment, TitlecaseOptions};
 
 use super::{Collator, VERSION, text_of};
+use crate::column::kernels::Kernel;
 use crate::func::Ty::{Any, Bool, Oid, Text};
 use crate::func::{FunctionDef, def};
 use crate::regex::Alphabet;
@@ -18,7 +19,8 @@ pub const ASCII: &str = "C";
 pub const FULL_UNICODE: &str = "PG_UNICODE_FAST";
 
 /// `(text, collator)`: [`Collator::key`].
-pub static KEY: FunctionDef = def("sort_key", &[Any, Text], Any, |_, a| Ok(collator(&a[1])?.key(&a[0])));
+pub static KEY: FunctionDef =
+    def("sort_key", &[Any, Text], Any, |_, a| Ok(collator(&a[1])?.key(&a[0]))).kernel(Kernel::SortKey);
 
 /// `(key, type)`: the text of a key.
 pub static TEXT: FunctionDef = def("text_of_key", &[Any, Oid], Any, |_, a| {
@@ -81,7 +83,7 @@ fn text(args: &[Datum]) -> &str {
     args[0].as_str().unwrap_or_default()
 }
 
-pub(super) fn collator(name: &Datum) -> Result<Collator> {
+pub(crate) fn collator(name: &Datum) -> Result<Collator> {
     thread_local! {
         /// Each row asks, and nearly always for the collator of the row before.
         static LAST: Cell<Option<Collator>> = const { Cell::new(None) };

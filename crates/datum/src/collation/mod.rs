@@ -3,6 +3,7 @@
 //! Values know nothing of collations. The planner wraps an operand in [`KEY`] instead, whose result compares and hashes
 //! by ICU's sort key and still holds the text. So sorts, joins and groups run as they do for any other type.
 
+mod columns;
 mod functions;
 mod parts;
 mod samples;
@@ -17,9 +18,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use icu_collator::CollatorBorrowed;
+use icu_collator::{CollationKeySink, CollatorBorrowed};
 use icu_locale_core::LanguageIdentifier;
 
+pub(crate) use self::functions::collator;
 pub use self::functions::{
     ASCII, ASCII_PATTERN, CASEFOLD, FULL_UNICODE, ICU_PATTERN, INITCAP, KEY, LABEL, LOWER, LOWER_EACH, TEXT,
     UPPER,
@@ -144,7 +146,7 @@ impl Collator {
             Datum::Array(array) => return Datum::Array(Arc::new(array.mapped(key_type(), |e| self.key(e)))),
             other => return other.clone(),
         };
-        collated::value(self.key_bytes(compared, self.0.is_deterministic), text)
+        collated::value(&mut self.key_bytes(compared, self.0.is_deterministic), text)
     }
 
     /// The text that the locale's order applies to.
@@ -164,13 +166,21 @@ impl Collator {
     fn key_bytes(self, text: &str, breaks_ties: bool) -> Vec<u8> {
         meridian_budget::reserve(8 * text.len());
         let mut key: Vec<u8> = Vec::with_capacity(4 * text.len() + 12);
-        let Ok(()) = self.0.icu.write_sort_key_to(&self.prepared(text), &mut key);
+        let Ok(()) = self.write_key(text, breaks_ties, &mut key);
+        key
+    }
+
+    fn write_key<S>(self, text: &str, breaks_ties: bool, sink: &mut S) -> std::result::Result<(), S::Error>
+    where
+        S: CollationKeySink<State = (), Output = ()>,
+    {
+        self.0.icu.write_sort_key_to(&self.prepared(text), sink)?;
         if breaks_ties {
             // A sort key has no zero byte, so the text only breaks ties.
-            key.push(0);
-            key.extend_from_slice(text.as_bytes());
+            sink.write(&mut (), &[0])?;
+            sink.write(&mut (), text.as_bytes())?;
         }
-        key
+        Ok(())
     }
 }
 

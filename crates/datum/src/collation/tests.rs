@@ -68,3 +68,40 @@ fn a_search_collator_refuses_the_scripts_that_it_has_no_rules_for() {
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| collator.key(&Datum::text("한글"))));
     assert_eq!(refused.unwrap_err().downcast::<SqlError>().unwrap().state, SqlState::FEATURE_NOT_SUPPORTED);
 }
+
+#[test]
+fn a_comparison_that_stops_early_has_the_order_of_the_keys() {
+    let words = [
+        "", " ", "a", "A", "a ", "ä", "a\u{308}", "ab", "a-b", "a10", "a9", "cote", "coté", "côte", "ch",
+        "ß", "ss", "東",
+    ];
+    let locales = [
+        "und",
+        "cs",
+        "fr-CA",
+        "und-u-kn",
+        "und-u-ks-level1",
+        "und-u-ka-shifted-ks-level4",
+        "und-u-ks-identic",
+    ];
+    for (locale, is_deterministic) in locales.into_iter().flat_map(|locale| [(locale, true), (locale, false)])
+    {
+        let collator = Collator::new(locale, is_deterministic).unwrap();
+        for ty in [DataType::Text, DataType::Char(None)] {
+            let values = words.into_iter().map(Datum::from).chain([Datum::Null]);
+            let texts = crate::Column::from_datums(&ty, values);
+            let keys = collator.keys(&texts);
+            for a in 0..texts.len() {
+                assert_eq!(text_of(&keys.get(a), &ty).as_str(), texts.get(a).as_str());
+                for b in 0..texts.len() {
+                    let wanted = collator.key(&texts.get(a)).cmp(&collator.key(&texts.get(b)));
+                    assert_eq!(
+                        collator.compare_row(&texts, a, &keys.get(b)),
+                        wanted,
+                        "{locale}: {a} and {b}"
+                    );
+                }
+            }
+        }
+    }
+}

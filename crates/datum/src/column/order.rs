@@ -53,6 +53,10 @@ impl Column {
                 let (x, y) = (a.bytes_at(row), b.bytes_at(other_row));
                 (are_equal(x, y) || unpadded(x) == unpadded(y)) && are_nulls_alike(a, b)
             }
+            (Column::Datum(a), Column::Datum(b)) => match (&a[row], &b[other_row]) {
+                (Datum::Uuid(a), Datum::Uuid(b)) => a == b,
+                (a, b) => a == b,
+            },
             _ => self.cmp_rows(row, other, other_row).is_eq(),
         }
     }

@@ -54,6 +54,8 @@ fn of_value(v: &Datum) -> u64 {
         Datum::Char(s) => of_bytes(trim_blanks(s).as_bytes()),
         Datum::Bytea(b) => of_bytes(b),
         Datum::Uuid(u) => of_bytes(u),
+        Datum::Plain(value) => of_bytes(value.ordered()),
+        Datum::Enum(value) => of_bytes(value.place()),
         // Whole 65 milliseconds: a span may need more than 64 bits.
         Datum::Interval(i) => of_int((i.span() >> 16) as i64),
         _ => 0,
@@ -78,6 +80,35 @@ impl Column {
         }
     }
 
+    /// Like [`Column::prefixes`] for all rows, but comparable only with each other: the bytes that all strings begin with
+    /// are left out.
+    pub fn own_prefixes(&self) -> Vec<u64> {
+        let mut present = (0..self.len()).filter_map(|row| self.ordered_bytes(row));
+        let Some(mut common) = present.next() else { return self.prefixes(0..self.len()) };
+        for bytes in present {
+            common = &common[..common.iter().zip(bytes).take_while(|(a, b)| a == b).count()];
+            if common.is_empty() {
+                break;
+            }
+        }
+        let prefix = |row: usize| self.ordered_bytes(row).map_or(0, |bytes| of_bytes(&bytes[common.len()..]));
+        (0..self.len()).map(prefix).collect()
+    }
+
+    /// The bytes whose order is that of the row. `None` for NULL, and for types that have none.
+    fn ordered_bytes(&self, row: usize) -> Option<&[u8]> {
+        match self {
+            Column::Text(v) => v.get(row).map(str::as_bytes),
+            Column::Char(v) => v.get(row).map(|text| trim_blanks(text).as_bytes()),
+            Column::Datum(v) => match &v[row] {
+                Datum::Plain(value) => Some(value.ordered()),
+                Datum::Uuid(bytes) => Some(bytes.as_slice()),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
     /// Whether equal prefixes mean equal values, and none is NULL.
     pub fn has_exact_prefixes(&self) -> bool {
         match self {
@@ -95,6 +126,14 @@ mod tests {
     use crate::context::EvalContext;
     use crate::format::parse_text;
     use crate::types::DataType;
+
+    #[test]
+    fn own_prefixes_begin_behind_the_common_start() {
+        let texts = ["https://example.com/", "https://example.com/a", "https://example.com/ab"];
+        let values = texts.into_iter().map(Datum::from).chain([Datum::Null]);
+        let prefixes = Column::from_datums(&DataType::Text, values).own_prefixes();
+        assert!(prefixes[0] < prefixes[1] && prefixes[1] < prefixes[2], "{prefixes:?}");
+    }
 
     #[test]
     fn prefixes_are_in_the_order_of_the_values() {

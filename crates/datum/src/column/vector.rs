@@ -115,6 +115,11 @@ impl TextVector {
         &self.nulls
     }
 
+    /// All strings as one, and where each ends.
+    pub(crate) fn parts(&self) -> (&str, &[u32]) {
+        (&self.text, &self.ends)
+    }
+
     /// The row's string; empty for NULL.
     #[inline]
     pub fn str_at(&self, row: usize) -> &str {

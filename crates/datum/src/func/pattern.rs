@@ -3,6 +3,7 @@
 use memchr::memmem::Finder;
 
 use crate::characters::to_lower;
+use crate::column::TextVector;
 use crate::column::kernels::{Kernel, TextTest};
 use crate::context::EvalContext;
 use crate::datum::Datum;
@@ -97,13 +98,44 @@ impl LikePattern {
 
     /// Whether a string matches as a whole.
     pub(crate) fn matches(&self, s: &str) -> bool {
+        if self.insensitive { self.matches_folded(&to_lower(s)) } else { self.matches_folded(s) }
+    }
+
+    /// [`LikePattern::matches`] for each row. One search through all rows finds those that have the longest inner piece.
+    pub(crate) fn matches_each(&self, texts: &TextVector) -> Vec<bool> {
+        let (mut all, ends) = texts.parts();
         let folded;
-        let s = if self.insensitive {
-            folded = to_lower(s);
-            &folded
-        } else {
-            s
+        if self.insensitive {
+            // Other letters may change their length.
+            if !all.is_ascii() {
+                return (0..texts.len()).map(|row| self.matches(texts.str_at(row))).collect();
+            }
+            meridian_budget::reserve(all.len());
+            folded = all.to_ascii_lowercase();
+            all = folded.as_str();
+        }
+        let piece = match &self.shape {
+            Shape::Pieces(_, middle, _) => middle.iter().max_by_key(|piece| piece.needle().len()),
+            _ => None,
         };
+        let start = |row: usize| if row == 0 { 0 } else { ends[row - 1] as usize };
+        let (mut found, mut row) = (vec![false; ends.len()], 0);
+        while row < ends.len() {
+            if let Some(piece) = piece {
+                let from = start(row);
+                let Some(at) = piece.find(&all.as_bytes()[from..]) else { break };
+                while start(row + 1) <= from + at {
+                    row += 1;
+                }
+            }
+            found[row] = self.matches_folded(&all[start(row)..start(row + 1)]);
+            row += 1;
+        }
+        found
+    }
+
+    /// `s` is in lower case if case is ignored.
+    fn matches_folded(&self, s: &str) -> bool {
         match &self.shape {
             Shape::Exact(p) => s == p,
             Shape::Pieces(first, middle, last) => {
@@ -202,3 +234,25 @@ pub(super) const FUNCTIONS: &[FunctionDef] = &[
     def("like", &[Text, Text], Bool, |_, a| like(a, false).map(Datum::Bool)),
     def("notlike", &[Text, Text], Bool, |_, a| like(a, false).map(|m| Datum::Bool(!m))),
 ];
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_column_matches_as_its_rows_do(
+            rows in prop::collection::vec(prop::option::weighted(0.9, "[abAB]{0,4}|[abAB]{0,6}|[aİ]{0,2}"), 0..8),
+            pattern in "%?[abB%]{0,4}_?%?",
+            insensitive in any::<bool>(),
+        ) {
+            let mut texts = TextVector::default();
+            rows.iter().for_each(|row| texts.push(row.as_deref()));
+            let pattern = LikePattern::compile(&pattern, insensitive).unwrap();
+            let wanted: Vec<bool> = (0..texts.len()).map(|row| pattern.matches(texts.str_at(row))).collect();
+            prop_assert_eq!(pattern.matches_each(&texts), wanted);
+        }
+    }
+}

@@ -152,7 +152,7 @@ impl FunctionDef {
     }
 
     /// Has vectorised code.
-    pub(super) const fn kernel(mut self, kernel: Kernel) -> Self {
+    pub(crate) const fn kernel(mut self, kernel: Kernel) -> Self {
         self.kernel = Some(kernel);
         self
     }

@@ -44,10 +44,11 @@ pub fn is_key(ty: &DataType) -> bool {
     matches!(ty, DataType::Plain(plain) if std::ptr::eq(plain.of, &SORT_KEY))
 }
 
-pub(crate) fn value(mut key: Vec<u8>, text: &str) -> Datum {
+/// The value of a text. `key` has its sort key, and serves as the buffer.
+pub(crate) fn value(key: &mut Vec<u8>, text: &str) -> Datum {
     key.extend_from_slice(text.as_bytes());
     key.extend((text.len() as u32).to_be_bytes());
-    SORT_KEY.value(key)
+    SORT_KEY.value(key.as_slice())
 }
 
 /// The text of a value, if that is a key.
